@@ -9,9 +9,11 @@ mod client;
 mod direct;
 mod error;
 mod events;
+mod gap;
 mod host;
 mod invitation;
 mod large;
+mod message;
 mod room;
 mod stream;
 mod subscription;
@@ -25,8 +27,10 @@ pub use self::{
     direct::{DirectMessage, Inbox, Receipt},
     error::{Error, ErrorKind, Result},
     events::{Event, Events},
+    gap::Gap,
     invitation::Invitation,
+    message::Message,
     room::Room,
-    subscription::{Cursor, Gap, Message, Start, Subscription},
+    subscription::{Cursor, Start, Subscription},
     warren::{Peer, Warren},
 };

@@ -9,6 +9,7 @@ pub(crate) mod dns;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 pub(crate) mod gossip;
+pub(crate) mod introduction;
 pub(crate) mod named_hosts;
 pub(crate) mod nat;
 pub(crate) mod own_addresses;
@@ -26,28 +27,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
 };
 
-use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
-
 pub(crate) use self::circuit_limit::CircuitLimit;
-use crate::base::features;
-
-/// The peer that an address names at its end.
-pub fn peer_of(addr: &Multiaddr) -> Option<PeerId> {
-    match addr.iter().last() {
-        Some(Protocol::P2p(peer)) => Some(peer),
-        _ => None,
-    }
-}
-
-/// Whether an address is a direct one of WebSocket or WebTransport.
-pub fn is_for_browsers(addr: &Multiaddr) -> bool {
-    features::HAS_BROWSERS && addr.iter().any(|part| is_browser_suffix(&part)) && !scope::is_circuit(addr)
-}
-
-/// Whether a part of an address turns TCP into WebSocket, or QUIC into WebTransport.
-pub(crate) fn is_browser_suffix(part: &Protocol<'_>) -> bool {
-    matches!(part, Protocol::Ws(_) | Protocol::WebTransport)
-}
 
 /// The unspecified address of the same family.
 pub(crate) fn unspecified(like: IpAddr) -> IpAddr {
@@ -67,13 +47,4 @@ pub(crate) fn ip_from_bytes(bytes: &[u8]) -> Option<IpAddr> {
 pub(crate) fn connect_udp(to: SocketAddr) -> io::Result<UdpSocket> {
     let socket = UdpSocket::bind((unspecified(to.ip()), 0))?;
     socket.connect(to).map(|()| socket)
-}
-
-/// What a peer says of itself by identify.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Introduction {
-    pub(crate) agent_version: String,
-    /// Those that this node may dial come first.
-    pub(crate) listen_addrs: Vec<Multiaddr>,
-    pub(crate) protocols: Vec<libp2p::StreamProtocol>,
 }

@@ -8,6 +8,7 @@ mod line;
 mod options;
 mod parser;
 pub(crate) mod path;
+pub(super) mod reader;
 mod spec;
 mod subcommands;
 mod table;

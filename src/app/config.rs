@@ -21,7 +21,7 @@ use crate::{
         standard_streams::print_error,
     },
     engine::settings::{
-        Config, DEFAULT_ROOM, DhtNetwork, IdentitySource, access, at_most,
+        Config, DEFAULT_ROOM, IdentitySource, access, at_most,
         common::CommonSettings,
         error::ConfigError,
         file_rule, keep,
@@ -33,7 +33,9 @@ use crate::{
         transports::{everywhere, transports, web_origins},
         tunnels::{ForwardRule, TunnelConfig},
     },
-    net::{scope::Prefix, server_name::ServerName, transport::TransportSet},
+    net::{
+        discovery::dht_query::DhtNetwork, scope::Prefix, server_name::ServerName, transport::TransportSet,
+    },
 };
 
 /// `--stun-server public`: the servers of Google and Twilio.

@@ -99,7 +99,7 @@ pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error
         ["completions", "--after", ..] if features::COMPLETIONS.is_built => {
             cli::proposals(WARREN, &args[2.min(args.len())..])
         }
-        _ => match WARREN.parse(&words).and_then(|given| cli::path::check_bytes(WARREN, given)) {
+        _ => match WARREN.parse(&words).and_then(|given| cli::reader::check_bytes(WARREN, given)) {
             Ok(_) if words.first().is_some_and(is_version) => version(),
             Ok(given) => return end(run(&given, &Process { trim, ssh, spawn })),
             Err(Exit::Help(text)) => text,

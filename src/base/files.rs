@@ -11,8 +11,8 @@ pub(crate) mod traits;
 pub(crate) mod walk;
 
 use std::{
-    fs, io,
-    io::{Read, Write},
+    env, fs,
+    io::{self, Read, Write},
     os::unix::fs::{FileTypeExt, OpenOptionsExt},
     path::Path,
 };
@@ -22,7 +22,7 @@ use rustix::{
     fs::OFlags,
 };
 
-use crate::base::limits;
+use crate::base::{limits, model::spelling::is_quote};
 
 /// Opens a regular file for reading. Anything else could stop the node until something writes to it.
 ///
@@ -168,3 +168,14 @@ pub fn make_private_dir(dir: &Path) -> io::Result<()> {
 mod tests;
 #[cfg(test)]
 pub(crate) use self::tests::TestDir;
+
+/// The path with the home directory in place of `~` or `$HOME`. An absolute one loses the quotes around it.
+pub(crate) fn expanded(text: &str) -> String {
+    let is_edge = |c: char| c.is_whitespace() || is_quote(c);
+    let path = if text.starts_with(is_edge) { text.trim_matches(is_edge) } else { text };
+    match (path.split_at(path.find('/').unwrap_or(path.len())), env::var_os("HOME").map(os_text::encode)) {
+        (("~" | "$HOME" | "${HOME}", rest), Some(home)) if !home.is_empty() => home + rest,
+        (("", rest), _) if !rest.is_empty() => path.into(),
+        _ => text.into(),
+    }
+}

@@ -22,8 +22,9 @@ pub use self::{
     invitation::{Invitation, InvitationError, secret::Secret},
     keep::Keep,
     message::{Message, MessageId},
-    names::{MuteError, PeerName, PeerNameError, is_invisible},
+    names::{MuteError, PeerName, PeerNameError},
     role::Role,
+    spelling::is_invisible,
     timestamp::Timestamp,
 };
 pub(crate) use self::{

@@ -47,11 +47,12 @@ pub mod config {
             subcommands::{IdConfig, NatConfig},
         },
         engine::settings::{
-            AddressError, ConfigError, ConfigSource, ControlSocket, DhtNetwork, FileRule, Grantee,
-            GranteeError, IdentitySource, Kept, MailConfig, MqttConfig, MqttUser, OptionChanges, Port,
-            Service, TunnelConfig, control_dirs, dialable,
+            AddressError, ConfigError, ConfigSource, ControlSocket, FileRule, Grantee, GranteeError,
+            IdentitySource, Kept, MailConfig, MqttConfig, MqttUser, OptionChanges, Port, Service,
+            TunnelConfig, control_dirs, dialable,
         },
         net::{
+            discovery::dht_query::DhtNetwork,
             relay::settings::RelayLimits,
             server_name::{NameError as ServerNameError, ServerName},
         },
@@ -59,7 +60,7 @@ pub mod config {
 }
 
 pub mod connections {
-    pub use crate::{engine::peering::Connections, net::peer_of};
+    pub use crate::{engine::peering::Connections, net::scope::peer_of};
 
     pub mod access {
         pub use crate::net::connections::access::AccessLists;
@@ -88,7 +89,7 @@ pub mod connections {
     }
 
     pub mod browsers {
-        pub use crate::net::{connections::browsers::BrowserAddresses, is_for_browsers};
+        pub use crate::net::{connections::browsers::BrowserAddresses, scope::is_for_browsers};
     }
 
     pub mod candidates {
@@ -158,7 +159,10 @@ pub mod discovery {
     }
 
     pub mod rendezvous {
-        pub use crate::engine::rendezvous::{DhtQuery, Rendezvous, RoomKey};
+        pub use crate::{
+            engine::rendezvous::Rendezvous,
+            net::discovery::dht_query::{DhtQuery, RoomKey},
+        };
     }
 
     pub mod scope {

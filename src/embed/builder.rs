@@ -303,3 +303,10 @@ fn no_thread(why: std::io::Error) -> Error {
         format!("cannot start a thread: {why}; raise the limit on processes or memory"),
     )
 }
+
+impl Warren {
+    /// The default settings of a node.
+    pub fn builder() -> Builder {
+        Builder::default()
+    }
+}

@@ -11,7 +11,7 @@ use futures::StreamExt;
 use libp2p::PeerId;
 use smol::future::Boxed;
 
-use super::{Error, ErrorKind, Result, Warren, subscription::time};
+use super::{Error, ErrorKind, Result, Warren, message::time};
 use crate::{
     base::model::{MessageId, Nick, PeerName},
     engine::api::{Answer, Command, Direct, Event, EventReader, MailCommand, MailState, Refusal},

@@ -141,3 +141,10 @@ fn convert(event: &api::Event) -> Option<Event> {
         _ => return None,
     })
 }
+
+impl Warren {
+    /// What happens to connections and members from now on.
+    pub fn events(&self) -> Events {
+        Events::new(self.clone())
+    }
+}

@@ -1,5 +1,7 @@
 //! Puts the bytes of a large value in place of its reference.
 
+use std::fmt;
+
 use smol::future::{self, Boxed};
 
 use super::{Gap, Message};
@@ -29,4 +31,12 @@ pub(super) fn whole(node: &Handle, mut message: Message) -> Boxed<Result<Message
         }
         Ok(message)
     })
+}
+
+impl Gap {
+    /// In place of a large value that cannot be had.
+    pub(super) fn of_value(message: &Message, why: &dyn fmt::Display) -> Self {
+        let detail = Some(format!(" (under '{}': {why})", message.subject()));
+        Gap { room: message.inner.room.clone(), author: Some(message.author), count: 1, detail }
+    }
 }

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     base::{
         delay::Delay,
-        limits,
+        features, limits,
         model::{self, Content, Data, PeerName, Role},
     },
     engine::api::{Answer, Command, Refusal},
@@ -320,4 +320,61 @@ impl fmt::Debug for Room {
 
 fn data(subject: &str, bytes: Vec<u8>, is_retained: bool) -> Result<Content> {
     Ok(Content::Data(Data::new(subject.parse().map_err(Error::invalid)?, bytes, is_retained)))
+}
+
+impl Warren {
+    /// Joins a room by its name or by an [`Invitation`](crate::Invitation), and returns without waiting for a member.
+    ///
+    /// A name has 1 to 64 bytes and no white space. **It leads to a public room, which anybody can read**, unless this
+    /// node has the key of a private room of that name: because it has joined that by an invitation or created it, now or
+    /// earlier with the same [state directory](Builder::state_dir). [`Room::is_private`] tells which it is. Check that
+    /// after an invitation, too: one that is cut off behind the room's name is that of a public room.
+    ///
+    /// Only members know that an invitation was revoked, so you learn it later, from [`Room::publish`].
+    ///
+    /// # Errors
+    /// [`Invalid`](crate::ErrorKind::Invalid), [`Denied`](crate::ErrorKind::Denied) for an expired invitation,
+    /// [`InUse`](crate::ErrorKind::InUse) if another room here has the invitation's name, and
+    /// [`Limit`](crate::ErrorKind::Limit) beyond 64 rooms.
+    pub async fn join(&self, room: impl AsRef<str>) -> Result<Room> {
+        let text = room.as_ref();
+        let answer = match model::Invitation::is_meant(text) {
+            true => self.ask(Command::Accept(text.parse().map_err(Error::invalid)?)).await?,
+            false => self.client(model::Room::read(text).map_err(Error::invalid)?).join().await?,
+        };
+        self.joined(answer)
+    }
+
+    /// Creates an encrypted room of which this node is the owner. Others need an [invitation](Room::invite) to join it.
+    ///
+    /// If the node has a private room of this name already, it joins that one. So a program with a
+    /// [state directory](Builder::state_dir) can call this at each start. [`Room::is_new`] tells which it was.
+    ///
+    /// # Errors
+    /// [`InUse`](crate::ErrorKind::InUse) if the node is in a public room of this name,
+    /// [`Denied`](crate::ErrorKind::Denied) if it has left a room of this name to another owner, and
+    /// [`Storage`](crate::ErrorKind::Storage) if the key cannot be written to the state directory.
+    pub async fn create_private(&self, name: impl AsRef<str>) -> Result<Room> {
+        let name = name.as_ref();
+        if !features::PRIVATE.is_built {
+            return Err(Error::not_built(features::PRIVATE));
+        }
+        if model::Invitation::is_meant(name) {
+            return Err(Error::invalid("an invitation is not the name of a new room; give it to join"));
+        }
+        let name = model::Room::read(name).map_err(Error::invalid)?;
+        let is_new = matches!(self.ask(Command::IsFounded(name.clone())).await?, Answer::IsFounded(false));
+        let mut room = self.joined(self.ask(Command::Found(name)).await?)?;
+        room.is_new = is_new;
+        Ok(room)
+    }
+
+    fn client(&self, room: model::Room) -> RoomClient {
+        RoomClient::new(self.handle().clone(), room)
+    }
+
+    fn joined(&self, answer: Answer) -> Result<Room> {
+        let Answer::Joined { room, is_private } = answer else { return Err(Error::unexpected()) };
+        Ok(Room::new(self.clone(), self.client(room), is_private))
+    }
 }

@@ -5,17 +5,16 @@ use std::{
     pin::{Pin, pin},
     str::FromStr,
     task::{Context, Poll, ready},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use futures::StreamExt;
-use libp2p::PeerId;
 use smol::future::Boxed;
 
-use super::{Error, Result, Warren, large};
+use super::{Error, Result, Warren, gap::Gap, large, message::Message};
 use crate::{
     base::{
-        model::{self, Content, Data, Nick, Pattern, Timestamp, cursor},
+        model::{self, Data, Pattern, Timestamp, cursor},
         mutex::Mutex,
     },
     engine::api::{self, Answer, Command, Event, EventReader, Item},
@@ -84,25 +83,6 @@ pub enum Start {
 /// Store it as text, with `to_string` and `parse`. It does not name its room or pattern, so keep one for each subscription.
 #[derive(Clone)]
 pub struct Cursor(cursor::Cursor);
-
-/// A message of a room. The node has checked its author's signature.
-#[derive(Clone)]
-pub struct Message {
-    author: PeerId,
-    pub(super) inner: model::Message,
-}
-
-/// Messages that a subscription will never get, because no reachable member has them. `?` converts it to an [`Error`].
-///
-/// A lost message has no subject, so the gap may be one in subjects that you have not subscribed to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Gap {
-    room: model::Room,
-    author: Option<PeerId>,
-    count: u32,
-    /// Of a large value: its subject, and why it cannot be had.
-    detail: Option<String>,
-}
 
 impl Subscription {
     /// Waits for the next message or gap. `None`: the node has left the room, or has ended.
@@ -226,111 +206,4 @@ impl fmt::Debug for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Cursor({self})")
     }
-}
-
-impl Message {
-    /// The peer that has signed it.
-    pub fn author(&self) -> PeerId {
-        self.author
-    }
-
-    /// The name that its author has given itself. Anybody can use any name.
-    pub fn nick(&self) -> &str {
-        self.inner.nick.as_ref().map_or("", Nick::as_str)
-    }
-
-    /// The name of its room.
-    pub fn room(&self) -> &str {
-        self.inner.room.as_str()
-    }
-
-    /// The subject of data. That of chat is empty.
-    pub fn subject(&self) -> &str {
-        self.inner.content.data().map_or("", |data| data.subject.as_str())
-    }
-
-    /// The data, or the text of chat.
-    pub fn payload(&self) -> &[u8] {
-        self.inner.content.data().map_or(self.inner.content.text().0.as_bytes(), |data| &data.bytes)
-    }
-
-    /// The payload as text, with `�` for bytes that are not UTF-8. It may contain control characters, so escape it
-    /// before you show it at a terminal.
-    pub fn text(&self) -> std::borrow::Cow<'_, str> {
-        String::from_utf8_lossy(self.payload())
-    }
-
-    /// Whether members keep it as the last value of its subject.
-    pub fn is_retained(&self) -> bool {
-        self.inner.content.data().is_some_and(|data| data.is_retained)
-    }
-
-    /// Whether it is chat that describes what its author does, as after `/me`.
-    pub fn is_action(&self) -> bool {
-        matches!(self.inner.content, Content::Action(_))
-    }
-
-    /// When it was sent, by its author's clock.
-    pub fn time(&self) -> SystemTime {
-        time(self.inner.time_ms)
-    }
-
-    /// A hash that is the same at all members.
-    pub fn id(&self) -> [u8; 32] {
-        self.inner.id
-    }
-
-    /// `None`: it is unsigned, which only a node with `--plain` accepts.
-    pub(super) fn new(inner: model::Message) -> Option<Self> {
-        Some(Message { author: inner.author?, inner })
-    }
-}
-
-impl fmt::Debug for Message {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Message")
-            .field("room", &self.room())
-            .field("author", &self.author)
-            .field("subject", &self.subject())
-            .field("payload", &self.text())
-            .finish_non_exhaustive()
-    }
-}
-
-impl Gap {
-    /// Whose messages are lost. `None`: of authors that run warren 0.2 or earlier, which do not number theirs.
-    pub fn author(&self) -> Option<PeerId> {
-        self.author
-    }
-
-    /// How many are lost.
-    pub fn count(&self) -> u64 {
-        self.count.into()
-    }
-
-    /// In place of a large value that cannot be had.
-    pub(super) fn of_value(message: &Message, why: &dyn fmt::Display) -> Self {
-        let detail = Some(format!(" (under '{}': {why})", message.subject()));
-        Gap { room: message.inner.room.clone(), author: Some(message.author), count: 1, detail }
-    }
-}
-
-impl fmt::Display for Gap {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Gap { room, author, count, detail } = self;
-        let author = author.map(|author| format!(" of {author}")).unwrap_or_default();
-        let (messages, are) = if *count == 1 { ("message", "is") } else { ("messages", "are") };
-        write!(
-            f,
-            "{count} {messages}{author} in '{room}' {are} lost{}",
-            detail.as_deref().unwrap_or_default()
-        )
-    }
-}
-
-impl std::error::Error for Gap {}
-
-/// A time of an envelope, which has 48 bits and so cannot overflow.
-pub(super) fn time(ms: u64) -> SystemTime {
-    UNIX_EPOCH + Duration::from_millis(ms)
 }

@@ -11,11 +11,13 @@ mod contacts;
 mod event;
 pub(crate) mod event_bus;
 pub(crate) mod feed;
+mod large;
 mod mail;
 mod mainline;
 mod paging;
 mod pairing;
 mod part;
+pub(super) mod queue;
 mod refusal;
 mod requests;
 #[cfg_attr(not(feature = "metrics"), path = "api/inert/snapshot.rs")]
@@ -24,6 +26,7 @@ mod status;
 pub(crate) mod transfers;
 mod tunnels;
 mod values;
+pub(crate) mod walk;
 
 use async_channel::{Receiver, Sender};
 
@@ -43,15 +46,15 @@ pub(crate) use self::{
     refusal::Refusal,
 };
 pub(crate) use self::{
-    attachments::Chore,
     body::{Body, BodyCommand, Pieces},
-    broker::WholeEnvelope,
+    command::Chore,
     contacts::{ContactCommand, Holder},
-    event_bus::Item,
+    event::WholeEnvelope,
     mainline::MainlineStatus,
     paging::Paging,
     pairing::{PairOutcome, PairWish},
     part::{Part, Upload},
+    queue::Item,
     requests::{Line, Request},
     transfers::{UploadDetails, obstacle},
     tunnels::{Calls, Failure, Reason},

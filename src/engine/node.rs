@@ -68,9 +68,9 @@ use crate::{
     net::{
         connections::dial_error::{detail, is_missing_family, is_permanent},
         nat::Traversal,
-        peer_of,
         protocols::{Streams, streams},
         relay::Attestor,
+        scope::peer_of,
         transport::{self, Built},
     },
 };

@@ -10,6 +10,7 @@ mod pruner;
 
 use std::{
     io,
+    path::Path,
     time::{Duration, Instant},
 };
 
@@ -25,9 +26,8 @@ use crate::{
     base::{features, limits, model::Room},
     engine::rooms::{RoomEvent, Rooms, history},
     net::{
-        Introduction,
         connections::{
-            Settings,
+            access::AccessLists,
             address_book::{Book, Source, store::Store},
             bootstrap::BootstrapPeers,
             checks::{Checked, Checks, NetworkWatch},
@@ -35,10 +35,10 @@ use crate::{
             table::{ConnectedPeer, Connection, ConnectionTable, Surplus, boot_id},
         },
         discovery::hearsay::Hearsay,
-        peer_of,
+        introduction::Introduction,
         protocols::{Leases, Streams},
         relay,
-        scope::{self, Networks, Prefix},
+        scope::{self, Networks, Prefix, peer_of},
         transport::{egress, tcp},
     },
 };
@@ -582,4 +582,15 @@ fn has_surplus(rooms: &Rooms) -> bool {
 /// The peer that all of these addresses lead to, if they name one.
 fn target(addrs: &[Multiaddr]) -> Option<PeerId> {
     addrs.first().and_then(peer_of)
+}
+
+/// What the operator sets for the connections of a node.
+pub(crate) struct Settings<'a> {
+    pub(crate) access: AccessLists,
+    /// Local networks in addition to those of the interfaces.
+    pub(crate) lan: &'a [Prefix],
+    /// Dial only the peers that the operator named.
+    pub(crate) is_static: bool,
+    /// Where the address book is kept.
+    pub(crate) book_file: Option<&'a Path>,
 }

@@ -1,57 +1,22 @@
 //! When to look up the members of a room in the DHT, and when to announce this node there. Pure.
 
-use std::{
-    fmt,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use heapless::LinearMap;
 use sha2::{Digest, Sha256};
 
-use crate::base::{
-    backoff::{self, Backoff},
-    limits,
-    model::Room,
-    rate_limit::{Bucket, Rate},
+use crate::{
+    base::{
+        backoff::{self, Backoff},
+        limits,
+        model::Room,
+        rate_limit::{Bucket, Rate},
+    },
+    net::discovery::dht_query::{DhtQuery, RoomKey},
 };
 
 /// Of the queries for all rooms.
 const PACE: Rate = Rate { burst: limits::DHT_QUERY_BURST, interval: limits::DHT_QUERY_PACE };
-
-/// The key of a room in the DHT: a hash, so that the nodes that store it do not learn the room's name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RoomKey([u8; 32]);
-
-impl RoomKey {
-    /// SHA-256 of `warren-room:` and the room's name.
-    pub fn new(room: &Room) -> Self {
-        RoomKey(Sha256::new_with_prefix(b"warren-room:").chain_update(room.as_str()).finalize().into())
-    }
-
-    /// As a multihash (code 0x12 for SHA-256, 32 bytes), the form of provider keys in the IPFS DHT.
-    pub fn multihash(&self) -> Vec<u8> {
-        [&[0x12, 0x20], &self.0[..]].concat()
-    }
-}
-
-/// A query in the DHT.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DhtQuery {
-    /// Announce this node as a member of the room.
-    Provide(RoomKey),
-    /// Look up the other members.
-    Lookup(RoomKey),
-}
-
-impl fmt::Display for DhtQuery {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (what, RoomKey([a, b, ..])) = match self {
-            DhtQuery::Provide(key) => ("providing", key),
-            DhtQuery::Lookup(key) => ("looking up", key),
-        };
-        write!(f, "{what} room {a:02x}{b:02x}..")
-    }
-}
 
 /// The rooms of this node, with the times of their next queries.
 pub struct Rendezvous {
@@ -288,6 +253,13 @@ impl Rendezvous {
 
     fn tasks(&self) -> impl Iterator<Item = &Task> {
         self.rooms.values().flat_map(|state| [&state.provide, &state.lookup])
+    }
+}
+
+impl RoomKey {
+    /// SHA-256 of `warren-room:` and the room's name.
+    pub fn new(room: &Room) -> Self {
+        RoomKey(Sha256::new_with_prefix(b"warren-room:").chain_update(room.as_str()).finalize().into())
     }
 }
 

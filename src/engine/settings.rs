@@ -48,22 +48,15 @@ use crate::{
         logs::LogConfig,
         model::{Keep, Nick, Room, Secret},
     },
-    net::{relay::settings::RelayLimits, scope::Prefix, server_name::ServerName, transport::TransportSet},
+    net::{
+        discovery::dht_query::DhtNetwork, relay::settings::RelayLimits, scope::Prefix,
+        server_name::ServerName, transport::TransportSet,
+    },
 };
 
 use std::{net::SocketAddr, path::PathBuf};
 
 use libp2p::{Multiaddr, PeerId};
-
-/// Which DHT.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DhtNetwork {
-    /// That of warren nodes.
-    #[default]
-    Private,
-    /// That of IPFS, as a client.
-    Public,
-}
 
 /// Where a node's key comes from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! Peer discovery: mDNS, the DHTs, and the addresses that peers report.
 
+pub(crate) mod dht_query;
 pub(crate) mod hearsay;
 pub(crate) mod kademlia;
 #[cfg(feature = "mainline")]

@@ -16,6 +16,7 @@ use std::{
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use super::address::Host;
+use crate::base::features;
 
 /// A network: an address and the number of its leading bits that are significant, such as `10.1.0.0/16`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -359,4 +360,22 @@ fn kind_v6(ip: Ipv6Addr) -> AddressKind {
         [0x2000..=0x3fff, ..] => AddressKind::Public,
         _ => AddressKind::Local,
     }
+}
+
+/// The peer that an address names at its end.
+pub fn peer_of(addr: &Multiaddr) -> Option<PeerId> {
+    match addr.iter().last() {
+        Some(Protocol::P2p(peer)) => Some(peer),
+        _ => None,
+    }
+}
+
+/// Whether an address is a direct one of WebSocket or WebTransport.
+pub fn is_for_browsers(addr: &Multiaddr) -> bool {
+    features::HAS_BROWSERS && addr.iter().any(|part| is_browser_suffix(&part)) && !is_circuit(addr)
+}
+
+/// Whether a part of an address turns TCP into WebSocket, or QUIC into WebTransport.
+pub(crate) fn is_browser_suffix(part: &Protocol<'_>) -> bool {
+    matches!(part, Protocol::Ws(_) | Protocol::WebTransport)
 }

@@ -1,8 +1,9 @@
 //! `warren completions`. The scripts know no command or option: they ask the program, which reads its tables.
 
 use super::{
-    grammar::{CommandLine, Grammar, Stop},
+    grammar::Grammar,
     help::brief,
+    reader::{CommandLine, Stop},
     spec::{Mode, Spec},
     subcommands::Completions,
 };

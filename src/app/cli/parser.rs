@@ -86,3 +86,41 @@ pub(crate) const COMMAND_OPTIONS: Parser = parser! {
     wait: Option<String> = value();
     words: Vec<String> = operand();
 };
+
+/// Declares `NodeOptions`, `TABLE` and `PARSER`. A row is the help, a field and its [`Spec`]; `["Heading"]` begins a section.
+macro_rules! options {
+    ($(
+        $([$heading:literal])? $(#[doc = $help:literal])+
+        $field:ident: $type:ident $(<$inner:ident>)? = $($call:ident $with:tt).+;
+    )*) => {
+        /// The options of a node, as they were given.
+        #[derive(Debug, Default)]
+        pub(crate) struct NodeOptions {
+            pub(crate) mode: Mode,
+            $($(#[doc = $help])+ pub(crate) $field: $type $(<$inner>)?,)*
+        }
+
+        const ROWS: usize = [$(stringify!($field)),*].len();
+
+        pub(super) static TABLE: [Spec; ROWS] = [$(
+            $($call $with).+
+                .of::<$type $(<$inner>)?>()
+                .described(concat!($($heading)?), stringify!($field), concat!($($help),+))
+        ),*];
+
+        pub(super) const PARSER: super::parser::Parser =
+            parser!($($field: $type $(<$inner>)? = $($call $with).+;)*);
+
+        impl NodeOptions {
+            /// In the order of the table.
+            pub(super) fn fields(&self) -> [&dyn Field; ROWS] {
+                [$(&self.$field),*]
+            }
+
+            pub(super) fn fields_mut(&mut self) -> [&mut dyn Field; ROWS] {
+                [$(&mut self.$field),*]
+            }
+        }
+    };
+}
+pub(super) use options;

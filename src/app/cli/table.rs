@@ -1,8 +1,8 @@
 //! The table of options of `warren run` and `warren relay`, in the order of their help. `options.rs` interprets it.
 
 use super::{
-    parser::parser,
-    spec::{Field, Mode, Spec, options, switch, value},
+    parser::{options, parser},
+    spec::{Field, Mode, Spec, switch, value},
 };
 use crate::base::features;
 

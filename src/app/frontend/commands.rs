@@ -9,6 +9,7 @@ mod large;
 pub(super) mod pairing;
 mod row;
 mod table;
+mod usage;
 
 use tinyjson::JsonValue;
 

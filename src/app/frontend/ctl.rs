@@ -9,10 +9,12 @@ mod escape;
 mod fleet;
 mod forward;
 mod input;
+mod job;
 mod large;
 mod mail;
 mod mainline;
 mod orders;
+mod own_node;
 mod page;
 mod pairing;
 mod pubsub;
@@ -30,7 +32,7 @@ pub(crate) use self::{
     requests::{answer_requests, ask_peer},
     subscriber::print_room,
 };
-pub use self::{pubsub::OwnNode, requests::Spawn};
+pub use self::{own_node::OwnNode, requests::Spawn};
 
 use std::{
     env, fs, io,

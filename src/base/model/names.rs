@@ -9,7 +9,10 @@ use std::{
 
 use libp2p::PeerId;
 
-use super::{Nick, spelling, unprintable};
+use super::{
+    Nick,
+    spelling::{self, is_invisible},
+};
 use crate::base::limits;
 
 /// A peer as a user names it.
@@ -191,17 +194,6 @@ fn plain_form(c: char) -> char {
         _ => code,
     };
     char::from_u32(plain).unwrap_or(c)
-}
-
-/// Unicode's `Default_Ignorable_Code_Point`, control characters, and the empty Braille pattern.
-pub fn is_invisible(c: char) -> bool {
-    let is_ignorable = matches!(
-        c,
-        '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}'
-            | '\u{3164}' | '\u{fe00}'..='\u{fe0f}' | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{1bca0}'..='\u{1bca3}'
-            | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}'
-    );
-    is_ignorable || unprintable(c) || c == '\u{2800}'
 }
 
 #[cfg(test)]

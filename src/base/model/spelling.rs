@@ -2,15 +2,14 @@
 //! that is here. The wire and state files have one form, and do not come here. Pure.
 
 use std::{
-    env,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     time::Duration,
 };
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::is_invisible;
-use crate::base::{files::os_text, limits};
+use super::unprintable;
+use crate::base::limits;
 
 /// The port of a peer whose address has none.
 pub(crate) const PEER_PORT: u16 = 4001;
@@ -289,15 +288,15 @@ fn composed(letter: char, accent: char) -> Option<char> {
     Some(char::from(small as u8 - if letter.is_ascii_uppercase() { 0x20 } else { 0 }))
 }
 
-/// The path with the home directory in place of `~` or `$HOME`. An absolute one loses the quotes around it.
-pub(crate) fn expanded(text: &str) -> String {
-    let is_edge = |c: char| c.is_whitespace() || is_quote(c);
-    let path = if text.starts_with(is_edge) { text.trim_matches(is_edge) } else { text };
-    match (path.split_at(path.find('/').unwrap_or(path.len())), env::var_os("HOME").map(os_text::encode)) {
-        (("~" | "$HOME" | "${HOME}", rest), Some(home)) if !home.is_empty() => home + rest,
-        (("", rest), _) if !rest.is_empty() => path.into(),
-        _ => text.into(),
-    }
+/// Unicode's `Default_Ignorable_Code_Point`, control characters, and the empty Braille pattern.
+pub fn is_invisible(c: char) -> bool {
+    let is_ignorable = matches!(
+        c,
+        '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}'
+            | '\u{3164}' | '\u{fe00}'..='\u{fe0f}' | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{1bca0}'..='\u{1bca3}'
+            | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}'
+    );
+    is_ignorable || unprintable(c) || c == '\u{2800}'
 }
 
 #[cfg(test)]

@@ -15,10 +15,13 @@ use crate::{
         model::{Keep, Nick, Room, Secret},
     },
     engine::settings::{
-        self as live, ConfigError, ConfigSource, ControlSocket, DhtNetwork, FileRule, IdentitySource, Kept,
-        MailConfig, MqttConfig, OptionChanges, TunnelConfig, source::Options,
+        self as live, ConfigError, ConfigSource, ControlSocket, FileRule, IdentitySource, Kept, MailConfig,
+        MqttConfig, OptionChanges, TunnelConfig, source::Options,
     },
-    net::{relay::RelayLimits, scope::Prefix, server_name::ServerName, transport::TransportSet},
+    net::{
+        discovery::dht_query::DhtNetwork, relay::RelayLimits, scope::Prefix, server_name::ServerName,
+        transport::TransportSet,
+    },
 };
 
 /// A node's configuration.

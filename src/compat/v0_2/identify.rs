@@ -16,8 +16,8 @@ use libp2p::{
 use crate::{
     base::{features, limits},
     net::{
-        connections::browsers::BrowserAddresses, is_for_browsers, own_addresses::OwnAddresses,
-        protocols::preferred::Preferred,
+        connections::browsers::BrowserAddresses, own_addresses::OwnAddresses,
+        protocols::preferred::Preferred, scope::is_for_browsers,
     },
 };
 

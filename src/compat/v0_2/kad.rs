@@ -23,12 +23,9 @@ use libp2p::{
 
 use crate::{
     base::{flat::FlatMap, limits, rate_limit::Bucket},
-    engine::{
-        rendezvous::{DhtQuery, RoomKey},
-        settings::DhtNetwork,
-    },
     net::{
         discovery::{
+            dht_query::{DhtNetwork, DhtQuery, RoomKey},
             hearsay::Hearsay,
             kademlia::{self, BackedOff, DIALS, PACE, records::Records},
         },

@@ -24,13 +24,13 @@ use crate::{
         },
     },
     net::{
-        Introduction,
         connections::{
             access::AccessLists,
             address_book::{Book, store::Store},
             pruning::{self, Link, PruneVerdict},
             table::ConnectionTable,
         },
+        introduction::Introduction,
         nat::{
             Action, Traversal, View,
             autonat::AutoNat,

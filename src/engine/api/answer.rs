@@ -5,8 +5,8 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use super::{
-    Diagnosis, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI, body::Body, contacts::Holder, feed, mail::Direct,
-    mainline::MainlineStatus, transfers::Transfer,
+    Diagnosis, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI, body::Body, contacts::Holder, mail::Direct,
+    mainline::MainlineStatus, transfers::Transfer, walk::Walk,
 };
 use crate::{
     base::{
@@ -44,7 +44,7 @@ pub(crate) enum Answer {
     /// To [`Command::Follow`]: the cursor from which the events go on.
     Following(Room, Cursor),
     /// To [`Command::Retained`]: the oldest first, and how far the walk has come.
-    Retained(Vec<Message>, Box<feed::Walk>),
+    Retained(Vec<Message>, Box<Walk>),
     /// To the same without a walk: the hashes of the subjects, in ascending order.
     Subjects(Vec<u64>),
     /// To [`Command::WhoAmI`].

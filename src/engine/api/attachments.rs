@@ -10,23 +10,16 @@ use std::{
 use futures::future::BoxFuture;
 use smol::future;
 
-use super::{Answer, Body, Command, Earlier, FileCommand, Handle, Refusal, TransferState, UploadDetails};
+use super::{
+    Answer, Body, Command, Earlier, FileCommand, Handle, Refusal, TransferState, UploadDetails,
+    command::Chore,
+};
 use crate::base::{
     features,
     files::{self, archive, durable, name, os_text},
     limits,
     model::{Data, Message, Room, large::ATTACHMENT},
 };
-
-#[derive(Clone, Debug)]
-pub(crate) enum Chore {
-    /// Send a file as an attachment.
-    Attach { room: Option<Room>, path: String },
-    /// Write the latest attachment that has this name or [`Message::handle`], or any if that is empty, to a directory.
-    Save { room: Option<Room>, name: String, dir: String },
-    /// Return bytes of a file that this node has received.
-    Download { transfer: u64, offset: u64 },
-}
 
 impl Message {
     /// What tells an attachment from others of its name.

@@ -1,35 +1,10 @@
 //! The reader of the MQTT server. It follows its room envelope by envelope, and the node does not end before it.
 
-use std::time::Duration;
-
-use super::event_bus::{EventBus, EventReader, Queue};
-use crate::base::{
-    features,
-    model::{Message, Room, cursor::Position},
+use super::{
+    event_bus::{EventBus, EventReader},
+    queue::Hold,
 };
-
-/// A message whose values are not unpacked.
-#[derive(Clone, Debug)]
-pub(crate) struct WholeEnvelope {
-    pub(crate) message: Message,
-    /// Behind its last value. `None`: it comes too late for its turn.
-    pub(crate) position: Option<Position>,
-    /// For how long it has been on its way, whatever the author's clock shows.
-    pub(crate) age: Duration,
-    /// It is from before this node joined the room, or from long ago.
-    pub(crate) is_earlier: bool,
-}
-
-/// Whether the node waits for a reader before it ends.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Hold {
-    #[default]
-    None,
-    /// It will.
-    Wanted,
-    /// It does.
-    Waiting,
-}
+use crate::base::model::Room;
 
 impl EventBus {
     /// The node is to end. Returns whether it has to wait for a reader, which then stops it again.
@@ -70,12 +45,5 @@ impl EventReader {
 
     pub(crate) fn release(&self) {
         self.0.lock().queue.hold = Hold::None;
-    }
-}
-
-impl Queue {
-    /// The compiler sees where there is none.
-    pub(super) fn is_broker(&self) -> bool {
-        features::MQTT.is_built && self.is_broker
     }
 }

@@ -6,16 +6,15 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::{
     Answer,
-    attachments::Chore,
     body::BodyCommand,
     contacts::ContactCommand,
-    feed,
     mail::MailCommand,
     paging::Paging,
     pairing::PairWish,
     part::Part,
     transfers::{FileCommand, UploadDetails},
     tunnels::{Calls, Failure, OpenChannel, TunnelCommand},
+    walk::Walk,
 };
 use crate::{
     base::model::{Content, Data, Invitation, Nick, Pattern, PeerName, Role, Room, cursor::Cursor},
@@ -140,7 +139,7 @@ pub(crate) enum Command {
     /// `is_joined`: in JSON, the lines of an envelope may be one event.
     Follow { room: Option<Room>, start: Start, has_last: bool, is_joined: bool },
     /// Return the next retained values and deletions of a walk, or without one the subjects of all.
-    Retained(Room, Option<Box<feed::Walk>>),
+    Retained(Room, Option<Box<Walk>>),
     /// Wait until the neighbours in a room have the latest `lines` that this node has sent there.
     Confirm { room: Option<Room>, lines: u32 },
     /// Return the node's peer ID, nickname, addresses and rooms.
@@ -235,6 +234,16 @@ pub(crate) enum Start {
     Since(u64),
     /// Where it ended.
     Cursor(Cursor),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Chore {
+    /// Send a file as an attachment.
+    Attach { room: Option<Room>, path: String },
+    /// Write the latest attachment that has this name or [`Message::handle`], or any if that is empty, to a directory.
+    Save { room: Option<Room>, name: String, dir: String },
+    /// Return bytes of a file that this node has received.
+    Download { transfer: u64, offset: u64 },
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! What a node tells its clients by itself.
 
+use std::time::Duration;
+
 use libp2p::{Multiaddr, PeerId};
 
-use super::{WhoAmI, broker::WholeEnvelope, mail::MailEvent, pairing::PairOutcome, transfers::Transfer};
+use super::{WhoAmI, mail::MailEvent, pairing::PairOutcome, transfers::Transfer};
 use crate::{
     base::model::{Message, Nick, Room, cursor::Position},
     net::nat::report::{NatSummary, Reachability},
@@ -70,4 +72,16 @@ pub(crate) enum Event {
     Problem(String),
     /// The node has ended. This is the last event.
     Stopped,
+}
+
+/// A message whose values are not unpacked.
+#[derive(Clone, Debug)]
+pub(crate) struct WholeEnvelope {
+    pub(crate) message: Message,
+    /// Behind its last value. `None`: it comes too late for its turn.
+    pub(crate) position: Option<Position>,
+    /// For how long it has been on its way, whatever the author's clock shows.
+    pub(crate) age: Duration,
+    /// It is from before this node joined the room, or from long ago.
+    pub(crate) is_earlier: bool,
 }

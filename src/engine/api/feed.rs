@@ -6,29 +6,16 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Event, WholeEnvelope, event_bus::Queue};
+use super::{
+    Event, WholeEnvelope,
+    queue::Queue,
+    walk::{Bookmark, END, Walk},
+};
 use crate::base::model::{
-    Message, MessageId, Room, Timestamp,
+    Message, Room, Timestamp,
     cursor::{Author, Cursor, Position, author_of},
     post::{Origin, Post, Turn},
 };
-
-/// Where to read on in a history: behind the entry with this time and ID.
-pub(crate) type Bookmark = (Timestamp, MessageId);
-
-/// Behind all entries.
-const END: Bookmark = (Timestamp::END, [u8::MAX; _]);
-
-/// A reader's way through the retained values of a room, in passes. The first pass has all that the history had when it began,
-/// and each later one those that have come since. The numbers are serials of the history.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Walk {
-    /// `None`: between passes.
-    pub(crate) bookmark: Option<Bookmark>,
-    /// Where the previous pass began. `None`: there was none.
-    pub(crate) from: Option<u32>,
-    pub(crate) until: u32,
-}
 
 pub(crate) struct Feed {
     pub(crate) room: Room,
@@ -67,31 +54,6 @@ pub(crate) struct Delivery<'a> {
     /// The same by the clock of the post's author.
     pub(crate) author_now: Timestamp,
     pub(crate) event: Option<Arc<Event>>,
-}
-
-impl Walk {
-    /// Begins a pass, unless one is under way. Returns where to read on.
-    pub(crate) fn begin(&mut self, serial: u32) -> Bookmark {
-        if self.bookmark.is_none() {
-            self.until = serial;
-        }
-        *self.bookmark.get_or_insert_default()
-    }
-
-    /// Whether the value of a serial is for this pass, if the next one gets the serial `next`.
-    pub(crate) fn has(&self, serial: u32, next: u32) -> bool {
-        !is_among(serial, self.until, next) && !self.had(serial, next)
-    }
-
-    /// Whether it was for an earlier pass.
-    pub(crate) fn had(&self, serial: u32, next: u32) -> bool {
-        self.from.is_some_and(|from| !is_among(serial, from, next))
-    }
-}
-
-/// Serials wrap around.
-fn is_among(serial: u32, from: u32, until: u32) -> bool {
-    serial.wrapping_sub(from) < until.wrapping_sub(from)
 }
 
 impl Feed {
@@ -364,4 +326,15 @@ fn each_line(post: &Post, visit: &mut dyn FnMut(&Message, Position)) {
         // A batch without a valid value is shown whole.
         visit(line, end_of(post, if line.content.batch().is_some() { post.lines } else { count }));
     });
+}
+
+impl Queue {
+    pub(super) fn push_post(&mut self, delivery: &mut Delivery<'_>) {
+        let post = &delivery.turn.post;
+        let Some(message) = post.message.as_ref().filter(|_| self.wants(post)) else { return };
+        if !self.has_batches && message.content.batch().is_some() {
+            return message.unpack(&mut |line| self.push(&Arc::new(event_of(line, post.origin))));
+        }
+        self.push(delivery.event.get_or_insert_with(|| Arc::new(event_of(message, post.origin))));
+    }
 }

@@ -7,6 +7,7 @@ use libp2p::{Multiaddr, PeerId};
 use crate::{
     base::model::{Nick, Room},
     net::{
+        connections::table::{ConnectedPeer, ConnectionTable},
         named_hosts::NamedHost,
         nat::{report::Reachability, uplink_report::UplinkInfo},
     },
@@ -120,4 +121,22 @@ pub struct Stats {
     pub circuits: u32,
     /// The time since the start.
     pub uptime: Duration,
+}
+
+impl ConnectionTable {
+    /// All connected peers, for faces. `nick`: the nickname that a peer uses.
+    pub fn infos(&self, nick: impl Fn(&PeerId) -> Option<Nick>) -> Vec<PeerInfo> {
+        let info = |(peer, entry): (&PeerId, &ConnectedPeer)| PeerInfo {
+            peer: *peer,
+            nick: nick(peer),
+            addrs: entry.addresses().cloned().collect(),
+            inbound: entry.inbound,
+            is_relayed: entry.is_relayed(),
+            rtt: entry.rtt,
+            agent: entry.agent.clone(),
+        };
+        let mut infos: Vec<_> = self.peers.iter().map(info).collect();
+        infos.sort_by_key(|info| info.peer);
+        infos
+    }
 }

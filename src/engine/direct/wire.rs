@@ -22,7 +22,7 @@ use crate::{
         envelope::{self, Body, Envelope},
         private::sealed,
     },
-    net::peer_of,
+    net::scope::peer_of,
 };
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/mail/1.0.0");

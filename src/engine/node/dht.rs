@@ -12,17 +12,17 @@ use smol::future;
 use super::{Node, behaviour::Behaviour};
 use crate::{
     base::{limits, model::Room, timeout::io_timeout},
-    engine::{
-        rendezvous::{DhtQuery, Rendezvous, RoomKey},
-        settings::{Config, DhtNetwork},
-    },
+    engine::{rendezvous::Rendezvous, settings::Config},
     net::{
-        Introduction,
         connections::address_book::Book,
-        discovery::kademlia::{
-            self, Contact, Kademlia, Network, Refusal, Ticket,
-            wire::{self, Message, Wanted},
+        discovery::{
+            dht_query::{DhtNetwork, DhtQuery, RoomKey},
+            kademlia::{
+                self, Contact, Kademlia, Network, Refusal, Ticket,
+                wire::{self, Message, Wanted},
+            },
         },
+        introduction::Introduction,
         protocols::{Caller, Protocol, StreamEvent, Streams},
         scope::{self, Networks},
     },

@@ -26,12 +26,12 @@ use crate::{
         settings::Grantee,
     },
     net::{
-        Introduction,
         connections::{
             dial_error,
             table::AGENT,
             upkeep::{self, News},
         },
+        introduction::Introduction,
         nat::{
             self, Traversal, View,
             report::{NatInfo, Reachability},

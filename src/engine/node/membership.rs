@@ -15,7 +15,7 @@ use crate::{
         rooms::Stored,
         settings::Config,
     },
-    net::{peer_of, scope::is_circuit},
+    net::scope::{is_circuit, peer_of},
 };
 
 /// What to add if a room of the configuration cannot be joined. Only the broker's has to be private.

@@ -5,7 +5,7 @@ use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 use super::Node;
 use crate::{
     base::features,
-    net::{Introduction, connections::table::AGENT, relay::attestation, scope},
+    net::{connections::table::AGENT, introduction::Introduction, relay::attestation, scope},
 };
 
 const IS_BUILT: bool = features::RELAY_SERVER.is_built && features::PRIVATE.is_built;

@@ -2,21 +2,19 @@
 
 use crate::{
     engine::{
+        peering::Settings,
         rooms,
         settings::{Config, IdentitySource},
     },
-    net::{
-        connections::{self, access::AccessLists},
-        nat,
-    },
+    net::{connections::access::AccessLists, nat},
 };
 
 pub(crate) fn access(config: &Config) -> AccessLists {
     AccessLists::from_lists(&config.allow, &config.deny, &config.bootstrap, &config.relays)
 }
 
-pub(crate) fn connections(config: &Config) -> connections::Settings<'_> {
-    connections::Settings {
+pub(crate) fn connections(config: &Config) -> Settings<'_> {
+    Settings {
         access: access(config),
         lan: &config.lan,
         is_static: config.no_discovery,

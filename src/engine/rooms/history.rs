@@ -8,6 +8,7 @@ pub(crate) mod log;
 mod pass;
 pub(crate) mod schedule;
 pub(crate) mod service;
+pub(super) mod sweep;
 pub(crate) mod sync;
 pub(crate) mod window;
 

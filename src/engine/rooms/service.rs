@@ -39,8 +39,13 @@ use smol::future;
 
 pub(crate) use self::confidential::Stored;
 use self::{
-    acknowledging::Handover, joined::JoinedRooms, lagging::Confirmation, moderation::Moderation,
-    outlet::Outlet, privacy::Privacy, publisher::Publisher, remembering::Memory,
+    acknowledging::{Confirmation, Handover},
+    joined::JoinedRooms,
+    moderation::Moderation,
+    outlet::Outlet,
+    privacy::Privacy,
+    publisher::Publisher,
+    remembering::Memory,
 };
 use super::{
     Settings,

@@ -7,7 +7,11 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use super::{ConfigError, at_most};
 use crate::{
     base::{features, limits, model::spelling},
-    net::{address::Host, is_for_browsers, scope, transport::TransportSet},
+    net::{
+        address::Host,
+        scope::{self, is_for_browsers},
+        transport::TransportSet,
+    },
 };
 
 pub(crate) fn addresses(

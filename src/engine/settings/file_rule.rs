@@ -1,10 +1,7 @@
 //! Which peers may send files, how large, and where to.
 
 use super::{ConfigError, Grantee, at_most, grantee::rule_parts};
-use crate::base::{
-    features, limits,
-    model::spelling::{self, expanded},
-};
+use crate::base::{features, files::expanded, limits, model::spelling};
 
 /// Written as `[SIZE from] GRANTEE [to DIR]`.
 #[derive(Clone, Debug, PartialEq, Eq)]

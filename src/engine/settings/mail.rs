@@ -5,7 +5,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::{ConfigError, access::peers, addresses::addresses, at_most, dialable};
 use crate::{
     base::{features, limits},
-    net::peer_of,
+    net::scope::peer_of,
 };
 
 /// How a node handles messages to one peer.

@@ -4,7 +4,7 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use crate::{
     base::{features, flat::FlatSet},
-    net::peer_of,
+    net::scope::peer_of,
 };
 
 /// The lists of the operator. Without any, every peer may connect.

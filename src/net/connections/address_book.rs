@@ -470,7 +470,7 @@ fn quota(source: Source) -> Option<usize> {
 
 /// The address without `/p2p/PEER` at its end.
 fn without_peer(mut addr: Multiaddr, peer: PeerId) -> Multiaddr {
-    if crate::net::peer_of(&addr) == Some(peer) {
+    if scope::peer_of(&addr) == Some(peer) {
         addr.pop();
     }
     addr
@@ -483,5 +483,5 @@ fn is_storable(addr: &Multiaddr) -> bool {
 
 /// Whether an address without its peer ID names no other peer.
 fn names_no_other_peer(addr: &Multiaddr) -> bool {
-    crate::net::peer_of(addr).is_none()
+    scope::peer_of(addr).is_none()
 }

@@ -11,7 +11,7 @@ use crate::{
     },
     net::{
         named_hosts::{Health, HostError, HostKind, NamedHost},
-        peer_of,
+        scope::peer_of,
     },
 };
 

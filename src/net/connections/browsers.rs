@@ -13,9 +13,8 @@ use libp2p::{
 use crate::{
     base::{features, limits},
     net::{
-        is_browser_suffix, is_for_browsers,
         own_addresses::OwnAddresses,
-        scope::{self, Networks},
+        scope::{self, Networks, is_browser_suffix, is_for_browsers},
     },
 };
 

@@ -12,9 +12,12 @@ use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 
 use super::pruning::{Link, PeerValue};
 use crate::{
-    base::{features, flat::FlatSet, limits, model::Nick},
-    engine::api::PeerInfo,
-    net::{CircuitLimit, address::Host, is_for_browsers, scope},
+    base::{features, flat::FlatSet, limits},
+    net::{
+        CircuitLimit,
+        address::Host,
+        scope::{self, is_for_browsers},
+    },
 };
 
 /// The prefix of a warren's agent version.
@@ -127,22 +130,6 @@ impl ConnectionTable {
     /// All connections, by peer: whether the peer dialled the first one, and their addresses.
     pub fn connections(&self) -> impl Iterator<Item = (bool, impl Iterator<Item = &Multiaddr>)> {
         self.peers.values().map(|link| (link.inbound, link.addresses()))
-    }
-
-    /// All connected peers, for faces. `nick`: the nickname that a peer uses.
-    pub fn infos(&self, nick: impl Fn(&PeerId) -> Option<Nick>) -> Vec<PeerInfo> {
-        let info = |(peer, entry): (&PeerId, &ConnectedPeer)| PeerInfo {
-            peer: *peer,
-            nick: nick(peer),
-            addrs: entry.addresses().cloned().collect(),
-            inbound: entry.inbound,
-            is_relayed: entry.is_relayed(),
-            rtt: entry.rtt,
-            agent: entry.agent.clone(),
-        };
-        let mut infos: Vec<_> = self.peers.iter().map(info).collect();
-        infos.sort_by_key(|info| info.peer);
-        infos
     }
 
     /// Whether a peer has identified itself over a connection.

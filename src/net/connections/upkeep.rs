@@ -38,8 +38,11 @@ use super::browsers::BrowserAddresses;
 use crate::{
     base::{features, limits, mutex::Mutex},
     net::{
-        Introduction, is_for_browsers, own_addresses::OwnAddresses, protocols::preferred::Preferred,
-        scope::Networks, transport::handshakes::Handshakes,
+        introduction::Introduction,
+        own_addresses::OwnAddresses,
+        protocols::preferred::Preferred,
+        scope::{Networks, is_for_browsers},
+        transport::handshakes::Handshakes,
     },
 };
 

@@ -33,16 +33,15 @@ use self::{
     wire::Message,
 };
 pub(crate) use self::{addresses::Contact, backed_off::BackedOff};
-use super::hearsay::Hearsay;
+use super::{
+    dht_query::{DhtNetwork, DhtQuery, RoomKey},
+    hearsay::Hearsay,
+};
 use crate::{
     base::{
         flat::FlatMap,
         limits,
         rate_limit::{Bucket, Rate},
-    },
-    engine::{
-        rendezvous::{DhtQuery, RoomKey},
-        settings::DhtNetwork,
     },
     net::{
         protocols::Caller,

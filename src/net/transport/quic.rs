@@ -31,12 +31,11 @@
 //! # });
 //! ```
 
-mod carrier;
 mod config;
 mod congestion;
+mod connecting;
 mod connection;
 mod core;
-mod demux;
 mod dial;
 mod driver;
 mod endpoint;
@@ -73,18 +72,18 @@ use libp2p::{
     multiaddr::Protocol,
 };
 
-pub(crate) use self::carrier::{Carrier, Carriers, Route};
+pub(crate) use self::endpoint::carrier::{Carrier, Carriers, Route};
 use self::{
     config::Setup,
-    demux::Sockets,
     dial::DialSocket,
-    endpoint::{Endpoint, Lease},
+    endpoint::{Endpoint, Lease, demux::Sockets},
     socket::Socket,
 };
 pub use self::{
-    connection::{Connecting, Connection},
-    demux::{DatagramKind, Datagrams, PUNCH_MAGIC},
+    connecting::Connecting,
+    connection::Connection,
     driver::Driver,
+    endpoint::demux::{DatagramKind, Datagrams, PUNCH_MAGIC},
     error::Error,
     side::SideSocket,
     socket::Datagram,

@@ -1,16 +1,14 @@
 //! The commands behind a slash, as the terminal and the node's page take them.
 
-use super::{Asked, Order, Row, TABLE};
-use crate::app::{
-    cli::{Spec, Times},
-    frontend::{
-        display::View,
-        json::{BadLine, Object, quote},
-    },
+use super::{
+    Asked, Order, Row, TABLE,
+    table::offered,
+    usage::{first_word, operands, usage},
 };
-
-/// Columns of a command with its operands in the help.
-const COLUMNS: usize = 17;
+use crate::app::{
+    cli::Times,
+    frontend::json::{BadLine, Object, quote},
+};
 
 /// Parses what follows the slash. `room`: the one that typed lines go to.
 pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<Order, BadLine> {
@@ -56,35 +54,4 @@ pub(in crate::app::frontend) fn names() -> Vec<String> {
         format!("/{}{}", first_word(row.chat).0, if needs_more { " " } else { "" })
     };
     offered().map(name).collect()
-}
-
-/// The lines of `/help`.
-pub(super) fn help(_: &View<'_>) -> Vec<String> {
-    let line = |usage: &str, brief: &str| format!("{usage:<0$} {brief}", COLUMNS - 1);
-    let mut lines: Vec<String> = offered().map(|row| line(&usage(row, false), row.brief)).collect();
-    lines.push(line("//text", "send text that begins with /"));
-    lines
-}
-
-fn offered() -> impl Iterator<Item = &'static Row> {
-    TABLE.iter().filter(|row| !row.chat.is_empty() && row.missing.is_none())
-}
-
-fn operands(row: &Row) -> impl Iterator<Item = &'static Spec> + use<> {
-    row.arguments.iter().filter(|argument| argument.is_operand)
-}
-
-/// As `/msg PEER TEXT`. `needs_room`: there is no current room.
-fn usage(row: &Row, needs_room: bool) -> String {
-    let mut usage = format!("/{}", first_word(row.chat).0);
-    for operand in operands(row) {
-        let is_optional = operand.times == Times::Optional || row.is_room_implied && !needs_room;
-        let (before, after) = if is_optional { (" [", "]") } else { (" ", "") };
-        usage = usage + before + &operand.field.to_ascii_uppercase() + after;
-    }
-    usage
-}
-
-fn first_word(text: &str) -> (&str, &str) {
-    text.split_once(char::is_whitespace).unwrap_or((text, ""))
 }

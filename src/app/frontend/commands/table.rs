@@ -2,14 +2,14 @@
 //! arguments, how these become a [`Command`], and the words for its answer.
 
 use super::{
-    chat,
     row::{Row, command, operand, option, switch, variant_of},
+    usage::usage,
 };
 use crate::{
     app::{
         cli::{Spec, Times},
         frontend::{
-            display,
+            display::{self, View},
             json::{BadLine, Fields, Reading},
         },
     },
@@ -328,7 +328,7 @@ pub(super) static TABLE: &[Row] = &[
         ),
     // It asks the node for something harmless, so that its answer takes the way of all others.
     variant_of("whoami", |_| Ok(Command::WhoAmI))
-        .lists(chat::help)
+        .lists(help)
         .chat("help h ?", "show this list")
         .tells("commands:\n  {@lines}"),
     command("quit", |_| Ok(Command::Quit))
@@ -344,4 +344,19 @@ fn send_file(fields: &Fields) -> Result<Command, BadLine> {
 
 fn file(command: FileCommand) -> Result<Command, BadLine> {
     Ok(Command::File(command, UploadDetails::default()))
+}
+
+/// Columns of a command with its operands in the help.
+const COLUMNS: usize = 17;
+
+/// The lines of `/help`.
+pub(super) fn help(_: &View<'_>) -> Vec<String> {
+    let line = |usage: &str, brief: &str| format!("{usage:<0$} {brief}", COLUMNS - 1);
+    let mut lines: Vec<String> = offered().map(|row| line(&usage(row, false), row.brief)).collect();
+    lines.push(line("//text", "send text that begins with /"));
+    lines
+}
+
+pub(super) fn offered() -> impl Iterator<Item = &'static Row> {
+    TABLE.iter().filter(|row| !row.chat.is_empty() && row.missing.is_none())
 }

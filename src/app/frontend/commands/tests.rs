@@ -106,7 +106,7 @@ fn a_program_passes_a_typed_command_on() {
 fn the_help_has_each_command_that_tab_completes() {
     for is_terminal in [false, true] {
         let view = View { asked: &JsonValue::Null, answer: &JsonValue::Null, is_terminal, is_private: None };
-        let help = chat::help(&view).join("\n");
+        let help = table::help(&view).join("\n");
         assert!(chat::names().iter().all(|name| help.contains(name.as_str())), "{help}");
         assert!(help.contains("/leave [ROOM] "), "{help}");
     }

@@ -21,8 +21,9 @@ use socket2::Socket;
 use super::{
     CtlError, address,
     client::ControlClient,
-    connect, contacts, is_nobody_there, print_progress,
-    pubsub::{OwnNode, Start, open},
+    connect, contacts, is_nobody_there,
+    own_node::{OwnNode, Start, open},
+    print_progress,
 };
 use crate::{
     app::{

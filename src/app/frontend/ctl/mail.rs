@@ -3,7 +3,7 @@
 use std::{fs::File, os::fd::AsFd, time::Instant};
 
 use super::{
-    CtlError, RefusedCommand, client::ReceivedLine, fleet::Need, orders::Job, print_json, print_progress,
+    CtlError, RefusedCommand, client::ReceivedLine, fleet::Need, job::Job, print_json, print_progress,
     pubsub::seconds,
 };
 use crate::{

@@ -9,17 +9,18 @@ use super::{
     contacts,
     fleet::{Addressee, Need, StartUsers},
     input::InputLines,
-    is_terminal, mail, mainline, print, print_json, transfers, unless_closed,
+    is_terminal,
+    job::Job,
+    mail, mainline, print, print_json, transfers, unless_closed,
 };
 use crate::{
     app::{
         cli::{Ctl, Values},
         frontend::{
-            commands::{self, Asked, Order, Row},
+            commands::{self, Order},
             display,
-            json::{self, BadLine, Object, Reading},
+            json::{self, Object, Reading},
             mainline::TO_JOIN,
-            text::one_line,
         },
     },
     base::{
@@ -30,14 +31,6 @@ use crate::{
     },
     engine::api::Command,
 };
-
-/// A command line of `warren ctl`.
-pub(super) struct Job<'a> {
-    row: &'static Row,
-    values: &'a Values,
-    pub(super) node: Addressee,
-    pub(super) is_json: bool,
-}
 
 /// Runs the command of this name.
 pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers) -> Result<(), CtlError> {
@@ -127,32 +120,6 @@ fn offer_mainline(client: &mut ControlClient, is_json: bool) -> Result<(), CtlEr
     Ok(())
 }
 
-impl Job<'_> {
-    /// What was given for an argument.
-    pub(super) fn words(&self, name: &str) -> Vec<&str> {
-        self.row.words(self.values, name)
-    }
-
-    pub(super) fn has(&self, name: &str) -> bool {
-        !self.words(name).is_empty()
-    }
-
-    /// The arguments as the command of this `cmd`: checked, and in JSON.
-    fn order(&self, name: &str) -> Result<(Order, Object), CtlError> {
-        let call = self.row.call(name, self.values).map_err(usage)?;
-        let order = commands::named(name).and_then(|row| Asked::new(row, &call).order());
-        Ok((order.map_err(usage)?, call))
-    }
-
-    fn show(&self, asked: &Asked, answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
-        if self.is_json {
-            return print_json(answer);
-        }
-        // With --peer, another machine has written it.
-        asked.in_shell(&answer?.value, is_terminal()).split('\n').try_for_each(|line| print(&one_line(line)))
-    }
-}
-
 /// Refuses a join after which the node knows that the room does not admit it. A warning about the room also comes behind the
 /// answer to the join, and before this one.
 fn check_open(client: &mut ControlClient, joined: ReceivedLine) -> Result<ReceivedLine, CtlError> {
@@ -164,10 +131,6 @@ fn check_open(client: &mut ControlClient, joined: ReceivedLine) -> Result<Receiv
     let Some(why) = closed.map(|fault| fault.text("message")) else { return Ok(joined) };
     let line = Some(json::error(Some("join"), Some(&id), "closed", why));
     Err(CtlError::Refused(RefusedCommand { why: why.into(), line }))
-}
-
-fn usage(bad: BadLine) -> CtlError {
-    CtlError::Usage(bad.message)
 }
 
 /// One process and one connection for what a page shows every few seconds.

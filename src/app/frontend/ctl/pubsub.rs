@@ -4,7 +4,6 @@ use std::{
     collections::VecDeque,
     fs::File,
     io::{ErrorKind, Read as _},
-    os::unix::net::UnixStream,
     time::{Duration, Instant},
 };
 
@@ -12,8 +11,11 @@ use libp2p::Multiaddr;
 use tinyjson::JsonValue;
 
 use super::{
-    CtlError, InputLines, address, client::ControlClient, existing_sockets, input, large, print_json,
-    room_guard,
+    CtlError, InputLines, address,
+    client::ControlClient,
+    input, large,
+    own_node::{OwnNode, Start},
+    print_json, room_guard,
 };
 use crate::{
     app::{
@@ -29,19 +31,6 @@ use crate::{
     },
     engine::rooms::series,
 };
-
-/// The node that a command needs if none runs.
-#[derive(Debug)]
-pub struct OwnNode {
-    pub bootstrap: Vec<Multiaddr>,
-    /// Its key file; otherwise it has a temporary key.
-    pub identity: Option<String>,
-    /// It has the key in the user's state directory instead.
-    pub is_user: bool,
-}
-
-/// Starts a node, and returns the client's end of a control connection with it.
-pub(super) type Start<'a> = &'a dyn Fn(OwnNode) -> Result<UnixStream, String>;
 
 /// Sends the given text, or each line of standard input.
 ///
@@ -379,32 +368,6 @@ fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, C
 /// The given peers, and those of an invitation.
 pub(super) fn peers(words: Vec<String>, addrs: Vec<Multiaddr>) -> Result<Vec<Multiaddr>, CtlError> {
     words.into_iter().map(address).chain(addrs.into_iter().map(Ok)).collect()
-}
-
-/// A connection with the node that runs, or else with one of this process, and whether it is that.
-pub(super) fn open(
-    control: Option<String>,
-    own: OwnNode,
-    start: Start<'_>,
-) -> Result<(ControlClient, bool), CtlError> {
-    if own.identity.is_none() {
-        let is_named = control.is_some();
-        for path in existing_sockets(control)? {
-            match ControlClient::connect(path) {
-                Ok(mut client) => {
-                    for peer in &own.bootstrap {
-                        client.ask(&Object::command("connect").show("addr", peer))?;
-                    }
-                    return Ok((client, false));
-                }
-                Err(e) if is_named => return Err(e),
-                // A dead node left it.
-                Err(_) => {}
-            }
-        }
-    }
-    let stream = start(own).map_err(CtlError::Start)?;
-    Ok((ControlClient::new(stream), true))
 }
 
 pub(super) fn seconds(option: &'static str, value: Option<&str>) -> Result<Option<Duration>, CtlError> {

@@ -28,8 +28,9 @@ use rustix::{
 use super::{
     CtlError, connect,
     forward::{find_again, node},
+    own_node::Start,
     print_progress,
-    pubsub::{Start, number},
+    pubsub::number,
 };
 use crate::{
     app::{

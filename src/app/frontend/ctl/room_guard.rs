@@ -13,7 +13,7 @@ use super::{
     CtlError,
     client::ControlClient,
     existing_sockets,
-    pubsub::{self, OwnNode, Start},
+    own_node::{self, OwnNode, Start},
 };
 use crate::{
     app::{
@@ -21,9 +21,9 @@ use crate::{
         frontend::json::{Object, Reading},
     },
     base::{
-        files::os_text,
+        files::{expanded, os_text},
         limits,
-        model::{Invitation, Room, spelling::expanded},
+        model::{Invitation, Room},
         store, text_input,
     },
     engine::{
@@ -47,7 +47,7 @@ struct Findings<'a> {
     doubt: Option<String>,
 }
 
-/// As [`pubsub::open`], for a client of this room. `is_public`: an invitation with an address says that the room is public.
+/// As [`open`](crate::app::frontend::ctl::own_node::open), for a client of this room. `is_public`: an invitation with an address says that the room is public.
 pub(super) fn open(
     room: &Room,
     is_public: bool,
@@ -56,7 +56,7 @@ pub(super) fn open(
     start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
     if is_public {
-        return pubsub::open(control, own, start);
+        return own_node::open(control, own, start);
     }
     let mut findings = Findings { room, private: None, doubt: None };
     // A socket that the user has named means that node, and no other.
@@ -72,8 +72,8 @@ pub(super) fn open(
         None if control.is_none() => findings.search()?,
         _ => {}
     }
-    let Some(refusal) = findings.refusal() else { return pubsub::open(control, own, start) };
-    let mut client = match pubsub::open(control, own, &|_| Err(String::new())) {
+    let Some(refusal) = findings.refusal() else { return own_node::open(control, own, start) };
+    let mut client = match own_node::open(control, own, &|_| Err(String::new())) {
         Err(CtlError::Start(_)) => return Err(refusal),
         opened => opened?.0,
     };

@@ -14,7 +14,8 @@ use super::{
     cursor_file::CursorFile,
     escape,
     large::{Backlog, Fetched},
-    pubsub::{self, OwnNode, Target},
+    own_node::{self, OwnNode},
+    pubsub::{self, Target},
 };
 use crate::{
     app::{
@@ -39,7 +40,7 @@ use crate::{
 ///
 /// # Errors
 /// Fewer messages than asked for came in time, the cursor file cannot be used, or the node has ended.
-pub(crate) fn print_room(args: Subscribe, start_node: pubsub::Start<'_>) -> Result<(), CtlError> {
+pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, mut addrs } = pubsub::target(args.room, args.words)?;
     let is_public = !addrs.is_empty();
     let visit = pubsub::visit(&room, &mut addrs);

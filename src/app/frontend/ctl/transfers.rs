@@ -16,7 +16,7 @@ use super::{
     CtlError,
     client::{ControlClient, ReceivedLine},
     fleet::Need,
-    orders::Job,
+    job::Job,
     print_progress,
 };
 use crate::{

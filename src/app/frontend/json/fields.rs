@@ -10,7 +10,7 @@ use super::{
 use crate::{
     app::cli::path,
     base::{
-        base64, limits,
+        base64, files, limits,
         model::{
             Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject,
             spelling,
@@ -87,7 +87,7 @@ impl Fields {
         if !self.is_typed {
             return Ok(path::path(path));
         }
-        Ok(spelling::expanded(&self.unquoted(path)))
+        Ok(files::expanded(&self.unquoted(path)))
     }
 
     /// The name of a file. A terminal quotes one that is dropped on it, or puts a backslash before its blanks.

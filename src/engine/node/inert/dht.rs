@@ -8,7 +8,7 @@ use super::{Node, behaviour::Behaviour};
 use crate::{
     base::model::Room,
     engine::settings::Config,
-    net::{Introduction, protocols::Streams, scope::Networks},
+    net::{introduction::Introduction, protocols::Streams, scope::Networks},
 };
 
 pub(super) struct Dht;

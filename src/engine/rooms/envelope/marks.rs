@@ -11,7 +11,7 @@ use libp2p::{
 use super::{Content, Unverified, VERSION, addresses};
 use crate::{
     base::model::{Nick, Room, Timestamp},
-    net::peer_of,
+    net::scope::peer_of,
 };
 
 /// The author is typing.

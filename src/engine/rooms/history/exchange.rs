@@ -8,7 +8,7 @@ use libp2p::PeerId;
 use super::{
     log::Remembered,
     pass::Pass,
-    schedule::Sweep,
+    sweep::Sweep,
     sync::{Hello, Initiator, Responder, Violation},
     window::Window,
 };

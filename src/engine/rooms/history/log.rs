@@ -29,7 +29,7 @@ use crate::{
             post::Origin,
         },
     },
-    engine::api::feed::Bookmark,
+    engine::api::walk::Bookmark,
 };
 
 /// A message of a room.

@@ -17,7 +17,8 @@ pub use super::{
 };
 use super::{
     exchange::{ask, read, respond},
-    schedule::{Schedule, Sweep},
+    schedule::Schedule,
+    sweep::Sweep,
     sync::Hello,
 };
 use crate::{

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::{Access, notice::Revision, stored::StoredRoom};
+use super::{Access, notice::Revision};
 use crate::base::model::{Role, Room, Secret, invitation::secret::RoomId};
 
 /// A private room under its local name.
@@ -109,4 +109,28 @@ impl Known {
             Entrance::Closed(lock) => &lock.refused,
         }
     }
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct StoredRoom {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    #[prost(bytes = "vec", tag = "2")]
+    pub(super) notice: Vec<u8>,
+    #[prost(uint32, tag = "3")]
+    pub(super) role: u32,
+    #[prost(bytes = "vec", tag = "4")]
+    pub(super) seed: Vec<u8>,
+    /// Of a room that is closed: what may open it ...
+    #[prost(string, tag = "5")]
+    pub(super) secret: String,
+    /// ... and the notice that does not.
+    #[prost(uint32, tag = "6")]
+    pub(super) epoch: u32,
+    #[prost(fixed64, tag = "7")]
+    pub(super) time: u64,
+    #[prost(bytes = "vec", tag = "8")]
+    pub(super) sender: Vec<u8>,
+    #[prost(bool, tag = "9")]
+    pub(super) is_given_up: bool,
 }

@@ -4,7 +4,7 @@ use prost::Message as _;
 
 use super::{
     Access, Identity,
-    known::{Entrance, Known, Lock},
+    known::{Entrance, Known, Lock, StoredRoom},
     notice::Revision,
 };
 use crate::base::{
@@ -25,30 +25,6 @@ pub(super) const FILE_BYTES: u64 = (limits::PRIVATE_ROOMS * (limits::NOTICE_BYTE
 struct Stored {
     #[prost(message, repeated, tag = "1")]
     rooms: Vec<StoredRoom>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct StoredRoom {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(bytes = "vec", tag = "2")]
-    notice: Vec<u8>,
-    #[prost(uint32, tag = "3")]
-    role: u32,
-    #[prost(bytes = "vec", tag = "4")]
-    seed: Vec<u8>,
-    /// Of a room that is closed: what may open it ...
-    #[prost(string, tag = "5")]
-    secret: String,
-    /// ... and the notice that does not.
-    #[prost(uint32, tag = "6")]
-    epoch: u32,
-    #[prost(fixed64, tag = "7")]
-    time: u64,
-    #[prost(bytes = "vec", tag = "8")]
-    sender: Vec<u8>,
-    #[prost(bool, tag = "9")]
-    is_given_up: bool,
 }
 
 /// The rooms in a file, and whether all of it was understood. Of a damaged one, the rooms before the damage are left, and

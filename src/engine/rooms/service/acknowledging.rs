@@ -6,17 +6,18 @@
 
 use std::{io::ErrorKind, time::Instant};
 
+use async_channel::Sender;
 use libp2p::PeerId;
 
-use super::{Context, Rooms, joined::JoinedRoom, lagging::Confirmation};
+use super::{Context, Rooms, joined::JoinedRoom};
 use crate::{
     base::{
         limits,
         model::{Room, Timestamp, post::Post, spans::Span},
     },
     engine::{
-        api::{Refusal, reply},
-        rooms::history::{exchange::Ended, schedule::Sweep},
+        api::{Answer, Refusal, reply},
+        rooms::history::{exchange::Ended, sweep::Sweep},
     },
     net::gossip::Router,
 };
@@ -228,4 +229,13 @@ fn has_span(ended: &Ended, span: Span) -> bool {
         && !ended.has_pushed
         && ended.sweep.is_some_and(|sweep| !sweep.has_pushed);
     !has_gap && (has_passed || is_level)
+}
+
+/// A client that waits until the neighbours have its lines.
+pub(super) struct Confirmation {
+    pub(super) room: Room,
+    /// The number of the first of them.
+    first: u32,
+    pub(super) answer: Sender<Result<Answer, Refusal>>,
+    give_up: Instant,
 }

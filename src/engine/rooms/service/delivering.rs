@@ -16,7 +16,7 @@ use crate::{
     engine::{
         api::{Event, feed::Delivery},
         rooms::{
-            history::schedule::Sweep,
+            history::sweep::Sweep,
             order::{Neighbours, Question},
         },
     },

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use heapless::LinearMap;
 use libp2p::PeerId;
 
-use super::{delivering::Backlog, lagging::Lagging};
+use super::delivering::Backlog;
 use crate::{
     base::{
         limits,
@@ -252,4 +252,27 @@ impl JoinedRoom {
     pub(super) fn since(&self, time: Timestamp, now: Instant) -> Timestamp {
         if self.has_history { Timestamp::default() } else { time.back(now - self.joined) }
     }
+}
+
+/// A neighbour for which messages of a room were dropped.
+pub(super) struct Lagging {
+    pub(super) peer: PeerId,
+    /// What was dropped was said after this.
+    pub(super) from: Timestamp,
+    pub(super) state: State,
+    /// When it last made progress.
+    pub(super) active: Instant,
+    /// How many lines of this node it is known to have passed.
+    pub(super) passed: u32,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum State {
+    Stalled,
+    /// It may lack lines of this node before this number.
+    Behind(u32),
+    /// It has passed them all. The latest gap that it has told its readers ends at this number, or it is 0.
+    Passed {
+        gap_end: u32,
+    },
 }

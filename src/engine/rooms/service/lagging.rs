@@ -6,49 +6,21 @@ use std::time::Instant;
 use async_channel::Sender;
 use libp2p::PeerId;
 
-use super::{Context, Rooms, acknowledging::Handover, joined::JoinedRoom};
+use super::{
+    Context, Rooms,
+    acknowledging::{Confirmation, Handover},
+    joined::{JoinedRoom, Lagging, State},
+};
 use crate::{
     base::{
         limits,
-        model::{Room, Timestamp, cursor::Place, spans::Span},
+        model::{Room, cursor::Place, spans::Span},
     },
     engine::{
         api::{Answer, Refusal, reply},
-        rooms::history::{exchange::Ended, schedule::Sweep},
+        rooms::history::{exchange::Ended, sweep::Sweep},
     },
 };
-
-/// A neighbour for which messages of a room were dropped.
-pub(super) struct Lagging {
-    pub(super) peer: PeerId,
-    /// What was dropped was said after this.
-    from: Timestamp,
-    state: State,
-    /// When it last made progress.
-    active: Instant,
-    /// How many lines of this node it is known to have passed.
-    passed: u32,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
-    Stalled,
-    /// It may lack lines of this node before this number.
-    Behind(u32),
-    /// It has passed them all. The latest gap that it has told its readers ends at this number, or it is 0.
-    Passed {
-        gap_end: u32,
-    },
-}
-
-/// A client that waits until the neighbours have its lines.
-pub(super) struct Confirmation {
-    pub(super) room: Room,
-    /// The number of the first of them.
-    first: u32,
-    pub(super) answer: Sender<Result<Answer, Refusal>>,
-    give_up: Instant,
-}
 
 impl Rooms {
     /// gossipsub has dropped the queue of a peer.

@@ -15,8 +15,9 @@ use crate::{
     engine::{
         api::{
             Answer, Refusal, Start,
-            event_bus::Queue,
-            feed::{Delivery, Feed, Walk},
+            feed::{Delivery, Feed},
+            queue::Queue,
+            walk::Walk,
         },
         rooms::history::Entry,
     },

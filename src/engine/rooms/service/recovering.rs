@@ -19,8 +19,8 @@ use crate::{
         envelope::{self, OpenError},
         history::{
             Pass,
-            schedule::Sweep,
             service::{Ended, ExchangeResult, Offer, delay},
+            sweep::Sweep,
             sync::Hello,
             window::{Terms, Window},
         },

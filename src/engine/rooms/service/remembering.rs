@@ -23,11 +23,11 @@ use crate::{
         },
     },
     engine::{
-        api::feed::Bookmark,
+        api::walk::Bookmark,
         rooms::{
             Settings,
             history::{
-                Disk, Exchanges, History, Key, disk::Saved, schedule::Sweep, service::delay, window::Window,
+                Disk, Exchanges, History, Key, disk::Saved, service::delay, sweep::Sweep, window::Window,
             },
         },
     },

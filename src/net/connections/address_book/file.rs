@@ -15,7 +15,7 @@ use libp2p::{Multiaddr, PeerId};
 
 use crate::{
     base::{files, limits, store},
-    net::peer_of,
+    net::scope::peer_of,
 };
 
 /// The first line. Another number means another format.

@@ -15,7 +15,7 @@ use crate::{
         limits,
         protobuf::{Fields, Value, write_bytes, write_varint},
     },
-    net::{Introduction, scope::Networks},
+    net::{introduction::Introduction, scope::Networks},
 };
 
 /// The fields that say who this node is.

@@ -4,7 +4,10 @@ use libp2p::{Multiaddr, PeerId};
 
 use crate::{
     base::limits,
-    net::{own_addresses, peer_of, scope},
+    net::{
+        own_addresses,
+        scope::{self, peer_of},
+    },
 };
 
 /// A peer with its addresses, which do not end with its ID.

@@ -12,7 +12,7 @@ use super::{
     table::{Hash, hash},
     wire::{self, Message},
 };
-use crate::{base::limits, engine::rendezvous::DhtQuery};
+use crate::{base::limits, net::discovery::dht_query::DhtQuery};
 
 /// A bit for each path.
 const ALL_PATHS: u8 = (1 << limits::DHT_PATHS) - 1;

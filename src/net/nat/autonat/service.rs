@@ -26,7 +26,7 @@ use super::{
 use crate::{
     base::{features, flat::FlatSet, limits, timeout::timeout},
     net::{
-        Introduction,
+        introduction::Introduction,
         nat::{Action, Settings, View, portmap::PortMapping, report::Reachability, stun::StunService},
         protocols::{Caller, Protocol, StreamEvent, Streams},
         scope::{self, Networks},

@@ -2,13 +2,13 @@
 
 use std::{
     fmt, io,
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
 };
 
-use futures::{FutureExt, future::BoxFuture};
+use futures::AsyncRead;
 use libp2p::{
     PeerId,
     core::muxing::{StreamMuxer, StreamMuxerEvent},
@@ -19,76 +19,16 @@ use super::{
     Error, Stream,
     core::ConnectionState,
     endpoint::{ConnectionGuard, ConnectionRef},
-    session::{self, Session},
-    tls,
-    webtransport::{self, WebTransport},
+    stream::Lingering,
 };
 use crate::{
-    base::{features, limits, timeout::io_timeout},
+    base::{features, mutex::Mutex},
     net::{
         address::quic_multiaddr,
+        transport::Unsecured,
         unread::{Holder, Share},
     },
 };
-
-/// A handshake in progress. Dropping it aborts the handshake.
-#[must_use = "dropping it aborts the handshake"]
-pub struct Connecting {
-    remote: SocketAddr,
-    /// `None` after the handshake.
-    connection: Option<ConnectionGuard>,
-    /// For a client that asks for it.
-    pub(super) webtransport: Option<Arc<WebTransport>>,
-    /// Its handshake, which follows that of TLS.
-    session: Option<BoxFuture<'static, io::Result<(PeerId, Connection)>>>,
-}
-
-impl Connecting {
-    pub(super) fn new(remote: SocketAddr, connection: ConnectionGuard) -> Self {
-        Connecting { remote, connection: Some(connection), webtransport: None, session: None }
-    }
-}
-
-impl Future for Connecting {
-    type Output = Result<(PeerId, Connection), Error>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let addr = self.remote;
-        if let Some(session) = &mut self.session {
-            return session.poll_unpin(cx).map_err(Error::Session);
-        }
-        let Some(connection) = &self.connection else { return Poll::Ready(Err(Error::Gone)) };
-        let connected = connection.with(|state| state.poll_connected(cx).map_ok(|()| state.peer_chain()));
-        if features::WEBTRANSPORT.is_built
-            && matches!(connected, Some(Poll::Ready(Ok(_))))
-            && connection.with(|state| state.alpn()).flatten().as_deref() == Some(webtransport::ALPN)
-            && let (Some(server), Some(connection)) = (self.webtransport.take(), self.connection.take())
-        {
-            let session = session::accept(server, Connection::new(connection, addr.ip()), addr).boxed();
-            self.session = Some(io_timeout(limits::QUIC_HANDSHAKE_TIMEOUT, session).boxed());
-            return self.poll(cx);
-        }
-        let result = match connected {
-            None => Err(Error::Gone),
-            Some(polled) => match ready!(polled) {
-                Err(source) => Err(Error::Handshake { addr, source }),
-                Ok(chain) => {
-                    tls::peer_id(&chain.unwrap_or_default()).map_err(|source| Error::Peer { addr, source })
-                }
-            },
-        };
-        let connection = self.connection.take();
-        Poll::Ready(result.and_then(|peer| {
-            Ok((peer, Connection::new(connection.ok_or(Error::Gone)?, addr.ip()).carrying(peer)))
-        }))
-    }
-}
-
-impl fmt::Debug for Connecting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connecting").field("remote", &self.remote).finish_non_exhaustive()
-    }
-}
 
 /// A QUIC connection. Dropping it closes it.
 pub struct Connection {
@@ -122,7 +62,7 @@ impl Holder for UnreadOf {
 }
 
 impl Connection {
-    fn new(connection: ConnectionGuard, origin: IpAddr) -> Self {
+    pub(super) fn new(connection: ConnectionGuard, origin: IpAddr) -> Self {
         let holder = Arc::new(UnreadOf { connection: connection.reference(), origin });
         let weak = Arc::downgrade(&holder);
         connection.budget().add(weak);
@@ -131,7 +71,7 @@ impl Connection {
         Connection { connection, _holder: holder, _carrier: None, session: None }
     }
 
-    fn carrying(self, peer: PeerId) -> Self {
+    pub(super) fn carrying(self, peer: PeerId) -> Self {
         let add = || self.connection.carriers().add(peer, self.connection.reference());
         Connection { _carrier: features::FORWARD.is_built.then(add), ..self }
     }
@@ -190,5 +130,21 @@ impl StreamMuxer for Connection {
 impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Connection").finish_non_exhaustive()
+    }
+}
+
+/// The streams that have to stay open.
+pub(super) struct Session {
+    request: Stream,
+    /// That of Noise: js-libp2p fails if it is asked to stop sending on it.
+    _handshake: Mutex<Unsecured>,
+    pub(super) lingering: Arc<Lingering>,
+}
+
+impl Session {
+    /// Ready when the client has ended the session. Capsules are skipped: that with its reason, and those of flow control.
+    pub(super) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        while let Ok(1..) = ready!(Pin::new(&mut self.request).poll_read(cx, &mut [0; 256])) {}
+        Poll::Ready(())
     }
 }

@@ -11,8 +11,7 @@ use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use quinn_proto::Transmit;
 
 use super::{
-    demux::DatagramKind,
-    endpoint::{Endpoint, EndpointState},
+    endpoint::{Endpoint, EndpointState, demux::DatagramKind},
     socket::Receiver,
 };
 use crate::base::{delay::Delay, features, limits};

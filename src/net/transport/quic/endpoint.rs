@@ -1,5 +1,8 @@
 //! One socket with its core, shared by the driver, the transport, connections and streams.
 
+pub(super) mod carrier;
+pub(super) mod demux;
+
 use std::{
     io,
     net::SocketAddr,
@@ -11,10 +14,10 @@ use std::{
 
 use quinn_proto::{ClientConfig, ConnectError};
 
+use self::demux::Sockets;
 use super::{
     config::Setup,
     core::{ConnectionState, Core, Id, PendingInbound},
-    demux::Sockets,
     socket::Socket,
 };
 use crate::{

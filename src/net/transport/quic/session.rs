@@ -4,16 +4,14 @@ use std::{
     future::poll_fn,
     io,
     net::SocketAddr,
-    pin::Pin,
     sync::{Arc, Weak},
-    task::{Context, Poll, Waker, ready},
     time::SystemTime,
 };
 
-use futures::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::{PeerId, core::muxing::StreamMuxerExt, multiaddr::Protocol};
 
-use super::{Connection, Stream, webtransport::WebTransport};
+use super::{Connection, connection::Session, webtransport::WebTransport};
 use crate::{
     base::{limits, mutex::Mutex},
     net::{
@@ -21,9 +19,6 @@ use crate::{
         transport::{Unsecured, noise},
     },
 };
-
-/// Each stream begins with the signal 0x41 and the session's ID. That is the ID of the request's stream, the first one.
-pub(super) const STREAM_HEADER: &[u8] = &[0x40, 0x41, 0];
 
 /// The control stream. Each draft of WebTransport has another setting, and browsers differ in their drafts.
 const CONTROL: &[u8] = &[
@@ -51,40 +46,6 @@ const PATHS: [&[u8]; 2] = [
     b"\x61\x7f\x05\xa2\x85\xba\xd4\x7f\x15\x31\x41\xa3\xac\x55\xad\xe0\
       \xb1\xa6\xc1\xd4\x8a\xcf\x62\x7f\xc4\xfa\xac\xb0\x54\x73\x20\xbf",
 ];
-
-/// The streams that have to stay open.
-pub(super) struct Session {
-    request: Stream,
-    /// That of Noise: js-libp2p fails if it is asked to stop sending on it.
-    _handshake: Mutex<Unsecured>,
-    pub(super) lingering: Arc<Lingering>,
-}
-
-/// Dropped streams that the browser has yet to end. If Firefox is asked to stop sending on a stream, it also discards what it has
-/// received there, such as the answer to its question.
-#[derive(Default)]
-pub(super) struct Lingering(Mutex<Vec<Stream>>);
-
-impl Lingering {
-    /// Those on which more than the end arrives are asked to stop after all, and so is the oldest of too many.
-    pub(super) fn add(&self, stream: Stream) {
-        let mut streams = self.0.lock();
-        streams.push(stream);
-        let cx = &mut Context::from_waker(Waker::noop());
-        streams.retain_mut(|stream| Pin::new(stream).poll_read(cx, &mut [0]).is_pending());
-        if streams.len() > limits::WEBTRANSPORT_LINGERING {
-            streams.remove(0);
-        }
-    }
-}
-
-impl Session {
-    /// Ready when the client has ended the session. Capsules are skipped: that with its reason, and those of flow control.
-    pub(super) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        while let Ok(1..) = ready!(Pin::new(&mut self.request).poll_read(cx, &mut [0; 256])) {}
-        Poll::Ready(())
-    }
-}
 
 /// Answers the request of a client that has finished TLS, and authenticates it.
 pub(super) async fn accept(

@@ -2,19 +2,17 @@ use std::{
     fmt, io,
     pin::Pin,
     sync::Weak,
-    task::{Context, Poll, ready},
+    task::{Context, Poll, Waker, ready},
 };
 
 use futures::io::{AsyncRead, AsyncWrite};
 use quinn_proto::StreamId;
 
-use super::{
-    Error,
-    core::ConnectionState,
-    endpoint::ConnectionRef,
-    session::{Lingering, STREAM_HEADER},
+use super::{Error, core::ConnectionState, endpoint::ConnectionRef};
+use crate::{
+    base::{features, limits, mutex::Mutex},
+    net::unread::bulk,
 };
-use crate::{base::features, net::unread::bulk};
 
 /// A stream of a QUIC connection.
 ///
@@ -139,5 +137,26 @@ impl Drop for Stream {
 impl fmt::Debug for Stream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Stream").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+/// Each stream begins with the signal 0x41 and the session's ID. That is the ID of the request's stream, the first one.
+pub(super) const STREAM_HEADER: &[u8] = &[0x40, 0x41, 0];
+
+/// Dropped streams that the browser has yet to end. If Firefox is asked to stop sending on a stream, it also discards what it has
+/// received there, such as the answer to its question.
+#[derive(Default)]
+pub(super) struct Lingering(Mutex<Vec<Stream>>);
+
+impl Lingering {
+    /// Those on which more than the end arrives are asked to stop after all, and so is the oldest of too many.
+    pub(super) fn add(&self, stream: Stream) {
+        let mut streams = self.0.lock();
+        streams.push(stream);
+        let cx = &mut Context::from_waker(Waker::noop());
+        streams.retain_mut(|stream| Pin::new(stream).poll_read(cx, &mut [0]).is_pending());
+        if streams.len() > limits::WEBTRANSPORT_LINGERING {
+            streams.remove(0);
+        }
     }
 }

@@ -7,7 +7,7 @@ use crate::{
     app::frontend::mqtt::losses::Loss,
     base::model::{Message, Room},
     embed::{Reply, RoomClient},
-    engine::api::{Answer, Command, Handle, Refusal, feed::Walk},
+    engine::api::{Answer, Command, Handle, Refusal, walk::Walk},
 };
 
 /// Reads the retained values of the room. It is a client of its own, so it does not wait behind an envelope.

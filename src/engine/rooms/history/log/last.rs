@@ -11,7 +11,7 @@ use crate::{
         limits,
         model::{Room, Timestamp},
     },
-    engine::api::feed::Bookmark,
+    engine::api::walk::Bookmark,
 };
 
 impl History {

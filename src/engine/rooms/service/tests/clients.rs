@@ -10,10 +10,7 @@ use crate::{
         model::{Content, Data, Message},
     },
     engine::{
-        api::{
-            Answer, Event, Refusal, Start,
-            event_bus::{EventReader, Item},
-        },
+        api::{Answer, Event, Refusal, Start, event_bus::EventReader, queue::Item},
         rooms::series::{Position, Value},
     },
 };

@@ -6,10 +6,7 @@ use super::network::{Network, room};
 use crate::{
     base::limits,
     engine::{
-        api::{
-            Event,
-            event_bus::{EventReader, Item},
-        },
+        api::{Event, event_bus::EventReader, queue::Item},
         rooms::envelope::marks,
     },
 };

@@ -16,7 +16,7 @@ use std::{
 
 use libp2p::PeerId;
 
-use super::endpoint::ConnectionRef;
+use super::ConnectionRef;
 use crate::base::{limits, mutex::Mutex, task::wake};
 
 const HEADER_BYTES: usize = 8;
@@ -61,7 +61,7 @@ pub(crate) struct Route<'a> {
 
 impl Carriers {
     /// The connection is used while the result lives.
-    pub(super) fn add(self: &Arc<Self>, peer: PeerId, connection: ConnectionRef) -> Arc<ConnectionRef> {
+    pub(crate) fn add(self: &Arc<Self>, peer: PeerId, connection: ConnectionRef) -> Arc<ConnectionRef> {
         let carriers = self.clone();
         connection.with(|state| state.set_receiver(Box::new(move |bytes| _ = carriers.deliver(peer, bytes))));
         let (connection, mut table) = (Arc::new(connection), self.table());

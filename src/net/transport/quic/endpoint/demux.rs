@@ -7,13 +7,15 @@ use std::{
     sync::{Arc, MutexGuard, Weak},
 };
 
-use super::{
-    core::Meta,
-    socket::{Datagram, Socket},
-};
 use crate::{
     base::{limits, mutex::Mutex},
-    net::transport::listeners::can_reach,
+    net::transport::{
+        listeners::can_reach,
+        quic::{
+            core::Meta,
+            socket::{Datagram, Socket},
+        },
+    },
 };
 
 /// RFC 8489, section 5.
@@ -114,7 +116,7 @@ impl Datagrams {
         queue
     }
 
-    pub(crate) fn carriers(&self) -> Arc<super::Carriers> {
+    pub(crate) fn carriers(&self) -> Arc<crate::net::transport::quic::Carriers> {
         self.sockets.1.clone()
     }
 
@@ -132,7 +134,7 @@ impl fmt::Debug for Datagrams {
 
 /// The listening sockets of a transport, and the queues for what they receive beside QUIC.
 #[derive(Default)]
-pub(super) struct Sockets(Mutex<Table>, pub(super) Arc<super::Carriers>);
+pub(crate) struct Sockets(Mutex<Table>, pub(super) Arc<crate::net::transport::quic::Carriers>);
 
 #[derive(Default)]
 struct Table {
@@ -154,14 +156,14 @@ impl Sockets {
         self.table().sockets.retain(|other| !std::ptr::eq(other.as_ptr(), Arc::as_ptr(socket)));
     }
 
-    pub(super) fn register(self: &Arc<Self>, kind: DatagramKind) -> Datagrams {
+    pub(crate) fn register(self: &Arc<Self>, kind: DatagramKind) -> Datagrams {
         let (sender, queue) = async_channel::bounded(limits::DATAGRAM_QUEUE);
         *self.table().of_kind(kind) = Some(sender);
         Datagrams { queue, sockets: Arc::clone(self) }
     }
 
     /// Puts a datagram into the queue of its kind. It is copied only if there is room.
-    pub(super) fn deliver(&self, kind: DatagramKind, meta: Meta, to: SocketAddr, bytes: &[u8]) {
+    pub(crate) fn deliver(&self, kind: DatagramKind, meta: Meta, to: SocketAddr, bytes: &[u8]) {
         if let Some(sender) = self.table().of_kind(kind)
             && fits(bytes, limits::DATAGRAM_BYTES)
             && !sender.is_full()
@@ -175,7 +177,7 @@ impl Sockets {
     ///
     /// Its first byte is also that of a QUIC packet. So it is recognised as a bencoded dictionary with the key `y`, which a
     /// QUIC packet resembles with a probability of less than 1 in 2^50.
-    pub(super) fn deliver_krpc(&self, meta: Meta, to: SocketAddr, bytes: &[u8]) -> bool {
+    pub(crate) fn deliver_krpc(&self, meta: Meta, to: SocketAddr, bytes: &[u8]) -> bool {
         if !matches!(bytes, [b'd', _, b':', .., b'e']) || !bytes.windows(5).any(|part| part == b"1:y1:") {
             return false;
         }
@@ -188,7 +190,7 @@ impl Sockets {
         true
     }
 
-    pub(super) fn take_punched(&self, remote: SocketAddr) -> Option<UdpSocket> {
+    pub(crate) fn take_punched(&self, remote: SocketAddr) -> Option<UdpSocket> {
         let punched = &mut self.table().punched;
         let at = punched.iter().position(|(other, _)| *other == remote)?;
         Some(punched.remove(at).1)

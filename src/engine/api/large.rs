@@ -1,0 +1,144 @@
+//! How a client publishes and gets large values through its handle.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use smol::future;
+
+use super::{
+    Answer, Command, Handle, Refusal,
+    body::{Body, BodyCommand, Pieces, cipher},
+};
+use crate::base::{
+    features,
+    hash::sha256,
+    limits,
+    model::{Content, Invitation, Room, large::Large},
+};
+
+impl Handle {
+    /// Bytes of the largest value that this node publishes or fetches. This does not wait for the node.
+    pub(crate) fn largest_value(&self) -> usize {
+        if features::HAS_LARGE { self.largest_body.max(limits::TEXT_BYTES) } else { limits::TEXT_BYTES }
+    }
+
+    /// The handle of a node that holds bodies of up to so many bytes.
+    pub(crate) fn with_largest_body(self, largest_body: usize) -> Self {
+        Handle { largest_body, ..self }
+    }
+
+    /// Waits until the node has the body of a large value. No other command waits for that, nor the other way round.
+    ///
+    /// # Errors
+    /// [`Refusal::TooLarge`]: it is beyond this node's budget. [`Refusal::NoBody`]: no member that the node reaches has it.
+    pub(crate) fn body(&self, room: Room, large: &Large) -> BoxFuture<'static, Result<Body, Refusal>> {
+        if !features::HAS_LARGE {
+            return Box::pin(future::ready(Err(Refusal::NotBuilt("large values"))));
+        }
+        // A clone is another client, so it does not wait behind a message of this one.
+        let (node, key, command) = (self.clone(), large.key, BodyCommand::Get(room, large.clone()));
+        Box::pin(async move {
+            match node.ask_bodies(command).await? {
+                Answer::Body(body) => Ok(Body { key, ..body }),
+                _ => Err(Refusal::Ended),
+            }
+        })
+    }
+
+    /// Does the client's own part of a [large](Command::is_large) command, and returns what is left for the node.
+    pub(super) fn prepare(
+        &self,
+        command: Command,
+        is_remote: bool,
+    ) -> BoxFuture<'_, Result<Command, Refusal>> {
+        if let Command::Chore(chore) = command {
+            return self.do_chore(chore, is_remote);
+        }
+        self.stow(command)
+    }
+
+    /// Has the node hold the bytes of a [large](Command::is_large) command, and returns the command that publishes them. This
+    /// is work of the client's own task, so that no other client waits for it.
+    pub(crate) fn stow(&self, command: Command) -> BoxFuture<'_, Result<Command, Refusal>> {
+        Box::pin(async move {
+            let (room, mut data, media_type, name) = match command {
+                Command::Send { room, content: Content::Data(data) } => {
+                    (room, data, String::new(), String::new())
+                }
+                Command::SendLarge { room, data, media_type, name } => (room, data, media_type, name),
+                other => return Ok(other),
+            };
+            let (size, most) = (data.bytes.len(), self.largest_body);
+            // An empty value has no body, and deletes a retained one.
+            if size == 0 || data.is_large() {
+                return Ok(Command::Send { room, content: Content::Data(data) });
+            }
+            if size > most {
+                // It has no answer.
+                let _ = self.ask_bodies(BodyCommand::Refused).await;
+                return Err(Refusal::TooLarge { size, most });
+            }
+            if media_type.len().max(name.len()) > limits::LARGE_LABEL_BYTES {
+                return Err(Refusal::Publish("its media type or its name has more than 255 bytes".into()));
+            }
+            // Earlier commands of this client may join the room, so the node is asked once before the hashing, too.
+            self.ask_node(Command::WhoAmI).await?;
+            let (room, is_private) =
+                self.room(room.as_ref()).ok_or_else(|| room.map_or(Refusal::NoRoom, Refusal::NotInRoom))?;
+            let key = if is_private { Some(cipher::key()?) } else { None };
+            let (mut bytes, mut hashes) = (std::mem::take(&mut data.bytes), Vec::new());
+            bytes.shrink_to_fit();
+            for (number, piece) in bytes.chunks_mut(limits::BODY_PIECE_BYTES).enumerate() {
+                let text = piece.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+                // As for a small value. One that begins in a piece and ends in the next one is not found.
+                if !is_private && data.series.is_empty() && Invitation::has_secret(text) {
+                    return Err(Refusal::Publish(
+                        "it has an invitation to a private room, and this room is public".into(),
+                    ));
+                }
+                cipher::apply(key.as_ref(), number, piece);
+                hashes.extend_from_slice(&sha256(piece));
+                future::yield_now().await;
+            }
+            let large = Large { size, hash: sha256(&hashes), media_type, name, key };
+            let body = Body { pieces: Arc::new(Pieces { id: large.id(), hashes, bytes, file: None }), key };
+            let subject = if data.is_retained { data.subject.hash() } else { 0 };
+            data.bytes = large.to_bytes();
+            match self.ask_bodies(BodyCommand::Hold(room.clone(), body, subject)).await? {
+                Answer::Body(body) => Ok(Command::Body(BodyCommand::Send(room, Body { key, ..body }, data))),
+                _ => Err(Refusal::Ended),
+            }
+        })
+    }
+
+    fn ask_bodies(&self, command: BodyCommand) -> impl Future<Output = Result<Answer, Refusal>> {
+        self.ask_node(Command::Body(command))
+    }
+
+    pub(super) async fn ask_node(&self, command: Command) -> Result<Answer, Refusal> {
+        let (answer, receiver) = async_channel::bounded(1);
+        self.requests.send(command, answer, false).await?;
+        receiver.recv().await.unwrap_or(Err(Refusal::Ended))
+    }
+}
+
+impl Command {
+    /// Whether it has a value that needs a body, or reads or writes a file.
+    pub(super) fn is_large(&self) -> bool {
+        match self {
+            Command::Send { content: content @ Content::Data(data), .. } => {
+                content.size() > limits::TEXT_BYTES && !data.is_batch()
+            }
+            Command::Chore(_) => true,
+            command => matches!(command, Command::SendLarge { .. }),
+        }
+    }
+
+    /// Whether it publishes something in a room.
+    pub(super) fn is_message(&self) -> bool {
+        matches!(
+            self,
+            Command::Send { .. } | Command::SendLines { .. } | Command::Body(BodyCommand::Send(..))
+        )
+    }
+}

@@ -1,0 +1,179 @@
+//! The events that wait for one reader, and which ones it wants.
+
+use std::{collections::VecDeque, sync::Arc, task::Waker};
+
+use super::{Event, MailEvent, event::WholeEnvelope};
+use crate::base::{
+    features, limits,
+    model::{
+        Room,
+        cursor::Position,
+        post::{Origin, Post},
+    },
+    task::wake,
+};
+
+/// Whether the node waits for a reader before it ends.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Hold {
+    #[default]
+    None,
+    /// It will.
+    Wanted,
+    /// It does.
+    Waiting,
+}
+
+impl Queue {
+    /// The compiler sees where there is none.
+    pub(super) fn is_broker(&self) -> bool {
+        features::MQTT.is_built && self.is_broker
+    }
+}
+
+/// What a reader receives.
+#[derive(Clone, Debug)]
+pub(crate) enum Item {
+    /// An event, shared by all readers.
+    Event(Arc<Event>),
+    /// The number of events that were dropped here, because the reader was too slow.
+    Missed(usize),
+}
+
+#[derive(Default)]
+pub(crate) struct Queue {
+    /// The reader's client.
+    pub(super) client: u32,
+    /// The reader shows messages to its user.
+    pub(super) is_listening: bool,
+    /// Its client's own messages are for whoever comes later, if nobody is there.
+    pub(super) keeps: bool,
+    /// It shows those of one room only.
+    pub(super) room: Option<Room>,
+    /// The reader receives the messages of its own client, too.
+    pub(super) has_own: bool,
+    /// The reader wants no messages from before.
+    pub(super) is_live: bool,
+    /// It wants each message from before, and not only the latest ones.
+    pub(super) has_all: bool,
+    /// It unpacks batches itself. Other readers get an event for each line.
+    pub(super) has_batches: bool,
+    /// It has no use for data, except attachments.
+    pub(super) is_for_chat: bool,
+    /// It belongs to the MQTT server.
+    pub(super) is_broker: bool,
+    pub(super) hold: Hold,
+    /// A message from before has had its turn in `room`, since the reader last asked.
+    pub(super) has_earlier: bool,
+    /// It wants only these events, and no messages of rooms that it does not follow.
+    pub(super) filter: Option<fn(&Event) -> bool>,
+    events: VecDeque<Arc<Event>>,
+    /// Sum of [`size`] over `events`.
+    pub(super) bytes: usize,
+    /// The limit of `bytes`.
+    pub(super) limit: usize,
+    /// Events dropped since the last queued one, reported after it.
+    missed: usize,
+    /// Events dropped so far.
+    pub(super) missed_ever: u64,
+    pub(super) waker: Option<Waker>,
+    /// The node has ended, and sends no more events.
+    pub(super) closed: bool,
+}
+
+impl Queue {
+    /// Whether it gets a post, unless it follows the room.
+    pub(super) fn wants(&self, post: &Post) -> bool {
+        post.message.as_ref().is_some_and(|message| !self.is_for_chat || message.content.is_conversation())
+            && self.filter.is_none()
+            && !self.is_broker()
+            && match post.origin {
+                Origin::Gossip | Origin::Recovered => true,
+                Origin::Earlier => self.has_all && !self.is_live,
+                Origin::Client(client) => self.has_own || client != self.client,
+                Origin::Configuration => false,
+            }
+    }
+
+    /// Whether a post fits, and leaves room for events that the history does not have.
+    pub(super) fn has_room(&self, post: &Post) -> bool {
+        let size = post.message.as_ref().map_or(0, |message| message.content.size());
+        let events = if self.has_batches { 1 } else { post.lines as usize };
+        let (count, bytes) = (self.events.len() + events, self.bytes + size);
+        self.missed == 0
+            && count <= limits::EVENTS / 8 * 7
+            && bytes + events * 2 * size_of::<Event>() <= self.limit / 8 * 7
+            || self.missed == 0 && self.events.is_empty()
+    }
+
+    /// Whether it has enough of the history for now.
+    pub(crate) fn is_fed(&self) -> bool {
+        self.missed > 0 || self.bytes >= limits::FEED_BYTES.min(self.limit / 2)
+    }
+
+    pub(super) fn is_hungry(&self) -> bool {
+        self.missed == 0 && self.bytes < limits::FEED_BYTES.min(self.limit / 2) / 2
+    }
+
+    pub(super) fn push_at(&mut self, event: Event, position: Option<Position>) {
+        self.push(&Arc::new(Event::At(Box::new(event), position)));
+    }
+
+    /// So many events are lost.
+    pub(super) fn miss(&mut self, count: usize) {
+        self.missed += count;
+        self.missed_ever += count as u64;
+        self.wake();
+    }
+
+    pub(super) fn push(&mut self, event: &Arc<Event>) {
+        if self.filter.is_some_and(|wants| !wants(event)) {
+            return;
+        }
+        let size = size(event);
+        // After a dropped event all events are dropped until the queue is empty, so that there is only one gap.
+        if self.events.len() >= limits::EVENTS || self.bytes + size > self.limit || self.missed > 0 {
+            return self.miss(1);
+        }
+        self.bytes += size;
+        self.events.push_back(event.clone());
+        self.wake();
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Item> {
+        if let Some(event) = self.events.pop_front() {
+            self.bytes -= size(&event);
+            return Some(Item::Event(event));
+        }
+        // Releases the memory that a burst needed.
+        self.events.shrink_to(64);
+        (self.missed > 0).then(|| Item::Missed(std::mem::take(&mut self.missed)))
+    }
+
+    pub(super) fn wake(&mut self) {
+        wake(&mut self.waker);
+    }
+}
+
+/// The approximate size of an event in bytes.
+pub(super) fn size(event: &Event) -> usize {
+    let text = match event {
+        Event::Message(message) | Event::Said(message) | Event::Data(message) => message.content.size(),
+        Event::History(messages) => {
+            messages.iter().map(|message| size_of_val(message) + message.content.size()).sum()
+        }
+        Event::Mail(event) => match &**event {
+            MailEvent::Direct(message) => size_of_val(message) + message.text.len(),
+            other => size_of_val(other),
+        },
+        Event::Transfer { transfer, .. } => {
+            size_of_val(&**transfer) + transfer.name.len() + transfer.path.len() + transfer.cause.len()
+        }
+        Event::Problem(text) => text.len(),
+        Event::Pairing(outcome) => size_of_val(&**outcome) + outcome.message.len(),
+        Event::At(event, _) => size(event),
+        Event::Envelope(envelope) => size_of::<WholeEnvelope>() + envelope.message.content.size(),
+        _ => 0,
+    };
+    size_of::<Event>() + text
+}
