@@ -11,5 +11,6 @@ pub(crate) mod frontend;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
+pub(crate) mod limits;
 pub(crate) mod nat_report;
 pub(crate) mod program;

@@ -13,6 +13,7 @@ mod gap;
 mod host;
 mod invitation;
 mod large;
+pub(crate) mod limits;
 mod message;
 mod room;
 mod stream;

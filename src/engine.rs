@@ -7,6 +7,7 @@ pub(crate) mod api;
 pub(crate) mod blobs;
 pub(crate) mod direct;
 pub(crate) mod directory;
+pub(crate) mod limits;
 #[cfg_attr(not(feature = "mainline"), path = "engine/meeting/inert.rs")]
 pub(crate) mod meeting;
 pub(crate) mod node;

@@ -10,6 +10,7 @@ pub(crate) mod dns;
 pub(crate) mod fuzzing;
 pub(crate) mod gossip;
 pub(crate) mod introduction;
+pub(crate) mod limits;
 pub(crate) mod named_hosts;
 pub(crate) mod nat;
 pub(crate) mod own_addresses;

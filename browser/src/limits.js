@@ -1,7 +1,7 @@
 // Every bound, with its reason. Times are milliseconds.
 const SECOND = 1000, MINUTE = 60 * SECOND, HOUR = 60 * MINUTE, KIB = 1024;
 
-// ---- as in a node: src/base/limits has the reasons under the same names ----
+// ---- as in a node: the files limits.rs in src/ have the reasons under the same names ----
 export const ROOMS = 64;
 export const MEMBERS = 512;
 export const ROOM_NAME_BYTES = 64;

@@ -13,28 +13,40 @@ use std::path::PathBuf;
 
 use self::{mqtt::check_mqtt, relay::check_relay, reload::ReadOptions};
 use crate::{
-    app::cli::{self, NodeOptions},
+    app::{
+        cli::{self, NodeOptions},
+        limits,
+    },
     base::{
-        features, limits,
+        features,
         logs::LogConfig,
-        model::{Invitation, spelling},
+        model::{Invitation, limits::TEXT_BYTES, spelling},
         standard_streams::print_error,
     },
-    engine::settings::{
-        Config, DEFAULT_ROOM, IdentitySource, access, at_most,
-        common::CommonSettings,
-        error::ConfigError,
-        file_rule, keep,
-        mainline::MainlineConfig,
-        path,
-        rooms::{Named, named_rooms},
-        service::{self, control, log_format},
-        state::{Kept, usual_state_dir},
-        transports::{everywhere, transports, web_origins},
-        tunnels::{ForwardRule, TunnelConfig},
+    engine::{
+        rooms::limits::AUTHOR_RATE_MOST,
+        settings::{
+            Config, DEFAULT_ROOM, IdentitySource, access, at_most,
+            common::CommonSettings,
+            error::ConfigError,
+            file_rule, keep,
+            mainline::MainlineConfig,
+            path,
+            rooms::{Named, named_rooms},
+            service::{self, control, log_format},
+            state::{Kept, usual_state_dir},
+            transports::{everywhere, transports, web_origins},
+            tunnels::{ForwardRule, TunnelConfig},
+        },
     },
     net::{
-        discovery::dht_query::DhtNetwork, scope::Prefix, server_name::ServerName, transport::TransportSet,
+        discovery::dht_query::DhtNetwork,
+        gossip::limits::{MESH, MESH_DEGREES},
+        nat::limits::STUN_SERVER_NAMES,
+        relay::limits::ADDRESSES,
+        scope::Prefix,
+        server_name::ServerName,
+        transport::TransportSet,
     },
 };
 
@@ -160,7 +172,7 @@ pub(crate) fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigE
             servers.push(value.parse()?);
         }
     }
-    at_most("stun-server", servers.len(), limits::STUN_SERVER_NAMES)?;
+    at_most("stun-server", servers.len(), STUN_SERVER_NAMES)?;
     Ok(servers)
 }
 
@@ -181,7 +193,7 @@ fn check_publish(texts: &[String]) -> Result<(), ConfigError> {
         if text.is_empty() {
             return Err(ConfigError::Empty("publish"));
         }
-        if text.len() > limits::TEXT_BYTES {
+        if text.len() > TEXT_BYTES {
             return Err(ConfigError::PublishTooLong(text.len()));
         }
     }
@@ -189,17 +201,19 @@ fn check_publish(texts: &[String]) -> Result<(), ConfigError> {
 }
 
 pub(crate) fn mesh_sizes(degree: Option<&str>) -> Result<[usize; 3], ConfigError> {
-    let ([least, most], Some(degree)) = (limits::MESH_DEGREES, degree) else { return Ok(limits::MESH) };
-    Ok(limits::mesh_sizes(number("mesh-degree", degree, least as u64, most as u64)? as usize))
+    let ([least, most], Some(degree)) = (MESH_DEGREES, degree) else { return Ok(MESH) };
+    Ok(crate::net::gossip::limits::mesh_sizes(
+        number("mesh-degree", degree, least as u64, most as u64)? as usize
+    ))
 }
 
 pub(crate) fn author_rate(value: Option<&str>) -> Result<Option<u32>, ConfigError> {
-    let rate = |value| number("author-rate", value, 1, limits::AUTHOR_RATE_MOST);
+    let rate = |value| number("author-rate", value, 1, AUTHOR_RATE_MOST);
     Ok(value.map(rate).transpose()?.map(|rate| rate as u32))
 }
 
 pub(crate) fn lan(values: &[String]) -> Result<Vec<Prefix>, ConfigError> {
-    at_most("lan", values.len(), limits::ADDRESSES)?;
+    at_most("lan", values.len(), ADDRESSES)?;
     values.iter().map(|value| Ok(spelling::bare(value).parse()?)).collect()
 }
 

@@ -12,6 +12,7 @@ pub(crate) mod http;
 pub(crate) mod inert;
 pub(crate) mod json;
 pub(crate) mod json_lines;
+pub(crate) mod limits;
 pub(crate) mod local_time;
 mod mainline;
 #[cfg(feature = "metrics")]

@@ -31,7 +31,7 @@ use crate::{
             terminal,
             web::WebServer,
         },
-        nat_report,
+        limits, nat_report,
     },
     base::{
         accounts::Account,
@@ -40,7 +40,6 @@ use crate::{
         faults::{Kind, faults},
         features,
         identity::{self, IdentityError},
-        limits,
         logs::{self, LogConfig},
         model::spelling,
         on_thread,
@@ -52,6 +51,7 @@ use crate::{
     embed::Host,
     engine::{
         api::{Command, Handle},
+        limits::{DELIVERY_LOOK, GOODBYE, KEY_LOCK_OF_CLIENT},
         node::{Node, StartFault},
         ports,
         settings::{self, Config, ConfigError, IdentitySource, name_notes::NameNotes},
@@ -228,7 +228,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     if features::HAS_TUNNELS {
         ports::raise_file_limit();
     }
-    let host = Host::open(&mut config, limits::KEY_LOCK_OF_CLIENT)?;
+    let host = Host::open(&mut config, KEY_LOCK_OF_CLIENT)?;
     config.name_notes = NameNotes::of(&config);
     if features::HISTORY.is_built {
         config.settle_memory();
@@ -308,7 +308,7 @@ fn run_node(
                     server.await;
                 }
             };
-            timeout(limits::GOODBYE, finished).await;
+            timeout(GOODBYE, finished).await;
         }
     }));
     result.map(drop)
@@ -420,7 +420,7 @@ async fn run_to_end(
     let saved = node.saved();
     let until_saved = || async {
         while saved.get().is_none() {
-            Delay::new(limits::DELIVERY_LOOK).await;
+            Delay::new(DELIVERY_LOOK).await;
         }
     };
     let (ended, has_node_ended) = {
@@ -432,7 +432,7 @@ async fn run_to_end(
         let stop = async {
             stop.await;
             // Some supervisors signal both the process and its group.
-            timeout(limits::GOODBYE, until_saved()).await;
+            timeout(GOODBYE, until_saved()).await;
             None
         };
         let node = std::pin::pin!(future::or(node, stop));
@@ -442,12 +442,12 @@ async fn run_to_end(
                 handle.stop();
                 let late = async {
                     until_saved().await;
-                    Delay::new(limits::GOODBYE).await;
+                    Delay::new(GOODBYE).await;
                     false
                 };
                 (result, future::or(async { node.await.is_none() }, late).await)
             }
-            None => (timeout(limits::GOODBYE, face).await.unwrap_or(Ok(())), true),
+            None => (timeout(GOODBYE, face).await.unwrap_or(Ok(())), true),
         }
     };
     let cut = saved.get().is_none().then(|| "a second signal came before its files were written".into());

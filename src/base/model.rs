@@ -6,6 +6,7 @@ pub(crate) mod cursor;
 pub(crate) mod invitation;
 mod keep;
 pub(crate) mod large;
+pub(crate) mod limits;
 mod message;
 pub(crate) mod names;
 pub(crate) mod post;
@@ -31,7 +32,6 @@ pub(crate) use self::{
     invitation::{Collector, is_filler, is_fragment},
     keep::Reach,
 };
-use crate::base::limits;
 
 /// The name of a room: 1 to [`limits::ROOM_NAME_BYTES`] bytes of UTF-8 without white space or control
 /// characters. It is the gossipsub topic.

@@ -260,9 +260,36 @@ pub mod identity {
 }
 
 pub mod limits {
-    pub use crate::base::limits::*;
     #[cfg(not(test))]
     pub use crate::compat::v0_2::limits::*;
+    pub use crate::{
+        app::{
+            frontend::{ctl::limits::*, limits::*},
+            limits::*,
+        },
+        base::{limits::*, model::limits::*},
+        embed::limits::*,
+        engine::{
+            api::limits::*,
+            direct::limits::*,
+            limits::*,
+            node::limits::*,
+            peering::limits::*,
+            rooms::{history::limits::*, limits::*, private::limits::*},
+            settings::limits::*,
+            transfers::limits::*,
+            tunnels::limits::*,
+        },
+        net::{
+            connections::limits::*,
+            discovery::{kademlia::limits::*, limits::*},
+            gossip::limits::*,
+            limits::*,
+            nat::{autonat::limits::*, hole_punch::limits::*, limits::*},
+            relay::limits::*,
+            transport::limits::*,
+        },
+    };
 }
 
 pub mod logs {

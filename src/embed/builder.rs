@@ -11,11 +11,16 @@ use libp2p::identity::{KeyType, Keypair};
 
 use super::{Error, ErrorKind, Host, Result, Warren, error::of_setting, warren::Ending};
 use crate::{
-    base::{features, files, identity, limits, on_thread},
+    base::{features, files, identity, on_thread},
     engine::{
+        limits,
         node::Node,
         settings::{
-            Config, IdentitySource, Kept, common::CommonSettings, error::NotBuilt, transports::everywhere,
+            Config, IdentitySource, Kept,
+            common::CommonSettings,
+            error::NotBuilt,
+            limits::{HISTORY_AGE_LEAST, HISTORY_AGE_MOST},
+            transports::everywhere,
         },
     },
     net::transport::{TransportSet, egress},
@@ -251,14 +256,14 @@ impl Builder {
             config.kept = Some(kept);
         }
         if let Some((age, bytes)) = self.history {
-            if age > limits::HISTORY_AGE_MOST || bytes as u64 > limits::HISTORY_BYTES_MOST {
+            if age > HISTORY_AGE_MOST || bytes as u64 > limits::HISTORY_BYTES_MOST {
                 return Err(Error::invalid(format!(
                     "a history of {age:?} and {bytes} bytes is too long; at most {:?} and {} bytes fit",
-                    limits::HISTORY_AGE_MOST,
+                    HISTORY_AGE_MOST,
                     limits::HISTORY_BYTES_MOST
                 )));
             }
-            (config.keep.age, config.keep.bytes) = (age.max(limits::HISTORY_AGE_LEAST), bytes);
+            (config.keep.age, config.keep.bytes) = (age.max(HISTORY_AGE_LEAST), bytes);
         }
         Ok(config)
     }

@@ -11,11 +11,11 @@ use crate::base::model;
 /// A lost message has no subject, so the gap may be one in subjects that you have not subscribed to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
-    room: model::Room,
-    author: Option<PeerId>,
-    count: u32,
+    pub(super) room: model::Room,
+    pub(super) author: Option<PeerId>,
+    pub(super) count: u32,
     /// Of a large value: its subject, and why it cannot be had.
-    detail: Option<String>,
+    pub(super) detail: Option<String>,
 }
 
 impl Gap {

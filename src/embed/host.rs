@@ -12,10 +12,12 @@ use std::{
 use libp2p::identity::Keypair;
 use smol::{Executor, future};
 
+use super::limits;
 use crate::{
-    base::{accounts::Account, bell::WhenWoken, delay::Delay, limits},
+    base::{accounts::Account, bell::WhenWoken, delay::Delay},
     engine::{
         api::Handle,
+        limits::GOODBYE,
         node::{Node, StartFault},
         settings::Config,
         state_dir::{self, NoKey},
@@ -79,7 +81,7 @@ impl Host {
                 self.executor.tick().await;
             }
         };
-        future::block_on(future::or(finished, Delay::new(limits::GOODBYE)));
+        future::block_on(future::or(finished, Delay::new(GOODBYE)));
     }
 
     /// Starts a thread that can run a node.

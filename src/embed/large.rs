@@ -6,11 +6,8 @@ use smol::future::{self, Boxed};
 
 use super::{Gap, Message};
 use crate::{
-    base::{
-        limits,
-        model::{self, Content},
-    },
-    engine::api::Handle,
+    base::model::{self, Content},
+    engine::api::{Handle, limits},
 };
 
 /// The message with its whole value, or the gap that it leaves.

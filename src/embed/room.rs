@@ -12,15 +12,18 @@ use std::{
 use libp2p::PeerId;
 
 use super::{
-    Error, Invitation, Message, Peer, Result, Start, Subscription, Warren, client::RoomClient, large,
+    Error, Invitation, Message, Peer, Result, Start, Subscription, Warren, client::RoomClient, large, limits,
 };
 use crate::{
     base::{
         delay::Delay,
-        features, limits,
+        features,
         model::{self, Content, Data, PeerName, Role},
     },
-    engine::api::{Answer, Command, Refusal},
+    engine::{
+        api::{Answer, Command, Refusal, limits::SEND_BYTES},
+        rooms::limits::BATCH_LINES,
+    },
 };
 
 /// A room that the node is in, from [`Warren::join`] or [`Warren::create_private`]. Clones are cheap. Dropping it does not
@@ -257,8 +260,8 @@ impl Room {
         // The first one waits for a member, and may be large.
         while let Some(first) = all.next() {
             self.send(first).await?;
-            let short = std::iter::from_fn(|| all.next_if(|line| line.size() <= limits::SEND_BYTES));
-            let lines: Vec<_> = short.take(limits::BATCH_LINES).collect();
+            let short = std::iter::from_fn(|| all.next_if(|line| line.size() <= SEND_BYTES));
+            let lines: Vec<_> = short.take(BATCH_LINES).collect();
             let Answer::SentLines { ids, refusal, .. } =
                 self.ask(Command::SendLines { room: Some(self.id()), lines: lines.clone() }).await?
             else {

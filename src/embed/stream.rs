@@ -15,12 +15,14 @@ use async_io::Async;
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::PeerId;
 
-use super::{Error, ErrorKind, Result, Room, Warren};
+use super::{Error, ErrorKind, Result, Room, Warren, limits};
 use crate::{
-    base::{delay::Delay, limits, mutex::Mutex},
+    base::{delay::Delay, mutex::Mutex},
     engine::{
         api::{Answer, Call, Calls, Command, Failure, OpenChannel, Reason, Refusal},
+        limits::GRANTS,
         settings::{Grantee, Service},
+        tunnels::limits::{TUNNEL_CHANNELS, TUNNEL_OPEN},
     },
 };
 
@@ -93,7 +95,7 @@ impl Warren {
             let was_newcomer = matches!(self.ask(Command::IsNewcomer).await?, Answer::IsNewcomer(true));
             let result = self.open(peer, &service).await;
             if was_newcomer {
-                give_up = (Instant::now() + limits::STREAM_REFUSED).min(began + limits::TUNNEL_OPEN);
+                give_up = (Instant::now() + limits::STREAM_REFUSED).min(began + TUNNEL_OPEN);
             }
             match result {
                 Err(e) if e.kind() == ErrorKind::Denied && Instant::now() < give_up => {
@@ -112,11 +114,11 @@ impl Warren {
     pub async fn listen(&self, service: impl AsRef<str>, allow: impl Into<Allow>) -> Result<Listener> {
         let service = Service::named(service.as_ref()).map_err(Error::invalid)?;
         let Allow(from) = allow.into();
-        if from.len() > limits::GRANTS {
-            let why = format!("'{service}' allows more than {} peers; allow a private room", limits::GRANTS);
+        if from.len() > GRANTS {
+            let why = format!("'{service}' allows more than {} peers; allow a private room", GRANTS);
             return Err(Error::new(ErrorKind::Limit, why));
         }
-        let (sender, calls) = async_channel::bounded(limits::TUNNEL_CHANNELS);
+        let (sender, calls) = async_channel::bounded(TUNNEL_CHANNELS);
         let listener = Listener { node: self.clone(), calls };
         let backlog = Arc::new(Backlog { calls: sender, channels: Mutex::default() });
         match self.handle().clone().request(Command::ServeStreams { service, from, calls: backlog }).await {

@@ -12,6 +12,7 @@ mod event;
 pub(crate) mod event_bus;
 pub(crate) mod feed;
 mod large;
+pub(crate) mod limits;
 mod mail;
 mod mainline;
 mod paging;
@@ -64,7 +65,10 @@ pub use self::{
     command::Earlier,
     status::{Diagnosis, PeerInfo, RoomInfo, Stats, WhoAmI},
 };
-use crate::base::{faults::FaultList, features, limits, model::Room};
+use crate::{
+    base::{faults::FaultList, features, model::Room},
+    engine::limits::CONTROL_EVENT_BYTES,
+};
 
 /// A face's handle of the node. Cheap to clone; a clone is another client.
 #[derive(Clone)]
@@ -175,8 +179,7 @@ impl Handle {
     /// following their room.
     pub(crate) fn subscribe_to(&self, wants: fn(&Event) -> bool) -> (Handle, EventReader) {
         let client = self.clone();
-        let events =
-            self.event_bus.subscribe_to(limits::CONTROL_EVENT_BYTES, client.requests.client(), Some(wants));
+        let events = self.event_bus.subscribe_to(CONTROL_EVENT_BYTES, client.requests.client(), Some(wants));
         (client, events)
     }
 

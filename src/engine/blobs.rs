@@ -8,6 +8,7 @@ mod disk;
 mod fetching;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+pub(crate) mod limits;
 mod losses;
 mod offering;
 mod serving;
@@ -31,12 +32,12 @@ use self::{
 };
 use crate::{
     base::{
-        limits,
         model::{Room, Timestamp, cursor::author_of, large::BodyId},
         store::Retry,
     },
     engine::{
         api::{Answer, Body, Refusal, reply},
+        limits::LARGE_BYTES,
         rooms::{Reference, Rooms},
     },
     net::{
@@ -128,7 +129,7 @@ impl Bodies {
 
     /// Bytes of the largest body that a client may publish. It is in memory then.
     pub(crate) fn largest(&self) -> usize {
-        (self.memory_budget / limits::BODY_SHARE).min(limits::LARGE_BYTES)
+        (self.memory_budget / limits::BODY_SHARE).min(LARGE_BYTES)
     }
 
     pub(crate) fn has_disk(&self) -> bool {

@@ -11,6 +11,7 @@
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod journal;
+pub(crate) mod limits;
 mod route;
 mod service;
 mod store;

@@ -11,6 +11,7 @@
 //! | `unmute` | muted peers | |
 //! | `remove` | members of the room, and those that it lists | |
 
+pub(crate) mod limits;
 mod paired;
 mod seen;
 

@@ -4,6 +4,7 @@
 //! the node's *bell*, a random slot into which callers put their own cards. So a node that waits polls one slot, however
 //! many peers it waits for. [`schedule`] decides when, and `node/meeting.rs` says for whom.
 
+pub(crate) mod limits;
 mod obstacle;
 pub(crate) mod peer_record;
 mod probe;
@@ -33,10 +34,9 @@ pub(crate) use crate::net::discovery::mainline::Event;
 use crate::{
     base::{
         faults::{Kind, faults},
-        limits,
         model::{Room, relation::Relation},
     },
-    engine::rooms::Rooms,
+    engine::{limits::RELATIONS, rooms::Rooms},
     net::{
         discovery::mainline::{Mainline, Slot},
         nat::hole_punch::udp::Nat,
@@ -169,7 +169,7 @@ impl Meeting {
     pub(crate) fn on_invitation(&mut self, room: &Room, peer: PeerId) {
         self.hosts.retain(|(other, host)| (other, *host) != (room, peer));
         self.hosts.insert(0, (room.clone(), peer));
-        self.hosts.truncate(limits::RELATIONS);
+        self.hosts.truncate(RELATIONS);
     }
 
     pub(crate) fn hosts(&self) -> &[(Room, PeerId)] {

@@ -13,6 +13,7 @@ mod contacts;
 mod dht;
 mod diagnosis;
 mod events;
+pub(crate) mod limits;
 mod listening;
 #[cfg_attr(not(feature = "mainline"), path = "node/inert/meeting.rs")]
 mod meeting;
@@ -48,7 +49,6 @@ use crate::{
         delay::Delay,
         faults::{FaultList, Kind, faults},
         features::{self, Optional},
-        limits,
         metrics::Metrics,
         model::{Nick, Room},
         task,
@@ -69,7 +69,7 @@ use crate::{
         connections::dial_error::{detail, is_missing_family, is_permanent},
         nat::Traversal,
         protocols::{Streams, streams},
-        relay::Attestor,
+        relay::{Attestor, limits::NEGOTIATING_STREAMS},
         scope::peer_of,
         transport::{self, Built},
     },
@@ -473,7 +473,7 @@ fn swarm_config(executor: Arc<Executor<'static>>) -> swarm::Config {
     let spawn = move |task| task::spawn_boxed(&executor, Account::Transport, task).detach();
     swarm::Config::with_executor(spawn)
         .with_idle_connection_timeout(limits::IDLE_CONNECTION)
-        .with_max_negotiating_inbound_streams(limits::NEGOTIATING_STREAMS)
+        .with_max_negotiating_inbound_streams(NEGOTIATING_STREAMS)
 }
 
 /// The nickname of a node that was given none: the end of the peer ID.

@@ -5,6 +5,7 @@
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+pub(crate) mod limits;
 mod wire;
 
 use std::{
@@ -20,7 +21,6 @@ use self::wire::{End, Met, PROTOCOL};
 use crate::{
     base::{
         flat::FlatMap,
-        limits,
         model::{
             Room,
             code::Code,
@@ -29,7 +29,10 @@ use crate::{
         random,
         timeout::io_timeout,
     },
-    engine::api::{PairOutcome, PairWish, Refusal},
+    engine::{
+        api::{PairOutcome, PairWish, Refusal},
+        peering::limits::CANDIDATES,
+    },
     net::protocols::{Protocol, StreamEvent, Streams},
 };
 
@@ -154,7 +157,7 @@ impl Pairing {
     /// A peer may be the host of any code, or of the one with this meeting point.
     pub(crate) fn suspect(&mut self, peer: PeerId, point: Option<&Room>, now: Instant) {
         for open in self.open.iter_mut().filter(|open| !open.is_host() && peer != self.local) {
-            let most = limits::PAIRING_PEERS + point.map_or(0, |_| limits::CANDIDATES);
+            let most = limits::PAIRING_PEERS + point.map_or(0, |_| CANDIDATES);
             if open.peers.len() < most && point.is_none_or(|point| *point == open.meeting_point) {
                 open.peers.get_or_insert(peer, Some(now));
             }

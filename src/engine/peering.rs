@@ -4,6 +4,7 @@ pub(crate) mod candidates;
 mod comebacks;
 mod dialer;
 mod leases;
+pub(crate) mod limits;
 mod liveness;
 mod peer_records;
 mod pruner;
@@ -23,7 +24,7 @@ use smol::future;
 
 use self::candidates::{Candidates, ConnectionView};
 use crate::{
-    base::{features, limits, model::Room},
+    base::{features, model::Room},
     engine::rooms::{RoomEvent, Rooms, history},
     net::{
         connections::{
@@ -31,6 +32,7 @@ use crate::{
             address_book::{Book, Source, store::Store},
             bootstrap::BootstrapPeers,
             checks::{Checked, Checks, NetworkWatch},
+            limits::{CONNECTION_YOUNG, CONNECTIONS_HIGH, ROOM_LINKS},
             same_key::{self, SameKey},
             table::{ConnectedPeer, Connection, ConnectionTable, Surplus, boot_id},
         },
@@ -323,7 +325,7 @@ impl Connections {
                 self.book.on_room_member(peer);
                 self.add_candidate(&room, peer, rooms, network, now);
                 if has_surplus(rooms) {
-                    self.prune_by(Some(now + limits::CONNECTION_YOUNG));
+                    self.prune_by(Some(now + CONNECTION_YOUNG));
                 }
             }
             RoomEvent::Addresses(room, peer, addrs) => {
@@ -418,7 +420,7 @@ impl Connections {
         self.book.connected(peer, (!is_inbound).then_some(&addr), now);
         self.schedule_dials(now);
         self.make_room((peer, id), rooms, network);
-        if self.table.len().saturating_sub(network.served()) > limits::CONNECTIONS_HIGH {
+        if self.table.len().saturating_sub(network.served()) > CONNECTIONS_HIGH {
             self.prune_to_low_water(rooms, network, now);
         }
         match (is_known, was_relayed && !scope::is_circuit(&addr)) {
@@ -576,7 +578,7 @@ impl Connections {
 
 /// Whether a room has more neighbours than it needs.
 fn has_surplus(rooms: &Rooms) -> bool {
-    rooms.iter().any(|(_, members)| members.neighbours() > limits::ROOM_LINKS)
+    rooms.iter().any(|(_, members)| members.neighbours() > ROOM_LINKS)
 }
 
 /// The peer that all of these addresses lead to, if they name one.

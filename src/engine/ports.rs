@@ -20,12 +20,13 @@ use socket2::{Domain, Socket, Type};
 
 use self::udp::{Origin, UdpPort};
 use crate::{
-    base::{delay::Delay, limits},
+    base::delay::Delay,
     engine::{
         api::{Answer, OpenChannel, Refusal},
+        limits,
         settings::{Port, Service},
     },
-    net::transport::readiness::PolledSocket,
+    net::transport::{limits::TCP_ACCEPT_PAUSE, readiness::PolledSocket},
 };
 
 type Answers = Receiver<Result<Answer, Refusal>>;
@@ -146,7 +147,7 @@ impl Listener {
                 Poll::Ready(Ok(None)) if turn < limits::TUNNEL_CALLS => {}
                 Poll::Ready(Ok(None)) => cx.waker().wake_by_ref(),
                 Poll::Ready(Err(e)) => {
-                    self.pause = Some(Delay::new(limits::TCP_ACCEPT_PAUSE));
+                    self.pause = Some(Delay::new(TCP_ACCEPT_PAUSE));
                     let why = format!("a client of '{}' is not served: {e}", self.service);
                     return Poll::Ready(Err(Refusal::Tunnel(why)));
                 }
@@ -188,7 +189,7 @@ impl Listener {
                 accepted = if is_full(limits::TUNNEL_PLACES) { None } else { Some(socket.accept()?.0) };
                 Ok(0)
             }))?;
-            self.pause = accepted.is_none().then(|| Delay::new(limits::TCP_ACCEPT_PAUSE));
+            self.pause = accepted.is_none().then(|| Delay::new(TCP_ACCEPT_PAUSE));
             return Poll::Ready(Ok(accepted));
         };
         let length = ready!(self.socket.poll_read(cx, |socket| udp.receive(socket)))?;

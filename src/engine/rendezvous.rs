@@ -8,11 +8,14 @@ use sha2::{Digest, Sha256};
 use crate::{
     base::{
         backoff::{self, Backoff},
-        limits,
-        model::Room,
+        model::{Room, limits::ROOMS},
         rate_limit::{Bucket, Rate},
     },
-    net::discovery::dht_query::{DhtQuery, RoomKey},
+    engine::{limits, pairing::limits::PAIRINGS},
+    net::discovery::{
+        dht_query::{DhtQuery, RoomKey},
+        kademlia::limits::DHT_QUERIES,
+    },
 };
 
 /// Of the queries for all rooms.
@@ -21,7 +24,7 @@ const PACE: Rate = Rate { burst: limits::DHT_QUERY_BURST, interval: limits::DHT_
 /// The rooms of this node, with the times of their next queries.
 pub struct Rendezvous {
     /// The two ends of a pairing count as a room. Boxed, since a full table has 12 kB.
-    rooms: Box<LinearMap<Room, RoomTasks, { limits::ROOMS + limits::PAIRINGS }>>,
+    rooms: Box<LinearMap<Room, RoomTasks, { ROOMS + PAIRINGS }>>,
     /// Known nodes of the DHT: without any, no query is possible.
     routes: usize,
     /// No announcement before this time: an address at a relay is expected.
@@ -173,7 +176,7 @@ impl Rendezvous {
     /// The next query to start, if one is due. It counts as in progress until [`Self::done`].
     pub fn next(&mut self, now: Instant) -> Option<DhtQuery> {
         let routes = self.routes;
-        if routes == 0 || self.busy() >= limits::DHT_QUERIES {
+        if routes == 0 || self.busy() >= DHT_QUERIES {
             return None;
         }
         let pace = PACE.take(self.pace, now)?;
@@ -235,7 +238,7 @@ impl Rendezvous {
 
     /// When [`Self::next`] returns a query.
     pub fn next_due(&self) -> Option<Instant> {
-        if self.routes == 0 || self.busy() >= limits::DHT_QUERIES {
+        if self.routes == 0 || self.busy() >= DHT_QUERIES {
             return None;
         }
         let provide = |state: &RoomTasks| {
@@ -266,7 +269,10 @@ impl RoomKey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::{hex, room};
+    use crate::{
+        net::discovery::kademlia::limits::DHT_PROVIDE_DELAY,
+        tests::{hex, room},
+    };
 
     fn joined(names: &[&str], now: Instant) -> Rendezvous {
         let mut rendezvous = Rendezvous::new(0.5);
@@ -365,12 +371,12 @@ mod tests {
     fn a_new_address_is_announced_at_once_and_also_during_an_announcement() {
         let now = Instant::now();
         let mut rendezvous = joined(&["one"], now);
-        rendezvous.hold(now + limits::DHT_PROVIDE_DELAY);
+        rendezvous.hold(now + DHT_PROVIDE_DELAY);
         rendezvous.routes(1, now);
         let lookup = rendezvous.next(now).expect("a node is known");
         assert!(matches!(lookup, DhtQuery::Lookup(_)));
         assert_eq!(rendezvous.next(now), None, "there is no address yet");
-        assert_eq!(rendezvous.next_due(), Some(now + limits::DHT_PROVIDE_DELAY));
+        assert_eq!(rendezvous.next_due(), Some(now + DHT_PROVIDE_DELAY));
         rendezvous.moved(now);
         let provide = rendezvous.next(now).expect("there is an address");
         assert!(matches!(provide, DhtQuery::Provide(_)));
@@ -399,7 +405,7 @@ mod tests {
     #[test]
     fn queries_that_end_at_once_are_paced() {
         let start = Instant::now();
-        let names: Vec<String> = (0..limits::ROOMS).map(|n| format!("room{n}")).collect();
+        let names: Vec<String> = (0..ROOMS).map(|n| format!("room{n}")).collect();
         let mut rendezvous = joined(&names.iter().map(String::as_str).collect::<Vec<_>>(), start);
         rendezvous.routes(1, start);
         let mut now = start;
@@ -414,11 +420,11 @@ mod tests {
     #[test]
     fn many_rooms_alternate() {
         let now = Instant::now();
-        let names: Vec<String> = (0..limits::ROOMS).map(|n| format!("room{n}")).collect();
+        let names: Vec<String> = (0..ROOMS).map(|n| format!("room{n}")).collect();
         let mut rendezvous = joined(&names.iter().map(String::as_str).collect::<Vec<_>>(), now);
         rendezvous.routes(5, now);
         let first: Vec<DhtQuery> = std::iter::from_fn(|| rendezvous.next(now)).collect();
-        assert_eq!(first.len(), limits::DHT_QUERIES);
+        assert_eq!(first.len(), DHT_QUERIES);
         rendezvous.done(first[0], false, now, 0.5);
         assert!(rendezvous.next(now).is_some_and(|query| !first.contains(&query)));
     }

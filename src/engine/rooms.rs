@@ -9,6 +9,7 @@ pub(crate) mod envelope;
 pub(crate) mod fuzzing;
 pub(crate) mod history;
 mod known_names;
+pub(crate) mod limits;
 pub(crate) mod members;
 mod muted;
 pub(crate) mod noted_names;

@@ -11,6 +11,7 @@ pub(crate) mod error;
 pub(crate) mod file_rule;
 pub(crate) mod grantee;
 pub(crate) mod keep;
+pub(crate) mod limits;
 mod mail;
 pub(crate) mod mainline;
 pub(crate) mod mqtt;

@@ -9,6 +9,7 @@
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+pub(crate) mod limits;
 mod listing;
 mod part;
 mod placer;

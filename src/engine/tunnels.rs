@@ -15,6 +15,7 @@
 mod driver;
 pub(crate) mod endpoint;
 mod forwards;
+pub(crate) mod limits;
 mod link;
 mod service;
 pub(crate) mod session;

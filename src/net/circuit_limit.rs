@@ -1,6 +1,6 @@
 //! What a relay announces about its circuits.
 
-use crate::base::limits;
+use crate::net::limits;
 
 /// When a relay cuts a circuit, as far as that hinders bulk data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -9,6 +9,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod browsers;
 pub(crate) mod checks;
 pub(crate) mod dial_error;
+pub(crate) mod limits;
 pub(crate) mod pruning;
 pub(crate) mod same_key;
 pub(crate) mod table;

@@ -3,6 +3,7 @@
 pub(crate) mod dht_query;
 pub(crate) mod hearsay;
 pub(crate) mod kademlia;
+pub(crate) mod limits;
 #[cfg(feature = "mainline")]
 pub(crate) mod mainline;
 #[cfg(feature = "mdns")]

@@ -25,6 +25,7 @@ mod branch;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod handler;
+pub(crate) mod limits;
 mod message;
 mod peer;
 mod queue;

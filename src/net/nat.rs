@@ -7,6 +7,7 @@
 
 pub(crate) mod autonat;
 pub(crate) mod hole_punch;
+pub(crate) mod limits;
 #[cfg_attr(not(feature = "portmap"), path = "nat/inert/portmap.rs")]
 pub(crate) mod portmap;
 pub(crate) mod report;

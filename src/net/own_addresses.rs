@@ -160,7 +160,7 @@ impl OwnAddress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{base::limits, tests::addr};
+    use crate::{net::connections::limits, tests::addr};
 
     /// What a protocol knows that learns the addresses in this order, each at a listener.
     fn told(own: &mut OwnAddresses, told: &mut Vec<Multiaddr>, is_new: bool, addr: &Multiaddr) {

@@ -34,7 +34,10 @@ use self::{
     slots::{SlotId, Slots},
     streams::{Control, StreamTarget},
 };
-use crate::base::{bell::Bell, limits, task};
+use crate::{
+    base::{bell::Bell, task},
+    net::limits,
+};
 
 /// Opens streams, and runs the tasks that handle them.
 #[derive(Clone)]

@@ -4,6 +4,7 @@
 
 pub(crate) mod attestation;
 pub(crate) mod client;
+pub(crate) mod limits;
 mod proto;
 pub(crate) mod reservations;
 pub(crate) mod server;

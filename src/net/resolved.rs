@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use libp2p::{Multiaddr, PeerId};
 
-use crate::base::{limits, mutex::Mutex};
+use crate::{base::mutex::Mutex, net::limits};
 
 /// Addresses with a name, each with the IP address that answered, the latest first. Clones share them.
 #[derive(Clone, Default)]

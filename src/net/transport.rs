@@ -30,6 +30,7 @@ pub mod dns;
 pub(crate) mod egress;
 pub(crate) mod handshakes;
 mod interfaces;
+pub(crate) mod limits;
 mod listeners;
 pub(crate) mod nat64;
 pub(crate) mod netlink;
@@ -75,8 +76,12 @@ use self::{
     stack::{Making, Stack},
 };
 use crate::{
-    base::{features, limits, rate_limit::Rate},
-    net::{relay::client as circuit, unread::Budget},
+    base::{features, rate_limit::Rate},
+    net::{
+        limits::{UNREAD_BYTES, UNREAD_BYTES_BESIDE},
+        relay::client as circuit,
+        unread::Budget,
+    },
 };
 
 /// A transport that is ready for a swarm: every connection is authenticated and multiplexed.
@@ -170,7 +175,7 @@ impl Side {
 #[doc(hidden)]
 pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildError> {
     let (relayed, circuits) = circuit::new(key.public().to_peer_id());
-    let (mut stack, driver, side) = stack(key, transports, Some(relayed), limits::UNREAD_BYTES)?;
+    let (mut stack, driver, side) = stack(key, transports, Some(relayed), UNREAD_BYTES)?;
     let traffic = stack.traffic.insert(traffic::Traffic::default()).clone();
     let (handshakes, budget) = (stack.handshakes.clone(), Arc::clone(&stack.budget));
     let transport = with_quic::prefer(dns::Transport::system(stack, circuits.resolved_names())).boxed();
@@ -184,8 +189,7 @@ pub fn beside(
     key: &Keypair,
     transports: TransportSet,
 ) -> Result<(Authenticated, BoxFuture<'static, ()>), BuildError> {
-    stack(key, transports, None, limits::UNREAD_BYTES_BESIDE)
-        .map(|(stack, driver, _)| (stack.boxed(), driver))
+    stack(key, transports, None, UNREAD_BYTES_BESIDE).map(|(stack, driver, _)| (stack.boxed(), driver))
 }
 
 /// QUIC, circuits and TCP, in that order. `unread`: the bytes that their connections may hold together.

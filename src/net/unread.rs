@@ -15,8 +15,8 @@ use std::{
 };
 
 use crate::{
-    base::{limits, mutex::Mutex},
-    net::shares,
+    base::mutex::Mutex,
+    net::{limits, shares},
 };
 
 /// A connection with unread bytes.

@@ -147,8 +147,9 @@ fn files_and_functions_stay_short() {
 
 #[test]
 fn every_limit_has_a_reason_and_is_used() {
-    let files = sources(&["src/base/limits"]).into_iter().map(|(path, _)| read(&path));
-    let limits: String = files.chain([read("src/base/limits.rs")]).collect();
+    let files = sources(&["src"]).into_iter().map(|(path, _)| path);
+    let is_live = |path: &String| path.ends_with("/limits.rs") && !path.starts_with("src/compat");
+    let limits: String = files.filter(is_live).map(|path| read(&path)).collect();
     let lines: Vec<&str> = limits.lines().collect();
     let code: String = sources(&["src"]).into_iter().map(|(_, code)| code).collect();
     let mut uses: BTreeMap<&str, usize> = BTreeMap::new();

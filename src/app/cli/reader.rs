@@ -8,7 +8,10 @@ use super::{
     help,
     spec::{Spec, Times},
 };
-use crate::base::{features, files::os_text, limits, model::spelling::shortened};
+use crate::{
+    app::limits,
+    base::{features, files::os_text, model::spelling::shortened},
+};
 
 impl Grammar {
     /// Parses the words that follow the name. The program's own grammar has an empty one.

@@ -4,10 +4,16 @@ use std::path::PathBuf;
 
 use super::check;
 use crate::{
-    app::cli::{Line, NodeOptions, Values},
+    app::{
+        cli::{Line, NodeOptions, Values},
+        limits,
+    },
     base::{
-        features, limits,
-        model::Invitation,
+        features,
+        model::{
+            Invitation,
+            limits::{INVITATION_BYTES, ROOM_NAME_BYTES},
+        },
         standard_streams::print_error,
         text_input::{self, entries, without_comment},
     },
@@ -101,7 +107,7 @@ pub(super) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
         named_rooms(&room, &[]).map_err(|e| error(format!("line {number}: {e}")))?;
         let is_option =
             matches!(room[0].strip_prefix("room").and_then(|rest| rest.get(..1)), Some("=" | ":"));
-        if (is_option || room[0].contains(',')) && room[0].len() <= limits::ROOM_NAME_BYTES {
+        if (is_option || room[0].contains(',')) && room[0].len() <= ROOM_NAME_BYTES {
             let name = &room[0];
             print_error(&format!("'{path}', line {number}: all of '{name}' is one room; give each a line"));
         }
@@ -117,7 +123,7 @@ fn unwrapped<'a>(first: &str, behind: impl Iterator<Item = &'a str>) -> Option<(
     }
     let mut whole = first.to_owned();
     for (count, line) in (1..).zip(behind) {
-        if whole.len() > 2 * limits::INVITATION_BYTES || line.contains("warren:") {
+        if whole.len() > 2 * INVITATION_BYTES || line.contains("warren:") {
             break;
         }
         whole.extend(["\n", line]);

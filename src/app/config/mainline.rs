@@ -2,9 +2,9 @@
 
 use crate::{
     app::cli::NodeOptions,
-    base::{features, limits, model::spelling},
+    base::{features, model::spelling},
     engine::settings::{ConfigError, at_most, mainline::MainlineConfig},
-    net::server_name::ServerName,
+    net::{connections::limits, server_name::ServerName},
 };
 
 /// The DHT has no usual port, so the port has to be there.

@@ -5,12 +5,15 @@ use libp2p::PeerId;
 use super::identity_source;
 use crate::{
     app::cli::NodeOptions,
-    base::{limits, model::spelling, store},
-    engine::settings::{
-        Config, ConfigError, ForwardRule, Kept, TunnelConfig, access,
-        contacts::{self, ContactList},
-        file_rule,
-        grantee::rule_parts,
+    base::{model::spelling, store},
+    engine::{
+        directory::limits,
+        settings::{
+            Config, ConfigError, ForwardRule, Kept, TunnelConfig, access,
+            contacts::{self, ContactList},
+            file_rule,
+            grantee::rule_parts,
+        },
     },
 };
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::{check_node, number};
 use crate::{
     app::cli,
-    base::{limits, model::spelling},
+    base::model::spelling,
     engine::settings::{Config, ConfigError},
-    net::relay::RelayLimits,
+    net::relay::{RelayLimits, limits},
 };
 
 /// The default port of `warren relay`, as of most libp2p programs.

@@ -7,11 +7,11 @@ use libp2p::{Multiaddr, identity::Keypair};
 use super::{identity_source, number, stun_servers};
 use crate::{
     app::cli,
-    base::{identity, limits},
+    base::identity,
     engine::settings::{
         IdentitySource, addresses::addresses, at_most, error::ConfigError, path, transports::everywhere,
     },
-    net::{server_name::ServerName, transport::TransportSet},
+    net::{nat::limits, server_name::ServerName, transport::TransportSet},
 };
 
 /// `warren id`, checked.

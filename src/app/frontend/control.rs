@@ -31,11 +31,20 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use super::{
     json::{self, BadLine, Upgrade},
     json_lines::{self, Carrier, LineSource},
+    limits,
     stdio::{Line, Lines, Output},
 };
 use crate::{
-    base::{features, files, limits, store, timeout::timeout},
-    engine::api::{Command, Handle},
+    base::{
+        features, files,
+        limits::{CONTROL_LOCK, CONTROL_LOCK_TRIES},
+        store,
+        timeout::timeout,
+    },
+    engine::{
+        api::{Command, Handle},
+        limits::CONTROL_EVENT_BYTES,
+    },
 };
 
 /// A listening control socket. Dropping it removes its file.
@@ -167,7 +176,7 @@ fn remove_dead_socket(path: &Path) -> Result<(), ControlError> {
 /// Locks a directory, so that no other node examines its sockets meanwhile. If the lock is never released, or the file
 /// system has none, the node goes on without it.
 fn lock(dir: &Path) -> Option<fs::File> {
-    store::lock(dir, limits::CONTROL_LOCK * limits::CONTROL_LOCK_TRIES as u32).ok().flatten()
+    store::lock(dir, CONTROL_LOCK * CONTROL_LOCK_TRIES as u32).ok().flatten()
 }
 
 /// One task for each client.
@@ -251,7 +260,7 @@ async fn serve_lines(
     time: Option<Duration>,
     carrier: Carrier,
 ) -> Option<Upgraded> {
-    let events = handle.subscribe_limited(limits::CONTROL_EVENT_BYTES);
+    let events = handle.subscribe_limited(CONTROL_EVENT_BYTES);
     let mut upgrade = None;
     let run = async {
         // No other process shares this open file, so it can be non-blocking.

@@ -11,6 +11,7 @@ mod forward;
 mod input;
 mod job;
 mod large;
+pub(crate) mod limits;
 mod mail;
 mod mainline;
 mod orders;

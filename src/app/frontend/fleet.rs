@@ -4,9 +4,9 @@ use std::{os::fd::OwnedFd, sync::Arc};
 
 use smol::{Executor, Task, future};
 
-use super::{control, metrics};
+use super::{control, limits, metrics};
 use crate::{
-    base::{features, limits},
+    base::features,
     engine::{
         api::{Call, Command, Handle, TunnelCommand},
         settings::Service,

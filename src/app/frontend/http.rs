@@ -24,8 +24,9 @@ use futures::io::{AsyncReadExt, AsyncWriteExt};
 use smol::{Executor, Task, future};
 
 pub use self::message::{Request, Response, take_request};
+use super::limits;
 use crate::{
-    base::{delay::Delay, limits, task, timeout::timeout_or},
+    base::{delay::Delay, task, timeout::timeout_or},
     net::transport::tcp,
 };
 

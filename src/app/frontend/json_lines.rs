@@ -14,12 +14,15 @@ use self::parts::Parts;
 use super::{
     commands::{self, Asked, Parsed},
     json::{self, BadLine},
-    privacy,
+    limits, privacy,
     stdio::{Line, Lines, Output},
 };
 use crate::{
-    base::{features, limits, text_input::NOT_TEXT},
-    engine::api::{Answer, Command, Event, EventReader, Handle, Item, Refusal},
+    base::{features, text_input::NOT_TEXT},
+    engine::api::{
+        Answer, Command, Event, EventReader, Handle, Item, Refusal,
+        limits::{SEND_BYTES, SENDS},
+    },
 };
 
 /// An answer to write, in the order of the commands.
@@ -128,7 +131,7 @@ pub async fn run(
         events.want_all_history();
     }
     events.want_batches();
-    let (answers, queued) = async_channel::bounded(limits::SENDS);
+    let (answers, queued) = async_channel::bounded(SENDS);
     let (taken, room) = async_channel::bounded(1);
     let progress = Progress::default();
     let read = async {
@@ -170,7 +173,7 @@ async fn read(
 
 /// The command of a line that is not blank, and whether it is a short message.
 fn parse(line: Line) -> Option<(Result<Parsed, BadLine>, bool)> {
-    let is_short = matches!(&line, Line::Text(line) if line.len() <= limits::SEND_BYTES);
+    let is_short = matches!(&line, Line::Text(line) if line.len() <= SEND_BYTES);
     let parsed = match line {
         Line::Text(line) if line.trim().is_empty() => return None,
         Line::Text(line) => commands::parse_line(line.trim()),

@@ -14,9 +14,12 @@ use std::{io, net::SocketAddr, sync::Arc, time::Instant};
 use smol::Executor;
 
 pub use self::fleet::serve_operator;
-use super::http::{HttpServer, Outcome, Request, Response};
+use super::{
+    http::{HttpServer, Outcome, Request, Response},
+    limits,
+};
 use crate::{
-    base::{features, limits, timeout::timeout},
+    base::{features, timeout::timeout},
     engine::api::{Answer, Command, Handle, Snapshot},
 };
 

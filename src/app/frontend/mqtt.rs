@@ -43,8 +43,9 @@ pub(crate) use self::stored::SessionFile;
 use self::{
     broker::Broker, connection::Connection, counts::Count, link::Link, packet::Reason, room::RoomLink,
 };
+use super::limits;
 use crate::{
-    base::{delay::Delay, limits},
+    base::delay::Delay,
     engine::{
         api::Handle,
         settings::{MqttConfig, MqttFiles},

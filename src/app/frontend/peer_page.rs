@@ -7,8 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::json;
-use crate::base::{files, limits};
+use super::{json, limits};
+use crate::base::files;
 
 /// What the configuration replaces.
 const MARK: &str = "<!--config-->";

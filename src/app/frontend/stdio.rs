@@ -16,8 +16,9 @@ use rustix::{
     io::Errno,
 };
 
+use super::limits;
 use crate::{
-    base::{delay::Delay, limits, text_input::Splitter},
+    base::{delay::Delay, limits::LINES_READ_BYTES, text_input::Splitter},
     net::transport::readiness::Polled,
 };
 
@@ -122,7 +123,7 @@ impl Lines {
             self.file.wait(PollFlags::IN).await?;
             let is_hurried = self.splitter.is_skipping() && !self.is_throttled;
             let (most, burst) = match is_hurried {
-                true => (limits::LINES_READ_BYTES, limits::LINE_SKIP_BURST_BYTES),
+                true => (LINES_READ_BYTES, limits::LINE_SKIP_BURST_BYTES),
                 false => (READ_BYTES, READ_BYTES),
             };
             let (read, is_blank) = self.splitter.read(self.file.fd(), most)?;

@@ -29,16 +29,18 @@ use self::{
 };
 use super::{
     commands::{Asked, Order},
+    limits,
     stdio::{Lines, Output},
     text,
 };
 use crate::{
     base::{
         delay::Delay,
-        features, limits,
-        model::{Invitation, Room},
+        features,
+        limits::SILENT_WAIT,
+        model::{Invitation, Room, limits::TEXT_BYTES},
     },
-    engine::api::{Answer, Command, EventReader, Handle, Item, MailCommand, Refusal},
+    engine::api::{Answer, Command, EventReader, Handle, Item, MailCommand, Refusal, limits::SENDS},
 };
 
 /// What a command changes on the screen.
@@ -142,7 +144,7 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
     // An order that has succeeded. The inner `None` is the start of the node.
     let mut done = Some(None);
     loop {
-        if sent.len() >= limits::SENDS || !input.is_ready() {
+        if sent.len() >= SENDS || !input.is_ready() {
             await_sent(&mut sent, handle, &mut shown).await;
         }
         if features::MAINLINE.is_built
@@ -249,7 +251,7 @@ fn is_kept(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
 /// Says that the node waits for members, and why none is there, if that is so after a while.
 async fn notice_solitude(style: Style<'_>, replies: Sender<Shown>) -> io::Result<()> {
     let late = Delay::new(limits::SOLITUDE);
-    Delay::new(limits::SILENT_WAIT).await;
+    Delay::new(SILENT_WAIT).await;
     if style.is_calm() && advice(style.node).await.is_some() {
         // The terminal may have ended, here and below.
         let _ = replies
@@ -326,7 +328,7 @@ async fn write(
             if !text.is_empty() {
                 lines += &style.line(&text);
             }
-            let goes_on = lines.len() < limits::TEXT_BYTES && replies.is_empty();
+            let goes_on = lines.len() < TEXT_BYTES && replies.is_empty();
             next = goes_on.then(|| events.try_recv()).flatten().map(|item| shown(&item, style));
         }
         output.write_all(lines.as_bytes()).await?;

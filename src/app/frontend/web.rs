@@ -28,10 +28,11 @@ pub use self::socket::{Frames, Next};
 use self::{compact::include_compact, token::Token};
 use super::{
     http::{HttpServer, Outcome, Request, Response, Upgrade},
+    limits,
     peer_page::PeerPage,
 };
 use crate::{
-    base::{base64, features, limits, task},
+    base::{base64, features, task},
     engine::api::{Answer, Command, Handle},
     net::transport,
 };

@@ -13,12 +13,13 @@ use smol::Executor;
 
 use super::NatReport;
 use crate::{
-    app::config::subcommands::NatConfig,
-    base::{limits, metrics::DialOutcome, task, timeout::timeout},
+    app::{config::subcommands::NatConfig, limits},
+    base::{metrics::DialOutcome, task, timeout::timeout},
     engine::api::advice::remedy,
     net::{
         named_hosts::NamedHost,
         nat::{
+            limits::FAMILIES,
             portmap,
             report::NatSummary,
             stun::{
@@ -36,7 +37,7 @@ use crate::{
 };
 
 /// The verdict on the NAT of each IP family.
-type Verdicts = LinearMap<Family, Verdict, { limits::FAMILIES }>;
+type Verdicts = LinearMap<Family, Verdict, { FAMILIES }>;
 
 /// Examines the network for at most [`limits::NAT_REPORT`], after the search for a NAT64 on a machine without IPv4.
 ///

@@ -19,7 +19,9 @@ use crate::{
     },
     base::{
         features::{self, Feature},
-        identity, limits, logs,
+        identity,
+        limits::CONTROL_LOCK,
+        logs,
         mutex::Mutex,
         on_thread,
         signals::Signals,
@@ -28,7 +30,7 @@ use crate::{
     embed::Host,
     engine::{
         api::Handle,
-        ports,
+        limits, ports,
         settings::{Config, IdentitySource, MainlineConfig, user_file},
         state_dir::NoKey,
     },
@@ -220,7 +222,7 @@ fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
     // Without a place or a socket, the command runs a node itself.
     let (Some(place), began) = (Place::of(&config), Instant::now()) else { return Ok(()) };
     let host = loop {
-        match Host::open(&mut config, limits::CONTROL_LOCK) {
+        match Host::open(&mut config, CONTROL_LOCK) {
             Ok(host) => break host,
             Err(_) if UnixStream::connect(&place.socket).is_ok() => return Ok(()),
             Err(NoKey::InUse(_)) if began.elapsed() < limits::KEY_LOCK_OF_CLIENT => {}

@@ -10,9 +10,8 @@ use crate::{
         backoff::Backoff,
         delay::Delay,
         faults::{Kind, faults},
-        limits,
     },
-    engine::api::Handle,
+    engine::{api::Handle, limits},
 };
 
 /// Between attempts to open it.

@@ -18,8 +18,11 @@ use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 
 use crate::{
     app::frontend::ctl::Spawn,
-    base::{files, limits, mutex::Mutex, store},
-    engine::settings::{Config, IdentitySource},
+    base::{files, mutex::Mutex, store},
+    engine::{
+        limits,
+        settings::{Config, IdentitySource},
+    },
 };
 
 /// Makes `warren forward` the shared node. Its standard input and output are a socket of the command that starts it.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use heapless::LinearMap;
 
 use super::{DialOutcome, PunchMethod, PunchOutcome, Recall, Validation};
-use crate::base::{limits, model::Room};
+use crate::base::model::{Room, limits};
 
 /// Counters since the start; those of a room since it was joined.
 #[derive(Default)]

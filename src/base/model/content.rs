@@ -2,8 +2,8 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
-use super::{NameError, check};
-use crate::base::{features, hash::sha256, limits};
+use super::{NameError, check, limits};
+use crate::base::{features, hash::sha256};
 
 /// What a user says.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,8 +11,8 @@ use std::{fmt, str::FromStr};
 
 use libp2p::PeerId;
 
-use super::Timestamp;
-use crate::base::{flat::FlatMap, limits};
+use super::{Timestamp, limits};
+use crate::base::flat::FlatMap;
 
 /// 62 bits of a peer ID, too many to find a second key with them. The lowest two are 0, for users to tell classes apart.
 pub(crate) type Author = u64;

@@ -15,10 +15,10 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use self::secret::Secret;
 pub(crate) use self::wrapped::{Collector, is_filler, is_fragment};
-use super::{NameError, Room, spelling};
+use super::{NameError, Room, limits, spelling};
 use crate::base::{
     base64::{decode_url, encode_url},
-    features, limits,
+    features,
 };
 
 const SCHEME: &str = "warren:";

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::limits::RETAINED_SPARED_BYTES;
+
 /// How much is remembered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Keep {
@@ -26,6 +28,6 @@ pub(crate) struct Reach {
 impl Keep {
     /// Bytes of the retained values of all rooms. One room may have them all.
     pub fn retained_bytes(&self) -> usize {
-        self.bytes - (self.bytes / 4).min(crate::base::limits::RETAINED_SPARED_BYTES)
+        self.bytes - (self.bytes / 4).min(RETAINED_SPARED_BYTES)
     }
 }

@@ -21,7 +21,7 @@ pub(crate) const ATTACHMENT: &str = "attachment";
 /// Names a body, and proves each piece of it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BodyId {
-    /// Bytes of the value, never 0. A peer may name more than [`crate::base::limits::LARGE_BYTES`].
+    /// Bytes of the value, never 0. A peer may name more than [`crate::engine::limits::LARGE_BYTES`].
     pub(crate) size: usize,
     /// SHA-256 of the hashes of its pieces, which are encrypted in a private room.
     pub(crate) hash: [u8; 32],
@@ -30,7 +30,7 @@ pub(crate) struct BodyId {
 /// The reference to a large value.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Large {
-    /// Bytes of the value, never 0. A peer may name more than [`crate::base::limits::LARGE_BYTES`].
+    /// Bytes of the value, never 0. A peer may name more than [`crate::engine::limits::LARGE_BYTES`].
     pub(crate) size: usize,
     /// As in [`BodyId`].
     pub(crate) hash: [u8; 32],
@@ -75,7 +75,7 @@ impl Large {
         BodyId { size: self.size, hash: self.hash }
     }
 
-    /// The media type and the name must have at most [`crate::base::limits::LARGE_LABEL_BYTES`] each.
+    /// The media type and the name must have at most [`crate::engine::api::limits::LARGE_LABEL_BYTES`] each.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let (mut bytes, key) = (Vec::new(), self.key.as_ref().map_or(&[][..], |key| key));
         self.id().write(&mut bytes);

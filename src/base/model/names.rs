@@ -10,10 +10,9 @@ use std::{
 use libp2p::PeerId;
 
 use super::{
-    Nick,
+    Nick, limits,
     spelling::{self, is_invisible},
 };
-use crate::base::limits;
 
 /// A peer as a user names it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,8 +2,7 @@
 
 use std::ops::Range;
 
-use super::cursor::Place;
-use crate::base::limits;
+use super::{cursor::Place, limits};
 
 /// Lines that follow each other in one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,8 +8,7 @@ use std::{
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::unprintable;
-use crate::base::limits;
+use super::{limits, unprintable};
 
 /// The port of a peer whose address has none.
 pub(crate) const PEER_PORT: u16 = 4001;

@@ -19,8 +19,8 @@ use crate::{
         MqttConfig, OptionChanges, TunnelConfig, source::Options,
     },
     net::{
-        discovery::dht_query::DhtNetwork, relay::RelayLimits, scope::Prefix, server_name::ServerName,
-        transport::TransportSet,
+        discovery::dht_query::DhtNetwork, gossip::limits::MESH, relay::RelayLimits, scope::Prefix,
+        server_name::ServerName, transport::TransportSet,
     },
 };
 
@@ -154,7 +154,7 @@ twins! {
         live: false, mainline: Default::default(), relays_for_members: true,
         name_notes: Default::default(),
         inviters: Vec::new(), remembers: false, is_interactive: false, mqtt_files: Default::default(),
-        forwards: Vec::new(), batch_texts: Vec::new(), mesh_sizes: crate::base::limits::MESH,
+        forwards: Vec::new(), batch_texts: Vec::new(), mesh_sizes: MESH,
     }
 }
 

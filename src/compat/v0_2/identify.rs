@@ -14,10 +14,12 @@ use libp2p::{
 };
 
 use crate::{
-    base::{features, limits},
+    base::features,
     net::{
-        connections::browsers::BrowserAddresses, own_addresses::OwnAddresses,
-        protocols::preferred::Preferred, scope::is_for_browsers,
+        connections::{browsers::BrowserAddresses, limits},
+        own_addresses::OwnAddresses,
+        protocols::preferred::Preferred,
+        scope::is_for_browsers,
     },
 };
 

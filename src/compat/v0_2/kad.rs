@@ -22,13 +22,14 @@ use libp2p::{
 };
 
 use crate::{
-    base::{flat::FlatMap, limits, rate_limit::Bucket},
+    base::{flat::FlatMap, rate_limit::Bucket},
     net::{
         discovery::{
             dht_query::{DhtNetwork, DhtQuery, RoomKey},
             hearsay::Hearsay,
-            kademlia::{self, BackedOff, DIALS, PACE, records::Records},
+            kademlia::{self, BackedOff, DIALS, PACE, limits, records::Records},
         },
+        limits::ADDRESS_BYTES,
         own_addresses::OwnAddresses,
         protocols::preferred::Preferred,
         scope::{self, Networks, Prefix},
@@ -239,7 +240,7 @@ impl Behaviour {
                 // The peer itself sent it; Kademlia ignores others.
                 let origin = self.connections.origin(&record.provider, &self.networks);
                 let ProviderRecord { key, provider, mut addresses, .. } = record;
-                addresses.retain(|addr| addr.len() <= limits::ADDRESS_BYTES);
+                addresses.retain(|addr| addr.len() <= ADDRESS_BYTES);
                 addresses.truncate(limits::DHT_ADDRESSES);
                 addresses.shrink_to_fit();
                 self.inner.store_mut().others.add(

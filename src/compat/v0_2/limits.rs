@@ -2,22 +2,25 @@
 
 use std::time::Duration;
 
-use crate::base::limits;
+use crate::engine::{
+    limits::LARGE_BYTES,
+    rooms::limits::{self, ORDER_AUTHORS, ORDER_BYTES, ORDER_PATIENCE},
+};
 
 /// Authors of a room whose messages are put in order.
-pub const MQTT_SERIES: usize = limits::ORDER_AUTHORS;
+pub const MQTT_SERIES: usize = ORDER_AUTHORS;
 
 /// Series of one author among those: a new one replaces the last.
 pub const MQTT_SERIES_PER_AUTHOR: usize = 1;
 
 /// How long messages wait for an earlier one.
-pub const MQTT_GAP: Duration = limits::ORDER_PATIENCE;
+pub const MQTT_GAP: Duration = ORDER_PATIENCE;
 
 /// Bytes of the messages that may wait so, at least.
-pub const MQTT_HELD_BYTES: usize = limits::ORDER_BYTES;
+pub const MQTT_HELD_BYTES: usize = ORDER_BYTES;
 
 /// Bytes of a PUBLISH that is skipped without a disconnect, at least.
-pub const MQTT_SKIPPED_BYTES: usize = limits::LARGE_BYTES;
+pub const MQTT_SKIPPED_BYTES: usize = LARGE_BYTES;
 
 /// How long an envelope of the MQTT server waits for further messages.
 pub const MQTT_LINGER: Duration = Duration::ZERO;

@@ -14,8 +14,8 @@ use libp2p::{
 };
 
 use crate::{
-    base::{features, limits},
-    net::transport::handshakes::Handshakes,
+    base::features,
+    net::{connections::limits, transport::handshakes::Handshakes},
 };
 
 pub struct Behaviour {

@@ -12,13 +12,15 @@ use smol::future;
 
 use super::{
     Answer, Body, Command, Earlier, FileCommand, Handle, Refusal, TransferState, UploadDetails,
-    command::Chore,
+    command::Chore, limits,
 };
-use crate::base::{
-    features,
-    files::{self, archive, durable, name, os_text},
-    limits,
-    model::{Data, Message, Room, large::ATTACHMENT},
+use crate::{
+    base::{
+        features,
+        files::{self, archive, durable, name, os_text},
+        model::{Data, Message, Room, large::ATTACHMENT},
+    },
+    engine::limits::FILE_NAME_TRIES,
 };
 
 impl Message {
@@ -105,7 +107,7 @@ fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusa
 
 /// Writes a new file, and returns its path. A name that is taken gets a number.
 async fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
-    for attempt in 1..=limits::FILE_NAME_TRIES {
+    for attempt in 1..=FILE_NAME_TRIES {
         let text = name::numbered(dir.trim_end_matches('/'), name::split(name), attempt);
         let path = os_text::decode(&text);
         let file = match File::create_new(&path) {

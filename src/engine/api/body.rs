@@ -6,20 +6,22 @@
 
 use std::{fmt, fs::File, io, os::unix::fs::FileExt, sync::Arc};
 
-use crate::base::{
-    hash::sha256,
-    limits,
-    model::{
-        Data, Room,
-        large::{BodyId, Large},
+use crate::{
+    base::{
+        hash::sha256,
+        model::{
+            Data, Room,
+            large::{BodyId, Large},
+        },
     },
+    engine::limits,
 };
 
 /// A whole, verified large value. A clone is cheap. The node counts its memory, and cannot evict it, while a clone lives.
 #[derive(Clone)]
 pub(crate) struct Body {
     pub(crate) pieces: Arc<Pieces>,
-    key: Option<[u8; 32]>,
+    pub(super) key: Option<[u8; 32]>,
 }
 
 /// A body as peers exchange it.

@@ -51,7 +51,7 @@ impl Earlier {
 pub(crate) enum Command {
     /// Send a message to a room, or to the first room joined. Data that does not fit an envelope becomes a large value.
     Send { room: Option<Room>, content: Content },
-    /// Send messages that each fit an envelope, up to the first one that is refused. After [`SEND_LINES_TIME`](crate::base::limits::SEND_LINES_TIME) it ends early.
+    /// Send messages that each fit an envelope, up to the first one that is refused. After [`SEND_LINES_TIME`](crate::engine::api::limits::SEND_LINES_TIME) it ends early.
     SendLines { room: Option<Room>, lines: Vec<Content> },
     /// Send data of any size as a large value, with a media type and a file name, which may be empty.
     SendLarge { room: Option<Room>, data: Data, media_type: String, name: String },

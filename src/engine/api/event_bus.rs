@@ -14,10 +14,12 @@ use super::{
     feed::{Delivery, Feed},
     queue::{Item, Queue, size},
 };
-use crate::base::{
-    limits,
-    model::{Room, cursor::Cursor},
-    mutex::Mutex,
+use crate::{
+    base::{
+        model::{Room, cursor::Cursor},
+        mutex::Mutex,
+    },
+    engine::limits,
 };
 
 /// The node's side.

@@ -8,18 +8,21 @@ use smol::future;
 use super::{
     Answer, Command, Handle, Refusal,
     body::{Body, BodyCommand, Pieces, cipher},
-};
-use crate::base::{
-    features,
-    hash::sha256,
     limits,
-    model::{Content, Invitation, Room, large::Large},
+};
+use crate::{
+    base::{
+        features,
+        hash::sha256,
+        model::{Content, Invitation, Room, large::Large, limits::TEXT_BYTES},
+    },
+    engine::limits::BODY_PIECE_BYTES,
 };
 
 impl Handle {
     /// Bytes of the largest value that this node publishes or fetches. This does not wait for the node.
     pub(crate) fn largest_value(&self) -> usize {
-        if features::HAS_LARGE { self.largest_body.max(limits::TEXT_BYTES) } else { limits::TEXT_BYTES }
+        if features::HAS_LARGE { self.largest_body.max(TEXT_BYTES) } else { TEXT_BYTES }
     }
 
     /// The handle of a node that holds bodies of up to so many bytes.
@@ -88,7 +91,7 @@ impl Handle {
             let key = if is_private { Some(cipher::key()?) } else { None };
             let (mut bytes, mut hashes) = (std::mem::take(&mut data.bytes), Vec::new());
             bytes.shrink_to_fit();
-            for (number, piece) in bytes.chunks_mut(limits::BODY_PIECE_BYTES).enumerate() {
+            for (number, piece) in bytes.chunks_mut(BODY_PIECE_BYTES).enumerate() {
                 let text = piece.utf8_chunks().next().map_or("", |chunk| chunk.valid());
                 // As for a small value. One that begins in a piece and ends in the next one is not found.
                 if !is_private && data.series.is_empty() && Invitation::has_secret(text) {
@@ -127,7 +130,7 @@ impl Command {
     pub(super) fn is_large(&self) -> bool {
         match self {
             Command::Send { content: content @ Content::Data(data), .. } => {
-                content.size() > limits::TEXT_BYTES && !data.is_batch()
+                content.size() > TEXT_BYTES && !data.is_batch()
             }
             Command::Chore(_) => true,
             command => matches!(command, Command::SendLarge { .. }),

@@ -2,15 +2,18 @@
 
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
-use super::{Event, MailEvent, event::WholeEnvelope};
-use crate::base::{
-    features, limits,
-    model::{
-        Room,
-        cursor::Position,
-        post::{Origin, Post},
+use super::{Event, MailEvent, event::WholeEnvelope, limits};
+use crate::{
+    base::{
+        features,
+        model::{
+            Room,
+            cursor::Position,
+            post::{Origin, Post},
+        },
+        task::wake,
     },
-    task::wake,
+    engine::limits::FEED_BYTES,
 };
 
 /// Whether the node waits for a reader before it ends.
@@ -67,13 +70,13 @@ pub(crate) struct Queue {
     pub(super) has_earlier: bool,
     /// It wants only these events, and no messages of rooms that it does not follow.
     pub(super) filter: Option<fn(&Event) -> bool>,
-    events: VecDeque<Arc<Event>>,
+    pub(super) events: VecDeque<Arc<Event>>,
     /// Sum of [`size`] over `events`.
     pub(super) bytes: usize,
     /// The limit of `bytes`.
     pub(super) limit: usize,
     /// Events dropped since the last queued one, reported after it.
-    missed: usize,
+    pub(super) missed: usize,
     /// Events dropped so far.
     pub(super) missed_ever: u64,
     pub(super) waker: Option<Waker>,
@@ -108,11 +111,11 @@ impl Queue {
 
     /// Whether it has enough of the history for now.
     pub(crate) fn is_fed(&self) -> bool {
-        self.missed > 0 || self.bytes >= limits::FEED_BYTES.min(self.limit / 2)
+        self.missed > 0 || self.bytes >= FEED_BYTES.min(self.limit / 2)
     }
 
     pub(super) fn is_hungry(&self) -> bool {
-        self.missed == 0 && self.bytes < limits::FEED_BYTES.min(self.limit / 2) / 2
+        self.missed == 0 && self.bytes < FEED_BYTES.min(self.limit / 2) / 2
     }
 
     pub(super) fn push_at(&mut self, event: Event, position: Option<Position>) {

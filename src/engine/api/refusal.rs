@@ -2,9 +2,12 @@
 
 use libp2p::{Multiaddr, PeerId};
 
-use crate::base::{
-    limits,
-    model::{MuteError, PeerNameError, Room},
+use crate::{
+    base::model::{
+        MuteError, PeerNameError, Room,
+        limits::{ROOMS, TEXT_BYTES},
+    },
+    engine::limits,
 };
 
 /// Why a command failed.
@@ -16,9 +19,9 @@ pub(crate) enum Refusal {
     NotInRoom(Room),
     #[error("in no room; join one first")]
     NoRoom,
-    #[error("already in {most} rooms; leave one first", most = limits::ROOMS)]
+    #[error("already in {most} rooms; leave one first", most = ROOMS)]
     TooManyRooms,
-    #[error("{0} bytes are too many; at most {most} fit in a message", most = limits::TEXT_BYTES)]
+    #[error("{0} bytes are too many; at most {most} fit in a message", most = TEXT_BYTES)]
     TooLong(usize),
     /// `most`: the limit of all large values, or what this node's budget allows or has left.
     #[error("a value of {size} bytes is too large; at most {most} fit{}", budget_advice(*most))]

@@ -31,7 +31,7 @@ pub type By<const N: usize> = Vec<([&'static str; N], u64)>;
 /// All counters. Those without "since the start" are current values.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// In the order of joining, at most [`crate::base::limits::ROOMS`].
+    /// In the order of joining, at most [`crate::base::model::limits::ROOMS`].
     pub rooms: Vec<RoomSnapshot>,
     /// By transport and path.
     pub connections: By<2>,

@@ -7,13 +7,10 @@ use std::{sync::Arc, time::Instant};
 
 use libp2p::PeerId;
 
-use super::Reply;
+use super::{Reply, limits};
 use crate::{
-    base::{
-        limits,
-        model::{Room, Timestamp, cursor::Author, large::BodyId},
-    },
-    engine::{api::Pieces, rooms::Claim},
+    base::model::{Room, Timestamp, cursor::Author, large::BodyId},
+    engine::{api::Pieces, limits::LARGE_BYTES, rooms::Claim},
 };
 
 pub(super) struct Shelf {
@@ -172,7 +169,7 @@ impl Entry {
 impl Shelf {
     /// Bytes of the largest body.
     pub(super) fn largest(&self) -> usize {
-        (self.budget / limits::BODY_SHARE).min(limits::LARGE_BYTES)
+        (self.budget / limits::BODY_SHARE).min(LARGE_BYTES)
     }
 
     /// Bytes of the bodies that are in memory.

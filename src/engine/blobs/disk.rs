@@ -17,13 +17,13 @@ use std::{
 
 use super::{
     cache::{Draft, Entry, Shelf, State},
+    limits,
     wire::Offered,
 };
 use crate::{
     base::{
         base64, files,
         hash::sha256,
-        limits,
         model::{
             Room,
             cursor::Author,
@@ -31,7 +31,10 @@ use crate::{
         },
         store,
     },
-    engine::api::Pieces,
+    engine::{
+        api::Pieces,
+        limits::{BODY_PIECE_BYTES, LARGE_BYTES},
+    },
 };
 
 const MAGIC: &[u8] = b"warren body 1\n";
@@ -45,8 +48,7 @@ impl Folder {
     /// Enters the bodies of earlier runs, and sets the budget for a node with a disk. It leaves half of the free space.
     pub(super) fn open(history: &Path, shelf: &mut Shelf, now: Instant) -> Self {
         let (folder, memory) = (Folder(history.join("bodies")), shelf.budget);
-        let wanted =
-            memory.saturating_mul(limits::BODY_DISK_FACTOR).min(limits::BODY_SHARE * limits::LARGE_BYTES);
+        let wanted = memory.saturating_mul(limits::BODY_DISK_FACTOR).min(limits::BODY_SHARE * LARGE_BYTES);
         let mut space =
             rustix::fs::statvfs(history).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
         // The folder is made for the first body.
@@ -60,7 +62,7 @@ impl Folder {
                 continue;
             }
             let length = header(entry).len() as u64 + Pieces::hash_bytes(id) as u64 + id.size as u64;
-            if id.size > limits::LARGE_BYTES || file.metadata().is_ok_and(|file| file.len() != length) {
+            if id.size > LARGE_BYTES || file.metadata().is_ok_and(|file| file.len() != length) {
                 // The node has ended while it wrote that.
                 folder.remove(entry);
                 continue;
@@ -110,8 +112,8 @@ impl Draft {
     pub(super) async fn add(&mut self, piece: &[u8]) -> io::Result<()> {
         match &self.pieces.file {
             Some((file, offset)) => {
-                file.write_all_at(piece, offset + (self.count * limits::BODY_PIECE_BYTES) as u64)?;
-                let is_last = (self.count + 1) * limits::BODY_PIECE_BYTES >= self.pieces.id.size;
+                file.write_all_at(piece, offset + (self.count * BODY_PIECE_BYTES) as u64)?;
+                let is_last = (self.count + 1) * BODY_PIECE_BYTES >= self.pieces.id.size;
                 if let Some(path) = self.path.as_ref().filter(|_| is_last) {
                     files::durable::settle_on_thread(file, path).await?;
                 }

@@ -10,18 +10,21 @@ use libp2p::{PeerId, Stream};
 use super::{
     Bodies, Outcome, View,
     cache::{Draft, Entry, Full, Need, Rank, State},
+    limits,
     wire::{self, Question},
 };
 use crate::{
     base::{
         backoff::Backoff,
-        limits,
         metrics::BodyLoss,
         model::{Room, cursor::author_of},
         timeout::io_timeout,
     },
-    engine::api::{Pieces, Refusal},
-    net::{protocols::Lease, unread::bulk::mark_bulk},
+    engine::{
+        api::{Pieces, Refusal},
+        limits::HISTORY_YOUNG,
+    },
+    net::{limits::STREAMS_PER_PEER, protocols::Lease, unread::bulk::mark_bulk},
 };
 
 const RETRY: Backoff = Backoff::with_doublings(limits::BODY_RETRY, limits::BODY_ROUNDS);
@@ -272,7 +275,7 @@ impl Bodies {
 
     /// Whether a peer would end one of this node's streams for another one.
     pub(super) fn is_busy(&self, peer: &PeerId) -> bool {
-        self.called.iter().filter(|other| *other == peer).count() >= limits::STREAMS_PER_PEER
+        self.called.iter().filter(|other| *other == peer).count() >= STREAMS_PER_PEER
     }
 }
 
@@ -299,6 +302,6 @@ impl Entry {
 
     /// Whether it was said a moment ago.
     pub(super) fn is_young(&self, view: &View<'_>) -> bool {
-        self.time.ahead(limits::HISTORY_YOUNG) > view.rooms.times().0
+        self.time.ahead(HISTORY_YOUNG) > view.rooms.times().0
     }
 }

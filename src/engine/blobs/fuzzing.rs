@@ -4,11 +4,8 @@ use std::sync::Arc;
 
 use super::{cache::Draft, disk, wire};
 use crate::{
-    base::{
-        limits,
-        model::large::{BodyId, Large},
-    },
-    engine::api::Pieces,
+    base::model::large::{BodyId, Large},
+    engine::{api::Pieces, limits},
     net::{fuzzing::script, gossip::message_id},
 };
 

@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
+use super::limits;
 use crate::base::{
     faults::{Kind, faults},
-    limits,
     metrics::BodyLoss,
     rate_limit::Tally,
 };

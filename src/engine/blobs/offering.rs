@@ -8,11 +8,15 @@ use super::{
     Bodies, Reply, View,
     cache::{Entry, Rank},
     fetching::Call,
+    limits,
     wire::{self, Offered, Question},
 };
 use crate::{
-    base::{limits, model::Room},
-    engine::api::{Refusal, reply},
+    base::model::Room,
+    engine::{
+        api::{Refusal, reply},
+        rooms::limits::CONFIRM_PATIENCE,
+    },
 };
 
 /// A client that waits until a neighbour has each of its bodies.
@@ -47,7 +51,7 @@ impl Bodies {
     pub(crate) fn confirm(&mut self, room: Room, lines: u32, answer: Option<Reply>, view: &View<'_>) {
         let (now, first) = (view.now, view.rooms.lines_sent(&room).saturating_sub(lines));
         let stays = answer.is_some() && !view.rooms.is_visited(&room);
-        let patience = if stays { limits::BODY_FRESH } else { limits::CONFIRM_PATIENCE };
+        let patience = if stays { limits::BODY_FRESH } else { CONFIRM_PATIENCE };
         let give_up = now + limits::BODY_PATIENCE_MOST;
         self.confirmations.push(Confirmation {
             room,
@@ -80,7 +84,7 @@ impl Bodies {
             };
             let at = self.confirmations.iter().position(is_over)?;
             let confirmation = self.confirmations.remove(at);
-            let (is_open, stays) = (is_open(&confirmation), confirmation.patience < limits::CONFIRM_PATIENCE);
+            let (is_open, stays) = (is_open(&confirmation), confirmation.patience < CONFIRM_PATIENCE);
             // It is told once, and not again at the end of the node.
             for entry in
                 self.shelf.entries.iter_mut().filter(|entry| !stays && confirmation.awaits(entry, view))

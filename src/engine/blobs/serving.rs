@@ -5,14 +5,11 @@ use std::sync::Arc;
 use libp2p::{PeerId, Stream};
 
 use super::{
-    Bodies, Outcome, View,
+    Bodies, Outcome, View, limits,
     wire::{self, Offered, Question},
 };
 use crate::{
-    base::{
-        limits,
-        model::{Room, cursor::author_of},
-    },
+    base::model::{Room, cursor::author_of},
     net::{protocols::Caller, unread::bulk::mark_bulk},
 };
 

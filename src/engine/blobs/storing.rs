@@ -7,16 +7,21 @@ use smol::future;
 use super::{
     Bodies, Outcome, Reply, View,
     cache::{Draft, Entry, Full, Need, Rank, Search, State},
+    limits,
 };
 use crate::{
     base::{
         faults::{Kind, faults},
-        limits,
         metrics::BodyLoss,
         model::{Room, Timestamp, cursor::author_of, large::BodyId},
         store::Retry,
     },
-    engine::api::{Answer, Body, Pieces, Refusal, reply},
+    engine::{
+        api::{Answer, Body, Pieces, Refusal, reply},
+        limits::BODY_PIECE_BYTES,
+        rooms::history::limits::HISTORY_SAVE,
+    },
+    net::gossip::limits::PUBLISH_PATIENCE,
 };
 
 /// The body of a client that waits for room.
@@ -32,7 +37,7 @@ pub(super) struct Held {
 impl Bodies {
     /// Holds the body that a client is about to publish. The answer pins it.
     pub(crate) fn hold(&mut self, room: Room, body: Body, subject: u64, answer: Reply, now: Instant) {
-        self.held.push(Held { room, body, subject, answer, give_up: now + limits::PUBLISH_PATIENCE });
+        self.held.push(Held { room, body, subject, answer, give_up: now + PUBLISH_PATIENCE });
         self.due = Some(now);
     }
 
@@ -258,7 +263,7 @@ impl Bodies {
         Some(async move {
             let pieces = Pieces { id: body.id, hashes: Vec::new(), bytes: Vec::new(), file: Some(file?) };
             let mut draft = Draft { pieces, path, count: 0, has_grown: false };
-            for piece in body.bytes.chunks(limits::BODY_PIECE_BYTES) {
+            for piece in body.bytes.chunks(BODY_PIECE_BYTES) {
                 draft.add(piece).await?;
                 future::yield_now().await;
             }
@@ -347,5 +352,5 @@ fn is_unwritten(entry: &Entry) -> bool {
 }
 
 fn write_time(entry: &Entry) -> Instant {
-    entry.since + if entry.is_precious() { limits::BODY_SAVE } else { limits::HISTORY_SAVE }
+    entry.since + if entry.is_precious() { limits::BODY_SAVE } else { HISTORY_SAVE }
 }

@@ -16,6 +16,7 @@ use crate::{
     base::model::{Content, Data, large::Large},
     engine::{
         api::Pieces,
+        limits::BODY_PIECE_BYTES,
         rooms::{Claim, envelope, history::Pass},
     },
     tests::duplex,
@@ -165,9 +166,9 @@ fn an_earlier_value_does_not_evict_a_later_one_unless_a_client_wants_it() {
 
 #[test]
 fn a_liar_costs_one_piece_and_the_next_holder_sends_the_rest() {
-    let bytes: Vec<u8> = (0..5 * limits::BODY_PIECE_BYTES + 7).map(|at| (at / 251) as u8).collect();
+    let bytes: Vec<u8> = (0..5 * BODY_PIECE_BYTES + 7).map(|at| (at / 251) as u8).collect();
     let (honest, mut liar) = (Arc::new(pieces(bytes.clone())), pieces(bytes.clone()));
-    liar.bytes[3 * limits::BODY_PIECE_BYTES + 9] ^= 1;
+    liar.bytes[3 * BODY_PIECE_BYTES + 9] ^= 1;
     let mut draft = draft_of(&honest);
     let mut fetch = |holder: &Arc<Pieces>| {
         let ((mut asking, mut serving), holder, draft) = (duplex(), Arc::downgrade(holder), &mut draft);
@@ -200,7 +201,7 @@ fn no_body_is_named_to_a_peer_without_the_proof() {
 #[test]
 fn the_window_fills_a_line_and_not_its_queue() {
     for (mbit, round_trip_ms) in [(4, 30), (10, 10), (10, 150), (50, 40)] {
-        let piece = Duration::from_micros(limits::BODY_PIECE_BYTES as u64 * 8 / mbit);
+        let piece = Duration::from_micros(BODY_PIECE_BYTES as u64 * 8 / mbit);
         let (start, round_trip) = (Instant::now(), Duration::from_millis(round_trip_ms));
         let (mut window, mut arrivals) = (Window::default(), VecDeque::new());
         let (mut now, mut free, mut longest) = (start, start, Duration::ZERO);

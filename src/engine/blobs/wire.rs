@@ -26,10 +26,12 @@ use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::StreamProtocol;
 use smol::future;
 
-use super::cache::{Draft, Rank};
+use super::{
+    cache::{Draft, Rank},
+    limits,
+};
 use crate::{
     base::{
-        limits,
         model::{
             Room, Timestamp,
             large::{BodyId, read_short, write_short},

@@ -4,12 +4,12 @@ use libp2p::{Multiaddr, PeerId, identity::Keypair, multiaddr::Protocol};
 use prost::Message as _;
 
 use super::{
-    journal,
+    journal, limits,
     store::{Letter, Store},
     wire::{self, Card, Request},
 };
 use crate::{
-    base::{limits, model::Timestamp},
+    base::model::Timestamp,
     engine::{api::MailState, directory::Seen, rooms::private::sealed},
     net::protocols::frame,
 };

@@ -14,9 +14,12 @@ use std::{io, path::Path};
 use async_channel::Receiver;
 use libp2p::PeerId;
 
-use super::store::{Letter, Store};
+use super::{
+    limits,
+    store::{Letter, Store},
+};
 use crate::{
-    base::{hash::sha256, limits, model::Nick, store::StateFile},
+    base::{hash::sha256, model::Nick, store::StateFile},
     engine::{api::MailState, directory::Seen},
 };
 

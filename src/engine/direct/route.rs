@@ -7,11 +7,8 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::store::Letter;
-use crate::{
-    base::{backoff::Backoff, limits},
-    engine::api::MailState,
-};
+use super::{limits, store::Letter};
+use crate::{base::backoff::Backoff, engine::api::MailState};
 
 /// Between offers that fail.
 const RETRY: Backoff = Backoff::with_doublings(limits::MAIL_RETRY, limits::MAIL_RETRY_DOUBLINGS);

@@ -13,6 +13,7 @@ use smol::future;
 use self::sending::Courier;
 use super::{
     journal::Journal,
+    limits,
     store::{Letter, Store},
     wire::{self, Card, Request, Verdict},
 };
@@ -20,13 +21,13 @@ use crate::{
     base::{
         faults::{Kind, faults},
         flat::FlatMap,
-        limits,
-        model::PeerName,
+        model::{PeerName, limits::TEXT_BYTES},
         rate_limit::{Bucket, Rate},
     },
     engine::{
         api::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal, reply},
         directory::{Directory, Seen, SeenPeer},
+        limits::{MAIL_CONTACTS, MAILBOX_OWNERS},
         peering::Connections,
         rooms::{
             Rooms,
@@ -173,7 +174,7 @@ impl Mail {
 
     /// A member has announced itself, with the card of its mailbox.
     pub(crate) fn on_card(&mut self, known: &mut SeenPeer, card: &[u8], now: Instant) {
-        const WRITES: Rate = Rate { burst: limits::MAILBOX_OWNERS as u32, interval: limits::MAIL_CARD_WRITE };
+        const WRITES: Rate = Rate { burst: MAILBOX_OWNERS as u32, interval: limits::MAIL_CARD_WRITE };
         if known.card != card && card.len() <= limits::MAIL_CARD_BYTES {
             (known.card, known.is_changed) = (card.to_vec(), true);
             // Otherwise it is written with the next letter, or at the end.
@@ -262,7 +263,7 @@ impl Mail {
     ) -> Result<Direct, Refusal> {
         match text.len() {
             0 => return Err(Refusal::EmptyText),
-            1..=limits::TEXT_BYTES => {}
+            1..=TEXT_BYTES => {}
             bytes => return Err(Refusal::TooLong(bytes)),
         }
         let (to, time) = (Directory::new(rooms, seen).recipient(name)?, rooms.tick());
@@ -431,5 +432,5 @@ impl Mail {
 
 /// Takes a token of a peer, if it has one.
 fn take(buckets: &mut FlatMap<PeerId, Bucket>, rate: &Rate, peer: PeerId, now: Instant) -> bool {
-    rate.admit_key(buckets, limits::MAIL_CONTACTS, peer, now)
+    rate.admit_key(buckets, MAIL_CONTACTS, peer, now)
 }

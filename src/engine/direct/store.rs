@@ -5,14 +5,14 @@
 
 use libp2p::PeerId;
 
+use super::limits;
 use crate::{
     base::{
         flat::FlatMap,
         hash::sha256,
-        limits,
         model::{MessageId, Timestamp},
     },
-    engine::{api::MailState, rooms::envelope},
+    engine::{api::MailState, limits::MAILBOX_OWNERS, rooms::envelope},
     net::{scope::Prefix, shares::Origin},
 };
 
@@ -92,7 +92,7 @@ impl Store {
             }
         }
         // Letters for the owners of earlier runs stay, too.
-        in_all <= limits::MAILBOX_OWNERS * limits::MAIL_BOX_BYTES
+        in_all <= MAILBOX_OWNERS * limits::MAIL_BOX_BYTES
             && in_box <= limits::MAIL_BOX_BYTES
             && of_network <= limits::MAIL_NETWORK_BYTES
             && of_peer <= limits::MAIL_SHARE_BYTES

@@ -6,17 +6,20 @@ use std::time::Instant;
 use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId};
 
+use super::limits;
 use crate::{
     base::{
-        features, limits,
+        features,
         model::{
             Nick,
+            limits::NICK_BYTES,
             relation::{Relation, With},
         },
         store::StateFile,
     },
     engine::{
         api::{Answer, Refusal},
+        limits::{CONTACT_ADDRESSES, CONTACTS, GRANTS},
         settings::{
             Grantee, Kept,
             contacts::{self, Contact, ContactList, Right},
@@ -91,7 +94,7 @@ impl Paired {
         let word: String = nick.as_str().chars().filter(|c| contacts::is_in_name(*c)).collect();
         let mut stem = word.trim_start_matches(['-', '.']);
         // There is room for a number behind it.
-        if stem.is_empty() || stem.len() + 4 > limits::NICK_BYTES {
+        if stem.is_empty() || stem.len() + 4 > NICK_BYTES {
             stem = "contact";
         }
         let is_free = |name: &Nick| {
@@ -105,7 +108,7 @@ impl Paired {
     pub(crate) fn add(&mut self, name: Nick, peer: PeerId, secret: [u8; 32]) -> Result<(), Refusal> {
         self.check_name(&name, Some(&peer))?;
         let addrs = self.take(&peer).map(|contact| contact.addrs).unwrap_or_default();
-        if self.list.contacts.len() >= limits::CONTACTS {
+        if self.list.contacts.len() >= CONTACTS {
             return Err(Refusal::Contact("there are too many contacts; remove one first".into()));
         }
         self.list.former.retain(|(other, _)| *other != name);
@@ -131,7 +134,7 @@ impl Paired {
             if !all.contains(&entry) {
                 all.push(entry);
             }
-            if all.len() > limits::GRANTS {
+            if all.len() > GRANTS {
                 all.truncate(before);
                 return Err(Refusal::Contact("there are too many rights; withdraw some first".into()));
             }
@@ -189,9 +192,9 @@ impl Paired {
         addrs.retain(|addr| !addr.to_string().contains(char::is_whitespace));
         // The book has relays last, but they stay when the peer's ports change.
         if let Some(at @ 1..) = addrs.iter().position(scope::is_circuit) {
-            addrs.swap(at, at.min(limits::CONTACT_ADDRESSES - 1));
+            addrs.swap(at, at.min(CONTACT_ADDRESSES - 1));
         }
-        addrs.truncate(limits::CONTACT_ADDRESSES);
+        addrs.truncate(CONTACT_ADDRESSES);
         if addrs.iter().any(|addr| !contact.addrs.contains(addr)) {
             contact.addrs = addrs;
             self.save_due = Some(self.save_after.unwrap_or(now));
@@ -223,7 +226,7 @@ impl Paired {
     fn take(&mut self, peer: &PeerId) -> Option<Contact> {
         let ContactList { contacts, former, .. } = &mut self.list;
         let contact = contacts.remove(contacts.iter().position(|contact| contact.peer == *peer)?);
-        if former.len() >= limits::CONTACTS {
+        if former.len() >= CONTACTS {
             former.remove(0);
         }
         former.push((contact.name.clone(), *peer));
@@ -244,7 +247,7 @@ impl Paired {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::nick;
+    use crate::{engine::limits, tests::nick};
 
     #[test]
     fn a_name_is_bound_to_one_key() {

@@ -3,7 +3,7 @@
 
 use libp2p::PeerId;
 
-use crate::base::{limits, model::Nick};
+use crate::{base::model::Nick, engine::limits};
 
 pub(crate) struct SeenPeer {
     pub(crate) peer: PeerId,

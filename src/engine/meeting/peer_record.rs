@@ -17,9 +17,13 @@ use libp2p::{
 use prost::Message as _;
 use ring::aead::{Aad, NONCE_LEN, Nonce};
 
+use super::limits;
 use crate::{
-    base::{identity::public_ed25519, limits, random},
-    engine::rooms::private::keys::{self, Derivation},
+    base::{identity::public_ed25519, random},
+    engine::{
+        limits::PRESENCE_ADDRESSES,
+        rooms::private::keys::{self, Derivation},
+    },
     net::{address::Endpoint, nat::hole_punch::udp::Nat},
 };
 
@@ -136,7 +140,7 @@ impl Card {
         let wire = Wire::decode(body).ok()?;
         let key = PublicKey::try_decode_protobuf(&wire.key).ok()?;
         key.verify(&signed(slot, body), signature).then_some(())?;
-        let addrs = wire.addrs.into_iter().take(limits::PRESENCE_ADDRESSES);
+        let addrs = wire.addrs.into_iter().take(PRESENCE_ADDRESSES);
         let place = Place {
             nat: wire.nat.try_into().ok().and_then(Nat::from_bytes),
             ipv6: Multiaddr::try_from(wire.ipv6).ok().filter(|addr| Endpoint::from_quic(addr).is_some()),

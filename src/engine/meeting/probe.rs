@@ -4,7 +4,7 @@ use std::{io::ErrorKind, net::SocketAddr, time::Instant};
 
 use socket2::{Domain, Socket, Type};
 
-use crate::base::limits;
+use super::limits;
 
 /// One for each silence of the DHT.
 pub(super) struct Probe {

@@ -10,13 +10,12 @@ use libp2p::{PeerId, identity::Keypair};
 
 use self::call::{Other, Step};
 use super::{
-    Obstacle, Trouble,
+    Obstacle, Trouble, limits,
     peer_record::{self, Bell, Card, Place, Purpose, SlotKey},
 };
 use crate::{
     base::{
         backoff::Backoff,
-        limits,
         model::relation::{Relation, With},
         random,
         rate_limit::{Bucket, Rate},

@@ -11,13 +11,13 @@ use libp2p::{
 #[cfg(feature = "mdns")]
 use crate::net::discovery::mdns;
 use crate::{
-    base::{features, limits},
+    base::features,
     engine::settings::Config,
     net::{
         connections::{admission::Admission, table::AGENT, upkeep},
         gossip,
         protocols::streams,
-        relay,
+        relay::{self, limits},
         scope::Networks,
         transport::handshakes::Handshakes,
         unread::Budget,

@@ -9,10 +9,11 @@ use libp2p::Multiaddr;
 
 use super::Node;
 use crate::{
-    base::{accounts::Account, features, limits},
+    base::{accounts::Account, features},
     engine::{
         api::{Answer, Command, Refusal, Request, reply},
         directory::Directory,
+        rooms::limits,
         settings,
     },
 };

@@ -7,9 +7,10 @@ use libp2p::PeerId;
 
 use super::Node;
 use crate::{
-    base::{features, limits},
+    base::features,
     engine::{
         api::{Answer, ContactCommand, Holder, Refusal, reply},
+        limits,
         settings::{
             FileRule, Grantee, Service,
             contacts::{self, Right},

@@ -11,14 +11,14 @@ use smol::future;
 
 use super::{Node, behaviour::Behaviour};
 use crate::{
-    base::{limits, model::Room, timeout::io_timeout},
-    engine::{rendezvous::Rendezvous, settings::Config},
+    base::{model::Room, timeout::io_timeout},
+    engine::{peering::limits::ROOM_NEIGHBOURS, rendezvous::Rendezvous, settings::Config},
     net::{
         connections::address_book::Book,
         discovery::{
             dht_query::{DhtNetwork, DhtQuery, RoomKey},
             kademlia::{
-                self, Contact, Kademlia, Network, Refusal, Ticket,
+                self, Contact, Kademlia, Network, Refusal, Ticket, limits,
                 wire::{self, Message, Wanted},
             },
         },
@@ -168,7 +168,7 @@ impl Node {
             rendezvous.routes(*routes, now);
         }
         for room in self.rooms.order() {
-            rendezvous.satisfied(room, self.rooms.receiving_neighbours(room) >= limits::ROOM_NEIGHBOURS, now);
+            rendezvous.satisfied(room, self.rooms.receiving_neighbours(room) >= ROOM_NEIGHBOURS, now);
         }
         while let Some(query) = rendezvous.next(now) {
             kademlia.start(query, now);

@@ -15,12 +15,13 @@ use super::{
 };
 use crate::{
     base::{
-        features, limits,
+        features,
         metrics::{DialOutcome, Metrics},
     },
     engine::{
         api::Event,
         directory::Directory,
+        limits,
         peering::{Change, Established, Network},
         rooms,
         settings::Grantee,
@@ -38,7 +39,7 @@ use crate::{
             uplinks::Uplinks,
         },
         protocols::Caller,
-        relay,
+        relay::{self, limits::RESERVATIONS},
         scope::{self, Prefix},
         transport::{self, netlink::routes::gateways},
     },
@@ -459,7 +460,7 @@ impl Node {
                 });
             }
         }
-        let reservations = if self.is_dialable() { 0 } else { limits::RESERVATIONS };
+        let reservations = if self.is_dialable() { 0 } else { RESERVATIONS };
         self.swarm.behaviour_mut().relay_client.want(reservations);
     }
 

@@ -5,10 +5,7 @@ use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, core::transport::ListenerId};
 
-use crate::{
-    base::{backoff::Backoff, limits},
-    net::scope,
-};
+use crate::{base::backoff::Backoff, engine::limits, net::scope};
 
 /// Between attempts to listen on an address.
 const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };

@@ -8,7 +8,6 @@ use super::Node;
 use crate::{
     base::{
         accounts::Account,
-        limits,
         model::{
             Room,
             relation::{Relation, With},
@@ -16,6 +15,7 @@ use crate::{
     },
     engine::{
         api::{Event, MainlineStatus},
+        limits,
         meeting::{Meeting, Place, Reach, Trouble, Want, Wish, open_secret},
         settings::{Config, DEFAULT_ROOM},
     },

@@ -6,8 +6,8 @@ use libp2p::{Multiaddr, multiaddr::Protocol};
 use super::{Node, StartFault};
 use crate::{
     base::{
-        features, limits,
-        model::{Invitation, Role, Room},
+        features,
+        model::{Invitation, Role, Room, limits},
     },
     engine::{
         api::{Answer, Command, Event, Refusal, reply},

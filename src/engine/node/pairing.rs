@@ -5,11 +5,11 @@ use std::time::Instant;
 use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, nick_of};
+use super::{Node, limits, nick_of};
 use crate::{
     base::{
-        features, files, limits,
-        model::{Invitation, Nick, Role, Room},
+        features, files,
+        model::{Invitation, Nick, Role, Room, limits::NICK_BYTES},
     },
     engine::{
         api::{Answer, Command, Event, PairOutcome, PairWish, Refusal, reply},
@@ -153,7 +153,7 @@ impl Node {
     /// The nickname if the user has chosen one, and otherwise the name of this machine.
     fn own_name(&self) -> String {
         let nick = self.rooms.nick();
-        let file = files::read_any("/proc/sys/kernel/hostname".as_ref(), limits::NICK_BYTES as u64);
+        let file = files::read_any("/proc/sys/kernel/hostname".as_ref(), NICK_BYTES as u64);
         let host = String::from_utf8(file.unwrap_or_default()).unwrap_or_default();
         match host.trim().split('.').next().filter(|host| !host.is_empty()) {
             Some(host) if *nick == nick_of(self.swarm.local_peer_id()) => host.into(),

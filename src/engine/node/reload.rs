@@ -10,8 +10,8 @@ use super::{Node, nick_of, others, settings};
 use crate::{
     base::{
         faults::{Kind, faults},
-        features, limits, logs,
-        model::Room,
+        features, logs,
+        model::{Room, limits},
         on_thread::on_thread,
     },
     engine::{

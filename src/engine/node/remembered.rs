@@ -16,8 +16,9 @@ use libp2p::PeerId;
 
 use crate::{
     base::{
-        features, files, limits,
-        model::{Nick, Room},
+        features, files,
+        limits::REMEMBERED_FILE_BYTES,
+        model::{Nick, Room, limits},
         store::StateFile,
     },
     engine::settings::Config,
@@ -55,7 +56,7 @@ impl Remembered {
         }
         let path = config.kept.as_ref().map(|kept| kept.named("remembered"));
         path.iter().for_each(|path| files::remove_leftovers(path));
-        let (file, bytes) = StateFile::open(path.as_deref(), limits::REMEMBERED_FILE_BYTES);
+        let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES);
         this.text = bytes.as_ref().map_or(HEADER.into(), |bytes| crate::base::text_input::decode(bytes));
         if !this.read() {
             file.set_damaged();

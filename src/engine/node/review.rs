@@ -2,12 +2,9 @@
 
 use std::time::Instant;
 
-use super::Node;
+use super::{Node, limits};
 use crate::{
-    base::{
-        faults::{Kind, faults},
-        limits,
-    },
+    base::faults::{Kind, faults},
     engine::api::advice::remedy,
     net::named_hosts::{HostState, NamedHost},
 };

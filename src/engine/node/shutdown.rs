@@ -9,10 +9,13 @@ use futures::StreamExt;
 use libp2p::PeerId;
 use smol::future;
 
-use super::{Node, Task};
+use super::{Node, Task, limits};
 use crate::{
-    base::{delay::Delay, features, limits},
-    engine::api::{Answer, Event, Refusal, Request, reply},
+    base::{delay::Delay, features},
+    engine::{
+        api::{Answer, Event, Refusal, Request, reply},
+        limits::{DELIVERY, DELIVERY_LOOK, GOODBYE},
+    },
 };
 
 impl Node {
@@ -28,7 +31,7 @@ impl Node {
         !is_held
     }
 
-    /// Says goodbye, closes all connections, and informs the faces. Takes [`limits::GOODBYE`], or as long as the router
+    /// Says goodbye, closes all connections, and informs the faces. Takes [`GOODBYE`], or as long as the router
     /// takes to release its mappings; a client that asked for the end first waits until its messages have arrived, and so does a node that
     /// `was_held` by its MQTT server, for a shorter time.
     pub(super) async fn end(mut self, quit: Option<Request>, was_held: bool) {
@@ -42,7 +45,7 @@ impl Node {
         }
         self.api.saved.get_or_init(|| ());
         if (quit.is_some() || was_held) && self.rooms.has_just_sent() {
-            self.deliver(if quit.is_some() { limits::DELIVERY } else { limits::MQTT_DELIVERY }).await;
+            self.deliver(if quit.is_some() { DELIVERY } else { limits::MQTT_DELIVERY }).await;
         }
         let released = self.traversal.port_mapping.close();
         future::zip(self.say_goodbye(), released).await;
@@ -61,11 +64,11 @@ impl Node {
     }
 
     async fn say_goodbye(&mut self) {
-        let deadline = Instant::now() + limits::GOODBYE;
+        let deadline = Instant::now() + GOODBYE;
         self.in_rooms(|rooms, cx| rooms.end(cx));
         self.tunnels.with(|tunnels| tunnels.end());
         // Queued messages go out first: nothing reports when they have, so the network gets half of the time.
-        self.drive(deadline - limits::GOODBYE / 2).await;
+        self.drive(deadline - GOODBYE / 2).await;
         let peers: Vec<PeerId> = self.swarm.connected_peers().copied().collect();
         for peer in peers {
             // It may have disconnected in the meantime.
@@ -92,7 +95,7 @@ impl Node {
             let checked = async { Some(Task::Connection(connections.next().await)) };
             // No event tells that a stream has taken bytes.
             let look = async {
-                Delay::new(limits::DELIVERY_LOOK).await;
+                Delay::new(DELIVERY_LOOK).await;
                 None
             };
             match future::or(future::or(event, checked), look).await {

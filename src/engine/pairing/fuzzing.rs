@@ -7,10 +7,13 @@ use libp2p::Multiaddr;
 use prost::Message as _;
 use smol::future::block_on;
 
-use super::wire::{self, End};
+use super::{
+    limits,
+    wire::{self, End},
+};
 use crate::{
     base::{
-        base64, limits,
+        base64,
         model::{Nick, code::Code, invitation::Invitation},
     },
     engine::settings::contacts::Right,

@@ -25,8 +25,9 @@ use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::{PeerId, StreamProtocol};
 use ring::hmac;
 
+use super::limits;
 use crate::{
-    base::{limits, model::code::Code, random},
+    base::{model::code::Code, random},
     net::protocols::frame,
 };
 

@@ -14,7 +14,11 @@ use std::time::Instant;
 use heapless::LinearMap;
 use libp2p::PeerId;
 
-use crate::base::{flat::FlatMap, limits, model::Room};
+use super::limits;
+use crate::base::{
+    flat::FlatMap,
+    model::{Room, limits::ROOMS},
+};
 
 /// What the candidates need to know of connections and rooms.
 pub trait ConnectionView {
@@ -39,7 +43,7 @@ pub trait ConnectionView {
 #[derive(Default)]
 pub struct Candidates {
     /// Reported members of this node's rooms, and since when. Boxed, since a full table has 2.5 kB.
-    rooms: Box<LinearMap<Room, FlatMap<PeerId, Instant>, { limits::ROOMS }>>,
+    rooms: Box<LinearMap<Room, FlatMap<PeerId, Instant>, { ROOMS }>>,
     /// Peers of the local network, and until when their rooms need not be checked again.
     pub(super) lan: FlatMap<PeerId, Instant>,
     /// Peers of an earlier run, the best first.

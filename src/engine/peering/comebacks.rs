@@ -10,8 +10,9 @@ use libp2p::{PeerId, swarm::ConnectionId};
 use super::{
     Connections, Network,
     dialer::{dial_opts, one_circuit_each},
+    limits,
 };
-use crate::{base::limits, net::scope};
+use crate::net::scope;
 
 /// The oldest first.
 #[derive(Default)]

@@ -12,11 +12,12 @@ use libp2p::{
 
 use super::{Connections, Dial, Network, View, target};
 use crate::{
-    base::{features, flat::FlatSet, limits},
+    base::{features, flat::FlatSet},
     engine::rooms::Rooms,
     net::{
         connections::{
             dial_error::{describe, host_error},
+            limits,
             table::ConnectionTable,
         },
         scope,

@@ -7,9 +7,10 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use super::{
     Connections, Network,
     dialer::{dial_opts, one_circuit_each},
+    limits,
 };
 use crate::{
-    base::{features, limits},
+    base::features,
     net::{CircuitLimit, connections::table::AGENT, scope},
 };
 

@@ -10,8 +10,8 @@ use libp2p::{
     },
 };
 
-use super::{Connections, Network, dialer::one_circuit_each};
-use crate::{base::limits, net::scope};
+use super::{Connections, Network, dialer::one_circuit_each, limits};
+use crate::net::{connections::limits::DIAL_ADDRESSES, scope};
 
 /// A connection to a relay has moved to another uplink. A relay attests only the address at which a connection began, which
 /// the handshake has validated, so a new connection replaces it.
@@ -100,7 +100,7 @@ impl Connections {
             let mut addrs = self.book.dialable(*peer);
             addrs.retain(|addr| relay.is_none() || scope::relay_of(addr) == relay);
             one_circuit_each(&mut addrs, &self.table);
-            addrs.truncate(limits::DIAL_ADDRESSES);
+            addrs.truncate(DIAL_ADDRESSES);
             self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(*peer, addr), now);
             // Otherwise the peer is dialled as a candidate, after its check has failed.
             if !addrs.is_empty() {

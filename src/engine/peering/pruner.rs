@@ -4,11 +4,12 @@ use std::time::Instant;
 
 use libp2p::{PeerId, swarm::ConnectionId};
 
-use super::{Connections, Network, has_surplus};
+use super::{Connections, Network, has_surplus, limits};
 use crate::{
-    base::{flat::FlatSet, limits},
+    base::flat::FlatSet,
     engine::rooms::Rooms,
     net::connections::{
+        limits::CONNECTIONS_HIGH,
         pruning::{self, Link, PeerValue},
         table::Surplus,
     },
@@ -59,7 +60,7 @@ impl Connections {
         links.retain(|link| !network.is_served(&link.peer));
         let verdict = pruning::verdict(&links, self.book.networks(), now);
         for peer in verdict.go {
-            log::info!("more than {} connections: closing those to {peer}", limits::CONNECTIONS_HIGH);
+            log::info!("more than {} connections: closing those to {peer}", CONNECTIONS_HIGH);
             network.disconnect(peer);
         }
         self.prune_by(verdict.again);

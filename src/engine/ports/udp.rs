@@ -12,7 +12,7 @@ use rustix::net::RecvFlags;
 use socket2::{MsgHdr, Socket};
 
 use self::wildcard::Wildcard;
-use crate::{base::limits, net::transport::egress::add_control};
+use crate::{engine::limits, net::transport::egress::add_control};
 
 /// Receives them.
 pub(super) struct UdpPort {

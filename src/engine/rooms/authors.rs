@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
+use super::limits;
 use crate::base::{
     features,
     flat::{FlatMap, FlatSet},
-    limits,
     model::Timestamp,
     rate_limit::{self, Bucket, Rate, Tally},
 };

@@ -32,7 +32,8 @@ use self::{
     neighbours::Neighbours,
     reserve::{Bound, Lead, Renewal, UpperBound},
 };
-use crate::base::{limits, model::Timestamp};
+use super::limits;
+use crate::base::model::Timestamp;
 
 /// The clock of one node. Pure: each call gets the system clock and the monotonic one.
 pub struct Clock {

@@ -46,15 +46,20 @@ use prost::Message as _;
 
 use super::{
     history::{Class, Key},
-    signature, weak_key,
+    limits, signature, weak_key,
 };
-use crate::base::{
-    identity, limits,
-    model::{
-        Content as Said, Data, Message, MessageId, Nick, Room, Timestamp,
-        cursor::Place,
-        post::{Origin, Post},
+use crate::{
+    base::{
+        identity,
+        model::{
+            Content as Said, Data, Message, MessageId, Nick, Room, Timestamp,
+            cursor::Place,
+            limits::TEXT_BYTES,
+            post::{Origin, Post},
+        },
     },
+    engine::limits::PRESENCE_ADDRESSES,
+    net::limits::ADDRESS_BYTES,
 };
 
 /// A decoded message. [`open`] returns only those with a valid signature.
@@ -220,7 +225,7 @@ struct Content {
 const VERSION: u32 = 1;
 const DOMAIN: &[u8] = b"warren-envelope:";
 
-/// Encodes and signs a message. The caller must refuse contents larger than [`limits::TEXT_BYTES`], because peers reject
+/// Encodes and signs a message. The caller must refuse contents larger than [`TEXT_BYTES`], because peers reject
 /// such an envelope.
 pub fn seal(
     key: &Keypair,
@@ -262,7 +267,7 @@ pub(crate) fn seal_at(
         time: time.bits(),
         kind,
         text: text.into(),
-        addrs: addrs.iter().take(limits::PRESENCE_ADDRESSES).map(Multiaddr::to_vec).collect(),
+        addrs: addrs.iter().take(PRESENCE_ADDRESSES).map(Multiaddr::to_vec).collect(),
         subject: data.map_or("", |data| data.subject.as_str()).into(),
         bytes: data.map_or_else(Vec::new, |data| data.bytes.clone()),
         retain: data.is_some_and(|data| data.is_retained) || is_broker && kind == 3,
@@ -318,7 +323,7 @@ pub fn read(data: &[u8]) -> Result<Unverified, OpenError> {
     }
     let room = content.room.parse().map_err(|_| OpenError::Malformed("no valid room name"))?;
     let nick = content.nick.parse().map_err(|_| OpenError::Malformed("no valid nickname"))?;
-    if content.text.len() > limits::TEXT_BYTES {
+    if content.text.len() > TEXT_BYTES {
         return Err(OpenError::Malformed("text too long"));
     }
     let key = identity::decode_public(&content.author).ok_or(OpenError::Malformed("no valid public key"))?;
@@ -415,8 +420,8 @@ impl Unverified {
 
 /// The first valid addresses.
 fn addresses(encoded: Vec<Vec<u8>>) -> Vec<Multiaddr> {
-    let short = encoded.into_iter().filter(|addr| addr.len() <= limits::ADDRESS_BYTES);
-    short.filter_map(|addr| Multiaddr::try_from(addr).ok()).take(limits::PRESENCE_ADDRESSES).collect()
+    let short = encoded.into_iter().filter(|addr| addr.len() <= ADDRESS_BYTES);
+    short.filter_map(|addr| Multiaddr::try_from(addr).ok()).take(PRESENCE_ADDRESSES).collect()
 }
 
 fn signed_bytes(content: &[u8]) -> Vec<u8> {
@@ -428,7 +433,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::tests::hex;
+    use crate::{base::model::limits::SUBJECT_BYTES, tests::hex};
 
     fn key(seed: u8) -> Keypair {
         Keypair::ed25519_from_bytes([seed; 32]).expect("32 bytes are a key")
@@ -494,7 +499,7 @@ mod tests {
 
     #[test]
     fn the_longest_text_fits_and_nothing_larger_is_decoded() {
-        let text = "x".repeat(limits::TEXT_BYTES);
+        let text = "x".repeat(TEXT_BYTES);
         assert_eq!(open(&sealed(&Body::text(text.clone()))).map(|e| e.body), Ok(Body::text(text)));
         let huge = vec![0; limits::ENVELOPE_BYTES + 1];
         assert_eq!(open(&huge), Err(OpenError::Oversized(huge.len())));
@@ -509,8 +514,7 @@ mod tests {
         for body in [data("kitchen/temp", b"21.5"), data("x", &[0xff; 1000]), data("x", b"")] {
             assert_eq!(open(&sealed(&body)).map(|envelope| envelope.body), Ok(body));
         }
-        let longest =
-            data(&"s".repeat(limits::SUBJECT_BYTES), &vec![7; limits::TEXT_BYTES - limits::SUBJECT_BYTES]);
+        let longest = data(&"s".repeat(SUBJECT_BYTES), &vec![7; TEXT_BYTES - SUBJECT_BYTES]);
         assert!(sealed(&longest).len() <= limits::ENVELOPE_BYTES);
         // Without a valid subject it is a message of the future.
         assert_eq!(open(&sealed(&Body::Unknown(5))).map(|envelope| envelope.body), Ok(Body::Unknown(5)));
@@ -518,15 +522,15 @@ mod tests {
 
     #[test]
     fn only_valid_addresses_are_kept() {
-        let addrs: Vec<Multiaddr> = (1..=limits::PRESENCE_ADDRESSES + 1)
+        let addrs: Vec<Multiaddr> = (1..=PRESENCE_ADDRESSES + 1)
             .map(|port| format!("/ip4/192.0.2.1/udp/{port}/quic-v1").parse().expect("valid"))
             .collect();
-        let few = &addrs[..limits::PRESENCE_ADDRESSES];
+        let few = &addrs[..PRESENCE_ADDRESSES];
         assert_eq!(
             open(&sealed(&Body::Here(addrs.clone(), vec![7]))).map(|e| e.body),
             Ok(Body::Here(few.to_vec(), vec![7]))
         );
-        let odd = vec![vec![0xff; 9], addrs[0].to_vec(), vec![4; limits::ADDRESS_BYTES + 1]];
+        let odd = vec![vec![0xff; 9], addrs[0].to_vec(), vec![4; ADDRESS_BYTES + 1]];
         assert_eq!(addresses(odd), addrs[..1]);
     }
 

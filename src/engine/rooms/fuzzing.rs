@@ -13,15 +13,16 @@ use super::{
 };
 use crate::{
     base::{
-        limits,
         model::{
             Content, Data, Timestamp,
             cursor::Place,
             large::{ATTACHMENT, Large},
+            limits::TEXT_BYTES,
             post::{Origin, Post},
         },
         protobuf::{Fields, Value, write_bytes},
     },
+    engine::limits,
     net::{
         fuzzing::{key, parsed, peer},
         gossip::message_id,
@@ -82,7 +83,7 @@ fn check(Envelope { room, nick, time, body, .. }: &Envelope, place: Place, size:
     let data = envelope::seal_at(&AUTHOR, room, nick, (*time, place), body, false).unwrap_or_default();
     match envelope::read(&data) {
         Ok(again) => assert_eq!((again.place(), &again.trust().body), (place, body)),
-        Err(e) => assert!(data.len() > limits::TEXT_BYTES, "{e}"),
+        Err(e) => assert!(data.len() > TEXT_BYTES, "{e}"),
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod disk;
 pub(crate) mod exchange;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+pub(crate) mod limits;
 pub(crate) mod log;
 mod pass;
 pub(crate) mod schedule;

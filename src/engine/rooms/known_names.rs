@@ -10,9 +10,9 @@
 
 use std::path::Path;
 
+use super::limits;
 use crate::base::{
-    limits,
-    model::Room,
+    model::{Room, limits::ROOMS},
     store::{self, StateFile},
 };
 
@@ -59,7 +59,7 @@ impl KnownNames {
             return;
         }
         self.forget(room);
-        if self.names.len() - self.private().count() >= 2 * limits::ROOMS
+        if self.names.len() - self.private().count() >= 2 * ROOMS
             && let Some(at) = self.names.iter().position(|(_, is_private)| !is_private)
         {
             self.names.remove(at);
@@ -110,7 +110,10 @@ pub(super) fn parse(text: &str) -> (Vec<(Room, bool)>, bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{base::files::TestDir, tests::room};
+    use crate::{
+        base::{files::TestDir, model::limits},
+        tests::room,
+    };
 
     fn saved(names: &mut KnownNames) {
         names.save();

@@ -17,13 +17,14 @@ use std::{
 
 use libp2p::PeerId;
 
+use super::limits;
 use crate::{
     base::{
         features,
         flat::FlatMap,
-        limits,
         model::{
             Nick, Timestamp,
+            limits::MEMBERS,
             names::{Look, UsedNames},
         },
     },
@@ -220,7 +221,7 @@ impl Members {
 
     /// Whether the table is full. If so, members may have been evicted.
     pub fn is_full(&self) -> bool {
-        self.all.len() >= limits::MEMBERS
+        self.all.len() >= MEMBERS
     }
 
     /// Whether there are no other members.
@@ -251,7 +252,7 @@ impl Members {
         update(&mut member);
         self.neighbours += usize::from(member.neighbour);
         self.all.insert(peer, member);
-        if self.all.len() > limits::MEMBERS {
+        if self.all.len() > MEMBERS {
             let evicted = self.evict(now);
             if evicted.as_ref().is_some_and(|(evicted, _)| *evicted == peer) {
                 return MemberChange::None;
@@ -333,7 +334,7 @@ impl Announcer {
 /// members (`warren-bench sim`) each answer would otherwise look like a new member, which other members answer, without
 /// end.
 pub fn answer_chance(members: usize) -> f64 {
-    if members >= limits::MEMBERS {
+    if members >= MEMBERS {
         return 0.0;
     }
     (limits::PRESENCE_ANSWERS as f64 / members.max(1) as f64).min(1.0)
@@ -427,10 +428,10 @@ mod tests {
         for i in 300..2000 {
             let (_, gone, len) = hear(PeerId::random(), "x", i % 2 == 0, 1, i);
             evicted.extend(gone);
-            assert!(len <= limits::MEMBERS);
+            assert!(len <= MEMBERS);
         }
         let honest = evicted.iter().filter(|(_, gone)| *gone == Some(nick("honest"))).count();
-        assert_eq!(honest, 300 - limits::MEMBERS / 2, "each eviction is told, and each network has a half");
+        assert_eq!(honest, 300 - MEMBERS / 2, "each eviction is told, and each network has a half");
         let (change, gone, _) = hear(newcomer, "new", false, 2, 2000);
         assert!(change == MemberChange::Joined && gone.is_some());
         let (change, gone, _) = hear(PeerId::random(), "x", false, 1, 2001);
@@ -441,12 +442,12 @@ mod tests {
     #[test]
     fn members_are_limited_and_neighbours_stay() {
         let (mut members, now) = (Members::default(), Instant::now());
-        for i in 0..2 * limits::MEMBERS {
+        for i in 0..2 * MEMBERS {
             members.heard(PeerId::random(), sign(&nick("x")), now + Duration::from_millis(i as u64));
         }
         let near = PeerId::random();
         assert_eq!(members.subscribed(near, now), MemberChange::Joined);
-        assert!(members.is_full() && members.len() == limits::MEMBERS);
+        assert!(members.is_full() && members.len() == MEMBERS);
         assert!(members.member(&near).is_some() && members.take_evicted().is_some());
     }
 
@@ -467,6 +468,6 @@ mod tests {
     fn few_answer_in_a_large_room() {
         assert_eq!(answer_chance(3), 1.0);
         assert!((answer_chance(160) - 0.1).abs() < 1e-9);
-        assert_eq!(answer_chance(limits::MEMBERS), 0.0, "a peer that is not in a full table may not be new");
+        assert_eq!(answer_chance(MEMBERS), 0.0, "a peer that is not in a full table may not be new");
     }
 }

@@ -5,7 +5,17 @@ use std::path::Path;
 
 use libp2p::PeerId;
 
-use crate::base::{features, flat::FlatSet, limits, model::MuteError, store::StateFile, text_input};
+use super::limits;
+use crate::base::{
+    features,
+    flat::FlatSet,
+    model::{
+        MuteError,
+        limits::{MUTED, PEER_ID_CHARS},
+    },
+    store::StateFile,
+    text_input,
+};
 
 /// A list of peers, and its file.
 #[derive(Default)]
@@ -42,7 +52,7 @@ impl Muted {
     /// # Errors
     /// [`MuteError::Full`].
     pub(super) fn insert(&mut self, peer: PeerId) -> Result<(), MuteError> {
-        if !self.has(&peer) && self.peers.len() >= limits::MUTED {
+        if !self.has(&peer) && self.peers.len() >= MUTED {
             return Err(MuteError::Full);
         }
         if self.peers.insert(peer) {
@@ -72,11 +82,10 @@ fn parse(text: &str) -> (FlatSet<PeerId>, Vec<(usize, String)>) {
     for (number, line) in text_input::entries(text) {
         let line = text_input::without_comment(line);
         // The time to decode base58 grows with the square of the length.
-        let peer =
-            Some(line).filter(|line| line.len() <= limits::PEER_ID_CHARS).and_then(|line| line.parse().ok());
-        match peer.filter(|_| peers.len() < limits::MUTED) {
+        let peer = Some(line).filter(|line| line.len() <= PEER_ID_CHARS).and_then(|line| line.parse().ok());
+        match peer.filter(|_| peers.len() < MUTED) {
             Some(peer) => _ = peers.insert(peer),
-            None => damaged.push((number, line.chars().take(limits::PEER_ID_CHARS).collect())),
+            None => damaged.push((number, line.chars().take(PEER_ID_CHARS).collect())),
         }
     }
     (peers, damaged)
@@ -87,7 +96,7 @@ mod tests {
     use std::{fs, os::unix::fs::PermissionsExt};
 
     use super::*;
-    use crate::base::files::TestDir;
+    use crate::base::{files::TestDir, model::limits};
 
     fn listed(muted: &Muted) -> Vec<PeerId> {
         muted.iter().copied().collect()

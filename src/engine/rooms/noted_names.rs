@@ -7,9 +7,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::known_names::{HEADER, parse};
+use super::{
+    known_names::{HEADER, parse},
+    limits,
+};
 use crate::{
-    base::{base64, files, hash::sha256, limits, model::Room, store, text_input},
+    base::{base64, files, hash::sha256, model::Room, store, text_input},
     engine::settings::name_notes::NameNotes,
 };
 

@@ -24,10 +24,10 @@ use self::{
     round::Round,
     sequence::{Held, Sequence, Setting},
 };
+use super::limits;
 use crate::base::{
     features,
     flat::FlatMap,
-    limits,
     model::{
         Timestamp,
         cursor::{Author, Cursor, Place, author_of},

@@ -15,6 +15,7 @@ mod epoch;
 mod frame;
 pub(crate) mod keys;
 mod known;
+pub(crate) mod limits;
 mod notice;
 pub(crate) mod sealed;
 mod service;

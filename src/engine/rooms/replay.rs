@@ -1,6 +1,6 @@
 //! The replay filter: distinguishes new messages from repeated ones, in limited memory.
 //!
-//! gossipsub remembers message IDs only for some time ([`limits::SEEN_TIME`]). This filter catches later repetitions: an
+//! gossipsub remembers message IDs only for some time ([`SEEN_TIME`](crate::net::gossip::limits::SEEN_TIME)). This filter catches later repetitions: an
 //! author's timestamps rise, so it keeps the latest ones of each author and a floor below them, like the sliding window
 //! of IPsec (RFC 4303, section 3.4.3), but with sparse numbers. Of an author that has to make room it keeps the latest
 //! timestamp: see `traces`.
@@ -15,10 +15,8 @@ use std::{
 use libp2p::PeerId;
 
 use self::traces::{Hashed, Traces};
-use crate::{
-    base::{limits, model::Timestamp},
-    net::shares,
-};
+use super::limits;
+use crate::{base::model::Timestamp, net::shares};
 
 /// The result of the filter for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

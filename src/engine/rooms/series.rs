@@ -11,10 +11,7 @@
 //! Lines of other faces than MQTT share an envelope without being numbered. Then `Data::series` is one byte: 0 for values, which
 //! 0.2 unpacks, too, and 1 for texts, whose records have no subject.
 
-use crate::base::{
-    limits,
-    model::{Content, Data},
-};
+use crate::base::model::{Content, Data, limits};
 
 /// The subject of an envelope with several values.
 pub const BATCH: &str = "$batch";

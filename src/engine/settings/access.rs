@@ -2,8 +2,11 @@
 
 use libp2p::PeerId;
 
-use super::{ConfigError, at_most};
-use crate::base::{features, limits, model::spelling};
+use super::{ConfigError, at_most, limits};
+use crate::base::{
+    features,
+    model::{limits::PEER_ID_CHARS, spelling},
+};
 
 /// From `--allow` and `--deny`.
 pub(crate) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, Vec<PeerId>), ConfigError> {
@@ -21,7 +24,7 @@ pub(crate) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, V
 pub(super) fn peers(option: &'static str, values: &[String]) -> Result<Vec<PeerId>, ConfigError> {
     at_most(option, values.len(), limits::LISTED_PEERS)?;
     let peer = |value: &String| {
-        let quoted = || value.chars().take(limits::PEER_ID_CHARS).collect();
+        let quoted = || value.chars().take(PEER_ID_CHARS).collect();
         spelling::peer(value).ok_or_else(|| ConfigError::Peer { option, value: quoted() })
     };
     values.iter().map(peer).collect()

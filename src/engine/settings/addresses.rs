@@ -6,9 +6,10 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use super::{ConfigError, at_most};
 use crate::{
-    base::{features, limits, model::spelling},
+    base::{features, model::spelling},
     net::{
         address::Host,
+        relay::limits,
         scope::{self, is_for_browsers},
         transport::TransportSet,
     },

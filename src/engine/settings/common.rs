@@ -3,14 +3,13 @@
 use libp2p::Multiaddr;
 
 use crate::{
-    base::limits,
     engine::settings::{
         Config, ConfigError, MailConfig, MainlineConfig,
         addresses::{addresses, dialable, external, is_loopback, listenable, relays, without_peer},
         keep::keep,
         rooms::named_rooms,
     },
-    net::{discovery::dht_query::DhtNetwork, transport::TransportSet},
+    net::{discovery::dht_query::DhtNetwork, gossip::limits, transport::TransportSet},
 };
 
 /// Unchecked settings. Each has the name and the meaning of the program's option.

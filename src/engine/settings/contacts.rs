@@ -12,9 +12,17 @@ use std::{fmt, str::FromStr};
 use libp2p::{Multiaddr, PeerId};
 
 use super::{Grantee, Port};
-use crate::base::{
-    base64, limits,
-    model::{Nick, PeerName, names::look_of, spelling},
+use crate::{
+    base::{
+        base64,
+        model::{
+            Nick, PeerName,
+            limits::{NICK_BYTES, PEER_ID_CHARS},
+            names::look_of,
+            spelling,
+        },
+    },
+    engine::limits,
 };
 
 const HEAD: &str = "warren contacts 1\n";
@@ -131,7 +139,7 @@ impl ContactList {
 pub(crate) fn name(word: &str) -> Result<Nick, String> {
     let is_valid = word.chars().all(is_in_name) && !word.starts_with(['-', '.']);
     word.parse().ok().filter(|_| is_valid).ok_or_else(|| {
-        let (word, most) = (word.chars().take(limits::PEER_ID_CHARS).collect::<String>(), limits::NICK_BYTES);
+        let (word, most) = (word.chars().take(PEER_ID_CHARS).collect::<String>(), NICK_BYTES);
         format!(
             "'{word}' cannot be the name of a contact: use one word of up to {most} letters, digits and -_."
         )

@@ -5,10 +5,7 @@ use std::{fmt, net::SocketAddr, path::PathBuf};
 use libp2p::PeerId;
 
 use crate::{
-    base::{
-        limits,
-        model::{Invitation, InvitationError, NameError, spelling},
-    },
+    base::model::{Invitation, InvitationError, NameError, limits, spelling},
     net::{scope::PrefixError, server_name::NameError as ServerNameError},
 };
 

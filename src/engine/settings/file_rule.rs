@@ -1,7 +1,10 @@
 //! Which peers may send files, how large, and where to.
 
-use super::{ConfigError, Grantee, at_most, grantee::rule_parts};
-use crate::base::{features, files::expanded, limits, model::spelling};
+use super::{ConfigError, Grantee, at_most, grantee::rule_parts, limits};
+use crate::{
+    base::{features, files::expanded, model::spelling},
+    engine::limits::FILE_BYTES,
+};
 
 /// Written as `[SIZE from] GRANTEE [to DIR]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,8 +37,8 @@ pub(crate) fn rules(accept: &[String], allow: &[String]) -> Result<Vec<FileRule>
 fn rule(value: &str, is_automatic: bool) -> Option<FileRule> {
     let (size, from, dir) = rule_parts(value);
     let most_bytes = match size {
-        "" => limits::FILE_BYTES,
-        size => spelling::size(size, 0)?.min(limits::FILE_BYTES),
+        "" => FILE_BYTES,
+        size => spelling::size(size, 0)?.min(FILE_BYTES),
     };
     let dir = dir.map(expanded);
     if dir.as_ref().is_some_and(|dir| !dir.starts_with('/')) {

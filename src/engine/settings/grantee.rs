@@ -4,10 +4,7 @@ use std::{fmt, str::FromStr};
 
 use libp2p::PeerId;
 
-use crate::base::{
-    limits,
-    model::{PeerName, Room, spelling},
-};
+use crate::base::model::{PeerName, Room, limits, spelling};
 
 /// Written as a peer ID, or as `room NAME`. A nickname proves nothing, so it cannot have a right.
 #[derive(Clone, Debug, PartialEq, Eq)]

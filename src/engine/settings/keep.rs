@@ -2,23 +2,27 @@
 
 use std::time::Duration;
 
-use super::ConfigError;
-use crate::base::{
-    files, limits,
-    model::{Keep, spelling},
+use super::{ConfigError, limits};
+use crate::{
+    base::{
+        files,
+        limits::HISTORY_AGE,
+        model::{Keep, spelling},
+    },
+    engine::limits::HISTORY_BYTES_MOST,
 };
 
 /// From `--keep` and `--keep-bytes`.
 pub(crate) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, ConfigError> {
     let age = match age {
-        None => limits::HISTORY_AGE,
+        None => HISTORY_AGE,
         Some(value) if spelling::keyword(value) == "off" => limits::HISTORY_AGE_LEAST,
         Some(value) => time(value).ok_or_else(|| ConfigError::Keep(value.into()))?,
     };
     let bytes = match bytes {
         None => default_bytes(&files::system_text),
         Some(value) => spelling::size(value, 0)
-            .filter(|bytes| *bytes <= limits::HISTORY_BYTES_MOST)
+            .filter(|bytes| *bytes <= HISTORY_BYTES_MOST)
             .ok_or_else(|| ConfigError::KeepBytes(value.into()))? as usize,
     };
     Ok(Keep { age, bytes })
@@ -48,7 +52,7 @@ fn default_bytes(read: &dyn Fn(&str) -> String) -> usize {
         }
     }
     let share = (memory / limits::HISTORY_MEMORY_SHARE) >> 20 << 20;
-    share.clamp(limits::HISTORY_BYTES as u64, limits::HISTORY_BYTES_MOST) as usize
+    share.clamp(limits::HISTORY_BYTES as u64, HISTORY_BYTES_MOST) as usize
 }
 
 /// A time as 72h, 3d or 30m, of 30 days at most.

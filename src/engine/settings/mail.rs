@@ -4,8 +4,9 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::{ConfigError, access::peers, addresses::addresses, at_most, dialable};
 use crate::{
-    base::{features, limits},
-    net::scope::peer_of,
+    base::features,
+    engine::limits,
+    net::{limits::ADDRESS_BYTES, scope::peer_of},
 };
 
 /// How a node handles messages to one peer.
@@ -51,7 +52,7 @@ fn announceable(addr: &Multiaddr) -> Result<(), &'static str> {
         None => {
             Err("it must end with /p2p/PEER: without the peer ID, another machine could pose as the mailbox")
         }
-        Some(_) if addr.len() > limits::ADDRESS_BYTES => Err("it is too long for an announcement"),
+        Some(_) if addr.len() > ADDRESS_BYTES => Err("it is too long for an announcement"),
         Some(_) => dialable(addr),
     }
 }

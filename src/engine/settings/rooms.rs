@@ -3,10 +3,7 @@
 use libp2p::{Multiaddr, PeerId};
 
 use super::{addresses::dialable, at_most, error::ConfigError};
-use crate::base::{
-    limits,
-    model::{Invitation, Room, Secret},
-};
+use crate::base::model::{Invitation, Room, Secret, limits};
 
 /// The rooms that options name.
 #[derive(Default)]

@@ -5,7 +5,10 @@ use std::{fmt, net::SocketAddr, str::FromStr};
 use libp2p::PeerId;
 
 use super::{ConfigError, Grantee, at_most, grantee::rule_parts};
-use crate::base::{features, limits, model::spelling};
+use crate::{
+    base::{features, model::spelling},
+    engine::limits,
+};
 
 /// From `--allow-forward`, `--operator` and `--fleet`.
 #[derive(Clone, Debug, Default)]

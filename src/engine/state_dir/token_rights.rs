@@ -9,8 +9,8 @@
 use std::path::PathBuf;
 
 use crate::{
-    base::{files, limits, store},
-    engine::settings::Kept,
+    base::{files, store},
+    engine::{limits, settings::Kept},
 };
 
 const ALL: &str = "warren token rights 1\nall\n";

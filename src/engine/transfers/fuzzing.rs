@@ -10,13 +10,14 @@ use std::{
 use libp2p::PeerId;
 
 use super::{
+    limits,
     record::Record,
     unpacker::Unpacker,
     wire::{HASH_BYTES, Offer, OfferStatus, Preface, Reply, Version},
     worker::{Fault, Worker},
 };
 use crate::{
-    base::{files::name, hash::sha256, limits},
+    base::{files::name, hash::sha256},
     engine::api::{Transfer, TransferState},
 };
 
@@ -167,7 +168,10 @@ impl Drop for Scratch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::files::traits::{Kind, Traits};
+    use crate::base::{
+        files::traits::{Kind, Traits},
+        limits,
+    };
 
     fn entry(kind: Kind, path: &str, contents: &[u8]) -> Vec<u8> {
         let (traits, size) = (Traits { kind, modified: Some(1) }.encode(), contents.len() as u64);

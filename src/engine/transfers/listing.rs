@@ -12,17 +12,14 @@ use std::{
 use rustix::{fs::MemfdFlags, io::Errno};
 use sha2::{Digest, Sha256};
 
-use super::{part, record::Record, wire};
-use crate::base::{
-    files::{
-        self,
-        archive::{Entry, Head, changed},
-        durable,
-        exceptions::Exceptions,
-        packer::Packer,
-        walk::Walk,
-    },
-    limits,
+use super::{limits, part, record::Record, wire};
+use crate::base::files::{
+    self,
+    archive::{Entry, Head, changed},
+    durable,
+    exceptions::Exceptions,
+    packer::Packer,
+    walk::Walk,
 };
 
 const MAGIC: &[u8] = b"warren folder list 1\n";

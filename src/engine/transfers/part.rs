@@ -19,6 +19,7 @@ use rustix::{
 };
 
 use super::{
+    limits,
     placer::{self, Placer},
     record::Record,
     unpacker::{self, Unpacker},
@@ -34,9 +35,9 @@ use crate::{
             traits::Kind,
         },
         hash::sha256,
-        limits, store,
+        store,
     },
-    engine::api::TransferState,
+    engine::{api::TransferState, limits::FILE_NAME_TRIES},
 };
 
 const SYNC_BYTES: u64 = limits::PIECES_PER_SYNC * PIECE;
@@ -259,7 +260,7 @@ fn rename_to(
     before: &mut dyn FnMut(&str),
 ) -> io::Result<()> {
     let parts = if is_folder { (name, "") } else { name::split(name) };
-    for attempt in 1..=limits::FILE_NAME_TRIES {
+    for attempt in 1..=FILE_NAME_TRIES {
         let text = name::numbered(dir, parts, attempt);
         let path = os_text::decode(&text);
         if fs::symlink_metadata(&path).is_ok() {

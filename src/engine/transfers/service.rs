@@ -10,7 +10,7 @@ use smol::future;
 
 use self::slot::{Lane, Slot, StreamProgress, Wait};
 use super::{
-    part,
+    limits, part,
     record::{NOT_ALLOWED, Record},
     wire::{Offer, OfferStatus, Version},
     worker::{Job, Report, Worker},
@@ -20,7 +20,7 @@ use crate::{
         features,
         files::{archive, name, os_text, traits::Kind},
         flat::FlatMap,
-        limits,
+        limits::FILE_PATH_BYTES,
         on_thread::on_thread,
         rate_limit::{self, Bucket, Rate},
         store,
@@ -31,6 +31,7 @@ use crate::{
             obstacle, reply,
         },
         directory::Directory,
+        limits::FILE_BYTES,
         rooms::Rooms,
         settings::{FileRule, Grantee},
     },
@@ -493,7 +494,7 @@ fn rule<'a>(
     let is_member = || rooms.order().iter().any(|room| rooms.includes(&Grantee::Room(room.clone()), peer));
     let is_known = features::PAIRING.is_built && (rooms.contact_name(peer).is_some() || is_member());
     let has_list = rules.iter().any(|rule| !rule.is_automatic);
-    (is_known && !is_named && !has_list && size <= limits::FILE_BYTES).then_some((None, false))
+    (is_known && !is_named && !has_list && size <= FILE_BYTES).then_some((None, false))
 }
 
 fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
@@ -531,6 +532,5 @@ fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
 fn absolute(path: &Path) -> Option<String> {
     let path = std::env::current_dir().unwrap_or_default().join(path);
     let bytes = path.as_os_str().as_encoded_bytes();
-    ((1..=limits::FILE_PATH_BYTES).contains(&bytes.len()) && !bytes.contains(&0))
-        .then(|| os_text::encode(&path))
+    ((1..=FILE_PATH_BYTES).contains(&bytes.len()) && !bytes.contains(&0)).then(|| os_text::encode(&path))
 }

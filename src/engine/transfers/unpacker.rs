@@ -5,6 +5,7 @@ use std::{fs::File, io, num::NonZeroU64, os::unix::fs::FileExt};
 use rustix::fs::{Advice, Mode, Timespec, Timestamps};
 
 use super::{
+    limits,
     placer::{Made, Place, Placer},
     wire::{malformed, number},
 };
@@ -15,7 +16,7 @@ use crate::base::{
         packer::Mark,
         traits::{Kind, Traits},
     },
-    limits,
+    limits::FILE_PATH_BYTES,
 };
 
 #[derive(Default)]
@@ -55,7 +56,7 @@ impl Unpacker {
     pub(super) fn write(&mut self, root: &File, group: u32, mut bytes: &[u8]) -> io::Result<()> {
         loop {
             let length = FIXED_BYTES + self.head.get(FIXED_BYTES - 2..FIXED_BYTES).map_or(0, number) as usize;
-            if length > FIXED_BYTES + limits::FILE_PATH_BYTES {
+            if length > FIXED_BYTES + FILE_PATH_BYTES {
                 return Err(malformed());
             }
             if self.head.len() < length {

@@ -30,6 +30,7 @@ use std::io;
 use futures::{AsyncRead, AsyncReadExt, AsyncWriteExt, FutureExt};
 use libp2p::{Stream, StreamProtocol};
 
+use super::limits;
 use crate::base::{
     files::{
         exceptions::{Reason, printable},
@@ -37,7 +38,7 @@ use crate::base::{
         packer::Mark,
         traits::Traits,
     },
-    limits,
+    limits::EXCEPTIONS_BYTES,
 };
 
 pub(super) const HASH_BYTES: usize = 32;
@@ -162,7 +163,7 @@ impl Reply {
         let (verdict, offset) =
             (known.get(usize::from(head[0])).copied().unwrap_or(Failed), number(&head[1..]));
         // The count of further exceptions follows the named ones.
-        let most = 2 * limits::EXCEPTIONS_BYTES;
+        let most = 2 * EXCEPTIONS_BYTES;
         let mut text = vec![0; if verdict == Partial { offset.min(most as u64) as usize } else { 0 }];
         stream.read_exact(&mut text).await?;
         let mut exceptions = printable(&text);

@@ -17,7 +17,7 @@ use rustix::io::Errno;
 use smol::future;
 
 use super::{
-    listing,
+    limits, listing,
     part::{self, PartialFile},
     record::Record,
     wire::{self, HASH_BYTES, OfferStatus, PIECE, Preface, Reply, Version},
@@ -32,7 +32,6 @@ use crate::{
             traits::{Kind, Traits},
         },
         hash::sha256,
-        limits,
         timeout::io_timeout,
     },
     engine::api::{Transfer, TransferState as State, obstacle},

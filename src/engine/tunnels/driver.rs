@@ -16,17 +16,20 @@ use libp2p::{PeerId, Stream};
 
 use super::{
     endpoint::{TunnelEnd, Way, twin},
+    limits,
     link::{Link, LinkError, Opener},
     session::{Session, Standing},
 };
 use crate::{
-    base::{delay::Delay, features, limits},
+    base::{delay::Delay, features},
     engine::{
         api::{Calls, Reason},
+        limits::{TUNNEL_CALLS, TUNNEL_PLACES, TUNNEL_READ_BYTES},
         ports,
         settings::Service,
     },
     net::{
+        limits::STREAM_PATIENCE,
         protocols::Lease,
         transport::{Carrier, Carriers},
     },
@@ -84,7 +87,7 @@ impl Tunnel {
         // The system's random numbers: those of `fastrand` follow from the time since the boot.
         let random = PeerId::random().to_bytes().last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
         let mut session = Session::new(is_initiator, random);
-        session.announce(ports::spare_files().clamp(limits::TUNNEL_CHANNELS, limits::TUNNEL_PLACES));
+        session.announce(ports::spare_files().clamp(limits::TUNNEL_CHANNELS, TUNNEL_PLACES));
         Tunnel {
             carrier: carriers.map(|carriers| Carrier::new(carriers, peer, session.tags().0)),
             peer,
@@ -176,7 +179,7 @@ impl Tunnel {
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Result<(), Reason> {
         if self.buffer.is_empty() {
-            self.buffer = vec![0; limits::TUNNEL_READ_BYTES];
+            self.buffer = vec![0; TUNNEL_READ_BYTES];
         }
         let read = self.link.as_mut().map(|link| link.poll_read(&mut self.session, &mut self.buffer, cx));
         self.on_link(read, cx)
@@ -203,7 +206,7 @@ impl Tunnel {
     /// Delivers some of the datagrams that have come outside the link.
     fn poll_carrier(&mut self, now: Instant, cx: &mut Context<'_>) {
         let Some(carrier) = self.carrier.as_ref().filter(|_| features::FORWARD.is_built) else { return };
-        for _ in 0..4 * limits::TUNNEL_CALLS {
+        for _ in 0..4 * TUNNEL_CALLS {
             let Some(bytes) = carrier.receive(cx) else { return };
             if let Some((id, datagram)) = bytes.split_first_chunk()
                 && let Some((channel, Some(endpoint))) =
@@ -300,7 +303,7 @@ impl Tunnel {
         }
         self.set_memory(0);
         self.session.log.end();
-        self.ending = Some(now + limits::STREAM_PATIENCE);
+        self.ending = Some(now + STREAM_PATIENCE);
     }
 }
 

@@ -18,11 +18,15 @@ use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 
 use self::datagrams::Flow;
-use super::session::{Channel, Log};
+use super::{
+    limits,
+    session::{Channel, Log},
+};
 use crate::{
-    base::{features, limits},
+    base::features,
     engine::{
         api::{Answer, Call, Calls, Failure, OpenChannel, Reason, Refusal},
+        limits::TUNNEL_CALLS,
         settings::{Port, Service},
     },
     net::transport::{Route, readiness::PolledSocket},
@@ -181,7 +185,7 @@ impl TunnelEnd {
         if !way.was_full {
             self.flow.beyond = 0;
         }
-        for _ in 0..limits::TUNNEL_CALLS {
+        for _ in 0..TUNNEL_CALLS {
             let (written, read) = match self.is_udp() {
                 true => {
                     (self.write_datagram(channel, log, cx), self.read_datagram((channel, log), way, now, cx)?)

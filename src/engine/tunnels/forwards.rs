@@ -6,15 +6,15 @@ use std::{
     time::Instant,
 };
 
-use super::endpoint::Reply;
+use super::{endpoint::Reply, limits};
 use crate::{
     base::{
         delay::Delay,
         faults::{Kind, faults},
-        limits,
     },
     engine::{
         api::OpenChannel,
+        limits::NAMED_RETRY_FIRST,
         ports::{self, Listener},
         settings::{ForwardRule, Service},
     },
@@ -74,7 +74,7 @@ impl Forward {
             }
             Err(refusal) => self.set_fault(Some(refusal.to_string())),
         }
-        self.retry = Delay::new(limits::NAMED_RETRY_FIRST);
+        self.retry = Delay::new(NAMED_RETRY_FIRST);
     }
 
     /// `why`: the port cannot be bound.

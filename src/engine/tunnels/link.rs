@@ -12,11 +12,11 @@ use libp2p::{Stream, StreamProtocol, swarm::ConnectionId};
 
 use super::{
     endpoint::TunnelEnd,
+    limits,
     session::{Log, Session, TunnelHello},
 };
 use crate::{
-    base::limits,
-    engine::api::Reason,
+    engine::{api::Reason, limits::TUNNEL_CALLS},
     net::{protocols::Lease, unread::bulk::mark_bulk},
 };
 
@@ -72,7 +72,7 @@ impl Link {
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), LinkError>> {
         self.read_copies(session, buffer, cx);
-        for _ in 0..limits::TUNNEL_CALLS {
+        for _ in 0..TUNNEL_CALLS {
             let is_up = self.is_up();
             let target = if is_up { &mut *buffer } else { &mut self.theirs.0[self.theirs.1..] };
             match ready!(Pin::new(&mut self.stream).poll_read(cx, target))? {

@@ -18,18 +18,21 @@ use super::{
     driver::{Right, Tunnel, TunnelInput},
     endpoint::{Initiator, Reply, TunnelEnd, refusal},
     forwards::Forward,
+    limits,
     link::{EXPRESS, PROTOCOL},
     session::REFUSAL,
 };
 use crate::{
-    base::{features, limits, timeout::io_timeout},
+    base::{features, timeout::io_timeout},
     engine::{
         api::{Answer, Calls, Failure, OpenChannel, Reason, Refusal, TunnelCommand},
         directory::Directory,
+        limits::TUNNEL_PLACES,
         rooms::Rooms,
         settings::{ForwardRule, Grantee, Service, TunnelConfig},
     },
     net::{
+        limits::STREAM_PATIENCE,
         protocols::{Caller, Protocol, StreamEvent, Streams},
         transport::{Carriers, Side},
     },
@@ -179,7 +182,7 @@ impl Tunnels {
             // A reset could overtake the refusal, so this waits for the end behind the peer's hello.
             stream.read_exact(&mut [0; REFUSAL.len() + 1]).await
         };
-        self.protocol.serve(caller, async { drop(io_timeout(limits::STREAM_PATIENCE, refuse).await) }, ());
+        self.protocol.serve(caller, async { drop(io_timeout(STREAM_PATIENCE, refuse).await) }, ());
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
@@ -339,7 +342,7 @@ impl Tunnels {
         if others >= if is_fleet { limits::FLEET_NODES } else { limits::TUNNELS } {
             return None;
         }
-        let (mut inputs, receiver) = mpsc::channel(2 * limits::TUNNEL_PLACES);
+        let (mut inputs, receiver) = mpsc::channel(2 * TUNNEL_PLACES);
         inputs.try_send(input).ok()?;
         let lease = if is_initiator { self.streams.lease(peer) } else { self.streams.keep(peer) };
         self.streams.spawn(Tunnel::new(

@@ -35,7 +35,8 @@ use std::collections::VecDeque;
 
 pub(super) use self::places::Standing;
 use self::{express::Progress, places::Places};
-use crate::{base::limits, engine::api::Reason};
+use super::limits;
+use crate::engine::{api::Reason, limits::SERVICE_NAME_BYTES};
 
 const DATA: u8 = 0;
 const OPEN: u8 = 1;
@@ -208,7 +209,7 @@ impl<E> Session<E> {
         self.places.is_known = true;
         match (if is_extra { OPEN } else { header[0] }, find(&mut self.channels, id)) {
             (DATA, _) => self.data = (id, length),
-            (OPEN, known) if self.is_initiator || known.is_some() || length > limits::SERVICE_NAME_BYTES => {
+            (OPEN, known) if self.is_initiator || known.is_some() || length > SERVICE_NAME_BYTES => {
                 return Err(Reason::Unsupported);
             }
             (OPEN, _) if name.len() < length => return Ok(()),

@@ -21,10 +21,13 @@ use std::{
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use self::{entry::AddressEntry, file::SavedPeer, peer::KnownPeer};
-use super::access::AccessLists;
+use super::{access::AccessLists, limits};
 use crate::{
-    base::{flat::FlatMap, limits},
-    net::scope::{self, Networks, Prefix},
+    base::flat::FlatMap,
+    net::{
+        limits::ADDRESS_BYTES,
+        scope::{self, Networks, Prefix},
+    },
 };
 
 /// The source of an address, the least credible first.
@@ -356,7 +359,7 @@ impl Book {
     fn admit(&self, peer: PeerId, addr: Multiaddr, source: Source) -> Option<Multiaddr> {
         let addr = without_peer(addr, peer);
         let is_allowed = match source {
-            Source::Operator => addr.len() <= limits::ADDRESS_BYTES && names_no_other_peer(&addr),
+            Source::Operator => addr.len() <= ADDRESS_BYTES && names_no_other_peer(&addr),
             // This node has reached it before. The current networks are checked before each dial.
             Source::Saved | Source::Dialled => is_storable(&addr),
             _ => is_storable(&addr) && self.networks.may_dial_peer(&addr),
@@ -478,7 +481,7 @@ fn without_peer(mut addr: Multiaddr, peer: PeerId) -> Multiaddr {
 
 /// Whether an address without its peer ID may be stored.
 fn is_storable(addr: &Multiaddr) -> bool {
-    addr.len() <= limits::ADDRESS_BYTES && names_no_other_peer(addr) && scope::is_transport_address(addr)
+    addr.len() <= ADDRESS_BYTES && names_no_other_peer(addr) && scope::is_transport_address(addr)
 }
 
 /// Whether an address without its peer ID names no other peer.

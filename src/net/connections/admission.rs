@@ -19,10 +19,11 @@ use libp2p::{
     },
 };
 
-use super::access::AccessLists;
+use super::{access::AccessLists, limits};
 use crate::{
-    base::{flat::FlatMap, limits},
+    base::flat::FlatMap,
     net::{
+        limits::{PENDING_INBOUND, PENDING_OUTBOUND},
         scope::{self, Networks, Prefix},
         shares::{self, Origin},
         transport::handshakes::Handshakes,
@@ -148,7 +149,7 @@ impl Admission {
             // The manager closes one if this one is established.
             shares::displaced(newcomer, self.settled()).ok_or(Denied::Share(network))?;
         }
-        if self.pending().count() >= limits::PENDING_INBOUND as usize {
+        if self.pending().count() >= PENDING_INBOUND as usize {
             let id = shares::displaced(newcomer, self.pending()).ok_or(Denied::Share(network))?;
             if let Some(Connection { stage: Stage::Handshake(Some(abort)), .. }) =
                 self.connections.remove(&id)
@@ -228,7 +229,7 @@ impl NetworkBehaviour for Admission {
             return Err(ConnectionDenied::new(Denied::Access));
         }
         let dials = self.connections.values().filter(|it| matches!(it.stage, Stage::Dialing)).count();
-        if dials >= limits::PENDING_OUTBOUND as usize {
+        if dials >= PENDING_OUTBOUND as usize {
             return Err(ConnectionDenied::new(Denied::Dials));
         }
         self.connections.insert(id, Connection { origin: None, stage: Stage::Dialing });
@@ -296,7 +297,7 @@ impl fmt::Display for Denied {
             Denied::Displaced => write!(f, "it made way for another network"),
             Denied::Peer => write!(f, "there are {} connections to this peer", limits::CONNECTIONS_PER_PEER),
             Denied::Access => write!(f, "the lists of --allow and --deny do not admit this peer"),
-            Denied::Dials => write!(f, "{} other dials are under way", limits::PENDING_OUTBOUND),
+            Denied::Dials => write!(f, "{} other dials are under way", PENDING_OUTBOUND),
         }
     }
 }
@@ -388,7 +389,7 @@ mod tests {
     #[test]
     fn a_newcomer_ends_a_handshake_of_the_network_with_most() {
         let mut gate = gate(100);
-        let most = limits::PENDING_INBOUND as usize;
+        let most = PENDING_INBOUND as usize;
         for n in 0..most {
             // Sixteen networks have two each.
             assert_eq!(gate.dial_in(&format!("45.10.{}.{}", n % 16, n)), Ok(n));
@@ -407,11 +408,11 @@ mod tests {
     #[test]
     fn a_handshake_that_was_complete_already_makes_way_all_the_same() {
         let mut gate = gate(100);
-        for _ in 0..limits::PENDING_INBOUND {
+        for _ in 0..PENDING_INBOUND {
             gate.dial_in(HOME).expect("a place");
         }
         gate.dial_in("203.0.113.1").expect("a place");
-        let last = ConnectionId::new_unchecked(limits::PENDING_INBOUND as usize - 1);
+        let last = ConnectionId::new_unchecked(PENDING_INBOUND as usize - 1);
         let (local, remote) = (addr("/ip4/203.0.113.1/tcp/1"), addr("/ip4/198.51.100.7/tcp/9"));
         let mut established = |id| {
             let peer = PeerId::random();
@@ -484,7 +485,7 @@ mod tests {
         let mut dial_in = |local, remote| {
             admission.handle_pending_inbound_connection(next.next().expect("more"), local, remote)
         };
-        let most = limits::PENDING_INBOUND as usize;
+        let most = PENDING_INBOUND as usize;
         assert_eq!((0..most).filter(|_| dial_in(&relayed, &peer).is_ok()).count(), most);
         assert!(dial_in(&relayed, &peer).is_err(), "the relay has its share");
         assert_eq!((0..2 * most).filter(|_| dial_in(&here, &near).is_ok()).count(), most);
@@ -505,7 +506,7 @@ mod tests {
             let id = ConnectionId::new_unchecked(n);
             gate.admission.handle_pending_outbound_connection(id, Some(peer), &[], Endpoint::Dialer)
         };
-        let most = limits::PENDING_OUTBOUND as usize;
+        let most = PENDING_OUTBOUND as usize;
         assert!((0..most).all(|n| dial(&mut gate, n).is_ok()) && dial(&mut gate, most).is_err());
         for n in 0..limits::CONNECTIONS_PER_PEER as usize {
             assert!(gate.admission.check_established(peer).is_ok());

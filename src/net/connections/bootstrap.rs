@@ -4,12 +4,11 @@ use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 
+use super::limits;
 use crate::{
-    base::{
-        backoff::{self, Backoff},
-        limits,
-    },
+    base::backoff::{self, Backoff},
     net::{
+        limits::{REDIAL_FIRST, REDIAL_MOST},
         named_hosts::{Health, HostError, HostKind, NamedHost},
         scope::peer_of,
     },
@@ -58,7 +57,7 @@ impl BootstrapPeers {
                     addrs: vec![addr],
                     peer,
                     state: DialState::Waiting(now),
-                    delay: limits::REDIAL_FIRST,
+                    delay: REDIAL_FIRST,
                     health: Health::new(now),
                 }),
             }
@@ -89,9 +88,9 @@ impl BootstrapPeers {
     /// Whether the node has found members of its rooms. While it has, dials are rarer.
     pub fn set_steady(&mut self, calm: bool, now: Instant) {
         if std::mem::replace(&mut self.calm, calm) && !calm {
-            let soon = now + limits::REDIAL_MOST;
+            let soon = now + REDIAL_MOST;
             for target in &mut self.targets {
-                target.delay = target.delay.min(limits::REDIAL_MOST);
+                target.delay = target.delay.min(REDIAL_MOST);
                 if let DialState::Waiting(at) = &mut target.state {
                     *at = soon.min(*at);
                 }
@@ -102,7 +101,7 @@ impl BootstrapPeers {
     /// There is another way to the peers, so earlier failures do not count.
     pub fn hurry(&mut self, now: Instant) {
         for target in &mut self.targets {
-            target.delay = limits::REDIAL_FIRST;
+            target.delay = REDIAL_FIRST;
             if let DialState::Waiting(at) = &mut target.state {
                 *at = now;
             }
@@ -110,7 +109,7 @@ impl BootstrapPeers {
     }
 
     fn max_delay(&self) -> Duration {
-        if self.calm { limits::REDIAL_STEADY } else { limits::REDIAL_MOST }
+        if self.calm { limits::REDIAL_STEADY } else { REDIAL_MOST }
     }
 
     /// The addresses of one peer to dial at `now`, if one is due. Then call [`Self::dialing`], [`Self::connected`] or
@@ -204,7 +203,7 @@ impl BootstrapPeers {
                 && target.peer == Some(peer)
             {
                 if now.duration_since(since) >= limits::REDIAL_SETTLED {
-                    target.delay = limits::REDIAL_FIRST;
+                    target.delay = REDIAL_FIRST;
                 }
                 target.health.on_loss(now);
                 target.back_off(max_delay, now, jitter);
@@ -235,7 +234,7 @@ impl BootstrapPeer {
 
     /// Waits for the current delay, less up to a half of it, and doubles the next one up to `max_delay`.
     fn back_off(&mut self, max_delay: Duration, now: Instant, jitter: f64) -> Duration {
-        let redial = Backoff { first: limits::REDIAL_FIRST, most: max_delay };
+        let redial = Backoff { first: REDIAL_FIRST, most: max_delay };
         let delay = backoff::shorten(redial.advance(&mut self.delay), 0.5, jitter);
         self.state = DialState::Waiting(now + delay);
         delay
@@ -260,7 +259,7 @@ mod tests {
         }
         assert_eq!(bootstraps.next_due(), Some(now + limits::REDIAL_STEADY));
         bootstraps.set_steady(false, now);
-        assert_eq!(bootstraps.next_due(), Some(now + limits::REDIAL_MOST));
+        assert_eq!(bootstraps.next_due(), Some(now + REDIAL_MOST));
     }
 
     #[test]
@@ -310,7 +309,7 @@ mod tests {
             now += delay;
         }
         assert_eq!(delays[..7], [1, 2, 4, 8, 16, 32, 60]);
-        assert!(delays[7..].iter().all(|d| *d == limits::REDIAL_MOST.as_secs()));
+        assert!(delays[7..].iter().all(|d| *d == REDIAL_MOST.as_secs()));
     }
 
     #[test]
@@ -326,7 +325,7 @@ mod tests {
         assert_eq!(peers.next_due(), None);
         let later = start + limits::REDIAL_SETTLED;
         peers.disconnected(peer, later, 0.0);
-        assert_eq!(peers.next_due(), Some(later + limits::REDIAL_FIRST));
+        assert_eq!(peers.next_due(), Some(later + REDIAL_FIRST));
     }
 
     #[test]
@@ -338,7 +337,7 @@ mod tests {
             peers.connected(id(n), peer, now);
             peers.disconnected(peer, now, 0.0);
         }
-        assert_eq!(peers.next_due(), Some(now + 8 * limits::REDIAL_FIRST));
+        assert_eq!(peers.next_due(), Some(now + 8 * REDIAL_FIRST));
     }
 
     #[test]
@@ -353,7 +352,7 @@ mod tests {
         assert_eq!(report(&peers), (HostState::Trying, None, Some(Duration::ZERO)));
         peers.on_error(id(0), &|| HostError::new(DialOutcome::Refused, "refused"), now);
         peers.failed(id(0), now, 0.0);
-        assert_eq!(report(&peers), (HostState::Down, Some("refused".into()), Some(limits::REDIAL_FIRST)));
+        assert_eq!(report(&peers), (HostState::Down, Some("refused".into()), Some(REDIAL_FIRST)));
         peers.dialing(0, id(1));
         peers.connected(id(1), peer, now);
         assert_eq!(report(&peers), (HostState::Up, None, None));
@@ -401,7 +400,7 @@ mod tests {
             for n in 0..fails {
                 peers.dialing(0, id(n));
                 let (_, delay) = peers.failed(id(n), now, jitter).expect("a bootstrap peer");
-                prop_assert!(delay <= limits::REDIAL_MOST && delay >= limits::REDIAL_FIRST / 2);
+                prop_assert!(delay <= REDIAL_MOST && delay >= REDIAL_FIRST / 2);
             }
         }
     }

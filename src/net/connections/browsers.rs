@@ -10,9 +10,11 @@ use libp2p::{
     swarm::{ExpiredListenAddr, FromSwarm, NewListenAddr},
 };
 
+use super::limits;
 use crate::{
-    base::{features, limits},
+    base::features,
     net::{
+        limits::ADDRESS_BYTES,
         own_addresses::OwnAddresses,
         scope::{self, Networks, is_browser_suffix, is_for_browsers},
     },
@@ -70,7 +72,7 @@ impl BrowserAddresses {
     pub fn on_relay(&mut self, relay: PeerId, addrs: &[Multiaddr], networks: &Networks) {
         self.forget(&relay);
         let is_fit = |addr: &&Multiaddr| {
-            is_for_browsers(addr) && addr.len() <= limits::ADDRESS_BYTES && networks.may_dial(&native(addr))
+            is_for_browsers(addr) && addr.len() <= ADDRESS_BYTES && networks.may_dial(&native(addr))
         };
         for addr in addrs.iter().filter(is_fit).take(limits::BROWSER_ADDRESSES) {
             self.relays.push((relay, addr.clone()));

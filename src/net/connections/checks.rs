@@ -1,7 +1,7 @@
 //! Checks whether a connection still works, by a ping on this very connection.
 //!
 //! A connection can die without a word: a router gets another address, a laptop sleeps. Its two ends notice at
-//! different times, one of them only when the transport gives up ([`limits::DEAD_LINK`]). Until then it looks better
+//! different times, one of them only when the transport gives up ([`DEAD_LINK`](crate::net::gossip::limits::DEAD_LINK)). Until then it looks better
 //! than the new one that the peer made instead. So an older connection is checked when the peer has made another one;
 //! all are when the addresses or routes of this machine change; and those that carry this node's messages, while it
 //! sends any. The pings of `upkeep` have a fixed interval, which is long.
@@ -13,11 +13,12 @@ use libp2p::{PeerId, swarm::ConnectionId};
 use smol::future;
 
 use super::{
+    limits,
     table::ConnectedPeer,
     upkeep::{PING, ping},
 };
 use crate::{
-    base::{limits, timeout::timeout},
+    base::timeout::timeout,
     net::{
         protocols::{Protocol, StreamEvent, Streams},
         transport::{

@@ -8,11 +8,9 @@ use std::{cmp::Reverse, net::IpAddr, time::Instant};
 
 use libp2p::PeerId;
 
+use super::limits;
 use crate::{
-    base::{
-        flat::{FlatMap, FlatSet},
-        limits,
-    },
+    base::flat::{FlatMap, FlatSet},
     net::{
         scope::{Networks, Prefix},
         shares,

@@ -13,13 +13,17 @@ use std::{io, time::Instant};
 
 use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol, swarm::ConnectionId};
 
+use super::limits;
 use crate::{
     base::{
         faults::{Kind, faults},
-        limits,
+        limits::FAULT_LAPSE,
         timeout::timeout,
     },
-    net::protocols::{Protocol, StreamEvent, Streams, frame},
+    net::{
+        limits::ADDRESS_BYTES,
+        protocols::{Protocol, StreamEvent, Streams, frame},
+    },
 };
 
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/same-key/1.0.0");
@@ -93,7 +97,7 @@ impl SameKey {
 
     pub fn on_event(&mut self, event: Event) {
         // Any peer can send reports, so only one counts while its fault stands.
-        let is_warned = self.warned.is_some_and(|warned| warned.elapsed() < limits::FAULT_LAPSE);
+        let is_warned = self.warned.is_some_and(|warned| warned.elapsed() < FAULT_LAPSE);
         match event {
             StreamEvent::Inbound(caller, stream) if !is_warned => {
                 let receive = async move {
@@ -117,5 +121,5 @@ impl SameKey {
 }
 
 async fn read(mut stream: Stream) -> io::Result<Report> {
-    frame::read(&mut stream, limits::ADDRESS_BYTES + 8).await
+    frame::read(&mut stream, ADDRESS_BYTES + 8).await
 }

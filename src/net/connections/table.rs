@@ -10,12 +10,16 @@ use std::{
 use heapless::LinearMap;
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 
-use super::pruning::{Link, PeerValue};
+use super::{
+    limits,
+    pruning::{Link, PeerValue},
+};
 use crate::{
-    base::{features, flat::FlatSet, limits},
+    base::{features, flat::FlatSet},
     net::{
         CircuitLimit,
         address::Host,
+        limits::PENDING_OUTBOUND,
         scope::{self, is_for_browsers},
     },
 };
@@ -23,12 +27,12 @@ use crate::{
 /// The prefix of a warren's agent version.
 pub(crate) const AGENT: &str = "warren/";
 
-/// All connections, by peer. [`crate::base::limits::CONNECTIONS`] limits their number.
+/// All connections, by peer. [`crate::net::relay::limits::CONNECTIONS`] limits their number.
 #[derive(Default)]
 pub struct ConnectionTable {
     pub(crate) peers: HashMap<PeerId, ConnectedPeer>,
     /// Dials that a face requested: it receives an error if they fail.
-    pub(crate) asked: LinearMap<ConnectionId, Multiaddr, { limits::PENDING_OUTBOUND as usize }>,
+    pub(crate) asked: LinearMap<ConnectionId, Multiaddr, { PENDING_OUTBOUND as usize }>,
     pub(crate) surplus: Option<Surplus>,
 }
 

@@ -34,9 +34,9 @@ use libp2p::{
 
 use self::handler::{Handler, Push};
 pub(super) use self::handler::{PING, ping};
-use super::browsers::BrowserAddresses;
+use super::{browsers::BrowserAddresses, limits};
 use crate::{
-    base::{features, limits, mutex::Mutex},
+    base::{features, mutex::Mutex},
     net::{
         introduction::Introduction,
         own_addresses::OwnAddresses,

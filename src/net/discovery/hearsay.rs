@@ -9,10 +9,10 @@ use std::{net::IpAddr, sync::Arc, time::Instant};
 
 use libp2p::Multiaddr;
 
+use super::limits;
 use crate::{
     base::{
         flat::FlatMap,
-        limits,
         mutex::Mutex,
         rate_limit::{self, Bucket, Rate},
     },

@@ -14,6 +14,7 @@ mod addresses;
 mod backed_off;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+pub(crate) mod limits;
 mod query;
 pub(crate) mod records;
 mod table;
@@ -40,17 +41,17 @@ use super::{
 use crate::{
     base::{
         flat::FlatMap,
-        limits,
         rate_limit::{Bucket, Rate},
     },
     net::{
         protocols::Caller,
         scope::{self, Networks, Prefix},
+        transport::limits::{STREAM_BURST, STREAM_INTERVAL},
     },
 };
 
 /// Of the requests of a peer, as of the streams of a connection: one stream carries any number.
-pub(crate) const PACE: Rate = Rate { burst: limits::STREAM_BURST, interval: limits::STREAM_INTERVAL };
+pub(crate) const PACE: Rate = Rate { burst: STREAM_BURST, interval: STREAM_INTERVAL };
 
 /// Of the dials for the upkeep of the table, and of those for rooms.
 pub(crate) const DIALS: [Rate; 2] = [each_minute(limits::DHT_UPKEEP_DIALS), each_minute(limits::DHT_DIALS)];

@@ -10,6 +10,7 @@ mod contacts;
 pub(super) mod fuzzing;
 mod item;
 mod krpc;
+pub(crate) mod limits;
 mod node_id;
 mod saved;
 mod search;
@@ -32,7 +33,7 @@ use libp2p::identity::Keypair;
 use self::{client::Client, saved::Saved};
 pub(crate) use self::{item::Slot, votes::Seen};
 use crate::{
-    base::{delay::Delay, limits, random},
+    base::{delay::Delay, random},
     net::{
         server_name::ServerName,
         transport::{Datagrams, Side, dns, quic::Datagram},

@@ -40,9 +40,13 @@ use self::{
     core::{Core, RateLimit, Segment, Subnet},
     socket::Socket,
 };
+use super::limits;
 use crate::{
-    base::{delay::Delay, limits},
-    net::transport::netlink::{self, Watch},
+    base::delay::Delay,
+    net::transport::{
+        limits::INTERFACE_RETRY,
+        netlink::{self, Watch},
+    },
 };
 
 /// A change of the known peers on the local network. Only a connection authenticates the peer.
@@ -115,14 +119,14 @@ impl Behaviour {
                     log::info!("mDNS cannot watch the network interfaces: {error}");
                     self.core.clear_subnets(now);
                     self.has_changed = true;
-                    self.interfaces = Interfaces::Lost(Delay::new(limits::INTERFACE_RETRY));
+                    self.interfaces = Interfaces::Lost(Delay::new(INTERFACE_RETRY));
                 }
             },
             Interfaces::Lost(delay) => {
                 ready!(Pin::new(&mut *delay).poll(cx));
                 self.interfaces = match Watch::with_links() {
                     Ok(watch) => Interfaces::Watched(watch),
-                    Err(_) => Interfaces::Lost(Delay::new(limits::INTERFACE_RETRY)),
+                    Err(_) => Interfaces::Lost(Delay::new(INTERFACE_RETRY)),
                 };
             }
         }

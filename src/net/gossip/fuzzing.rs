@@ -5,14 +5,11 @@ use std::time::{Duration, Instant};
 use libp2p::swarm::ConnectionId;
 
 use super::{
-    Action, Event, Router, message_id,
+    Action, Event, Router, limits, message_id,
     wire::{self, Note, RawMessage, Splitter},
 };
 use crate::{
-    base::{
-        limits,
-        protobuf::{Fields, Value, write_bytes, write_varint},
-    },
+    base::protobuf::{Fields, Value, write_bytes, write_varint},
     net::fuzzing::peer,
 };
 

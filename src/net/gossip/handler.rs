@@ -20,8 +20,8 @@ use libp2p::{
     },
 };
 
-use super::wire::Splitter;
-use crate::base::{delay::Delay, limits};
+use super::{limits, wire::Splitter};
+use crate::base::delay::Delay;
 
 /// The versions of gossipsub, the latest first.
 const VERSIONS: [StreamProtocol; 3] = [

@@ -7,6 +7,7 @@ use libp2p::swarm::ConnectionId;
 use super::{
     Message,
     branch::Branch,
+    limits,
     message::short,
     queue::{Origin, Queue},
     score::Score,
@@ -15,7 +16,7 @@ use super::{
     topics::{Topic, TopicId, TopicSet},
     wire,
 };
-use crate::{base::limits, net::scope::Prefix};
+use crate::net::scope::Prefix;
 
 pub(super) struct Peer {
     /// Distinguishes the peers of a router, also of those that reconnected.

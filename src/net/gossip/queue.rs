@@ -3,8 +3,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use super::{Message, message::short, topics::TopicId};
-use crate::base::limits;
+use super::{Message, limits, message::short, topics::TopicId};
 
 /// Where a message comes from: another peer, by its number, or this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

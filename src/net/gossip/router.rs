@@ -18,7 +18,7 @@ use libp2p::{PeerId, swarm::ConnectionId};
 
 use self::tree::{Route, tag_of};
 use super::{
-    Message, MessageId,
+    Message, MessageId, limits,
     message::{message_id, short},
     peer::{Connection, Peer},
     queue::Origin,
@@ -28,7 +28,7 @@ use super::{
     topics::{TopicId, Topics},
     wire::{self, Note, RawMessage},
 };
-use crate::base::{flat::FlatMap, limits, protobuf::Fields};
+use crate::base::{flat::FlatMap, protobuf::Fields};
 
 /// The gossipsub of one node.
 pub struct Router {

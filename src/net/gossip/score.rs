@@ -4,7 +4,7 @@
 
 use std::time::Instant;
 
-use crate::base::limits;
+use super::limits;
 
 /// Zero, or below it.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,7 @@ use std::{
     time::Instant,
 };
 
-use crate::base::limits;
+use super::limits;
 
 /// Two sets that take turns: IDs enter the first one, and when it is full or old, the second one is forgotten and the
 /// first one takes its place. So memory has a limit, and nothing is sorted by age.

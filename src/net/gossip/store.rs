@@ -6,8 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Message, MessageId, message::short, queue::Origin, topics::TopicId};
-use crate::base::limits;
+use super::{Message, MessageId, limits, message::short, queue::Origin, topics::TopicId};
 
 /// Bounded in bytes and in time. A queue that holds a message shares it.
 #[derive(Default)]
@@ -101,7 +100,10 @@ impl MessageCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::gossip::{message_id, wire::RawMessage};
+    use crate::{
+        engine::rooms::limits::ENVELOPE_BYTES,
+        net::gossip::{message_id, wire::RawMessage},
+    };
 
     fn entry(data: &[u8], at: Instant) -> StoredMessage {
         let raw = RawMessage { data, topic: b"den", ..RawMessage::default() };
@@ -125,8 +127,8 @@ mod tests {
     #[test]
     fn bytes_are_limited() {
         let (now, mut store) = (Instant::now(), MessageCache::default());
-        for number in 0..3 * limits::STORE_BYTES / limits::ENVELOPE_BYTES {
-            let mut data = vec![0; limits::ENVELOPE_BYTES];
+        for number in 0..3 * limits::STORE_BYTES / ENVELOPE_BYTES {
+            let mut data = vec![0; ENVELOPE_BYTES];
             data[..8].copy_from_slice(&(number as u64).to_be_bytes());
             store.insert(entry(&data, now));
             assert!(store.bytes <= limits::STORE_BYTES);

@@ -1,6 +1,6 @@
 //! The joined topics. Each has a number below [`limits::ROOMS`], so that a set of them is one word.
 
-use crate::base::{limits, model::spans::Spans};
+use crate::base::model::{limits, spans::Spans};
 
 /// The number of a joined topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

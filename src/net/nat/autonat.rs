@@ -23,6 +23,7 @@
 
 pub(crate) mod client;
 pub(crate) mod exchange;
+pub(crate) mod limits;
 pub(crate) mod server;
 mod service;
 mod wire;

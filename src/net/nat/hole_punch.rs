@@ -8,6 +8,7 @@
 //! Otherwise both would take the same role over TCP, where all four dials make one connection.
 
 pub(crate) mod dcutr;
+pub(crate) mod limits;
 #[cfg_attr(not(feature = "stun"), path = "inert/udp.rs")]
 pub(crate) mod udp;
 
@@ -30,7 +31,6 @@ use super::{Action, View};
 use crate::{
     base::{
         flat::FlatMap,
-        limits,
         metrics::{Metrics, PunchMethod, PunchOutcome},
     },
     net::{

@@ -40,8 +40,11 @@ use self::driver::Driver;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use self::upnp::fuzzing;
 pub use self::{probe::probe, service::PortMapping};
-use super::report::{RouterReport, Support};
-use crate::base::{limits, timeout::timeout};
+use super::{
+    limits,
+    report::{RouterReport, Support},
+};
+use crate::base::timeout::timeout;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {

@@ -18,12 +18,12 @@ use libp2p::Multiaddr;
 
 use self::probe::{Examination, ProbeTarget};
 use super::{
-    Settings,
+    Settings, limits,
     report::quic_addr,
     uplink_report::{UplinkInfo, UplinkState},
 };
 use crate::{
-    base::{backoff::Backoff, delay::Delay, limits},
+    base::{backoff::Backoff, delay::Delay},
     net::{
         scope,
         transport::{

@@ -15,8 +15,8 @@ use libp2p::{PeerId, Stream, StreamProtocol, swarm::ConnectionId};
 
 use super::streams::{Control, StreamTarget};
 use crate::{
-    base::{backoff::Backoff, limits, mutex::Mutex},
-    net::CircuitLimit,
+    base::{backoff::Backoff, mutex::Mutex},
+    net::{CircuitLimit, limits},
 };
 
 /// Between the dials of a peer.

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
-use crate::{
-    base::limits,
-    net::shares::{Origin, displaced},
+use crate::net::{
+    limits,
+    shares::{Origin, displaced},
 };
 
 /// The peer that opened a stream.

@@ -34,8 +34,8 @@ use super::{
     slots::{Caller, Slots},
 };
 use crate::{
-    base::{flat::FlatSet, limits, mutex::Mutex},
-    net::scope::Networks,
+    base::{flat::FlatSet, mutex::Mutex},
+    net::{limits, scope::Networks},
 };
 
 /// Where the result of a request goes.

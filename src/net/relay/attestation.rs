@@ -17,8 +17,9 @@ use std::{io, net::IpAddr};
 use futures::io::{AsyncRead, AsyncWrite};
 use libp2p::{PeerId, Stream, StreamProtocol};
 
+use super::limits;
 use crate::{
-    base::{limits, timeout::io_timeout},
+    base::timeout::io_timeout,
     net::{
         ip_from_bytes,
         protocols::{Caller, Protocol, StreamEvent, Streams, frame},

@@ -28,8 +28,7 @@ pub use self::{
     behaviour::{Behaviour, Event},
     transport::Transport,
 };
-use super::proto;
-use crate::base::limits;
+use super::{limits, proto};
 
 /// The two parts, for the node `local`. The transport's streams are raw: the caller secures and multiplexes them.
 pub fn new(local: PeerId) -> (Transport, Behaviour) {

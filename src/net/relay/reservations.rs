@@ -12,10 +12,11 @@ use std::time::{Duration, Instant};
 use heapless::LinearMap;
 use libp2p::{Multiaddr, PeerId, core::transport::ListenerId};
 
+use super::limits;
 use crate::{
     base::{
         backoff::{self, Backoff},
-        features, limits,
+        features,
     },
     net::named_hosts::{Health, HostError, HostKind, HostState, NamedHost},
 };

@@ -44,9 +44,9 @@ use self::{
     message::HopRequest,
     quota::{CircuitId, PeerBuckets, Quota, QuotaRefusal},
 };
-use super::{RelayLimits as Limits, proto::Status};
+use super::{RelayLimits as Limits, limits, proto::Status};
 use crate::{
-    base::{delay::Delay, limits, task::wake},
+    base::{delay::Delay, task::wake},
     net::{
         own_addresses::OwnAddresses,
         scope::{self, Networks},

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::base::limits;
+use super::limits;
 
 /// Limits on what a relay gives to its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -47,10 +47,8 @@ use self::{
     attempt::{Attempt, has_name},
     resolver::Resolver,
 };
-use crate::{
-    base::{limits, mutex::Mutex},
-    net::resolved::ResolvedNames,
-};
+use super::limits;
+use crate::{base::mutex::Mutex, net::resolved::ResolvedNames};
 
 /// Where names are looked up.
 #[derive(Clone, Debug)]

@@ -20,9 +20,9 @@ use std::{
 use rustix::io::Errno;
 use socket2::{MsgHdr, SockRef};
 
-use super::nat64;
+use super::{limits, nat64};
 use crate::{
-    base::{features, limits, mutex::Mutex, task::wake},
+    base::{features, mutex::Mutex, task::wake},
     net::scope,
 };
 

@@ -12,14 +12,15 @@ use futures::{
 };
 use libp2p::Multiaddr;
 
+use super::limits;
 use crate::{
     base::{
         flat::FlatMap,
-        limits,
         mutex::Mutex,
         rate_limit::{Bucket, Rate},
     },
     net::{
+        limits::PENDING_INBOUND,
         scope::{Networks, Prefix},
         shares::Origin,
     },
@@ -65,7 +66,7 @@ impl Handshakes {
     pub(super) fn on_browser(&self, addr: Multiaddr) {
         let browsers = &mut self.0.lock().browsers;
         // Those of failed handshakes are never taken.
-        if browsers.len() > 2 * limits::PENDING_INBOUND as usize {
+        if browsers.len() > 2 * PENDING_INBOUND as usize {
             browsers.remove(0);
         }
         browsers.push(addr);

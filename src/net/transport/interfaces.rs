@@ -6,9 +6,12 @@ use std::{
 
 use futures::FutureExt;
 
-use super::netlink::{Assignment, Event, Watch};
+use super::{
+    limits,
+    netlink::{Assignment, Event, Watch},
+};
 use crate::{
-    base::{delay::Delay, flat::FlatSet, limits},
+    base::{delay::Delay, flat::FlatSet},
     net::address::needs_zone,
 };
 

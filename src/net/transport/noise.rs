@@ -18,8 +18,7 @@ use libp2p::{
     noise::Error,
 };
 
-use super::Unsecured;
-use crate::base::limits;
+use super::{Unsecured, limits};
 
 pub(super) const PROTOCOL: &str = "/noise";
 

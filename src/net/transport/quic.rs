@@ -91,10 +91,7 @@ pub use self::{
     webtransport::WebTransport,
 };
 use super::{handshakes::Handshakes, listeners::Listeners};
-use crate::{
-    base::limits,
-    net::{address, unread::Budget},
-};
+use crate::net::{address, limits, unread::Budget};
 
 type Event = TransportEvent<Connecting, Error>;
 

@@ -23,7 +23,10 @@ use libp2p::{
     multiaddr::Protocol,
 };
 
-use crate::base::{delay::Delay, limits, mutex::Mutex};
+use crate::{
+    base::{delay::Delay, mutex::Mutex},
+    net::limits,
+};
 
 /// Gives the QUIC dials of `T` a head start over its TCP dials of the same peer.
 pub(super) struct QuicPreference<T> {

@@ -20,9 +20,9 @@ use libp2p::{
     multiaddr::Protocol,
 };
 
-use super::{Unsecured, handshakes::Handshakes, noise, traffic::Traffic, upgrade::upgrade, yamux};
+use super::{Unsecured, handshakes::Handshakes, limits, noise, traffic::Traffic, upgrade::upgrade, yamux};
 use crate::{
-    base::{features, limits, timeout::timeout_or},
+    base::{features, timeout::timeout_or},
     net::{scope, unread::Budget},
 };
 

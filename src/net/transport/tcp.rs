@@ -9,7 +9,7 @@
 //! - A port belongs to one program. A second listener on it is refused, unless both belong to this transport.
 //! - Only [`remove_listener`](libp2p::Transport::remove_listener) ends a listener. When descriptors or memory run out,
 //!   it reports an error and pauses; the waiting connections are accepted later.
-//! - A connection whose link is dead ends within [`limits::DEAD_LINK`], silent or not. The kernel detects this with
+//! - A connection whose link is dead ends within [`DEAD_LINK`](crate::net::gossip::limits::DEAD_LINK), silent or not. The kernel detects this with
 //!   keep-alives and `TCP_USER_TIMEOUT`, and wakes no task. It cannot detect a peer whose program hangs.
 //!
 //! ```
@@ -52,8 +52,8 @@ use libp2p::{
 
 use self::listener::Listener;
 pub use self::{error::Error, stream::Stream};
-use super::{handshakes::Handshakes, listeners::Listeners};
-use crate::{base::limits, net::address::Endpoint};
+use super::{handshakes::Handshakes, limits, listeners::Listeners};
+use crate::net::address::Endpoint;
 
 type Event = TransportEvent<Ready<Result<Stream, Error>>, Error>;
 

@@ -31,13 +31,11 @@ use self::frames::Framed;
 use super::{
     Unsecured,
     handshakes::Handshakes,
+    limits,
     stack::{Making, Stack},
     tcp,
 };
-use crate::{
-    base::{base64, limits},
-    net::address::tcp_multiaddr,
-};
+use crate::{base::base64, net::address::tcp_multiaddr};
 
 type Upgrade = BoxFuture<'static, io::Result<Unsecured>>;
 

@@ -9,11 +9,11 @@ use futures::{
 use libp2p::{core::muxing::StreamMuxerBox, identity::Keypair};
 
 use super::{
-    BuildError, Side, TransportSet, quic,
+    BuildError, Side, TransportSet, limits, quic,
     quic_preference::QuicPreference,
     stack::{Making, Stack},
 };
-use crate::base::{features, limits};
+use crate::base::features;
 
 pub(super) use super::quic::Error;
 pub(crate) use super::quic::{Carrier, Carriers, Route, tls::operator::Chain};

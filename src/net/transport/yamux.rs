@@ -48,8 +48,9 @@ use self::{
     frame::{HEADER_BYTES, Header, Kind, PROTOCOL_ERROR},
 };
 pub use self::{error::Error, stream::Stream};
+use super::limits;
 use crate::{
-    base::{delay::Delay, limits, mutex::Mutex},
+    base::{delay::Delay, mutex::Mutex},
     net::unread::{Budget, Holder, Share, bulk},
 };
 

@@ -13,7 +13,7 @@ use std::{
 
 use futures::AsyncWrite;
 
-use crate::base::{features, limits};
+use crate::{base::features, net::limits};
 
 /// Whether this build has protocols with such streams.
 pub(crate) const IS_BUILT: bool = features::CONTROL.is_built

@@ -17,7 +17,7 @@ from pylab.servers import sshd
 DAY = 24 * 3600
 # How long a node polls quickly, in seconds.
 EAGER = 600
-# What src/base/limits/discovery.rs allows a node to send to a network that never answered: seven dials, each of five
+# What src/net/discovery/limits.rs allows a node to send to a network that never answered: seven dials, each of five
 # datagrams and four packets of TCP.
 HEARSAY_PACKETS, HEARSAY_BYTES = 7 * 9, 7 * (5 * 1228 + 4 * 60)
 

@@ -9,11 +9,13 @@ use crate::{
         frontend::{
             display::View,
             json::{BadLine, Fields, Object, Reading, quote},
+            limits,
         },
     },
-    base::{limits, model::spelling},
+    base::model::spelling,
     engine::{
         api::{Command, PairWish},
+        node::limits::PAIRING_RIGHTS,
         settings::contacts,
     },
 };
@@ -31,7 +33,7 @@ pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
     {
         rights.push(quote(word).parse().map_err(bad)?);
     }
-    if rights.len() > limits::PAIRING_RIGHTS {
+    if rights.len() > PAIRING_RIGHTS {
         return Err(bad("these are too many rights; grant further ones with 'warren allow'".into()));
     }
     let wait = match fields.number("wait")?.map(Duration::from_secs) {
@@ -135,7 +137,7 @@ mod tests {
             ("--wait 0", "'0'"),
             ("--wait soon", "'soon'"),
             ("--control x", "'--control'"),
-            (&"--allow 1 ".repeat(limits::PAIRING_RIGHTS + 1), "too many"),
+            (&"--allow 1 ".repeat(PAIRING_RIGHTS + 1), "too many"),
         ] {
             let why = wish(&format!("pair {words}")).expect_err(words);
             assert!(why.contains(part), "{words}: {why}");

@@ -15,10 +15,9 @@ use crate::{
     },
     base::{
         features::{self, MAIL, MAINLINE, PAIRING, QR, TRANSFERS},
-        limits,
         model::{Content, Role},
     },
-    engine::api::{Answer, Chore, Command, Earlier, FileCommand, MailCommand, UploadDetails},
+    engine::api::{Answer, Chore, Command, Earlier, FileCommand, MailCommand, UploadDetails, limits},
 };
 
 const PEER: Spec = operand("peer", "contact, nickname or peer ID").fills("nick");

@@ -13,11 +13,12 @@ use socket2::Socket;
 use super::passing;
 use crate::{
     app::frontend::json::{self, BadLine, Upgrade},
-    base::{features, limits, model::PeerName},
+    base::{features, model::PeerName},
     engine::{
         api::{Answer, Call, Command, Handle, OpenChannel, Refusal, TunnelCommand},
         ports::{self, Listener},
         settings::{Grantee, Port, Service},
+        tunnels::limits,
     },
     net::transport::readiness::PolledSocket,
 };

@@ -18,18 +18,20 @@ use rustix::{
 use socket2::{Domain, SockAddr, Socket, Type};
 use tinyjson::JsonValue;
 
-use super::{CtlError, RefusedCommand};
+use super::{CtlError, RefusedCommand, limits};
 use crate::{
     app::frontend::{
         control::passing,
         json::{self, Object, Reading, Upgrade},
+        limits::CONTROL_PAUSE,
     },
     base::{
-        limits,
+        limits::CONTROL_LOCK,
         model::{Room, spelling},
         signals::Signals,
         standard_streams::{print_error, waiting},
     },
+    engine::limits::TUNNEL_READ_BYTES,
 };
 
 /// A connection with a node.
@@ -71,7 +73,7 @@ impl ControlClient {
     /// A client of a node that is connected already.
     pub(super) fn new(stream: UnixStream) -> Self {
         let path = stream.peer_addr().ok().and_then(|addr| addr.as_pathname().map(PathBuf::from));
-        let stream = BufReader::with_capacity(limits::TUNNEL_READ_BYTES, stream);
+        let stream = BufReader::with_capacity(TUNNEL_READ_BYTES, stream);
         ControlClient {
             stream,
             asked: 0,
@@ -193,8 +195,8 @@ impl ControlClient {
         let (path, began) = (self.path.take(), Instant::now());
         loop {
             match (self.exchange_once(line, id), &path) {
-                (Err(CtlError::Full(_)), Some(path)) if began.elapsed() < limits::CONTROL_PAUSE => {
-                    thread::sleep(began.elapsed().min(limits::CONTROL_LOCK));
+                (Err(CtlError::Full(_)), Some(path)) if began.elapsed() < CONTROL_PAUSE => {
+                    thread::sleep(began.elapsed().min(CONTROL_LOCK));
                     self.stream = Self::connect(path.clone())?.stream;
                 }
                 (answer, _) => return answer,

@@ -18,11 +18,10 @@ use std::{
 
 use rustix::{fs::FlockOperation, io::Errno};
 
-use super::CtlError;
+use super::{CtlError, limits};
 use crate::base::{
     files::{durable, os_text},
-    limits,
-    model::{Room, cursor::Cursor},
+    model::{Room, cursor::Cursor, limits::CURSOR_WORD_CHARS},
     store,
 };
 
@@ -80,8 +79,7 @@ impl CursorFile {
             // A last line without an end is torn, unless it is the cursor: that is not appended.
             Some(words) => parse(words.rsplit_once('\n').map_or(words, |(whole, _)| whole)).map(Some),
             None => {
-                let first: String =
-                    text.chars().take_while(|c| *c != '\n').take(limits::CURSOR_WORD_CHARS).collect();
+                let first: String = text.chars().take_while(|c| *c != '\n').take(CURSOR_WORD_CHARS).collect();
                 let head = self.head.trim_end();
                 Err(io::Error::other(format!(
                     "it begins with '{first}', not with '{head}'; name another file"

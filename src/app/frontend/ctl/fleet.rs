@@ -8,7 +8,7 @@ use std::{
 use super::{
     CtlError, RefusedCommand,
     client::{ControlClient, ReceivedLine},
-    connect, contacts, is_nobody_there, print_progress,
+    connect, contacts, is_nobody_there, limits, print_progress,
     requests::seconds,
 };
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
         },
     },
     base::{
-        features, limits,
+        features,
         on_thread::{on_thread, start_reactor},
         standard_streams::waiting,
         timeout::timeout,

@@ -21,7 +21,7 @@ use socket2::Socket;
 use super::{
     CtlError, address,
     client::ControlClient,
-    connect, contacts, is_nobody_there,
+    connect, contacts, is_nobody_there, limits,
     own_node::{OwnNode, Start, open},
     print_progress,
 };
@@ -31,14 +31,15 @@ use crate::{
         frontend::json::{Object, Reading, Upgrade},
     },
     base::{
-        limits,
         model::PeerName,
         on_thread,
         standard_streams::{print_error, write},
     },
     engine::{
+        limits::{GOODBYE, TUNNEL_READ_BYTES},
         ports,
         settings::{Port, Service},
+        tunnels::limits::TUNNEL_PATIENCE,
     },
 };
 
@@ -191,12 +192,12 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
     let is_taken = client.upgrade_with(open, &[Socket::from(OwnedFd::from(theirs))])?.value.has("sockets");
     // With a node of 0.2, the control connection is the channel, and nothing tells how it has ended.
     let (mut channel, client) = match is_taken {
-        true => (BufReader::with_capacity(limits::TUNNEL_READ_BYTES, ours), Some(client)),
+        true => (BufReader::with_capacity(TUNNEL_READ_BYTES, ours), Some(client)),
         false => (client.into_stream()?, None),
     };
     let mut socket = channel.get_ref().try_clone().map_err(CtlError::Broken)?;
     let mut upload = move || {
-        let mut input = BufReader::with_capacity(limits::TUNNEL_READ_BYTES, io::stdin());
+        let mut input = BufReader::with_capacity(TUNNEL_READ_BYTES, io::stdin());
         copy(&mut input, &mut |bytes| socket.write_all(bytes)).and(socket.shutdown(Shutdown::Write))
     };
     let (done, uploaded) = std::sync::mpsc::channel();
@@ -215,10 +216,10 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
     {}
     if let Some(mut client) = client {
         // A slow peer may need long for the last of the input.
-        client.patience = limits::TUNNEL_PATIENCE * 2;
+        client.patience = TUNNEL_PATIENCE * 2;
         client.upgrade_again().map_err(|e| CtlError::Failed(e.to_string()))?;
     }
-    match uploaded.recv_timeout(limits::GOODBYE) {
+    match uploaded.recv_timeout(GOODBYE) {
         Ok(Ok(())) => Ok(()),
         _ => Err(CtlError::Failed("the connection has ended before standard input did".into())),
     }

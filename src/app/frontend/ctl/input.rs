@@ -4,10 +4,14 @@ use std::{fs::File, io, ops::Range, os::fd::AsFd, time::Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec};
 
-use super::{CtlError, escape};
-use crate::base::{
-    limits,
-    text_input::{NOT_TEXT, Splitter, is_utf16},
+use super::{CtlError, escape, limits};
+use crate::{
+    base::{
+        limits::LINES_READ_BYTES,
+        model::limits::TEXT_BYTES,
+        text_input::{NOT_TEXT, Splitter, is_utf16},
+    },
+    engine::limits::LARGE_BYTES,
 };
 
 /// The lines that are not empty. A line costs no allocation and no system call.
@@ -32,7 +36,7 @@ pub(super) fn standard() -> io::Result<File> {
 impl InputLines {
     /// `is_data`: the lines go under a subject. `is_escaped`: they are as `warren sub --escape` prints them.
     pub(super) fn new(is_data: bool, is_escaped: bool) -> Result<Self, CtlError> {
-        let most = if is_data { limits::LARGE_BYTES } else { limits::TEXT_BYTES };
+        let most = if is_data { LARGE_BYTES } else { TEXT_BYTES };
         let mut splitter = Splitter::new(most);
         (splitter.is_data, splitter.is_escaped) = (is_data, is_escaped);
         let input = standard().map_err(CtlError::Stdio)?;
@@ -111,6 +115,6 @@ impl InputLines {
         if self.splitter.has_ended() || rustix::event::poll(&mut fds, patience) == Ok(0) {
             return Ok(false);
         }
-        self.splitter.read(self.input.as_fd(), limits::LINES_READ_BYTES).map(|_| true)
+        self.splitter.read(self.input.as_fd(), LINES_READ_BYTES).map(|_| true)
     }
 }

@@ -12,8 +12,8 @@ use crate::app::{
 
 /// A command line of `warren ctl`.
 pub(super) struct Job<'a> {
-    row: &'static Row,
-    values: &'a Values,
+    pub(super) row: &'static Row,
+    pub(super) values: &'a Values,
     pub(super) node: Addressee,
     pub(super) is_json: bool,
 }

@@ -8,13 +8,15 @@ use tinyjson::JsonValue;
 use super::{
     CtlError,
     client::{ControlClient, ReceivedLine},
+    limits,
 };
 use crate::{
     app::frontend::json::{self, Object, Reading},
     base::{
-        base64, limits,
+        base64,
         model::{Data, Room},
     },
+    engine::{api::limits::PART_BYTES, blobs::limits::BODY_PATIENCE_MOST},
 };
 
 /// Returns the node's answer to the last part.
@@ -28,8 +30,8 @@ pub(super) fn send(client: &mut ControlClient, room: &Room, data: &Data) -> Resu
         return Err(CtlError::Failed(why.into()));
     }
     // The node may wait for room in its budget, and later for a member to take the value.
-    client.patience = limits::CONTROL_TIMEOUT + limits::BODY_PATIENCE_MOST;
-    for part in data.bytes.chunks(limits::PART_BYTES) {
+    client.patience = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
+    for part in data.bytes.chunks(PART_BYTES) {
         answer?;
         answer = client.ask(&Object::command("append").text("bytes", &base64::encode(part)));
     }
@@ -47,7 +49,7 @@ pub(super) fn for_node(
         Chore::Save { room, name, dir } => (Object::command("save").text("name", name), room, dir),
         Chore::Download { .. } => return Err(CtlError::Usage("only programs download".into())),
     };
-    client.patience = limits::CONTROL_TIMEOUT + limits::BODY_PATIENCE_MOST;
+    client.patience = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
     let whole =
         std::path::absolute(os_text::decode(path)).map_err(|e| CtlError::Failed(format!("'{path}': {e}")))?;
     Ok(call.maybe("room", room.as_ref()).text("path", &os_text::encode(whole)))

@@ -8,7 +8,8 @@ use super::{
 };
 use crate::{
     app::frontend::json::{Object, Reading},
-    base::{limits, model::PeerName, standard_streams::waiting},
+    base::{model::PeerName, standard_streams::waiting},
+    engine::tunnels::limits,
 };
 
 /// Sends a message, and prints its state; with `--wait` also the next one.

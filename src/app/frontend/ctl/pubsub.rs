@@ -23,13 +23,22 @@ use crate::{
         frontend::json::{self, Object, Reading},
     },
     base::{
-        limits,
-        model::{Content, Data, Invitation, Room, Subject, spelling},
+        limits::LINES_READ_BYTES,
+        model::{Content, Data, Invitation, Room, Subject, limits, spelling},
         scan,
         standard_streams::{print_error, waiting, write},
         text_input,
     },
-    engine::rooms::series,
+    embed::limits::{PUBLISH_RETRY, PUBLISH_WAIT},
+    engine::{
+        blobs::limits::BODY_PATIENCE_MOST,
+        limits::LARGE_BYTES,
+        rooms::{
+            limits::{BATCH_LINES, CONFIRM_PATIENCE_MOST},
+            series,
+        },
+    },
+    net::gossip::limits::PUBLISH_PATIENCE,
 };
 
 /// Sends the given text, or each line of standard input.
@@ -49,7 +58,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     }
     let file = args.file.map(|path| read(path, words.first(), subject.is_some())).transpose()?;
     let own = OwnNode { is_user: false, bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
-    let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(limits::PUBLISH_WAIT);
+    let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(PUBLISH_WAIT);
     let (mut client, is_own) = room_guard::open(&room, is_public, args.control, own, start)?;
     client.warn_of(&room);
     client.ask(&visit.flag("sendOnly", true))?;
@@ -122,7 +131,7 @@ impl Publisher {
         loop {
             let mut bytes: usize = ready.iter().flatten().map(|(_, line)| line.len()).sum();
             while (ready.is_empty()
-                || ready.len() < limits::BATCH_LINES && bytes < limits::LINES_READ_BYTES && lines.is_ready())
+                || ready.len() < BATCH_LINES && bytes < LINES_READ_BYTES && lines.is_ready())
                 && let Some(next) = lines.next()
             {
                 bytes += next.as_ref().map_or(0, |(_, line)| line.len());
@@ -234,9 +243,9 @@ impl Publisher {
         }
         let _waiting = waiting(&"the members to confirm that they have all");
         // The node takes the command only when the last line has left its queue.
-        self.client.patience += limits::PUBLISH_PATIENCE + limits::CONFIRM_PATIENCE_MOST;
+        self.client.patience += PUBLISH_PATIENCE + CONFIRM_PATIENCE_MOST;
         if self.has_large {
-            self.client.patience += limits::BODY_PATIENCE_MOST;
+            self.client.patience += BODY_PATIENCE_MOST;
         }
         match self.client.ask(&Object::command("confirm").show("room", &self.room).number("lines", self.sent))
         {
@@ -272,7 +281,7 @@ impl Publisher {
                     waiting(&format_args!("a member of '{room}', for up to {seconds} s"))
                 });
                 // Each try of a large value keeps the node busy.
-                std::thread::sleep(limits::PUBLISH_RETRY + 2 * began.elapsed());
+                std::thread::sleep(PUBLISH_RETRY + 2 * began.elapsed());
                 continue;
             }
             if is_alone {
@@ -334,7 +343,7 @@ fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, C
     if let Some(text) = text {
         return Err(CtlError::TwoTexts(text.clone()));
     }
-    let (mut bytes, most) = (Vec::new(), if is_data { limits::LARGE_BYTES } else { limits::TEXT_BYTES });
+    let (mut bytes, most) = (Vec::new(), if is_data { LARGE_BYTES } else { limits::TEXT_BYTES });
     let file =
         if path == "-" { input::standard() } else { File::open(crate::base::files::os_text::decode(&path)) };
     // A text in UTF-16 has up to twice the bytes, and a mark.

@@ -28,6 +28,7 @@ use rustix::{
 use super::{
     CtlError, connect,
     forward::{find_again, node},
+    limits,
     own_node::Start,
     print_progress,
     pubsub::number,
@@ -38,12 +39,16 @@ use crate::{
         frontend::{control::passing, json::Upgrade},
     },
     base::{
-        limits,
+        model::limits::{COMMAND_WORD_BYTES, PEER_ID_CHARS},
         on_thread::on_thread,
         signals::Signals,
         standard_streams::{print_error, waiting, write},
     },
-    engine::settings::{Grantee, Service},
+    engine::{
+        limits::DELIVERY_LOOK,
+        settings::{Grantee, Service},
+        tunnels::limits::TUNNEL_CHANNELS,
+    },
 };
 
 /// Starts a command in a process group of its own, with one more `NAME=VALUE` in its environment, and with these files as standard
@@ -89,7 +94,7 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
         let grantee = super::contacts::spelled_out(args.control.clone(), grantee);
         from.push(grantee.parse::<Grantee>().map_err(|e| CtlError::Usage(format!("--from {e}")))?);
     }
-    let jobs = positive("jobs", args.jobs, limits::REQUEST_JOBS, limits::TUNNEL_CHANNELS)?;
+    let jobs = positive("jobs", args.jobs, limits::REQUEST_JOBS, TUNNEL_CHANNELS)?;
     let time = seconds(args.timeout, limits::REQUEST_SECONDS)?;
     let upgrade = Upgrade::Serve(service, from);
     let mut offer = || {
@@ -133,7 +138,7 @@ impl Server {
     fn work(&self) -> io::Result<()> {
         loop {
             (&self.node).write_all(b"\n")?;
-            let (mut peer, mut sockets) = ([0; limits::PEER_ID_CHARS], Vec::new());
+            let (mut peer, mut sockets) = ([0; PEER_ID_CHARS], Vec::new());
             let length = passing::take(self.node.as_fd(), &mut peer, &mut sockets)?;
             // Without a socket the node has ended, or this process has too many files. The next write tells.
             if let Some(socket) = sockets.first() {
@@ -212,14 +217,14 @@ impl Deadline<'_> {
                 return Ok(status);
             }
             self.wait(pipe, PollFlags::IN)?;
-            thread::sleep(began.elapsed().min(limits::DELIVERY_LOOK));
+            thread::sleep(began.elapsed().min(DELIVERY_LOOK));
         }
     }
 
     /// Returns the body. `bytes`: what was read already.
     fn read_message(&self, socket: BorrowedFd<'_>, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
         loop {
-            let head = &bytes[..bytes.len().min(limits::COMMAND_WORD_BYTES)];
+            let head = &bytes[..bytes.len().min(COMMAND_WORD_BYTES)];
             if let Some(end) = head.iter().position(|byte| *byte == b'\n') {
                 let line = String::from_utf8_lossy(&head[..end]);
                 let why = line.strip_prefix("error ").unwrap_or("the first line is not a length");

@@ -19,10 +19,10 @@ use crate::{
     app::{
         cli::Line,
         frontend::json::{Object, Reading},
+        limits,
     },
     base::{
         files::{expanded, os_text},
-        limits,
         model::{Invitation, Room},
         store, text_input,
     },

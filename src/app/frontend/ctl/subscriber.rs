@@ -14,6 +14,7 @@ use super::{
     cursor_file::CursorFile,
     escape,
     large::{Backlog, Fetched},
+    limits,
     own_node::{self, OwnNode},
     pubsub::{self, Target},
 };
@@ -28,12 +29,15 @@ use crate::{
         },
     },
     base::{
-        base64, files, limits,
+        base64, files,
         model::{Pattern, Room},
         signals::Signals,
         standard_streams::{Waiting, print_error, waiting, write},
     },
-    engine::{api::Start, settings},
+    engine::{
+        api::{Start, limits::HISTORY_SHOWN_MOST},
+        settings,
+    },
 };
 
 /// Prints the messages of a room.
@@ -158,7 +162,7 @@ impl Subscriber {
         let mut last = JsonValue::Null;
         if let (true, false, Some(pattern)) = (has_last, is_following, &self.pattern) {
             let history = Object::command("history").show("room", &self.room).show("subject", pattern);
-            let history = history.number("limit", limits::HISTORY_SHOWN_MOST).flag("retained", true);
+            let history = history.number("limit", HISTORY_SHOWN_MOST).flag("retained", true);
             last = self.client.ask(&history)?.value;
         }
         let last = last.list("messages");

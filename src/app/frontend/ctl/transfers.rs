@@ -17,7 +17,7 @@ use super::{
     client::{ControlClient, ReceivedLine},
     fleet::Need,
     job::Job,
-    print_progress,
+    limits, print_progress,
 };
 use crate::{
     app::frontend::{
@@ -35,11 +35,14 @@ use crate::{
             packer::Packer,
             traits::{Kind, Traits},
         },
-        limits,
+        limits::FILE_NAME_BYTES,
         model::PeerName,
         standard_streams::print_error,
     },
-    engine::api::obstacle,
+    engine::{
+        api::obstacle,
+        transfers::limits::{TRANSFER_REPORT, TRANSFER_STALL, TRANSFERS_PER_PEER},
+    },
 };
 
 /// Offers files, and waits until the peer has them. One that fails does not hold up the others.
@@ -61,9 +64,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let (mut queue, mut small, mut failure) = (Vec::new(), Vec::new(), None);
     for path in paths.into_iter().rev() {
         match examine(path) {
-            Ok((_, Some(0..=limits::BUNDLED_FILE_BYTES)))
-                if name_of(path).len() <= limits::FILE_NAME_BYTES =>
-            {
+            Ok((_, Some(0..=limits::BUNDLED_FILE_BYTES))) if name_of(path).len() <= FILE_NAME_BYTES => {
                 small.push(path.into());
                 queue.push((path, true));
             }
@@ -83,7 +84,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
             changed: Instant::now(),
             has_explained: false,
         };
-        if small.len() > limits::TRANSFERS_PER_PEER && sender.send_bundle(small)? {
+        if small.len() > TRANSFERS_PER_PEER && sender.send_bundle(small)? {
             queue.retain(|(_, is_small)| !is_small);
         }
         while let Some((path, is_small)) = queue.pop() {
@@ -247,9 +248,7 @@ impl Sender<'_> {
     /// Reports the transfers that have ended, and the progress of the oldest other one.
     fn poll(&mut self) -> Result<(), CtlError> {
         // Events would be no basis: a client that lags loses them. The pause adds little to the time of a transfer.
-        std::thread::sleep(
-            (self.changed.elapsed() / 32).clamp(limits::TRANSFER_REPORT / 50, limits::TRANSFER_REPORT),
-        );
+        std::thread::sleep((self.changed.elapsed() / 32).clamp(TRANSFER_REPORT / 50, TRANSFER_REPORT));
         let (answer, mut progress) = (self.client.ask(&Object::command("files"))?, None);
         let mut is_running = false;
         show_progress("");
@@ -323,7 +322,7 @@ struct Input(File);
 
 impl Read for Input {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let wait = Timespec { tv_sec: limits::TRANSFER_STALL.as_secs().cast_signed() / 4, tv_nsec: 0 };
+        let wait = Timespec { tv_sec: TRANSFER_STALL.as_secs().cast_signed() / 4, tv_nsec: 0 };
         match rustix::event::poll(&mut [PollFd::new(&self.0, PollFlags::IN)], Some(&wait)) {
             Ok(1..) => self.0.read(buffer),
             _ => Err(io::ErrorKind::WouldBlock.into()),

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::base::limits;
+use crate::app::frontend::limits;
 
 /// A request. It has no body: those that do are refused.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,16 +8,17 @@ use super::{
     value::{brief, field, number_text, parse_command, string},
 };
 use crate::{
-    app::cli::path,
+    app::{cli::path, frontend::limits},
     base::{
-        base64, files, limits,
+        base64, files,
         model::{
             Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject,
-            spelling,
+            limits::COMMAND_WORD_BYTES, spelling,
         },
     },
     engine::{
         api::{Command, Earlier, Paging, Start},
+        rooms::limits::BATCH_LINES,
         settings::{AddressError, Grantee, Port, Service},
     },
 };
@@ -150,12 +151,8 @@ impl Fields {
             self.optional("subject")?.map(|word| value("subject", word)).transpose()?;
         let (text, mut lines) = (self.text("text")?, Vec::new());
         for line in text.split('\n') {
-            if lines.len() == limits::BATCH_LINES {
-                return Err(bad_value(
-                    "text",
-                    text,
-                    &format!("it has more than {} lines", limits::BATCH_LINES),
-                ));
+            if lines.len() == BATCH_LINES {
+                return Err(bad_value("text", text, &format!("it has more than {} lines", BATCH_LINES)));
             }
             lines.push(match subject.clone() {
                 Some(subject) => Content::Data(Data::new(subject, line.into(), false)),
@@ -306,8 +303,8 @@ fn read<T: FromWord>(name: &str, word: &str, is_typed: bool) -> Result<T, BadLin
 
 /// The time to decode base58 grows with the square of the length.
 fn check_length(name: &str, word: &str) -> Result<(), BadLine> {
-    if word.len() > limits::COMMAND_WORD_BYTES {
-        return Err(bad_value(name, word, &format!("it has more than {} bytes", limits::COMMAND_WORD_BYTES)));
+    if word.len() > COMMAND_WORD_BYTES {
+        return Err(bad_value(name, word, &format!("it has more than {} bytes", COMMAND_WORD_BYTES)));
     }
     Ok(())
 }

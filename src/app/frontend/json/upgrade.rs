@@ -7,8 +7,11 @@ use super::{
     value::{parse_command, string},
 };
 use crate::{
-    base::{limits, model::PeerName},
-    engine::settings::{Grantee, Port, Service},
+    base::model::PeerName,
+    engine::{
+        limits,
+        settings::{Grantee, Port, Service},
+    },
 };
 
 /// `{"upgrade":"open","peer":"pi","service":"22"}`. Its answer has the `id` 0.

@@ -4,7 +4,7 @@ use std::{collections::HashMap, fmt::Write as _};
 
 use tinyjson::{JsonParseError, JsonValue};
 
-use crate::base::{limits, scan};
+use crate::{app::frontend::limits, base::scan};
 
 /// Parses a text that is one value. The error is a sentence whose subject is the text, and may quote much of it.
 pub(super) fn parse(text: &str) -> Result<JsonValue, String> {

@@ -18,10 +18,11 @@ use crate::{
     app::frontend::{
         commands::Parsed,
         json::{self, Object},
+        limits,
         stdio::Line,
     },
-    base::{base64, features, limits},
-    engine::api::{Answer, Body, Command, Handle, Part, Refusal, Upload},
+    base::{base64, features},
+    engine::api::{Answer, Body, Command, Handle, Part, Refusal, Upload, limits::PART_BYTES},
 };
 
 #[derive(Default)]
@@ -111,7 +112,7 @@ impl<'a> Parts<'a> {
 }
 
 fn part_of(body: &Body, offset: u64) -> Result<Vec<u8>, Refusal> {
-    let mut bytes = vec![0; limits::PART_BYTES];
+    let mut bytes = vec![0; PART_BYTES];
     let length = body.read_at(offset.try_into().unwrap_or(usize::MAX), &mut bytes);
     // Its file is damaged.
     bytes.truncate(length.map_err(|_| Refusal::NoBody(body.len()))?);

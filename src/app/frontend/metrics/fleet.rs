@@ -10,10 +10,10 @@ use super::{in_format, own_metrics};
 use crate::{
     app::frontend::{
         http::{Request, Response},
-        json,
+        json, limits,
         stdio::{Lines, Output},
     },
-    base::{limits, timeout::timeout},
+    base::timeout::timeout,
     engine::{
         api::{Answer, Command, Handle, OpenChannel, TunnelCommand},
         settings::Service,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::{
-    base::metrics::DialOutcome,
+    base::{metrics::DialOutcome, model::limits},
     engine::api::{
         RoomSnapshot, Stats,
         snapshot::{Histogram, RoomCounts},

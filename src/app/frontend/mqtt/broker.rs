@@ -29,8 +29,9 @@ use super::{
     users::Users,
 };
 use crate::{
-    base::{limits, model::Message},
-    engine::{api::WholeEnvelope, rooms::series::Value, settings::MqttUser},
+    app::frontend::limits,
+    base::model::Message,
+    engine::{api::WholeEnvelope, limits::BODY_PIECE_BYTES, rooms::series::Value, settings::MqttUser},
 };
 
 pub(super) struct Broker {
@@ -230,7 +231,7 @@ impl Broker {
         if self.work < 2 * limits::MQTT_TURN_BYTES
             && let Some(download) = to.download.as_mut().filter(|download| download.piece.is_empty())
         {
-            self.work += limits::BODY_PIECE_BYTES;
+            self.work += BODY_PIECE_BYTES;
             if !download.refill(self.now) {
                 to.download = None;
             }

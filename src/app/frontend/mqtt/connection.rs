@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use super::{Uptime, gathering::Gathering, large::Download, packet, publication::Publication};
-use crate::base::limits;
+use crate::app::frontend::limits;
 
 #[derive(Default)]
 pub(super) struct Connection {

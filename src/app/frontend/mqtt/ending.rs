@@ -4,7 +4,7 @@
 use std::task::{Context, Poll};
 
 use super::{Server, SessionFile, packet::Reason};
-use crate::base::limits;
+use crate::app::frontend::limits;
 
 impl Server {
     /// Ready: the server has ended, and the node goes on to its own end.

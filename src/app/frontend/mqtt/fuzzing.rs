@@ -9,9 +9,9 @@ use super::{
     packet,
 };
 use crate::{
+    app::frontend::limits,
     base::{
-        limits,
-        model::{Content, Data, Message, Timestamp, cursor::Cursor},
+        model::{Content, Data, Message, Timestamp, cursor::Cursor, limits::TEXT_BYTES},
         protobuf::{Fields, Value, write_bytes},
     },
     engine::rooms::series::BATCH,
@@ -61,7 +61,7 @@ pub(crate) fn clients(script: &[u8]) -> bool {
         while !broker.outbox.is_empty() {
             let Some(data) = broker.outbox.next() else { panic!("the outbox is stuck") };
             let own = message(data, 1, now);
-            assert!(own.content.size() <= limits::TEXT_BYTES);
+            assert!(own.content.size() <= TEXT_BYTES);
             broker.outbox.on_stored();
             broker.on_message(&own, Duration::ZERO);
         }

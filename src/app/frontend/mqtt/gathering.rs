@@ -5,7 +5,7 @@
 //! an answer or a backlog.
 
 use super::Uptime;
-use crate::base::limits;
+use crate::app::frontend::limits;
 
 #[derive(Default)]
 pub(super) struct Gathering {

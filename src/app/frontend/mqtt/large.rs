@@ -9,12 +9,15 @@ use futures::future::BoxFuture;
 
 use super::Uptime;
 use crate::{
+    app::frontend::limits,
     base::{
         delay::Delay,
-        limits,
         model::{Data, Room, large::Large},
     },
-    engine::api::{Body, BodyCommand, Command, Handle, Refusal},
+    engine::{
+        api::{Body, BodyCommand, Command, Handle, Refusal},
+        limits::BODY_PIECE_BYTES,
+    },
 };
 
 /// How the broker reaches the node's bodies. Its requests wait neither for each other nor for envelopes.
@@ -84,7 +87,7 @@ impl Download {
 
     /// Reads the next piece, since the previous one is written. Returns `false` if there is none.
     pub(super) fn refill(&mut self, now: Uptime) -> bool {
-        self.piece.resize(limits::BODY_PIECE_BYTES, 0);
+        self.piece.resize(BODY_PIECE_BYTES, 0);
         let read = self.body.read_at(self.offset, &mut self.piece).ok();
         self.piece.truncate(read.unwrap_or(0));
         self.offset += self.piece.len();

@@ -13,10 +13,7 @@ use std::{
 use futures::{AsyncRead, AsyncWrite};
 use socket2::Socket;
 
-use crate::{
-    base::limits,
-    net::transport::{ServerConfig, Unsecured, tcp, websocket},
-};
+use crate::net::transport::{ServerConfig, Unsecured, limits, tcp, websocket};
 
 pub(super) struct Link {
     /// `None`: a WebSocket was refused.

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use super::Uptime;
-use crate::base::{limits, rate_limit::Tally};
+use crate::{app::frontend::limits, base::rate_limit::Tally};
 
 /// In the order of [`KINDS`].
 #[derive(Clone, Copy)]

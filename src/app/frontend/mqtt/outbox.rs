@@ -2,9 +2,11 @@
 
 use super::publication::Publication;
 use crate::{
-    base::{
-        limits,
-        model::{Data, large::reference_in},
+    app::frontend::limits,
+    base::model::{
+        Data,
+        large::reference_in,
+        limits::{SUBJECT_BYTES, TEXT_BYTES},
     },
     engine::{
         api::Body,
@@ -39,7 +41,7 @@ impl Outbox {
 
     pub(super) fn push(&mut self, message: &Publication) {
         let (value, is_retained) = (message.value(), message.is_retained);
-        let most = limits::TEXT_BYTES - HEADER_BYTES - crate::engine::rooms::series::BATCH.len();
+        let most = TEXT_BYTES - HEADER_BYTES - crate::engine::rooms::series::BATCH.len();
         let fits = |batch: &Batch| batch.is_open && batch.records.len() + value.size() <= most;
         let is_single = is_retained || reference_in(value.bytes).is_some();
         if is_single || !self.batches.last().is_some_and(fits) {
@@ -48,7 +50,7 @@ impl Outbox {
         if let Some(batch) = self.batches.last_mut() {
             value.write(&mut batch.records);
             // At a response topic that is longer than a subject, 0.2 skips the rest of the envelope.
-            batch.is_open &= value.properties.len() <= limits::SUBJECT_BYTES;
+            batch.is_open &= value.properties.len() <= SUBJECT_BYTES;
         }
     }
 

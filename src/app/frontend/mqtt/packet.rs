@@ -3,7 +3,7 @@
 
 use mqttbytes_core::primitives::{self, Error};
 
-use crate::base::limits;
+use crate::{app::frontend::limits, base::model::limits::SUBJECT_BYTES};
 
 // The first byte of a packet, with the flags that it must have (2.1.2). Those of PUBLISH vary.
 pub(super) const CONNECT: u8 = 0x10;
@@ -245,7 +245,7 @@ impl<'a> Properties<'a> {
 
 /// Whether a topic is a valid subject, too, and every client accepts it.
 pub(super) fn is_topic(topic: &str) -> bool {
-    topic.len() <= limits::SUBJECT_BYTES && is_name(topic)
+    topic.len() <= SUBJECT_BYTES && is_name(topic)
 }
 
 /// Whether a topic is valid in MQTT, at any length.

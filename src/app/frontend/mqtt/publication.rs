@@ -6,10 +6,7 @@ use super::{
     Uptime,
     packet::{self, MESSAGE_EXPIRY, Properties},
 };
-use crate::{
-    base::{limits, model::large::Large},
-    engine::rooms::series::Value,
-};
+use crate::{app::frontend::limits, base::model::large::Large, engine::rooms::series::Value};
 
 pub(super) struct Publication {
     pub(super) topic: String,

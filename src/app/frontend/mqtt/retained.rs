@@ -3,7 +3,14 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use super::{Uptime, publication::Publication, rights::Rights, subscriptions::Subscription};
-use crate::base::{limits, model::Subject};
+use crate::{
+    app::frontend::limits,
+    base::model::Subject,
+    engine::rooms::{
+        history::limits::{HISTORY_ENTRY_BYTES, HISTORY_EVICTED},
+        limits::FRAME_SIZES,
+    },
+};
 
 #[derive(Default)]
 pub(super) struct Retained {
@@ -97,7 +104,7 @@ impl Retained {
         let after = cost(message);
         let total = (*added + after).saturating_sub(before);
         // A room that is full of deletions drops one such part, and must not need a value for that.
-        let part = self.budget / limits::HISTORY_EVICTED;
+        let part = self.budget / HISTORY_EVICTED;
         let spared = match total <= limits::MQTT_RETAINED_MODEST_BYTES.max(part) {
             true => part,
             // Values can still grow when new topics are refused.
@@ -169,7 +176,7 @@ impl Retained {
 
     /// Whether it is time for [`Self::keep_only`]: the room may have dropped some, since other members write, too.
     pub(super) fn is_overfull(&self) -> bool {
-        let most = self.budget.max(self.checked_bytes + self.budget / limits::HISTORY_EVICTED);
+        let most = self.budget.max(self.checked_bytes + self.budget / HISTORY_EVICTED);
         self.bytes.iter().sum::<usize>() > most
     }
 
@@ -202,8 +209,8 @@ impl Retained {
     fn cost(&self, message: &Publication) -> usize {
         let [inside, outside] = limits::MQTT_RETAINED_EXTRA_BYTES;
         let size = message.value().size() + inside;
-        let padded = limits::FRAME_SIZES.into_iter().find(|padded| !self.is_unpadded && size <= *padded);
-        padded.map_or(size, |padded| padded + outside) + limits::HISTORY_ENTRY_BYTES
+        let padded = FRAME_SIZES.into_iter().find(|padded| !self.is_unpadded && size <= *padded);
+        padded.map_or(size, |padded| padded + outside) + HISTORY_ENTRY_BYTES
     }
 }
 

@@ -11,9 +11,9 @@ use super::{
     losses::Loss,
 };
 use crate::{
+    app::frontend::limits,
     base::{
         faults::{Kind, faults},
-        limits,
         model::{
             Content, Room, Timestamp,
             cursor::{Cursor, Position},

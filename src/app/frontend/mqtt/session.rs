@@ -18,7 +18,7 @@ use super::{
     rights::Rights,
     subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, Subscription, Subscriptions},
 };
-use crate::{base::limits, engine::api::Body};
+use crate::{app::frontend::limits, engine::api::Body};
 
 /// The default is a free slot.
 #[derive(Default)]

@@ -10,7 +10,8 @@ use libp2p::identity::Keypair;
 
 use super::{broker::Broker, room::RoomLink};
 use crate::{
-    base::{features, files, limits, store::StateFile},
+    app::frontend::limits,
+    base::{features, files, store::StateFile},
     engine::{rooms::private::sealed, settings::Config},
 };
 

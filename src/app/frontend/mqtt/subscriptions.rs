@@ -1,7 +1,7 @@
 //! The subscriptions of a session. Pure.
 
 use super::packet::has_wildcard;
-use crate::base::{limits, model::Pattern};
+use crate::{app::frontend::limits, base::model::Pattern};
 
 // Subscription options (3.8.3.1).
 pub(super) const QOS: u8 = 0b11;

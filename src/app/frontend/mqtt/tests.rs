@@ -8,9 +8,9 @@ use std::time::Duration;
 use proptest::{collection::vec, prelude::*, sample::Index};
 
 use super::{Broker, Connection, Reason, Uptime, broker::RoomState};
-use crate::base::{
-    limits,
-    model::{Content, Message},
+use crate::{
+    app::frontend::limits,
+    base::model::{Content, Message, limits::TEXT_BYTES},
 };
 
 const RETAIN: u8 = 1;
@@ -151,7 +151,7 @@ fn the_largest_packet_fits_into_an_envelope() {
     let (broker, largest) = (&mut broker(1), publish(0, "t", &[0; limits::MQTT_PACKET_BYTES - 6]));
     assert_eq!(largest.len(), limits::MQTT_PACKET_BYTES);
     connect(broker, &[hello("a"), largest, publish(0, "t", b"").repeat(9)]);
-    assert!(store(broker, 0).content.size() <= limits::TEXT_BYTES);
+    assert!(store(broker, 0).content.size() <= TEXT_BYTES);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use ring::{digest, pbkdf2};
 
 use super::{Uptime, rights::Rights};
 use crate::{
-    base::limits,
+    app::frontend::limits,
     engine::settings::{AclLine, MqttUser},
 };
 

@@ -6,10 +6,12 @@ use async_channel::Receiver;
 
 use super::parse::{ParsedLine, invitation, parse};
 use crate::{
-    app::frontend::stdio::{Line, Lines},
-    base::{
+    app::frontend::{
         limits,
-        model::{Collector, Invitation, Room},
+        stdio::{Line, Lines},
+    },
+    base::{
+        model::{Collector, Invitation, Room, limits::TEXT_BYTES},
         text_input::NOT_TEXT,
         timeout::timeout,
     },
@@ -98,7 +100,7 @@ impl Input {
         let is_direct = text.starts_with("/msg ");
         let may_go_on = self.is_typed && (is_direct || !text.starts_with('/') || text.contains("warren:"));
         let began = Instant::now();
-        while may_go_on && text.len() < limits::TEXT_BYTES && began.elapsed() < limits::PASTE_TIME {
+        while may_go_on && text.len() < TEXT_BYTES && began.elapsed() < limits::PASTE_TIME {
             match timeout(limits::PASTE_PAUSE, self.line()).await.transpose()? {
                 Some(Some(Line::Text(line))) if !line.starts_with('/') => {
                     text.push('\n');

@@ -23,13 +23,13 @@ use super::{Shown, Style, render, shown};
 use crate::{
     app::frontend::{
         commands::chat,
-        local_time,
+        limits, local_time,
         stdio::{Lines, Output},
         text::{self, printable},
     },
     base::{
-        features, limits, logs,
-        model::{Nick, Room},
+        features, logs,
+        model::{Nick, Room, limits::ROOMS},
     },
     engine::api::{
         Command, Event, EventReader, Handle, Item, MailCommand, MailEvent, Transfer, TransferState,
@@ -296,7 +296,7 @@ impl<'a> Interactive<'a> {
 
 impl Words {
     fn learn_room(&mut self, room: &Room) {
-        if self.rooms.len() < limits::ROOMS && !self.rooms.contains(room) {
+        if self.rooms.len() < ROOMS && !self.rooms.contains(room) {
             self.rooms.push(room.clone());
         }
     }

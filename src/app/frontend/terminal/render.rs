@@ -8,11 +8,11 @@ use super::Style;
 use crate::{
     app::frontend::{
         commands::Asked,
-        display, json,
+        display, json, limits,
         text::{self, printable, short},
     },
     base::{
-        features, limits,
+        features,
         model::{Message, Nick},
     },
     engine::api::{Answer, Event, MailEvent, Transfer, TransferState},

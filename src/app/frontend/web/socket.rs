@@ -24,9 +24,10 @@ use tungstenite::{
 use crate::{
     app::frontend::{
         json_lines::{self, Carrier, LineSource, Sink},
+        limits,
         stdio::Line,
     },
-    base::{delay::Delay, limits, mutex::Mutex, timeout::timeout},
+    base::{delay::Delay, mutex::Mutex, timeout::timeout},
     engine::api::{Command, Handle},
 };
 

@@ -5,8 +5,9 @@ use std::{fmt, fs, io, os::unix::fs::MetadataExt, path::Path};
 use subtle::ConstantTimeEq;
 
 use crate::{
-    app::frontend::json::hex,
-    base::{limits, random, store::StateFile, text_input},
+    app::frontend::{json::hex, limits},
+    base::{random, store::StateFile, text_input},
+    engine::limits::WEB_TOKEN_FILE_BYTES,
 };
 
 pub(super) struct Token {
@@ -20,7 +21,7 @@ impl Token {
     /// The token in a file, which is created if it is missing. Without a file each start has a new token.
     pub(super) fn load(path: Option<&Path>) -> io::Result<Self> {
         // A longer file is no token.
-        let (file, bytes) = StateFile::open_cache(path, limits::WEB_TOKEN_FILE_BYTES);
+        let (file, bytes) = StateFile::open_cache(path, WEB_TOKEN_FILE_BYTES);
         if let (Some(path), Some(bytes)) = (path, bytes) {
             let text = text_input::decode(&bytes);
             let word =

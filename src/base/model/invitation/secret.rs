@@ -13,7 +13,11 @@
 use std::{fmt, str::FromStr};
 
 use super::InvitationError;
-use crate::base::{base64, features, hash::sha256, limits, model::Role};
+use crate::base::{
+    base64, features,
+    hash::sha256,
+    model::{Role, limits},
+};
 
 const BYTES: usize = 54;
 const OWNER_BYTES: usize = 14;

@@ -6,7 +6,12 @@
 use std::time::Instant;
 
 use super::{Invitation, SCHEME, letters, url};
-use crate::base::{base64::decode_url, hash::sha256, limits, model::unprintable, scan};
+use crate::base::{
+    base64::decode_url,
+    hash::sha256,
+    model::{limits, unprintable},
+    scan,
+};
 
 /// Letters of a secret.
 const LETTERS: usize = 72;

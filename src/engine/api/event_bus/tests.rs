@@ -1,4 +1,5 @@
 use super::*;
+use crate::{base::model::limits::TEXT_BYTES, engine::api::limits};
 
 fn trouble(text: &str) -> Event {
     Event::Problem(text.into())
@@ -47,8 +48,8 @@ fn a_slow_reader_receives_the_number_of_dropped_events() {
 fn the_queue_is_limited_by_bytes_too() {
     let bus = EventBus::default();
     let reader = bus.subscribe(limits::EVENT_BYTES, 0);
-    let long = "x".repeat(limits::TEXT_BYTES);
-    let fits = limits::EVENT_BYTES / (limits::TEXT_BYTES + size_of::<Event>());
+    let long = "x".repeat(TEXT_BYTES);
+    let fits = limits::EVENT_BYTES / (TEXT_BYTES + size_of::<Event>());
     for _ in 0..fits + 5 {
         bus.emit(trouble(&long));
     }

@@ -10,10 +10,11 @@ use libp2p::{PeerId, Stream};
 
 use super::{Effect, Exchange, Mail, Outcome, take};
 use crate::{
-    base::{limits, rate_limit::Rate, timeout::timeout},
+    base::{rate_limit::Rate, timeout::timeout},
     engine::{
         api::{MailEvent, MailState},
         direct::{
+            limits,
             store::Letter,
             wire::{self, Request, Verdict},
         },

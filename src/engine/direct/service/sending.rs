@@ -7,10 +7,11 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::{Mail, Outcome, take};
 use crate::{
-    base::{limits, model::MessageId, rate_limit::Rate, timeout::io_timeout},
+    base::{model::MessageId, rate_limit::Rate, timeout::io_timeout},
     engine::{
         api::MailState,
         direct::{
+            limits,
             route::MailRoute,
             store::Letter,
             wire::{Card, Request, Verdict},

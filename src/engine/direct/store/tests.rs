@@ -1,7 +1,7 @@
 use libp2p::identity::Keypair;
 
 use super::*;
-use crate::engine::direct::wire;
+use crate::{base::model::limits::TEXT_BYTES, engine::direct::wire};
 
 fn store() -> Store {
     Store { local: PeerId::random(), letters: Vec::new() }
@@ -63,7 +63,7 @@ fn only_an_old_letter_that_is_in_the_way_expires() {
     let (key, nick) = (Keypair::generate_ed25519(), "ada".parse().expect("a nickname"));
     let (local, bob, then) = (store.local, PeerId::random(), Timestamp::from_ms(1 << 40));
     let letter = |to| {
-        let data = wire::sign(&key, &to, &nick, then, "x".repeat(limits::TEXT_BYTES)).expect("signed");
+        let data = wire::sign(&key, &to, &nick, then, "x".repeat(TEXT_BYTES)).expect("signed");
         Letter::new(local, to, MailState::Sent, data)
     };
     store.letters.extend([PeerId::random(), bob, bob, bob].map(letter));

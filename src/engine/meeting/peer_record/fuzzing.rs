@@ -8,7 +8,8 @@ use ring::aead::{Aad, NONCE_LEN, Nonce};
 
 use super::{Card, Wire, derivation, signed};
 use crate::{
-    base::{limits, protobuf::write_varint},
+    base::protobuf::write_varint,
+    engine::limits,
     net::{
         fuzzing::{key, parsed},
         nat::hole_punch::udp::Nat,

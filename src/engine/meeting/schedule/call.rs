@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 
 use super::{Time, Want, Wish};
 use crate::{
-    base::{backoff::Backoff, limits},
+    base::backoff::Backoff,
     engine::meeting::{
-        Obstacle,
+        Obstacle, limits,
         peer_record::{Card, Place, Purpose},
     },
     net::nat::hole_punch::{Stage, udp::Nat},

@@ -5,8 +5,9 @@ use std::{net::IpAddr, ops::Range, time::Instant};
 use libp2p::PeerId;
 
 use crate::{
-    base::{flat::FlatMap, limits, model::Timestamp},
-    net::scope::Prefix,
+    base::{flat::FlatMap, model::Timestamp},
+    engine::rooms::limits,
+    net::{relay::limits::CONNECTIONS, scope::Prefix},
 };
 
 /// What each neighbour sent last as its own time.
@@ -26,7 +27,7 @@ struct Neighbour {
 
 impl Neighbours {
     pub(super) fn on_message(&mut self, peer: PeerId, ip: IpAddr, time: Timestamp, now: Instant) {
-        if self.all.len() >= limits::CONNECTIONS as usize && !self.all.contains_key(&peer) {
+        if self.all.len() >= CONNECTIONS as usize && !self.all.contains_key(&peer) {
             let oldest = self.all.values().map(|neighbour| neighbour.arrived).min();
             self.all.retain(|_, neighbour| Some(neighbour.arrived) > oldest);
         }

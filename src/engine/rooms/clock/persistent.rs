@@ -13,8 +13,8 @@ use super::{
     reserve::{Renewal, encode, load},
 };
 use crate::{
-    base::{limits, model::Timestamp, store::StateFile},
-    engine::rooms::Settings,
+    base::{model::Timestamp, store::StateFile},
+    engine::rooms::{Settings, limits},
 };
 
 /// systemd-timesyncd(8) makes this file when it has set the system clock.

@@ -20,10 +20,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::base::{
-    limits,
-    model::{Timestamp, timestamp::LAST_PLAUSIBLE_MS},
-    store::{self, StateFile},
+use crate::{
+    base::{
+        model::{Timestamp, timestamp::LAST_PLAUSIBLE_MS},
+        store::{self, StateFile},
+    },
+    engine::rooms::limits,
 };
 
 /// The first line. Another number means another format.

@@ -23,15 +23,17 @@ use std::{
 
 use async_channel::Receiver;
 
-use super::log::History;
-use crate::base::{
-    faults::{Kind, faults},
-    files,
-    hash::sha256,
-    limits,
-    model::Room,
-    on_thread::on_thread,
-    store::{self, Retry},
+use super::{limits, log::History};
+use crate::{
+    base::{
+        faults::{Kind, faults},
+        files,
+        hash::sha256,
+        model::{Room, limits::ROOM_NAME_BYTES},
+        on_thread::on_thread,
+        store::{self, Retry},
+    },
+    engine::{limits::HISTORY_BYTES_MOST, rooms::limits::ENVELOPE_BYTES},
 };
 
 const MAGIC: &[u8] = b"warren history 1\n";
@@ -121,7 +123,7 @@ impl Disk {
                 }
                 continue;
             }
-            match store::read(&path, 2 * limits::HISTORY_BYTES_MOST) {
+            match store::read(&path, 2 * HISTORY_BYTES_MOST) {
                 Ok(bytes) => {
                     let (mut is_spared, mut size) = (false, 0);
                     let damaged = decode(&bytes, &mut |room, data| {
@@ -391,7 +393,7 @@ pub(super) fn decode(bytes: &[u8], found: &mut dyn FnMut(Room, &[u8])) -> usize 
     while let Some((length, behind)) = rest.split_first_chunk::<4>() {
         let length = u32::from_be_bytes(*length) as usize;
         // Without a true length the next message cannot be found.
-        if length > limits::ENVELOPE_BYTES + limits::ROOM_NAME_BYTES + HEADER_BYTES || length > behind.len() {
+        if length > ENVELOPE_BYTES + ROOM_NAME_BYTES + HEADER_BYTES || length > behind.len() {
             break;
         }
         let (message, next) = behind.split_at(length);

@@ -6,6 +6,7 @@ use futures::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use libp2p::PeerId;
 
 use super::{
+    limits,
     log::Remembered,
     pass::Pass,
     sweep::Sweep,
@@ -14,10 +15,10 @@ use super::{
 };
 use crate::{
     base::{
-        limits,
         model::{Room, Timestamp},
         timeout::io_timeout,
     },
+    engine::rooms::limits::HISTORY_SYNC_BYTES,
     net::protocols::frame,
 };
 
@@ -78,7 +79,7 @@ impl Ended {
 
     /// Whether the peer may have more: it sent as much as one exchange carries.
     pub fn is_cut(&self) -> bool {
-        let most = if self.sweep.is_some() { limits::HISTORY_SYNC_BYTES } else { limits::HISTORY_PUSH_BYTES };
+        let most = if self.sweep.is_some() { HISTORY_SYNC_BYTES } else { limits::HISTORY_PUSH_BYTES };
         // Each stands behind its length.
         self.envelopes.iter().map(|envelope| 2 + envelope.len()).sum::<usize>() >= most
     }

@@ -8,16 +8,15 @@ use smol::future::block_on;
 use super::{
     disk,
     exchange::{self, Ended, Offer},
+    limits,
     log::{Entry, History, Key},
     pass::Pass,
     sync::{Hello, Initiator, Responder, Step},
     window::{Terms, Window},
 };
 use crate::{
-    base::{
-        limits,
-        model::{Keep, Room, Timestamp},
-    },
+    base::model::{Keep, Room, Timestamp},
+    engine::settings::limits::HISTORY_BYTES,
     net::{
         fuzzing::{parsed, peer, script},
         gossip::message_id,
@@ -111,7 +110,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
 }
 
 fn whole() -> Window {
-    let terms = Terms { budget: limits::HISTORY_BYTES, is_keeper: false, since: Timestamp::default() };
+    let terms = Terms { budget: HISTORY_BYTES, is_keeper: false, since: Timestamp::default() };
     Window { terms: Some(terms), ..Window::decode(&[], terms.since) }
 }
 
@@ -126,7 +125,7 @@ fn entries(room: &Room, count: u64) -> Vec<Entry> {
 }
 
 fn history(room: &Room, count: u64) -> History {
-    let keep = Keep { age: Duration::from_secs(3600), bytes: limits::HISTORY_BYTES };
+    let keep = Keep { age: Duration::from_secs(3600), bytes: HISTORY_BYTES };
     let (mut history, now) = (History::new(keep), Timestamp::from_ms(1_790_000_000_000));
     let author = peer(1);
     for number in 0..count {

@@ -18,18 +18,18 @@ use libp2p::PeerId;
 
 pub use self::comparing::Remembered;
 use self::shares::Measure;
+use super::limits;
 use crate::{
     base::{
         accounts::Account,
         flat::FlatMap,
-        limits,
         model::{
             Keep, MessageId, Reach, Room, Timestamp,
             cursor::{Author, author_of},
             post::Origin,
         },
     },
-    engine::api::walk::Bookmark,
+    engine::{api::walk::Bookmark, rooms::limits::CLOCK_RESERVE},
 };
 
 /// A message of a room.
@@ -159,8 +159,7 @@ impl History {
         }
         let (Key { time, subject, .. }, entry) = (key, Entry::new(key, Some(data.into())));
         // One from the future would keep later ones out.
-        let is_last =
-            subject != 0 && time <= now.ahead(limits::CLOCK_RESERVE) && self.retain(room, entry.clone());
+        let is_last = subject != 0 && time <= now.ahead(CLOCK_RESERVE) && self.retain(room, entry.clone());
         self.add(room, entry, since) || is_last
     }
 

@@ -5,11 +5,13 @@ use std::time::{Duration, Instant};
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 
-use super::{exchange::Ended, sweep::Sweep};
-use crate::base::{
-    flat::FlatMap,
-    limits,
-    model::{Room, Timestamp},
+use super::{exchange::Ended, limits, sweep::Sweep};
+use crate::{
+    base::{
+        flat::FlatMap,
+        model::{Room, Timestamp},
+    },
+    engine::rooms::limits::ORDER_TICK,
 };
 
 #[derive(Default)]
@@ -127,7 +129,7 @@ impl Schedule {
         let key = key.clone();
         if self.waits(&key.0, now) {
             if let Some(due) = self.due.get_mut(&key) {
-                due.at = now + limits::ORDER_TICK;
+                due.at = now + ORDER_TICK;
             }
             return None;
         }

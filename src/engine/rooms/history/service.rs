@@ -17,12 +17,13 @@ pub use super::{
 };
 use super::{
     exchange::{ask, read, respond},
+    limits,
     schedule::Schedule,
     sweep::Sweep,
     sync::Hello,
 };
 use crate::{
-    base::{limits, model::Room, timeout::io_timeout},
+    base::{model::Room, timeout::io_timeout},
     net::protocols::{Caller, Protocol, StreamEvent, Streams},
 };
 

@@ -27,13 +27,14 @@ use negentropy::{Id, Negentropy, NegentropyStorageVector};
 use sha2::{Digest, Sha256};
 
 use super::{
+    limits,
     log::{Entry, Remembered},
     pass::Pass,
     window::Window,
 };
-use crate::base::{
-    limits,
-    model::{Room, Timestamp},
+use crate::{
+    base::model::{Room, Timestamp},
+    engine::rooms::limits::HISTORY_SYNC_BYTES,
 };
 
 /// The first message of each side.
@@ -192,7 +193,7 @@ impl Side {
 
     /// Whether enough was received. The next exchange goes on from there.
     fn is_full(&self) -> bool {
-        self.received_bytes >= limits::HISTORY_SYNC_BYTES
+        self.received_bytes >= HISTORY_SYNC_BYTES
     }
 
     /// Counts a step, and returns its messages. The peer may send `most` bytes in all, and the rest of a step.
@@ -266,7 +267,7 @@ impl Initiator {
 
     /// Takes the response to the last step. Returns the envelopes that came with it.
     pub fn receive(&mut self, step: Step) -> Result<Vec<Vec<u8>>, Violation> {
-        let envelopes = self.side.receive(&step, limits::HISTORY_SYNC_BYTES)?;
+        let envelopes = self.side.receive(&step, HISTORY_SYNC_BYTES)?;
         let handled = step.handled as usize;
         if handled > self.wanted.len() || handled == 0 && !self.wanted.is_empty() && step.ranges.is_empty() {
             return Err(Violation("it does not send what it has"));
@@ -317,7 +318,7 @@ impl Responder {
             handled += 1;
         }
         self.sent_bytes += bytes;
-        if self.sent_bytes > limits::HISTORY_SYNC_BYTES + 2 * limits::HISTORY_STEP_BYTES {
+        if self.sent_bytes > HISTORY_SYNC_BYTES + 2 * limits::HISTORY_STEP_BYTES {
             return Err(Violation("it asks for too much"));
         }
         let ranges = match &step.ranges[..] {

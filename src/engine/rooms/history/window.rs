@@ -7,12 +7,10 @@
 //!                 8 it waits for messages of a neighbour, halvings << 8
 //! ```
 
+use super::limits;
 use crate::{
-    base::{
-        limits,
-        model::{Timestamp, cursor::Place},
-    },
-    engine::rooms::order::Progress,
+    base::model::{Timestamp, cursor::Place},
+    engine::rooms::{limits::HISTORY_SYNC_BYTES, order::Progress},
 };
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -60,7 +58,7 @@ impl Window {
     /// Bytes that the responder's side may have more than the initiator's. They fit into one exchange, each message with its
     /// length.
     pub(crate) fn step(&self) -> usize {
-        (limits::HISTORY_SYNC_BYTES - 2 * limits::HISTORY_ENTRIES) >> self.halvings
+        (HISTORY_SYNC_BYTES - 2 * limits::HISTORY_ENTRIES) >> self.halvings
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {

@@ -9,7 +9,11 @@ use std::time::Instant;
 use libp2p::PeerId;
 
 use super::{Member, Members};
-use crate::base::{limits, model::Timestamp};
+use crate::{
+    base::model::Timestamp,
+    engine::{limits::PRESENCE_ADDRESSES, rooms::limits},
+    net::gossip::limits::DEAD_LINK,
+};
 
 #[derive(Default)]
 pub(super) struct Doubts {
@@ -57,7 +61,7 @@ impl Members {
     pub(crate) fn on_lost(&mut self, lost: &PeerId, was_in_mesh: bool, now: Instant) {
         let (count, doubts) = (self.all.len(), &mut self.doubts);
         doubts.was_cut_off |=
-            self.neighbours == 0 && doubts.dropped.is_some_and(|time| now < time + limits::DEAD_LINK);
+            self.neighbours == 0 && doubts.dropped.is_some_and(|time| now < time + DEAD_LINK);
         doubts.all.retain(|doubt| doubt.peer != *lost);
         let ask = now + limits::MISSING_DELAY + limits::MISSING_DELAY / 50 * fastrand::u32(..100);
         let most = if was_in_mesh { limits::WATCHED_MEMBERS } else { limits::FEW_MEMBERS };
@@ -91,7 +95,7 @@ impl Members {
         let (all, doubts, mut peers) = (&self.all, &mut self.doubts.all, Vec::new());
         doubts.retain(|doubt| all.get(&doubt.peer).is_some_and(|member| doubt.holds(member)));
         for doubt in doubts {
-            if doubt.ask.is_some_and(|ask| ask <= now) && peers.len() < limits::PRESENCE_ADDRESSES {
+            if doubt.ask.is_some_and(|ask| ask <= now) && peers.len() < PRESENCE_ADDRESSES {
                 peers.push(doubt.peer);
                 doubt.ask = Some(now + limits::MISSING_DELAY);
             }

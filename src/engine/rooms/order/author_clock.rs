@@ -6,7 +6,7 @@
 
 use std::time::Instant;
 
-use crate::base::{limits, model::Timestamp};
+use crate::{base::model::Timestamp, engine::rooms::limits};
 
 #[derive(Default)]
 pub(super) struct AuthorClock {
@@ -52,6 +52,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::app::frontend::limits;
 
     /// The age in seconds of each live message, which is its time in seconds, its count, and the second of its arrival.
     fn ages<const N: usize>(messages: [(u64, u64, u64); N]) -> [u64; N] {

@@ -5,7 +5,7 @@ use std::time::Instant;
 use libp2p::PeerId;
 
 use super::sequence::{Held, Sequence};
-use crate::base::{limits, model::Timestamp};
+use crate::{base::model::Timestamp, engine::rooms::limits};
 
 /// Whom this node can ask.
 pub(crate) struct Neighbours {

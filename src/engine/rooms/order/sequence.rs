@@ -5,14 +5,15 @@ use std::{collections::VecDeque, time::Instant};
 use libp2p::PeerId;
 
 use super::{Listening, Progress, author_clock::AuthorClock};
-use crate::base::{
-    limits,
-    model::{
+use crate::{
+    base::model::{
         Nick, Timestamp,
         cursor::{Author, Place, author_of},
         post::{Origin, Post, Turn},
         spans::{Span, Spans},
     },
+    engine::rooms::limits,
+    net::gossip::limits::PUBLISH_PATIENCE,
 };
 
 pub(super) struct Sequence {
@@ -223,7 +224,7 @@ impl Sequence {
             || now >= self.waits_since + limits::ORDER_PATIENCE;
         let from = match self.next {
             // A message that waited for a slow peer is older than an announcement that overtook it.
-            Some(_) => self.latest.min(first.post.time).back(limits::PUBLISH_PATIENCE),
+            Some(_) => self.latest.min(first.post.time).back(PUBLISH_PATIENCE),
             None if is_settled => first.place.began(),
             None => Timestamp::default(),
         };

@@ -16,18 +16,18 @@ use super::{
     epoch::{Epoch, topic_of},
     frame::{Frame, public_key, verifier},
     keys::{self, Identity, Party, public, random, signer},
+    limits,
     notice::{Draft, Invited, Member, Notice, Revision, State},
 };
 use crate::{
     base::{
         flat::FlatMap,
-        limits,
         model::{
             Role, Room, Secret, Timestamp,
             invitation::secret::{RoomId, Ticket},
         },
     },
-    engine::rooms::history::Pass,
+    engine::{limits::PRIVATE_INVITATIONS, rooms::history::Pass},
 };
 
 /// A private room.
@@ -457,7 +457,7 @@ impl Access {
 
     /// Whether there is room for one more invitation.
     pub fn may_invite(&self) -> bool {
-        self.member().is_some_and(|keys| keys.state.open_invitations().count() < limits::PRIVATE_INVITATIONS)
+        self.member().is_some_and(|keys| keys.state.open_invitations().count() < PRIVATE_INVITATIONS)
     }
 
     /// How this node and a peer show each other that they may have the room's messages.

@@ -9,9 +9,12 @@ use super::{
     frame::{Frame, FrameError, SALT_BYTES, Seal},
     keys::{Derivation, KeyBytes, decrypt, encrypt, public, random},
 };
-use crate::base::{
-    base64, limits,
-    model::{Room, Timestamp},
+use crate::{
+    base::{
+        base64,
+        model::{Room, Timestamp},
+    },
+    engine::rooms::limits,
 };
 
 /// The key of an epoch. Any peer that has it reads and writes.

@@ -17,10 +17,10 @@ use prost::Message as _;
 
 use crate::{
     base::{
-        base64, limits,
+        base64,
         model::{Room, Timestamp},
     },
-    engine::rooms::weak_key,
+    engine::rooms::{limits, weak_key},
 };
 
 pub(super) const SALT_BYTES: usize = 16;

@@ -32,10 +32,14 @@ use super::{
     epoch::Epoch,
     frame::verifier,
     keys::{KeyBytes, public, public_x25519, random, signer},
+    limits,
 };
-use crate::base::{
-    base64, limits,
-    model::{Role, Timestamp, invitation::secret::RoomId},
+use crate::{
+    base::{
+        base64,
+        model::{Role, Timestamp, invitation::secret::RoomId},
+    },
+    engine::limits::PRIVATE_INVITATIONS,
 };
 
 const DOMAIN: &[u8] = b"warren-notice:";
@@ -340,7 +344,7 @@ impl State {
         loop {
             let (removed, closed) = (removed(self), closed(self));
             let has_many_members = removed.len() > limits::PRIVATE_REMOVED;
-            let has_many_invitations = self.invitations.len() > limits::PRIVATE_INVITATIONS;
+            let has_many_invitations = self.invitations.len() > PRIVATE_INVITATIONS;
             let oldest = match (has_many_members, has_many_invitations) {
                 (true, _) => removed.iter().min(),
                 (_, true) => closed.iter().min(),

@@ -38,6 +38,7 @@ use super::{
     Access, Admission, Change, Frame, FrameError, Identity, Opened, Source,
     access::seconds,
     known::{Entrance, Known, Lock},
+    limits,
     notice::Revision,
 };
 use crate::{
@@ -45,7 +46,6 @@ use crate::{
         backoff::Backoff,
         base64, features,
         flat::FlatMap,
-        limits,
         model::{InvitationError, Role, Room, Secret, Timestamp, invitation::secret::RoomId},
         rate_limit::Bucket,
         store::StateFile,

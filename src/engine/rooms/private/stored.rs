@@ -5,11 +5,11 @@ use prost::Message as _;
 use super::{
     Access, Identity,
     known::{Entrance, Known, Lock, StoredRoom},
+    limits,
     notice::Revision,
 };
 use crate::base::{
     flat::FlatMap,
-    limits,
     model::{
         Role, Room,
         invitation::secret::{Seed, Ticket},

@@ -12,7 +12,7 @@ use std::{
 
 use libp2p::PeerId;
 
-use crate::base::{limits, model::Timestamp};
+use crate::{base::model::Timestamp, engine::rooms::limits};
 
 /// Numbers by the salted hash of their keys, so that an entry is small whatever its key is.
 #[derive(Default)]

@@ -11,13 +11,14 @@ use libp2p::PeerId;
 
 use super::{Context, Rooms, joined::JoinedRoom};
 use crate::{
-    base::{
-        limits,
-        model::{Room, Timestamp, post::Post, spans::Span},
-    },
+    base::model::{Room, Timestamp, post::Post, spans::Span},
     engine::{
         api::{Answer, Refusal, reply},
-        rooms::history::{exchange::Ended, sweep::Sweep},
+        limits::DELIVERY,
+        rooms::{
+            history::{exchange::Ended, sweep::Sweep},
+            limits,
+        },
     },
     net::gossip::Router,
 };
@@ -164,7 +165,7 @@ impl Rooms {
         }
         // An older receiver shows no progress while it reads what a slow link has buffered.
         let has_older = receivers.iter().any(|peer| !cx.mesh.acknowledges(peer));
-        let patience = if has_older { limits::DELIVERY } else { limits::CONFIRM_PATIENCE };
+        let patience = if has_older { DELIVERY } else { limits::CONFIRM_PATIENCE };
         now < (handover.active + patience).min(handover.began + limits::CONFIRM_PATIENCE_MOST)
     }
 }
@@ -235,7 +236,7 @@ fn has_span(ended: &Ended, span: Span) -> bool {
 pub(super) struct Confirmation {
     pub(super) room: Room,
     /// The number of the first of them.
-    first: u32,
+    pub(super) first: u32,
     pub(super) answer: Sender<Result<Answer, Refusal>>,
-    give_up: Instant,
+    pub(super) give_up: Instant,
 }

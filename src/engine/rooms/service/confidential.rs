@@ -12,7 +12,6 @@ use libp2p::PeerId;
 use super::{Context, Rooms, validation::reject};
 use crate::{
     base::{
-        limits,
         metrics::Validation,
         model::{MessageId, Role, Room, Secret},
         store::StateFile,
@@ -21,8 +20,9 @@ use crate::{
         api::{Answer, Event, Refusal, Stats},
         rooms::{
             history::Key,
+            limits,
             members::Announcer,
-            private::{Admission, Change, PrivateEvent, Source},
+            private::{Admission, Change, PrivateEvent, Source, limits::EPOCH_OVERLAP},
         },
     },
     net::gossip::message_id,
@@ -294,7 +294,7 @@ impl Rooms {
         }
         if let Some(former) = state.topic.take() {
             if topic.is_some() {
-                state.former = Some((former, now + limits::EPOCH_OVERLAP));
+                state.former = Some((former, now + EPOCH_OVERLAP));
             } else {
                 cx.mesh.unsubscribe(former, now);
                 topic = cx.mesh.subscribe(name.as_str(), now);

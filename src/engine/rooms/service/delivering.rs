@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use super::{Context, Rooms};
 use crate::{
     base::{
-        features, limits,
+        features,
         model::{
             Content, Message, Room, Timestamp,
             post::{Post, Turn},
@@ -16,7 +16,8 @@ use crate::{
     engine::{
         api::{Event, feed::Delivery},
         rooms::{
-            history::sweep::Sweep,
+            history::{limits::RETAINED_SUBJECTS, sweep::Sweep},
+            limits,
             order::{Neighbours, Question},
         },
     },
@@ -219,7 +220,7 @@ impl Backlog {
     fn cut(&mut self, now: Timestamp) {
         // What is left for chat and data, each of the past and of the future, and for last values.
         let most = limits::EARLIER_BYTES;
-        let (mut left, mut last) = ([most, most / 2, most, most / 2], limits::RETAINED_SUBJECTS);
+        let (mut left, mut last) = ([most, most / 2, most, most / 2], RETAINED_SUBJECTS);
         self.messages.reverse();
         self.messages.retain(|message| {
             let data = message.content.data();

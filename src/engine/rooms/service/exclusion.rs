@@ -1,10 +1,12 @@
 //! Private rooms that do not admit this node, or that can admit nobody more.
 
 use super::Rooms;
-use crate::base::{
-    faults::{Kind, faults},
-    limits,
-    model::Room,
+use crate::{
+    base::{
+        faults::{Kind, faults},
+        model::Room,
+    },
+    engine::rooms::private::limits,
 };
 
 /// Why members drop what a newcomer says, although its invitation has opened the room.

@@ -7,13 +7,11 @@ use libp2p::PeerId;
 
 use super::delivering::Backlog;
 use crate::{
-    base::{
-        limits,
-        model::{Room, Timestamp, cursor::Place},
-    },
+    base::model::{Room, Timestamp, cursor::Place, limits::ROOMS},
     engine::{
         api::Refusal,
         rooms::{
+            limits,
             members::{self, Announcer, Members},
             order::Order,
             private::Source,
@@ -24,7 +22,7 @@ use crate::{
 
 pub(super) struct JoinedRooms {
     /// Boxed, so that rooms that are not joined take little.
-    rooms: Box<LinearMap<Room, Box<JoinedRoom>, { limits::ROOMS }>>,
+    rooms: Box<LinearMap<Room, Box<JoinedRoom>, { ROOMS }>>,
     /// In the order of joining. A message without a room goes to the first.
     order: Vec<Room>,
     /// Rooms that this node leaves when the last of these clients disconnects.

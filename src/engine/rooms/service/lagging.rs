@@ -12,20 +12,21 @@ use super::{
     joined::{JoinedRoom, Lagging, State},
 };
 use crate::{
-    base::{
-        limits,
-        model::{Room, cursor::Place, spans::Span},
-    },
+    base::model::{Room, cursor::Place, spans::Span},
     engine::{
         api::{Answer, Refusal, reply},
-        rooms::history::{exchange::Ended, sweep::Sweep},
+        limits::{DELIVERY, DELIVERY_LOOK, HISTORY_YOUNG},
+        rooms::{
+            history::{exchange::Ended, limits::HISTORY_DELAY, sweep::Sweep},
+            limits,
+        },
     },
 };
 
 impl Rooms {
     /// gossipsub has dropped the queue of a peer.
     pub(super) fn on_stalled(&mut self, peer: PeerId) {
-        let from = self.clock.time().back(limits::HISTORY_YOUNG);
+        let from = self.clock.time().back(HISTORY_YOUNG);
         let receives =
             |state: &&mut JoinedRoom| state.members.is_neighbour(&peer) && !state.senders.contains(&peer);
         for state in self.joined.values_mut().filter(receives) {
@@ -64,7 +65,7 @@ impl Rooms {
         match self.joined.named(room) {
             Ok(room) => {
                 let place = self.joined.get(&room).map_or_else(Place::default, |state| state.place);
-                let (first, give_up) = (place.number.saturating_sub(lines), self.now + limits::DELIVERY);
+                let (first, give_up) = (place.number.saturating_sub(lines), self.now + DELIVERY);
                 let confirmation = Confirmation { room, first, answer, give_up };
                 if self.joined.sends_only(&confirmation.room) && !self.publisher.is_plain() {
                     let span = Span { first: place.before(lines), lines: place.number - first };
@@ -93,7 +94,7 @@ impl Rooms {
                     && matches!(lagging.state, State::Behind(_))
                     && state.members.is_neighbour(&peer)
                 {
-                    self.memory.exchanges.sweep(room, peer, now + limits::HISTORY_DELAY, sweep);
+                    self.memory.exchanges.sweep(room, peer, now + HISTORY_DELAY, sweep);
                 }
             }
         }
@@ -109,8 +110,7 @@ impl Rooms {
 
     /// When [`Self::poll_lagging`] has something to do. No event tells that a stream has taken bytes.
     pub(super) fn next_confirmation(&self) -> Option<Instant> {
-        (!self.confirmations.is_empty() || !self.handovers.is_empty())
-            .then_some(self.now + limits::DELIVERY_LOOK)
+        (!self.confirmations.is_empty() || !self.handovers.is_empty()).then_some(self.now + DELIVERY_LOOK)
     }
 
     /// `None`: it is too early to tell.

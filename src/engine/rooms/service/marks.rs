@@ -4,12 +4,15 @@ use libp2p::PeerId;
 
 use super::{Context, Rooms};
 use crate::{
-    base::{features, limits, metrics::Validation, model::Room},
+    base::{features, metrics::Validation, model::Room},
     engine::{
         api::{Answer, Event, Refusal},
-        rooms::envelope::{
-            Envelope,
-            marks::{MISSING, TYPING},
+        rooms::{
+            envelope::{
+                Envelope,
+                marks::{MISSING, TYPING},
+            },
+            limits,
         },
     },
 };

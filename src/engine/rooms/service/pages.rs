@@ -3,13 +3,10 @@
 
 use super::{Rooms, privacy::recall_post};
 use crate::{
-    base::{
-        limits,
-        model::{Data, Message, Room, post::Origin},
-    },
+    base::model::{Data, Message, Room, post::Origin},
     engine::{
         api::{Answer, Earlier, Paging, Refusal},
-        rooms::history::Entry,
+        rooms::history::{Entry, limits},
     },
 };
 

@@ -5,11 +5,11 @@ use libp2p::PeerId;
 use super::Rooms;
 use crate::{
     base::{
-        features, limits,
+        features,
         model::{Nick, Room, Timestamp, names::look_of},
     },
     engine::{
-        api::{Earlier, Paging},
+        api::{Earlier, Paging, limits},
         settings::Grantee,
     },
 };

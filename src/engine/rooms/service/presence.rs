@@ -6,10 +6,7 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::{Context, RoomEvent, Rooms};
 use crate::{
-    base::{
-        limits,
-        model::{Nick, Role, Room, cursor::Place},
-    },
+    base::model::{Nick, Role, Room, cursor::Place},
     engine::{
         api::{Event, EventBus, RoomInfo},
         rooms::{
@@ -17,7 +14,10 @@ use crate::{
             members::{self, Announcer, MemberChange, Members, Sign},
         },
     },
-    net::gossip::{Router, TopicId},
+    net::{
+        connections::limits,
+        gossip::{Router, TopicId},
+    },
 };
 
 impl Rooms {

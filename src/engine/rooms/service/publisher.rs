@@ -10,16 +10,15 @@ use libp2p::{
 
 use super::{Context, joined::JoinedRoom, privacy::Privacy};
 use crate::{
-    base::{
-        limits,
-        model::{Collector, Content, MessageId, Nick, Room, Timestamp, cursor::Place},
-    },
+    base::model::{Collector, Content, MessageId, Nick, Room, Timestamp, cursor::Place, limits::TEXT_BYTES},
     engine::{
         api::{Answer, Line, Refusal},
+        limits::DELIVERY,
         rooms::{
             Settings,
             clock::PersistentClock,
             envelope::{self, Body},
+            limits,
             plain::Signer,
             private::Access,
         },
@@ -181,7 +180,7 @@ impl Publisher {
     }
 
     pub(super) fn has_just_sent(&self, now: Instant) -> bool {
-        self.latest_sent.is_some_and(|sent| now < sent + limits::DELIVERY)
+        self.latest_sent.is_some_and(|sent| now < sent + DELIVERY)
     }
 
     pub(super) fn check(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
@@ -189,7 +188,7 @@ impl Publisher {
         if size == 0 {
             return Err(Refusal::EmptyText);
         }
-        if size > limits::TEXT_BYTES {
+        if size > TEXT_BYTES {
             return Err(Refusal::TooLong(size));
         }
         if self.plain.is_some() && !matches!(content, Content::Text(_)) {
@@ -237,7 +236,7 @@ impl Publisher {
         // The first line begins a run of its own, so that a reader which began before it knows that it should have all.
         let is_first = state.place.run == 0 || state.place.number == 0 && body.is_said();
         // No envelope has as many lines as bytes.
-        if is_first || state.place.after(limits::TEXT_BYTES as u32).number == u32::MAX {
+        if is_first || state.place.after(TEXT_BYTES as u32).number == u32::MAX {
             state.place = Place { run: time.bits(), number: 0 };
         }
         let place = state.place;

@@ -10,18 +10,18 @@ use super::{
     publisher::{Outgoing, Publisher, SealedMessage, SendError, Sending, Target},
 };
 use crate::{
-    base::{
-        limits,
-        model::{
-            Content, MessageId, Room,
-            post::{Origin, Post},
-        },
+    base::model::{
+        Content, MessageId, Room,
+        post::{Origin, Post},
     },
     engine::{
-        api::{Answer, Event, Line, Refusal, line_id, reply},
-        rooms::envelope::{Body, Envelope},
+        api::{Answer, Event, Line, Refusal, limits::SEND_LINES_TIME, line_id, reply},
+        rooms::{
+            envelope::{Body, Envelope},
+            limits,
+        },
     },
-    net::gossip::message_id,
+    net::gossip::{limits::PUBLISH_PATIENCE, message_id},
 };
 
 impl Rooms {
@@ -89,7 +89,7 @@ impl Rooms {
             sending.lines.drain(..).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
             sending.refusal = Some(Box::new(refusal));
         }
-        let is_overdue = sending.outgoing.is_none() && self.now > sending.began + limits::SEND_LINES_TIME;
+        let is_overdue = sending.outgoing.is_none() && self.now > sending.began + SEND_LINES_TIME;
         if is_overdue && !sending.ids.is_empty() && !sending.lines.is_empty() {
             (sending.lines, sending.refusal) = Default::default();
         }
@@ -103,7 +103,7 @@ impl Rooms {
     /// Publishes an envelope, or keeps it for later if a peer has to take earlier ones first or is to come back.
     fn try_send(&mut self, sending: &mut Sending, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let Sending { room, client, lines, outgoing: kept, ids, .. } = sending;
-        let give_up = self.now + limits::PUBLISH_PATIENCE;
+        let give_up = self.now + PUBLISH_PATIENCE;
         if lines.is_empty() {
             return Ok(());
         }

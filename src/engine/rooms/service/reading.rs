@@ -4,13 +4,10 @@ use std::time::Instant;
 
 use super::{Context, Rooms, privacy::recall_post};
 use crate::{
-    base::{
-        limits,
-        model::{
-            Content, Keep, Reach, Room, Timestamp,
-            cursor::{Cursor, Position, author_of},
-            post::{Origin, Post},
-        },
+    base::model::{
+        Content, Keep, Reach, Room, Timestamp,
+        cursor::{Cursor, Position, author_of},
+        post::{Origin, Post},
     },
     engine::{
         api::{
@@ -19,7 +16,11 @@ use crate::{
             queue::Queue,
             walk::Walk,
         },
-        rooms::history::Entry,
+        limits::FEED_BYTES,
+        rooms::{
+            history::{Entry, limits::HISTORY_FIRST},
+            limits,
+        },
     },
 };
 
@@ -78,7 +79,7 @@ impl Rooms {
         feed.is_resumed = is_resumed;
         if is_behind && is_overtaken && !state.order.is_settled() && self.memory.history.is_on() {
             feed.is_paused = true;
-            state.pause.get_or_insert(self.now + limits::HISTORY_FIRST);
+            state.pause.get_or_insert(self.now + HISTORY_FIRST);
         }
         self.outlet.faces().follow(client, feed);
         Ok(Answer::Following(room, cursor))
@@ -107,9 +108,8 @@ impl Rooms {
     /// When [`Self::poll_readers`] has something to do, unless a reader wakes the node.
     pub(super) fn next_reading(&self) -> Option<Instant> {
         let behind = self.joined.values().filter(|state| !state.has_caught_up);
-        let ends = behind.flat_map(|state| {
-            [limits::HISTORY_FIRST, limits::ORDER_PATIENCE_MOST].map(|time| state.joined + time)
-        });
+        let ends = behind
+            .flat_map(|state| [HISTORY_FIRST, limits::ORDER_PATIENCE_MOST].map(|time| state.joined + time));
         self.joined.values().filter_map(|state| state.pause).chain(ends.filter(|end| *end > self.now)).min()
     }
 
@@ -125,7 +125,7 @@ impl Rooms {
         let (author, schedule) = (author_of(&post.author), &self.memory.exchanges.schedule);
         // No number tells whether the end of a run is missing, so a node without neighbours does not wait long for that.
         let leaves_run = feed.cursor().position(author).is_some_and(|read| read.next.run != post.place.run);
-        let is_asking = self.now < state.joined + limits::HISTORY_FIRST && !state.order.is_settled()
+        let is_asking = self.now < state.joined + HISTORY_FIRST && !state.order.is_settled()
             || schedule.is_running(&feed.room)
             || schedule.is_fetching(&feed.room);
         feed.cursor().missing(author, post.place) > 0 || leaves_run && is_asking
@@ -196,8 +196,7 @@ impl Rooms {
                 self.present(room, &mut post);
                 if let Some(Content::Data(data)) = post.message.as_mut().map(|message| &mut message.content) {
                     data.is_retained = true;
-                    work +=
-                        limits::FEED_DECODED + data.bytes.len() / (limits::FEED_BYTES / limits::FEED_PASSED);
+                    work += limits::FEED_DECODED + data.bytes.len() / (FEED_BYTES / limits::FEED_PASSED);
                 }
                 if !take(post, entry) {
                     return walk;

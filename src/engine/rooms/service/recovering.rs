@@ -7,24 +7,28 @@ use libp2p::PeerId;
 use super::{Context, Rooms};
 use crate::{
     base::{
-        limits,
         metrics::Recall,
         model::{
             Room, Timestamp,
             post::{Origin, Post, Turn},
         },
     },
-    engine::rooms::{
-        authors::AuthorRates,
-        envelope::{self, OpenError},
-        history::{
-            Pass,
-            service::{Ended, ExchangeResult, Offer, delay},
-            sweep::Sweep,
-            sync::Hello,
-            window::{Terms, Window},
+    engine::{
+        limits::HISTORY_YOUNG,
+        rooms::{
+            authors::AuthorRates,
+            envelope::{self, OpenError},
+            history::{
+                Pass,
+                limits::{BORROWED_TIME_LAG, HISTORY_FIRST, HISTORY_PER_TURN, HISTORY_RECEIVED},
+                service::{Ended, ExchangeResult, Offer, delay},
+                sweep::Sweep,
+                sync::Hello,
+                window::{Terms, Window},
+            },
+            limits,
+            private::Source,
         },
-        private::Source,
     },
     net::{gossip::message_id, protocols::StreamEvent},
 };
@@ -67,7 +71,7 @@ impl Rooms {
         hello: &Hello,
         cx: &mut Context<'_>,
     ) -> Option<(Room, Offer)> {
-        let topic = hello.room().filter(|_| self.memory.received.len() < limits::HISTORY_RECEIVED)?;
+        let topic = hello.room().filter(|_| self.memory.received.len() < HISTORY_RECEIVED)?;
         // A private room without a key has no topic, and must not be taken for the public one of its name.
         let mut open = self.joined.iter().filter(|(_, state)| state.topic.is_some()).map(|(room, _)| room);
         let room = open.find(|room| self.privacy.keys.topic(room).is_some_and(|name| name == topic))?;
@@ -81,7 +85,7 @@ impl Rooms {
 
     /// The next exchange that this node is to begin.
     pub(super) fn next_exchange(&mut self, cx: &mut Context<'_>) -> Option<(Room, PeerId, Offer)> {
-        while self.memory.received.len() < limits::HISTORY_RECEIVED
+        while self.memory.received.len() < HISTORY_RECEIVED
             && let Some((room, peer)) = self.memory.exchanges.next_due(self.now)
         {
             let is_there = self.joined.get(&room).is_some_and(|state| {
@@ -182,7 +186,7 @@ impl Rooms {
 
     /// Validates some of what was received: each costs a check of a signature.
     pub(super) fn validate_recovered(&mut self, cx: &mut Context<'_>) {
-        for _ in 0..limits::HISTORY_PER_TURN {
+        for _ in 0..HISTORY_PER_TURN {
             let Some(mut received) = self.memory.received.pop_front() else { return };
             let is_left = !self.joined.contains_key(&received.ended.room);
             if is_left || received.done == received.ended.envelopes.len() {
@@ -239,7 +243,7 @@ impl Rooms {
         if latest_old.is_none() {
             // However often peers have something new, members do not compare all the time.
             let at = state.compared.max(if is_spreading { now + limits::SPREADING } else { now });
-            state.compared = at.max(now + limits::HISTORY_FIRST);
+            state.compared = at.max(now + HISTORY_FIRST);
             let mut sweep = Sweep::since(ended.sweep.map_or(ended.window.from, |sweep| sweep.from));
             sweep.is_optional = is_spreading;
             for neighbour in state.members.iter_neighbours().filter(|neighbour| *neighbour != peer) {
@@ -359,15 +363,15 @@ impl Rooms {
     fn is_only_late(&self, post: &Post, here: Duration, now: Timestamp) -> bool {
         let since = match post.is_of_series() {
             true => now.back(here),
-            false => now.back(limits::HISTORY_YOUNG).max(self.latest_arrival(here)),
+            false => now.back(HISTORY_YOUNG).max(self.latest_arrival(here)),
         };
-        (since.ms()..=now.ahead(limits::HISTORY_YOUNG).ms()).contains(&post.time.ms())
+        (since.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&post.time.ms())
     }
 
     /// The latest time at which this node may have joined a room that it has been in for so long. An earlier run may have shown
     /// what was said before then.
     fn latest_arrival(&self, here: Duration) -> Timestamp {
-        let lag = if self.clock.is_borrowed() { limits::BORROWED_TIME_LAG } else { Duration::ZERO };
+        let lag = if self.clock.is_borrowed() { BORROWED_TIME_LAG } else { Duration::ZERO };
         self.clock.time().back(here).ahead(lag)
     }
 }

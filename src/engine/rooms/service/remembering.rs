@@ -16,7 +16,7 @@ use super::{
 use crate::{
     base::{
         faults::{Kind, faults},
-        features, limits,
+        features,
         model::{
             Keep, Room, Timestamp,
             post::{Origin, Post},
@@ -24,11 +24,20 @@ use crate::{
     },
     engine::{
         api::walk::Bookmark,
+        limits::HISTORY_YOUNG,
         rooms::{
             Settings,
             history::{
-                Disk, Exchanges, History, Key, disk::Saved, service::delay, sweep::Sweep, window::Window,
+                Disk, Exchanges, History, Key,
+                disk::Saved,
+                limits::{
+                    HISTORY_INTERVAL, HISTORY_SECOND, HISTORY_SPARE, RETAINED_REPORT, RETAINED_SUBJECTS,
+                },
+                service::delay,
+                sweep::Sweep,
+                window::Window,
             },
+            limits,
         },
     },
     net::{gossip::message_id, protocols::Streams},
@@ -66,7 +75,7 @@ impl Memory {
             History::new(if settings.plain { Keep { bytes: 0, ..settings.keep } } else { settings.keep });
         let is_on = history.is_on();
         let exchanges = Exchanges::new(streams, is_on);
-        let due = started + limits::HISTORY_INTERVAL;
+        let due = started + HISTORY_INTERVAL;
         let mut memory = Memory {
             history,
             disk: None,
@@ -121,9 +130,9 @@ impl Memory {
     /// Whether last values are compared in a window. 0.2 compares all of its own at once, and keeps a part of many that this
     /// node can only guess. Only a new neighbour gets that, or the difference would be sent in each exchange.
     pub(super) fn has_last(&self, room: &Room, window: &Window, now: Instant) -> bool {
-        let are_few = self.history.retained(room).len() <= limits::RETAINED_SUBJECTS;
+        let are_few = self.history.retained(room).len() <= RETAINED_SUBJECTS;
         window.terms.is_some()
-            || window.from == Timestamp::default() && (are_few || now < self.met + limits::HISTORY_YOUNG)
+            || window.from == Timestamp::default() && (are_few || now < self.met + HISTORY_YOUNG)
     }
 
     /// The number of the next turn.
@@ -202,8 +211,8 @@ impl Memory {
     ) {
         self.met = now;
         if self.history.is_on() {
-            let turn = if *local > peer { Duration::ZERO } else { limits::HISTORY_SECOND };
-            let (mut sweep, turn) = (Sweep::ALL, if is_spare { turn + limits::HISTORY_SPARE } else { turn });
+            let turn = if *local > peer { Duration::ZERO } else { HISTORY_SECOND };
+            let (mut sweep, turn) = (Sweep::ALL, if is_spare { turn + HISTORY_SPARE } else { turn });
             sweep.asked = is_spare.then_some(now);
             self.exchanges.sweep(room, peer, now + turn + delay(), sweep);
         }
@@ -226,14 +235,14 @@ impl Rooms {
         if now >= self.memory.quiet
             && let count @ 1.. = std::mem::take(&mut self.memory.history.evicted)
         {
-            self.memory.quiet = now + limits::RETAINED_REPORT;
+            self.memory.quiet = now + RETAINED_REPORT;
             let message = format!(
                 "{count} retained values were evicted to make room for later ones; raise --keep-bytes"
             );
             faults!(Kind::OverBudget).occur(&"retained values", message);
         }
         if now >= self.memory.due {
-            self.memory.due = now + limits::HISTORY_INTERVAL;
+            self.memory.due = now + HISTORY_INTERVAL;
             let joined = &self.joined;
             self.memory.history.expire(self.clock.time(), |room| joined.contains_key(room));
             for (room, state) in self.joined.iter() {

@@ -4,7 +4,7 @@
 //! each time, but for the keys and nonces of a private room, which come from the system.
 //!
 //! A rare seed fails at a limit of the design: a hole shows, and then its lines stay out of reach of all neighbours for longer than
-//! [`ORDER_PATIENCE`](crate::base::limits::ORDER_PATIENCE). Readers are told of a gap, although the lines arrive later.
+//! [`ORDER_PATIENCE`](crate::engine::rooms::limits::ORDER_PATIENCE). Readers are told of a gap, although the lines arrive later.
 
 #[cfg(feature = "mqtt")]
 mod ages;

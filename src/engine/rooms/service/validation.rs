@@ -7,11 +7,12 @@ use libp2p::PeerId;
 use super::{Context, RoomEvent, Rooms};
 use crate::{
     base::{
-        features, limits,
+        features,
         metrics::Validation,
         model::{
             Content, Message, MessageId, Room,
             cursor::Place,
+            limits::TEXT_BYTES,
             post::{Origin, Post},
         },
     },
@@ -19,6 +20,7 @@ use crate::{
         api::Stats,
         rooms::{
             envelope::{Body, Envelope, OpenError, Unverified, marks},
+            limits,
             members::Sign,
             plain,
             private::Source,
@@ -249,7 +251,7 @@ impl Rooms {
         cx: &mut Context<'_>,
     ) -> Result<Option<PeerId>, Validation> {
         let stats = &mut *cx.stats;
-        let is_long = raw.data.len() > limits::TEXT_BYTES;
+        let is_long = raw.data.len() > TEXT_BYTES;
         let verified = if is_long { Err(OpenError::Oversized(raw.data.len())) } else { plain::verify(raw) };
         let (counter, validation) = match verified {
             Ok((author, _)) if self.moderation.denies(&author) => (&mut stats.ignored, Validation::Ignored),

@@ -9,12 +9,12 @@ use crate::{
     base::{
         base64,
         hash::sha256,
-        limits,
         model::{Pattern, spelling::is_quote},
         mutex::Mutex,
         standard_streams::print_error,
         text_input::{self, entries, without_comment},
     },
+    engine::settings::limits,
     net::transport::{Chain, ServerConfig},
 };
 

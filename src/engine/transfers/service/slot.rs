@@ -8,10 +8,11 @@ use libp2p::Stream;
 
 use super::Asker;
 use crate::{
-    base::{backoff::Backoff, delay::Delay, files::traits::Kind, limits, timeout::timeout},
+    base::{backoff::Backoff, delay::Delay, files::traits::Kind, timeout::timeout},
     engine::{
         api::{FileCommand, Transfer, TransferState as State, obstacle},
         transfers::{
+            limits,
             record::Record,
             wire::{Offer, OfferStatus, Reply, Version},
             worker::Job,

@@ -13,12 +13,13 @@ use async_channel::Sender;
 use rustix::net::RecvFlags;
 
 use super::{TunnelEnd, Way};
-use crate::{
-    base::limits,
-    engine::{
-        api::Reason,
-        settings::Service,
-        tunnels::session::{Channel, Log, Standing},
+use crate::engine::{
+    api::Reason,
+    limits::PORT_SENDERS,
+    settings::Service,
+    tunnels::{
+        limits,
+        session::{Channel, Log, Standing},
     },
 };
 
@@ -118,9 +119,7 @@ impl TunnelEnd {
         }
         if flow.behind.take_if(|since| *since + limits::UDP_QUEUE <= now).is_some() {
             // A socket holds some hundred.
-            (0..limits::PORT_SENDERS)
-                .take_while(|_| self.socket.get_ref().as_ref().read(&mut [0]).is_ok())
-                .count();
+            (0..PORT_SENDERS).take_while(|_| self.socket.get_ref().as_ref().read(&mut [0]).is_ok()).count();
         }
         let is_blocked = !flow.leaving.is_empty()
             || channel.reset.is_some()

@@ -12,7 +12,7 @@
 //! ```
 
 use super::{Channel, Log, Session, find, number};
-use crate::base::limits;
+use crate::engine::tunnels::limits;
 
 const HEADER_BYTES: usize = 16;
 

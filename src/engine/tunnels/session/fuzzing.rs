@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::{ACK, Channel, DATA, Log, OPEN, OPEN_EXTRA, REFUSAL, Session};
-use crate::{base::limits, engine::api::Reason};
+use crate::engine::{api::Reason, limits::SERVICE_NAME_BYTES, tunnels::limits};
 
 const SERVICES: [&str; 3] = ["22", "53/udp", "echo"];
 
@@ -61,9 +61,7 @@ pub fn tunnel(script: &[u8]) {
         session.admit(now);
         assert!(session.is_initiator || session.channels.len() <= places);
         assert!(session.channels.iter().all(|(channel, _)| channel.memory() <= limits::TUNNEL_WINDOW_MOST));
-        assert!(
-            session.log.written <= session.log.len() && session.frame.len() <= 9 + limits::SERVICE_NAME_BYTES
-        );
+        assert!(session.log.written <= session.log.len() && session.frame.len() <= 9 + SERVICE_NAME_BYTES);
     }
 }
 

@@ -10,7 +10,11 @@
 use std::time::Instant;
 
 use super::{Channel, Log, OPEN, OPEN_EXTRA, PLACES, Session};
-use crate::{base::limits, engine::api::Reason};
+use crate::engine::{
+    api::Reason,
+    limits::{SERVICE_CHANNELS, TUNNEL_PLACES},
+    tunnels::limits,
+};
 
 /// A service takes no more than so many times the places that are left.
 const SHARE: usize = 16;
@@ -65,10 +69,9 @@ impl<E> Session<E> {
     /// Opens the channels for which there are places. Returns whether some go on waiting for one, and when to call this again.
     pub(in crate::engine::tunnels) fn admit(&mut self, now: Instant) -> (bool, Option<Instant>) {
         let Session { channels, places, log, .. } = self;
-        let mut retries =
-            if places.retry.take_if(|at| *at <= now).is_some() { limits::SERVICE_CHANNELS } else { 0 };
+        let mut retries = if places.retry.take_if(|at| *at <= now).is_some() { SERVICE_CHANNELS } else { 0 };
         let taken = channels.iter().filter(|(channel, _)| !channel.is_waiting()).count();
-        let most = places.theirs.unwrap_or(limits::TUNNEL_CHANNELS).min(limits::TUNNEL_PLACES);
+        let most = places.theirs.unwrap_or(limits::TUNNEL_CHANNELS).min(TUNNEL_PLACES);
         let (mut left, mut blocked) = (most.saturating_sub(taken), Vec::new());
         for at in 0..channels.len() {
             let channel = &channels[at].0;
@@ -82,7 +85,7 @@ impl<E> Session<E> {
                 standing => {
                     let has =
                         channels.iter().filter(|(other, _)| !other.is_waiting() && is_same(other)).count();
-                    let is_extra = has >= limits::SERVICE_CHANNELS;
+                    let is_extra = has >= SERVICE_CHANNELS;
                     if has >= SHARE * left || is_extra && !places.is_known {
                         blocked.push(at);
                         continue;

@@ -5,9 +5,9 @@ use std::{cmp::Reverse, net::IpAddr, time::Instant};
 use libp2p::Multiaddr;
 
 use super::Source;
-use crate::{
-    base::limits,
-    net::scope::{self, Networks, Prefix},
+use crate::net::{
+    connections::limits,
+    scope::{self, Networks, Prefix},
 };
 
 /// An address of a peer.

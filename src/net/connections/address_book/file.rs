@@ -14,8 +14,8 @@ use std::{fmt::Write as _, io, path::Path, time::Instant};
 use libp2p::{Multiaddr, PeerId};
 
 use crate::{
-    base::{files, limits, store},
-    net::scope::peer_of,
+    base::{files, store},
+    net::{connections::limits, limits::ADDRESS_BYTES, scope::peer_of},
 };
 
 /// The first line. Another number means another format.
@@ -171,7 +171,7 @@ fn from_line(line: &str) -> Option<(PeerId, Multiaddr, u32)> {
     let missed = words.find_map(|word| word.strip_prefix("missed=")).and_then(|n| n.parse().ok());
     let peer = peer_of(&addr)?;
     // The limit without the peer ID is checked by the book.
-    (addr.len() <= limits::ADDRESS_BYTES + 64).then_some((peer, addr, missed.unwrap_or(0)))
+    (addr.len() <= ADDRESS_BYTES + 64).then_some((peer, addr, missed.unwrap_or(0)))
 }
 
 #[cfg(test)]

@@ -6,15 +6,16 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::{Source, entry::AddressEntry};
 use crate::{
-    base::{
-        backoff::{self, Backoff},
-        limits,
+    base::backoff::{self, Backoff},
+    net::{
+        connections::limits,
+        limits::REDIAL_FIRST,
+        scope::{Networks, Prefix},
     },
-    net::scope::{Networks, Prefix},
 };
 
 /// Between dials that fail.
-const REDIAL: Backoff = Backoff { first: limits::REDIAL_FIRST, most: limits::BOOK_REDIAL_MOST };
+const REDIAL: Backoff = Backoff { first: REDIAL_FIRST, most: limits::BOOK_REDIAL_MOST };
 
 /// The record of a peer. It has an address, or is connected, or its dials have failed so that its delay has to be
 /// remembered.

@@ -8,7 +8,7 @@ use super::{
     Book,
     file::{self, SaveSchedule},
 };
-use crate::base::{limits, store::StateFile};
+use crate::{base::store::StateFile, net::connections::limits};
 
 /// The file of the book, and when to write it.
 pub struct Store {

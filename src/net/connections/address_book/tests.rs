@@ -1,7 +1,10 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::{net::scope::ip_of, tests::addr};
+use crate::{
+    net::{limits::REDIAL_FIRST, scope::ip_of},
+    tests::addr,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -129,7 +132,7 @@ fn an_address_that_failed_in_a_successful_dial_goes_to_the_end() {
     book.connected(p, Some(&addr(both[1])), now);
     assert_eq!(book.failed(p, [&addr(both[0])], now, 0.0), None);
     book.disconnected(p, now + limits::REDIAL_SETTLED, 0.0);
-    assert_eq!(due(&book, p, now + limits::REDIAL_SETTLED + limits::REDIAL_FIRST), [both[1], both[0]]);
+    assert_eq!(due(&book, p, now + limits::REDIAL_SETTLED + REDIAL_FIRST), [both[1], both[0]]);
 }
 
 #[test]
@@ -174,7 +177,7 @@ fn a_peer_that_is_down_is_dialled_with_growing_capped_delays() {
     );
     book.connected(p, None, now);
     book.disconnected(p, now + limits::REDIAL_SETTLED, 0.0);
-    assert_eq!(book.next_due(p), Some(now + limits::REDIAL_SETTLED + limits::REDIAL_FIRST));
+    assert_eq!(book.next_due(p), Some(now + limits::REDIAL_SETTLED + REDIAL_FIRST));
 }
 
 #[test]
@@ -492,7 +495,7 @@ proptest! {
         let mut most = Duration::ZERO;
         for jitter in jitters {
             let delay = book.failed(peer(1), [], now, jitter).expect("in the book");
-            prop_assert!(delay >= limits::REDIAL_FIRST / 2 && delay <= limits::BOOK_REDIAL_MOST);
+            prop_assert!(delay >= REDIAL_FIRST / 2 && delay <= limits::BOOK_REDIAL_MOST);
             prop_assert!(delay >= most / 2, "at most half of a delay is random");
             most = most.max(delay);
         }

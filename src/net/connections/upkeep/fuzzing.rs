@@ -5,13 +5,11 @@ use multistream_select::{dialer_select_proto, listener_select_proto};
 use smol::future::block_on;
 
 use super::info::{self, Info};
-use crate::{
-    base::limits,
-    net::{
-        fuzzing::{key, parsed, peer, script},
-        protocols::frame,
-        scope::Networks,
-    },
+use crate::net::{
+    connections::limits,
+    fuzzing::{key, parsed, peer, script},
+    protocols::frame,
+    scope::Networks,
 };
 
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/ipfs/id/1.0.0");

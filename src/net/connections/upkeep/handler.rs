@@ -28,8 +28,8 @@ use super::{
     info::{self, Info},
 };
 use crate::{
-    base::{bell::Bell, delay::Delay, limits, timeout::io_timeout},
-    net::protocols::frame,
+    base::{bell::Bell, delay::Delay, timeout::io_timeout},
+    net::{connections::limits, protocols::frame},
 };
 
 /// Each peer answers it, whatever program it runs.

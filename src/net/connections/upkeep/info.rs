@@ -11,11 +11,8 @@
 use libp2p::{Multiaddr, PeerId, StreamProtocol, identity::PublicKey, multiaddr::Protocol};
 
 use crate::{
-    base::{
-        limits,
-        protobuf::{Fields, Value, write_bytes, write_varint},
-    },
-    net::{introduction::Introduction, scope::Networks},
+    base::protobuf::{Fields, Value, write_bytes, write_varint},
+    net::{connections::limits, introduction::Introduction, scope::Networks},
 };
 
 /// The fields that say who this node is.

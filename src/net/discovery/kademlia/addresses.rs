@@ -2,12 +2,11 @@
 
 use libp2p::{Multiaddr, PeerId};
 
-use crate::{
-    base::limits,
-    net::{
-        own_addresses,
-        scope::{self, peer_of},
-    },
+use super::limits;
+use crate::net::{
+    limits::ADDRESS_BYTES,
+    own_addresses,
+    scope::{self, peer_of},
 };
 
 /// A peer with its addresses, which do not end with its ID.
@@ -26,7 +25,7 @@ pub(super) struct Best {
 impl Best {
     pub(super) fn add(&mut self, addr: &Multiaddr) {
         let addr = without_peer(addr);
-        if addr.len() > limits::ADDRESS_BYTES || self.addrs.contains(&addr) {
+        if addr.len() > ADDRESS_BYTES || self.addrs.contains(&addr) {
             return;
         }
         let hop = scope::next_hop(&addr);

@@ -4,7 +4,8 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use crate::base::{flat::FlatMap, limits};
+use super::limits;
+use crate::base::flat::FlatMap;
 
 /// Peers that lookups do not dial for now: until the other nodes notice that a peer has left, they include it in every
 /// response, and every query would wait for it again.

@@ -2,13 +2,14 @@
 
 use smol::future::block_on;
 
-use super::wire::{self, Message, Wanted};
-use crate::{
-    base::limits,
-    net::{
-        fuzzing::{parsed, peer, script},
-        scope::Networks,
-    },
+use super::{
+    limits,
+    wire::{self, Message, Wanted},
+};
+use crate::net::{
+    fuzzing::{parsed, peer, script},
+    limits::ADDRESS_BYTES,
+    scope::Networks,
 };
 
 /// Reads the input as a request and as an answer.
@@ -24,7 +25,7 @@ pub(crate) fn message(input: &[u8]) -> bool {
     let Some(answer) = read(input, Wanted::Dialable(Networks::default())) else { return false };
     let Message { kind, key, closer, providers } = &answer;
     assert!(closer.len() <= limits::DHT_CLOSER && providers.len() <= limits::DHT_PROVIDERS_PER_KEY);
-    assert!(key.len() <= limits::ADDRESS_BYTES + 1);
+    assert!(key.len() <= ADDRESS_BYTES + 1);
     assert!(closer.iter().chain(providers).all(|(_, addrs)| addrs.len() <= limits::DHT_ADDRESSES));
     // A node writes only the kinds that it knows.
     if *kind <= wire::PING {

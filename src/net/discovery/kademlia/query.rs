@@ -9,10 +9,11 @@ use libp2p::PeerId;
 
 use super::{
     addresses::Contact,
+    limits,
     table::{Hash, hash},
     wire::{self, Message},
 };
-use crate::{base::limits, net::discovery::dht_query::DhtQuery};
+use crate::net::discovery::dht_query::DhtQuery;
 
 /// A bit for each path.
 const ALL_PATHS: u8 = (1 << limits::DHT_PATHS) - 1;

@@ -4,14 +4,12 @@ use std::time::Instant;
 
 use super::{
     addresses::Contact,
+    limits,
     table::{Hash, hash},
 };
-use crate::{
-    base::limits,
-    net::{
-        scope::Prefix,
-        shares::{Origin, displaced},
-    },
+use crate::net::{
+    scope::Prefix,
+    shares::{Origin, displaced},
 };
 
 /// Provider records, limited by count in every direction, the oldest first.
@@ -76,6 +74,7 @@ mod tests {
     use libp2p::PeerId;
 
     use super::*;
+    use crate::engine::limits::DHT_PROVIDE_MOST;
 
     fn add(records: &mut Records, key: u32, peer: PeerId, ip: &str) {
         records.add(&key.to_be_bytes(), (peer, Vec::new()), ip.parse().ok(), Instant::now());
@@ -134,7 +133,7 @@ mod tests {
         let [once, twice] = [(); 2].map(|()| (PeerId::random(), Vec::new()));
         records.add(b"key", once, None, now);
         records.add(b"key", twice.clone(), None, now);
-        records.add(b"key", twice.clone(), None, now + limits::DHT_PROVIDE_MOST);
+        records.add(b"key", twice.clone(), None, now + DHT_PROVIDE_MOST);
         assert_eq!(records.providers(b"key", now + limits::DHT_RECORD_TTL), [twice]);
     }
 }

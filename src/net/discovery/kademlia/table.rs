@@ -2,11 +2,8 @@
 
 use libp2p::PeerId;
 
-use super::addresses::Contact;
-use crate::{
-    base::{hash::sha256, limits},
-    net::scope::Prefix,
-};
+use super::{addresses::Contact, limits};
+use crate::{base::hash::sha256, net::scope::Prefix};
 
 /// A place in the DHT: the beginning of a key's SHA-256, which is enough to order peers. The distance of two is their XOR.
 pub(super) type Hash = u64;

@@ -5,6 +5,7 @@ use futures::io::Cursor;
 use super::{wire::Wanted, *};
 use crate::{
     base::flat::FlatSet,
+    net::transport::limits::STREAM_BURST,
     tests::{Loop, addr},
 };
 
@@ -305,7 +306,7 @@ fn a_server_names_providers_and_itself_but_not_the_asker() {
 fn values_and_a_peer_that_is_too_fast_are_refused() {
     let (mut scene, peer) = (Scene::new(&[]), PeerId::random());
     assert_eq!(scene.request(peer, 0, &[]), Err(Refusal::Unfit));
-    assert!((1..limits::STREAM_BURST).all(|_| scene.request(peer, wire::PING, &[]).is_ok()));
+    assert!((1..STREAM_BURST).all(|_| scene.request(peer, wire::PING, &[]).is_ok()));
     assert_eq!(scene.request(peer, wire::PING, &[]), Err(Refusal::TooFast));
     assert!(scene.request(PeerId::random(), wire::FIND_NODE, &[]).is_ok());
 }

@@ -12,13 +12,13 @@ use std::{io, mem};
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::{Multiaddr, PeerId};
 
-use super::addresses::{Best, Contact};
+use super::{
+    addresses::{Best, Contact},
+    limits,
+};
 use crate::{
-    base::{
-        limits,
-        protobuf::{write_bytes, write_varint},
-    },
-    net::{protocols::frame::malformed, scope::Networks},
+    base::protobuf::{write_bytes, write_varint},
+    net::{limits::ADDRESS_BYTES, protocols::frame::malformed, scope::Networks},
 };
 
 /// The types of messages. The others are about values, which this node does not keep.
@@ -40,7 +40,7 @@ const ADDRESS: usize = 2;
 #[derive(Default)]
 pub(crate) struct Message {
     pub(super) kind: u8,
-    /// Cut behind [`limits::ADDRESS_BYTES`], and so still too long for a key.
+    /// Cut behind [`ADDRESS_BYTES`], and so still too long for a key.
     pub(super) key: Vec<u8>,
     pub(super) closer: Vec<Contact>,
     pub(super) providers: Vec<Contact>,
@@ -164,7 +164,7 @@ impl Reader {
             self.left -= usize::from(self.part != Part::Length);
             if self.part == Part::Bytes {
                 self.number -= 1;
-                if self.bytes.len() <= limits::ADDRESS_BYTES {
+                if self.bytes.len() <= ADDRESS_BYTES {
                     self.bytes.push(*byte);
                 }
             } else {
@@ -225,7 +225,7 @@ impl Reader {
             }
             Part::Size => {
                 (self.part, self.number) = (Part::Bytes, number);
-                self.bytes.reserve_exact(number.min(limits::ADDRESS_BYTES + 1));
+                self.bytes.reserve_exact(number.min(ADDRESS_BYTES + 1));
             }
             _ if self.within.is_none() && self.tag == TYPE => self.message.kind = number.min(255) as u8,
             _ => {}
@@ -240,7 +240,7 @@ impl Reader {
             (None, KEY) => self.message.key = bytes,
             (Some(_), ID) => self.id = PeerId::from_bytes(&bytes).ok(),
             // Addresses of other transports may be longer, or unknown here.
-            (Some(_), ADDRESS) if bytes.len() <= limits::ADDRESS_BYTES => {
+            (Some(_), ADDRESS) if bytes.len() <= ADDRESS_BYTES => {
                 match (Multiaddr::try_from(bytes), &self.wanted) {
                     (Ok(addr), Wanted::Dialable(networks)) if !networks.may_dial_peer(&addr) => {}
                     (Ok(addr), _) => self.addrs.add(&addr),

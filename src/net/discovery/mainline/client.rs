@@ -8,11 +8,11 @@ use super::{
     Event, Seen, Slot,
     contacts::{Contacts, Send},
     krpc::Answer,
+    limits,
     node_id::{self, Id},
     search::{Search, Stage},
     votes::Votes,
 };
-use crate::base::limits;
 
 pub(super) struct Client {
     pub(super) contacts: Contacts,

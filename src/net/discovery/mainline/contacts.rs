@@ -8,17 +8,17 @@ use std::{
 use super::{
     Counts,
     krpc::{Query, Transaction},
+    limits,
     node_id::{self, Id},
 };
 use crate::{
     base::{
         backoff::Backoff,
         flat::FlatMap,
-        limits,
         rate_limit::{self, Bucket, Rate},
     },
     net::{
-        discovery::hearsay::Hearsay,
+        discovery::{hearsay::Hearsay, limits::HEARSAY_NETWORKS},
         scope::{self, Prefix},
     },
 };
@@ -185,7 +185,7 @@ impl Contacts {
         }
         self.bucket = Some(of_all);
         self.buckets.retain(|_, full| *full > now);
-        rate_limit::store(&mut self.buckets, limits::HEARSAY_NETWORKS, Prefix::of(to.ip(), 128), of_one);
+        rate_limit::store(&mut self.buckets, HEARSAY_NETWORKS, Prefix::of(to.ip(), 128), of_one);
         self.hearsay.on_sent(to.ip(), now);
         self.pending.push(Pending { transaction, target, to, sent: now });
         self.counts.queries += 1;

@@ -4,8 +4,7 @@ use std::{net::SocketAddr, time::Instant};
 
 use libp2p::identity::Keypair;
 
-use super::{Event, Slot, bencode::Value, client::Client, krpc::Answer};
-use crate::base::limits;
+use super::{Event, Slot, bencode::Value, client::Client, krpc::Answer, limits};
 
 /// Reads the input as one message. Then each of its lines answers a query of a put and a get: a line is a dictionary without
 /// its transaction and its end.

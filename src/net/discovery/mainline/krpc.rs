@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use super::{
     bencode::{self, Value, put_seq, put_string},
     item::{Item, Slot},
+    limits,
     node_id::Id,
 };
-use crate::{base::limits, net::ip_from_bytes};
+use crate::net::{ip_from_bytes, limits::MAINLINE_ANSWER_BYTES};
 
 /// Tells the answers to queries apart, and cannot be guessed.
 pub(super) type Transaction = [u8; 4];
@@ -91,7 +92,7 @@ impl<'a> Answer<'a> {
             _ => return None,
         };
         let (seq, value, token) = (body.get("seq").number(), body.get("v").0, body.get("token").string());
-        if bytes.len() > limits::MAINLINE_ANSWER_BYTES
+        if bytes.len() > MAINLINE_ANSWER_BYTES
             || value.len() > limits::MAINLINE_VALUE_BYTES
             || token.is_some_and(|token| token.len() > limits::MAINLINE_TOKEN_BYTES)
         {

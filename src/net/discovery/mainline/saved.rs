@@ -8,10 +8,10 @@ use std::{
     time::Instant,
 };
 
-use super::contacts::Contacts;
+use super::{contacts::Contacts, limits};
 use crate::{
     base::{
-        base64, files, limits,
+        base64, files,
         store::{self, StateFile},
     },
     net::server_name::ServerName,

@@ -13,9 +13,9 @@ use super::{
     contacts::{Contacts, Prospect, Send},
     item::Item,
     krpc::{Answer, Query, Transaction},
+    limits,
     node_id::{self, Id},
 };
-use crate::base::limits;
 
 /// The distance of a host until it has told its ID.
 const FARTHEST: Id = [0xff; 20];

@@ -12,10 +12,10 @@ use super::{
     Event, Seen, Slot,
     bencode::{Value, put_string},
     contacts::Contacts,
-    node_id,
+    limits, node_id,
     saved::Saved,
 };
-use crate::base::{files::TestDir, limits};
+use crate::base::files::TestDir;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -2,7 +2,8 @@
 
 use std::{net::SocketAddr, time::Instant};
 
-use crate::{base::limits, net::scope::Prefix};
+use super::limits;
+use crate::net::scope::Prefix;
 
 /// Where other machines see the QUIC socket.
 #[derive(Clone, Copy, PartialEq)]

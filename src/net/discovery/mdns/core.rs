@@ -30,10 +30,7 @@ use super::{
     Event,
     message::{self, Announcement, Message, PeerAnswer, Query},
 };
-use crate::{
-    base::limits,
-    net::{address::needs_zone, transport::netlink::LinkUse},
-};
+use crate::net::{address::needs_zone, discovery::limits, transport::netlink::LinkUse};
 
 /// The port of full mDNS implementations.
 pub(super) const PORT: u16 = 5353;

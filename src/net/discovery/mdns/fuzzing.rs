@@ -1,9 +1,9 @@
 //! What `tests/fuzz` sends to the group of mDNS.
 
 use super::message::{self, Announcement, Message};
-use crate::{
-    base::limits,
-    net::fuzzing::{parsed, peer},
+use crate::net::{
+    discovery::limits,
+    fuzzing::{parsed, peer},
 };
 
 /// Reads the input as a datagram. A query is answered, and the addresses of an answer are announced again.

@@ -12,10 +12,7 @@ use simple_dns::{
     rdata::{PTR, RData, SRV, TXT},
 };
 
-use crate::{
-    base::limits,
-    net::{dns, scope},
-};
+use crate::net::{discovery::limits, dns, scope};
 
 /// The service name of libp2p.
 const SERVICE: &str = "_p2p._udp.local";

@@ -5,17 +5,15 @@ use std::{net::IpAddr, time::Instant};
 use libp2p::{PeerId, swarm::ConnectionId};
 
 use super::{Action, Event, Router};
-use crate::{
-    base::limits,
-    net::{
-        gossip::{
-            message::{message_id, short},
-            peer::{Connection, Peer},
-            seen::Latest,
-            topics::TopicSet,
-        },
-        scope::Prefix,
+use crate::net::{
+    gossip::{
+        limits,
+        message::{message_id, short},
+        peer::{Connection, Peer},
+        seen::Latest,
+        topics::TopicSet,
     },
+    scope::Prefix,
 };
 
 impl Router {

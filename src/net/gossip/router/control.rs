@@ -6,9 +6,9 @@ use libp2p::{PeerId, swarm::ConnectionId};
 
 use super::{Action, Event, Router};
 use crate::{
-    base::limits,
+    base::model::limits::ROOMS,
     net::gossip::{
-        MessageId,
+        MessageId, limits,
         message::{message_id, short},
         peer::Peer,
         queue::Origin,
@@ -19,7 +19,7 @@ use crate::{
 };
 
 impl Router {
-    /// Joins a topic. Returns `None` if there are [`limits::ROOMS`] topics. [`Self::subscribers`] has the peers that are in
+    /// Joins a topic. Returns `None` if there are [`ROOMS`] topics. [`Self::subscribers`] has the peers that are in
     /// it already; those that come later are reported.
     pub fn subscribe(&mut self, name: &str, now: Instant) -> Option<TopicId> {
         if let Some(topic) = self.topics.find(name.as_bytes()) {
@@ -181,7 +181,7 @@ impl Router {
         let in_mesh = self.mesh(topic).count();
         let Some(peer) = self.peers.get_mut(id) else { return };
         // Users receive an event each time, and no peer leaves more topics than there are.
-        if peer.budget(now).left > limits::ROOMS {
+        if peer.budget(now).left > ROOMS {
             return;
         }
         peer.confirmed.insert(topic);

@@ -7,9 +7,10 @@ use libp2p::PeerId;
 
 use super::Router;
 use crate::{
-    base::{flat::FlatMap, limits},
+    base::flat::FlatMap,
     net::{
         gossip::{
+            limits,
             peer::Peer,
             score::Score,
             topics::{TopicId, TopicSet},

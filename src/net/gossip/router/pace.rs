@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 use libp2p::PeerId;
 
 use super::{Action, Event, Router};
-use crate::{
-    base::limits,
-    net::gossip::{peer::Peer, queue::Origin},
+use crate::net::{
+    gossip::{limits, peer::Peer, queue::Origin},
+    limits::YAMUX_WINDOW,
 };
 
 impl Router {
@@ -93,7 +93,7 @@ impl Peer {
             self.waited = self.waited.saturating_add(1);
             self.credit = self.credit.saturating_sub(limits::STALLED_BYTES);
         }
-        if std::mem::take(&mut self.moved) >= limits::YAMUX_WINDOW as usize || !self.is_blocked() {
+        if std::mem::take(&mut self.moved) >= YAMUX_WINDOW as usize || !self.is_blocked() {
             self.slow = 0;
         } else if now < self.progress + limits::GOSSIP_HEARTBEAT {
             self.slow = self.slow.saturating_add(1);

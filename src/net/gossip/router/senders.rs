@@ -10,9 +10,9 @@ use libp2p::PeerId;
 
 use super::{Action, Event, PublishError, Router, control::hash};
 use crate::{
-    base::{
+    base::model::{
         limits,
-        model::spans::{Span, Spans},
+        spans::{Span, Spans},
     },
     net::gossip::{
         peer::Peer,

@@ -12,7 +12,7 @@ use std::{
 use proptest::prelude::*;
 
 use super::*;
-use crate::net::gossip::message::message_id;
+use crate::{base::model::limits::TEXT_BYTES, net::gossip::message::message_id};
 
 /// A network in which bytes take a while, and may get lost with their connection.
 struct Network {
@@ -418,7 +418,7 @@ fn a_publisher_waits_for_a_slow_peer_until_it_has_stalled() {
     // Node 1 takes nothing of what node 0 sends.
     let slow = network.links.iter().position(|link| link.ends == [1, 0]).expect("a link");
     network.links[slow].is_open = [false; 2];
-    let (text, mut sent) = ("x".repeat(limits::TEXT_BYTES), 0);
+    let (text, mut sent) = ("x".repeat(TEXT_BYTES), 0);
     while network.publish(0, "den", &format!("{sent}{text}")).is_ok() {
         network.run(Duration::from_millis(1));
         sent += 1;

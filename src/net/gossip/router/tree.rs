@@ -17,20 +17,18 @@ use std::time::Instant;
 use libp2p::PeerId;
 
 use super::Router;
-use crate::{
-    base::limits,
-    net::gossip::{
-        MessageId,
-        branch::Awaited,
-        message::short,
-        peer::Peer,
-        queue::Origin,
-        score::Score,
-        seen::Seen,
-        store::StoredMessage,
-        topics::{TopicId, Topics},
-        wire::{self, Note},
-    },
+use crate::net::gossip::{
+    MessageId,
+    branch::Awaited,
+    limits,
+    message::short,
+    peer::Peer,
+    queue::Origin,
+    score::Score,
+    seen::Seen,
+    store::StoredMessage,
+    topics::{TopicId, Topics},
+    wire::{self, Note},
 };
 
 /// The weight of a note that cannot wait.

@@ -4,9 +4,9 @@
 //! RPCs of their own, so a long one is passed on field by field and is never held whole.
 
 use super::{TooLong, next_rpc};
-use crate::base::{
-    limits,
-    protobuf::{MOST_VARINT, take, varint, write_varint},
+use crate::{
+    base::protobuf::{MOST_VARINT, take, varint, write_varint},
+    net::gossip::limits,
 };
 
 /// The key of a field with a wire type that does not exist. Skipped bytes are passed on behind it, so that the router counts

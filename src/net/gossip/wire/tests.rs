@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::base::limits;
+use crate::net::gossip::limits;
 
 const ID: [u8; 32] = [7; 32];
 

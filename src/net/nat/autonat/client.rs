@@ -12,11 +12,9 @@ use std::{
 use heapless::LinearMap;
 use libp2p::{Multiaddr, PeerId};
 
+use super::limits;
 use crate::{
-    base::{
-        backoff::{self, Backoff},
-        limits,
-    },
+    base::backoff::{self, Backoff},
     net::{
         nat::report::Reachability,
         scope::{self, Prefix},

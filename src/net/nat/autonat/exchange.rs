@@ -24,16 +24,14 @@ use multistream_select::{Negotiated, dialer_select_proto};
 use super::{
     DIAL_BACK,
     client::TestOutcome,
+    limits,
     server::{DialPolicy, DialTarget},
     wire::{
         DialBack, DialBackResponse, DialDataRequest, DialDataResponse, DialRequest, DialResponse, Message,
         Part, dial_status, invalid, read, status,
     },
 };
-use crate::{
-    base::{limits, timeout::timeout},
-    net::protocols::frame::write,
-};
+use crate::{base::timeout::timeout, net::protocols::frame::write};
 
 /// Requests a dial of `addr`, and sends up to `allowance` bytes if the server requires data. Returns the outcome, and
 /// how many bytes were sent.

@@ -9,13 +9,16 @@ use std::{net::IpAddr, time::Instant};
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
+use super::limits;
 use crate::{
     base::{
         flat::FlatMap,
-        limits,
         rate_limit::{self, Bucket, Rate},
     },
-    net::scope::{self, Networks, Prefix},
+    net::{
+        limits::ADDRESS_BYTES,
+        scope::{self, Networks, Prefix},
+    },
 };
 
 /// The state of the rate limits.
@@ -89,7 +92,7 @@ impl DialPolicy {
         };
         // The client knows the tested address by its index, so those that are left out count, too.
         let requested = (0..).zip(requested).take(limits::AUTONAT_ADDRESSES);
-        requested.filter(|(_, addr)| addr.len() <= limits::ADDRESS_BYTES).find_map(target)
+        requested.filter(|(_, addr)| addr.len() <= ADDRESS_BYTES).find_map(target)
     }
 }
 
@@ -182,7 +185,7 @@ mod tests {
         assert_eq!(choose(&policy, &wrong), None);
         assert_eq!(choose(&policy, &["/ip6/2001:db8::1/tcp/1"]), None, "there is no route to it");
         assert_eq!(choose(&policy, &["/ip6/2001:db8::1/tcp/1", own]), Some((1, false)));
-        let long = format!("/dns4/{}/tcp/1", "a".repeat(limits::ADDRESS_BYTES));
+        let long = format!("/dns4/{}/tcp/1", "a".repeat(ADDRESS_BYTES));
         assert_eq!(choose(&policy, &[&long, own]), Some((1, false)));
     }
 

@@ -21,13 +21,17 @@ use super::{
     DIAL_BACK, DIAL_REQUEST,
     client::{Client, Test, TestOutcome},
     exchange::{self, PendingRequest},
+    limits,
     server::{DialPolicy, Server},
 };
 use crate::{
-    base::{features, flat::FlatSet, limits, timeout::timeout},
+    base::{features, flat::FlatSet, timeout::timeout},
     net::{
         introduction::Introduction,
-        nat::{Action, Settings, View, portmap::PortMapping, report::Reachability, stun::StunService},
+        nat::{
+            Action, Settings, View, limits::PORTMAP_MAPPINGS, portmap::PortMapping, report::Reachability,
+            stun::StunService,
+        },
         protocols::{Caller, Protocol, StreamEvent, Streams},
         scope::{self, Networks},
         transport::{self, Authenticated, TransportSet},
@@ -50,7 +54,7 @@ pub struct AutoNat {
     /// Streams on which servers return nonces.
     dial_backs: Protocol<DialBack>,
     /// Addresses that the router maps to this node.
-    mapped: heapless::Vec<Multiaddr, { limits::PORTMAP_MAPPINGS }>,
+    mapped: heapless::Vec<Multiaddr, { PORTMAP_MAPPINGS }>,
     /// Addresses that peers reached, and that are published.
     confirmed: Vec<Multiaddr>,
     listening: FlatSet<IpAddr>,

@@ -4,7 +4,8 @@ use std::io;
 
 use futures::io::AsyncRead;
 
-use crate::{base::limits, net::protocols::frame};
+use super::limits;
+use crate::net::protocols::frame;
 
 /// A message on a stream of [`super::DIAL_REQUEST`].
 #[derive(Clone, PartialEq, prost::Message)]

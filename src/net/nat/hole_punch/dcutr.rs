@@ -21,9 +21,10 @@ use std::{
 use futures::io::{AsyncRead, AsyncWrite};
 use libp2p::{Multiaddr, StreamProtocol};
 
+use super::limits;
 use crate::{
-    base::{backoff::Backoff, delay::Delay, limits, timeout::timeout},
-    net::protocols::frame,
+    base::{backoff::Backoff, delay::Delay, timeout::timeout},
+    net::{limits::ADDRESS_BYTES, protocols::frame},
 };
 
 /// Between attempts, which take every second pause of it.
@@ -133,7 +134,7 @@ async fn read(stream: &mut (impl AsyncRead + Unpin), kind: u32) -> Result<Vec<Mu
         SYNC => return Err(Error::UnexpectedMessage("SYNC")),
         other => return Err(Error::UnknownType(other)),
     }
-    let short = message.addrs.into_iter().filter(|addr| addr.len() <= limits::ADDRESS_BYTES);
+    let short = message.addrs.into_iter().filter(|addr| addr.len() <= ADDRESS_BYTES);
     Ok(short.filter_map(|addr| Multiaddr::try_from(addr).ok()).collect())
 }
 

@@ -38,8 +38,9 @@ pub use self::{
     coordinator::{Punched, UdpPunch},
     plan::{Nat, Part, Plan, PlanKind},
 };
+use super::limits;
 use crate::{
-    base::{delay::Delay, limits, timeout::timeout},
+    base::{delay::Delay, timeout::timeout},
     net::{
         nat::stun::survey,
         transport::{

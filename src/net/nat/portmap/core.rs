@@ -31,10 +31,9 @@ use super::{
 use crate::{
     base::{
         backoff::Backoff,
-        limits,
         rate_limit::{Bucket, Rate},
     },
-    net::{scope, unspecified},
+    net::{nat::limits, scope, unspecified},
 };
 
 /// Between the requests that follow the quick ones.

@@ -26,8 +26,8 @@ use super::{
     spacing::Spacing,
 };
 use crate::{
-    base::{delay::Delay, limits, timeout::timeout},
-    net::transport::netlink::routes::Changes,
+    base::{delay::Delay, timeout::timeout},
+    net::{nat::limits, transport::netlink::routes::Changes},
 };
 
 pub(super) struct Driver {

@@ -7,8 +7,11 @@ use smol::Executor;
 
 use super::{Config, Event, PortMapper, Protocol, RequestedMapping};
 use crate::{
-    base::{limits, task, timeout::timeout},
-    net::nat::report::{RouterReport, Support},
+    base::{task, timeout::timeout},
+    net::nat::{
+        limits,
+        report::{RouterReport, Support},
+    },
 };
 
 /// Requests a mapping of a UDP port, to learn which protocols the routers of IPv4 and IPv6 support. Takes about `time`.

@@ -26,8 +26,8 @@ pub(super) use self::ssdp::Presence;
 use self::{http::Url, ssdp::Search};
 use super::Protocol;
 use crate::{
-    base::{limits, timeout::timeout},
-    net::scope,
+    base::timeout::timeout,
+    net::{nat::limits, scope},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

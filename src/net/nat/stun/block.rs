@@ -1,6 +1,6 @@
 //! The block of external ports that a carrier's NAT gives to one customer (RFC 7422, RFC 7597). Pure.
 
-use crate::base::limits;
+use crate::net::nat::limits;
 
 /// The usual lengths of the prefix before a port set ID (RFC 7597, section 5.1). 0 is a plain range.
 const OFFSETS: [u8; 3] = [0, 4, 6];

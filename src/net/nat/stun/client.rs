@@ -31,9 +31,9 @@ use super::{
     message::{self, Binding, Class, DecodeError, TransactionId},
     verdict::{FilterTest, Observation},
 };
-use crate::{
-    base::limits,
-    net::scope::{Prefix, is_public},
+use crate::net::{
+    nat::limits,
+    scope::{Prefix, is_public},
 };
 
 /// A server, and the local address of requests to it: the port of the socket, and the IP address of the route.

@@ -34,9 +34,10 @@ use super::{
     verdict::Verdict,
 };
 use crate::{
-    base::{delay::Delay, limits, random},
+    base::{delay::Delay, random},
     net::{
-        nat::report::StunCounts,
+        limits::STUN_TURNS,
+        nat::{limits, report::StunCounts},
         transport::{
             dns,
             quic::{Datagram, Datagrams, SideSocket},
@@ -269,7 +270,7 @@ impl StunDriver {
             if !self.report() {
                 return;
             }
-            if turn % limits::STUN_TURNS == 0 {
+            if turn % STUN_TURNS == 0 {
                 smol::future::yield_now().await;
             }
         }

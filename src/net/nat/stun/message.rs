@@ -19,7 +19,7 @@ use stun_codec::{
 };
 
 use super::ChangeRequest;
-use crate::base::limits;
+use crate::net::{nat::limits, transport::limits::DATAGRAM_BYTES};
 
 /// The transaction ID, which a request and its response share.
 pub(super) type TransactionId = [u8; 12];
@@ -213,7 +213,7 @@ fn frame(bytes: &[u8]) -> Result<Frame, DecodeError> {
     let (header, mut rest) = bytes.split_at_checked(HEADER_BYTES).ok_or(DecodeError::Malformed)?;
     let length = usize::from(u16::from_be_bytes([header[2], header[3]]));
     let is_stun = header[0] & 0xc0 == 0 && header[4..8] == COOKIE && rest.len() == length;
-    if !is_stun || bytes.len() > limits::DATAGRAM_BYTES {
+    if !is_stun || bytes.len() > DATAGRAM_BYTES {
         return Err(DecodeError::Malformed);
     }
     let mut frame = Frame { change: None, has_fingerprint: false };

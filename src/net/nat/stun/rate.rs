@@ -17,11 +17,10 @@ use libp2p::swarm::ConnectionId;
 use crate::{
     base::{
         flat::FlatMap,
-        limits,
         mutex::Mutex,
         rate_limit::{self, Bucket, Rate},
     },
-    net::scope::Prefix,
+    net::{nat::limits, scope::Prefix},
 };
 
 const OWNER: Rate = per_second(limits::STUN_OWNER_RATE, limits::STUN_OWNER_BURST);

@@ -6,9 +6,9 @@
 use std::time::{Duration, Instant};
 
 use super::client::Depth;
-use crate::base::{
-    backoff::{self, Backoff},
-    limits,
+use crate::{
+    base::backoff::{self, Backoff},
+    net::nat::limits,
 };
 
 /// Between checks without a response.

@@ -21,7 +21,7 @@ use super::{
     message::{self, Class, Success},
     rate::{ConnectedHosts, RateLimiter},
 };
-use crate::{base::limits, net::scope::is_public};
+use crate::net::{nat::limits, scope::is_public};
 
 /// A socket that receives requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,15 +15,12 @@ use super::{
     verdict::Verdict,
 };
 use crate::{
-    base::{
-        faults::{Kind, faults},
-        limits,
-    },
+    base::faults::{Kind, faults},
     net::{
         address::needs_zone,
         named_hosts::{Health, HostKind, HostState, NamedHost},
         nat::{
-            Action, Settings,
+            Action, Settings, limits,
             report::{NatSummary, StunCounts},
         },
         protocols::Streams,

@@ -16,8 +16,14 @@ use super::{
     verdict::{Mapping, Observation, Verdict},
 };
 use crate::{
-    base::{delay::Delay, limits, random},
-    net::transport::egress::{self, Egress},
+    base::{delay::Delay, random},
+    net::{
+        nat::limits,
+        transport::{
+            egress::{self, Egress},
+            limits::DATAGRAM_BYTES,
+        },
+    },
 };
 
 /// What a survey has found.
@@ -159,7 +165,7 @@ impl Round {
     }
 
     fn receive(&mut self, servers: &[Observation; 2]) {
-        let mut buffer = [0; limits::DATAGRAM_BYTES];
+        let mut buffer = [0; DATAGRAM_BYTES];
         for turn in 0..self.mapped.len() {
             if let Ok((len, from)) = self.sockets[turn / 2].recv_from(&mut buffer)
                 && let Ok(response) = message::decode(&buffer[..len])

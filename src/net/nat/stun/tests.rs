@@ -18,7 +18,7 @@ use super::{
     server::{Server, ServerSocket},
     verdict::{Allocation, Evidence, Filtering, Mapping, UnknownReason, Verdict},
 };
-use crate::{base::limits, tests::socket_addr as addr};
+use crate::{net::nat::limits, tests::socket_addr as addr};
 
 const INSIDE: &str = "192.168.1.2:4001";
 const OUTSIDE: &str = "203.0.113.7:4001";

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{ChangeRequest, Family, block::Block};
-use crate::base::limits;
+use crate::net::nat::limits;
 
 /// A server reported the external address of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,8 +10,9 @@ use libp2p::{Multiaddr, multiaddr::Protocol};
 use socket2::{Domain, Socket, Type};
 
 use crate::{
-    base::{delay::Delay, limits},
+    base::delay::Delay,
     net::{
+        nat::limits,
         scope,
         transport::{dns, egress, nat64, netlink::routes::gateways},
     },

@@ -31,11 +31,15 @@ use super::{
     wire,
 };
 use crate::{
-    base::{delay::Delay, limits, metrics::DialOutcome, task::wake},
+    base::{delay::Delay, metrics::DialOutcome, task::wake},
     net::{
         CircuitLimit,
+        limits::PENDING_OUTBOUND,
         named_hosts::HostError,
-        relay::reservations::{ReservationAction, Reservations},
+        relay::{
+            limits,
+            reservations::{ReservationAction, Reservations},
+        },
         resolved::ResolvedNames,
         scope,
     },
@@ -49,7 +53,7 @@ pub struct Behaviour {
     /// oldest. Some later ones serve a single purpose.
     pub(super) connections: HashMap<PeerId, Vec<ConnectionId>>,
     /// Relays that are being dialled: the dial, and the requests that wait for it. Boxed, since a full table has 4 kB.
-    dialing: Box<LinearMap<PeerId, (ConnectionId, Vec<HopRequest>), { limits::PENDING_OUTBOUND as usize }>>,
+    dialing: Box<LinearMap<PeerId, (ConnectionId, Vec<HopRequest>), { PENDING_OUTBOUND as usize }>>,
     listeners: LinearMap<ListenerId, RelayListener, { limits::CIRCUIT_LISTENERS }>,
     reservations: Reservations,
     resolved: ResolvedNames,

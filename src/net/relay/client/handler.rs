@@ -22,10 +22,10 @@ use super::{
     wire::{self, ReservationInfo},
 };
 use crate::{
-    base::{limits, task::wake, timeout::timeout},
+    base::{task::wake, timeout::timeout},
     net::{
         CircuitLimit,
-        relay::{HOP, STOP},
+        relay::{HOP, STOP, limits},
     },
 };
 

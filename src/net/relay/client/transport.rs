@@ -18,7 +18,7 @@ use libp2p::{
 };
 
 use super::{Error, ListenerEvent, TransportRequest, parse};
-use crate::base::{limits, task::wake};
+use crate::{base::task::wake, net::relay::limits};
 
 /// Dials through relays, and listens at them. Needs its [`Behaviour`](super::Behaviour) in the same swarm.
 pub struct Transport {

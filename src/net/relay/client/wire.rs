@@ -6,12 +6,13 @@ use futures::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use libp2p::{Multiaddr, PeerId};
 
 use super::Error;
-use crate::{
-    base::limits,
-    net::{
-        CircuitLimit,
-        protocols::frame,
-        relay::proto::{
+use crate::net::{
+    CircuitLimit,
+    limits::ADDRESS_BYTES,
+    protocols::frame,
+    relay::{
+        limits,
+        proto::{
             HOP_CONNECT, HOP_STATUS, Hop, Peer, RESERVE, STOP_CONNECT, STOP_STATUS, Status, Stop, announced,
         },
     },
@@ -40,7 +41,7 @@ pub(super) async fn reserve(
     let reservation = answer.reservation.ok_or(Error::Incomplete)?;
     // The relay may have closed its side already.
     let _ = stream.close().await;
-    let short = reservation.addrs.into_iter().filter(|addr| addr.len() <= limits::ADDRESS_BYTES);
+    let short = reservation.addrs.into_iter().filter(|addr| addr.len() <= ADDRESS_BYTES);
     let addrs = short.filter_map(|addr| Multiaddr::try_from(addr).ok());
     let expires = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(reservation.expire));
     let lifetime = expires.and_then(|at| at.duration_since(clock()).ok());

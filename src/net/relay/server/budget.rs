@@ -12,11 +12,14 @@ use crate::{
     base::{
         delay::Delay,
         flat::FlatMap,
-        limits,
         mutex::Mutex,
         rate_limit::{self, Bucket, Rate},
     },
-    net::{relay::RelayLimits as Limits, scope::Prefix, shares::Origin},
+    net::{
+        relay::{RelayLimits as Limits, limits},
+        scope::Prefix,
+        shares::Origin,
+    },
 };
 
 const HOUR: Duration = Duration::from_secs(60 * 60);

@@ -12,8 +12,8 @@ use futures::io::{AsyncRead, AsyncWrite};
 
 use super::budget::Meter;
 use crate::{
-    base::{delay::Delay, limits},
-    net::relay::RelayLimits as Limits,
+    base::delay::Delay,
+    net::relay::{RelayLimits as Limits, limits},
 };
 
 thread_local! {
@@ -191,6 +191,7 @@ mod tests {
     use super::*;
     use crate::{
         base::mutex::Mutex,
+        engine::rooms::limits::ENVELOPE_BYTES,
         net::relay::server::budget::{SharedBudgets, Standing},
     };
 
@@ -340,7 +341,7 @@ mod tests {
         assert!(forwarded.as_mut().now_or_never().is_none());
         let arrived = || b.reads.lock().bytes.len();
         let at_once = arrived();
-        assert!((limits::ENVELOPE_BYTES..20_000).contains(&at_once), "{at_once}");
+        assert!((ENVELOPE_BYTES..20_000).contains(&at_once), "{at_once}");
         let more = async {
             while arrived() == at_once {
                 Delay::new(Duration::from_millis(10)).await;

@@ -29,8 +29,8 @@ use super::{
     quota::CircuitId,
 };
 use crate::{
-    base::{limits, timeout::timeout},
-    net::relay::{HOP, RelayLimits as Limits, STOP},
+    base::timeout::timeout,
+    net::relay::{HOP, RelayLimits as Limits, STOP, limits},
 };
 
 /// A connection of a relay.

@@ -17,16 +17,13 @@ use futures::io::AsyncRead;
 use libp2p::{Multiaddr, PeerId};
 use prost::Message as _;
 
-use crate::{
-    base::limits,
-    net::{
-        protocols::frame,
-        relay::{
-            RelayLimits as Limits,
-            proto::{
-                HOP_CONNECT, HOP_STATUS, Hop, Limit, Peer, RESERVE, Reservation, STOP_CONNECT, STOP_STATUS,
-                Status, Stop,
-            },
+use crate::net::{
+    protocols::frame,
+    relay::{
+        RelayLimits as Limits, limits,
+        proto::{
+            HOP_CONNECT, HOP_STATUS, Hop, Limit, Peer, RESERVE, Reservation, STOP_CONNECT, STOP_STATUS,
+            Status, Stop,
         },
     },
 };

@@ -12,11 +12,10 @@ use super::message::HopRequest;
 use crate::{
     base::{
         flat::FlatMap,
-        limits,
         rate_limit::{Bucket, Rate},
     },
     net::{
-        relay::RelayLimits as Limits,
+        relay::{RelayLimits as Limits, limits},
         scope::Prefix,
         shares::{Origin, has_slot},
     },

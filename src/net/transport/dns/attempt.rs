@@ -22,8 +22,8 @@ use super::{
     resolver::{Family, Resolver},
 };
 use crate::{
-    base::{delay::Delay, limits, mutex::Mutex},
-    net::resolved::ResolvedNames,
+    base::{delay::Delay, mutex::Mutex},
+    net::{resolved::ResolvedNames, transport::limits},
 };
 
 /// Resolves names and dials the results at the same time: an address is dialled as soon as it is known, and while one

@@ -7,9 +7,9 @@ use simple_dns::{
     rdata::{OPT, RData},
 };
 
-use crate::{
-    base::limits,
-    net::dns::{self, COUNTS, HEADER},
+use crate::net::{
+    dns::{self, COUNTS, HEADER},
+    transport::limits,
 };
 
 /// The record types that we query.

@@ -21,11 +21,11 @@ use super::{
     system::{ResolvConf, Settings},
 };
 use crate::{
-    base::{limits, on_thread::on_thread, timeout::timeout},
+    base::{on_thread::on_thread, timeout::timeout},
     net::{
         address::Endpoint,
         connect_udp,
-        transport::{readiness::Polled, tcp},
+        transport::{limits, readiness::Polled, tcp},
     },
 };
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::message::is_name;
-use crate::{base::limits, net::address::Endpoint};
+use crate::net::{address::Endpoint, transport::limits};
 
 /// The settings for the lookup of one name.
 #[derive(Debug, PartialEq, Eq)]

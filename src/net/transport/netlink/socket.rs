@@ -19,8 +19,8 @@ use rustix::{
 
 use super::message::{dump_request, progress};
 use crate::{
-    base::{delay::Delay, limits},
-    net::transport::readiness::Polled,
+    base::delay::Delay,
+    net::transport::{limits, readiness::Polled},
 };
 
 /// Receives the messages of multicast groups: the kernel reports each change to them.

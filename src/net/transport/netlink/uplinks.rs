@@ -10,10 +10,7 @@ use super::{
     routes::{AF_INET, ROUTE_GROUPS, RTA_OIF, RTM_GETROUTE, RTM_NEWROUTE, default_route},
     socket::{Subscription, collect},
 };
-use crate::{
-    base::limits,
-    net::{ip_from_bytes, scope::Prefix},
-};
+use crate::net::{ip_from_bytes, scope::Prefix, transport::limits};
 
 // linux/rtnetlink.h.
 /// `RTNLGRP_LINK` and `RTNLGRP_ND_USEROPT`.

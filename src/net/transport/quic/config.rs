@@ -17,8 +17,12 @@ use ring::{hkdf, hmac};
 
 use super::{Error, WebTransport, congestion::Factory, tls, webtransport};
 use crate::{
-    base::{features, limits, mutex::Mutex, random},
-    net::{transport::handshakes::Handshakes, unread::Budget},
+    base::{features, mutex::Mutex, random},
+    net::{
+        limits::UNREAD_BYTES,
+        transport::{handshakes::Handshakes, limits},
+        unread::Budget,
+    },
 };
 
 /// What all sockets of a transport share: the node's identity, and the limits of a connection.
@@ -49,7 +53,7 @@ impl Setup {
             &congestion,
             false,
         )?);
-        let (handshakes, budget) = (Handshakes::default(), Budget::new(limits::UNREAD_BYTES));
+        let (handshakes, budget) = (Handshakes::default(), Budget::new(UNREAD_BYTES));
         Ok(Setup { keys, credentials, transport, server, congestion, handshakes, budget })
     }
 

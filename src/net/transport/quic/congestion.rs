@@ -24,7 +24,7 @@ use quinn_proto::{
     congestion::{Controller, ControllerFactory},
 };
 
-use crate::base::limits;
+use crate::net::limits;
 
 /// Bytes of a full packet, about.
 const PACKET: f32 = 1400.0;

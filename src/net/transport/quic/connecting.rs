@@ -18,7 +18,10 @@ use super::{
     session, tls,
     webtransport::{self, WebTransport},
 };
-use crate::base::{features, limits, timeout::io_timeout};
+use crate::{
+    base::{features, timeout::io_timeout},
+    net::transport::limits,
+};
 
 /// A handshake in progress. Dropping it aborts the handshake.
 #[must_use = "dropping it aborts the handshake"]

@@ -135,9 +135,9 @@ impl fmt::Debug for Connection {
 
 /// The streams that have to stay open.
 pub(super) struct Session {
-    request: Stream,
+    pub(super) request: Stream,
     /// That of Noise: js-libp2p fails if it is asked to stop sending on it.
-    _handshake: Mutex<Unsecured>,
+    pub(super) _handshake: Mutex<Unsecured>,
     pub(super) lingering: Arc<Lingering>,
 }
 

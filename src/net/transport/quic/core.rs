@@ -31,9 +31,9 @@ use quinn_proto::{
 pub(super) use self::connection::ConnectionState;
 use self::filter::Filter;
 use super::config::{Keys, TokenClock};
-use crate::{
-    base::limits,
-    net::{shares, transport::handshakes::Handshakes},
+use crate::net::{
+    shares,
+    transport::{handshakes::Handshakes, limits},
 };
 
 /// Identifies a connection for as long as the program runs. quinn-proto reuses its handles; a stream that outlives its

@@ -13,10 +13,13 @@ use super::{
     endpoint::{ConnectionGuard, Endpoint, Lease},
 };
 use crate::{
-    base::{delay::Delay, limits, timeout::timeout},
+    base::{delay::Delay, timeout::timeout},
     net::{
         address,
-        transport::egress::{self, Egress},
+        transport::{
+            egress::{self, Egress},
+            limits,
+        },
     },
 };
 

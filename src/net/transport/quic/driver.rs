@@ -14,7 +14,10 @@ use super::{
     endpoint::{Endpoint, EndpointState, demux::DatagramKind},
     socket::Receiver,
 };
-use crate::base::{delay::Delay, features, limits};
+use crate::{
+    base::{delay::Delay, features},
+    net::transport::limits,
+};
 
 /// Has to run as long as the transport is used, as a task beside the swarm. Ends when the transport is dropped and the
 /// last connection has been closed and drained, which takes some round trips after its close.

@@ -13,10 +13,10 @@ use libp2p::{PeerId, core::muxing::StreamMuxerExt, multiaddr::Protocol};
 
 use super::{Connection, connection::Session, webtransport::WebTransport};
 use crate::{
-    base::{limits, mutex::Mutex},
+    base::mutex::Mutex,
     net::{
         address::quic_multiaddr,
-        transport::{Unsecured, noise},
+        transport::{Unsecured, limits, noise},
     },
 };
 

@@ -11,7 +11,7 @@ use super::{
     socket::Datagram,
     socket::{Receiver, Socket},
 };
-use crate::base::limits;
+use crate::net::{limits::STUN_TURNS, transport::limits};
 
 pub struct SideSocket {
     socket: Socket,
@@ -43,7 +43,7 @@ impl SideSocket {
 
     /// The next datagram of at most [`limits::DATAGRAM_BYTES`].
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Datagram> {
-        for _ in 0..limits::STUN_TURNS {
+        for _ in 0..STUN_TURNS {
             if let Some(datagram) = self.received.pop_front() {
                 return Poll::Ready(datagram);
             }

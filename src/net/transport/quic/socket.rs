@@ -15,12 +15,10 @@ use rustix::io::Errno;
 use socket2::{Domain, Protocol, Type};
 
 use super::core::Meta;
-use crate::{
-    base::limits,
-    net::transport::{
-        egress::{self, Egress},
-        readiness::Polled,
-    },
+use crate::net::transport::{
+    egress::{self, Egress},
+    limits,
+    readiness::Polled,
 };
 
 /// Bytes of a datagram's buffer without GRO: more than an Ethernet frame carries.

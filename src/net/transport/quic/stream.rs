@@ -10,8 +10,8 @@ use quinn_proto::StreamId;
 
 use super::{Error, core::ConnectionState, endpoint::ConnectionRef};
 use crate::{
-    base::{features, limits, mutex::Mutex},
-    net::unread::bulk,
+    base::{features, mutex::Mutex},
+    net::{transport::limits, unread::bulk},
 };
 
 /// A stream of a QUIC connection.

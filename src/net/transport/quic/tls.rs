@@ -12,7 +12,7 @@
 //! - **The dates** have to be checked, says the specification, against "the time it is received". They add no security:
 //!   the host key signs neither of them, so an attacker with the certificate's key can write others. Routers without a
 //!   clock chip boot in 1970 and may have no internet to learn the time from, while certificates of Go and JavaScript
-//!   begin an hour before they were made. So a clock behind [`CLOCK_FLOOR`](crate::base::limits::CLOCK_FLOOR), which is
+//!   begin an hour before they were made. So a clock behind [`CLOCK_FLOOR`](crate::net::transport::limits::CLOCK_FLOOR), which is
 //!   certainly wrong, refuses no certificate as not yet valid. A certificate that expired before such a clock's time
 //!   has still expired, and a clock that may be right is obeyed.
 //! - **No server name** is sent, and a received one is ignored, as the specification requires.

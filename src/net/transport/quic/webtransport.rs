@@ -18,8 +18,8 @@ use rustls::{
 
 use super::tls;
 use crate::{
-    base::{hash::sha256, limits, mutex::Mutex},
-    net::transport::{handshakes::Handshakes, noise},
+    base::{hash::sha256, mutex::Mutex},
+    net::transport::{handshakes::Handshakes, limits, noise},
 };
 
 pub(super) const ALPN: &[u8] = b"h3";

@@ -12,12 +12,13 @@ use socket2::SockRef;
 
 use super::{Error, Stream, socket};
 use crate::{
-    base::{backoff::Backoff, delay::Delay, limits},
+    base::{backoff::Backoff, delay::Delay},
     net::{
         address::tcp_multiaddr,
         transport::{
             egress::{self, Exit},
             handshakes::Handshakes,
+            limits,
             listeners::{Incoming, Listen},
             readiness::Polled,
         },

@@ -8,12 +8,12 @@ use std::{
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
-use crate::{
-    base::limits,
-    net::{
-        transport::egress::{self, Egress},
-        unspecified,
+use crate::net::{
+    transport::{
+        egress::{self, Egress},
+        limits,
     },
+    unspecified,
 };
 
 /// A non-blocking listening socket.

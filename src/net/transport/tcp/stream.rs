@@ -13,8 +13,11 @@ use rustix::{io::Errno, net::sockopt};
 use socket2::{Domain, Socket, Type};
 
 use crate::{
-    base::{limits, mutex::Mutex},
-    net::{address, scope, transport::readiness::Polled},
+    base::mutex::Mutex,
+    net::{
+        address, scope,
+        transport::{limits, readiness::Polled},
+    },
 };
 
 /// The far ends of connections that are dead and not yet dropped, the oldest first.

@@ -8,7 +8,7 @@ use std::{
 
 use futures::{AsyncRead, AsyncWrite};
 
-use crate::{base::limits, net::transport::Unsecured};
+use crate::net::transport::{Unsecured, limits};
 
 const CONTINUATION: u8 = 0;
 const TEXT: u8 = 1;

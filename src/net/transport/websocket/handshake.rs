@@ -6,8 +6,8 @@ use httparse::{EMPTY_HEADER, Header, Status};
 use sha1::{Digest, Sha1};
 
 use crate::{
-    base::{base64, limits},
-    net::scope,
+    base::base64,
+    net::{scope, transport::limits},
 };
 
 const UPGRADE: &str = "Upgrade: websocket\r\nConnection: Upgrade\r\n";

@@ -16,8 +16,9 @@ use super::{
     frame::{ACK, FIN, HEADER_BYTES, Header, Kind, NORMAL, RST, SYN},
 };
 use crate::{
-    base::{flat::FlatMap, limits, rate_limit::Bucket, task::wake},
+    base::{flat::FlatMap, rate_limit::Bucket, task::wake},
     net::{
+        limits,
         transport::{STREAM_PACE, waiting::wait},
         unread::bulk,
     },

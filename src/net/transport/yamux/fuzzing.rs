@@ -9,7 +9,7 @@ use super::{
     core::Core,
     frame::{HEADER_BYTES, Header},
 };
-use crate::base::limits;
+use crate::net::limits;
 
 /// Does to the server of a connection what a script says: frames of a peer, and what the users of streams do.
 ///

@@ -53,7 +53,7 @@ const MOST_CIRCUITS: u64 = 64;
 const MOST_CONNECTIONS: u64 = 100 + RESERVATIONS + MOST_CIRCUITS;
 
 /// The most that the relay may grow by. Unit: kB. Half of what the limits allow a network, circuits full of what nobody
-/// reads (`RELAY_CIRCUITS` in `src/base/limits/relay.rs`), and its connections.
+/// reads (`RELAY_CIRCUITS` in `src/net/relay/limits.rs`), and its connections.
 const GROWTH_KB: u64 = 48 * 1024;
 
 /// The part of its messages that the honest crowd must still get through. The machine is busy with the siege as well.

@@ -2,12 +2,14 @@
 
 use super::{Broker, RoomState};
 use crate::{
-    app::frontend::mqtt::{
-        connection::Connection,
-        packet::{self, CONNACK, DISCONNECT, Properties, Reader, Reason, write_property},
-        session::Session,
+    app::frontend::{
+        limits,
+        mqtt::{
+            connection::Connection,
+            packet::{self, CONNACK, DISCONNECT, Properties, Reader, Reason, write_property},
+            session::Session,
+        },
     },
-    base::limits,
     engine::{
         rooms::series::Value,
         settings::{AclLine, MqttUser},

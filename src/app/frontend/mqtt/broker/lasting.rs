@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use super::Broker;
 use crate::{
-    app::frontend::mqtt::{
-        packet::{Reader, Reason},
-        session::{Session, put},
-    },
-    base::{
+    app::frontend::{
         limits,
-        model::{Room, cursor::Cursor},
+        mqtt::{
+            packet::{Reader, Reason},
+            session::{Session, put},
+        },
     },
+    base::model::{Room, cursor::Cursor},
+    net::transport::limits::CLOCK_FLOOR,
 };
 
 impl Broker {
@@ -59,7 +60,7 @@ impl Broker {
             return Ok(None);
         }
         // A clock that was not set tells nothing.
-        let is_dated = u64::from(stopped) >= limits::CLOCK_FLOOR;
+        let is_dated = u64::from(stopped) >= CLOCK_FLOOR;
         let age = Duration::from_secs(if is_dated {
             self.wall_seconds().saturating_sub(stopped).into()
         } else {

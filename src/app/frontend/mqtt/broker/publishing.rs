@@ -4,15 +4,18 @@ use std::{task::Poll, time::Duration};
 
 use super::Broker;
 use crate::{
-    app::frontend::mqtt::{
-        connection::{Connection, Incoming, Receipt},
-        large::Request,
-        losses::Loss,
-        packet::{self, PUBACK, PUBREC, Properties, Reader, Reason},
-        publication::Publication,
-        subscriptions::QOS,
+    app::frontend::{
+        limits,
+        mqtt::{
+            connection::{Connection, Incoming, Receipt},
+            large::Request,
+            losses::Loss,
+            packet::{self, PUBACK, PUBREC, Properties, Reader, Reason},
+            publication::Publication,
+            subscriptions::QOS,
+        },
     },
-    base::{limits, model::Data},
+    base::model::Data,
     engine::rooms::series::Value,
 };
 

@@ -4,16 +4,18 @@ use std::{sync::Arc, time::Duration};
 
 use super::Broker;
 use crate::{
-    app::frontend::mqtt::{
-        connection::Connection,
-        packet::{
-            self, DISCONNECT, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, Properties, Reader, Reason,
-            SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE,
+    app::frontend::{
+        limits,
+        mqtt::{
+            connection::Connection,
+            packet::{
+                self, DISCONNECT, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, Properties, Reader,
+                Reason, SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE,
+            },
+            publication::Publication,
+            subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, Subscription},
         },
-        publication::Publication,
-        subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, Subscription},
     },
-    base::limits,
     engine::rooms::series::{BATCH, Value},
 };
 

@@ -7,13 +7,16 @@ use libp2p::PeerId;
 
 use super::Broker;
 use crate::{
-    app::frontend::mqtt::{
-        Uptime, packet,
-        publication::Publication,
-        session::Terms,
-        subscriptions::{CONNECTIONS, SYSTEM, Subscription},
+    app::frontend::{
+        limits,
+        mqtt::{
+            Uptime, packet,
+            publication::Publication,
+            session::Terms,
+            subscriptions::{CONNECTIONS, SYSTEM, Subscription},
+        },
     },
-    base::{limits, model::Nick},
+    base::model::Nick,
     engine::rooms::series::Value,
 };
 

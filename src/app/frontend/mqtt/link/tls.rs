@@ -10,7 +10,7 @@ use std::{
 use futures::{AsyncRead, AsyncWrite};
 use rustls::{ServerConfig, ServerConnection};
 
-use crate::{base::limits, net::transport::Unsecured};
+use crate::{app::frontend::limits, net::transport::Unsecured};
 
 struct Tls {
     io: Unsecured,

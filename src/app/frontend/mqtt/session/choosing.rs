@@ -4,15 +4,18 @@ use std::{sync::Arc, task::Poll, time::Duration};
 
 use super::{Delivery, Queue, Terms};
 use crate::{
-    app::frontend::mqtt::{
-        connection::Connection,
-        large::Bodies,
-        losses::{Loss, Losses},
-        publication::Publication,
-        retained::Retained,
-        subscriptions::Subscription,
+    app::frontend::{
+        limits,
+        mqtt::{
+            connection::Connection,
+            large::Bodies,
+            losses::{Loss, Losses},
+            publication::Publication,
+            retained::Retained,
+            subscriptions::Subscription,
+        },
     },
-    base::{limits, model::large::Large},
+    base::model::large::Large,
     engine::api::{Body, Refusal},
 };
 

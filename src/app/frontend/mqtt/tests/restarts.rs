@@ -7,10 +7,11 @@ use crate::{
     app::frontend::mqtt::losses::Loss,
     base::model::cursor::{Cursor, Position},
     engine::api::WholeEnvelope,
+    net::transport::limits::CLOCK_FLOOR,
 };
 
 /// A time that a clock which has been set may show.
-const WALL_MS: u64 = limits::CLOCK_FLOOR * 1000;
+const WALL_MS: u64 = CLOCK_FLOOR * 1000;
 const PRESENT: [u8; 4] = [0x20, 2, 1, 0];
 
 fn record(broker: &mut Broker, clients: &mut [&mut Connection], most: usize) -> Vec<u8> {

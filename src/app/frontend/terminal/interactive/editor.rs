@@ -6,7 +6,7 @@ use super::{
     clusters::{self, width},
     keys::Keystroke,
 };
-use crate::base::limits;
+use crate::app::frontend::limits;
 
 /// What a key means for the terminal.
 #[derive(Debug, PartialEq, Eq)]

@@ -9,7 +9,10 @@ use std::{
 
 use rustix::fs::OFlags;
 
-use crate::base::{files, limits, model::Invitation};
+use crate::{
+    app::frontend::limits,
+    base::{files, model::Invitation},
+};
 
 /// The path of the file. `former`: its path in 0.2, which `--history` may name as a directory. A file there is renamed; if
 /// that fails, as on a read-only disk, it is used where it is.

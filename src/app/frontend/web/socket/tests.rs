@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use self::fuzz::Scripted;
 use super::{Frames, Next};
-use crate::{app::frontend::stdio::Line, base::limits};
+use crate::app::frontend::{limits, stdio::Line};
 
 proptest! {
     /// A short run of `tests/fuzz`.

@@ -2,11 +2,8 @@
 
 use super::{Entry, History, Log, shares::Measure, size};
 use crate::{
-    base::{
-        limits,
-        model::{Room, Timestamp},
-    },
-    engine::rooms::history::window::Window,
+    base::model::{Room, Timestamp},
+    engine::rooms::history::{limits, window::Window},
 };
 
 /// What a member compares with another one.

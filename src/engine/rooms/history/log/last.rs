@@ -7,11 +7,8 @@ use std::collections::vec_deque::Iter;
 
 use super::{Entry, History, Log, shares::Measure};
 use crate::{
-    base::{
-        limits,
-        model::{Room, Timestamp},
-    },
-    engine::api::walk::Bookmark,
+    base::model::{Room, Timestamp},
+    engine::{api::walk::Bookmark, rooms::history::limits},
 };
 
 impl History {

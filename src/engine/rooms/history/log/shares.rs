@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use super::{Class, Log, size};
-use crate::base::{
-    limits,
-    model::{Timestamp, cursor::Author},
+use crate::{
+    base::model::{Timestamp, cursor::Author},
+    engine::rooms::history::limits,
 };
 
 /// What counts against a budget.

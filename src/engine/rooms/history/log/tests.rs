@@ -241,7 +241,7 @@ fn a_retained_value_outlasts_the_data_that_follows_it() {
 #[test]
 fn a_value_from_the_future_keeps_no_later_one_out() {
     let (mut history, ada) = (History::new(KEEP), PeerId::random());
-    let ahead = Key { time: at(0).ahead(limits::CLOCK_RESERVE * 2), subject: 1, ..key(&ada, 0) };
+    let ahead = Key { time: at(0).ahead(CLOCK_RESERVE * 2), subject: 1, ..key(&ada, 0) };
     history.insert(&room(), ahead, b"x", at(0));
     assert!(history.retained(&room()).next().is_none());
     history.insert(&room(), Key { subject: 1, ..key(&ada, 1) }, b"y", at(1));

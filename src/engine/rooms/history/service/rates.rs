@@ -7,16 +7,18 @@ use libp2p::PeerId;
 use crate::{
     base::{
         flat::FlatMap,
-        limits,
         model::Timestamp,
         rate_limit::{self, Bucket, Rate},
     },
-    engine::rooms::history::window::Window,
-    net::{protocols::Caller, scope::Prefix},
+    engine::rooms::{
+        history::{limits, window::Window},
+        limits::HISTORY_PACE,
+    },
+    net::{protocols::Caller, relay::limits::CONNECTIONS, scope::Prefix},
 };
 
 /// Of the exchanges that one peer begins.
-const PEER: Rate = Rate { burst: limits::HISTORY_BURST, interval: limits::HISTORY_PACE };
+const PEER: Rate = Rate { burst: limits::HISTORY_BURST, interval: HISTORY_PACE };
 
 /// Of those that the peers of one network begin, and all peers.
 const OWNER: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_PER_OWNER };
@@ -54,7 +56,7 @@ struct Served {
 impl SyncRates {
     /// Whether a peer may begin an exchange.
     pub(super) fn admit(&mut self, caller: Caller, now: Instant) -> bool {
-        if !PEER.admit_key(&mut self.peers, limits::CONNECTIONS as usize, caller.peer, now) {
+        if !PEER.admit_key(&mut self.peers, CONNECTIONS as usize, caller.peer, now) {
             return false;
         }
         let served = self.sweeps.iter_mut().find(|served| served.peer == caller.peer);
@@ -91,7 +93,7 @@ impl Pool {
             return false;
         };
         self.all = Some(all);
-        rate_limit::store(&mut self.owners, limits::CONNECTIONS as usize, owner, used);
+        rate_limit::store(&mut self.owners, CONNECTIONS as usize, owner, used);
         true
     }
 }

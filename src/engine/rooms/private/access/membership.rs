@@ -4,12 +4,9 @@ use libp2p::PeerId;
 
 use super::{Access, Keys, MemberKeys, seconds};
 use crate::{
-    base::{
-        limits,
-        model::{Role, Timestamp},
-    },
+    base::model::{Role, Timestamp},
     engine::rooms::private::{
-        Admission,
+        Admission, limits,
         notice::{Invited, Member},
     },
 };

@@ -5,15 +5,15 @@ use libp2p::PeerId;
 
 use super::{Access, Denied, next};
 use crate::{
-    base::{
-        limits,
-        model::{
-            Role, Secret, Timestamp,
-            invitation::secret::{RoomId, Seed},
-            relation::{Relation, With},
-        },
+    base::model::{
+        Role, Secret, Timestamp,
+        invitation::secret::{RoomId, Seed},
+        relation::{Relation, With},
     },
-    engine::rooms::private::keys::{self, Identity, Party},
+    engine::{
+        limits,
+        rooms::private::keys::{self, Identity, Party},
+    },
 };
 
 /// The seed of the invitation that a member adds to a room at a time. The member can derive it again, so it needs no file.

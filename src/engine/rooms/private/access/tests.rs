@@ -1,4 +1,5 @@
 use super::*;
+use crate::base::model::limits::INVITATION_AGE;
 
 const TIME: Timestamp = Timestamp::from_ms(1_790_000_000_000);
 
@@ -265,7 +266,7 @@ fn a_removal_by_an_owner_that_left_counts_although_another_one_was_away() {
 fn a_newcomer_knows_when_its_invitation_no_longer_admits_it() {
     let (owner, mut access) = found();
     let (guest, mut opened) = invite(&owner, &mut access, Role::Member);
-    let late = TIME.ahead(2 * limits::INVITATION_AGE);
+    let late = TIME.ahead(2 * INVITATION_AGE);
     assert!(
         opened.awaits_listing()
             && !opened.has_invitation_expired(TIME)
@@ -304,7 +305,7 @@ fn many_ended_invitations_leave_no_trace_that_returns() {
     let (second, mut opened) = invite(&owner, &mut access, Role::Owner);
     let notice = change(&second, &mut opened, &Change::Tidy);
     access.update(&notice, &owner).expect("valid");
-    for _ in 0..limits::PRIVATE_INVITATIONS + 20 {
+    for _ in 0..PRIVATE_INVITATIONS + 20 {
         let secret = access.invitation(Role::Member, TIME).expect("an owner");
         change(&owner, &mut access, &Change::Invite(secret));
         change(&owner, &mut access, &Change::Revoke { keepers: false });

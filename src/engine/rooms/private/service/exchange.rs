@@ -9,13 +9,16 @@ use sha2::{Digest, Sha256};
 use super::PrivateRooms;
 use crate::{
     base::{
-        features, limits,
+        features,
         model::{Room, invitation::secret::RoomId},
         rate_limit::Rate,
         timeout::io_timeout,
     },
-    engine::rooms::private::{Access, keys::random, known::Known, notice::Revision},
-    net::protocols::{Caller, StreamEvent, frame},
+    engine::rooms::private::{Access, keys::random, known::Known, limits, notice::Revision},
+    net::{
+        protocols::{Caller, StreamEvent, frame},
+        relay::limits::CONNECTIONS,
+    },
 };
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/notice/1.0.0");
@@ -164,7 +167,7 @@ impl PrivateRooms {
 
     /// Counts a question of a peer, unless it asks too often.
     pub(super) fn may_ask(&mut self, peer: PeerId, now: Instant) -> bool {
-        PACE.admit_key(&mut self.paces, limits::CONNECTIONS as usize, peer, now)
+        PACE.admit_key(&mut self.paces, CONNECTIONS as usize, peer, now)
     }
 
     fn answer(&mut self, caller: Caller, ask: &Message, mut stream: Stream, now: Instant) {

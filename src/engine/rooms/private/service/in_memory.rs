@@ -45,10 +45,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        base::{
-            limits,
-            model::{Role, Room, Timestamp},
-        },
+        base::model::{Role, Room, Timestamp, limits},
         engine::rooms::Settings,
         net::protocols::{Streams, streams::Behaviour},
     };

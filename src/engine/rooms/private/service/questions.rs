@@ -1,6 +1,6 @@
 //! Which peer is asked next for the notice of which room. Pure.
 //!
-//! Each question takes a stream. A peer serves only [`limits::STREAMS_PER_PEER`] of them at once, and ends a connection on which
+//! Each question takes a stream. A peer serves only [`STREAMS_PER_PEER`] of them at once, and ends a connection on which
 //! streams are opened too fast. So each peer has a queue, which is worked off within both limits.
 //!
 //! A peer that is busy ends a stream just as one does that does not know the room. So a question without an answer is
@@ -10,11 +10,14 @@ use std::{collections::VecDeque, mem, time::Instant};
 
 use libp2p::PeerId;
 
-use crate::base::{
-    flat::FlatMap,
-    limits,
-    model::Room,
-    rate_limit::{Bucket, Rate},
+use crate::{
+    base::{
+        flat::FlatMap,
+        model::Room,
+        rate_limit::{Bucket, Rate},
+    },
+    engine::rooms::private::limits,
+    net::limits::STREAMS_PER_PEER,
 };
 
 /// Of the questions to one peer.
@@ -154,7 +157,7 @@ impl Queue {
 
     /// When the peer may be asked, `now` at the earliest. `None`: no question waits, or another one has to end first.
     fn due(&self, now: Instant) -> Option<Instant> {
-        let may_ask = !self.waiting.is_empty() && self.running.len() < limits::STREAMS_PER_PEER;
+        let may_ask = !self.waiting.is_empty() && self.running.len() < STREAMS_PER_PEER;
         may_ask.then(|| PACE.next_token(self.pace, now))
     }
 }
@@ -164,6 +167,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::base::model::limits;
 
     fn room(number: usize) -> Room {
         format!("r{number}").parse().expect("a room")
@@ -196,7 +200,7 @@ mod tests {
     #[test]
     fn a_peer_gets_no_more_questions_at_once_than_it_serves_and_holds_up_no_other() {
         let ((mut questions, silent), now) = (asking(limits::ROOMS), Instant::now());
-        assert_eq!(std::iter::from_fn(|| questions.next(now)).count(), limits::STREAMS_PER_PEER);
+        assert_eq!(std::iter::from_fn(|| questions.next(now)).count(), STREAMS_PER_PEER);
         assert_eq!(questions.next_timeout(now), None);
         let other = PeerId::random();
         questions.on_peer(other);

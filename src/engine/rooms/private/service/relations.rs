@@ -4,14 +4,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::PrivateRooms;
 use crate::{
-    base::{
-        limits,
-        model::{
-            Room,
-            relation::{Relation, With},
-        },
+    base::model::{
+        Room,
+        relation::{Relation, With},
     },
-    engine::rooms::private::{access::relations::of_invitation, known::Entrance},
+    engine::{
+        limits,
+        rooms::private::{access::relations::of_invitation, known::Entrance},
+    },
 };
 
 impl PrivateRooms {

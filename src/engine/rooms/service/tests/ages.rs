@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use super::network::{Network, room};
-use crate::{
-    base::limits,
-    engine::api::{Event, EventReader, Item, Start},
-};
+use crate::engine::api::{Event, EventReader, Item, Start, limits};
 
 const BROKER: u32 = 4;
 

@@ -5,12 +5,10 @@ use libp2p::PeerId;
 
 use super::node::Node;
 use crate::{
-    base::{
-        limits,
-        model::{Content, Data, Message},
-    },
+    base::model::{Content, Data, Message},
     engine::{
         api::{Answer, Event, Refusal, Start, event_bus::EventReader, queue::Item},
+        limits,
         rooms::series::{Position, Value},
     },
 };

@@ -7,8 +7,11 @@ use super::{
     network::{Link, Machine, Network, room},
 };
 use crate::{
-    base::limits,
-    engine::api::{Answer, Earlier, Paging, Refusal},
+    engine::{
+        api::{Answer, Earlier, Paging, Refusal},
+        limits,
+    },
+    net::gossip::limits::DEAD_LINK,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -126,7 +129,7 @@ fn members_catch_up_over_a_link_of_64_kilobits() {
         network.machines[0].speaker.padding = 2000;
         let is_slow = |link: &&mut Link| link.ends[1] == 1;
         network.links.iter_mut().filter(is_slow).for_each(|link| (link.cuts, link.rate) = (1, 8000));
-        network.run(limits::DEAD_LINK + SECOND);
+        network.run(DEAD_LINK + SECOND);
         say(&mut network, 300);
         network.run(30 * SECOND);
         network.links.iter_mut().for_each(|link| link.cuts = 0);

@@ -6,7 +6,7 @@ use super::{
     clients::Read,
     network::{FAST, Network, room},
 };
-use crate::base::limits;
+use crate::engine::{limits::GOODBYE, rooms::limits};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MISSED: usize = 60;
@@ -58,7 +58,7 @@ fn restart_alone(network: &mut Network) {
 fn a_stop_leaves_the_hole_open() {
     let mut network = catching_up(1);
     network.say_goodbye(1);
-    network.run(limits::GOODBYE);
+    network.run(GOODBYE);
     network.kill(1, false);
     network.start(1);
     assert_whole(network, MISSED + 2);

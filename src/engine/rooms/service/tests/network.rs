@@ -13,12 +13,13 @@ use super::{
     pipe::{Shared, Stream},
 };
 use crate::{
-    base::{
-        limits,
-        model::{Room, Timestamp},
+    base::model::{Room, Timestamp},
+    engine::rooms::{envelope, limits},
+    net::{
+        gossip::{limits::DEAD_LINK, message_id},
+        limits::YAMUX_WINDOW,
+        transport::limits::TCP_UNACKED,
     },
-    engine::rooms::envelope,
-    net::gossip::message_id,
 };
 
 /// 2090: a node's clock does not go back behind the real time at which it was made.
@@ -112,7 +113,7 @@ impl Network {
             cuts: 0,
             dial: None,
         };
-        let (links, window) = (links.iter().map(link).collect(), limits::YAMUX_WINDOW as usize);
+        let (links, window) = (links.iter().map(link).collect(), YAMUX_WINDOW as usize);
         let mut network =
             Network { began: now, now, machines, links, connections: Vec::new(), count: 0, window };
         for at in 0..budgets.len() {
@@ -304,9 +305,7 @@ impl Network {
         }
         if link.cuts == 0 && is_answered && connection.is_open[1 - end] {
             *deadline = None;
-        } else if self.now
-            >= *deadline.get_or_insert_with(|| self.now + between(limits::TCP_UNACKED, limits::DEAD_LINK))
-        {
+        } else if self.now >= *deadline.get_or_insert_with(|| self.now + between(TCP_UNACKED, DEAD_LINK)) {
             connection.is_open[end] = false;
             machine.node.on_closed(connection.id);
         }

@@ -14,13 +14,14 @@ use libp2p::{PeerId, identity::Keypair, swarm::ConnectionId};
 
 use super::pipe::{Shared, Stream};
 use crate::{
-    base::{limits, metrics::Metrics},
+    base::metrics::Metrics,
     engine::{
         api::{EventBus, Stats},
         rooms::{
             Settings,
             history::{
                 exchange::{self, Ended},
+                limits,
                 sync::Hello,
             },
             service::{Context, Rooms},

@@ -3,12 +3,9 @@
 use std::time::Duration;
 
 use super::network::{Network, room};
-use crate::{
-    base::limits,
-    engine::{
-        api::{Event, event_bus::EventReader, queue::Item},
-        rooms::envelope::marks,
-    },
+use crate::engine::{
+    api::{Event, event_bus::EventReader, queue::Item},
+    rooms::{envelope::marks, limits},
 };
 
 const SECOND: Duration = Duration::from_secs(1);

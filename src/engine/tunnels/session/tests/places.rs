@@ -1,11 +1,12 @@
 use std::time::Instant;
 
 use super::*;
+use crate::engine::limits::TUNNEL_PLACES;
 
 /// `places`: those of the other end, unless it is of 0.2. The initiator wants so many channels to one port.
 fn crowd(places: Option<usize>, channels: usize) -> (End, End) {
     let (mut a, mut b) = (End::new(true, 1), End::new(false, 2));
-    a.announce(limits::TUNNEL_PLACES);
+    a.announce(TUNNEL_PLACES);
     places.into_iter().for_each(|places| b.announce(places));
     connect(&mut a, &mut b);
     (0..channels).for_each(|_| a.open("127.0.0.1:80".into(), ()));
@@ -21,7 +22,7 @@ fn crowd(places: Option<usize>, channels: usize) -> (End, End) {
 
 #[test]
 fn a_busy_port_leaves_places_to_others() {
-    for (places, open) in [(None, 121), (Some(limits::TUNNEL_PLACES), 1205)] {
+    for (places, open) in [(None, 121), (Some(TUNNEL_PLACES), 1205)] {
         let (mut a, mut b) = crowd(places, 1300);
         assert_eq!(b.channels.len(), open);
         assert!(a.channels.iter().all(|(channel, _)| channel.reset.is_none()));
@@ -38,7 +39,7 @@ fn a_busy_port_leaves_places_to_others() {
 
 #[test]
 fn extra_channels_have_small_windows_unless_the_other_end_is_older() {
-    let (mut a, mut b) = crowd(Some(limits::TUNNEL_PLACES), 1000);
+    let (mut a, mut b) = crowd(Some(TUNNEL_PLACES), 1000);
     assert!(b.channels.iter().map(|(channel, _)| channel.memory()).sum::<usize>() < limits::TUNNEL_BYTES / 3);
     for (free, grows) in [(limits::TUNNEL_BYTES / 2, false), (limits::TUNNEL_BYTES, true)] {
         b.log.set_free(free);

@@ -8,7 +8,7 @@ use std::{
 use libp2p::{Multiaddr, PeerId};
 
 use super::{Segment, rate::RateLimit};
-use crate::{base::limits, net::discovery::mdns::Event};
+use crate::net::discovery::{limits, mdns::Event};
 
 /// All peers whose announcements have not expired. They are few, and announcements are rare: lists are fast enough, and
 /// each kind of map would add some kB to the program.

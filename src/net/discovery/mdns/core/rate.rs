@@ -5,9 +5,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::base::{
-    limits,
-    rate_limit::{Bucket, Rate},
+use crate::{
+    base::rate_limit::{Bucket, Rate},
+    net::discovery::limits,
 };
 
 /// A rate with its bucket.

@@ -2,8 +2,8 @@
 
 use super::Segment;
 use crate::{
-    base::{flat::FlatSet, limits},
-    net::transport::netlink::LinkUse,
+    base::flat::FlatSet,
+    net::{discovery::limits, transport::netlink::LinkUse},
 };
 
 /// All segments on which there can be other machines. The first ones have their turn.

@@ -1,6 +1,7 @@
 //! What a peer may try against a node and its neighbours.
 
 use super::*;
+use crate::base::model::limits;
 
 /// It would hold up everybody else, for as long as it likes.
 #[test]

@@ -1,9 +1,10 @@
 //! Slow and stalled peers, over streams that have a rate and the window of yamux.
 
 use super::*;
+use crate::net::{connections::limits::ROOM_LINKS, limits::YAMUX_WINDOW};
 
 const TICK: Duration = Duration::from_millis(50);
-const WINDOW: usize = limits::YAMUX_WINDOW as usize;
+const WINDOW: usize = YAMUX_WINDOW as usize;
 const FAST: usize = 10_000_000;
 
 /// Routers in one topic, and a stream for each direction of a connection.
@@ -143,7 +144,7 @@ impl Room {
 
 #[test]
 fn a_slow_peer_slows_the_publisher_down_and_loses_nothing() {
-    for (rate, size) in [(5_000, limits::TEXT_BYTES), (8_000, 200), (32_000, 2_000)] {
+    for (rate, size) in [(5_000, TEXT_BYTES), (8_000, 200), (32_000, 2_000)] {
         for forwarders in 0..3 {
             let link = |node| (node, node + 1, if node == forwarders { rate } else { FAST });
             let mut room = Room::new(forwarders + 2, &(0..=forwarders).map(link).collect::<Vec<_>>());
@@ -176,10 +177,10 @@ fn a_slow_peer_with_two_forwarders_holds_the_publisher_back_too() {
 
 #[test]
 fn an_author_with_a_narrow_uplink_pushes_to_its_mesh_only() {
-    let links: Vec<_> = (1..=limits::ROOM_LINKS).map(|node| (0, node, 16_000)).collect();
-    let mut room = Room::new(limits::ROOM_LINKS + 1, &links);
+    let links: Vec<_> = (1..=ROOM_LINKS).map(|node| (0, node, 16_000)).collect();
+    let mut room = Room::new(ROOM_LINKS + 1, &links);
     let targets = |room: &mut Room| room.nodes[0].router.targets(TopicId::FIRST, room.now).len();
-    assert_eq!(targets(&mut room), limits::ROOM_LINKS);
+    assert_eq!(targets(&mut room), ROOM_LINKS);
     room.flood(2_000, 30);
     assert!(targets(&mut room) <= limits::MESH[2]);
 }

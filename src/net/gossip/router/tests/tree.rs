@@ -1,6 +1,7 @@
 //! Trees and their repair, and peers that take a place in a mesh for nothing.
 
 use super::*;
+use crate::engine::rooms::limits::SPREADING;
 
 /// How long a parent can delay a message, with three trips over a link.
 const REPAIRED: Duration = Duration::from_millis(
@@ -196,7 +197,7 @@ fn neighbours_confirm_a_message_that_a_history_has_brought_if_gossip_brings_it_t
         network.nodes[1].router.on_recovered(&id_of(0), TopicId::FIRST, id);
         // As one that is known, it is not accepted again.
         network.nodes[1].withholds = true;
-        network.run(limits::SPREADING);
+        network.run(SPREADING);
         let router = &mut network.nodes[1].router;
         assert!((2..12).all(|peer| router.take_unconfirmed(&id_of(peer), TopicId::FIRST) == is_lacking));
     }

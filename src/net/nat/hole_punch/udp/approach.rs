@@ -27,12 +27,11 @@ use libp2p::{
 
 use super::{Nat, PunchToken, UdpPunch};
 use crate::{
-    base::{
-        limits,
-        metrics::{Metrics, PunchMethod, PunchOutcome},
-    },
+    base::metrics::{Metrics, PunchMethod, PunchOutcome},
     net::{
-        nat::{Action, Traversal, report::quic_addr, stun::survey},
+        nat::{
+            Action, Traversal, hole_punch::limits, limits::PUNCH_LEAST_PORT, report::quic_addr, stun::survey,
+        },
         scope,
     },
 };
@@ -181,7 +180,7 @@ impl Approach {
             Some(Nat::EndpointIndependent { addr, .. }) => Some(addr.into()),
             // Any port opens a filter that looks at addresses only.
             Some(other) if Nat::can_punch(self.own, self.other) != Some(false) => {
-                Some((other.ip(), limits::PUNCH_LEAST_PORT).into())
+                Some((other.ip(), PUNCH_LEAST_PORT).into())
             }
             _ => None,
         };

@@ -3,7 +3,7 @@
 use std::{net::Ipv4Addr, time::Instant};
 
 use super::Nat;
-use crate::{base::limits, net::nat::stun::block::Block};
+use crate::net::nat::{limits, stun::block::Block};
 
 /// The recent punches, the oldest first. They run one at a time, and each takes mappings, which bounds their number.
 #[derive(Default)]

@@ -17,7 +17,6 @@ use super::{
 use crate::{
     base::{
         flat::FlatMap,
-        limits,
         metrics::{Metrics, PunchMethod, PunchOutcome},
         random,
     },
@@ -25,7 +24,8 @@ use crate::{
         address::Endpoint,
         nat::{
             Action, View,
-            hole_punch::HolePunch,
+            hole_punch::{HolePunch, limits},
+            limits::{PUNCH_SEARCH, PUNCH_SEARCH_BACKOFF},
             report::quic_addr,
             stun::{self, verdict::Verdict},
         },
@@ -179,8 +179,8 @@ impl UdpPunch {
             Err(e) => {
                 log::debug!("no path to {peer} was found: {e}");
                 if kind == Some(PlanKind::Search) && mappings > 0 {
-                    self.backed_off.insert(peer, view.now + limits::PUNCH_SEARCH_BACKOFF);
-                    retry = (mappings == limits::PUNCH_SEARCH).then_some((peer, None));
+                    self.backed_off.insert(peer, view.now + PUNCH_SEARCH_BACKOFF);
+                    retry = (mappings == PUNCH_SEARCH).then_some((peer, None));
                 } else if let Error::Io(_) | Error::Busy = e {
                     // No packet was sent: the relayed connection closed, a peer declined, or both proposed at once
                     // and neither answered. One of them has to wait for the other.

@@ -2,9 +2,10 @@
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
-use crate::{
-    base::limits,
-    net::nat::stun::{
+use crate::net::nat::{
+    hole_punch::limits,
+    limits::{PUNCH_BLOCK_SOCKETS, PUNCH_LEAST_PORT},
+    stun::{
         block::Block,
         verdict::{Allocation, Verdict},
     },
@@ -143,7 +144,7 @@ fn with_block(own: Nat, other: Nat) -> Option<Plan> {
         }
         (Nat::Block { block, .. }, Nat::EndpointIndependent { addr, knows_blocks }) => {
             let sockets = match knows_blocks {
-                true => limits::PUNCH_BLOCK_SOCKETS * usize::from(block.size).div_ceil(limits::PUNCH_PROBES),
+                true => PUNCH_BLOCK_SOCKETS * usize::from(block.size).div_ceil(limits::PUNCH_PROBES),
                 false => limits::PUNCH_SOCKETS,
             };
             (PlanKind::Birthday, Part::Open { sockets, to: addr.into() })
@@ -159,7 +160,7 @@ fn with_block(own: Nat, other: Nat) -> Option<Plan> {
 /// Distinct random ports, except those that NATs do not assign.
 fn guesses(seed: u64) -> Vec<u16> {
     let mut random = fastrand::Rng::with_seed(seed);
-    let mut ports: Vec<u16> = (limits::PUNCH_LEAST_PORT..=u16::MAX).collect();
+    let mut ports: Vec<u16> = (PUNCH_LEAST_PORT..=u16::MAX).collect();
     let (guesses, _) = partial_shuffle(&mut random, &mut ports, limits::PUNCH_PROBES);
     guesses.to_vec()
 }
@@ -183,9 +184,7 @@ fn partial_shuffle<'a, T>(
 fn predictions(last: u16, step: i16) -> Vec<u16> {
     let step = i32::from(if step == 0 { 1 } else { step });
     let count = limits::PUNCH_PREDICTIONS as i32;
-    let at = |n: i32| {
-        u16::try_from(i32::from(last) + n * step).ok().filter(|port| *port >= limits::PUNCH_LEAST_PORT)
-    };
+    let at = |n: i32| u16::try_from(i32::from(last) + n * step).ok().filter(|port| *port >= PUNCH_LEAST_PORT);
     let (next, before) = ((1..=count).filter_map(at), (1..=count / 2).filter_map(|n| at(-n)));
     let next: Vec<u16> = next.collect();
     next.iter().copied().chain(next.iter().copied()).chain(before).chain(next.iter().copied()).collect()
@@ -211,7 +210,7 @@ fn sweep(last: u16, step: i16, is_probe: bool) -> Vec<u16> {
     };
     let at = |k: i32| u16::try_from(i32::from(last) + (k + offset(k)) * step).ok();
     let round = (1..=limits::PUNCH_SWEEP as i32).filter_map(at);
-    let round: Vec<u16> = round.filter(|port| *port >= limits::PUNCH_LEAST_PORT).collect();
+    let round: Vec<u16> = round.filter(|port| *port >= PUNCH_LEAST_PORT).collect();
     [&round[..], &round[..]].concat()
 }
 
@@ -230,7 +229,7 @@ mod tests {
     /// The probability that at least one of `probes` distinct ports is one of `sockets`, out of all ports that a NAT
     /// assigns.
     fn birthday(sockets: usize, probes: usize) -> f64 {
-        let all = f64::from(u16::MAX) - f64::from(limits::PUNCH_LEAST_PORT) + 1.0;
+        let all = f64::from(u16::MAX) - f64::from(PUNCH_LEAST_PORT) + 1.0;
         let miss = |n: usize| (all - sockets as f64 - n as f64) / (all - n as f64);
         1.0 - (0..probes).map(miss).product::<f64>()
     }
@@ -334,7 +333,7 @@ mod tests {
         fn a_plan_never_exceeds_its_budget(seed: u64, last: u16, step: i16) {
             for ports in [guesses(seed), predictions(last, step), sweep(last, step, true), sweep(last, step, false)] {
                 prop_assert!(ports.len() <= limits::PUNCH_PROBES);
-                prop_assert!(ports.iter().all(|port| *port >= limits::PUNCH_LEAST_PORT));
+                prop_assert!(ports.iter().all(|port| *port >= PUNCH_LEAST_PORT));
             }
             let ports = guesses(seed);
             prop_assert_eq!(ports.iter().collect::<BTreeSet<_>>().len(), limits::PUNCH_PROBES);

@@ -10,8 +10,12 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
 use super::{Error, PacketType, PunchToken, PunchedPath, packet, read_packet};
 use crate::{
-    base::{delay::Delay, limits},
-    net::nat::stun::survey,
+    base::delay::Delay,
+    net::nat::{
+        hole_punch::limits,
+        limits::{PUNCH_SEARCH, PUNCH_SEARCH_LINGER, PUNCH_SEARCH_SOCKETS},
+        stun::survey,
+    },
 };
 
 /// Sends to these ports from one new socket after the other. Each probe takes one of `spare`; without any, this node
@@ -25,8 +29,8 @@ pub(super) async fn search(
 ) -> Result<PunchedPath, Error> {
     let (mut sockets, mut sent) = (Vec::new(), 0);
     let probe = packet(PacketType::Probe, token);
-    let most = limits::PUNCH_SEARCH.min(*spare).min(ports.len() * limits::PUNCH_SEARCH_SOCKETS);
-    for _ in 0..limits::PUNCH_SEARCH / limits::PUNCH_BURST + limits::PUNCH_SEARCH_LINGER {
+    let most = PUNCH_SEARCH.min(*spare).min(ports.len() * PUNCH_SEARCH_SOCKETS);
+    for _ in 0..PUNCH_SEARCH / limits::PUNCH_BURST + PUNCH_SEARCH_LINGER {
         for _ in 0..limits::PUNCH_BURST.min(most - sent) {
             let (socket, port) = (sent / ports.len(), ports[sent % ports.len()]);
             if socket == sockets.len() {

@@ -3,9 +3,9 @@
 use std::{net::IpAddr, time::Instant};
 
 use super::{GatewayCore, Mapping};
-use crate::{
-    base::limits,
-    net::nat::portmap::{
+use crate::net::nat::{
+    limits,
+    portmap::{
         Method, Support, natpmp,
         pcp::{self, Mapped},
     },

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use super::GatewayCore;
-use crate::{
-    base::limits,
-    net::nat::portmap::{Doubt, natpmp, pcp},
+use crate::net::nat::{
+    limits,
+    portmap::{Doubt, natpmp, pcp},
 };
 
 impl GatewayCore {

@@ -15,7 +15,7 @@ use super::super::{
     core::{GatewayAction, GatewayCore},
     pcp, upnp,
 };
-use crate::{base::limits, net::transport::readiness::Polled};
+use crate::net::{nat::limits, transport::readiness::Polled};
 
 pub(super) struct GatewayLink {
     pub(super) core: GatewayCore,

@@ -9,9 +9,9 @@ use super::{
     ssdp::Presence,
     xml,
 };
-use crate::{
-    base::limits,
-    net::nat::portmap::{natpmp, pcp},
+use crate::net::nat::{
+    limits,
+    portmap::{natpmp, pcp},
 };
 
 const GATEWAY: ([u8; 4], u16) = ([192, 168, 1, 1], 1900);

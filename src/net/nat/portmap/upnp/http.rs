@@ -13,8 +13,8 @@ use futures::{AsyncReadExt, AsyncWriteExt};
 
 use super::{head, xml};
 use crate::{
-    base::{limits, timeout::timeout},
-    net::transport::tcp,
+    base::timeout::timeout,
+    net::{nat::limits, transport::tcp},
 };
 
 /// An `http` address at the gateway.

@@ -11,7 +11,7 @@ use async_io::Async;
 use socket2::SockRef;
 
 use super::{Network, Url, head};
-use crate::base::{limits, timeout::timeout};
+use crate::{base::timeout::timeout, net::nat::limits};
 
 pub(super) const PORT: u16 = 1900;
 pub(super) const GROUP_V4: Ipv4Addr = Ipv4Addr::new(239, 255, 255, 250);

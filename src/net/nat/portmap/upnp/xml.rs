@@ -3,7 +3,7 @@
 
 use quick_xml::{Reader, escape::unescape, events::Event};
 
-use crate::base::limits;
+use crate::net::nat::limits;
 
 /// A start tag or an end tag.
 struct Tag {

@@ -3,9 +3,9 @@
 use std::{net::SocketAddr, time::Instant};
 
 use super::Target;
-use crate::{
-    base::limits,
-    net::nat::stun::{ChangeRequest, Family, message::TransactionId, verdict::FilterTest},
+use crate::net::nat::{
+    limits,
+    stun::{ChangeRequest, Family, message::TransactionId, verdict::FilterTest},
 };
 
 /// The purpose of a request.

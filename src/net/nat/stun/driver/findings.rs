@@ -10,9 +10,9 @@ use async_channel::{Sender, TrySendError};
 use futures::{FutureExt, future::BoxFuture};
 
 use super::Event;
-use crate::{
-    base::limits,
-    net::nat::stun::{
+use crate::net::nat::{
+    limits,
+    stun::{
         Family,
         survey::{self, Survey},
         verdict::{Allocation, Evidence, FilterTest, Filtering, Observation, Verdict},

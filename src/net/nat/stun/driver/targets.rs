@@ -8,15 +8,15 @@ use std::{
 use futures::future::{BoxFuture, FutureExt, join_all};
 
 use super::Config;
-use crate::{
-    base::limits,
-    net::{
-        connect_udp,
-        nat::stun::{Family, ServerName, client::Target},
-        transport::{
-            dns,
-            egress::{self, Egress},
-        },
+use crate::net::{
+    connect_udp,
+    nat::{
+        limits,
+        stun::{Family, ServerName, client::Target},
+    },
+    transport::{
+        dns,
+        egress::{self, Egress},
     },
 };
 

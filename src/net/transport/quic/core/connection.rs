@@ -23,12 +23,12 @@ use crate::{
     base::{
         features,
         flat::{FlatMap, FlatSet},
-        limits,
         rate_limit::Bucket,
         task::wake,
     },
     net::{
-        transport::{STREAM_PACE, waiting::wait},
+        limits::BULK_WINDOW,
+        transport::{STREAM_PACE, limits, waiting::wait},
         unread::Share,
     },
 };
@@ -216,7 +216,7 @@ impl ConnectionState {
     /// An upper bound of the data that this node has not read. Unit: bytes.
     pub(in crate::net::transport::quic) fn unread(&self) -> usize {
         // With a large window, the errors of several streams would add up to the whole budget.
-        self.unread.sum().min(limits::BULK_WINDOW)
+        self.unread.sum().min(BULK_WINDOW)
     }
 
     /// Discards the unread data of the stream with most, and resets it. `false`: there is none.

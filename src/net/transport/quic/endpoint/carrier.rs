@@ -17,7 +17,10 @@ use std::{
 use libp2p::PeerId;
 
 use super::ConnectionRef;
-use crate::base::{limits, mutex::Mutex, task::wake};
+use crate::{
+    base::{mutex::Mutex, task::wake},
+    net::transport::limits,
+};
 
 const HEADER_BYTES: usize = 8;
 
@@ -61,7 +64,11 @@ pub(crate) struct Route<'a> {
 
 impl Carriers {
     /// The connection is used while the result lives.
-    pub(crate) fn add(self: &Arc<Self>, peer: PeerId, connection: ConnectionRef) -> Arc<ConnectionRef> {
+    pub(in crate::net::transport::quic) fn add(
+        self: &Arc<Self>,
+        peer: PeerId,
+        connection: ConnectionRef,
+    ) -> Arc<ConnectionRef> {
         let carriers = self.clone();
         connection.with(|state| state.set_receiver(Box::new(move |bytes| _ = carriers.deliver(peer, bytes))));
         let (connection, mut table) = (Arc::new(connection), self.table());

@@ -8,12 +8,16 @@ use std::{
 };
 
 use crate::{
-    base::{limits, mutex::Mutex},
-    net::transport::{
-        listeners::can_reach,
-        quic::{
-            core::Meta,
-            socket::{Datagram, Socket},
+    base::mutex::Mutex,
+    net::{
+        limits::MAINLINE_ANSWER_BYTES,
+        transport::{
+            limits,
+            listeners::can_reach,
+            quic::{
+                core::Meta,
+                socket::{Datagram, Socket},
+            },
         },
     },
 };
@@ -183,7 +187,7 @@ impl Sockets {
         }
         let table = self.table();
         let Some(sender) = table.krpc.as_ref().filter(|sender| !sender.is_closed()) else { return false };
-        if fits(bytes, limits::MAINLINE_ANSWER_BYTES) {
+        if fits(bytes, MAINLINE_ANSWER_BYTES) {
             // If the queue is full, the answer is lost as on its way.
             let _ = sender.try_send(Datagram::new(meta, to, bytes));
         }

@@ -5,7 +5,7 @@ use std::{sync::Arc, task::Poll};
 use quinn_proto::StreamId;
 
 use super::{super::core::Id, pair::*};
-use crate::{base::limits, net::unread::Share};
+use crate::net::{limits::BULK_WINDOW, transport::limits, unread::Share};
 
 /// A client that writes bulk streams as fast as it may, and a server that reads them.
 struct Flood {
@@ -55,7 +55,7 @@ impl Flood {
 #[test]
 fn the_window_grows_only_for_a_peer_with_a_right() {
     let usual = limits::QUIC_WINDOW_ACCEPTED as usize;
-    for (has_right, expected) in [(false, usual / 2..=usual), (true, 2 * usual..=limits::BULK_WINDOW)] {
+    for (has_right, expected) in [(false, usual / 2..=usual), (true, 2 * usual..=BULK_WINDOW)] {
         let mut flood = Flood::new(1, has_right);
         flood.run(12, true);
         flood.run(10, false);

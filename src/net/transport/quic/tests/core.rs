@@ -10,7 +10,7 @@ use std::{
 use quinn_proto::ConnectionError;
 
 use super::pair::*;
-use crate::base::limits;
+use crate::net::{gossip::limits::DEAD_LINK, transport::limits};
 
 /// 300 kB: longer than a window, so that flow control is tested too.
 fn text() -> Vec<u8> {
@@ -86,7 +86,7 @@ fn a_dead_link_is_detected_in_time() {
     pair.filter = |_| false;
     let cut = pair.now;
     pair.until("the end", |pair| pair.client.lost(client).is_some() && pair.server.lost(server).is_some());
-    assert!(pair.now - cut <= limits::DEAD_LINK, "{:?}", pair.now - cut);
+    assert!(pair.now - cut <= DEAD_LINK, "{:?}", pair.now - cut);
     assert_eq!(pair.client.lost(client), Some(ConnectionError::TimedOut));
     pair.client.core.release(client);
     pair.server.core.release(server);

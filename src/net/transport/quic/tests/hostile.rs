@@ -8,7 +8,7 @@ use super::{
     super::core::{ConnectionState, Core, Id, Meta},
     pair::*,
 };
-use crate::base::limits;
+use crate::net::transport::limits;
 
 /// Handshakes that stay half-open: their clients never receive the answers.
 fn half_open(pair: &mut Pair, count: usize) -> Vec<Id> {

@@ -17,7 +17,10 @@ use libp2p::{
 use super::super::{Connection, DatagramKind, Driver, Error, Event, Stream, Transport};
 use crate::{
     base::timeout::timeout,
-    net::{address, transport::interfaces::AddressChange},
+    net::{
+        address,
+        transport::{interfaces::AddressChange, limits::PUNCH_BYTES},
+    },
     tests::addr as multiaddr,
 };
 
@@ -262,7 +265,7 @@ fn punching_sends_noise_from_the_listening_port() {
         assert!(futures::poll!(&mut punch).is_pending());
         let mut buf = [0; 100];
         let (len, from) = peer.recv_from(&mut buf).expect("noise");
-        assert_eq!((len, from), (crate::base::limits::PUNCH_BYTES, socket_addr(&addr)));
+        assert_eq!((len, from), (PUNCH_BYTES, socket_addr(&addr)));
         drop(punch);
         // The same address can be punched again.
         let target = address::quic_multiaddr(peer.local_addr().expect("an address"));

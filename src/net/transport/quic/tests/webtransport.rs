@@ -16,7 +16,7 @@ use rustls::{
 };
 
 use super::super::{Stream, Transport};
-use crate::{base::limits, net::address::Endpoint};
+use crate::net::{address::Endpoint, transport::limits};
 
 #[derive(Debug)]
 struct AnyServer;

@@ -10,7 +10,7 @@ use super::{
     der::{self, Malformed, Reader},
     provider::SIGNATURES,
 };
-use crate::base::{features, limits};
+use crate::{base::features, net::transport::limits};
 
 /// A parsed certificate. Nothing in it is trusted before [`verify`](Self::verify).
 #[derive(Debug)]

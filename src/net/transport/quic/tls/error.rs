@@ -45,7 +45,7 @@ impl From<rustls::Error> for Error {
 pub enum CertificateError {
     /// Not exactly one certificate.
     Count(usize),
-    /// Longer than [`QUIC_CERTIFICATE_BYTES`](crate::base::limits::QUIC_CERTIFICATE_BYTES).
+    /// Longer than [`QUIC_CERTIFICATE_BYTES`](crate::net::transport::limits::QUIC_CERTIFICATE_BYTES).
     TooLong(usize),
     /// Not the DER of an X.509 certificate of version 3; names the malformed part.
     Malformed(&'static str),

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::base::limits;
+use crate::net::transport::limits;
 
 #[derive(Debug, Default)]
 pub(super) struct Pieces {
@@ -68,6 +68,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::net::limits::YAMUX_WINDOW;
 
     proptest! {
         #[test]
@@ -99,7 +100,7 @@ mod tests {
     #[test]
     fn single_bytes_take_as_little_memory() {
         let mut pieces = Pieces::default();
-        for count in 1..=limits::YAMUX_WINDOW as usize {
+        for count in 1..=YAMUX_WINDOW as usize {
             pieces.push(&[7]);
             assert!(pieces.memory() <= 2 * count, "{count}");
         }

@@ -6,7 +6,7 @@ use super::{
     super::frame::{ACK, FIN, HEADER_BYTES, Header, Kind, RST, SYN},
     pieces::Pieces,
 };
-use crate::{base::limits, net::unread::bulk::Demand};
+use crate::net::{limits::YAMUX_WINDOW, transport::limits, unread::bulk::Demand};
 
 /// Bytes of the largest data frame.
 const FRAME_BYTES: usize = HEADER_BYTES + limits::YAMUX_FRAME_BYTES;
@@ -55,12 +55,12 @@ impl StreamState {
     pub(super) fn outbound() -> Self {
         StreamState {
             unread: Pieces::default(),
-            promised: limits::YAMUX_WINDOW,
+            promised: YAMUX_WINDOW,
             demand: None,
             grown: 0,
             receiving: Receiving::Open,
             unsent: VecDeque::new(),
-            credit: limits::YAMUX_WINDOW,
+            credit: YAMUX_WINDOW,
             sending: Sending::Open,
             greeting: SYN,
             is_dropped: false,
@@ -82,7 +82,7 @@ impl StreamState {
 
     /// What the peer can make it hold beyond the usual window. Unit: bytes.
     pub(super) fn beyond_usual(&self) -> usize {
-        (self.promised as usize + self.unread.len()).saturating_sub(limits::YAMUX_WINDOW as usize)
+        (self.promised as usize + self.unread.len()).saturating_sub(YAMUX_WINDOW as usize)
     }
 
     /// A data frame begins. `Err`: the peer may only send so many bytes.
@@ -171,7 +171,7 @@ impl StreamState {
         if self.receiving != Receiving::Open || self.is_dropped {
             return 0;
         }
-        let window = if is_crowded { limits::YAMUX_WINDOW_CROWDED } else { limits::YAMUX_WINDOW };
+        let window = if is_crowded { limits::YAMUX_WINDOW_CROWDED } else { YAMUX_WINDOW };
         let held = self.promised.saturating_add(self.unread.len() as u32);
         let due = window.max(self.grown).saturating_sub(held);
         if due < window / 2 { 0 } else { due }

@@ -9,6 +9,7 @@ use super::super::{
     frame::{ACK, FIN, RST, SYN},
     *,
 };
+use crate::net::limits::{YAMUX_STREAMS, YAMUX_WINDOW};
 
 /// The server of a connection, and a clock.
 struct Server {
@@ -60,13 +61,13 @@ fn frame(kind: Kind, flags: u16, stream: u32, length: u32) -> Header {
 #[test]
 fn a_byte_in_a_frame_of_its_own_takes_two_at_most() {
     let mut server = Server::new();
-    for stream in (1..).step_by(2).take(limits::YAMUX_STREAMS) {
+    for stream in (1..).step_by(2).take(YAMUX_STREAMS) {
         server.receive(Kind::WindowUpdate, SYN, stream, b"").expect("a new stream");
         for _ in 0..10_000 {
             server.receive(Kind::Data, 0, stream, b"x").expect("data");
         }
     }
-    let (sent, held) = (limits::YAMUX_STREAMS * 10_000, server.core.unread());
+    let (sent, held) = (YAMUX_STREAMS * 10_000, server.core.unread());
     assert!((sent..=2 * sent).contains(&held), "{held} bytes of memory for {sent}");
     assert!(server.core.end_largest_stream());
     assert!(server.core.unread() < held);
@@ -93,7 +94,7 @@ fn streams_opened_and_reset_without_end_end_the_connection() {
 #[test]
 fn one_stream_too_many_is_reset_and_the_others_continue() {
     let mut server = Server::new();
-    let last = 2 * limits::YAMUX_STREAMS as u32 + 1;
+    let last = 2 * YAMUX_STREAMS as u32 + 1;
     for stream in (1..=last).step_by(2) {
         server.receive(Kind::Data, SYN, stream, b"hello").expect("a stream");
     }
@@ -119,7 +120,7 @@ proptest! {
 fn violations_are_errors() {
     let mut server = Server::new();
     server.receive(Kind::Data, SYN, 1, b"hello").expect("a stream");
-    let too_much = vec![0; limits::YAMUX_WINDOW as usize - 4];
+    let too_much = vec![0; YAMUX_WINDOW as usize - 4];
     let error = server.receive(Kind::Data, 0, 1, &too_much).expect_err("more than the window");
     assert!(matches!(error, Error::Window { stream: 1, promised: 262_139, length: 262_140 }), "{error}");
     assert!(matches!(server.receive(Kind::Data, SYN, 1, b""), Err(Error::Stream(1))));
@@ -170,8 +171,8 @@ fn streams_take_turns() {
 fn the_window_is_smaller_while_the_budget_is_scarce() {
     let mut server = Server::new();
     server.receive(Kind::WindowUpdate, SYN, 1, b"").expect("a stream");
-    let mut buf = vec![0; limits::YAMUX_WINDOW as usize];
-    let half = limits::YAMUX_WINDOW / 2;
+    let mut buf = vec![0; YAMUX_WINDOW as usize];
+    let half = YAMUX_WINDOW / 2;
     let mut take = |server: &mut Server, bytes: u32| {
         server.receive(Kind::Data, 0, 1, &vec![0; bytes as usize]).expect("within the window");
         assert!(matches!(server.read(1, &mut buf), Poll::Ready(Ok(count)) if count == bytes as usize));
@@ -183,7 +184,7 @@ fn the_window_is_smaller_while_the_budget_is_scarce() {
     assert_eq!(take(&mut server, half), [], "nothing is taken back");
     assert_eq!(take(&mut server, half), [limits::YAMUX_WINDOW_CROWDED]);
     server.core.is_crowded = false;
-    assert_eq!(take(&mut server, 1), [limits::YAMUX_WINDOW - limits::YAMUX_WINDOW_CROWDED + 1]);
+    assert_eq!(take(&mut server, 1), [YAMUX_WINDOW - limits::YAMUX_WINDOW_CROWDED + 1]);
 }
 
 #[test]
@@ -224,7 +225,7 @@ fn a_bulk_stream_is_sent_last() {
 #[cfg(feature = "transfers")]
 #[test]
 fn only_a_bulk_stream_gets_a_larger_window_and_only_within_the_budget() {
-    let usual = limits::YAMUX_WINDOW as usize;
+    let usual = YAMUX_WINDOW as usize;
     for (is_bulk, room, expected) in
         [(false, 9 * usual, usual), (true, 0, usual), (true, 4 * usual, 4 * usual)]
     {

@@ -20,6 +20,7 @@ use multistream_select::{Version, dialer_select_proto};
 use smol::{Async, Task};
 
 use super::super::*;
+use crate::net::limits;
 
 type Socket = Async<UnixStream>;
 

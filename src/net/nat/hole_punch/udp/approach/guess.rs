@@ -10,8 +10,11 @@ use smol::future;
 
 use super::Approach;
 use crate::{
-    base::{limits, timeout::timeout},
-    net::nat::hole_punch::udp::{Error, Part, Plan, Punched, UdpPunch, open, plan::plan, probe},
+    base::timeout::timeout,
+    net::nat::hole_punch::{
+        limits,
+        udp::{Error, Part, Plan, Punched, UdpPunch, open, plan::plan, probe},
+    },
 };
 
 impl UdpPunch {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::ConnectionState;
-use crate::base::limits;
+use crate::net::transport::limits;
 
 type Receiver = Box<dyn Fn(&[u8]) + Send>;
 

@@ -4,9 +4,9 @@ use libp2p::identity::Keypair;
 use rustls::pki_types::{CertificateDer, alg_id};
 
 use super::{Draft, at, der, ed25519, extension, hosts, p256, signed_key_extension, today, verify};
-use crate::{
-    base::limits,
-    net::transport::quic::tls::{CertificateError, own, peer_id},
+use crate::net::transport::{
+    limits,
+    quic::tls::{CertificateError, own, peer_id},
 };
 
 /// 2.5.29.19, basic constraints.

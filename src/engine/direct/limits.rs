@@ -1,10 +1,8 @@
-//! Limits of messages to one peer, which the code calls letters.
+//! Limits of direct messages.
 
 use std::time::Duration;
 
-use super::ENVELOPE_BYTES;
-
-// ---- mail ---------------------------------------------------------------------------------------
+use crate::engine::{limits::MAILBOX_OWNERS, rooms::limits::ENVELOPE_BYTES};
 
 /// Bytes of the unread letters, of the outbox, and of the letters that a mailbox holds for one peer, each.
 pub const MAIL_BOX_BYTES: usize = 256 * 1024;
@@ -24,14 +22,8 @@ pub const MAIL_ARCHIVE_BYTES: usize = 128 * 1024;
 /// Received letters whose ID outlives their text, so that a second copy is not shown. Each takes 250 bytes.
 pub const MAIL_IDS: usize = 1024;
 
-/// Peers whose nickname and mailbox are remembered for when they are away, at up to 700 bytes each.
-pub const MAIL_CONTACTS: usize = 256;
-
 /// Bytes of the card in an announcement: a key, a signature and an address.
 pub const MAIL_CARD_BYTES: usize = 512;
-
-/// Peers given with `--mailbox-for`: a household. Their letters may take 2 MiB.
-pub const MAILBOX_OWNERS: usize = 8;
 
 /// Bytes of a request: a sealed envelope, a peer ID and a token.
 pub const MAIL_REQUEST_BYTES: usize = ENVELOPE_BYTES + 256;
@@ -79,4 +71,5 @@ pub const MAIL_JOURNAL_BYTES: u64 = 4 * 1024 * 1024;
 pub const MAIL_CARD_WRITE: Duration = Duration::from_secs(60 * 60);
 
 const _: () = assert!(MAIL_SHARE_BYTES >= MAIL_REQUEST_BYTES);
+
 const _: () = assert!(MAIL_JOURNAL_BYTES as usize >= (MAILBOX_OWNERS + 6) * MAIL_BOX_BYTES);

@@ -2,7 +2,124 @@
 
 use std::time::Duration;
 
-use super::*;
+use crate::net::limits::{BULK_WINDOW, PENDING_INBOUND, UNREAD_BYTES_BESIDE, YAMUX_STREAMS, YAMUX_WINDOW};
+
+// ---- connections --------------------------------------------------------------------------------
+
+/// Inbound handshakes that may begin at once, wherever they come from: a room that starts together, or the clients of a
+/// relay that has restarted. Each costs about a millisecond of a PC, and 20 of a router.
+pub const HANDSHAKE_BURST: u32 = 128;
+
+/// One more may begin after this: 16 a second, a third of a router's time.
+pub const HANDSHAKE_PACE: Duration = Duration::from_micros(62_500);
+
+/// Above that pace, so many may begin at once from one IPv4 /24 or IPv6 /48: the nodes of a home, each with a few tries ...
+pub const HANDSHAKE_BURST_PER_OWNER: u32 = 8;
+
+/// ... and one more after this.
+pub const HANDSHAKE_PACE_PER_OWNER: Duration = Duration::from_secs(2);
+
+/// Networks whose pace is remembered, of 40 bytes each. An attacker with more networks has no limit per network.
+pub const HANDSHAKE_OWNERS: usize = 512;
+
+/// How long a dial with its handshakes (TCP, Noise, yamux) may take, and the handshakes of an inbound connection. Each
+/// is one or two round trips, so this is for the slowest links.
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
+
+// ---- browsers -----------------------------------------------------------------------------------
+
+/// Bytes of the request or response that opens a WebSocket. A browser sends 500, and the cookies of the host.
+pub const WEBSOCKET_HEAD_BYTES: usize = 8 * 1024;
+
+/// Its header fields. A browser sends 12, and a proxy adds some.
+pub const WEBSOCKET_FIELDS: usize = 48;
+
+/// Bytes of a received frame. No frame is held in memory, but a peer has no more than its windows to send at once.
+pub const WEBSOCKET_FRAME_BYTES: u32 = YAMUX_STREAMS as u32 * YAMUX_WINDOW;
+
+/// Bytes of a sent frame: one of yamux fits, with its encryption.
+pub const WEBSOCKET_WRITE_BYTES: usize = YAMUX_FRAME_BYTES + 1024;
+
+/// Bytes read ahead, so that a small frame takes one system call. Longer reads bypass the buffer.
+pub const WEBSOCKET_READ_BYTES: usize = 512;
+
+/// Reads before other connections have their turn: a peer can send frames without data for ever.
+pub const WEBSOCKET_READS: usize = 256;
+
+/// [`TCP_KEEP_IDLE`] for a browser. The usual one would cost 900 bytes a minute, and keep the radio of a phone awake.
+pub const BROWSER_KEEP_IDLE: Duration = Duration::from_secs(60);
+
+/// [`TCP_UNACKED`] for a browser: a phone that saves power answers late.
+pub const BROWSER_UNACKED: Duration = Duration::from_secs(75);
+
+/// Bytes of the request that opens a session of WebTransport. A browser sends 150, and no cookies.
+pub const WEBTRANSPORT_REQUEST_BYTES: usize = 4096;
+
+/// Unidirectional streams of a client: the least that HTTP/3 allows (RFC 9114, section 6.2).
+pub const WEBTRANSPORT_UNI_STREAMS: u32 = 3;
+
+/// Streams of a session that this node has dropped, and whose end it still waits for. They count among the browser's streams.
+pub(crate) const WEBTRANSPORT_LINGERING: usize = 8;
+
+/// Bytes of a datagram frame. WebTransport requires that they are accepted; they are discarded at once.
+pub const WEBTRANSPORT_DATAGRAM_BYTES: usize = 1500;
+
+/// [`QUIC_IDLE`] as a listener offers it. The shorter time of both ends counts, so nothing changes between warrens.
+/// Chromium gives up a second early, which would be before [`QUIC_KEEP_ALIVE_ACCEPTED`].
+/// A dead link to a browser, or to another program that offers as much, can take longer than [`DEAD_LINK`] to be noticed.
+pub const WEBTRANSPORT_IDLE: Duration = Duration::from_secs(30);
+
+/// Days for which one certificate is used. With a day more at each end, these are the 14 that browsers accept.
+pub const CERTIFICATE_DAYS: u64 = 12;
+
+const _: () = assert!(WEBSOCKET_WRITE_BYTES <= u16::MAX as usize);
+
+// ---- address book, pruning and admission --------------------------------------------------------
+
+/// How long the kernel may take for a list of our addresses. Unit: time. It takes microseconds; this is for a kernel
+/// that drops the request.
+pub const NETLINK_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Parts of a list of addresses or routes that are read; the rest is left out. Unit: datagrams of up to
+/// [`NETLINK_BYTES`], about 100 addresses or routes each.
+///
+/// So 100,000 routes, which take 0.1 s. The default route of IPv4 comes first.
+pub const NETLINK_ANSWERS: u32 = 1024;
+
+/// How often such a list is requested while it changes. The last one counts as it is.
+pub const NETLINK_DUMPS: u32 = 3;
+
+/// Interval of lookups on a machine that does not report changes of its addresses and routes. Unit: time.
+pub const NETLINK_POLL: Duration = Duration::from_secs(10);
+
+// ---- UDP hole punching --------------------------------------------------------------------------
+
+/// Punched sockets that wait for their dial. Unit: sockets.
+pub const PUNCH_QUEUED_SOCKETS: usize = 4;
+
+// ---- UPnP ---------------------------------------------------------------------------------------
+
+/// With more IPv4 routes, the kernel alone chooses the uplink. Unit: routes of 18 bytes, which are searched for each
+/// packet of a machine with two uplinks. A home has some twenty, and mwan3 copies them for each uplink.
+pub const UPLINK_ROUTES: usize = 256;
+
+/// An uplink is probed when packets have gone out for this long and none has come in. Unit: time. Several round trips.
+pub const UPLINK_SILENCE: Duration = Duration::from_secs(1);
+
+/// A packet that follows the one before later than this is not its repetition. Unit: time. QUIC's first two come sooner
+/// on any path, and its keep-alive later.
+pub const UPLINK_REPEAT: Duration = Duration::from_secs(3);
+
+// ---- ports --------------------------------------------------------------------------------------
+
+/// QUIC datagrams at which a connection is full until it has sent them all. Unit: bytes. Streams have their turn only then.
+pub(crate) const CARRIER_BATCH_BYTES: usize = 16 * 1024;
+
+/// QUIC datagrams that wait for a connection, or for a tunnel. Unit: bytes. The oldest are dropped.
+pub(crate) const CARRIER_QUEUE_BYTES: usize = 256 * 1024;
+
+/// What quinn-proto may hold of the datagrams of one packet, which are taken at once. Unit: bytes.
+pub(crate) const CARRIER_PACKET_BYTES: usize = 8 * 1024;
 
 // ---- TCP ----------------------------------------------------------------------------------------
 
@@ -69,34 +186,14 @@ pub const NETLINK_BYTES: usize = 8192;
 pub const INTERFACE_RETRY: Duration = Duration::from_secs(3);
 
 const _: () = assert!(TCP_KEEP_IDLE.as_secs() + 2 * TCP_KEEP_INTERVAL.as_secs() < TCP_UNACKED.as_secs());
-const _: () = assert!(2 * TCP_UNACKED.as_secs() + TCP_KEEP_INTERVAL.as_secs() <= DEAD_LINK.as_secs());
+
 const _: () = assert!(TCP_ACCEPT_PAUSE.as_millis() < TCP_ACCEPT_PAUSE_MAX.as_millis());
+
 const _: () = assert!(TCP_ACCEPT_PAUSE_MAX.as_millis() < TCP_DIAL_TIMEOUT.as_millis());
+
 const _: () = assert!(TCP_DIAL_TIMEOUT.as_millis() < HANDSHAKE_TIMEOUT.as_millis());
 
 // ---- streams ------------------------------------------------------------------------------------
-
-/// Bytes that peers sent and this node has not read, on all connections together. Unit: bytes of memory.
-///
-/// An honest node reads at once, and hardly needs it. With what Noise holds of unfinished messages, 64 KiB for each of
-/// [`CONNECTIONS`], a node grows by 12 MB at most. When half is used, windows shrink to
-/// [`YAMUX_WINDOW_CROWDED`].
-pub const UNREAD_BYTES: usize = 6 * 1024 * 1024;
-
-/// How much more it is for each circuit that a relay serves. Unit: bytes.
-///
-/// A circuit fills the windows of both its streams when each end sends more than the other reads.
-pub const UNREAD_BYTES_OF_CIRCUIT: usize = 2 * YAMUX_WINDOW as usize;
-
-/// The same for the connections with which AutoNAT tests the addresses of others. Each carries one message.
-pub const UNREAD_BYTES_BESIDE: usize = 1024 * 1024;
-
-/// The greatest window of a connection's bulk streams. Unit: bytes. 200 Mbit/s at 100 ms.
-pub(crate) const BULK_WINDOW: usize = UNREAD_BYTES / 2;
-
-/// Added to the time in which the demand for such a window is measured. Unit: time. On a LAN, a task waits longer for its
-/// turn than a packet for its acknowledgement.
-pub(crate) const BULK_PERIOD: Duration = Duration::from_millis(5);
 
 /// The least that a bulk stream of QUIC takes when its writer is woken. Unit: bytes. 13 ms at 10 Mbit/s.
 pub(crate) const BULK_WRITE_BYTES: u64 = 16 * 1024;
@@ -116,11 +213,6 @@ pub const STREAM_INTERVAL: Duration = Duration::from_millis(20);
 /// Reads of 8 KiB that Noise makes in a row before other tasks have their turn. Twice as many as yamux makes, so that
 /// honest traffic seldom waits for this bound.
 pub(crate) const NOISE_READS: usize = 2 * YAMUX_READS;
-
-/// Bytes of one stream that may be in flight or wait to be read. Unit: bytes.
-///
-/// The protocol's for a new stream, which no peer can be told to change; 5 MB/s at 50 ms.
-pub const YAMUX_WINDOW: u32 = 256 * 1024;
 
 /// The window of all streams while half of [`UNREAD_BYTES`] is used. Unit: bytes.
 pub const YAMUX_WINDOW_CROWDED: u32 = 64 * 1024;
@@ -148,6 +240,7 @@ pub const YAMUX_READS: usize = 8;
 pub const YAMUX_FRAMES_AT_ONCE: usize = 100;
 
 const _: () = assert!(STREAM_BURST as usize >= 4 * YAMUX_STREAMS);
+
 const _: () = assert!(YAMUX_WINDOW_CROWDED < YAMUX_WINDOW);
 
 // ---- DNS ----------------------------------------------------------------------------------------
@@ -220,9 +313,6 @@ pub const DNS_LOOKUPS_AT_ONCE: usize = 4;
 /// Connections tried for one dialled address. Unit: connections. Upstream libp2p has the same number.
 pub const DNS_DIALS: usize = 16;
 
-/// Dials by name of which the address that answered is remembered. Only the operator gives names. Unit: addresses.
-pub const DNS_RESOLVED: usize = 32;
-
 /// Head start of one connection attempt over the next. Unit: time.
 ///
 /// RFC 8305, section 5, recommends 250 ms: longer than most round trips, shorter than a user notices.
@@ -237,7 +327,9 @@ pub const DNS_RESOLV_CONF_BYTES: u64 = 16 * 1024;
 pub const DNS_HOSTS_BYTES: u64 = 4 * 1024 * 1024;
 
 const _: () = assert!(DNS_TRIES <= DNS_TRIES_MAX);
+
 const _: () = assert!(DNS_TRY_TIMEOUT.as_millis() * 2 < DNS_LOOKUP_TIMEOUT.as_millis());
+
 const _: () = assert!(DNS_UDP_BYTES < DNS_TCP_BYTES && DNS_TCP_BYTES <= u16::MAX as usize);
 
 // ---- QUIC ---------------------------------------------------------------------------------------
@@ -373,11 +465,15 @@ pub const DATAGRAM_QUEUE: usize = 64;
 pub const DATAGRAM_BYTES: usize = 548;
 
 const _: () = assert!(QUIC_STREAM_WINDOW <= QUIC_WINDOW && QUIC_WINDOW as u64 <= QUIC_SEND_WINDOW);
-const _: () = assert!(QUIC_STREAM_WINDOW as usize > 2 * GOSSIP_RPC_BYTES);
+
 const _: () = assert!(QUIC_WINDOW as usize <= UNREAD_BYTES_BESIDE);
+
 const _: () = assert!(QUIC_KEEP_ALIVE.as_millis() + 1000 < QUIC_KEEP_ALIVE_ACCEPTED.as_millis());
-const _: () = assert!(QUIC_KEEP_ALIVE_ACCEPTED.as_millis() + QUIC_IDLE.as_millis() < DEAD_LINK.as_millis());
+
 const _: () = assert!(QUIC_KEEP_ALIVE_ACCEPTED.as_millis() < QUIC_IDLE.as_millis());
+
 const _: () = assert!(2 * QUIC_KEEP_ALIVE.as_secs() < 30);
+
 const _: () = assert!(QUIC_RETRY_ABOVE < QUIC_HALF_OPEN && QUIC_HALF_OPEN <= PENDING_INBOUND as usize);
+
 const _: () = assert!(PUNCH_TIMEOUT.as_millis() < QUIC_HANDSHAKE_TIMEOUT.as_millis());

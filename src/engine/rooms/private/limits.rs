@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use super::*;
-
-// ---- private rooms ------------------------------------------------------------------------------
+use crate::{
+    base::model::limits::ROOMS,
+    engine::limits::{DHT_QUERY_BURST, PRIVATE_INVITATIONS},
+    net::transport::limits::{STREAM_BURST, STREAM_INTERVAL},
+};
 
 /// Members of a private room. Each costs some 160 bytes of its notice, and an owner 2 ms of a slow router's time with each change.
 pub const PRIVATE_MEMBERS: usize = 256;
 
 /// Removed members that a notice lists beside those, at some 100 bytes each. 0.2 and 0.3 keep as many.
 pub(crate) const PRIVATE_REMOVED: usize = PRIVATE_MEMBERS / 2;
-
-/// Open invitations and keepers of a private room.
-pub const PRIVATE_INVITATIONS: usize = 64;
 
 /// Bytes of a notice, with as many as there can be of each.
 pub const NOTICE_BYTES: usize = 96 * 1024;
@@ -23,9 +22,6 @@ pub const PRIVATE_EPOCHS: usize = 32;
 
 /// Private rooms that a node knows, also if it is not in them now.
 pub const PRIVATE_ROOMS: usize = 2 * ROOMS;
-
-/// How long an invitation admits. Unit: time. After that the room has a new key, which the invitation does not open.
-pub const INVITATION_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// How long an owner waits for more newcomers before it lists them.
 pub const ADMISSION_DELAY: Duration = Duration::from_secs(2);
@@ -61,9 +57,6 @@ pub const NOTICE_RETRY: Duration = Duration::from_secs(10);
 /// The longest time between two such questions.
 pub const NOTICE_RETRY_MOST: Duration = Duration::from_secs(5 * 60);
 
-/// How long after it a write that failed is repeated.
-pub const PRIVATE_SAVE_RETRY: Duration = Duration::from_secs(60);
-
 /// How long a room remembers a removed member.
 pub const REMOVED_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
@@ -71,6 +64,7 @@ pub const REMOVED_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 pub const NOTICE_ASK_BYTES: usize = 512;
 
 const _: () = assert!((NOTICE_OWN_BURST + 2 * DHT_QUERY_BURST) as usize + ROOMS < STREAM_BURST as usize);
+
 const _: () = assert!(
     NOTICE_BYTES
         > PRIVATE_MEMBERS * 240 + PRIVATE_REMOVED * 100 + PRIVATE_INVITATIONS * 160 + PRIVATE_EPOCHS * 50

@@ -1,15 +1,6 @@
-//! Limits of large values, and of the bodies that a node holds for them.
+//! Limits of large values, and of the blobs that a node holds for them.
 
 use std::time::Duration;
-
-/// Bytes of a large value: a photograph, or the description of a house's devices. A node's budget may allow fewer.
-pub(crate) const LARGE_BYTES: usize = 16 * 1024 * 1024;
-
-/// Bytes of the media type of a large value, and of its name: what a file system allows.
-pub(crate) const LARGE_LABEL_BYTES: usize = 255;
-
-/// Bytes of a piece of a body, which is verified by itself. It delays chat by 13 ms at 10 Mbit/s. Peers depend on this number.
-pub(crate) const BODY_PIECE_BYTES: usize = 16 * 1024;
 
 /// One body takes at most this part of a budget, so that a value and its successor fit at once. The budget of memory is as large
 /// as `--keep-bytes`.
@@ -61,6 +52,7 @@ pub(crate) const BODY_ASKED: usize = 8;
 /// The pause after the first round. It doubles [`BODY_ROUNDS`] times, which takes seven minutes. Then only a new neighbour or a
 /// client makes the node ask again.
 pub(crate) const BODY_RETRY: Duration = Duration::from_millis(100);
+
 pub(crate) const BODY_ROUNDS: u32 = 12;
 
 /// Rounds for which a neighbour is believed that says it is fetching the body: ten minutes. Other members are dialled after
@@ -90,6 +82,3 @@ pub(crate) const BODY_QUEUE: Duration = Duration::from_millis(20);
 
 /// Bodies in one offer, at 45 bytes each.
 pub(crate) const BODY_OFFERED: usize = 512;
-
-// Their hashes are one message.
-const _: () = assert!(LARGE_BYTES / BODY_PIECE_BYTES * 32 < u16::MAX as usize);

@@ -2,7 +2,19 @@
 
 use std::time::Duration;
 
-use super::{DEAD_LINK, ENVELOPE_BYTES, PUBLISH_PATIENCE, ROOM_LINKS, ROOM_NEIGHBOURS, YAMUX_WINDOW};
+use crate::net::{
+    connections::limits::ROOM_LINKS,
+    limits::YAMUX_WINDOW,
+    transport::limits::{
+        QUIC_IDLE, QUIC_KEEP_ALIVE_ACCEPTED, QUIC_STREAM_WINDOW, TCP_KEEP_INTERVAL, TCP_UNACKED,
+    },
+};
+
+/// What a user can rely on: a link that was cut is noticed within this, and so is a peer whose machine is gone.
+pub const DEAD_LINK: Duration = Duration::from_secs(30);
+
+/// A publisher gives up when its peers' queues have been full for this long without a break.
+pub const PUBLISH_PATIENCE: Duration = Duration::from_secs(20);
 
 /// Peers in a room's mesh: about as many copies of a message arrive from peers without trees. Unit: peers. gossipsub's D, D_low and
 /// D_high: a mesh below the second is filled up to the first, one above the third is pruned to the first.
@@ -15,7 +27,6 @@ pub const MESH: [usize; 3] = [5, 4, 8];
 /// Peers of a large mesh that this node dialled and that stay when it is pruned: gossipsub's D_out.
 pub const MESH_DIALLED: usize = 2;
 
-const _: () = assert!(MESH[1] < MESH[0] && MESH[0] <= ROOM_NEIGHBOURS && MESH[2] <= ROOM_LINKS);
 const _: () = assert!(MESH_DIALLED < MESH[1]);
 
 /// The least and the greatest D that a user may choose. Unit: peers. A node keeps [`ROOM_LINKS`] neighbours, and so has no use
@@ -80,10 +91,6 @@ pub(crate) const AWAITED_IDS: usize = 128;
 /// Messages from a history for which it is noted whether a peer has them, too; 16 bytes each. With more, it counts as lacking some.
 pub(crate) const UNCONFIRMED: usize = 32;
 
-/// Within this time a message has spread by gossip, and each neighbour has sent or announced it. An exchange in a busy room nearly
-/// always brings such a message. If each led to exchanges with all other neighbours, they would never end.
-pub(crate) const SPREADING: Duration = Duration::from_secs(3);
-
 /// Interval of gossipsub's heartbeats, while there is something to do. They repair meshes and offer messages (IHAVE) to
 /// peers outside of them, so a peer that missed a message gets it this much later. New members are grafted at once.
 pub const GOSSIP_HEARTBEAT: Duration = Duration::from_secs(2);
@@ -97,8 +104,6 @@ pub const GOSSIP_RPC_BYTES: usize = 64 * 1024;
 /// go-libp2p sends up to 1 MiB. js-libp2p puts all messages that one RPC requests into one answer, and accepts 4 MiB itself.
 pub(crate) const GOSSIP_LONG_RPC_BYTES: usize = 4 * 1024 * 1024;
 
-const _: () = assert!(GOSSIP_RPC_BYTES >= 3 * ENVELOPE_BYTES);
-
 /// Bytes of recent messages, of all rooms, for peers that ask for them. A queue that holds one of them shares it.
 pub const STORE_BYTES: usize = 1024 * 1024;
 
@@ -106,7 +111,7 @@ pub const STORE_BYTES: usize = 1024 * 1024;
 pub const STORE_TIME: Duration = Duration::from_secs(120);
 
 /// Message IDs that are remembered in one of two sets, about 10 bytes each. At the 500 messages a second that a router can
-/// verify they last 16 s. A message that returns later is caught by [`super::REPLAY_WINDOW`].
+/// verify they last 16 s. A message that returns later is caught by [`REPLAY_WINDOW`](crate::engine::rooms::limits::REPLAY_WINDOW).
 pub const SEEN_IDS: usize = 8192;
 
 /// How long IDs enter the same set, and at least how long each is remembered: longer than a peer offers its message, which
@@ -145,7 +150,7 @@ pub const STALLED: Duration = Duration::from_secs(5);
 
 /// The same for a peer that has shown to be slow. As long as TCP waits itself: the queue of a slow link can hold seconds of data,
 /// and the acknowledgements of the peer's receipts wait in it.
-pub(crate) const STALLED_IF_SLOW: Duration = super::TCP_UNACKED;
+pub(crate) const STALLED_IF_SLOW: Duration = TCP_UNACKED;
 
 /// A peer is slow after so many heartbeats in which it was alive, was waited for, and took less than a window (1 Mbit/s). A
 /// fast one that stops has two of them at most.
@@ -179,7 +184,7 @@ pub(crate) const FORWARDED_RECEIPTS: u8 = 4;
 pub(crate) const PUBLISH_HEARTBEATS: u8 = 4;
 
 const _: () = assert!(STALLED_BYTES <= STREAM_WRITE && 2 * GOSSIP_HEARTBEAT.as_secs() < STALLED.as_secs());
-const _: () = assert!(ENVELOPE_BYTES < STALLED_BYTES * PUBLISH_HEARTBEATS as usize);
+
 const _: () =
     assert!(2 * PUBLISH_HEARTBEATS as u64 * GOSSIP_HEARTBEAT.as_secs() < PUBLISH_PATIENCE.as_secs());
 
@@ -211,7 +216,9 @@ pub const CONTROL_RPC_BYTES: usize = 7 * 1024;
 pub const CONTROL_BYTES: usize = 128 * 1024;
 
 const _: () = assert!(34 * IDS_PER_RPC <= CONTROL_RPC_BYTES && 2 * CONTROL_RPC_BYTES < 16 * 1024);
+
 const _: () = assert!((ID_BYTES + 3) * IDS_PER_REQUEST <= CONTROL_RPC_BYTES);
+
 const _: () = assert!(34 * OFFERED < CONTROL_BYTES);
 
 /// Message IDs that a peer may name within a heartbeat, to offer, request or refuse messages. Each costs a search.
@@ -266,3 +273,9 @@ pub const STREAM_EXPECTED: Duration = Duration::from_secs(1);
 
 /// For a peer to replace a stream that was reset. Then its connection is closed: js-libp2p would stay silent on it. Unit: time.
 pub(crate) const STREAM_REPLACED: Duration = Duration::from_secs(10);
+
+const _: () = assert!(2 * TCP_UNACKED.as_secs() + TCP_KEEP_INTERVAL.as_secs() <= DEAD_LINK.as_secs());
+
+const _: () = assert!(QUIC_STREAM_WINDOW as usize > 2 * GOSSIP_RPC_BYTES);
+
+const _: () = assert!(QUIC_KEEP_ALIVE_ACCEPTED.as_millis() + QUIC_IDLE.as_millis() < DEAD_LINK.as_millis());

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use crate::net::transport::limits::DATAGRAM_QUEUE;
+
 /// Addresses of the hosts by which a node enters that are kept, the latest.
 pub(crate) const MAINLINE_HOSTS: usize = 32;
 
 /// Between two resolutions of the hosts' names while the DHT is silent.
 pub(crate) const MAINLINE_RESOLVE: Duration = Duration::from_secs(15);
-
-/// Bytes of an answer: an Ethernet frame. One with a value of 1,000 bytes and 8 nodes fits.
-pub(crate) const MAINLINE_ANSWER_BYTES: usize = 1500;
 
 /// Bytes of a bencoded value, BEP 44.
 pub(crate) const MAINLINE_VALUE_BYTES: usize = 1000;
@@ -85,7 +84,7 @@ pub(crate) const MAINLINE_NODE_BURST: u32 = 15;
 pub(crate) const MAINLINE_NODE_PACE: Duration = Duration::from_secs(1);
 
 /// Queries at once to all nodes. Their answers fit the socket's queue.
-pub(crate) const MAINLINE_BURST: u32 = super::DATAGRAM_QUEUE as u32;
+pub(crate) const MAINLINE_BURST: u32 = DATAGRAM_QUEUE as u32;
 
 /// ... and one more after this.
 pub(crate) const MAINLINE_PACE: Duration = Duration::from_millis(20);
@@ -121,5 +120,7 @@ pub(crate) const MAINLINE_FILE_BYTES: u64 = 16 * 1024;
 pub(crate) const MAINLINE_SAVE: Duration = Duration::from_secs(12 * 3600);
 
 const _: () = assert!(MAINLINE_NODE_BURST as u64 + 10 / MAINLINE_NODE_PACE.as_secs() <= 25);
+
 const _: () = assert!(2 + MAINLINE_POLL_TURNS <= MAINLINE_CLOSEST && MAINLINE_SEEDS <= MAINLINE_CANDIDATES);
+
 const _: () = assert!(MAINLINE_LATE[1].as_millis() < MAINLINE_LOST.as_millis());

@@ -1,10 +1,6 @@
-//! Meeting by the mainline DHT. A poll of a slot costs about 1.5 kB, and a put with its lookup about 25 kB.
+//! Limits of meeting by the mainline DHT. A poll of a slot costs about 1.5 kB, and a put with its lookup about 25 kB.
 
 use std::time::Duration;
-
-/// Members and invitations of one room for which a node keeps cards, and peers that it looks up by their IDs. A card costs
-/// a put an hour, so 0.6 MB a day. Unit: relations.
-pub(crate) const RELATIONS: usize = 12;
 
 /// The size to which a card is padded. Unit: bytes.
 pub(crate) const CARD_BYTES: usize = 480;
@@ -81,4 +77,5 @@ pub(crate) const PROBE_PATIENCE: Duration = Duration::from_secs(2);
 pub(crate) const MEETING_REVIEW: Duration = Duration::from_millis(250);
 
 const _: () = assert!(2 * CARD_REFRESH.as_secs() < CARD_AGE.as_secs());
+
 const _: () = assert!(BELL_SLOW.as_secs() < CALL_PATIENCE.as_secs());

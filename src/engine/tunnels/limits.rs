@@ -1,8 +1,42 @@
-//! Limits of tunnels between two peers, and of what they carry: ports, requests and the control of a fleet.
+//! Limits of tunnels between two peers, and of their channels.
 
 use std::time::Duration;
 
-use super::*;
+use crate::net::connections::limits::CONNECTIONS_LOW;
+
+// ---- contacts -----------------------------------------------------------------------------------
+
+/// How long a channel may take to open while its peer is sought in the mainline DHT. Unit: time. A node that waits there
+/// is found within a minute.
+pub(crate) const TUNNEL_SEEK: Duration = Duration::from_secs(60);
+
+// ---- ports --------------------------------------------------------------------------------------
+
+/// The first and the smallest window of an extra channel. Unit: bytes. Part of the protocol. A thousand take 2 MB.
+pub(crate) const EXTRA_WINDOW: usize = 2048;
+
+/// The windows of extra channels grow only while the memory that is left gives others this much. Unit: bytes.
+pub(crate) const EXTRA_SHARE: usize = 512 * 1024;
+
+/// A forward of the configuration logs its failures at most this often. Unit: time.
+pub(crate) const FORWARD_REPORT: Duration = Duration::from_secs(60);
+
+/// Datagrams are dropped when they have waited this long for the line. Unit: time. A first window takes a round trip to grow.
+pub(crate) const UDP_QUEUE: Duration = Duration::from_millis(200);
+
+/// While channels wait for places, an extra flow of datagrams ends this long after an answer ... Unit: time.
+pub(crate) const UDP_ANSWERED: Duration = Duration::from_millis(100);
+
+/// ... and this long after a datagram that may still get one. Unit: time.
+pub(crate) const UDP_UNANSWERED: Duration = Duration::from_secs(2);
+
+/// A flow to port 53 ends after this without a datagram. Unit: time. Resolvers give up after 5 s; RFC 4787, REQ-5a.
+pub(crate) const DNS_FLOW_IDLE: Duration = Duration::from_secs(10);
+
+/// QUIC datagrams that a flow may still send while its connection is full, so that a flood starves no other flow. Unit: datagrams.
+pub(crate) const UDP_ALLOWANCE: u8 = 4;
+
+// ---- tunnels ------------------------------------------------------------------------------------
 
 /// Tunnels that this node begins, and as many that peers begin. Unit: tunnels. Each keeps a connection from being pruned.
 pub const TUNNELS: usize = FLEET_NODES + 8;
@@ -38,12 +72,6 @@ pub(crate) const TUNNEL_COPY_BYTES: usize = 2048;
 /// Unacknowledged bytes at which a tunnel ends. Unit: bytes. Only a peer that asks and never acknowledges gets there.
 pub const TUNNEL_LOG_BYTES: usize = TUNNEL_WINDOW_MOST + TUNNEL_WINDOW_MOST / 4;
 
-/// Bytes that are read at once: the greatest datagram and its length.
-pub const TUNNEL_READ_BYTES: usize = 64 * 1024 + 2;
-
-/// Reads or writes of one socket before the next one has its turn. Unit: calls.
-pub const TUNNEL_CALLS: usize = 16;
-
 /// A tunnel frees its buffers after this without data. Unit: time.
 pub const TUNNEL_TRIM: Duration = Duration::from_secs(2);
 
@@ -63,47 +91,10 @@ pub const TUNNEL_REFUSALS: usize = 8;
 /// A peer that has lost a right loses its channels after this at the latest. Unit: time.
 pub const TUNNEL_REVIEW: Duration = Duration::from_secs(1);
 
-/// Bytes of the name of a service. An IPv6 address with port and protocol has 51.
-pub const SERVICE_NAME_BYTES: usize = 64;
-
-/// Values of each option that grants a right, and grantees of a service. Unit: grants, of about 150 bytes.
-pub const GRANTS: usize = 256;
-
 /// Senders to one UDP port that a node of 0.2 forwards. Unit: channels.
 pub const UDP_FLOWS: usize = 48;
 
 /// A flow of datagrams ends after this without one. Unit: time. Source: RFC 4787, REQ-5.
 pub const UDP_FLOW_IDLE: Duration = Duration::from_secs(2 * 60);
 
-/// Clients of the control socket that forward, serve, or wait for a channel. Unit: clients, each a file descriptor.
-pub const CONTROL_UPGRADES: usize = 2 * TUNNEL_CHANNELS;
-
-/// The body of a request or a response. Unit: bytes. More is a file.
-pub const REQUEST_BYTES: usize = 1024 * 1024;
-
-/// Commands that `warren serve` runs at once, by default. Unit: processes, each with up to two bodies.
-pub const REQUEST_JOBS: usize = 16;
-
-/// How long `warren serve` waits for a request and its command, by default. Unit: seconds. `warren ask` waits
-/// twice as long, since a request may wait for its turn.
-pub const REQUEST_SECONDS: usize = 30;
-
-/// How long `warren ctl --all` waits for the nodes of a fleet, by default. Unit: time. A dial through a relay
-/// takes ten round trips.
-pub const FLEET_TIMEOUT: Duration = Duration::from_millis(2500);
-
-/// How long a scrape waits for a node of the fleet. Unit: time. Prometheus gives up after 10 s, and should learn the reason.
-pub const FLEET_SCRAPE: Duration = Duration::from_secs(8);
-
-/// The metrics of one node of a fleet. Unit: bytes. One with all its rooms has less than half.
-pub const FLEET_METRICS_BYTES: usize = 512 * 1024;
-
-/// A line of another node for `warren ctl --peer`; with `--all` an eighth. Unit: bytes. Hostile JSON takes 60 times as many when
-/// it is parsed.
-pub const FLEET_LINE_BYTES: usize = 1024 * 1024;
-
-/// Operators' connections that a node serves at once. Unit: clients, each as costly as one of the control socket.
-pub const FLEET_CLIENTS: usize = 8;
-
-const _: () = assert!(FLEET_SCRAPE.as_secs() < HTTP_ANSWER_TIME.as_secs() && UDP_FLOWS < TUNNEL_CHANNELS);
 const _: () = assert!(2 * TUNNEL_CHANNELS * TUNNEL_WINDOW < TUNNEL_BYTES);

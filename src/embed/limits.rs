@@ -1,8 +1,14 @@
-//! Limits of a node that runs inside of another program.
+//! Limits of a node that runs inside another program.
 
 use std::time::Duration;
 
-use super::TUNNEL_OPEN;
+use crate::engine::tunnels::limits::TUNNEL_OPEN;
+
+/// How long `warren pub` waits until another member is in the room.
+pub const PUBLISH_WAIT: Duration = Duration::from_secs(30);
+
+/// How often it tries again meanwhile.
+pub const PUBLISH_RETRY: Duration = Duration::from_millis(100);
 
 /// Bytes of stack for the thread of a node: as many as a main thread has, since debug builds need them.
 pub(crate) const NODE_STACK_BYTES: usize = 8 * 1024 * 1024;

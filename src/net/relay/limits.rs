@@ -2,7 +2,28 @@
 
 use std::time::Duration;
 
-use super::*;
+use crate::net::limits::{ADDRESS_BYTES, YAMUX_STREAMS};
+
+/// Established connections, in both directions. At about 80 kB each: 8 MB. For one more, the youngest of the network with
+/// most makes way.
+pub const CONNECTIONS: u32 = 100;
+
+/// Inbound streams of one connection still negotiating their protocol.
+pub const NEGOTIATING_STREAMS: usize = 16;
+
+const _: () = assert!(NEGOTIATING_STREAMS < YAMUX_STREAMS);
+
+/// Addresses given with `--bootstrap`, `--listen` or `--external`, each.
+pub const ADDRESSES: usize = 64;
+
+/// How long a relay may take to attest a peer's address. Unit: time. A punch waits for that, and NAT mappings expire.
+pub const ATTESTATION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Bytes of an attestation request. Unit: bytes. A peer ID of 40 and an address of 16.
+pub const ATTESTATION_BYTES: usize = 64;
+
+/// Attestation requests that a relay answers at once. Unit: requests, each a stream and a task.
+pub const ATTESTATIONS_AT_ONCE: usize = 32;
 
 /// Reservations of a node that other peers cannot dial. Unit: relays. One may fail.
 pub const RESERVATIONS: usize = 2;
@@ -89,12 +110,6 @@ pub const RELAY_CIRCUIT_MIB: u64 = 64;
 /// The most that an operator may set. Unit: MiB. A tebibyte, which stands for no limit.
 pub const RELAY_CIRCUIT_MIB_MOST: u64 = 1 << 20;
 
-/// A relay whose circuits carry less is avoided for bulk data. Unit: bytes. libp2p's default is 128 KiB.
-pub(crate) const AMPLE_CIRCUIT_BYTES: u64 = 16 << 20;
-
-/// The same for their duration. Unit: seconds. libp2p's default is 120.
-pub(crate) const AMPLE_CIRCUIT_SECONDS: u32 = 10 * 60;
-
 /// Data that the circuits of one network (an IPv4 /24, an IPv6 /48) carry in an hour before they are slow. Unit: MiB.
 ///
 /// 400,000 chat messages, and an occasional file. As a tunnel for strangers, it is 0.3 Mbit/s.
@@ -159,11 +174,16 @@ pub const RELAY_STALL: Duration = Duration::from_secs(30);
 
 const _: () =
     assert!(RELAY_CIRCUITS_PER_PEER < RELAY_CIRCUITS && RELAY_BURST_PER_PEER < RELAY_BURST_PER_OWNER);
+
 const _: () = assert!(RELAY_CIRCUITS_PER_PEER <= RELAY_CIRCUITS_PER_PEER_MOST);
+
 // The peers that it serves are not pruned.
 const _: () = assert!(MEMBER_RESERVATIONS + MEMBER_CIRCUITS <= CONNECTIONS as usize / 3);
-const _: () = assert!(RELAY_SLOW_BURST as usize * 1024 > ENVELOPE_BYTES);
+
 const _: () = assert!(RELAY_NETWORK_MIB_MOST * 1024 <= u32::MAX as u64);
+
 const _: () = assert!(RELAY_BURST_PER_OWNER as u64 > RELAY_RESERVATIONS + RELAY_CIRCUITS);
+
 const _: () = assert!(RELAY_ADDRESSES * (ADDRESS_BYTES + 3) + 64 < CIRCUIT_MESSAGE_BYTES);
+
 const _: () = assert!(RELAY_RENEW.as_secs() + RELAY_RETRY_MOST.as_secs() < RELAY_RESERVATION.as_secs());

@@ -2,16 +2,10 @@
 
 use std::time::Duration;
 
-use super::INVITATION_BYTES;
+use crate::base::model::limits::INVITATION_BYTES;
 
 /// Pairings that are open at once, one for each client. A stranger's proof is tried against each code.
 pub(crate) const PAIRINGS: usize = 4;
-
-/// How long a code works, and the longest time that any pairing waits.
-pub(crate) const PAIRING_CODE_AGE: Duration = Duration::from_secs(10 * 60);
-
-/// How long the end that was given a code looks for the other one: guessing the port of a NAT takes up to a minute.
-pub(crate) const PAIRING_SEARCH: Duration = Duration::from_secs(60);
 
 /// How long an exchange with one peer may take, with the dial: four round trips.
 pub(crate) const PAIRING_EXCHANGE: Duration = Duration::from_secs(10);
@@ -26,8 +20,5 @@ pub(crate) const PAIRING_EXCHANGES: usize = 16;
 /// network, unless it is a large relay.
 pub(crate) const PAIRING_PEERS: usize = 1024;
 
-/// Rights that one pairing grants.
-pub(crate) const PAIRING_RIGHTS: usize = 16;
-
-/// Bytes of what an end says of itself: a name, those rights, and an invitation.
+/// Bytes of what an end says of itself: a name, the rights that it grants, and an invitation.
 pub(crate) const PAIRING_GREETING_BYTES: usize = INVITATION_BYTES + 2048;

@@ -2,25 +2,14 @@
 
 use std::time::Duration;
 
-use super::*;
-
-// ---- history ------------------------------------------------------------------------------------
-
-/// How long the messages of a room are remembered, unless the operator sets another time.
-pub const HISTORY_AGE: Duration = Duration::from_secs(72 * 60 * 60);
-
-/// Bytes of the remembered messages of all rooms on a small machine, unless the operator sets another number: some 11,000
-/// lines.
-pub const HISTORY_BYTES: usize = 4 * 1024 * 1024;
-
-/// With `--keep off`: what a dead connection took along is still made up for.
-pub const HISTORY_AGE_LEAST: Duration = HISTORY_YOUNG;
-
-/// The most that the operator can set.
-pub const HISTORY_AGE_MOST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
-
-/// The same. Unit: bytes.
-pub const HISTORY_BYTES_MOST: u64 = 256 * 1024 * 1024;
+use crate::{
+    base::model::limits::ROOMS,
+    engine::rooms::limits::{ENVELOPE_BYTES, HISTORY_SYNC_BYTES},
+    net::{
+        connections::limits::CONNECTION_YOUNG, gossip::limits::PUBLISH_PATIENCE, limits::STREAMS_PER_PEER,
+        relay::limits::CONNECTIONS,
+    },
+};
 
 /// Messages of a room that 0.2 remembers, and so the most that one exchange compares.
 pub const HISTORY_ENTRIES: usize = 5000;
@@ -40,10 +29,6 @@ pub(crate) const HISTORY_FORMER_AUTHORS: usize = 2048;
 /// Subjects of a room of which 0.2 keeps a retained value, and so the most that are compared with it. Here only bytes limit them.
 pub const RETAINED_SUBJECTS: usize = 1000;
 
-/// Retained values may take `--keep-bytes` less a quarter, or less these bytes. A router then has 3 MB for them, of which an MQTT
-/// server holds a copy. A machine with 512 MB has 12 MB or more: 2,800 values that a private room pads to 4 kB.
-pub(crate) const RETAINED_SPARED_BYTES: usize = 1024 * 1024;
-
 /// The least time between two warnings that retained values were evicted.
 pub(crate) const RETAINED_REPORT: Duration = Duration::from_secs(10);
 
@@ -62,9 +47,6 @@ pub const HISTORY_STEP_BYTES: usize = 192 * 1024;
 /// Bytes of a whole step, with 2 before each message.
 pub const HISTORY_MESSAGE_BYTES: usize =
     HISTORY_STEP_BYTES + HISTORY_RANGE_BYTES as usize + (32 + 2) * HISTORY_WANTED + 2 * HISTORY_ENTRIES;
-
-/// Bytes of the messages that one exchange brings in each direction. What is left comes with the next one, at once.
-pub const HISTORY_SYNC_BYTES: usize = 1024 * 1024;
 
 /// Bytes of the messages that the peer that begins an exchange sends. The other one asks for more in an exchange of its own, so
 /// that no stranger can fill a node's memory.
@@ -91,21 +73,12 @@ pub(crate) const HISTORY_TIDY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Much is more than what is remembered, divided by this. So retained values are not written daily for the sake of a few lines.
 pub(crate) const HISTORY_FORGOTTEN: usize = 8;
 
-/// Messages that a face gets when it asks for history, unless it names a number ...
-pub const HISTORY_SHOWN: usize = 50;
-
-/// ... and at most.
-pub const HISTORY_SHOWN_MOST: usize = 1000;
-
 /// Lines by which a page may exceed its limit, to end a millisecond. An author chooses its times, and could have a whole history
 /// unpacked at once; these take some 8 MB, beside their texts ...
 pub(crate) const HISTORY_PAGE_SURPLUS: usize = 16 * 1024;
 
 /// ... or one line for so many of `--keep-bytes`, if that is more.
 pub(crate) const HISTORY_PAGE_LINE_BYTES: usize = 256;
-
-/// Messages from before that a terminal shows after joining a room.
-pub const HISTORY_JOINED: usize = 20;
 
 /// Exchanges that this node begins at once. Unit: streams, each with a task. One has up to 2 MB: the IDs of a room, and
 /// [`HISTORY_SYNC_BYTES`].
@@ -161,10 +134,6 @@ pub(crate) const HISTORY_QUICK_TRIES: u32 = 2;
 /// How often a room's history is compared with any neighbour's. It costs 500 bytes if they are equal.
 pub const HISTORY_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
-/// A message that is younger than this was only late, and is shown like others: until a dead connection is noticed
-/// ([`DEAD_LINK`]), and time to find another path.
-pub const HISTORY_YOUNG: Duration = Duration::from_secs(120);
-
 /// How far behind a time may be that is taken from a neighbour's message: so long can that wait for this node after it was dated.
 pub(crate) const BORROWED_TIME_LAG: Duration = PUBLISH_PATIENCE;
 
@@ -173,9 +142,6 @@ pub const HISTORY_PER_TURN: usize = 8;
 
 /// Exchanges that one peer may begin at once: one for each room that two nodes share. Each sorts up to [`HISTORY_ENTRIES`] IDs.
 pub const HISTORY_BURST: u32 = ROOMS as u32;
-
-/// One more is allowed after this. Unit: time.
-pub const HISTORY_PACE: Duration = Duration::from_secs(2);
 
 /// Exchanges that all peers may begin at once. Networks share them ...
 pub const HISTORY_BURST_ALL: u32 = 2 * HISTORY_BURST;
@@ -196,5 +162,13 @@ pub(crate) const HISTORY_PACE_RESERVE: Duration = HISTORY_PACE_ALL.saturating_mu
 pub(crate) const HISTORY_SWEEPS: usize = 16;
 
 const _: () = assert!(HISTORY_MESSAGE_BYTES < 1 << 21);
+
 const _: () = assert!(HISTORY_STEP_BYTES > ENVELOPE_BYTES && HISTORY_RANGE_BYTES >= 4096);
+
 const _: () = assert!(HISTORY_SYNC_BYTES / HISTORY_STEP_BYTES < HISTORY_STEPS / 2);
+
+/// How long a retained value waits for others before it is written to `--history` ...
+pub(crate) const RETAINED_SAVE: Duration = Duration::from_secs(2);
+
+/// ... and the least time between two such writes: at most 8,640 a day, each of the new messages alone.
+pub(crate) const RETAINED_SAVE_EVERY: Duration = Duration::from_secs(10);

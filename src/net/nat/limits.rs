@@ -1,185 +1,86 @@
-//! Limits of NAT traversal: AutoNAT, hole punching, STUN and port mapping.
+//! Limits of NAT traversal.
 
 use std::time::Duration;
 
-use super::*;
+use crate::net::transport::limits::DATAGRAM_BYTES;
+
+// ---- blocks of ports ----------------------------------------------------------------------------
+
+/// The largest block. Unit: ports. Two of these meet in 58 % of all searches, two of twice the size in 20 %.
+pub const BLOCK_PORTS: u16 = 4096;
+
+/// Ports of a block that the node's other connections and dials are assumed to hold. Unit: ports.
+pub const BLOCK_RESERVE: usize = 40;
+
+/// How long the mappings of a punch count against later ones if each may hold a port. Unit: time. RFC 4787, REQ-5.
+pub const BLOCK_PORT_LIFE: Duration = Duration::from_secs(120);
+
+/// The same if the NAT reuses ports, as Linux does, which forgets an unanswered mapping after this. Unit: time.
+pub const BLOCK_ENTRY_LIFE: Duration = Duration::from_secs(30);
+
+/// Sockets of a survey's first round, each with two requests. Eight random ports are in order once in 20,000 times.
+pub const SURVEY_FIRST_SOCKETS: usize = 4;
+
+/// Sockets of each later round. The requests of two nodes at once fit a relay's [`DATAGRAM_QUEUE`](crate::net::transport::limits::DATAGRAM_QUEUE).
+pub const SURVEY_SOCKETS: usize = 16;
+
+/// Ports that a whole survey expects to see twice if the NAT reuses them: it sees none once in 1,100 times.
+pub const SURVEY_COLLISIONS: u16 = 7;
+
+/// How long a round waits for its responses. Unit: time. Longer than a round trip by a geostationary satellite.
+pub const SURVEY_PATIENCE: Duration = Duration::from_secs(1);
+
+/// How long it waits for the others once it has most of them. Unit: time. The requests left together.
+pub const SURVEY_STRAGGLERS: Duration = Duration::from_millis(100);
+
+/// The pause after a survey that failed. Unit: time. It ends before the second UDP punch to a peer.
+pub const SURVEY_RETRY: Duration = Duration::from_secs(30);
+
+/// Interval at which a round reads its sockets. Unit: time. Short beside a round trip.
+pub const SURVEY_POLL: Duration = Duration::from_millis(5);
+
+/// Further answers at once of a STUN server to a host from which a peer is connected: a survey of the largest block,
+/// 24 kB. They are restored at one a second.
+pub const SURVEY_ANSWERS: u32 = 340;
+
+/// Hosts that can use all of [`SURVEY_ANSWERS`] at once; a usual survey takes a quarter of them or less. Unit: hosts.
+pub const SURVEY_HOSTS: u32 = 16;
+
+/// Probes of a peer in a search of two blocks. Unit: datagrams, each an entry in its NAT's table. Two blocks of 2,048
+/// ports meet in 97 % of all searches, and with those of DCUtR fewer than 4,000 packets go to the peer.
+pub const PUNCH_SEARCH: usize = 3800;
+
+/// Sockets of a search, each of which sends once to each port: all probes for a block of 60 ports. Unit: sockets.
+pub const PUNCH_SEARCH_SOCKETS: usize = 64;
+
+/// How long a search waits for a slower peer after its last probe. Unit: pauses of [`PUNCH_PACE`](crate::net::nat::hole_punch::limits::PUNCH_PACE).
+pub const PUNCH_SEARCH_LINGER: usize = 75;
+
+/// How long a peer, and searches at its IP address, are backed off after a search that missed. Unit: time. Longer
+/// than all attempts for a connection.
+pub const PUNCH_SEARCH_BACKOFF: Duration = Duration::from_secs(15 * 60);
+
+/// Sockets that a peer behind a block opens for each [`PUNCH_PROBES`](crate::net::nat::hole_punch::limits::PUNCH_PROBES) ports of it, if the other peer probes
+/// that block only: the probes miss all of them less than once in 1,000 times. Unit: sockets.
+pub const PUNCH_BLOCK_SOCKETS: usize = 8;
+
+/// What a search leaves for punches to easier peers if each mapping may hold a port. Unit: mappings. Three punches.
+pub const PUNCH_SEARCH_RESERVE: usize = 3 * PUNCH_BLOCK_SOCKETS;
+
+const _: () = assert!(2 * (SURVEY_COLLISIONS * BLOCK_PORTS).isqrt() as u32 <= SURVEY_ANSWERS);
+
+// A hello has 12 bits for the size.
+const _: () = assert!(BLOCK_PORTS <= 1 << 12);
+
+// ---- nat ----------------------------------------------------------------------------------------
 
 /// IP families, each with its own addresses, NATs and router. Unit: families.
 pub const FAMILIES: usize = 2;
 
 // ---- warren nat ---------------------------------------------------------------------------------
 
-/// How long `warren nat` may take. Unit: time. The tests of filtering take 2.5 s.
-pub const NAT_REPORT: Duration = Duration::from_secs(6);
-
 /// How long it waits at least for the other IP family and for the router. Unit: time.
 pub const NAT_REPORT_LEAST: Duration = Duration::from_secs(3);
-
-// ---- AutoNAT ------------------------------------------------------------------------------------
-
-/// Addresses of this node that are tested. Unit: addresses. Two of each IP family and transport.
-pub const AUTONAT_CANDIDATES: usize = 8;
-
-/// Servers remembered. Unit: peers, connected ones that support the dial request protocol.
-pub const AUTONAT_SERVERS: usize = 32;
-
-/// Servers of different owners that have to agree, where there are so many.
-pub const AUTONAT_CONFIRMATIONS: usize = 2;
-
-/// Rounds in a row that have to contradict a verdict before it changes.
-pub const AUTONAT_CONTRADICTIONS: u32 = 2;
-
-/// Requests in progress. Unit: streams.
-pub const AUTONAT_REQUESTS: usize = 2;
-
-/// How long a request may take. Unit: time. Servers take up to 10 s for a dial, and may want 100 kB before.
-pub const AUTONAT_REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
-
-/// An address is tested again after this; the delay doubles each time that nothing has changed ... What shows earlier that a
-/// result is outdated, such as a new address or a peer that comes through a relay, starts a test at once.
-pub const AUTONAT_REST: Duration = Duration::from_secs(10 * 60);
-
-/// ... up to this. Unit: time. A test is a connection of about 6 kB, or two of them until the result is confirmed.
-pub const AUTONAT_REST_MOST: Duration = Duration::from_secs(60 * 60);
-
-/// Delay of the next round after one that contradicts the verdict, or that had fewer votes than there are servers.
-pub const AUTONAT_AGAIN: Duration = Duration::from_secs(15);
-
-/// The least time between two rounds, even if peers come through a relay although they could dial us. Unit: time.
-pub const AUTONAT_DOUBT: Duration = Duration::from_secs(60);
-
-/// Delay after a change of addresses: routes and leases change one after the other. Also before a new server is asked about an
-/// address without any result.
-pub const AUTONAT_SETTLE: Duration = Duration::from_secs(2);
-
-/// The least time between two requests to the same server. Unit: time.
-pub const AUTONAT_SERVER_PAUSE: Duration = Duration::from_secs(1);
-
-/// A server that refuses a request, or does not answer, is backed off for this long, which doubles each time.
-pub const AUTONAT_SERVER_RETRY: Duration = Duration::from_secs(60);
-
-/// A round waits for a server that is available again within this time.
-pub const AUTONAT_PATIENCE: Duration = Duration::from_secs(5);
-
-/// How long this node has to be reachable before it gives up its reservations. Unit: time.
-pub const AUTONAT_CONFIRMED_FOR: Duration = Duration::from_secs(60);
-
-/// Bytes that we send for one test at most, and the least that a server demands of a client: from the specification.
-pub const AUTONAT_DATA_MOST: u32 = 100_000;
-
-/// See [`AUTONAT_DATA_MOST`].
-pub const AUTONAT_DATA_LEAST: u32 = 30_000;
-
-/// Bytes that we send for tests in one [`AUTONAT_DATA_PERIOD`].
-pub const AUTONAT_DATA_BUDGET: u32 = 1_000_000;
-
-/// See [`AUTONAT_DATA_BUDGET`]. Unit: time.
-pub const AUTONAT_DATA_PERIOD: Duration = Duration::from_secs(60 * 60);
-
-/// Bytes of one message of that data. From the specification.
-pub const AUTONAT_DATA_PIECE: usize = 4096;
-
-/// Messages in which a client may send that data. Messages of 4096 bytes would be 25.
-pub const AUTONAT_DATA_MESSAGES: usize = 1000;
-
-/// Bytes of one message: a piece of data, or fifty addresses.
-pub const AUTONAT_MESSAGE_BYTES: usize = 8192;
-
-/// Addresses of a request that a server reads.
-pub const AUTONAT_ADDRESSES: usize = 64;
-
-/// Inbound dial-back streams. Unit: streams, each for [`AUTONAT_HANDOVER`].
-pub const AUTONAT_DIAL_BACKS: usize = 4;
-
-/// Requests that a server handles at once. Unit: streams, each with a dial.
-pub const AUTONAT_SERVING: usize = 8;
-
-/// How long a client may take to send its request, and its data. Unit: time.
-pub const AUTONAT_RECEIVE: Duration = Duration::from_secs(10);
-
-/// How long a dial-back may take. Unit: time. libp2p's clients wait for 10 s.
-pub const AUTONAT_DIAL: Duration = Duration::from_secs(6);
-
-/// How long it may take to send the nonce, and to read one. Unit: time. Four messages.
-pub const AUTONAT_HANDOVER: Duration = Duration::from_secs(3);
-
-/// Requests that one peer may send at once; one more is allowed each time [`AUTONAT_RATE_PER_PEER`] has passed.
-pub const AUTONAT_BURST_PER_PEER: u32 = 16;
-
-/// See [`AUTONAT_BURST_PER_PEER`]. Unit: time.
-pub const AUTONAT_RATE_PER_PEER: Duration = Duration::from_secs(25);
-
-/// The same for all peers of one owner (an IPv4 /24, an IPv6 /48).
-pub const AUTONAT_BURST_PER_OWNER: u32 = 64;
-
-/// See [`AUTONAT_BURST_PER_OWNER`]. Unit: time.
-pub const AUTONAT_RATE_PER_OWNER: Duration = Duration::from_secs(6);
-
-/// The same for all peers together: in the long run 2 dials a second, of 6 kB each.
-pub const AUTONAT_BURST: u32 = 128;
-
-/// See [`AUTONAT_BURST`]. Unit: time.
-pub const AUTONAT_RATE: Duration = Duration::from_millis(500);
-
-/// Peers, and owners, whose rate limit is remembered. One that is fully restored need not be.
-pub const AUTONAT_CLIENTS: usize = 1024;
-
-const _: () = assert!(AUTONAT_REST.as_secs() < AUTONAT_REST_MOST.as_secs() && AUTONAT_CONFIRMATIONS > 0);
-const _: () = assert!(AUTONAT_DATA_LEAST < AUTONAT_DATA_MOST && AUTONAT_DATA_MOST < AUTONAT_DATA_BUDGET);
-const _: () = assert!(AUTONAT_DATA_PIECE + 16 < AUTONAT_MESSAGE_BYTES && AUTONAT_MESSAGE_BYTES < 1 << 14);
-const _: () = assert!(
-    AUTONAT_DIAL.as_secs() + AUTONAT_HANDOVER.as_secs() < 10 && AUTONAT_REQUEST_TIMEOUT.as_secs() > 2 * 10
-);
-const _: () =
-    assert!(AUTONAT_BURST_PER_PEER < AUTONAT_BURST_PER_OWNER && AUTONAT_BURST_PER_OWNER < AUTONAT_BURST);
-// In the time that a rate limit takes to be fully restored, at most this many clients can use up a part of theirs.
-const _: () = assert!(
-    AUTONAT_BURST as u128
-        + AUTONAT_RATE_PER_OWNER.as_millis() * AUTONAT_BURST_PER_OWNER as u128 / AUTONAT_RATE.as_millis()
-        <= AUTONAT_CLIENTS as u128
-);
-const _: () = assert!(
-    AUTONAT_BURST as u128
-        + AUTONAT_RATE_PER_PEER.as_millis() * AUTONAT_BURST_PER_PEER as u128 / AUTONAT_RATE.as_millis()
-        <= AUTONAT_CLIENTS as u128
-);
-
-// ---- DCUtR --------------------------------------------------------------------------------------
-
-/// How long a DCUtR exchange may take. Unit: time. Four messages through a relay.
-pub const DCUTR_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Addresses sent in it, and dialled of those received. Unit: addresses.
-pub const DCUTR_ADDRESSES: usize = 8;
-
-/// Bytes of one of its messages. Unit: bytes. libp2p has the same.
-pub const DCUTR_MESSAGE_BYTES: usize = 4096;
-
-/// Attempts at a direct connection for each relayed connection. Unit: attempts.
-pub const DCUTR_ATTEMPTS: u32 = 6;
-
-/// Delay between the first two; it is four times as long each time after that. Unit: time.
-pub const DCUTR_RETRY: Duration = Duration::from_secs(2);
-
-/// An attempt that needs to know more of our NAT is postponed by this ... Unit: time.
-pub const DCUTR_POSTPONE: Duration = Duration::from_millis(500);
-
-/// ... this many times. A check of the NAT takes 3 s.
-pub const DCUTR_POSTPONED: u32 = 10;
-
-/// DCUtR exchanges in progress. Unit: exchanges, each a stream and a task.
-pub const DCUTR_AT_ONCE: usize = 16;
-
-const _: () = assert!(DCUTR_ADDRESSES * (ADDRESS_BYTES + 3) + 8 < DCUTR_MESSAGE_BYTES);
-
-/// How long a relay may take to attest a peer's address. Unit: time. A punch waits for that, and NAT mappings expire.
-pub const ATTESTATION_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Bytes of an attestation request. Unit: bytes. A peer ID of 40 and an address of 16.
-pub const ATTESTATION_BYTES: usize = 64;
-
-/// Attestation requests that a relay answers at once. Unit: requests, each a stream and a task.
-pub const ATTESTATIONS_AT_ONCE: usize = 32;
 
 // ---- STUN ---------------------------------------------------------------------------------------
 
@@ -281,9 +182,6 @@ pub const STUN_ANSWER_BYTES: usize = 20 + 4 * 24 + 8;
 /// Sockets of one STUN server: in each family two IP addresses with two ports.
 pub const STUN_SOCKETS: usize = 8;
 
-/// Datagrams, or other events, that the STUN driver handles before other tasks run.
-pub const STUN_TURNS: usize = 8;
-
 /// Requests queued for the STUN client. Later ones are dropped: the check that they want is in progress already.
 pub const STUN_COMMANDS: usize = 16;
 
@@ -291,10 +189,15 @@ pub const STUN_COMMANDS: usize = 16;
 pub const STUN_EVENT_QUEUE: usize = 16;
 
 const _: () = assert!(STUN_ANSWER_BYTES <= DATAGRAM_BYTES);
+
 const _: () = assert!(STUN_SETTLED_SENDS < STUN_SENDS && STUN_TEST_SENDS <= STUN_SENDS);
+
 const _: () = assert!(STUN_AHEAD.as_secs() < STUN_FRESH.as_secs() && STUN_FRESH.as_secs() < 30);
+
 const _: () = assert!(STUN_FRESH.as_secs() - STUN_AHEAD.as_secs() > STUN_CHECK_LEAST.as_secs());
+
 const _: () = assert!(STUN_QUIET.as_secs() < STUN_BEHAVIOUR.as_secs());
+
 // In the time that a rate limit takes to be fully restored, at most this many owners can use up a part of theirs.
 const _: () = assert!(
     2 * (STUN_BURST + STUN_RATE * STUN_OWNER_BURST.div_ceil(STUN_OWNER_RATE)) as usize <= STUN_OWNERS
@@ -302,63 +205,8 @@ const _: () = assert!(
 
 // ---- UDP hole punching --------------------------------------------------------------------------
 
-/// Sockets that a peer behind a NAT with random ports opens. Unit: sockets, for [`PUNCH_PATIENCE`].
-pub const PUNCH_SOCKETS: usize = 256;
-
-/// Sockets that a peer behind a NAT with sequential ports opens. Unit: sockets.
-pub const PUNCH_PREDICTED_SOCKETS: usize = 16;
-
-/// Ports that the other peer probes. Unit: datagrams. With [`PUNCH_SOCKETS`] they meet in 98.3 % of all cases; each
-/// takes an entry in the tables of two NATs, which have room for some thousands.
-pub const PUNCH_PROBES: usize = 1024;
-
-/// Ports after the last observed one that are probed when they are sequential. Unit: ports.
-pub const PUNCH_PREDICTIONS: usize = 50;
-
-/// Ports that each peer sweeps when both have sequential ones. Unit: datagrams in each of two rounds.
-pub const PUNCH_SWEEP: usize = 512;
-
-/// Datagrams for each offset, which is the number of ports that other hosts may have taken meanwhile. Unit: datagrams.
-pub const PUNCH_SWEEP_PER_OFFSET: usize = 16;
-
-/// How far behind the last observed port the offsets begin: it may not have been the last one allocated. Unit: ports.
-pub const PUNCH_SWEEP_BACK: usize = 4;
-
 /// Ports below this are not probed: NATs do not allocate them.
 pub const PUNCH_LEAST_PORT: u16 = 1024;
-
-/// Datagrams sent at once, before a pause of [`PUNCH_PACE`]: a thousand a second, which a home's uplink can carry.
-pub const PUNCH_BURST: usize = 20;
-
-/// See [`PUNCH_BURST`]. Unit: time.
-pub const PUNCH_PACE: Duration = Duration::from_millis(20);
-
-/// Delay between two rounds of datagrams from the opened sockets. Unit: time.
-pub const PUNCH_REPEAT: Duration = Duration::from_millis(500);
-
-/// Answers to a probe that arrived: one of them gets through.
-pub const PUNCH_ANSWERS: usize = 3;
-
-/// How long a punch may take. Unit: time. All probes take a second.
-pub const PUNCH_PATIENCE: Duration = Duration::from_secs(4);
-
-/// How long the same peer is backed off after a punch. Unit: time.
-pub const PUNCH_BACKOFF: Duration = Duration::from_secs(60);
-
-/// The TTL of a packet that opens this node's NAT and must not arrive at the peer's. Unit: hops. It passes one NAT, and
-/// ends at the router behind that.
-pub(crate) const OPENER_HOPS: u8 = 2;
-
-/// How long the other peer needs for [`PUNCH_PROBES`]. Unit: time.
-pub(crate) const PUNCH_PROBING: Duration = Duration::from_secs(1);
-
-/// Punched sockets that wait for their dial. Unit: sockets.
-pub const PUNCH_QUEUED_SOCKETS: usize = 4;
-
-const _: () = assert!(PUNCH_PREDICTIONS * 4 <= PUNCH_PROBES && PUNCH_SWEEP * 2 <= PUNCH_PROBES);
-const _: () = assert!(
-    PUNCH_PROBES / PUNCH_BURST * (PUNCH_PACE.as_millis() as usize) * 2 < PUNCH_PATIENCE.as_millis() as usize
-);
 
 // ---- port mapping -------------------------------------------------------------------------------
 
@@ -496,17 +344,17 @@ pub const UPNP_JOB: Duration = Duration::from_secs(60);
 pub const UPNP_TRIES: usize = 8;
 
 const _: () = assert!(PORTMAP_LEASE.as_secs() < PORTMAP_LEASE_MAX.as_secs());
+
 const _: () = assert!(2 * PORTMAP_UPNP_RENEWAL.as_secs() < PORTMAP_LEASE.as_secs());
+
 const _: () = assert!(PORTMAP_PAUSE.as_secs() < PORTMAP_RETRY[1].as_secs());
+
 const _: () = assert!(4 * UPNP_HTTP.as_secs() <= UPNP_JOB.as_secs());
+
 const _: () = assert!(UPNP_SEARCH_AGAIN.as_millis() + 1000 < UPNP_SEARCH.as_millis());
 
 /// Default routes that count as uplinks. Unit: routes. A dead one delays the change to the next by its probes.
 pub const UPLINKS: usize = 4;
-
-/// With more IPv4 routes, the kernel alone chooses the uplink. Unit: routes of 18 bytes, which are searched for each
-/// packet of a machine with two uplinks. A home has some twenty, and mwan3 copies them for each uplink.
-pub const UPLINK_ROUTES: usize = 256;
 
 /// Delay between the kernel's report and the reading of routes. Unit: time. It reports an interface as down before it
 /// removes the routes.
@@ -514,13 +362,6 @@ pub const UPLINK_SETTLE: Duration = Duration::from_millis(20);
 
 /// The same with more than [`UPLINK_ROUTES`]. Unit: time. Reading thousands of routes blocks the node for milliseconds.
 pub const UPLINK_SETTLE_LONG: Duration = Duration::from_secs(5);
-
-/// An uplink is probed when packets have gone out for this long and none has come in. Unit: time. Several round trips.
-pub const UPLINK_SILENCE: Duration = Duration::from_secs(1);
-
-/// A packet that follows the one before later than this is not its repetition. Unit: time. QUIC's first two come sooner
-/// on any path, and its keep-alive later.
-pub const UPLINK_REPEAT: Duration = Duration::from_secs(3);
 
 /// Addresses of named peers at which an uplink is probed. Unit: sockets. Two relays with QUIC and TCP.
 pub const UPLINK_TARGETS: usize = 4;
@@ -544,6 +385,3 @@ pub const UPLINK_DOUBLINGS: u8 = 3;
 
 /// Router solicitations in one network while no NAT64 is known. Unit: packets. RFC 4861, section 10.
 pub const NAT64_SOLICITATIONS: u8 = 3;
-
-/// How long `warren nat` waits for the prefix of a NAT64. Unit: time. Routers delay an advertisement by up to 3.5 s.
-pub const NAT64_REPORT: Duration = Duration::from_secs(4);

@@ -1,0 +1,80 @@
+//! Limits of the commands that are clients of a node.
+
+use std::time::Duration;
+
+use crate::{
+    app::frontend::limits::LINE_BYTES,
+    base::{
+        limits::FILE_NAME_BYTES,
+        model::limits::{CURSOR_AUTHORS, CURSOR_WORD_CHARS, MEMBERS, ROOMS},
+    },
+    engine::{api::limits::SEND_LINES_TIME, limits::DELIVERY, tunnels::limits::TUNNEL_SEEK},
+    net::gossip::limits::PUBLISH_PATIENCE,
+};
+
+/// How long it then counts the lines that it did not send.
+pub const PUBLISH_COUNT: Duration = Duration::from_secs(1);
+
+/// `warren ctl` gives up on a node that is silent for this long. A publisher may wait for [`PUBLISH_PATIENCE`].
+pub const CONTROL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Bytes of the longest line that `warren ctl` accepts: all rooms with all members at 300 bytes each.
+pub const CONTROL_LINE_BYTES: usize = ROOMS * MEMBERS * 300;
+
+const _: () = assert!(CONTROL_TIMEOUT.as_secs() > PUBLISH_PATIENCE.as_secs());
+
+const _: () = assert!(DELIVERY.as_secs() < CONTROL_TIMEOUT.as_secs());
+
+/// Bytes at which a cursor file is rewritten. That waits for the disk, so it is done once in some 5,000 lines.
+pub(crate) const CURSOR_FILE_BYTES: usize = 256 * 1024;
+
+const _: () = assert!(4 * CURSOR_AUTHORS * CURSOR_WORD_CHARS < CURSOR_FILE_BYTES);
+
+/// Bytes that a pipe takes without blocking once poll(2) has said that it has room: `PIPE_BUF`.
+pub(crate) const OUTPUT_PIECE_BYTES: usize = 4096;
+
+/// How long a signal waits for a reader that has got only a part of a line. Service managers kill after 5 s or more.
+pub(crate) const OUTPUT_GRACE: Duration = Duration::from_secs(3);
+
+/// How long `warren sub` waits for the next part of a value beyond its `--timeout`. A node that has it takes milliseconds.
+pub(crate) const PART_GRACE: Duration = Duration::from_secs(2);
+
+/// How long a client waits for the node to open a channel, or to say why it cannot. Unit: time.
+pub(crate) const TUNNEL_ANSWER: Duration = Duration::from_secs(TUNNEL_SEEK.as_secs() + 10);
+
+const _: () = assert!(SEND_LINES_TIME.as_secs() + PUBLISH_PATIENCE.as_secs() < CONTROL_TIMEOUT.as_secs());
+
+/// Between the attempts of `warren forward` and `warren serve` to find their node again. Unit: time.
+pub(crate) const NODE_RETRY: Duration = Duration::from_millis(250);
+
+/// Bytes of a file that `send-file` may bundle with others. A larger one takes the line longer than its round trips do.
+pub(crate) const BUNDLED_FILE_BYTES: u64 = 512 * 1024;
+
+/// How long `send-file` waits for the node to look at each file of a folder: a million on a slow disk.
+pub(crate) const FOLDER_SURVEY: Duration = Duration::from_secs(1800);
+
+/// How long `send-file` waits for the peer before it says so in a pipe or a log. A dial through a relay takes less.
+pub(crate) const TRANSFER_SILENT_WAIT: Duration = Duration::from_secs(5);
+
+/// Bytes of a file that `warren ctl` puts into one `upload`: in base64 they fit in a line.
+pub const UPLOAD_BYTES: usize = 72 * 1024;
+
+const _: () = assert!(UPLOAD_BYTES / 3 * 4 + 256 < LINE_BYTES && FILE_NAME_BYTES <= u8::MAX as usize);
+
+/// The body of a request or a response. Unit: bytes. More is a file.
+pub const REQUEST_BYTES: usize = 1024 * 1024;
+
+/// Commands that `warren serve` runs at once, by default. Unit: processes, each with up to two bodies.
+pub const REQUEST_JOBS: usize = 16;
+
+/// How long `warren serve` waits for a request and its command, by default. Unit: seconds. `warren ask` waits
+/// twice as long, since a request may wait for its turn.
+pub const REQUEST_SECONDS: usize = 30;
+
+/// How long `warren ctl --all` waits for the nodes of a fleet, by default. Unit: time. A dial through a relay
+/// takes ten round trips.
+pub const FLEET_TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// A line of another node for `warren ctl --peer`; with `--all` an eighth. Unit: bytes. Hostile JSON takes 60 times as many when
+/// it is parsed.
+pub const FLEET_LINE_BYTES: usize = 1024 * 1024;

@@ -1,0 +1,72 @@
+//! Limits of names, messages and invitations.
+
+use std::time::Duration;
+
+/// Rooms a node may be in at once. Each costs a mesh, so a heartbeat's work grows with it.
+pub const ROOMS: usize = 64;
+
+/// Bytes of a room name. A room is a gossipsub topic and its name travels with every message.
+pub const ROOM_NAME_BYTES: usize = 64;
+
+/// Bytes of a nickname, UTF-8.
+pub const NICK_BYTES: usize = 32;
+
+/// Bytes of a message's text, UTF-8: some pages; a file belongs elsewhere.
+pub const TEXT_BYTES: usize = 16 * 1024;
+
+/// Bytes of the subject of data, UTF-8. It counts as a part of the text.
+pub const SUBJECT_BYTES: usize = 256;
+
+/// Members remembered per room.
+pub const MEMBERS: usize = 512;
+
+/// Bytes of a room, a nickname, a peer ID or an address in a JSON command. An address through a relay has some 300.
+pub const COMMAND_WORD_BYTES: usize = 1024;
+
+/// Bytes of a DNS name, RFC 1035, section 2.3.4.
+pub(crate) const HOST_NAME_BYTES: usize = 253;
+
+/// Addresses in an invitation: the best ones.
+pub const INVITATION_ADDRESSES: usize = 4;
+
+/// Bytes of an invitation that is wrapped or among other text: the longest name, a secret, and 400 for each address.
+pub(crate) const INVITATION_BYTES: usize = 2048;
+
+/// How long after the first line of a wrapped invitation a word of its letters is taken for the next line, and not sent.
+/// That is enough to paste the lines one by one.
+pub(crate) const INVITATION_REST: Duration = Duration::from_secs(60);
+
+/// Muted peers, at 80 bytes each.
+pub const MUTED: usize = 256;
+
+/// Characters of a peer ID: 52 for ed25519, 53 for secp256k1. It takes longer to decode a longer word than it is worth.
+pub const PEER_ID_CHARS: usize = 64;
+
+/// Characters of the end of a peer ID, by which faces tell peers apart.
+pub const PEER_ID_END: usize = 6;
+
+/// Peers whose peer IDs are listed if one nickname belongs to all of them.
+pub const NAMESAKES: usize = 8;
+
+/// Nicknames that a member has used, and that count as taken while it is in the room. One that could hold more would take
+/// names in advance. Unit: names, of 16 bytes.
+pub const NAMES_HELD: usize = 4;
+
+const _: () = assert!(NICK_BYTES < 46, "a nickname is no peer ID");
+
+/// Authors of a room of which a cursor has a position, at 40 bytes each.
+pub(crate) const CURSOR_AUTHORS: usize = MEMBERS;
+
+/// Characters of a position as text, with the space before it.
+pub(crate) const CURSOR_WORD_CHARS: usize = 60;
+
+/// Separate ranges of one author's lines that are noted for acknowledgements, at 8 bytes each. Each lost connection can add one,
+/// until the history fills the hole.
+pub(crate) const SPANS: usize = 16;
+
+/// Retained values may take `--keep-bytes` less a quarter, or less these bytes. A router then has 3 MB for them, of which an MQTT
+/// server holds a copy. A machine with 512 MB has 12 MB or more: 2,800 values that a private room pads to 4 kB.
+pub(crate) const RETAINED_SPARED_BYTES: usize = 1024 * 1024;
+
+/// How long an invitation admits. Unit: time. After that the room has a new key, which the invitation does not open.
+pub const INVITATION_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);

@@ -1,0 +1,27 @@
+//! Limits of the node's loop, its start and its end.
+
+use std::time::Duration;
+
+/// A connection that no protocol uses is closed after this. Long: a bootstrap peer without a common room is idle and
+/// wanted, and [`CONNECTIONS`] limits what peers can make us keep.
+pub const IDLE_CONNECTION: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// A timer that fires so much too late, or a wall clock that is so much further, shows that the machine slept. Unit: time. A busy
+/// router is late, too, but not by this much.
+pub const SLEPT: Duration = Duration::from_secs(3);
+
+/// Events that the node handles before it lets the connections' tasks run.
+pub const EVENTS_BEFORE_YIELD: usize = 16;
+
+/// The least time between two looks at the faults that no event announces, unless a client asks. No timer is set for it, so
+/// that an idle node stays asleep.
+pub(crate) const FAULT_REVIEW: Duration = Duration::from_secs(5);
+
+/// How long a host that the user named is down before that is a fault. Its restart needs nobody.
+pub(crate) const FAULT_HOST_DOWN: Duration = Duration::from_secs(60);
+
+/// How long the node then waits until its peers have the last messages. OpenWrt kills a service 5 s after it has stopped it.
+pub(crate) const MQTT_DELIVERY: Duration = Duration::from_millis(2500);
+
+/// Rights that one pairing grants.
+pub(crate) const PAIRING_RIGHTS: usize = 16;
