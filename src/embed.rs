@@ -1,7 +1,9 @@
 //! The documented interface: what the crate's front page shows, and how any node is started.
 //!
-//! These types are clients of a node, as faces are. Each wraps its internal counterpart, so that the inside can change
+//! These types are clients of a node, as frontends are. Each wraps its internal counterpart, so that the inside can change
 //! without breaking a program.
+//!
+//! It may use `base`, `net` and `engine`.
 #![warn(missing_docs, missing_debug_implementations)]
 
 mod builder;

@@ -1,4 +1,7 @@
-//! Addresses: their forms, which of them may be dialled, and which of its own a node announces.
+//! How peers find and reach each other: transports, relays, NAT traversal, discovery, connections and gossip.
+//!
+//! It may use `base`. It knows peers, addresses and topics, but nothing of rooms or commands: `engine/peering.rs` decides
+//! which peers a node wants.
 
 pub(crate) mod address;
 mod circuit_limit;

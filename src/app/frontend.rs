@@ -1,4 +1,4 @@
-//! Faces: the interfaces of a node for humans and programs. They convert between their formats and [`api`](crate::engine::api),
+//! Frontends: the interfaces of a node for humans and programs. They convert between their formats and [`api`](crate::engine::api),
 //! and depend on nothing else of the node.
 
 pub(crate) mod commands;

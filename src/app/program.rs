@@ -239,7 +239,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     run_node(config, &host, trim, prelude)
 }
 
-/// Runs a node with its faces and servers until it ends.
+/// Runs a node with its frontends and servers until it ends.
 fn run_node(
     mut config: Config,
     host: &Host,
@@ -405,8 +405,8 @@ fn open_control(wanted: &settings::ControlSocket) -> Result<Option<Named<Control
     }
 }
 
-/// Runs the node and its face. After the node has ended, the face may take a little longer to write the last events. If
-/// the face ends first, for example because its output was closed, the node says goodbye to its peers and ends, too.
+/// Runs the node and its frontend. After the node has ended, the frontend may take a little longer to write the last events. If
+/// the frontend ends first, for example because its output was closed, the node says goodbye to its peers and ends, too.
 /// Returns whether the node has ended in an orderly way.
 async fn run_to_end(
     node: Node,
@@ -415,7 +415,7 @@ async fn run_to_end(
     stop: impl Future<Output = ()>,
 ) -> Result<bool, Fault> {
     let face = std::pin::pin!(face);
-    // Face and node share a task, and each would be polled for the wake-ups of the other.
+    // Frontend and node share a task, and each would be polled for the wake-ups of the other.
     let mut face = WhenWoken::new(face);
     let saved = node.saved();
     let until_saved = || async {

@@ -45,7 +45,7 @@ pub(crate) enum Kind {
     NotCached,
 }
 
-/// A fault as the faces see it.
+/// A fault as the frontends see it.
 #[derive(Clone, Debug)]
 pub(crate) struct StandingFault {
     pub(crate) kind: Kind,

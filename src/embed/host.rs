@@ -26,7 +26,7 @@ use crate::{
 
 /// What a node needs for as long as it runs.
 pub(crate) struct Host {
-    /// For the tasks of the node, and of its faces.
+    /// For the tasks of the node, and of its frontends.
     pub(crate) executor: Arc<Executor<'static>>,
     pub(crate) key: Keypair,
     /// Keeps a second node from using the same peer ID and files.

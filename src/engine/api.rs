@@ -1,5 +1,5 @@
-//! The interface of a node. A face sends [`Command`]s, receives one [`Answer`] to each, and subscribes to [`Event`]s.
-//! Faces depend on this module and on nothing else of the node.
+//! The interface of a node. A frontend sends [`Command`]s, receives one [`Answer`] to each, and subscribes to [`Event`]s.
+//! Frontends depend on this module and on nothing else of the node.
 
 pub(crate) mod advice;
 mod answer;
@@ -70,7 +70,7 @@ use crate::{
     engine::limits::CONTROL_EVENT_BYTES,
 };
 
-/// A face's handle of the node. Cheap to clone; a clone is another client.
+/// A frontend's handle of the node. Cheap to clone; a clone is another client.
 #[derive(Clone)]
 pub struct Handle {
     requests: requests::RequestSender,
@@ -195,7 +195,7 @@ impl Handle {
         answer.recv().await.unwrap_or(Err(Refusal::Ended))
     }
 
-    /// Sends a command and returns the receiver of its answer, so that a face can send the next command earlier.
+    /// Sends a command and returns the receiver of its answer, so that a frontend can send the next command earlier.
     /// Answers arrive in the order of the commands.
     pub(crate) fn enqueue(
         &self,
@@ -204,7 +204,7 @@ impl Handle {
         self.enqueue_as(command, false)
     }
 
-    /// The same for a face whose users may be on other machines: see [`Request::is_remote`].
+    /// The same for a frontend whose users may be on other machines: see [`Request::is_remote`].
     pub(crate) async fn enqueue_as(
         &self,
         command: Command,

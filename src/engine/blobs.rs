@@ -1,7 +1,7 @@
 //! The bodies of large values: what this node holds of them, and how they travel.
 //!
 //! An envelope has only a [reference](crate::base::model::large). Each member and keeper pulls the body from one peer at a time, within
-//! its budget ([`shelf`]), so a body enters each node once and outlasts its author.
+//! its budget ([`cache`]), so a body enters each node once and outlasts its author.
 
 mod cache;
 mod disk;
@@ -23,7 +23,7 @@ use async_channel::Sender;
 use libp2p::{PeerId, Stream};
 
 use self::{
-    cache::{Draft, Rank, Search, Shelf},
+    cache::{Cache, Draft, Rank, Search},
     disk::Folder,
     fetching::Call,
     losses::Losses,
@@ -48,8 +48,8 @@ use crate::{
 
 type Reply = Sender<Result<Answer, Refusal>>;
 
-pub(crate) struct Bodies {
-    shelf: Shelf,
+pub(crate) struct Blobs {
+    cache: Cache,
     /// Bytes of the bodies in memory, also of those that only clients still have.
     memory_budget: usize,
     /// `None`: bodies are in memory only.
@@ -58,7 +58,7 @@ pub(crate) struct Bodies {
     may_write: bool,
     /// A write has failed, and not all bodies have been written since.
     retry: Option<Retry>,
-    /// The budget of the shelf while the disk works.
+    /// The budget of the cache while the disk works.
     disk_budget: usize,
     is_writing: bool,
     protocol: Protocol<Outcome>,
@@ -101,15 +101,15 @@ enum Outcome {
     Nothing,
 }
 
-impl Bodies {
+impl Blobs {
     /// `budget`: bytes of memory. `history`: the directory of the history, if that is on disk.
     pub(crate) fn new(budget: usize, history: Option<&Path>, streams: &Streams, now: Instant) -> Self {
-        let mut shelf = Shelf { entries: Vec::new(), budget };
-        let folder = history.filter(|_| budget > 0).map(|history| Folder::open(history, &mut shelf, now));
-        Bodies {
-            disk_budget: shelf.budget,
+        let mut cache = Cache { entries: Vec::new(), budget };
+        let folder = history.filter(|_| budget > 0).map(|history| Folder::open(history, &mut cache, now));
+        Blobs {
+            disk_budget: cache.budget,
             retry: None,
-            shelf,
+            cache,
             memory_budget: budget,
             may_write: folder.is_some(),
             folder,
@@ -175,8 +175,8 @@ impl Bodies {
     /// A large value was said in a room.
     pub(crate) fn on_reference(&mut self, reference: Reference, view: &View<'_>) {
         let Reference { room, body, author, claim, own, is_attachment } = reference;
-        let at = self.shelf.enter(&room, body, author_of(&author), view.now);
-        let entry = &mut self.shelf.entries[at];
+        let at = self.cache.enter(&room, body, author_of(&author), view.now);
+        let entry = &mut self.cache.entries[at];
         if entry.source.is_none() {
             // Attachments are a share of their own, so that their author's camera does not push them out.
             entry.author = author_of(&author) | u64::from(is_attachment);
@@ -205,7 +205,7 @@ impl Bodies {
     pub(crate) fn on_subscribed(&mut self, peer: &PeerId, topic: TopicId, view: &View<'_>) {
         self.told.retain(|told| told.keeper != *peer);
         self.shunned.retain(|(other, _)| other != peer);
-        for entry in &mut self.shelf.entries {
+        for entry in &mut self.cache.entries {
             if view.rooms.subscription(&entry.room) == Some(topic) {
                 self.due = Some(view.now);
                 let is_missed = entry.search.round > 0 && (entry.is_precious() || entry.is_young(view));
@@ -218,7 +218,7 @@ impl Bodies {
 
     /// The bodies of a room go with its history.
     pub(crate) fn on_left(&mut self, room: &Room, now: Instant) {
-        for entry in self.shelf.entries.iter_mut().filter(|entry| entry.room == *room) {
+        for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
             (entry.time, entry.floor, entry.search.due) = (Timestamp::default(), Rank::Spare, None);
             entry.answer(&Err(Refusal::NotInRoom(room.clone())));
             self.due = Some(now);
@@ -246,7 +246,7 @@ impl Bodies {
         self.poll_retry(now);
         self.poll_disk(now);
         self.losses.report(Some(now));
-        if !self.shelf.entries.is_empty() || self.losses.is_pending() {
+        if !self.cache.entries.is_empty() || self.losses.is_pending() {
             self.wake_at(now + limits::BODY_TIDY);
         }
     }

@@ -313,7 +313,7 @@ impl Node {
                     self.transfers.with(|transfers| transfers.on_event(event, &self.rooms))
                 }
                 Some(Task::Rooms(result)) => self.on_rooms(result),
-                Some(Task::Bodies(event)) => self.on_bodies(event),
+                Some(Task::Blobs(event)) => self.on_bodies(event),
                 Some(Task::Mail(input)) => self
                     .mail
                     .with(|mail| mail.on_input(input, &mut Directory::new(&self.rooms, &mut self.seen))),

@@ -78,7 +78,7 @@ pub(crate) struct Partner {
 pub(crate) enum Event {
     /// Store the contact of the pairing with this number, and call [`Pairing::confirm`].
     Met(u32, Box<Partner>),
-    /// Tell the faces.
+    /// Tell the frontends.
     Ended(PairOutcome),
     /// [`Pairing::poll`] may have something to do.
     Changed,

@@ -35,7 +35,7 @@ const _: () = assert!(GRANTS <= COMMAND_COMMAS, "the peers of an upgrade are kep
 /// 2^53 on.
 pub const ID_NUMBER: f64 = (1_u64 << 53) as f64;
 
-/// Commands of a face, other than short messages, that wait for the node. The face waits when there are more.
+/// Commands of a frontend, other than short messages, that wait for the node. The frontend waits when there are more.
 pub const COMMANDS: usize = 32;
 
 /// How long after its start a terminal says why no peer is there. Peers need a few seconds to find each other.

@@ -1,7 +1,7 @@
 //! A web page that shows and controls a node: `--web`.
 //!
 //! The page consists of a few files in this program. Its data comes over a WebSocket at `/ws`, which carries the JSON
-//! lines of the other faces, one object per text frame. A client of that socket can do everything that the node's
+//! lines of the other frontends, one object per text frame. A client of that socket can do everything that the node's
 //! user can, except name a path. So the handshake requires the token. A browser must also send the page's own `Origin` and no foreign
 //! `Host` (DNS rebinding). A program that sends `Authorization`, which no page can, need not.
 

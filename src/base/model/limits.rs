@@ -42,7 +42,7 @@ pub const MUTED: usize = 256;
 /// Characters of a peer ID: 52 for ed25519, 53 for secp256k1. It takes longer to decode a longer word than it is worth.
 pub const PEER_ID_CHARS: usize = 64;
 
-/// Characters of the end of a peer ID, by which faces tell peers apart.
+/// Characters of the end of a peer ID, by which frontends tell peers apart.
 pub const PEER_ID_END: usize = 6;
 
 /// Peers whose peer IDs are listed if one nickname belongs to all of them.

@@ -57,7 +57,7 @@ impl FromStr for PeerName {
         if let Some(peer) = spelling::peer(word).filter(|peer| peer.to_base58().len() > limits::NICK_BYTES) {
             return Ok(PeerName::Id(peer));
         }
-        // Faces show a peer as "ada (…RzfL4S)".
+        // Frontends show a peer as "ada (…RzfL4S)".
         let word = word.rsplit_once('…').map_or(word, |(_, end)| end.trim_end_matches(')'));
         word.parse().map(PeerName::Word).map_err(|_| malformed())
     }

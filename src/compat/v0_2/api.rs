@@ -19,7 +19,7 @@ use crate::{
     net::nat::report::{NatInfo, NatSummary, Reachability},
 };
 
-/// A command that a face sends to the node.
+/// A command that a frontend sends to the node.
 #[derive(Clone, Debug)]
 pub enum Command {
     /// Send a message to a room, or to the first room joined.

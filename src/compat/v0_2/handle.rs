@@ -1,4 +1,4 @@
-//! The queues between a node and its faces, with the types of 0.2.
+//! The queues between a node and its frontends, with the types of 0.2.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ impl Handle {
         answer(self.request(command.into()).await)
     }
 
-    /// Sends a command and returns the receiver of its answer, so that a face can send the next command earlier.
+    /// Sends a command and returns the receiver of its answer, so that a frontend can send the next command earlier.
     /// Answers arrive in the order of the commands.
     pub fn submit(
         &self,
@@ -27,7 +27,7 @@ impl Handle {
         self.submit_as(command, false)
     }
 
-    /// The same for a face whose users may be on other machines: see [`Request::is_remote`].
+    /// The same for a frontend whose users may be on other machines: see [`Request::is_remote`].
     pub async fn submit_as(
         &self,
         command: Command,

@@ -69,7 +69,7 @@ pub fn command(command: &Command, id: u32) -> String {
         Command::Leave(room) => cmd("leave").show("room", room),
         Command::Visit(room) => cmd("visit").show("room", room),
         Command::Listen { own } => cmd("listen").flag("own", *own),
-        // Only faces inside the node give these.
+        // Only frontends inside the node give these.
         Command::Disconnected | Command::Tunnel(_) => cmd(""),
         Command::Connect(addr) => cmd("connect").show("addr", addr),
         Command::Disconnect(peer) => cmd("disconnect").show("peerId", peer),

@@ -1,4 +1,4 @@
-//! The bytes of a large value, and how faces publish and get them.
+//! The bytes of a large value, and how frontends publish and get them.
 //!
 //! A body is cut into pieces of [`limits::BODY_PIECE_BYTES`]. Its hash is the SHA-256 of the SHA-256 of each piece, so a piece is
 //! verified by itself. In a private room each piece is encrypted first: by ChaCha20 as RFC 8439 uses it in its AEAD, with the
@@ -35,7 +35,7 @@ pub(crate) struct Pieces {
     pub(crate) file: Option<(File, u64)>,
 }
 
-/// What a [`Handle`] asks of the node's bodies. No face can spell these.
+/// What a [`Handle`] asks of the node's bodies. No frontend can spell these.
 #[derive(Clone, Debug)]
 pub(crate) enum BodyCommand {
     /// Answer with [`Answer::Body`] when the node has it.

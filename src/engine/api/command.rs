@@ -21,7 +21,7 @@ use crate::{
     engine::settings::{Grantee, Service},
 };
 
-/// Which messages from before a face wants.
+/// Which messages from before a frontend wants.
 #[derive(Clone, Debug)]
 pub enum Earlier {
     /// Chat.
@@ -46,7 +46,7 @@ impl Earlier {
     }
 }
 
-/// A command that a face sends to the node.
+/// A command that a frontend sends to the node.
 #[derive(Clone, Debug)]
 pub(crate) enum Command {
     /// Send a message to a room, or to the first room joined. Data that does not fit an envelope becomes a large value.
@@ -61,7 +61,7 @@ pub(crate) enum Command {
     Part(Part),
     /// What a [`Handle`] does with a file. The node never gets one.
     Chore(Chore),
-    /// Return this answer, which a face has made itself, in the order of all answers.
+    /// Return this answer, which a frontend has made itself, in the order of all answers.
     Echo(Arc<Answer>),
     /// Tell a room that the user is typing.
     Typing(Room),
@@ -116,9 +116,9 @@ pub(crate) enum Command {
     Contact(ContactCommand),
     /// Use a service of a peer, or offer one.
     Tunnel(TunnelCommand),
-    /// [`TunnelCommand::Open`] for a face in this process, which learns why its channel fails.
+    /// [`TunnelCommand::Open`] for a frontend in this process, which learns why its channel fails.
     OpenStream(OpenChannel, Arc<Failure>),
-    /// [`TunnelCommand::Serve`] for such a face.
+    /// [`TunnelCommand::Serve`] for such a frontend.
     ServeStreams { service: Service, from: Vec<Grantee>, calls: Arc<dyn Calls> },
     /// Return whether the node is in a private room whose owners have yet to list it, so that it has no rights there.
     IsNewcomer,

@@ -1,4 +1,4 @@
-//! Contacts and rights, as faces see them.
+//! Contacts and rights, as frontends see them.
 
 use crate::{
     base::model::Nick,

@@ -317,7 +317,7 @@ fn end_of(post: &Post, lines: u32) -> Position {
     Position { author: author_of(&post.author), time: post.time, next: post.place.after(lines) }
 }
 
-/// Visits the lines of a post as faces show them, each with the position behind it.
+/// Visits the lines of a post as frontends show them, each with the position behind it.
 fn each_line(post: &Post, visit: &mut dyn FnMut(&Message, Position)) {
     let Some(message) = &post.message else { return };
     let mut count = 0;

@@ -16,7 +16,7 @@ pub(crate) const LARGE_LABEL_BYTES: usize = 255;
 /// Bytes of a large value in one JSON line: whole pieces, whose base64 is no longer than the lines of 0.2.
 pub(crate) const PART_BYTES: usize = 4 * BODY_PIECE_BYTES;
 
-/// Messages that a face gives the node before it waits for an answer, and commands that are queued for the node.
+/// Messages that a frontend gives the node before it waits for an answer, and commands that are queued for the node.
 pub(crate) const SENDS: usize = 128;
 
 /// Bytes of the longest line that counts among them. A few longer ones fill an envelope.
@@ -25,7 +25,7 @@ pub(crate) const SEND_BYTES: usize = 1024;
 /// After so long, a command with several lines is answered with those that are sent, so that its client hears of the node.
 pub(crate) const SEND_LINES_TIME: Duration = Duration::from_secs(5);
 
-/// Messages that a face gets when it asks for history, unless it names a number ...
+/// Messages that a frontend gets when it asks for history, unless it names a number ...
 pub const HISTORY_SHOWN: usize = 50;
 
 /// ... and at most.

@@ -1,4 +1,4 @@
-//! Pairing, as faces see it.
+//! Pairing, as frontends see it.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! All counters of a node at one moment, for Prometheus. They are collected when a face requests them.
+//! All counters of a node at one moment, for Prometheus. They are collected when a frontend requests them.
 
 use async_channel::{Receiver, Sender};
 use futures::future::BoxFuture;

@@ -83,7 +83,7 @@ pub struct Diagnosis {
 pub struct Stats {
     /// Messages of this node that gossipsub accepted.
     pub sent: u32,
-    /// Messages that were delivered to the faces.
+    /// Messages that were delivered to the frontends.
     pub delivered: u32,
     /// Duplicates that gossipsub had forgotten and the replay filter found.
     pub duplicate: u32,
@@ -124,7 +124,7 @@ pub struct Stats {
 }
 
 impl ConnectionTable {
-    /// All connected peers, for faces. `nick`: the nickname that a peer uses.
+    /// All connected peers, for frontends. `nick`: the nickname that a peer uses.
     pub fn infos(&self, nick: impl Fn(&PeerId) -> Option<Nick>) -> Vec<PeerInfo> {
         let info = |(peer, entry): (&PeerId, &ConnectedPeer)| PeerInfo {
             peer: *peer,

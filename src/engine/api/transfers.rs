@@ -1,4 +1,4 @@
-//! Files between two peers, as faces see them.
+//! Files between two peers, as frontends see them.
 
 use libp2p::PeerId;
 
@@ -10,7 +10,7 @@ use crate::base::{
 /// A command about files. The answer is [`Answer::Transfers`](crate::compat::v0_2::api::Answer::Transfers).
 #[derive(Clone, Debug)]
 pub enum FileCommand {
-    /// Offer the regular file or the folder at a path of the node's machine. Only for faces that have the rights of the node's user.
+    /// Offer the regular file or the folder at a path of the node's machine. Only for frontends that have the rights of the node's user.
     Send { peer: PeerName, path: String },
     /// Offer a file of `size` bytes, once the client has uploaded them.
     SendCopy { peer: PeerName, name: String, size: u64 },

@@ -32,7 +32,7 @@ pub struct OpenChannel {
 #[derive(Clone, Debug)]
 pub enum TunnelCommand {
     /// The answer comes when the peer has accepted or refused, and its queue closes with the channel. Datagram sockets have no end
-    /// of their own, so their channel also ends when the face closes that queue.
+    /// of their own, so their channel also ends when the frontend closes that queue.
     Open(OpenChannel),
     /// Serve calls from these peers, and from those that the configuration names, until the queue is closed.
     Serve { service: Service, from: Vec<Grantee>, calls: Sender<Call> },
@@ -42,7 +42,7 @@ pub enum TunnelCommand {
     Fleet { or_members: bool },
 }
 
-/// The face that serves a service.
+/// The frontend that serves a service.
 pub(crate) trait Calls: Debug + Send + Sync {
     /// Whether it takes new calls.
     fn is_open(&self) -> bool;
@@ -66,7 +66,7 @@ impl Calls for Sender<Call> {
     }
 }
 
-/// Why a channel has ended before the peer finished, for a face in this process: a Unix socket shows no reset.
+/// Why a channel has ended before the peer finished, for a frontend in this process: a Unix socket shows no reset.
 #[derive(Debug, Default)]
 pub(crate) struct Failure(Mutex<Option<Reason>>);
 

@@ -1,4 +1,4 @@
-//! Messages with several values, for faces that show one value at a time.
+//! Messages with several values, for frontends that show one value at a time.
 
 use crate::base::model::{Content, Data, Message, MessageId};
 

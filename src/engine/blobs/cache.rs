@@ -13,7 +13,7 @@ use crate::{
     engine::{api::Pieces, limits::LARGE_BYTES, rooms::Claim},
 };
 
-pub(super) struct Shelf {
+pub(super) struct Cache {
     pub(super) entries: Vec<Entry>,
     /// Bytes of all bodies, in memory or on disk.
     pub(super) budget: usize,
@@ -166,7 +166,7 @@ impl Entry {
     }
 }
 
-impl Shelf {
+impl Cache {
     /// Bytes of the largest body.
     pub(super) fn largest(&self) -> usize {
         (self.budget / limits::BODY_SHARE).min(LARGE_BYTES)

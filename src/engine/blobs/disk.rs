@@ -16,7 +16,7 @@ use std::{
 };
 
 use super::{
-    cache::{Draft, Entry, Shelf, State},
+    cache::{Cache, Draft, Entry, State},
     limits,
     wire::Offered,
 };
@@ -46,8 +46,8 @@ pub(super) struct Folder(pub(super) PathBuf);
 
 impl Folder {
     /// Enters the bodies of earlier runs, and sets the budget for a node with a disk. It leaves half of the free space.
-    pub(super) fn open(history: &Path, shelf: &mut Shelf, now: Instant) -> Self {
-        let (folder, memory) = (Folder(history.join("bodies")), shelf.budget);
+    pub(super) fn open(history: &Path, cache: &mut Cache, now: Instant) -> Self {
+        let (folder, memory) = (Folder(history.join("bodies")), cache.budget);
         let wanted = memory.saturating_mul(limits::BODY_DISK_FACTOR).min(limits::BODY_SHARE * LARGE_BYTES);
         let mut space =
             rustix::fs::statvfs(history).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
@@ -56,8 +56,8 @@ impl Folder {
             let path = file.path();
             let head = store::read(&path, HEADER_BYTES).unwrap_or_default();
             let Some((Offered { id, time, rank }, author, room)) = read_header(&head) else { continue };
-            let at = shelf.enter(&room, id, author, now);
-            let entry = &mut shelf.entries[at];
+            let at = cache.enter(&room, id, author, now);
+            let entry = &mut cache.entries[at];
             if path != folder.path(entry) {
                 continue;
             }
@@ -71,7 +71,7 @@ impl Folder {
             entry.serial = 1;
             space = space.saturating_add(length);
         }
-        shelf.budget = memory.max((space / 2).min(wanted as u64) as usize);
+        cache.budget = memory.max((space / 2).min(wanted as u64) as usize);
         folder
     }
 

@@ -8,7 +8,7 @@ use std::{cmp::Reverse, io, sync::Arc};
 use libp2p::{PeerId, Stream};
 
 use super::{
-    Bodies, Outcome, View,
+    Blobs, Outcome, View,
     cache::{Draft, Entry, Full, Need, Rank, State},
     limits,
     wire::{self, Question},
@@ -37,12 +37,12 @@ pub(super) struct Call {
     lease: Lease,
 }
 
-impl Bodies {
+impl Blobs {
     /// Asks for the bodies whose time has come: first those for which clients wait, then retained ones, and the latest first.
     pub(super) fn poll_searches(&mut self, view: &View<'_>) {
         let (now, mut due, mut running) = (view.now, Vec::new(), 0);
-        for at in 0..self.shelf.entries.len() {
-            let entry = &mut self.shelf.entries[at];
+        for at in 0..self.cache.entries.len() {
+            let entry = &mut self.cache.entries[at];
             entry.waiters.retain(|(answer, _)| !answer.is_closed());
             if entry.waiters.first().is_some_and(|(_, give_up)| *give_up <= now) {
                 entry.answer(&Err(Refusal::NoBody(entry.id.size)));
@@ -58,12 +58,12 @@ impl Bodies {
             }
         }
         due.sort_by_key(|at| {
-            let entry = &self.shelf.entries[*at];
+            let entry = &self.cache.entries[*at];
             (entry.waiters.first().map(|(_, give_up)| Reverse(*give_up)), entry.rank(), entry.time)
         });
         // The end of any task brings the node back here.
         for at in due.into_iter().rev() {
-            let is_read = self.shelf.entries[at].need() == Need::Reading;
+            let is_read = self.cache.entries[at].need() == Need::Reading;
             if running < limits::BODY_FETCHES << usize::from(is_read) {
                 running += usize::from(self.search(at, view));
             }
@@ -72,7 +72,7 @@ impl Bodies {
 
     /// Returns whether a peer is asked.
     fn search(&mut self, at: usize, view: &View<'_>) -> bool {
-        let entry = &self.shelf.entries[at];
+        let entry = &self.cache.entries[at];
         let mut holders = (1..).zip(Self::holders(entry, view)).skip(entry.search.asked);
         let Some((asked, peer)) = holders.find(|(_, peer)| !self.is_shunned(peer)) else {
             self.end_round(at, view);
@@ -83,14 +83,14 @@ impl Bodies {
         }
         // Nothing is evicted before a holder is found.
         if !entry.takes_room()
-            && let Err(full) = self.shelf.victims(at, entry.need(), view.now)
+            && let Err(full) = self.cache.victims(at, entry.need(), view.now)
         {
             self.on_full(at, full, view);
             return false;
         }
         let (room, question) =
             (entry.room.clone(), Question::Get { id: entry.id, has_hashes: entry.takes_room() });
-        let search = &mut self.shelf.entries[at].search;
+        let search = &mut self.cache.entries[at].search;
         (search.is_asking, search.asked) = (true, asked);
         self.call(peer, room, question, view);
         true
@@ -119,7 +119,7 @@ impl Bodies {
 
     /// No peer of a round has sent the rest of a body.
     fn end_round(&mut self, at: usize, view: &View<'_>) {
-        let (now, entry) = (view.now, &mut self.shelf.entries[at]);
+        let (now, entry) = (view.now, &mut self.cache.entries[at]);
         let (is_young, is_current) = (entry.is_young(view), entry.rank() == Rank::Current);
         // An old body is where it is, but a young one may be on its way, and so may the neighbours.
         let is_near =
@@ -143,7 +143,7 @@ impl Bodies {
         }
         // Holders evict the oldest first, so the thousands of a camera's earlier snapshots are gone, too.
         let (author, time) = (entry.author, entry.time);
-        for other in self.shelf.entries.iter_mut().filter(|_| !goes_on && !is_loss) {
+        for other in self.cache.entries.iter_mut().filter(|_| !goes_on && !is_loss) {
             if other.author == author && other.time < time && other.waiters.is_empty() && !other.is_precious()
             {
                 other.search.due = None;
@@ -153,7 +153,7 @@ impl Bodies {
     }
 
     fn on_full(&mut self, at: usize, Full { most, will_pass }: Full, view: &View<'_>) {
-        let (now, entry) = (view.now, &mut self.shelf.entries[at]);
+        let (now, entry) = (view.now, &mut self.cache.entries[at]);
         if will_pass && now < entry.since + limits::BODY_SPARED {
             (entry.search.due, entry.search.asked) = (Some(now + limits::BODY_LOOK), 0);
             return self.wake_at(now + limits::BODY_LOOK);
@@ -190,13 +190,13 @@ impl Bodies {
             return self.hang_up(&call, answer.err(), view);
         };
         // An entry stays while a peer is asked for it.
-        let Some(at) = self.shelf.find(&call.room, id) else { return self.hang_up(&call, None, view) };
+        let Some(at) = self.cache.find(&call.room, id) else { return self.hang_up(&call, None, view) };
         let draft = answer.and_then(|(stream, answer)| Ok(self.draft(at, &answer, view)?.zip(Some(stream))));
         let Ok(Some((mut draft, mut stream))) = draft else {
-            self.shelf.entries[at].search.is_asking = false;
+            self.cache.entries[at].search.is_asking = false;
             return self.hang_up(&call, draft.err(), view);
         };
-        self.shelf.entries[at].state = State::Pulled;
+        self.cache.entries[at].state = State::Pulled;
         self.protocol.spawn(async move {
             mark_bulk(&mut stream);
             let before = draft.count;
@@ -208,7 +208,7 @@ impl Bodies {
 
     /// What to add the pieces to. `None`: the peer has none, or there is no room for them.
     fn draft(&mut self, at: usize, answer: &[u8], view: &View<'_>) -> io::Result<Option<Box<Draft>>> {
-        let entry = &mut self.shelf.entries[at];
+        let entry = &mut self.cache.entries[at];
         let Some((&wire::HOLDS, hashes)) = answer.split_first() else {
             entry.search.is_near |= answer == [wire::FETCHES];
             return Ok(None);
@@ -232,8 +232,8 @@ impl Bodies {
         result: io::Result<()>,
         view: &View<'_>,
     ) {
-        if let Some(at) = self.shelf.find(&call.room, draft.pieces.id) {
-            let entry = &mut self.shelf.entries[at];
+        if let Some(at) = self.cache.find(&call.room, draft.pieces.id) {
+            let entry = &mut self.cache.entries[at];
             entry.search.is_asking = false;
             if draft.has_grown {
                 (entry.since, entry.search.round) = (view.now, 0);

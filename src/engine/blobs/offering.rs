@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use libp2p::PeerId;
 
 use super::{
-    Bodies, Reply, View,
+    Blobs, Reply, View,
     cache::{Entry, Rank},
     fetching::Call,
     limits,
@@ -45,7 +45,7 @@ pub(super) struct Told {
     due: Instant,
 }
 
-impl Bodies {
+impl Blobs {
     /// Waits until a neighbour has each body among the latest `lines` of this node. Then [`Self::next_confirmed`] returns the
     /// request, unless it is refused.
     pub(crate) fn confirm(&mut self, room: Room, lines: u32, answer: Option<Reply>, view: &View<'_>) {
@@ -74,7 +74,7 @@ impl Bodies {
     pub(crate) fn next_confirmed(&mut self, view: &View<'_>) -> Option<(Room, u32, Reply)> {
         loop {
             let is_open = |confirmation: &Confirmation| {
-                self.shelf.entries.iter().any(|entry| confirmation.awaits(entry, view))
+                self.cache.entries.iter().any(|entry| confirmation.awaits(entry, view))
             };
             let is_over = |confirmation: &Confirmation| {
                 view.now >= confirmation.give_up.min(confirmation.active + confirmation.patience)
@@ -87,7 +87,7 @@ impl Bodies {
             let (is_open, stays) = (is_open(&confirmation), confirmation.patience < CONFIRM_PATIENCE);
             // It is told once, and not again at the end of the node.
             for entry in
-                self.shelf.entries.iter_mut().filter(|entry| !stays && confirmation.awaits(entry, view))
+                self.cache.entries.iter_mut().filter(|entry| !stays && confirmation.awaits(entry, view))
             {
                 entry.unshared = None;
             }
@@ -158,7 +158,7 @@ impl Bodies {
 
     /// Some of the selected bodies, in the order of their serials, and the serial of the last one.
     fn offer(&self, selects: &dyn Fn(&Entry) -> bool) -> (Vec<Offered>, u32) {
-        let mut entries: Vec<&Entry> = self.shelf.entries.iter().filter(|entry| selects(entry)).collect();
+        let mut entries: Vec<&Entry> = self.cache.entries.iter().filter(|entry| selects(entry)).collect();
         entries.sort_by_key(|entry| entry.serial);
         entries.truncate(limits::BODY_OFFERED);
         let offered = |entry: &&Entry| Offered { id: entry.id, time: entry.time, rank: entry.rank() };
@@ -190,8 +190,8 @@ impl Bodies {
             return;
         };
         for (body, status) in bodies.iter().zip(statuses) {
-            let Some(at) = self.shelf.find(&call.room, body.id) else { continue };
-            let entry = &mut self.shelf.entries[at];
+            let Some(at) = self.cache.find(&call.room, body.id) else { continue };
+            let entry = &mut self.cache.entries[at];
             entry.unshared.take_if(|_| *status == wire::HOLDS);
             if *status != wire::LACKS && entry.is_whole() {
                 let waiting = self.confirmations.iter_mut().filter(|other| other.room == call.room);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use libp2p::{PeerId, Stream};
 
 use super::{
-    Bodies, Outcome, View, limits,
+    Blobs, Outcome, View, limits,
     wire::{self, Offered, Question},
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     net::{protocols::Caller, unread::bulk::mark_bulk},
 };
 
-impl Bodies {
+impl Blobs {
     /// Reads the first message of a peer, or else sends this node's proof for a room and reads the question.
     pub(super) fn listen(&mut self, caller: Caller, mut stream: Stream, known: Option<(Room, Vec<u8>)>) {
         let listen = async move {
@@ -53,9 +53,9 @@ impl Bodies {
         let (mut answer, mut served) = (Vec::new(), None);
         match Question::decode(question) {
             Some(Question::Get { id, has_hashes }) => {
-                let at = self.shelf.find(&room, id);
+                let at = self.cache.find(&room, id);
                 let body = at.and_then(|at| self.open(at, view.now));
-                match (at.map(|at| &self.shelf.entries[at]), body) {
+                match (at.map(|at| &self.cache.entries[at]), body) {
                     (Some(entry), Some(body)) => {
                         answer = [&[wire::HOLDS][..], if has_hashes { &[] } else { &body.hashes }].concat();
                         // A peer must not pin memory. An open file takes none.
@@ -89,8 +89,8 @@ impl Bodies {
     fn on_offered(&mut self, room: &Room, body: &Offered, peer: PeerId, view: &View<'_>) -> u8 {
         let (now, since) = view.rooms.times();
         if view.rooms.is_kept(room) && body.time >= since {
-            let at = self.shelf.enter(room, body.id, author_of(&peer), view.now);
-            let entry = &mut self.shelf.entries[at];
+            let at = self.cache.enter(room, body.id, author_of(&peer), view.now);
+            let entry = &mut self.cache.entries[at];
             let is_new = entry.time < since;
             // A replaced value does not come back, whatever a member says that has yet to hear of it.
             entry.floor = if is_new { body.rank } else { entry.floor.min(body.rank) };
@@ -99,7 +99,7 @@ impl Bodies {
                 entry.look_for(view.now);
             }
         }
-        match self.shelf.find(room, body.id).map(|at| &self.shelf.entries[at]) {
+        match self.cache.find(room, body.id).map(|at| &self.cache.entries[at]) {
             Some(entry) if entry.is_whole() => wire::HOLDS,
             Some(entry) if entry.search.is_asking || entry.search.due.is_some() => wire::FETCHES,
             _ => wire::LACKS,

@@ -5,7 +5,7 @@ use std::{io, sync::Arc, time::Instant};
 use smol::future;
 
 use super::{
-    Bodies, Outcome, Reply, View,
+    Blobs, Outcome, Reply, View,
     cache::{Draft, Entry, Full, Need, Rank, Search, State},
     limits,
 };
@@ -34,7 +34,7 @@ pub(super) struct Held {
     give_up: Instant,
 }
 
-impl Bodies {
+impl Blobs {
     /// Holds the body that a client is about to publish. The answer pins it.
     pub(crate) fn hold(&mut self, room: Room, body: Body, subject: u64, answer: Reply, now: Instant) {
         self.held.push(Held { room, body, subject, answer, give_up: now + PUBLISH_PATIENCE });
@@ -46,15 +46,15 @@ impl Bodies {
         if view.rooms.members(&room).is_none() {
             return reply(&answer, Err(Refusal::NotInRoom(room)));
         }
-        let at = self.shelf.enter(&room, id, 0, view.now);
+        let at = self.cache.enter(&room, id, 0, view.now);
         self.due = Some(view.now);
         // A client may ask again for each part, also for a body whose reference this node has forgotten.
-        let entry = &mut self.shelf.entries[at];
+        let entry = &mut self.cache.entries[at];
         entry.time = entry.time.max(view.rooms.times().1.ahead(limits::BODY_TIDY));
         entry.read = Some(view.now);
         let is_verified = entry.verified.is_some_and(|time| view.now < time + limits::BODY_VERIFIED);
         let Some(pieces) = self.open(at, view.now) else {
-            let entry = &mut self.shelf.entries[at];
+            let entry = &mut self.cache.entries[at];
             if entry.waiters.is_empty() {
                 entry.look_for(view.now);
             }
@@ -77,7 +77,7 @@ impl Bodies {
     /// Writes what is not written yet.
     pub(crate) async fn end(&mut self) {
         self.may_write = self.folder.is_some();
-        for at in 0..self.shelf.entries.len() {
+        for at in 0..self.cache.entries.len() {
             if let Some(write) = self.begin_write(at)
                 && let Err(e) = write.await
             {
@@ -92,7 +92,7 @@ impl Bodies {
 
     /// A body, if it is whole.
     pub(super) fn open(&mut self, at: usize, now: Instant) -> Option<Arc<Pieces>> {
-        let entry = Some(&self.shelf.entries[at]).filter(|entry| entry.is_whole())?;
+        let entry = Some(&self.cache.entries[at]).filter(|entry| entry.is_whole())?;
         let pieces = entry.memory.clone().or_else(|| self.folder.as_ref()?.read(entry).ok().map(Arc::new));
         if pieces.is_none() {
             self.on_damage(at, now);
@@ -101,17 +101,17 @@ impl Bodies {
     }
 
     pub(super) fn on_damage(&mut self, at: usize, now: Instant) {
-        if self.shelf.entries[at].is_whole() && self.shelf.entries[at].memory.is_none() {
+        if self.cache.entries[at].is_whole() && self.cache.entries[at].memory.is_none() {
             self.losses.add(BodyLoss::Damaged);
             self.release(at);
-            self.shelf.entries[at].look_for(now);
+            self.cache.entries[at].look_for(now);
         }
     }
 
     /// Evicts what is in the way of a body.
     pub(super) fn make_room(&mut self, at: usize, need: Need, now: Instant) -> Result<(), Full> {
-        for victim in self.shelf.victims(at, need, now)? {
-            let entry = &mut self.shelf.entries[victim];
+        for victim in self.cache.victims(at, need, now)? {
+            let entry = &mut self.cache.entries[victim];
             entry.search.due = None;
             let is_replaced = matches!(&*entry.claims, [claim] if need == Need::Publishing(claim.subject));
             if entry.rank() == Rank::Current && entry.is_whole() && !is_replaced {
@@ -124,8 +124,8 @@ impl Bodies {
 
     /// Where the pieces of a body go, for which there is room: in memory, or in a file if little memory is left.
     pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces, now: Instant) -> Option<Box<Draft>> {
-        let is_tight = self.shelf.memory() + pieces.id.size > self.memory_budget / limits::BODY_SHARE;
-        let entry = &mut self.shelf.entries[at];
+        let is_tight = self.cache.memory() + pieces.id.size > self.memory_budget / limits::BODY_SHARE;
+        let entry = &mut self.cache.entries[at];
         if let Some(folder) = self.folder.as_ref().filter(|_| is_tight && self.may_write) {
             let file = folder.create(entry, &pieces.hashes);
             entry.has_file = file.is_ok();
@@ -133,13 +133,13 @@ impl Bodies {
         } else {
             pieces.bytes.try_reserve_exact(pieces.id.size).ok()?;
         }
-        let path = self.folder.as_ref().map(|folder| folder.path(&self.shelf.entries[at]));
+        let path = self.folder.as_ref().map(|folder| folder.path(&self.cache.entries[at]));
         Some(Box::new(Draft { pieces, path, count: 0, has_grown: false }))
     }
 
     /// The node has all of a body now.
     pub(super) fn complete(&mut self, at: usize, pieces: Arc<Pieces>, now: Instant) {
-        let entry = &mut self.shelf.entries[at];
+        let entry = &mut self.cache.entries[at];
         self.serial += 1;
         (entry.state, entry.since, entry.serial) = (State::Whole, now, self.serial);
         (entry.search, entry.verified) = (Search::default(), Some(now));
@@ -151,7 +151,7 @@ impl Bodies {
 
     /// Drops what the node has of a body.
     pub(super) fn release(&mut self, at: usize) {
-        let entry = &mut self.shelf.entries[at];
+        let entry = &mut self.cache.entries[at];
         if let Some(folder) = self.folder.as_ref().filter(|_| entry.has_file) {
             folder.remove(entry);
         }
@@ -161,8 +161,8 @@ impl Bodies {
     /// Notes which values were replaced, and drops the bodies that no remembered message has.
     pub(super) fn tidy(&mut self, view: &View<'_>) {
         let (_, since) = view.rooms.times();
-        for at in (0..self.shelf.entries.len()).rev() {
-            let entry = &mut self.shelf.entries[at];
+        for at in (0..self.cache.entries.len()).rev() {
+            let entry = &mut self.cache.entries[at];
             let (room, rank) = (&entry.room, entry.rank());
             entry.claims.retain(|claim| view.rooms.is_current(room, claim));
             if entry.rank() != rank {
@@ -175,12 +175,12 @@ impl Bodies {
                 && view.rooms.members(&entry.room).is_none();
             if entry.claims.is_empty() && entry.time < since && !entry.is_pinned() && !is_unknown {
                 self.release(at);
-                self.shelf.entries.remove(at);
+                self.cache.entries.remove(at);
             }
         }
-        while self.shelf.is_overfull() {
+        while self.cache.is_overfull() {
             let loose =
-                self.shelf.entries.iter().enumerate().filter(|(_, e)| e.takes_room() && !e.is_pinned());
+                self.cache.entries.iter().enumerate().filter(|(_, e)| e.takes_room() && !e.is_pinned());
             let Some((at, entry)) = loose.min_by_key(|(_, entry)| (entry.rank(), entry.time)) else { break };
             if entry.rank() == Rank::Current {
                 self.losses.add(BodyLoss::Evicted);
@@ -193,7 +193,7 @@ impl Bodies {
     pub(super) fn poll_held(&mut self, view: &View<'_>) {
         let now = view.now;
         for held in std::mem::take(&mut self.held) {
-            let at = self.shelf.enter(&held.room, held.body.pieces.id, author_of(&view.rooms.local()), now);
+            let at = self.cache.enter(&held.room, held.body.pieces.id, author_of(&view.rooms.local()), now);
             match self.place(at, &held, now) {
                 Ok(pieces) => reply(&held.answer, Ok(Answer::Body(Body::new(pieces)))),
                 Err(Full { will_pass: true, .. }) if now < held.give_up => {
@@ -209,12 +209,12 @@ impl Bodies {
     }
 
     fn place(&mut self, at: usize, held: &Held, now: Instant) -> Result<Arc<Pieces>, Full> {
-        let entry = &self.shelf.entries[at];
+        let entry = &self.cache.entries[at];
         if let Some(same) = &entry.memory {
             return Ok(same.clone());
         }
         // Other bodies are on their way to the disk, or this very one is on its way here.
-        let most = self.memory_budget.saturating_sub(self.shelf.memory());
+        let most = self.memory_budget.saturating_sub(self.cache.memory());
         if self.may_write && held.body.len() > most || entry.search.is_asking {
             return Err(Full { most, will_pass: true });
         }
@@ -226,9 +226,9 @@ impl Bodies {
 
     /// Begins to write a body whose time has come, and frees the memory of those that are written.
     pub(super) fn poll_disk(&mut self, now: Instant) {
-        let is_tight = !self.held.is_empty() || self.shelf.memory() > self.memory_budget / limits::BODY_SHARE;
-        for at in 0..self.shelf.entries.len() {
-            let entry = &mut self.shelf.entries[at];
+        let is_tight = !self.held.is_empty() || self.cache.memory() > self.memory_budget / limits::BODY_SHARE;
+        for at in 0..self.cache.entries.len() {
+            let entry = &mut self.cache.entries[at];
             if entry.memory.is_none() || self.folder.is_none() {
                 continue;
             }
@@ -246,7 +246,7 @@ impl Bodies {
             } else if !self.is_writing
                 && let Some(write) = self.begin_write(at)
             {
-                let Entry { room, id, .. } = &self.shelf.entries[at];
+                let Entry { room, id, .. } = &self.cache.entries[at];
                 let (room, id) = (room.clone(), *id);
                 self.is_writing = true;
                 self.protocol.spawn(async move { Outcome::Written(room, id, write.await) });
@@ -256,7 +256,7 @@ impl Bodies {
 
     /// Creates the file of a body that is in memory only and worth keeping. The future fills it, and tells whether that worked.
     fn begin_write(&self, at: usize) -> Option<impl Future<Output = io::Result<()>> + use<>> {
-        let entry = Some(&self.shelf.entries[at]).filter(|entry| is_unwritten(entry))?;
+        let entry = Some(&self.cache.entries[at]).filter(|entry| is_unwritten(entry))?;
         let body = entry.memory.clone().filter(|_| self.may_write)?;
         let folder = self.folder.as_ref()?;
         let (file, path) = (folder.create(entry, &body.hashes), Some(folder.path(entry)));
@@ -274,8 +274,8 @@ impl Bodies {
     pub(super) fn on_written(&mut self, room: &Room, id: BodyId, result: io::Result<()>, now: Instant) {
         let is_written = result.is_ok();
         self.is_writing = false;
-        if let Some(at) = self.shelf.find(room, id) {
-            let entry = &mut self.shelf.entries[at];
+        if let Some(at) = self.cache.find(room, id) {
+            let entry = &mut self.cache.entries[at];
             entry.has_file = is_written;
             self.folder.iter().filter(|_| !is_written).for_each(|folder| folder.remove(entry));
         }
@@ -289,7 +289,7 @@ impl Bodies {
             self.losses.add(BodyLoss::Unwritten);
         }
         self.retry = Some(Retry::after(self.retry.take(), now));
-        (self.may_write, self.shelf.budget) = (false, self.memory_budget);
+        (self.may_write, self.cache.budget) = (false, self.memory_budget);
         if let Some(dir) = self.folder.as_ref().map(|folder| folder.0.display()) {
             faults!(Kind::NotStored).begin(&dir, format!("cannot write large values in '{dir}': {error}"));
         }
@@ -298,7 +298,7 @@ impl Bodies {
     /// After a failure, lets the bodies be written again when it is time.
     pub(super) fn poll_retry(&mut self, now: Instant) {
         let (Some(retry), Some(folder)) = (&mut self.retry, &self.folder) else { return };
-        let unwritten = self.shelf.entries.iter().filter(|entry| is_unwritten(entry));
+        let unwritten = self.cache.entries.iter().filter(|entry| is_unwritten(entry));
         let bytes = unwritten.map(|entry| entry.id.size).sum();
         self.may_write = self.may_write || retry.is_due(&folder.0, bytes, now);
         if !self.may_write {
@@ -311,7 +311,7 @@ impl Bodies {
 
     fn on_all_written(&mut self) {
         if let (Some(_), Some(folder)) = (self.retry.take(), &self.folder) {
-            self.shelf.budget = self.disk_budget;
+            self.cache.budget = self.disk_budget;
             faults!(Kind::NotStored).end(&folder.0.display());
         }
     }
@@ -330,16 +330,16 @@ impl Bodies {
             self.on_served(&room, id, Err(io::ErrorKind::InvalidData.into()), view.now);
             return self.get(room, id, answer, view);
         }
-        if let Some(at) = self.shelf.find(&room, id) {
-            self.shelf.entries[at].verified = Some(view.now);
+        if let Some(at) = self.cache.find(&room, id) {
+            self.cache.entries[at].verified = Some(view.now);
         }
         reply(&answer, Ok(Answer::Body(body)));
     }
 
     /// A stream has served a body. `result`: whether the peer has all of it.
     pub(super) fn on_served(&mut self, room: &Room, id: BodyId, result: io::Result<bool>, now: Instant) {
-        match (self.shelf.find(room, id), result) {
-            (Some(at), Ok(true)) => self.shelf.entries[at].unshared = None,
+        match (self.cache.find(room, id), result) {
+            (Some(at), Ok(true)) => self.cache.entries[at].unshared = None,
             (Some(at), Err(e)) if e.kind() == io::ErrorKind::InvalidData => self.on_damage(at, now),
             _ => {}
         }

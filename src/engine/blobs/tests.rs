@@ -24,24 +24,24 @@ use crate::{
 
 const KB: usize = 1024;
 
-/// A shelf with a budget of 1000 kB, in virtual time. Each body has come a minute after the one before.
+/// A cache with a budget of 1000 kB, in virtual time. Each body has come a minute after the one before.
 struct Story {
-    shelf: Shelf,
+    cache: Cache,
     now: Instant,
     count: u64,
 }
 
 impl Story {
     fn new() -> Self {
-        Story { shelf: Shelf { entries: Vec::new(), budget: 1000 * KB }, now: Instant::now(), count: 0 }
+        Story { cache: Cache { entries: Vec::new(), budget: 1000 * KB }, now: Instant::now(), count: 0 }
     }
 
     /// A reference arrives. A current one has the subject `count`.
     fn hear(&mut self, room: &str, author: u64, kb: usize, rank: Rank) -> usize {
         (self.now, self.count) = (self.now + Duration::from_secs(61), self.count + 1);
         let id = BodyId { size: kb * KB, hash: crate::net::gossip::message_id(&self.count.to_be_bytes()) };
-        let at = self.shelf.enter(&room.parse().expect("a room"), id, author, self.now);
-        let entry = &mut self.shelf.entries[at];
+        let at = self.cache.enter(&room.parse().expect("a room"), id, author, self.now);
+        let entry = &mut self.cache.entries[at];
         entry.time = Timestamp::from_ms(self.count);
         match rank {
             Rank::Current => entry.claims.push(Claim { subject: self.count, time: entry.time, id: id.hash }),
@@ -51,9 +51,9 @@ impl Story {
     }
 
     fn take(&mut self, at: usize, need: Need) -> Result<Vec<usize>, Full> {
-        let victims = self.shelf.victims(at, need, self.now)?;
-        victims.iter().for_each(|victim| self.shelf.entries[*victim].state = State::Absent);
-        self.shelf.entries[at].state = State::Whole;
+        let victims = self.cache.victims(at, need, self.now)?;
+        victims.iter().for_each(|victim| self.cache.entries[*victim].state = State::Absent);
+        self.cache.entries[at].state = State::Whole;
         Ok(victims)
     }
 
@@ -70,7 +70,7 @@ fn an_attachment_is_precious_and_outlasts_the_camera_of_its_author() {
     for _ in 0..20 {
         story.keep(4, 200, Rank::Passing).expect("there is room");
     }
-    let [attachment, .., snapshot] = &story.shelf.entries[..] else { panic!("too few") };
+    let [attachment, .., snapshot] = &story.cache.entries[..] else { panic!("too few") };
     assert!(attachment.is_whole() && attachment.is_precious() && !snapshot.is_precious());
 }
 
@@ -86,7 +86,7 @@ fn a_young_body_is_not_given_up_on_answers_from_before_a_dial() {
 fn a_body_is_promised_while_the_first_round_asks_for_it() {
     let mut story = Story::new();
     let at = story.hear("den", 1, 100, Rank::Passing);
-    let entry = &mut story.shelf.entries[at];
+    let entry = &mut story.cache.entries[at];
     assert!(!entry.is_coming());
     entry.search.is_asking = true;
     assert!(entry.is_coming());
@@ -106,9 +106,9 @@ fn replaced_values_go_first_and_a_camera_evicts_nothing_that_is_retained() {
     for _ in 0..1000 {
         story.keep(1, 200, Rank::Passing).expect("there is room");
     }
-    let held = |rank| story.shelf.entries.iter().filter(|e| e.is_whole() && e.rank() == rank).count();
+    let held = |rank| story.cache.entries.iter().filter(|e| e.is_whole() && e.rank() == rank).count();
     assert_eq!((held(Rank::Current), held(Rank::Passing)), (2, 2));
-    assert!(story.shelf.entries.len() <= 125, "references without a body are forgotten");
+    assert!(story.cache.entries.len() <= 125, "references without a body are forgotten");
     assert_eq!(story.keep(1, 401, Rank::Passing), Err(Full { most: 400 * KB, will_pass: false }));
     assert_eq!(story.keep(1, 501, Rank::Current), Err(Full { most: 500 * KB, will_pass: false }));
 }
@@ -119,9 +119,9 @@ fn a_flooder_evicts_only_its_own_bodies_however_small() {
         let mut story = Story::new();
         story.keep(1, 300, rank).expect("there is room");
         (0..500).for_each(|_| drop(story.keep(2, 1, rank)));
-        assert!(story.shelf.entries[0].is_whole());
+        assert!(story.cache.entries[0].is_whole());
         story.keep(3, 100, rank).expect("the flooder makes way");
-        assert!(story.shelf.entries[0].is_whole());
+        assert!(story.cache.entries[0].is_whole());
     }
 }
 
@@ -148,7 +148,7 @@ fn a_body_that_a_client_still_has_stays_and_counts() {
     let mut story = Story::new();
     story.keep(1, 500, Rank::Current).and(story.keep(1, 500, Rank::Passing)).expect("there is room");
     let client = Arc::new(pieces(vec![1]));
-    story.shelf.entries[1].memory = Some(client.clone());
+    story.cache.entries[1].memory = Some(client.clone());
     let at = story.hear("den", 1, 500, Rank::Passing);
     assert_eq!(story.take(at, Need::Reading), Err(Full { most: 0, will_pass: true }));
     drop(client);

@@ -16,7 +16,7 @@ pub const MAIL_NETWORK_BYTES: usize = MAIL_BOX_BYTES / 2;
 /// Bytes that a letter counts as at least, so that the limits in bytes also bound the number of letters.
 pub const MAIL_LEAST_BYTES: usize = 1024;
 
-/// Bytes of read and delivered letters, which faces show as the conversation so far.
+/// Bytes of read and delivered letters, which frontends show as the conversation so far.
 pub const MAIL_ARCHIVE_BYTES: usize = 128 * 1024;
 
 /// Received letters whose ID outlives their text, so that a second copy is not shown. Each takes 250 bytes.

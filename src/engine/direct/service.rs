@@ -1,4 +1,4 @@
-//! The letters of a node: the commands of faces, and the rule that nothing is confirmed or shown before it is on the disk.
+//! The letters of a node: the commands of frontends, and the rule that nothing is confirmed or shown before it is on the disk.
 
 mod receiving;
 mod sending;
@@ -132,7 +132,7 @@ impl Mail {
         }
     }
 
-    /// To be called once, when faces have subscribed, and before the first announcement.
+    /// To be called once, when frontends have subscribed, and before the first announcement.
     pub(crate) fn begin(&self, rooms: &mut Rooms) {
         if let Some(card) = self.card() {
             rooms.set_card(card.encode_to_vec());
@@ -324,7 +324,7 @@ impl Mail {
         Some(direct)
     }
 
-    /// A letter for faces. `None`: it is another peer's, its peer is muted, or only its ID is left.
+    /// A letter for frontends. `None`: it is another peer's, its peer is muted, or only its ID is left.
     fn direct(&self, letter: &Letter, directory: &Directory<'_>) -> Option<Direct> {
         let (peer, state) = (*letter.peer(), letter.state);
         if directory.rooms.is_silenced(&peer) || !state.is_received() && letter.from != self.store.local {

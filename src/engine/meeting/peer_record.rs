@@ -53,7 +53,7 @@ pub(super) enum Purpose {
 }
 
 #[derive(Clone)]
-pub(super) struct Card {
+pub(super) struct PeerRecord {
     pub(super) purpose: Purpose,
     pub(super) peer: PeerId,
     /// By the writer's clock, in seconds since 1970.
@@ -94,7 +94,7 @@ struct Wire {
 /// Bytes of the longest signature, secp256k1 in DER, and of both lengths.
 const FRAME_BYTES: usize = 72 + 3;
 
-impl Card {
+impl PeerRecord {
     /// The value for a slot. Addresses that do not fit are left out. `None`: the system has no random numbers.
     pub(super) fn seal(&self, key: &Keypair, secret: &[u8; 32], slot: &[u8; 32]) -> Option<Vec<u8>> {
         let mut wire = Wire {
@@ -127,7 +127,7 @@ impl Card {
     }
 
     /// `None`: the value is of another relation or slot, or is forged.
-    pub(super) fn open(value: &[u8], secret: &[u8; 32], slot: &[u8; 32]) -> Option<Card> {
+    pub(super) fn open(value: &[u8], secret: &[u8; 32], slot: &[u8; 32]) -> Option<PeerRecord> {
         let (nonce, sealed) = value.split_first_chunk()?;
         let (cipher, mut bytes) = (derivation(secret).cipher(b"card", &[]).ok()?, sealed.to_vec());
         let nonce = Nonce::assume_unique_for_key(*nonce);
@@ -147,7 +147,7 @@ impl Card {
             addrs: addrs.filter_map(|addr| addr.try_into().ok()).collect(),
             is_dialable: wire.is_dialable,
         };
-        Some(Card {
+        Some(PeerRecord {
             purpose: *[Purpose::Listing, Purpose::Call, Purpose::Answer].get(wire.purpose as usize)?,
             peer: key.to_peer_id(),
             expires: wire.expires,
@@ -215,7 +215,7 @@ mod tests {
     const SECRET: [u8; 32] = [1; 32];
     const SLOT: [u8; 32] = [2; 32];
 
-    fn card(key: &Keypair, addrs: usize) -> Card {
+    fn card(key: &Keypair, addrs: usize) -> PeerRecord {
         let relay = format!("/ip6/2001:db8::1/udp/4001/quic-v1/p2p/{}/p2p-circuit", PeerId::random());
         let place = Place {
             nat: Some(Nat::Random { ip: [203, 0, 113, 7].into() }),
@@ -224,7 +224,7 @@ mod tests {
             is_dialable: true,
         };
         let peer = key.public().to_peer_id();
-        Card {
+        PeerRecord {
             purpose: Purpose::Call,
             peer,
             expires: u32::MAX,
@@ -240,7 +240,7 @@ mod tests {
         for key in [Keypair::generate_ed25519(), Keypair::generate_secp256k1()] {
             let written = card(&key, 2);
             let value = written.seal(&key, &SECRET, &SLOT).expect("seals");
-            let read = Card::open(&value, &SECRET, &SLOT).expect("opens");
+            let read = PeerRecord::open(&value, &SECRET, &SLOT).expect("opens");
             assert!(read.place == written.place && read.purpose == Purpose::Call);
             assert_eq!(
                 (read.peer, read.expires, read.number, read.bell),
@@ -257,7 +257,7 @@ mod tests {
         let key = Keypair::generate_secp256k1();
         let values = [0, 1, 50].map(|addrs| card(&key, addrs).seal(&key, &SECRET, &SLOT).expect("seals"));
         assert_eq!(values.each_ref().map(Vec::len), [12 + limits::CARD_BYTES + 16; 3]);
-        assert!(Card::open(&values[2], &SECRET, &SLOT).expect("opens").place.addrs.len() >= 3);
+        assert!(PeerRecord::open(&values[2], &SECRET, &SLOT).expect("opens").place.addrs.len() >= 3);
     }
 
     #[test]
@@ -265,7 +265,8 @@ mod tests {
         let key = Keypair::generate_ed25519();
         let value = card(&key, 1).seal(&key, &SECRET, &SLOT).expect("seals");
         assert!(
-            Card::open(&value, &[9; 32], &SLOT).is_none() && Card::open(&value, &SECRET, &[9; 32]).is_none()
+            PeerRecord::open(&value, &[9; 32], &SLOT).is_none()
+                && PeerRecord::open(&value, &SECRET, &[9; 32]).is_none()
         );
     }
 
@@ -282,7 +283,7 @@ mod tests {
         let at = plain.windows(4).position(|ip| ip == [203, 0, 113, 7]).expect("the address");
         plain[at + 3] = 8;
         cipher.seal_in_place_append_tag(nonce(), Aad::from(SLOT), &mut plain).expect("seals");
-        assert!(Card::open(&[&value[..12], &plain].concat(), &SECRET, &SLOT).is_none());
+        assert!(PeerRecord::open(&[&value[..12], &plain].concat(), &SECRET, &SLOT).is_none());
     }
 
     #[test]
@@ -297,7 +298,7 @@ mod tests {
         fn any_plaintext_is_no_panic(mut plain: Vec<u8>) {
             let cipher = derivation(&SECRET).cipher(b"card", &[]).expect("a key");
             cipher.seal_in_place_append_tag(keys::nonce(), Aad::from(SLOT), &mut plain).expect("seals");
-            prop_assert!(Card::open(&[&[0; 12][..], &plain].concat(), &SECRET, &SLOT).is_none());
+            prop_assert!(PeerRecord::open(&[&[0; 12][..], &plain].concat(), &SECRET, &SLOT).is_none());
         }
     }
 }

@@ -11,7 +11,7 @@ use libp2p::{PeerId, identity::Keypair};
 use self::call::{Other, Step};
 use super::{
     Obstacle, Trouble, limits,
-    peer_record::{self, Bell, Card, Place, Purpose, SlotKey},
+    peer_record::{self, Bell, PeerRecord, Place, Purpose, SlotKey},
 };
 use crate::{
     base::{
@@ -190,7 +190,7 @@ impl Schedule {
         let bell = self.own.bells.iter().position(|bell| bell.slot == *slot);
         for entry in &mut self.entries {
             let Relation { secret, with } = entry.wish.relation;
-            let Some(card) = Card::open(value, &secret, slot) else { continue };
+            let Some(card) = PeerRecord::open(value, &secret, slot) else { continue };
             let is_in_place = match card.purpose {
                 Purpose::Listing => bell.is_none(),
                 Purpose::Call | Purpose::Answer => bell == Some(entry.wish.is_open.into()),
@@ -300,7 +300,7 @@ impl Own {
     ) -> Option<Action> {
         let (slot, place, bell) = (slot?, self.place.clone()?, self.bells[usize::from(wish.is_open)].seed);
         let expires = seconds.saturating_add(limits::CARD_AGE.as_secs() as u32);
-        let card = Card { purpose, peer: self.peer, expires, place, number: self.number, opened, bell };
+        let card = PeerRecord { purpose, peer: self.peer, expires, place, number: self.number, opened, bell };
         Some(Action::Put(slot.signer, card.seal(&self.key, &wish.relation.secret, &slot.public)?))
     }
 }
@@ -379,7 +379,7 @@ impl Entry {
             return None;
         }
         let Step { stage, ring } = other.step(wish, own.number, time);
-        let Card { peer, place, number, bell, .. } = &other.card;
+        let PeerRecord { peer, place, number, bell, .. } = &other.card;
         if let Some((stage, token)) = stage.zip(peer_record::token([own.number, *number])) {
             let is_trusted = !wish.is_open;
             actions.push(Action::Reach(Reach {

@@ -12,7 +12,7 @@ use crate::{
     },
     engine::{
         api::{Answer, Body, BodyCommand, Refusal, Request, reply},
-        blobs::{Bodies, Event, View},
+        blobs::{Blobs, Event, View},
         rooms::RoomEvent,
         settings::Config,
     },
@@ -21,7 +21,7 @@ use crate::{
 
 /// The bodies, and what waits for them.
 pub(super) struct LargeValues {
-    bodies: Optional<Bodies, { features::HAS_LARGE as usize }>,
+    bodies: Optional<Blobs, { features::HAS_LARGE as usize }>,
     /// The body of the message that waits for a slow peer: it is not evicted meanwhile.
     publishing: Option<Body>,
     /// The command to end, while neighbours are fetching what this node has published.
@@ -31,12 +31,12 @@ pub(super) struct LargeValues {
 impl LargeValues {
     pub(super) fn new(config: &Config, streams: &Streams, now: Instant) -> Self {
         let budget = if config.plain { 0 } else { config.keep.bytes };
-        let bodies = Optional::new(|| Bodies::new(budget, config.history.as_deref(), streams, now));
+        let bodies = Optional::new(|| Blobs::new(budget, config.history.as_deref(), streams, now));
         LargeValues { bodies, publishing: None, quit: None }
     }
 
     pub(super) fn largest(&self) -> usize {
-        self.bodies.get().map_or(0, Bodies::largest)
+        self.bodies.get().map_or(0, Blobs::largest)
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
@@ -44,16 +44,16 @@ impl LargeValues {
     }
 
     pub(super) fn next(&mut self) -> impl Future<Output = Event> {
-        self.bodies.next(Bodies::next)
+        self.bodies.next(Blobs::next)
     }
 
     pub(super) async fn end(&mut self) {
-        self.bodies.run(Bodies::end).await;
+        self.bodies.run(Blobs::end).await;
     }
 
     /// The command to end, once it waits for no body.
     pub(super) fn take_quit(&mut self) -> Option<Request> {
-        self.quit.take_if(|_| !self.bodies.get().is_some_and(Bodies::is_confirming))
+        self.quit.take_if(|_| !self.bodies.get().is_some_and(Blobs::is_confirming))
     }
 }
 
@@ -145,7 +145,7 @@ impl Node {
         }
     }
 
-    fn bodies(&mut self) -> Option<(&mut Bodies, View<'_>)> {
+    fn bodies(&mut self) -> Option<(&mut Blobs, View<'_>)> {
         let bodies = self.large.bodies.get_mut()?;
         let view = View { rooms: &self.rooms, mesh: &self.swarm.behaviour().mesh, now: Instant::now() };
         Some((bodies, view))

@@ -152,7 +152,7 @@ impl Node {
         Ok(changes)
     }
 
-    /// Rooms that a face joined or left are not changed. The file's first room becomes the first.
+    /// Rooms that a frontend joined or left are not changed. The file's first room becomes the first.
     fn change_rooms(&mut self, leave: &[Room], join: Vec<Room>, new: &Config) {
         for room in leave {
             // It may have been left before. A private room is not forgotten: the file may name it again.

@@ -31,7 +31,7 @@ impl Node {
         !is_held
     }
 
-    /// Says goodbye, closes all connections, and informs the faces. Takes [`GOODBYE`], or as long as the router
+    /// Says goodbye, closes all connections, and informs the frontends. Takes [`GOODBYE`], or as long as the router
     /// takes to release its mappings; a client that asked for the end first waits until its messages have arrived, and so does a node that
     /// `was_held` by its MQTT server, for a shorter time.
     pub(super) async fn end(mut self, quit: Option<Request>, was_held: bool) {

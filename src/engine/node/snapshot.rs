@@ -1,4 +1,4 @@
-//! Puts together the [`Snapshot`] that a face asks for.
+//! Puts together the [`Snapshot`] that a frontend asks for.
 
 use std::time::Instant;
 
@@ -11,10 +11,10 @@ use crate::{
     net::{connections::table::ConnectionTable, nat::report::Reachability, scope},
 };
 
-/// Answers a face that asks for a snapshot.
+/// Answers a frontend that asks for a snapshot.
 pub(super) fn answer(node: &Node, request: SnapshotRequest) {
     let stun = node.traversal.stun.counts();
-    // The face may have ended.
+    // The frontend may have ended.
     let _ = request.try_send(SnapshotAnswer { snapshot: Box::new(snapshot(node)), stun });
 }
 

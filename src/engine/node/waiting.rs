@@ -32,7 +32,7 @@ pub(super) enum Task {
     Traversal(nat::Event),
     Transfers(transfers::Event),
     Rooms(rooms::StreamResult),
-    Bodies(crate::engine::blobs::Event),
+    Blobs(crate::engine::blobs::Event),
     Mail(direct::Input),
     Attestation(Caller, Stream),
     Tunnel(Caller, Box<Stream>),
@@ -51,7 +51,7 @@ impl Task {
             Task::Traversal(_) | Task::Attestation(..) => Account::Nat,
             Task::Transfers(_) => Account::Transfers,
             Task::Rooms(_) => Account::Rooms,
-            Task::Bodies(_) => Account::Bodies,
+            Task::Blobs(_) => Account::Bodies,
             Task::Mail(_) => Account::Mail,
             Task::Tunnel(..) => Account::Tunnels,
             Task::Meeting(_) | Task::Dht(_) => Account::Discovery,
@@ -80,7 +80,7 @@ impl Node {
             (Account::Nat, pin!(self.traversal.next().map(Task::Traversal))),
             (Account::Transfers, pin!(self.transfers.next(transfers::Transfers::next).map(Task::Transfers))),
             (Account::Rooms, pin!(self.rooms.next().map(Task::Rooms))),
-            (Account::Bodies, pin!(self.large.next().map(Task::Bodies))),
+            (Account::Bodies, pin!(self.large.next().map(Task::Blobs))),
             (Account::Mail, pin!(self.mail.next(direct::Mail::next).map(Task::Mail))),
             (
                 Account::Nat,
@@ -110,7 +110,7 @@ impl Node {
             polls.find(Poll::is_ready).unwrap_or(Poll::Pending).map(Some)
         });
         let stop = async { inbox.stop.recv().await.ok().and(None) };
-        // The race is decided at random when several are ready: neither faces nor network starve.
+        // The race is decided at random when several are ready: neither frontends nor network starve.
         future::or(stop, future::race(swarm, future::race(request, rest))).await
     }
 

@@ -1,4 +1,4 @@
-//! Dials: of bootstrap peers, of what a face names, and of candidates at the addresses of the book.
+//! Dials: of bootstrap peers, of what a frontend names, and of candidates at the addresses of the book.
 
 use std::time::Instant;
 
@@ -25,7 +25,7 @@ use crate::{
 };
 
 impl Connections {
-    /// Dials an address that a face named.
+    /// Dials an address that a frontend named.
     ///
     /// # Errors
     /// Why it cannot be dialled, in a sentence.
@@ -146,7 +146,7 @@ impl Connections {
         }
     }
 
-    /// A dial failed. Returns the address that a face had named, if it was that, and why it failed.
+    /// A dial failed. Returns the address that a frontend had named, if it was that, and why it failed.
     pub fn on_dial_failure(
         &mut self,
         peer: Option<PeerId>,

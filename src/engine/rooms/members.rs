@@ -41,7 +41,7 @@ pub struct Members {
     renamings: u32,
     /// A member that had to make room, with its nickname.
     evicted: Option<(PeerId, Option<Nick>)>,
-    doubts: suspicion::Doubts,
+    doubts: suspicion::Suspicions,
 }
 
 /// What is known of a member.

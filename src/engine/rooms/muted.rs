@@ -1,4 +1,4 @@
-//! The muted peers, whose messages no face shows, and the file that keeps them: one peer ID a line. Other members may want
+//! The muted peers, whose messages no frontend shows, and the file that keeps them: one peer ID a line. Other members may want
 //! their messages, so these are remembered and forwarded like others.
 
 use std::path::Path;

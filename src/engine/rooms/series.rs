@@ -8,7 +8,7 @@
 //! A single value is ordinary data under its subject, and a retained or large one is always single. Several values are records in the bytes
 //! of the subject [`BATCH`]. A node that knows no series forwards, remembers and shows both as any data.
 //!
-//! Lines of other faces than MQTT share an envelope without being numbered. Then `Data::series` is one byte: 0 for values, which
+//! Lines of other frontends than MQTT share an envelope without being numbered. Then `Data::series` is one byte: 0 for values, which
 //! 0.2 unpacks, too, and 1 for texts, whose records have no subject.
 
 use crate::base::model::{Content, Data, limits};

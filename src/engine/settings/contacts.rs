@@ -147,7 +147,7 @@ pub(crate) fn name(word: &str) -> Result<Nick, String> {
 }
 
 pub(crate) fn is_in_name(c: char) -> bool {
-    // Faces show a peer as "ada (…RzfL4S)".
+    // Frontends show a peer as "ada (…RzfL4S)".
     matches!(c, '-' | '_' | '.') || !(c.is_ascii_punctuation() || c.is_whitespace() || c == '…')
 }
 

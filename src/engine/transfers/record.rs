@@ -24,7 +24,7 @@ use crate::{
     engine::api::{Transfer, TransferState as State, obstacle},
 };
 
-/// The cause to which faces get the cure.
+/// The cause to which frontends get the cure.
 pub(super) const NOT_ALLOWED: &str = "the peer takes no files from this node, or has muted it";
 
 #[derive(Clone)]

@@ -62,7 +62,7 @@ pub(crate) struct Transfers {
     paces: FlatMap<PeerId, Bucket>,
     reporter: Sender<Box<Report>>,
     reports: Receiver<Box<Report>>,
-    /// Changes that faces were told of.
+    /// Changes that frontends were told of.
     changes: u64,
 }
 
@@ -406,7 +406,7 @@ impl Transfers {
         Ok(Some(slot))
     }
 
-    /// Starts what each transfer needs next, and informs the faces.
+    /// Starts what each transfer needs next, and informs the frontends.
     fn advance(&mut self, rooms: &Rooms) {
         for index in 0..self.slots.len() {
             let slot = &mut self.slots[index];

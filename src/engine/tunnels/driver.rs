@@ -35,7 +35,7 @@ use crate::{
     },
 };
 
-/// A service that the peer may use, the face that serves it unless it is a port, and whether 127.0.0.1 includes ::1.
+/// A service that the peer may use, the frontend that serves it unless it is a port, and whether 127.0.0.1 includes ::1.
 pub(super) type Right = (Service, Option<Arc<dyn Calls>>, bool);
 
 /// From the node to a tunnel. The tunnel ends when the node closes the queue.

@@ -56,13 +56,13 @@ pub(super) struct Way<'a> {
 pub(super) struct TunnelEnd {
     socket: PolledSocket,
     service: Service,
-    /// At the initiator: the face that opened the channel.
+    /// At the initiator: the frontend that opened the channel.
     reply: Option<Reply>,
     initiator: Option<Initiator>,
     failure: Option<Arc<Failure>>,
     /// Until the channel is accepted.
     greeting: Option<String>,
-    /// The face hears of a cut by a second answer, since it has neither a greeting nor a `failure`.
+    /// The frontend hears of a cut by a second answer, since it has neither a greeting nor a `failure`.
     tells_cut: bool,
     /// The socket takes no more data. It may still have an answer to read.
     is_broken: bool,
@@ -93,7 +93,7 @@ impl TunnelEnd {
         })
     }
 
-    /// At the other end: connects to a port, or hands a call to the face that serves it. `has_twin`: ::1 may answer for
+    /// At the other end: connects to a port, or hands a call to the frontend that serves it. `has_twin`: ::1 may answer for
     /// 127.0.0.1.
     pub(super) fn of_service(
         peer: PeerId,
@@ -201,7 +201,7 @@ impl TunnelEnd {
         Ok(())
     }
 
-    /// The channel has ended. A face that still waits learns why.
+    /// The channel has ended. A frontend that still waits learns why.
     pub(super) fn close(&self, peer: PeerId, reason: Reason) {
         if let Some(failure) = &self.failure {
             failure.set(Some(reason).filter(|_| !self.is_shut_down));
@@ -209,7 +209,7 @@ impl TunnelEnd {
         if let (Some(reply), Some(Initiator { local, .. })) = (&self.reply, &self.initiator)
             && (self.greeting.is_some() || self.tells_cut)
         {
-            // The face may not wait any more.
+            // The frontend may not wait any more.
             let _ = reply.force_send(Err(refusal(local, peer, &self.service, reason)));
         }
     }
@@ -222,7 +222,7 @@ impl TunnelEnd {
         true
     }
 
-    /// Accepts the channel when the socket is connected, or tells the face that the other end has.
+    /// Accepts the channel when the socket is connected, or tells the frontend that the other end has.
     fn poll_accepted(
         &mut self,
         channel: &mut Channel,
@@ -235,7 +235,7 @@ impl TunnelEnd {
             (Some(reply), false) if reply.is_closed() => return Err(Reason::Lost),
             (Some(reply), true) => {
                 let Some(greeting) = self.greeting.take() else { return Ok(true) };
-                // The face may not wait any more.
+                // The frontend may not wait any more.
                 let _ = reply.try_send(Ok(Answer::Done));
                 // A client that waits for the greeting has read what came before it, so there is room.
                 if !greeting.is_empty() && socket.send(greeting.as_bytes()).ok() != Some(greeting.len()) {

@@ -63,7 +63,7 @@ struct Running {
     inputs: mpsc::Sender<TunnelInput>,
 }
 
-/// A service of a face.
+/// A service of a frontend.
 struct Served {
     service: Service,
     from: Vec<Grantee>,
@@ -128,7 +128,7 @@ impl Tunnels {
             }
             TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms),
         };
-        // The face may not wait any more.
+        // The frontend may not wait any more.
         let _ = reply.try_send(result);
     }
 
@@ -198,7 +198,7 @@ impl Tunnels {
         }
     }
 
-    /// Ends the tunnels to and from a peer, and the rights that faces have given to it.
+    /// Ends the tunnels to and from a peer, and the rights that frontends have given to it.
     pub(crate) fn forget(&mut self, peer: PeerId) {
         self.tunnels.retain(|tunnel| tunnel.peer != peer);
         for served in &mut self.served {
@@ -227,7 +227,7 @@ impl Tunnels {
                 },
             );
         if !is_begun {
-            // The face may not wait any more.
+            // The frontend may not wait any more.
             let _ = reply.try_send(Err(refusal(&self.initiator.local, peer, &service, Reason::Busy)));
         }
     }
@@ -256,7 +256,7 @@ impl Tunnels {
         Ok(Answer::Done)
     }
 
-    /// The face that takes the calls of a service now.
+    /// The frontend that takes the calls of a service now.
     fn face(&self, service: &Service) -> Option<&Arc<dyn Calls>> {
         let mut open = self.served.iter().filter(|served| served.calls.is_open());
         open.find(|served| served.service == *service).map(|served| &served.calls)
@@ -305,7 +305,7 @@ impl Tunnels {
             }
         };
         self.config.grants.iter().for_each(|(service, grantee)| grant(service, grantee, self.face(service)));
-        // The latest first: a face that only finishes its channels may have a successor, with other grantees.
+        // The latest first: a frontend that only finishes its channels may have a successor, with other grantees.
         for Served { service, from, calls } in
             self.served.iter().rev().filter(|served| served.calls.is_used())
         {

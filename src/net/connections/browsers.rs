@@ -1,7 +1,7 @@
 //! The addresses at which browsers reach this node and its relays. Pure.
 //!
 //! Each is an address of TCP or QUIC with a suffix. The swarm does not know them, so they take no place in announcements,
-//! invitations, mDNS or the DHT. Only identify and the faces tell them.
+//! invitations, mDNS or the DHT. Only identify and the frontends tell them.
 
 use libp2p::{
     Multiaddr, PeerId,

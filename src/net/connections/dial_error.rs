@@ -71,7 +71,7 @@ pub fn describe(error: &DialError) -> String {
     }
 }
 
-/// The reason for the faces.
+/// The reason for the frontends.
 pub fn host_error(error: &DialError) -> HostError {
     HostError::new(outcome(error), describe(error))
 }

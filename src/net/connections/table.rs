@@ -31,7 +31,7 @@ pub(crate) const AGENT: &str = "warren/";
 #[derive(Default)]
 pub struct ConnectionTable {
     pub(crate) peers: HashMap<PeerId, ConnectedPeer>,
-    /// Dials that a face requested: it receives an error if they fail.
+    /// Dials that a frontend requested: it receives an error if they fail.
     pub(crate) asked: LinearMap<ConnectionId, Multiaddr, { PENDING_OUTBOUND as usize }>,
     pub(crate) surplus: Option<Surplus>,
 }
@@ -59,7 +59,7 @@ pub(crate) struct ConnectedPeer {
     pub(crate) circuit_limit: Option<CircuitLimit>,
     /// The address of the latest successful dial.
     pub(crate) dialled: Option<Multiaddr>,
-    /// A face requested this connection.
+    /// A frontend requested this connection.
     pub(crate) is_wanted: bool,
     pub(crate) rtt: Option<Duration>,
     pub(crate) agent: Option<String>,
@@ -158,7 +158,7 @@ impl ConnectionTable {
         self.peers.get(peer)?.dialled.as_ref()
     }
 
-    /// All connected peers, for pruning. `worth` is called with each peer, and whether a face requested it.
+    /// All connected peers, for pruning. `worth` is called with each peer, and whether a frontend requested it.
     pub fn links(&self, worth: impl Fn(&PeerId, bool) -> PeerValue) -> Vec<Link> {
         let link = |(peer, link): (&PeerId, &ConnectedPeer)| Link {
             peer: *peer,

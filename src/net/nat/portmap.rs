@@ -10,7 +10,7 @@
 //!   miniupnpd maps nothing there, and reports a connection without an address.
 //! - A machine with a public address of its own, or without a gateway, needs no mapping.
 //! - IPv6 has no mappings, but PCP or IGD 2 opens a pinhole in the firewall for the address that this node uses.
-//! - A grant is not believed: UPnP mappings are read back, and a `Doubt` causes an early renewal.
+//! - A grant is not believed: UPnP mappings are read back, and a `Suspicion` causes an early renewal.
 //! - Packets go only to the default gateway and to the SSDP group on its interface. No response can redirect
 //!   requests to another host.
 //! - While nothing happens, the next renewal is the only timer.
@@ -93,7 +93,7 @@ pub enum Event {
 
 /// A sign that the gateway may have lost mappings.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Doubt {
+enum Suspicion {
     /// A peer came through a relay.
     Relayed,
     /// A peer could not dial a port at this address, which peers have reached before.
@@ -105,7 +105,7 @@ enum Doubt {
 /// A request to the driver.
 enum Command {
     Restart,
-    Check(Doubt),
+    Check(Suspicion),
 }
 
 /// The configuration.
@@ -167,7 +167,7 @@ impl PortMapper {
         let _ = self.commands.force_send(Box::new(Command::Restart));
     }
 
-    fn check(&self, doubt: Doubt) {
+    fn check(&self, doubt: Suspicion) {
         // A full queue causes a renewal anyway.
         let _ = self.commands.try_send(Box::new(Command::Check(doubt)));
     }

@@ -1,4 +1,4 @@
-//! What the faces show of a node's NAT, its router and its reachability. Every build has these types; one without STUN,
+//! What the frontends show of a node's NAT, its router and its reachability. Every build has these types; one without STUN,
 //! port mapping or AutoNAT just never learns anything to put into them.
 
 use std::{

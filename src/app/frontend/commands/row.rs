@@ -15,7 +15,7 @@ use crate::{
 /// Makes the node's command of the fields of its JSON.
 type Build = fn(&Fields) -> Result<Command, BadLine>;
 
-/// A command. An empty name means that the face does not have it.
+/// A command. An empty name means that the frontend does not have it.
 pub(crate) struct Row {
     /// Its `cmd` in JSON.
     pub(crate) name: &'static str,

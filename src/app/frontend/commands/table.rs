@@ -1,4 +1,4 @@
-//! The table of commands. A row is all that the faces know of a command: its name in JSON, in a shell and in a chat, its
+//! The table of commands. A row is all that the frontends know of a command: its name in JSON, in a shell and in a chat, its
 //! arguments, how these become a [`Command`], and the words for its answer.
 
 use super::{

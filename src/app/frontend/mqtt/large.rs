@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// How the broker reaches the node's bodies. Its requests wait neither for each other nor for envelopes.
-pub(super) struct Bodies {
+pub(super) struct Blobs {
     /// `None`: there are none.
     pub(super) node: Option<(Handle, Room)>,
     /// That of the server's task.
@@ -41,9 +41,9 @@ pub(super) struct Download {
     pub(super) deadline: Uptime,
 }
 
-impl Bodies {
+impl Blobs {
     pub(super) fn new() -> Self {
-        Bodies { node: None, waker: Waker::noop().clone() }
+        Blobs { node: None, waker: Waker::noop().clone() }
     }
 
     /// Bytes of the largest payload.

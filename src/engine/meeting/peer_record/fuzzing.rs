@@ -6,7 +6,7 @@ use libp2p::identity::Keypair;
 use prost::Message as _;
 use ring::aead::{Aad, NONCE_LEN, Nonce};
 
-use super::{Card, Wire, derivation, signed};
+use super::{PeerRecord, Wire, derivation, signed};
 use crate::{
     base::protobuf::write_varint,
     engine::limits,
@@ -27,7 +27,7 @@ static WRITER: LazyLock<Keypair> = LazyLock::new(|| key(1));
 /// If a forged card opens, or one changes when it is written again.
 pub(crate) fn card(input: &[u8]) -> bool {
     for value in [input, &encrypted(input.to_vec())] {
-        let forged = Card::open(value, SECRET, SLOT);
+        let forged = PeerRecord::open(value, SECRET, SLOT);
         assert!(forged.is_none_or(|card| card.peer != WRITER.public().to_peer_id()));
     }
     let mut plaintext = Vec::new();
@@ -35,12 +35,12 @@ pub(crate) fn card(input: &[u8]) -> bool {
         write_varint(&mut plaintext, part.len() as u64);
         plaintext.extend(part);
     }
-    let Some(card) = Card::open(&encrypted(plaintext), SECRET, SLOT) else { return false };
+    let Some(card) = PeerRecord::open(&encrypted(plaintext), SECRET, SLOT) else { return false };
     assert!(card.place.addrs.len() <= limits::PRESENCE_ADDRESSES && !card.is_fresh(card.expires));
     assert!(card.place.nat.is_none_or(|nat| Nat::from_bytes(nat.to_bytes()) == Some(nat)));
     // Only addresses are left out of one that is too long.
     if let Some(value) = card.seal(&WRITER, SECRET, SLOT) {
-        let Some(again) = Card::open(&value, SECRET, SLOT) else { panic!("an own card does not open") };
+        let Some(again) = PeerRecord::open(&value, SECRET, SLOT) else { panic!("an own card does not open") };
         assert!(card.place.addrs.starts_with(&again.place.addrs) && card.place.ipv6 == again.place.ipv6);
         assert!((card.purpose, card.number, card.bell) == (again.purpose, again.number, again.bell));
     }

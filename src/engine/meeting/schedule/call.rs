@@ -17,7 +17,7 @@ use crate::{
     base::backoff::Backoff,
     engine::meeting::{
         Obstacle, limits,
-        peer_record::{Card, Place, Purpose},
+        peer_record::{PeerRecord, Place, Purpose},
     },
     net::nat::hole_punch::{Stage, udp::Nat},
 };
@@ -27,7 +27,7 @@ const CALLS: Backoff = Backoff { first: limits::CALL_FIRST, most: limits::CALL_M
 /// The other end of a relation.
 pub(super) struct Other {
     /// The latest one.
-    pub(super) card: Card,
+    pub(super) card: PeerRecord,
     /// When it was read, or found to be put again.
     heard: Instant,
     /// It is a ring to which this node has not replied.
@@ -49,16 +49,16 @@ pub(super) struct Other {
 #[derive(Default)]
 pub(super) struct Step {
     pub(super) stage: Option<Stage>,
-    /// With the value for [`Card::opened`].
+    /// With the value for [`PeerRecord::opened`].
     pub(super) ring: Option<(Purpose, u32)>,
 }
 
 impl Other {
     /// The state after a card has been read.
-    pub(super) fn after(former: Option<Other>, card: Card, now: Instant) -> Self {
+    pub(super) fn after(former: Option<Other>, card: PeerRecord, now: Instant) -> Self {
         let is_pending = card.purpose != Purpose::Listing;
         let is_same = |former: &Other| {
-            let Card { peer, number, bell, place, .. } = &former.card;
+            let PeerRecord { peer, number, bell, place, .. } = &former.card;
             (peer, number, bell, place) == (&card.peer, &card.number, &card.bell, &card.place)
         };
         match former.filter(is_same) {

@@ -16,15 +16,15 @@ use crate::{
 };
 
 #[derive(Default)]
-pub(super) struct Doubts {
-    all: Vec<Doubt>,
+pub(super) struct Suspicions {
+    all: Vec<Suspicion>,
     /// When a doubt last ended a membership.
     dropped: Option<Instant>,
     /// That may have been because this node itself was cut off.
     was_cut_off: bool,
 }
 
-struct Doubt {
+struct Suspicion {
     peer: PeerId,
     /// [`Member::announced`] when it began.
     announced: Timestamp,
@@ -41,7 +41,7 @@ impl Member {
     }
 }
 
-impl Doubt {
+impl Suspicion {
     /// Whether the member has shown no sign since. This is looked at late, so that a message costs nothing more.
     fn holds(&self, member: &Member) -> bool {
         let is_silent = member.answers() || member.last_message + limits::MISSING_WAIT <= self.end;
@@ -118,13 +118,13 @@ impl Members {
     }
 }
 
-impl Doubts {
+impl Suspicions {
     /// Begins a doubt at `since`, unless one is running. A neighbour gets none: its connection shows when it is gone.
-    fn add(&mut self, peer: &PeerId, member: &Member, since: Instant, asks: bool) -> Option<&mut Doubt> {
+    fn add(&mut self, peer: &PeerId, member: &Member, since: Instant, asks: bool) -> Option<&mut Suspicion> {
         self.all.retain(|doubt| doubt.peer != *peer || doubt.holds(member));
         if !member.neighbour && self.all.iter().all(|doubt| doubt.peer != *peer) {
             let (end, ask) = (since + limits::MISSING_WAIT, asks.then_some(since));
-            self.all.push(Doubt { peer: *peer, announced: member.announced, end, ask, is_asked: false });
+            self.all.push(Suspicion { peer: *peer, announced: member.announced, end, ask, is_asked: false });
         }
         self.all.iter_mut().find(|doubt| doubt.peer == *peer)
     }

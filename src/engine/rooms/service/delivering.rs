@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// The latest messages from before that have had their turns. People's faces get them together, and have no use for all.
+/// The latest messages from before that have had their turns. People's frontends get them together, and have no use for all.
 #[derive(Default)]
 pub(super) struct Backlog {
     messages: Vec<Message>,
@@ -167,7 +167,7 @@ impl Rooms {
         reading.unwrap_or_else(|| self.clock.time())
     }
 
-    /// Makes a post what faces show now: a muted peer has neither name nor message.
+    /// Makes a post what frontends show now: a muted peer has neither name nor message.
     pub(super) fn present(&self, room: &Room, post: &mut Post) {
         post.nick = self.shown_name(room, &post.author, post.nick.take());
         if self.moderation.is_muted(&post.author) {

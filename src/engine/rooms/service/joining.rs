@@ -127,7 +127,7 @@ impl Rooms {
         }
     }
 
-    /// Warns the faces, and the log if no person reads them.
+    /// Warns the frontends, and the log if no person reads them.
     pub(crate) fn report(&mut self, problem: String) {
         self.outlet.report(problem);
     }
@@ -174,7 +174,7 @@ impl Rooms {
         self.show_rooms();
     }
 
-    /// Lets the faces know which rooms this node is in, and which of them are private.
+    /// Lets the frontends know which rooms this node is in, and which of them are private.
     fn show_rooms(&self) {
         let mut rooms = Vec::new();
         for room in self.joined.order() {

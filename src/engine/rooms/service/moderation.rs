@@ -1,4 +1,4 @@
-//! Whose messages are not shown, and whose names are marked. A face mutes a peer, and until one of them ends that, no face shows
+//! Whose messages are not shown, and whose names are marked. A frontend mutes a peer, and until one of them ends that, no frontend shows
 //! its messages. The operator denies a peer, and this node ignores its messages.
 
 use std::time::Instant;
@@ -116,7 +116,7 @@ impl Moderation {
         self.contacts().iter().find(|(.., other)| *other == look).map(|(peer, ..)| *peer)
     }
 
-    /// A nickname of a peer for faces: they show whether it was another member's before, or is that of this node or of
+    /// A nickname of a peer for frontends: they show whether it was another member's before, or is that of this node or of
     /// a contact.
     pub(super) fn mark_taken(&self, members: Option<&Members>, peer: &PeerId, nick: Nick) -> Nick {
         if !features::MODERATION.is_built {

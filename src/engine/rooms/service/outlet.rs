@@ -1,4 +1,4 @@
-//! What the rooms tell the faces, and the rest of the node.
+//! What the rooms tell the frontends, and the rest of the node.
 
 use std::collections::VecDeque;
 
@@ -9,7 +9,7 @@ pub(super) struct Outlet {
     event_bus: EventBus,
     /// For the connection manager and the DHT.
     events: VecDeque<RoomEvent>,
-    /// Warnings for the faces.
+    /// Warnings for the frontends.
     problems: Vec<String>,
     /// No person reads the events, so warnings go to the log, too.
     logs_problems: bool,
@@ -36,7 +36,7 @@ impl Outlet {
         !self.logs_problems
     }
 
-    /// Tells the faces, and the log if no person reads them.
+    /// Tells the frontends, and the log if no person reads them.
     pub(super) fn report(&mut self, problem: String) {
         if self.logs_problems && !self.problems.contains(&problem) {
             log::warn!("{problem}");
@@ -44,7 +44,7 @@ impl Outlet {
         self.tell(problem);
     }
 
-    /// Tells only the faces, as for a standing fault. They may not have subscribed yet, so the event waits for the next poll.
+    /// Tells only the frontends, as for a standing fault. They may not have subscribed yet, so the event waits for the next poll.
     pub(super) fn tell(&mut self, problem: String) {
         if !self.problems.contains(&problem) {
             self.problems.push(problem);

@@ -241,7 +241,7 @@ impl Rooms {
     }
 }
 
-/// A member had to make room for another one. Faces show both.
+/// A member had to make room for another one. Frontends show both.
 fn on_evicted(event_bus: &EventBus, room: &Room, evicted: Option<(PeerId, Option<Nick>)>) {
     if let Some((peer, nick)) = evicted {
         event_bus.emit(Event::MemberLeft { room: room.clone(), peer, nick });

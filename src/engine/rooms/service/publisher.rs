@@ -288,7 +288,7 @@ impl Publisher {
         if body.is_said() {
             cx.mesh.check_receiver(topic, now).map_err(|error| target.publish_error(error))?;
         }
-        // `warren-bench private` looks for the topic.
+        // `warren-check private` looks for the topic.
         log::trace!("publishes to {name}");
         let id = match &mut self.plain {
             None => {

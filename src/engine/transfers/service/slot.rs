@@ -31,9 +31,9 @@ pub(super) struct Slot {
     pub(super) record: Record,
     /// The record on disk is older.
     pub(super) is_unsaved: bool,
-    /// The state that faces know.
+    /// The state that frontends know.
     pub(super) shown: Option<State>,
-    /// Faces do not know its offset.
+    /// Frontends do not know its offset.
     pub(super) has_progress: bool,
     /// When it last changed, as a count of changes: the slot that has rested longest is used again.
     pub(super) changed: u64,

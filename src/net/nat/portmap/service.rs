@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol as Part};
 
-use super::{Doubt, Event, PortMapper, Protocol, RequestedMapping};
+use super::{Event, PortMapper, Protocol, RequestedMapping, Suspicion};
 use crate::net::{
     nat::{Action, Settings, report::RouterReport},
     protocols::Streams,
@@ -68,12 +68,12 @@ impl PortMapping {
 
     /// A peer came through a relay, perhaps because a mapping is gone.
     pub fn on_relayed(&self) {
-        self.mapper.iter().for_each(|mapper| mapper.check(Doubt::Relayed));
+        self.mapper.iter().for_each(|mapper| mapper.check(Suspicion::Relayed));
     }
 
     /// A mapped port at this address was reachable, and has now failed a test.
     pub fn on_unreached(&self, ip: IpAddr) {
-        self.mapper.iter().for_each(|mapper| mapper.check(Doubt::Unreached(ip)));
+        self.mapper.iter().for_each(|mapper| mapper.check(Suspicion::Unreached(ip)));
     }
 
     /// Requests mappings for the ports at which this node listens, except on loopback addresses.

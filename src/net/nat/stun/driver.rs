@@ -87,7 +87,7 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// The counters for the faces.
+    /// The counters for the frontends.
     pub fn summary(&self) -> StunCounts {
         let Counters { client, server } = self;
         let dropped = [

@@ -1,4 +1,4 @@
-//! A verdict as a summary for the faces, and as a line for the log. Pure.
+//! A verdict as a summary for the frontends, and as a line for the log. Pure.
 
 use std::{fmt, net::SocketAddr, time::Instant};
 

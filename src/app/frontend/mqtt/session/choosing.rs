@@ -8,7 +8,7 @@ use crate::{
         limits,
         mqtt::{
             connection::Connection,
-            large::Bodies,
+            large::Blobs,
             losses::{Loss, Losses},
             publication::Publication,
             retained::Retained,
@@ -22,7 +22,7 @@ use crate::{
 /// What a queue needs of the broker to send.
 pub(in crate::app::frontend::mqtt) struct Sources<'a> {
     pub(in crate::app::frontend::mqtt) retained: &'a Retained,
-    pub(in crate::app::frontend::mqtt) bodies: &'a Bodies,
+    pub(in crate::app::frontend::mqtt) bodies: &'a Blobs,
     pub(in crate::app::frontend::mqtt) losses: &'a mut Losses,
     pub(in crate::app::frontend::mqtt) work: &'a mut usize,
 }
@@ -120,7 +120,7 @@ impl Delivery {
     }
 
     /// Gives up a body that has arrived. It is asked for again.
-    fn let_go(&mut self, bodies: &Bodies) {
+    fn let_go(&mut self, bodies: &Blobs) {
         self.terms.body.take_if(|request| bodies.poll(request).is_ready());
     }
 }

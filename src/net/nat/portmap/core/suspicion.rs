@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::GatewayCore;
 use crate::net::nat::{
     limits,
-    portmap::{Doubt, natpmp, pcp},
+    portmap::{Suspicion, natpmp, pcp},
 };
 
 impl GatewayCore {
@@ -32,14 +32,14 @@ impl GatewayCore {
     }
 
     /// Renews all mappings. Other hosts can cause doubts, so these renewals are further and further apart.
-    pub(in super::super) fn handle_doubt(&mut self, doubt: Doubt, now: Instant) {
+    pub(in super::super) fn handle_doubt(&mut self, doubt: Suspicion, now: Instant) {
         match doubt {
-            Doubt::Unreached(ip) if Some(ip) != self.report.external => return,
-            Doubt::Unreached(_) => self.on_swept(),
-            Doubt::Relayed | Doubt::Restarted => {}
+            Suspicion::Unreached(ip) if Some(ip) != self.report.external => return,
+            Suspicion::Unreached(_) => self.on_swept(),
+            Suspicion::Relayed | Suspicion::Restarted => {}
         }
         // Relayed peers are common, and must not delay the reaction to better evidence.
-        let spacing = if doubt == Doubt::Relayed { &mut self.relayed } else { &mut self.restarts };
+        let spacing = if doubt == Suspicion::Relayed { &mut self.relayed } else { &mut self.restarts };
         let at = spacing.reaction_to(now);
         self.renew_all(at, None);
     }

@@ -3,7 +3,7 @@ use std::net::Ipv4Addr;
 use fastrand::Rng;
 use proptest::prelude::*;
 
-use super::{super::Doubt, *};
+use super::{super::Suspicion, *};
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 1);
 const OWN: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 2);
@@ -211,9 +211,9 @@ fn a_closed_port_leads_to_upnp_at_once() {
 fn a_swept_mapping_is_renewed_often_until_the_gateway_is_trusted_again() {
     let (mut harness, _) = mapped();
     let (start, due) = (harness.now, harness.core.timeout());
-    harness.core.handle_doubt(Doubt::Unreached(OWN.into()), start);
+    harness.core.handle_doubt(Suspicion::Unreached(OWN.into()), start);
     assert_eq!(harness.core.timeout(), due, "not an address of this gateway");
-    harness.core.handle_doubt(Doubt::Unreached(EXTERNAL.ip()), start);
+    harness.core.handle_doubt(Suspicion::Unreached(EXTERNAL.ip()), start);
     let waits: [Duration; 45] = std::array::from_fn(|_| {
         let waited = harness.wait();
         let renewal = harness.sent_one();
@@ -230,7 +230,7 @@ fn a_relayed_peer_each_second_causes_few_renewals() {
     let mut renewals = 0;
     for second in 1..HOUR {
         harness.now += Duration::from_secs(1);
-        harness.core.handle_doubt(Doubt::Relayed, harness.now);
+        harness.core.handle_doubt(Suspicion::Relayed, harness.now);
         harness.core.handle_timeout(harness.now);
         for renewal in harness.sent() {
             harness.grants(&renewal, 1000 + second);

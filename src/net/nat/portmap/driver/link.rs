@@ -11,7 +11,7 @@ use futures::{FutureExt, future::BoxFuture};
 use socket2::{Domain, Socket, Type};
 
 use super::super::{
-    Doubt, Event,
+    Event, Suspicion,
     core::{GatewayAction, GatewayCore},
     pcp, upnp,
 };
@@ -121,7 +121,7 @@ impl GatewayLink {
         }
         if let Some(datagram) = receive(&mut self.notifications, cx, &mut buffer) {
             if self.presence.is_news(datagram) {
-                self.core.handle_doubt(Doubt::Restarted, Instant::now());
+                self.core.handle_doubt(Suspicion::Restarted, Instant::now());
             }
             return Poll::Ready(());
         }

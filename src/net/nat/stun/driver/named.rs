@@ -11,7 +11,7 @@ use crate::{
     },
 };
 
-/// Written by the driver, read by the node when a face asks. Locked for single calls only.
+/// Written by the driver, read by the node when a frontend asks. Locked for single calls only.
 #[derive(Clone, Debug, Default)]
 pub struct NamedServers(Arc<Mutex<ServerState>>);
 
