@@ -1,5 +1,7 @@
 //! The log on standard error. Each record is one line, whatever it quotes.
 
+mod released_targets;
+
 use std::{
     env,
     io::{self, Write},
@@ -104,12 +106,16 @@ pub fn set(config: LogConfig) {
         let text = record.args().to_string();
         to.write_all(config.format.line(record.level(), record.target(), &text, SystemTime::now()).as_bytes())
     };
-    let logger = Builder::new().filter_level(level).parse_default_env().format(write).build();
+    let filter = env::var("RUST_LOG").unwrap_or_default();
+    let logger = Builder::new()
+        .filter_level(level)
+        .parse_filters(&released_targets::translate(&filter))
+        .format(write)
+        .build();
     log::set_max_level(logger.filter());
     *CURRENT.0.write().unwrap_or_else(PoisonError::into_inner) = Some((logger, config.format));
     // This fails from the second call on, when `CURRENT` is installed already.
     let is_first = log::set_logger(&CURRENT).is_ok();
-    let filter = env::var("RUST_LOG").unwrap_or_default();
     if is_first && let Some(target) = missing(&filter) {
         log::warn!(
             "RUST_LOG names '{target}', whose lines this build leaves out; --features libp2p-log has them"
