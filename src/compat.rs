@@ -8,4 +8,4 @@
 pub(crate) mod paths;
 // The unit tests are built without it, which proves that no other module depends on it.
 #[cfg(not(test))]
-pub(crate) mod v0_2;
+mod v0_2;

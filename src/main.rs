@@ -6,17 +6,17 @@ mod app {
 
 use std::process::ExitCode;
 
-use warren::{entry, face::local_time, features};
+use warren::entry::{self, EDITOR, PRIVATE};
 
 use crate::app::process::{children, crash, heap, hidden_arguments, os_text, time_zone};
 
 fn main() -> ExitCode {
     crash::install_handler();
-    if features::EDITOR.is_built {
+    if EDITOR.is_built {
         time_zone::adopt_that_of_openwrt();
-        local_time::set_offset(time_zone::offset);
+        entry::set_offset(time_zone::offset);
     }
     let args: Vec<String> = std::env::args_os().skip(1).map(os_text::encode).collect();
-    let args = if features::PRIVATE.is_built { hidden_arguments::hide(args) } else { args };
+    let args = if PRIVATE.is_built { hidden_arguments::hide(args) } else { args };
     entry::main(&args, heap::TRIM, children::ssh, children::spawn)
 }

@@ -1,5 +1,5 @@
 //! The command line. Each subcommand is a table of rows, from which come the struct that argh parses, its help and its
-//! completions. The options of a node are in `cli/table.rs`, and [`crate::engine::settings`] checks their values.
+//! completions. The options of a node are in `cli/table.rs`, and [`crate::app::config`] checks their values.
 
 mod completions;
 mod grammar;

@@ -23,11 +23,11 @@ pub const GOSSIP: Target = Target(&[(gossip::fuzzing::streams, gossip::fuzzing::
 pub const LOOKUPS: Target = Target(&[
     (net::fuzzing::address, net::fuzzing::samples),
     #[cfg(feature = "dns")]
-    (crate::net::transport::dns::fuzzing::answer, crate::net::transport::dns::fuzzing::samples),
+    (net::transport::dns::fuzzing::answer, net::transport::dns::fuzzing::samples),
     #[cfg(feature = "mdns")]
-    (crate::net::discovery::mdns::fuzzing::datagram, crate::net::discovery::mdns::fuzzing::samples),
+    (net::discovery::mdns::fuzzing::datagram, net::discovery::mdns::fuzzing::samples),
     #[cfg(feature = "portmap")]
-    (crate::net::nat::portmap::upnp::fuzzing::answer, crate::net::nat::portmap::upnp::fuzzing::samples),
+    (net::nat::portmap::upnp::fuzzing::answer, net::nat::portmap::upnp::fuzzing::samples),
 ]);
 
 /// The broker's clients, and their WebSocket.
@@ -35,13 +35,13 @@ pub const LOOKUPS: Target = Target(&[
 pub const MQTT: Target = Target(&[
     (crate::app::frontend::mqtt::fuzzing::clients, crate::app::frontend::mqtt::fuzzing::samples),
     #[cfg(feature = "web")]
-    (crate::net::transport::websocket::fuzzing::stream, crate::net::transport::websocket::fuzzing::samples),
+    (net::transport::websocket::fuzzing::stream, net::transport::websocket::fuzzing::samples),
 ]);
 
 /// The small protocols between peers.
 pub const PEERS: Target = Target(&[
     (upkeep::fuzzing::stream, upkeep::fuzzing::samples),
-    (crate::net::discovery::kademlia::fuzzing::message, crate::net::discovery::kademlia::fuzzing::samples),
+    (net::discovery::kademlia::fuzzing::message, net::discovery::kademlia::fuzzing::samples),
     #[cfg(feature = "mainline")]
     (
         crate::engine::meeting::peer_record::fuzzing::card,

@@ -1,4 +1,4 @@
-//! The bodies of large values: what this node holds of them, and how they travel.
+//! Blobs, which are the bodies of large values: what this node holds of them, and how they travel.
 //!
 //! An envelope has only a [reference](crate::base::model::large). Each member and keeper pulls the body from one peer at a time, within
 //! its budget ([`cache`]), so a body enters each node once and outlasts its author.

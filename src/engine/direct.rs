@@ -1,4 +1,4 @@
-//! Messages to one peer. The code calls them letters, to tell them from the messages of rooms.
+//! Direct messages, which go to one peer. The code calls them letters, to tell them from the messages of rooms.
 //!
 //! A letter is a signed envelope that names its recipient ([`wire`]). The sender keeps it and offers it until the recipient
 //! acknowledges it. The recipient acknowledges what it has stored, and remembers the ID: so a letter is shown once, however

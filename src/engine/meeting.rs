@@ -18,8 +18,6 @@ use std::{
 use libp2p::{PeerId, identity::Keypair};
 use smol::future;
 
-#[cfg(any(test, feature = "fuzzing"))]
-pub(crate) use self::peer_record::fuzzing;
 use self::{
     obstacle::Obstacle,
     probe::Probe,

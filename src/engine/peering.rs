@@ -1,4 +1,5 @@
-//! The connection manager: dials the candidates, closes connections, and records what it learns from each.
+//! Which peers a node connects to for its rooms: dials the candidates, closes connections, and records what it learns
+//! from each. The table of connections and the address book are in `net/connections`.
 
 pub(crate) mod candidates;
 mod comebacks;

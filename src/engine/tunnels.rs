@@ -21,5 +21,3 @@ mod service;
 pub(crate) mod session;
 
 pub(crate) use self::service::Tunnels;
-#[cfg(any(test, feature = "fuzzing"))]
-pub(crate) use self::{endpoint::fuzzing as datagram_fuzzing, session::fuzzing};

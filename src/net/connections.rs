@@ -1,4 +1,4 @@
-//! Connections: the table of them, which peers to dial at which addresses, and which connections to refuse or close.
+//! Connections: the table of them, the addresses of known peers, and which connections to refuse or close.
 //! Pure, except [`admission`] and `upkeep`, which are behaviours of the swarm, and [`checks`] and [`same_key`], which
 //! open streams.
 

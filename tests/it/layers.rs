@@ -1,33 +1,19 @@
 //! Dependencies point down: the imports of the library, read from its sources.
 //!
-//! Tests may import anything. So may the re-exports that keep the paths of 0.2: those with `#[doc(hidden)]`, and those of
-//! `v0_2`.
+//! Tests may import anything.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::tidy::{blank, read};
 
-/// The top-level modules, from the top. A module imports from its own layer, without a circle, and from those below.
-const LAYERS: [(&str, &str); 9] = [
-    ("program", "v0_2 entry fuzzing program"),
-    ("faces", "face nat_report"),
-    ("library", "embed"),
-    ("node", "node state_dir"),
-    (
-        "subsystems",
-        "bodies connections directory discovery mail meeting mesh nat pairing ports rooms transfers tunnels",
-    ),
-    ("interface", "api cli config"),
-    ("transport", "protocols relay resolved transport unread"),
-    (
-        "services",
-        "faults files identity logs metrics named_hosts on_thread shares signals standard_streams store text_input",
-    ),
-    (
-        "floor",
-        "accounts backoff base64 bell delay features flat hash limits model mutex net protobuf random rate_limit scan sort task timeout",
-    ),
-];
+/// The folders of `src/`, from the top. A module imports from its own folder, without a circle, and from those below.
+const LAYERS: [&str; 6] = ["compat", "app", "embed", "engine", "net", "base"];
+
+/// The parts of `base::model` that say nothing of rooms, so that `net` may use them.
+const PLAIN_MODEL: [&str; 3] = ["limits", "spans", "spelling"];
+
+/// The parts of `engine` that may see the whole `Config`. Subsystems get their own settings.
+const CONFIGURED: [&str; 3] = ["node", "settings", "state_dir"];
 
 /// The names in a path from the crate's root.
 type Path = Vec<String>;
@@ -39,7 +25,6 @@ struct Import {
     target: Path,
     /// The name by which the module knows it. Empty: it is no part of a `use`.
     name: String,
-    is_exempt: bool,
 }
 
 #[derive(Default)]
@@ -59,28 +44,47 @@ fn dependencies_point_down() {
 #[test]
 fn an_import_from_a_higher_layer_is_named() {
     for line in [
-        "use crate::{limits, rooms::{self as all}};",
-        "pub use super::rooms::Rooms;",
-        "fn f(_: crate::rooms::Rooms) {}",
+        "use crate::{base::limits, engine::rooms::{self as all}};",
+        "pub use super::super::engine::rooms::Rooms;",
+        "fn f(_: crate::engine::rooms::Rooms) {}",
     ] {
-        let fault = first_fault("src/model.rs", line);
-        assert!(fault.starts_with("src/model.rs:1 imports rooms") && fault.contains("subsystems"), "{fault}");
+        let fault = first_fault("src/base/model.rs", line);
+        assert!(
+            fault.starts_with("src/base/model.rs:1 imports engine::rooms") && fault.contains("above"),
+            "{fault}"
+        );
     }
-    assert!(
-        first_fault("src/inert/meeting.rs", "use crate::node::Node;").starts_with("src/inert/meeting.rs:1")
-    );
-    for line in ["#[doc(hidden)]\npub use crate::rooms::Rooms;", "// use crate::rooms::Rooms;"] {
-        assert_eq!(first_fault("src/model.rs", line), "");
+    for (file, line) in
+        [("src/engine/meeting/inert.rs", "use crate::app::cli;"), ("src/app.rs", "use crate::compat::paths;")]
+    {
+        assert!(first_fault(file, line).starts_with(&format!("{file}:1")), "{line}");
     }
+    assert_eq!(first_fault("src/base/model.rs", "// use crate::engine::rooms::Rooms;"), "");
+}
+
+#[test]
+fn a_released_path_is_no_way_around_the_layers() {
+    let fault = first_fault("src/net/nat.rs", "use crate::rooms::Rooms;");
+    assert!(fault.contains("by a path of lib.rs"), "{fault}");
+}
+
+#[test]
+fn networking_knows_no_rooms() {
+    let fault = first_fault("src/net/gossip.rs", "use crate::base::model::Room;");
+    assert!(fault.contains("knows nothing of rooms"), "{fault}");
 }
 
 #[test]
 fn a_circle_is_named_with_its_imports() {
     for (file, line, import) in [
-        ("src/mesh/peer.rs", "use crate::rooms::Rooms;", "rooms::Rooms"),
-        ("src/nat/stun/rate.rs", "use crate::nat::hole_punch::udp;", "nat::hole_punch::udp"),
+        ("src/base/delay.rs", "use super::timeout;", "base::timeout"),
+        ("src/net/nat/stun/rate.rs", "use crate::net::nat::hole_punch::udp;", "net::nat::hole_punch::udp"),
         // By way of the folder that has both.
-        ("src/rooms/history/log.rs", "use crate::rooms::Rooms;", "rooms::service::Rooms"),
+        (
+            "src/engine/rooms/history/log.rs",
+            "use crate::engine::rooms::Rooms;",
+            "engine::rooms::service::Rooms",
+        ),
     ] {
         let fault = first_fault(file, line);
         assert!(
@@ -92,16 +96,14 @@ fn a_circle_is_named_with_its_imports() {
 
 #[test]
 fn a_subsystem_gets_its_own_settings() {
-    let fault = first_fault("src/nat.rs", "use crate::config::current::Config;");
-    assert!(fault.starts_with("src/nat.rs:1") && fault.contains("src/node/settings.rs"), "{fault}");
+    let fault = first_fault("src/engine/rooms.rs", "use crate::engine::settings::Config;");
+    assert!(fault.starts_with("src/engine/rooms.rs:1") && fault.contains("node/settings.rs"), "{fault}");
 }
 
 /// The first fault that a line at the top of a file adds.
 fn first_fault(file: &str, line: &str) -> String {
     let mut faults = Library::with(file, &format!("{line}\n")).faults().into_iter();
-    faults
-        .find(|fault| fault.contains(&format!("{file}:1 ")) || fault.contains(&format!("{file}:2 ")))
-        .unwrap_or_default()
+    faults.find(|fault| fault.contains(&format!("{file}:1 "))).unwrap_or_default()
 }
 
 impl Library {
@@ -132,9 +134,6 @@ impl Library {
                 at += 1;
                 continue;
             }
-            let attributes = before(30).rev().take_while(|word| !matches!(*word, ";" | "}"));
-            let is_public = is_use && before(2).eq(["pub", "use"]);
-            let is_hidden = attributes.clone().any(|word| word == "hidden");
             let mut paths = Vec::new();
             use_tree(&tokens, &mut at, Vec::new(), &mut paths);
             for (path, name) in paths.into_iter().filter(|(path, _)| is_use || path.len() > 1) {
@@ -142,7 +141,6 @@ impl Library {
                 self.imports.push(Import {
                     place: format!("{file}:{line}"),
                     module: module.clone(),
-                    is_exempt: is_public && (is_hidden || target.first().is_some_and(|top| top == "v0_2")),
                     name: if is_use { name.into() } else { String::new() },
                     target,
                 });
@@ -174,42 +172,53 @@ impl Library {
     }
 
     fn faults(&self) -> Vec<String> {
-        let layer =
-            |top: &str| LAYERS.iter().position(|(_, modules)| modules.split(' ').any(|name| name == top));
-        let unplaced = self.modules.iter().filter(|module| module.len() == 1 && layer(&module[0]).is_none());
+        let unplaced = self.modules.iter().filter(|module| module.len() == 1 && layer(module).is_none());
         let mut faults: Vec<String> =
-            unplaced.map(|module| format!("add the module {} to LAYERS in {}", module[0], file!())).collect();
+            unplaced.map(|module| format!("move the module {} into one of {LAYERS:?}", module[0])).collect();
         // Between two modules of one folder, with the first import that makes each.
         let mut arrows = Arrows::new();
-        for import in self.imports.iter().filter(|import| !import.is_exempt) {
+        for import in self.imports.iter().filter(|import| !import.module.is_empty()) {
             let (from, target) = (&import.module, self.target_of(import));
             let (to, told) =
                 (self.module_of(target), format!("{} imports {}", import.place, target.join("::")));
             // A folder and what is in it know each other.
-            let Some(depth) = from.iter().zip(to).position(|(one, other)| one != other) else { continue };
-            match (layer(&from[0]), layer(&to[0])) {
-                (Some(own), Some(other)) if other < own => {
-                    faults.push(format!(
-                        "{told} from the layer '{}' above '{}'",
-                        LAYERS[other].0, LAYERS[own].0
-                    ));
-                }
-                (Some(own), _)
-                    if LAYERS[own].0 == "subsystems" && told.ends_with(" config::current::Config") =>
-                {
-                    faults.push(format!("{told}; give the subsystem what it needs in src/node/settings.rs"));
-                }
-                _ => _ = arrows.entry(&from[..=depth]).or_default().entry(&to[..=depth]).or_insert(told),
+            let depth = from.iter().zip(to).position(|(one, other)| one != other);
+            if let Some(why) = objection(from, target) {
+                faults.push(format!("{told}{why}"));
+            } else if let Some(depth) = depth {
+                arrows.entry(&from[..=depth]).or_default().entry(&to[..=depth]).or_insert(told);
             }
         }
-        // Plain files of one folder may know each other.
-        let is_folder = |module: &[String]| {
-            self.modules.iter().any(|other| other.len() > module.len() && other.starts_with(module))
-        };
-        for start in arrows.keys().filter(|module| module.len() == 1 || is_folder(module)) {
-            faults.extend(circle(&arrows, start).map(|imports| format!("a circle:{imports}")));
-        }
+        let circles = arrows.keys().filter_map(|start| circle(&arrows, start));
+        faults.extend(circles.map(|imports| format!("a circle:{imports}")));
         faults
+    }
+}
+
+fn layer(path: &[String]) -> Option<usize> {
+    LAYERS.iter().position(|name| path.first().is_some_and(|top| top == name))
+}
+
+/// Why a module may not import something.
+fn objection(from: &[String], target: &[String]) -> Option<&'static str> {
+    let is_among =
+        |name: Option<&String>, names: [&str; 3]| name.is_some_and(|name| names.contains(&&**name));
+    if layer(target).is_none() {
+        Some(" by a path of lib.rs; name its folder")
+    } else if layer(target) < layer(from) {
+        Some(" from a folder above its own")
+    } else if from[0] == "net"
+        && target.get(..2)? == ["base", "model"]
+        && !is_among(target.get(2), PLAIN_MODEL)
+    {
+        Some(", but networking knows nothing of rooms")
+    } else if from[0] == "engine"
+        && target == ["engine", "settings", "Config"]
+        && !is_among(from.get(1), CONFIGURED)
+    {
+        Some("; give the subsystem what it needs in src/engine/node/settings.rs")
+    } else {
+        None
     }
 }
 

@@ -115,18 +115,12 @@ fn nothing_prints_or_starts_threads_without_a_result() {
 /// crate, and could reach it by the public paths.
 #[test]
 fn the_program_does_not_use_the_interface_of_0_2() {
-    let mut exports = 0;
-    for (path, code) in sources(&["src"]).into_iter().filter(|(path, _)| !path.starts_with("src/compat/v0_2"))
+    assert!(read("src/compat.rs").contains("#[cfg(not(test))]\nmod v0_2;"));
+    for (path, code) in
+        sources(&["src/app/process"]).into_iter().chain([("src/main.rs".into(), blank(&read("src/main.rs")))])
     {
-        let guarded = ["pub use crate::v0_2::", "mod v0_2;"]
-            .map(|line| code.matches(&format!("#[cfg(not(test))]\n{line}")).count());
-        assert_eq!(code.matches("v0_2").count(), guarded[0] + guarded[1], "{path} uses src/compat/v0_2");
-        exports += guarded[0];
-    }
-    assert!(exports > 5, "this test has lost its way into the exports");
-    let main = blank(&read("src/main.rs"));
-    for module in ["api", "cli", "config", "json", "node", "program"] {
-        assert!(!words(&main).any(|word| word == module), "src/main.rs uses {module}; go through entry");
+        let is_entry = code.matches("warren::").count() == code.matches("warren::entry").count();
+        assert!(is_entry, "{path} uses the library by another way than entry");
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a subcommand takes, and the check of what argh has parsed against that.
+//! What a subcommand takes.
 
 use super::{
     parser::{NO_OPTIONS, Parser},

@@ -1,4 +1,4 @@
-//! Paths that no shell has read, and paths that are not UTF-8.
+//! Paths that no shell has read.
 
 use crate::base::{
     files::{expanded, os_text},

@@ -2,6 +2,7 @@
 
 use crate::{
     app::cli::{Mode, NodeOptions},
+    base::model::Room,
     engine::settings::Config,
 };
 

@@ -15,7 +15,7 @@ pub(super) fn ssh(words: &[String]) -> io::Error {
     Command::new("ssh").args(words.iter().skip(1).map(decode)).exec()
 }
 
-/// See [`warren::frontend::ctl::Spawn`].
+/// See `Spawn` in `app/frontend/ctl`.
 pub(super) fn spawn(
     words: &[String],
     variable: &str,

@@ -3,7 +3,7 @@
 
 use std::{env, os::unix::process::CommandExt as _, process::Command};
 
-use warren::rooms::Invitation;
+use warren::entry::Invitation;
 
 use super::os_text::{decode, encode};
 

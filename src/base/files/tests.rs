@@ -9,7 +9,7 @@ impl TestDir {
     pub(crate) fn new() -> Self {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let dir = std::env::temp_dir().join(format!("warren-test-{}-{number}", std::process::id()));
+        let dir = env::temp_dir().join(format!("warren-test-{}-{number}", std::process::id()));
         fs::create_dir_all(&dir).expect("a directory");
         Self(dir)
     }

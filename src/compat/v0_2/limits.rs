@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::engine::{
     limits::LARGE_BYTES,
-    rooms::limits::{self, ORDER_AUTHORS, ORDER_BYTES, ORDER_PATIENCE},
+    rooms::limits::{ORDER_AUTHORS, ORDER_BYTES, ORDER_PATIENCE},
 };
 
 /// Authors of a room whose messages are put in order.

@@ -1,4 +1,4 @@
-//! The bytes of a large value, and how frontends publish and get them.
+//! The bytes of a large value.
 //!
 //! A body is cut into pieces of [`limits::BODY_PIECE_BYTES`]. Its hash is the SHA-256 of the SHA-256 of each piece, so a piece is
 //! verified by itself. In a private room each piece is encrypted first: by ChaCha20 as RFC 8439 uses it in its AEAD, with the

@@ -302,7 +302,7 @@ mod tests {
         paired.fill(&mut book, now);
         book.learn(pi, at(21..22), Source::Mdns, now);
         let addrs = book.dialable(pi);
-        assert_eq!(addrs.len(), limits::CONTACT_ADDRESSES + 1);
+        assert_eq!(addrs.len(), CONTACT_ADDRESSES + 1);
         assert!(addrs.iter().any(scope::is_circuit), "{addrs:?}");
     }
 
@@ -311,9 +311,9 @@ mod tests {
         let mut paired = Paired::open(None);
         // Digits have twins among the letters, but not among each other.
         let mut add = |number| paired.add(nick(&format!("n{number}")), PeerId::random(), [0; 32]);
-        assert_eq!((0..2 * limits::CONTACTS).filter(|number| add(*number).is_ok()).count(), limits::CONTACTS);
+        assert_eq!((0..2 * CONTACTS).filter(|number| add(*number).is_ok()).count(), CONTACTS);
         let ports: Vec<Right> =
-            (1..=limits::GRANTS + 1).map(|port| port.to_string().parse().expect("a port")).collect();
+            (1..=GRANTS + 1).map(|port| port.to_string().parse().expect("a port")).collect();
         let grantee = Grantee::Peer(PeerId::random());
         assert!(paired.grant_all(&grantee, &ports).is_err() && !paired.names(&grantee));
         assert_eq!(paired.grant_all(&grantee, &ports[1..]), Ok(()));

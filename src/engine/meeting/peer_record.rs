@@ -1,9 +1,10 @@
-//! A card says where a node is, to those that share a secret with it. Pure, but for a random nonce.
+//! A peer record says where a node is, to those that share a secret with it. The protocol calls it a card. Pure, but for a
+//! random nonce.
 //!
 //! ```text
 //!   value      nonce (12), then ChaCha20-Poly1305 of the plaintext, with the slot's public key as associated data
-//!   plaintext  the signature and the Card, each behind its length as a varint; zeros up to CARD_BYTES
-//!   signature  by the writer's identity, over "warren-card:", the slot's public key and the Card
+//!   plaintext  the signature and the record, each behind its length as a varint; zeros up to CARD_BYTES
+//!   signature  by the writer's identity, over "warren-card:", the slot's public key and the record
 //! ```
 //! The key of a slot follows from the secret, the writer and the day, so the DHT cannot link the slots of two days.
 

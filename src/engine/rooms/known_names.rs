@@ -143,10 +143,7 @@ mod tests {
         let mut names = KnownNames::default();
         names.note(&room("family"), true);
         (0..1000).for_each(|number| names.note(&room(&format!("room{number}")), false));
-        assert_eq!(
-            (names.names.len(), names.is_private(&room("family"))),
-            (2 * limits::ROOMS + 1, Some(true))
-        );
+        assert_eq!((names.names.len(), names.is_private(&room("family"))), (2 * ROOMS + 1, Some(true)));
     }
 
     #[test]

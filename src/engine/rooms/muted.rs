@@ -126,7 +126,7 @@ mod tests {
         let (peers, damaged) = parse(&text_input::decode(text.as_bytes()));
         assert!(peers.len() == 2 && peers.contains(&ada) && peers.contains(&bob));
         assert_eq!((damaged.len(), damaged[0].0, damaged[0].1.as_str()), (2, 3, "16Uiu2HAm\u{fffd}"));
-        assert_eq!(damaged[1].1.len(), limits::PEER_ID_CHARS, "it is quoted in part");
+        assert_eq!(damaged[1].1.len(), PEER_ID_CHARS, "it is quoted in part");
     }
 
     #[test]
@@ -134,7 +134,7 @@ mod tests {
         let mut muted = Muted::default();
         let first = PeerId::random();
         assert_eq!(muted.insert(first), Ok(()));
-        (1..limits::MUTED).for_each(|_| assert_eq!(muted.insert(PeerId::random()), Ok(())));
+        (1..MUTED).for_each(|_| assert_eq!(muted.insert(PeerId::random()), Ok(())));
         assert_eq!(muted.insert(PeerId::random()), Err(MuteError::Full));
         assert_eq!(muted.insert(first), Ok(()), "it is muted already");
         assert!(muted.remove(&first));

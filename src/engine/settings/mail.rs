@@ -1,4 +1,4 @@
-//! The options of messages to one peer.
+//! The settings of direct messages.
 
 use libp2p::{Multiaddr, PeerId};
 

@@ -37,8 +37,6 @@ use std::{
 use async_channel::{Receiver, Sender};
 
 use self::driver::Driver;
-#[cfg(any(test, feature = "fuzzing"))]
-pub(crate) use self::upnp::fuzzing;
 pub use self::{probe::probe, service::PortMapping};
 use super::{
     limits,

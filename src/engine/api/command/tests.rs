@@ -1,4 +1,5 @@
 use super::*;
+use crate::engine::api::{EventBus, Handle};
 
 #[test]
 #[cfg(feature = "pairing")]

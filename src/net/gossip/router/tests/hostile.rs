@@ -9,7 +9,7 @@ fn a_peer_that_takes_a_trickle_has_stalled() {
     let mut network = Network::full(3, &["den"]);
     let slow = network.links.iter().position(|link| link.ends == [1, 0]).expect("a link");
     network.links[slow].is_open = [false; 2];
-    let (peer, text) = (network.nodes[1].id, "x".repeat(limits::TEXT_BYTES));
+    let (peer, text) = (network.nodes[1].id, "x".repeat(TEXT_BYTES));
     let mut sent = 0;
     for number in 0..100 {
         sent += usize::from(network.publish(0, "den", &format!("{number}{text}")).is_ok());
@@ -91,7 +91,7 @@ fn a_quick_peer_is_read_on() {
 #[test]
 fn a_message_is_sent_once_however_often_a_peer_asks() {
     let mut network = Network::full(2, &["den"]);
-    let id = network.publish(0, "den", &"x".repeat(limits::TEXT_BYTES)).expect("published");
+    let id = network.publish(0, "den", &"x".repeat(TEXT_BYTES)).expect("published");
     network.run(Duration::from_secs(1));
     let (from, now) = (network.nodes[1].id, network.now);
     let router = &mut network.nodes[0].router;
@@ -108,7 +108,7 @@ fn a_message_is_sent_once_however_often_a_peer_asks() {
             }
         }
     }
-    assert!(sent < limits::TEXT_BYTES, "{sent} bytes more");
+    assert!(sent < TEXT_BYTES, "{sent} bytes more");
 }
 
 #[test]
