@@ -231,7 +231,8 @@ pub mod face {
     }
 
     pub mod repl {
-        pub use crate::app::frontend::terminal::run;
+        #[cfg(not(test))]
+        pub use crate::compat::v0_2::terminal::run;
     }
 
     pub mod stdio {

@@ -81,3 +81,4 @@ pub(crate) mod node;
 pub(crate) mod ping;
 pub(crate) mod program;
 pub(crate) mod subsystems;
+pub(crate) mod terminal;

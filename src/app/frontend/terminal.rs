@@ -94,18 +94,6 @@ impl Style<'_> {
     }
 }
 
-/// Serves a terminal until the node ends. `events` must have been subscribed before the node runs. `history`: the file that
-/// keeps typed lines.
-pub async fn run(
-    handle: Handle,
-    events: EventReader,
-    input: Option<Lines>,
-    output: Output,
-    history: Option<PathBuf>,
-) -> io::Result<()> {
-    serve(handle, events, input, output, history, false).await
-}
-
 /// The same. `is_calm`: a terminal shows no addresses and connections.
 pub(crate) async fn serve(
     handle: Handle,

@@ -21,13 +21,22 @@ use libp2p::{
     },
 };
 
+use super::limits;
 use crate::{
     base::{flat::FlatMap, rate_limit::Bucket},
     net::{
         discovery::{
             dht_query::{DhtNetwork, DhtQuery, RoomKey},
             hearsay::Hearsay,
-            kademlia::{self, BackedOff, DIALS, PACE, limits, records::Records},
+            kademlia::{
+                self, BackedOff, DIALS, PACE,
+                limits::{
+                    DHT_ADDRESSES, DHT_BUCKET, DHT_FAILURES, DHT_PATHS, DHT_PER_PREFIX,
+                    DHT_PROVIDERS_PER_KEY, DHT_QUERY_TIMEOUT, DHT_RECORD_TTL, DHT_REFRESH, DHT_REPLICATION,
+                    DHT_TABLE,
+                },
+                records::Records,
+            },
         },
         limits::ADDRESS_BYTES,
         own_addresses::OwnAddresses,
@@ -98,7 +107,7 @@ impl Behaviour {
             backed_off: BackedOff::default(),
             providers: HashSet::new(),
             circuits: FlatMap::default(),
-            own: OwnAddresses::new(limits::DHT_ADDRESSES, usize::MAX),
+            own: OwnAddresses::new(DHT_ADDRESSES, usize::MAX),
             connections: Preferred::default(),
             paces: FlatMap::default(),
             too_fast: Vec::new(),
@@ -162,7 +171,7 @@ impl Behaviour {
             dialled.into_iter().chain(allowed).filter(|addr| !scope::is_circuit(addr)).map(without_peer);
         let mut addrs: Vec<Multiaddr> = addrs.collect();
         addrs.dedup();
-        addrs.truncate(limits::DHT_ADDRESSES);
+        addrs.truncate(DHT_ADDRESSES);
         let Some(first) = addrs.first() else { return };
         if !self.table.contains_key(&peer) && !self.has_room_for(first) {
             return log::debug!("the routing table has no room for {peer} at {first}");
@@ -184,7 +193,7 @@ impl Behaviour {
     /// Limits the nodes of one prefix, which could otherwise fill the table and control this node's view of the DHT.
     /// Nodes in networks that are not public are not counted: a home or a cluster has one prefix, and is trusted.
     fn has_room_for(&mut self, addr: &Multiaddr) -> bool {
-        if self.table.len() >= limits::DHT_TABLE {
+        if self.table.len() >= DHT_TABLE {
             return false;
         }
         let Some(owner) = self.owner_of(addr) else { return true };
@@ -195,7 +204,7 @@ impl Behaviour {
                 bucket.iter().map(|entry| entry.node.value.first().clone()).collect::<Vec<_>>()
             })
             .collect();
-        firsts.iter().filter(|addr| self.owner_of(addr) == Some(owner)).count() < limits::DHT_PER_PREFIX
+        firsts.iter().filter(|addr| self.owner_of(addr) == Some(owner)).count() < DHT_PER_PREFIX
     }
 
     fn owner_of(&self, addr: &Multiaddr) -> Option<Prefix> {
@@ -241,7 +250,7 @@ impl Behaviour {
                 let origin = self.connections.origin(&record.provider, &self.networks);
                 let ProviderRecord { key, provider, mut addresses, .. } = record;
                 addresses.retain(|addr| addr.len() <= ADDRESS_BYTES);
-                addresses.truncate(limits::DHT_ADDRESSES);
+                addresses.truncate(DHT_ADDRESSES);
                 addresses.shrink_to_fit();
                 self.inner.store_mut().others.add(
                     key.as_ref(),
@@ -265,7 +274,7 @@ impl Behaviour {
 
     fn on_found(&mut self, query: DhtQuery, providers: impl IntoIterator<Item = PeerId>) {
         let (DhtQuery::Lookup(key) | DhtQuery::Provide(key)) = query;
-        let found = providers.into_iter().take(limits::DHT_PROVIDERS_PER_KEY);
+        let found = providers.into_iter().take(DHT_PROVIDERS_PER_KEY);
         // While the query runs, Kademlia keeps the addresses from the responses.
         let peers: Vec<_> = found.map(|peer| (peer, self.addresses_of(peer))).collect();
         let room = limits::DHT_FOUND.saturating_sub(self.providers.len());
@@ -285,7 +294,7 @@ impl Behaviour {
         let (public, local): (Vec<_>, Vec<_>) = direct.into_iter().partition(is_public);
         let (first, rest) = circuits.split_at(circuits.len().min(2));
         let mut addrs = [first, &public, &local, rest].concat();
-        addrs.truncate(limits::DHT_ADDRESSES);
+        addrs.truncate(DHT_ADDRESSES);
         addrs
     }
 
@@ -298,7 +307,7 @@ impl Behaviour {
         self.backed_off.failed(peer, Instant::now());
         if let Some(failures) = self.table.get_mut(&peer) {
             *failures += 1;
-            if *failures >= limits::DHT_FAILURES {
+            if *failures >= DHT_FAILURES {
                 self.remove(&peer);
             }
         }
@@ -346,8 +355,8 @@ fn config(protocol: StreamProtocol, dht: DhtNetwork) -> kad::Config {
     let number = |n: usize| NonZeroUsize::new(n).unwrap_or(NonZeroUsize::MIN);
     let mut config = kad::Config::new(protocol);
     config
-        .set_query_timeout(limits::DHT_QUERY_TIMEOUT)
-        .set_parallelism(number(limits::DHT_PATHS))
+        .set_query_timeout(DHT_QUERY_TIMEOUT)
+        .set_parallelism(number(DHT_PATHS))
         .disjoint_query_paths(true)
         .set_record_filtering(kad::StoreInserts::FilterBoth)
         .set_record_ttl(None)
@@ -355,13 +364,13 @@ fn config(protocol: StreamProtocol, dht: DhtNetwork) -> kad::Config {
         .set_publication_interval(None)
         // The rendezvous repeats announcements when it is useful.
         .set_provider_publication_interval(None)
-        .set_provider_record_ttl(Some(limits::DHT_RECORD_TTL))
+        .set_provider_record_ttl(Some(DHT_RECORD_TTL))
         .set_kbucket_inserts(kad::BucketInserts::Manual)
         .set_caching(kad::Caching::Disabled)
-        .set_periodic_bootstrap_interval(Some(limits::DHT_REFRESH));
+        .set_periodic_bootstrap_interval(Some(DHT_REFRESH));
     if dht == DhtNetwork::Private {
-        config.set_replication_factor(number(limits::DHT_REPLICATION));
-        config.set_kbucket_size(number(limits::DHT_BUCKET));
+        config.set_replication_factor(number(DHT_REPLICATION));
+        config.set_kbucket_size(number(DHT_BUCKET));
     }
     config
 }

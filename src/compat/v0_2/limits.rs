@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use crate::engine::{
-    limits::LARGE_BYTES,
-    rooms::limits::{ORDER_AUTHORS, ORDER_BYTES, ORDER_PATIENCE},
+use crate::{
+    engine::{
+        limits::LARGE_BYTES,
+        rooms::limits::{ORDER_AUTHORS, ORDER_BYTES, ORDER_PATIENCE},
+    },
+    net::discovery::kademlia::limits::{DHT_PROVIDERS_PER_KEY, DHT_QUERIES},
 };
 
 /// Authors of a room whose messages are put in order.
@@ -24,3 +27,6 @@ pub const MQTT_SKIPPED_BYTES: usize = LARGE_BYTES;
 
 /// How long an envelope of the MQTT server waits for further messages.
 pub const MQTT_LINGER: Duration = Duration::ZERO;
+
+/// Providers that `discovery::kad::Behaviour` remembers while lookups run. Unit: peers, 39 bytes each.
+pub const DHT_FOUND: usize = DHT_QUERIES * DHT_PROVIDERS_PER_KEY;

@@ -247,7 +247,7 @@ impl Paired {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{engine::limits, tests::nick};
+    use crate::tests::nick;
 
     #[test]
     fn a_name_is_bound_to_one_key() {

@@ -110,10 +110,7 @@ pub(super) fn parse(text: &str) -> (Vec<(Room, bool)>, bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        base::{files::TestDir, model::limits},
-        tests::room,
-    };
+    use crate::{base::files::TestDir, tests::room};
 
     fn saved(names: &mut KnownNames) {
         names.save();

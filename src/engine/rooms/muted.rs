@@ -96,7 +96,7 @@ mod tests {
     use std::{fs, os::unix::fs::PermissionsExt};
 
     use super::*;
-    use crate::base::{files::TestDir, model::limits};
+    use crate::base::files::TestDir;
 
     fn listed(muted: &Muted) -> Vec<PeerId> {
         muted.iter().copied().collect()

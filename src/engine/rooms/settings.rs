@@ -5,10 +5,7 @@ use std::path::Path;
 use libp2p::PeerId;
 
 use crate::{
-    base::{
-        limits::HISTORY_AGE,
-        model::{Keep, Room},
-    },
+    base::model::{Keep, Room},
     engine::settings::name_notes::NameNotes,
 };
 
@@ -53,7 +50,7 @@ impl Settings<'_> {
     pub(crate) fn in_memory(keep_bytes: usize) -> Self {
         Settings {
             plain: false,
-            keep: Keep { age: HISTORY_AGE, bytes: keep_bytes },
+            keep: Keep { age: crate::base::model::limits::HISTORY_AGE, bytes: keep_bytes },
             history_dir: None,
             clock_file: None,
             muted_file: None,

@@ -68,9 +68,6 @@ pub const DHT_BUCKET: usize = DHT_REPLICATION;
 /// Interval of refreshes of the routing table. Unit: time.
 pub const DHT_REFRESH: Duration = Duration::from_secs(30 * 60);
 
-/// Providers that `discovery::kad::Behaviour` remembers while lookups run. Unit: peers, 39 bytes each.
-pub const DHT_FOUND: usize = DHT_QUERIES * DHT_PROVIDERS_PER_KEY;
-
 /// How long a node waits for an address at a relay before it announces itself without one. Unit: time.
 ///
 /// A reservation takes about three round trips from the connection to the relay.
