@@ -5,6 +5,13 @@ use std::{io, process::ExitCode};
 
 use argh::CommandInfoWithArgs;
 
+pub use crate::{
+    app::frontend::local_time::set_offset,
+    base::{
+        features::{EDITOR, PRIVATE},
+        model::Invitation,
+    },
+};
 use crate::{
     app::{
         cli::{

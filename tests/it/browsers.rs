@@ -1,4 +1,4 @@
-//! The doors for browsers, and their misuse. `bench/interop/js --browsers` has js-libp2p and a real browser.
+//! The doors for browsers, and their misuse. `tests/system/interop/js --browsers` has js-libp2p and a real browser.
 
 use std::{
     io::{Read, Write},

@@ -60,6 +60,19 @@ fn pages_that_other_files_name_exist() {
 }
 
 #[test]
+fn sources_that_the_manual_names_exist() {
+    let mut missing = Vec::new();
+    for page in pages().iter().filter(|page| page.starts_with("docs")) {
+        let text = read(page);
+        let is_source = |word: &&str| word.starts_with("src/") || word.contains('/') && word.ends_with(".rs");
+        let exists = |path: &&str| ["", "src"].iter().any(|dir| root().join(dir).join(path).exists());
+        let paths = text.split('`').filter(is_source).filter(|path| !exists(path));
+        missing.extend(paths.map(|path| format!("{} names {path}", page.display())));
+    }
+    assert!(missing.is_empty(), "{}", missing.join("\n"));
+}
+
+#[test]
 fn the_test_vector_is_that_of_the_code() {
     let page = read("docs/protocol.md");
     let block = page.split("```hex").nth(1).and_then(|rest| rest.split("```").next());

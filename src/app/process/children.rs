@@ -11,12 +11,12 @@ use rustix::process::Pid;
 use super::os_text::decode;
 
 /// Replaces this process by ssh, and returns if that fails. `words` begins with the program's name.
-pub(super) fn ssh(words: &[String]) -> io::Error {
+pub(crate) fn ssh(words: &[String]) -> io::Error {
     Command::new("ssh").args(words.iter().skip(1).map(decode)).exec()
 }
 
 /// See `Spawn` in `app/frontend/ctl`.
-pub(super) fn spawn(
+pub(crate) fn spawn(
     words: &[String],
     variable: &str,
     [input, output]: [BorrowedFd<'_>; 2],

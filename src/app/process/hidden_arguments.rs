@@ -12,7 +12,7 @@ const VARIABLE: &str = "WARREN_HIDDEN_ARGUMENTS";
 const SEPARATOR: char = '\u{1e}';
 
 /// Returns the arguments with their secrets. Replaces this process if others could read one.
-pub(super) fn hide(args: Vec<String>) -> Vec<String> {
+pub(crate) fn hide(args: Vec<String>) -> Vec<String> {
     let show =
         |args: &[String]| -> Vec<String> { args.iter().map(|arg| Invitation::hide_secrets(arg)).collect() };
     if let Some(hidden) = env::var_os(VARIABLE).map(encode) {

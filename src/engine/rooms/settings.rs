@@ -50,7 +50,7 @@ impl Settings<'_> {
     pub(crate) fn in_memory(keep_bytes: usize) -> Self {
         Settings {
             plain: false,
-            keep: Keep { age: crate::base::model::limits::HISTORY_AGE, bytes: keep_bytes },
+            keep: Keep { age: crate::base::limits::HISTORY_AGE, bytes: keep_bytes },
             history_dir: None,
             clock_file: None,
             muted_file: None,

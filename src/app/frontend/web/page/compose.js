@@ -12,7 +12,7 @@ import { app, ask, on } from "./state.js";
 /** @import { Fields } from "./backend.js" */
 /** @import { Room } from "./state.js" */
 
-/** The largest value that a room takes: LARGE_BYTES in src/limits/bodies.rs. */
+/** The largest value that a room takes: LARGE_BYTES in src/base/limits/bodies.rs. */
 const LARGE_BYTES = 16 * 1024 * 1024;
 /** Ms between two typing marks. */
 const TYPING = 4000;

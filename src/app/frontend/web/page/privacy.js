@@ -1,5 +1,5 @@
 // What keeps private things private on both pages: the node's, and the browser peer's, which bundles this file.
-// src/model/invitation.rs and invitation/secret.rs specify invitations.
+// src/base/model/invitation.rs and invitation/secret.rs specify invitations.
 
 const PRIVATE = /warren:[^?#:]+\?[\w&=-]*(?:#|%23)[\w-]{72}/i;
 const PUBLIC = /warren:[^?#:]+\?[am]=[\w&=-]{40,}/i;
@@ -14,7 +14,7 @@ const ENCODED = /warren(?:%(?:25)*3a|:(?=[^?:]*%3f(?:p(?:[%&#=]|$)|[am](?:%3d|=)
 const ENCODINGS = 3;
 
 /**
- * A text whose invitation has lost the percent-encoding and the slashes of a URL: src/model/invitation/url.rs.
+ * A text whose invitation has lost the percent-encoding and the slashes of a URL: src/base/model/invitation/url.rs.
  * @param {string} text
  */
 function withoutUrl(text) {
