@@ -121,3 +121,12 @@ report_skips() {
     done
     return "$status"
 }
+
+# check_features FEATURE...: clippy for a build that has only that feature, in which a forgotten gate shows.
+check_features() {
+    local feature
+    for feature; do
+        echo "-- $feature"
+        CARGO_INCREMENTAL=0 cargo clippy --locked --no-default-features --features "$feature" -- -D warnings
+    done
+}
