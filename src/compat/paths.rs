@@ -240,7 +240,9 @@ pub mod face {
     }
 
     pub mod web {
-        pub use crate::app::frontend::web::{Frames, Next, WebServer};
+        pub use crate::app::frontend::web::WebServer;
+        #[cfg(feature = "web")]
+        pub use crate::app::frontend::web::{Frames, Next};
     }
 }
 
@@ -362,8 +364,8 @@ pub mod nat {
 
     pub mod portmap {
         #[cfg(feature = "portmap")]
-        pub use crate::net::nat::portmap::{Config, Method, PortMapper, Protocol, RequestedMapping, probe};
-        pub use crate::net::nat::portmap::{Event, PortMapping};
+        pub use crate::net::nat::portmap::{Config, Method, PortMapper, Protocol, RequestedMapping};
+        pub use crate::net::nat::portmap::{Event, PortMapping, probe};
     }
 
     pub mod stun {
