@@ -1,7 +1,7 @@
 //! What a node does for its users: rooms, blobs, direct messages, transfers, tunnels and pairing, and the loop that owns
 //! their state.
 //!
-//! It may use `base` and `net`. It gets typed [`settings`], never options, and its clients reach it through [`api`] alone.
+//! It may use `base` and `net`. It gets typed [`settings`], never options, and clients reach a running node through [`api`].
 
 pub(crate) mod api;
 pub(crate) mod blobs;

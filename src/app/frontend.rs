@@ -1,5 +1,5 @@
-//! Frontends: the interfaces of a node for humans and programs. They convert between their formats and [`api`](crate::engine::api),
-//! and depend on nothing else of the node.
+//! Frontends: the interfaces of a node for humans and programs. They convert between their formats and the commands and
+//! events of [`api`](crate::engine::api).
 
 pub(crate) mod commands;
 pub(crate) mod control;

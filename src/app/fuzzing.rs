@@ -1,4 +1,4 @@
-//! The interface of `tests/fuzz` to the protocols between two peers.
+//! What `tests/fuzz` calls: the protocols between two peers, lookups and MQTT.
 
 pub use crate::engine::blobs::fuzzing::peer as bodies;
 pub use crate::engine::direct::fuzzing::mail;

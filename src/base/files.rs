@@ -1,4 +1,4 @@
-//! Small files: reads that cannot hang, and atomic writes.
+//! Files: reads that cannot hang, atomic writes, names, and archives of folders.
 
 // The node and the client each use a part of them.
 pub(crate) mod archive;

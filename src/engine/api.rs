@@ -1,5 +1,5 @@
 //! The interface of a node. A frontend sends [`Command`]s, receives one [`Answer`] to each, and subscribes to [`Event`]s.
-//! Frontends depend on this module and on nothing else of the node.
+//! That is its only way to a running node.
 
 pub(crate) mod advice;
 mod answer;

@@ -1,6 +1,6 @@
 //! Meeting without a server: nodes that share a secret find each other in the mainline DHT, and punch without a relay.
 //!
-//! For each [`Relation`](crate::base::model::relation::Relation) a node keeps a [`card`] in a slot of the DHT. The card names
+//! For each [`Relation`](crate::base::model::relation::Relation) a node keeps a [card](peer_record) in a slot of the DHT. The card names
 //! the node's *bell*, a random slot into which callers put their own cards. So a node that waits polls one slot, however
 //! many peers it waits for. [`schedule`] decides when, and `node/meeting.rs` says for whom.
 

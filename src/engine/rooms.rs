@@ -1,6 +1,6 @@
 //! Rooms: the signed [`envelope`], the [`clock`] that orders messages, the [`replay`] filter, the [`members`],
-//! the [`history`] that members keep and compare, the stage that restores each author's order, and [`plain`] rooms, each pure. [`Rooms`] is all of them, over
-//! [`crate::net::gossip`].
+//! the [`history`] that members keep and compare, the stage that restores each author's order, [`private`] rooms
+//! and [`plain`] rooms. [`Rooms`] is all of them, over [`crate::net::gossip`].
 
 mod authors;
 pub(crate) mod clock;

@@ -1,4 +1,4 @@
-//! The state directory belongs to the node that holds the lock of the key in it.
+//! Opens the state directory, which belongs to the node that holds the lock of the key in it.
 
 pub(crate) mod token_rights;
 

@@ -1,4 +1,5 @@
-//! The structs that argh parses, made from the rows of the tables.
+//! The structs that argh parses, made from the rows of the tables. An option of a command also has to be in
+//! [`COMMAND_OPTIONS`].
 
 use argh::EarlyExit;
 

@@ -1,4 +1,4 @@
-//! Paths that no shell has read.
+//! Expands `~` in the paths of options, unless 0.2 has made a folder of that name.
 
 use crate::base::{
     files::{expanded, os_text},

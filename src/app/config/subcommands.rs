@@ -1,4 +1,4 @@
-//! The checked options of the subcommands that run no node.
+//! The checked options of `warren id` and `warren nat`.
 
 use std::path::PathBuf;
 

@@ -180,19 +180,10 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),
         Answer::Stats { stats, traffic: bytes, .. } => traffic(self::stats(ok, stats), Some(bytes)),
-        Answer::Status {
-            me,
-            stats,
-            diagnosis,
-            traffic: bytes,
-            keep_bytes: budget,
-            reaches,
-            mainline: dht,
-            faults,
-        } => {
-            let ok = if features::MAINLINE.is_built { mainline(ok, dht.as_deref()) } else { ok };
-            self::diagnosis(traffic(self::stats(who_am_i(ok, me), stats), Some(bytes)), diagnosis)
-                .maybe_number("keepBytes", budget.map(|bytes| bytes as f64))
+        Answer::Status { me, stats, diagnosis, traffic, keep_bytes, reaches, mainline, faults } => {
+            let ok = if features::MAINLINE.is_built { self::mainline(ok, mainline.as_deref()) } else { ok };
+            self::diagnosis(self::traffic(self::stats(who_am_i(ok, me), stats), Some(traffic)), diagnosis)
+                .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))
                 .array("histories", reaches.iter().map(reach))
                 .array("faults", faults.iter().map(fault))
         }

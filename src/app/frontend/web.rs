@@ -1,9 +1,10 @@
 //! A web page that shows and controls a node: `--web`.
 //!
 //! The page consists of a few files in this program. Its data comes over a WebSocket at `/ws`, which carries the JSON
-//! lines of the other frontends, one object per text frame. A client of that socket can do everything that the node's
-//! user can, except name a path. So the handshake requires the token. A browser must also send the page's own `Origin` and no foreign
-//! `Host` (DNS rebinding). A program that sends `Authorization`, which no page can, need not.
+//! lines of the other frontends, one object per text frame. `Command::is_open` in `engine/api/command.rs` lists what a
+//! client may do. That is most of what the node's user can, so the handshake requires the token. A browser must also send
+//! the page's own `Origin` and no foreign `Host` (DNS rebinding). A program that sends `Authorization`, which no page can,
+//! need not.
 
 mod compact;
 mod socket;

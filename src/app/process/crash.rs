@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn a_panic_reports_its_address() {
         let child = Command::new(std::env::current_exe().expect("this program"))
-            .args(["--exact", "crash::tests::child_that_panics", "--ignored", "--nocapture"])
+            .args(["--exact", "app::process::crash::tests::child_that_panics", "--ignored", "--nocapture"])
             .output()
             .expect("starts");
         let output = String::from_utf8_lossy(&child.stderr);

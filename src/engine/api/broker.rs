@@ -1,4 +1,4 @@
-//! The reader of the MQTT server. It follows its room envelope by envelope, and the node does not end before it.
+//! What the event bus does for the MQTT server: that reader gets whole envelopes, and the node does not end before it.
 
 use super::{
     event_bus::{EventBus, EventReader},

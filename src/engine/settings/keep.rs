@@ -1,4 +1,4 @@
-//! How much of what is said in its rooms a node remembers.
+//! Reads `--keep` and `--keep-bytes`, which say how much a node remembers, and chooses their defaults.
 
 use std::time::Duration;
 

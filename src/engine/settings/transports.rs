@@ -1,4 +1,4 @@
-//! The transports to use, and the default addresses to listen on.
+//! The transports to use, the default addresses to listen on, and the sites from which browsers may connect.
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 

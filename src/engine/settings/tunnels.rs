@@ -1,4 +1,4 @@
-//! What peers may use of this node through tunnels, and which nodes are its fleet.
+//! Forwarded ports, what peers may use of this node through tunnels, and which nodes are its fleet.
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 
