@@ -7,12 +7,7 @@
 //! headers. Waiting for a processor is left out, except for `--work-us` for each new message.
 
 mod calibrate;
-mod candidates;
-mod company;
-mod gossip;
 mod line;
-mod links;
-mod newcomers;
 mod plan;
 mod queue;
 mod report;
@@ -20,7 +15,6 @@ mod sweep;
 mod tally;
 #[cfg(test)]
 mod tests;
-mod wire;
 mod world;
 
 use std::path::PathBuf;

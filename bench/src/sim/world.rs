@@ -7,6 +7,13 @@
 //! What is left out: NATs and relays (every node can be dialled), liars, clocks, nodes that leave, downlinks, and asking
 //! a new neighbour for what was missed. Peers that are said to be in the room stay in the address book.
 
+mod candidates;
+mod company;
+mod gossip;
+mod links;
+mod newcomers;
+mod wire;
+
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -18,17 +25,19 @@ use warren::mesh::{Router, TopicId};
 use warren::rooms::Nick;
 use warren::rooms::members::{Announcer, Members};
 
-use super::candidates::Candidates;
-use super::company::{Dht, Hub};
-use super::gossip::{Bytes, ROOM};
+use self::candidates::Candidates;
+use self::company::{Dht, Hub};
+use self::links::{Bytes, Links};
+use self::newcomers::Newcomer;
+use self::wire::Sizes;
 use super::line::Line;
-use super::links::Links;
 use super::micros;
-use super::newcomers::Newcomer;
 use super::plan::Plan;
 use super::queue::{Micros, Queue};
 use super::tally::Tally;
-use super::wire::Sizes;
+
+/// The room that all nodes are in.
+pub(crate) const ROOM: &str = "study";
 
 pub(crate) type NodeId = u32;
 pub(crate) type MessageId = u32;

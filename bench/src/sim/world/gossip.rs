@@ -9,14 +9,11 @@ use libp2p::swarm::ConnectionId;
 use warren::limits;
 use warren::mesh::{self, Action, PublishError, RawMessage, Received, Router};
 
-use super::links::Link;
-use super::micros_up;
-use super::queue::Micros;
+use super::links::{Bytes, Link};
 use super::wire;
-use super::world::{Event, Message, MessageId, NodeId, World};
-
-/// The room that all nodes are in.
-pub(crate) const ROOM: &str = "study";
+use super::{Event, Message, MessageId, NodeId, ROOM, World};
+use crate::sim::micros_up;
+use crate::sim::queue::Micros;
 
 /// Hops of a copy that was asked for, and of those that come of it.
 const ASKED_FOR: u8 = 0x7f;
@@ -26,24 +23,6 @@ const ARRIVED: u8 = 0x80;
 
 /// When a text is said again that the router had no room for. Unit: simulated time.
 const RETRY: Micros = 100_000;
-
-/// Bytes that a node sent to another one.
-#[derive(Clone, Debug)]
-pub(crate) struct Bytes {
-    pub(crate) to: NodeId,
-    from: NodeId,
-    /// They are lost with it.
-    connection: ConnectionId,
-    bytes: Vec<u8>,
-    /// The sender forwards or publishes the messages, and was not asked for them.
-    is_pushed: bool,
-}
-
-impl Bytes {
-    pub(crate) fn len(&self) -> usize {
-        self.bytes.len()
-    }
-}
 
 /// The ID of a node's peer.
 pub(crate) fn peer_id(node: NodeId) -> PeerId {

@@ -7,8 +7,8 @@ use warren::rooms::clock::Timestamp;
 use warren::rooms::envelope::{self, Body};
 use warren::rooms::{Nick, Room};
 
-use super::gossip::ROOM;
-use super::world::MessageId;
+use super::MessageId;
+use super::ROOM;
 
 /// Around the bytes of a stream in one packet: IPv4 20, UDP 8, QUIC's short header with an ID of 8 bytes and a
 /// number of 2 (11), its tag 16, the head of the stream frame 6; and a second packet for every other one that

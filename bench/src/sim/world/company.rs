@@ -13,10 +13,10 @@ use warren::rooms::members::{self, MemberChange, Sign};
 use super::gossip::peer_id;
 use super::links::Link;
 use super::newcomers::Newcomer;
-use super::queue::Micros;
 use super::wire;
-use super::world::{Event, NodeId, World};
-use super::{micros, micros_up};
+use super::{Event, NodeId, World};
+use crate::sim::queue::Micros;
+use crate::sim::{micros, micros_up};
 
 /// By then the nodes of a room that has been there for long have each other's subscriptions. Unit: simulated time.
 const SETTLED: Micros = 2_000_000;
@@ -296,7 +296,7 @@ impl World {
     }
 
     /// Two nodes are connected.
-    pub(super) fn connect(&mut self, from: NodeId, to: NodeId) {
+    pub(crate) fn connect(&mut self, from: NodeId, to: NodeId) {
         let (now, connection) = (self.now, ConnectionId::new_unchecked(self.connections));
         self.connections += 1;
         self.node(from).links.add(to, connection, true, now);

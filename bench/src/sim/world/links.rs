@@ -2,9 +2,8 @@
 
 use libp2p::swarm::ConnectionId;
 
-use super::gossip::Bytes;
-use super::queue::Micros;
-use super::world::NodeId;
+use super::NodeId;
+use crate::sim::queue::Micros;
 
 #[derive(Default)]
 pub(crate) struct Links(Vec<Link>);
@@ -61,5 +60,23 @@ impl Links {
     pub(crate) fn remove(&mut self, peer: NodeId) -> Option<Link> {
         let at = self.0.iter().position(|link| link.peer == peer)?;
         Some(self.0.swap_remove(at))
+    }
+}
+
+/// Bytes that a node sent to another one.
+#[derive(Clone, Debug)]
+pub(crate) struct Bytes {
+    pub(crate) to: NodeId,
+    pub(super) from: NodeId,
+    /// They are lost with it.
+    pub(super) connection: ConnectionId,
+    pub(super) bytes: Vec<u8>,
+    /// The sender forwards or publishes the messages, and was not asked for them.
+    pub(super) is_pushed: bool,
+}
+
+impl Bytes {
+    pub(crate) fn len(&self) -> usize {
+        self.bytes.len()
     }
 }

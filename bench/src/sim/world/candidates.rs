@@ -4,9 +4,9 @@ use warren::limits;
 
 use super::gossip::peer_id;
 use super::links::Links;
-use super::micros;
-use super::queue::Micros;
-use super::world::{NodeId, World};
+use super::{NodeId, World};
+use crate::sim::micros;
+use crate::sim::queue::Micros;
 
 /// It is being dialled.
 const DIALLING: Micros = Micros::MAX;
