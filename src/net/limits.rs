@@ -54,7 +54,7 @@ pub(crate) const AMPLE_CIRCUIT_SECONDS: u32 = 10 * 60;
 /// Bytes that peers sent and this node has not read, on all connections together. Unit: bytes of memory.
 ///
 /// An honest node reads at once, and hardly needs it. With what Noise holds of unfinished messages, 64 KiB for each of
-/// [`CONNECTIONS`], a node grows by 12 MB at most. When half is used, windows shrink to
+/// [`CONNECTIONS`], a node grows by 12 MB at most, apart from the buffers of Noise. When half is used, windows shrink to
 /// [`YAMUX_WINDOW_CROWDED`].
 pub const UNREAD_BYTES: usize = 6 * 1024 * 1024;
 
