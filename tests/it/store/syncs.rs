@@ -94,6 +94,11 @@ fn each_file_is_synced_under_its_final_name_and_then_its_directory() {
             ["send-file", "bob"].into_iter().chain(small.iter().map(String::as_str)).collect();
         ctl(&adas, &bundle).expect("sent");
         ctl(&adas, &["attach", &photo]).expect("attached");
+        // `save` also finds a message that still waits for its turn, whose body the node does not keep yet.
+        until("its delivery", || {
+            let status = finish(&dir, &["ctl", "--control", &bobs, "--json", "status"]);
+            status.stdout.contains(r#""delivered":1"#).then_some(())
+        });
         until("the attachment", || ctl(&bobs, &["save", "--dir", &dir.path("album")]));
         ctl(&bobs, &["quit"]).expect("it ends");
         bob.join().expect("a trace")
