@@ -154,7 +154,7 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
         let note = format!("options are read from '{file}'");
         logs::set(config.log);
         // Without -v the log has only warnings, and nobody may have this file in mind.
-        if config.is_interactive { print_error(&note) } else { log::warn!("{note}") }
+        if config.is_interactive { print_error(&note) } else { logs::warn!("{note}") }
     }
     Ok(config)
 }
@@ -319,7 +319,7 @@ fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let has_grants = config.source.has_web_grants;
     let limited = config.kept.as_ref().filter(|kept| !has_grants && token_rights::is_limited(kept));
     if let Some(kept) = limited {
-        log::warn!(
+        logs::warn!(
             "the page's token may be from warren 0.2, so the page cannot pair, grant rights or download files; for that, \
              delete '{}' and restart",
             kept.web_token.display()

@@ -21,7 +21,7 @@ use crate::base::{limits, model::Invitation, mutex::Mutex};
 /// A [`Reporter`] whose lines in the log are those of the calling module.
 macro_rules! faults {
     ($kind:expr) => {
-        $crate::base::faults::Reporter::new($kind, module_path!())
+        $crate::base::faults::Reporter::new($kind, $crate::base::logs::targets::target!())
     };
 }
 pub(crate) use faults;

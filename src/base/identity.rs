@@ -18,7 +18,7 @@ use zeroize::{Zeroize, Zeroizing};
 
 use crate::base::{
     faults::{Kind, faults},
-    files, limits,
+    files, limits, logs,
     mutex::Mutex,
     store,
 };
@@ -176,7 +176,7 @@ pub fn load_or_create(path: &Path, generate: fn() -> Keypair) -> Result<Keypair,
         Err(IdentityError::Read(_, e)) if e.kind() == io::ErrorKind::NotFound => {
             let key = generate();
             save(&key, path)?;
-            log::info!("made a new identity in '{}'", path.display());
+            logs::info!("made a new identity in '{}'", path.display());
             Ok(key)
         }
         result => result,

@@ -1,6 +1,6 @@
 //! The log on standard error. Each record is one line, whatever it quotes.
 
-mod released_targets;
+pub(crate) mod targets;
 
 use std::{
     env,
@@ -15,6 +15,24 @@ use env_logger::{Builder, Logger};
 use log::{Level, LevelFilter, Log, Metadata, Record};
 
 use crate::base::model::{Invitation, unprintable};
+
+/// The macros of the crate `log`, with the caller's [target](targets).
+macro_rules! at {
+    ($level:expr, $($text:tt)+) => { ::log::log!(target: $crate::base::logs::targets::target!(), $level, $($text)+) };
+}
+macro_rules! warning {
+    ($($text:tt)+) => { $crate::base::logs::at!(::log::Level::Warn, $($text)+) };
+}
+macro_rules! info {
+    ($($text:tt)+) => { $crate::base::logs::at!(::log::Level::Info, $($text)+) };
+}
+macro_rules! debug {
+    ($($text:tt)+) => { $crate::base::logs::at!(::log::Level::Debug, $($text)+) };
+}
+macro_rules! trace {
+    ($($text:tt)+) => { $crate::base::logs::at!(::log::Level::Trace, $($text)+) };
+}
+pub(crate) use {at, debug, info, trace, warning as warn};
 
 /// Log level and format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -107,19 +125,14 @@ pub fn set(config: LogConfig) {
         to.write_all(config.format.line(record.level(), record.target(), &text, SystemTime::now()).as_bytes())
     };
     let filter = env::var("RUST_LOG").unwrap_or_default();
-    let logger = Builder::new()
-        .filter_level(level)
-        .parse_filters(&released_targets::translate(&filter))
-        .format(write)
-        .build();
+    let logger =
+        Builder::new().filter_level(level).parse_filters(&targets::translate(&filter)).format(write).build();
     log::set_max_level(logger.filter());
     *CURRENT.0.write().unwrap_or_else(PoisonError::into_inner) = Some((logger, config.format));
     // This fails from the second call on, when `CURRENT` is installed already.
     let is_first = log::set_logger(&CURRENT).is_ok();
     if is_first && let Some(target) = missing(&filter) {
-        log::warn!(
-            "RUST_LOG names '{target}', whose lines this build leaves out; --features libp2p-log has them"
-        );
+        warn!("RUST_LOG names '{target}', whose lines this build leaves out; --features libp2p-log has them");
     }
 }
 

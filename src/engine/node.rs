@@ -49,6 +49,7 @@ use crate::{
         delay::Delay,
         faults::{FaultList, Kind, faults},
         features::{self, Optional},
+        logs,
         metrics::Metrics,
         model::{Nick, Room},
         task,
@@ -396,7 +397,7 @@ impl Node {
                 Ok(listener) => self.listening.on_listening(place, listener),
                 // A machine without IPv6 is no reason to warn, unless the operator asked for it.
                 Err(e) if !config.is_listen_named && config.listen.len() > 1 && is_missing_family(&e) => {
-                    log::info!("not listening on {addr}: {}", detail(&e));
+                    logs::info!("not listening on {addr}: {}", detail(&e));
                     self.listening.omit(place);
                 }
                 Err(e) if is_permanent(&e) => return Err(StartFault::Listen { addr, why: detail(&e) }),
@@ -461,7 +462,7 @@ fn others(addrs: &[Multiaddr], local: PeerId) -> impl Iterator<Item = Multiaddr>
     let is_other = move |addr: &&Multiaddr| {
         let is_local = peer_of(addr) == Some(local);
         if is_local {
-            log::warn!("--bootstrap {addr} is this node itself; left out");
+            logs::warn!("--bootstrap {addr} is this node itself; left out");
         }
         !is_local
     };

@@ -25,7 +25,7 @@ use smol::future;
 
 use self::candidates::{Candidates, ConnectionView};
 use crate::{
-    base::{features, model::Room},
+    base::{features, logs, model::Room},
     engine::rooms::{RoomEvent, Rooms, history},
     net::{
         connections::{
@@ -363,7 +363,7 @@ impl Connections {
         network: &mut dyn Network,
         now: Instant,
     ) {
-        log::debug!("{peer} is on the local network at {addrs:?}");
+        logs::debug!("{peer} is on the local network at {addrs:?}");
         self.book.learn(peer, addrs, Source::Mdns, now);
         self.hurry_lease(&peer);
         self.candidates.lan(peer, now);
@@ -379,7 +379,7 @@ impl Connections {
 
     /// A peer has left the local network.
     pub fn on_lan_peer_gone(&mut self, peer: PeerId) {
-        log::debug!("{peer} has left the local network");
+        logs::debug!("{peer} has left the local network");
         self.book.forget_source(peer, None, Source::Mdns);
         self.candidates.remove_lan_peer(&peer);
     }
@@ -491,7 +491,7 @@ impl Connections {
         if is_echoed {
             self.find_same_key(peer);
         } else if !is_alive {
-            log::info!("{peer} does not answer at {} any more: closing that connection", connection.addr);
+            logs::info!("{peer} does not answer at {} any more: closing that connection", connection.addr);
             connection.is_closing = true;
             tcp::give_up(&connection.addr);
             network.close(id);
@@ -542,11 +542,11 @@ impl Connections {
                 return Some(rtt);
             }
             // Then only QUIC detects a peer that hangs. The transport detects a dead link.
-            Err(ping::Failure::Unsupported) => log::debug!("{peer} does not answer pings"),
+            Err(ping::Failure::Unsupported) => logs::debug!("{peer} does not answer pings"),
             // It waited behind what fills a slow link.
             Err(_) if network.is_taking(&peer, connection) => {}
             Err(e) => {
-                log::info!("{peer} does not answer, closing the connection: {e}");
+                logs::info!("{peer} does not answer, closing the connection: {e}");
                 network.close(connection);
             }
         }

@@ -11,6 +11,7 @@ use crate::{
         faults::{Kind, faults},
         features, files,
         identity::{self, IdentityError},
+        logs,
         store::{self, InUse},
     },
     engine::settings::{Config, IdentitySource, Kept},
@@ -33,7 +34,7 @@ pub(crate) fn open_directory(
 ) -> Result<(Keypair, Option<fs::File>), NoKey> {
     let (path, is_named) = match &config.identity {
         IdentitySource::Seed(seed) => {
-            log::warn!(
+            logs::warn!(
                 "the identity comes from --secret-key-seed {seed}: anyone can derive it, so use this only for tests"
             );
             config.kept.iter().for_each(|kept| token_rights::settle(kept, config.web.is_some()));

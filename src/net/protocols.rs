@@ -35,7 +35,7 @@ use self::{
     streams::{Control, StreamTarget},
 };
 use crate::{
-    base::{bell::Bell, task},
+    base::{bell::Bell, logs, task},
     net::limits,
 };
 
@@ -252,7 +252,7 @@ impl Runner {
     ) {
         let (slot, end) = async_channel::bounded::<()>(1);
         let Some(id) = self.serving.take(caller, slot, patience, Instant::now()) else {
-            return log::debug!("too many streams of {} are served to serve {}", self.name, caller.peer);
+            return logs::debug!("too many streams of {} are served to serve {}", self.name, caller.peer);
         };
         let end = async move {
             // Nothing is ever sent.

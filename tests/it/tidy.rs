@@ -98,6 +98,16 @@ fn nothing_unwraps_outside_of_tests() {
     }
 }
 
+/// The macros of the crate `log` would take the module's path as the target, which is not the released one.
+#[test]
+fn log_lines_have_their_released_targets() {
+    for (path, code) in sources(&["src"]) {
+        for word in ["log::error!", "log::warn!", "log::info!", "log::debug!", "log::trace!"] {
+            assert!(!code.contains(word), "{path} contains {word}; use the macros of base/logs.rs");
+        }
+    }
+}
+
 /// These panic when a write fails, or when the system refuses a thread.
 #[test]
 fn nothing_prints_or_starts_threads_without_a_result() {

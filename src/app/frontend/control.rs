@@ -38,7 +38,7 @@ use crate::{
     base::{
         features, files,
         limits::{CONTROL_LOCK, CONTROL_LOCK_TRIES},
-        store,
+        logs, store,
         timeout::timeout,
     },
     engine::{
@@ -127,7 +127,7 @@ impl Control {
                 }
                 Some(Ok(stream)) => refuse(&stream),
                 Some(Err(e)) => {
-                    log::warn!("the control socket accepts no clients for a while: {e}");
+                    logs::warn!("the control socket accepts no clients for a while: {e}");
                     timeout(limits::CONTROL_PAUSE, serve_clients::<()>(&mut clients)).await;
                 }
                 None => break,
@@ -281,7 +281,7 @@ async fn serve_lines(
         None => Some(run.await),
     };
     match result {
-        Some(Err(e)) => log::debug!("a client of the control socket has failed: {e}"),
+        Some(Err(e)) => logs::debug!("a client of the control socket has failed: {e}"),
         None => refuse(&stream),
         Some(Ok(())) => {}
     }

@@ -6,7 +6,7 @@ use smol::{Executor, Task, future};
 
 use super::{control, limits, metrics};
 use crate::{
-    base::features,
+    base::{features, logs},
     engine::{
         api::{Call, Command, Handle, TunnelCommand},
         settings::Service,
@@ -31,7 +31,7 @@ pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
                 continue;
             }
             Service::Control => {
-                log::info!("the operator {peer} controls this node");
+                logs::info!("the operator {peer} controls this node");
                 let handle = handle.clone().limited(true);
                 Box::pin(async move {
                     let has_files =

@@ -26,7 +26,7 @@ use smol::{Executor, Task, future};
 pub use self::message::{Request, Response, take_request};
 use super::limits;
 use crate::{
-    base::{delay::Delay, task, timeout::timeout_or},
+    base::{delay::Delay, logs, task, timeout::timeout_or},
     net::transport::tcp,
 };
 
@@ -81,7 +81,7 @@ impl HttpServer {
                     let flag = is_answered.clone();
                     let task = task::spawn(&executor, async move {
                         if let Err(e) = serve(stream, handler, &flag).await {
-                            log::debug!("HTTP with {from}: {e}");
+                            logs::debug!("HTTP with {from}: {e}");
                         }
                     });
                     connections.add(Connection { task, from: from.ip(), is_answered });
@@ -89,7 +89,7 @@ impl HttpServer {
                     future::yield_now().await;
                 }
                 Err(e) => {
-                    log::debug!("no HTTP connections are accepted for now: {e}");
+                    logs::debug!("no HTTP connections are accepted for now: {e}");
                     Delay::new(limits::HTTP_ACCEPT_PAUSE).await;
                 }
             }

@@ -19,7 +19,7 @@ use super::{
     limits,
 };
 use crate::{
-    base::{features, timeout::timeout},
+    base::{features, logs, timeout::timeout},
     engine::api::{Answer, Command, Handle, Snapshot},
 };
 
@@ -42,11 +42,11 @@ impl MetricsServer {
         let addr = server.local_addr()?;
         let is_loopback = addr.ip().is_loopback();
         if !is_loopback {
-            log::warn!(
+            logs::warn!(
                 "--metrics {addr}: whoever reaches this address can read the names of the rooms and their traffic"
             );
         }
-        log::info!("metrics are at http://{addr}/metrics");
+        logs::info!("metrics are at http://{addr}/metrics");
         Ok(Self { server, is_loopback })
     }
 

@@ -33,7 +33,7 @@ use super::{
     peer_page::PeerPage,
 };
 use crate::{
-    base::{base64, features, task},
+    base::{base64, features, logs, task},
     engine::api::{Answer, Command, Handle},
     net::transport,
 };
@@ -92,7 +92,9 @@ impl WebServer {
         let token = Token::load(token)?;
         for addr in external_addrs(addr) {
             // A browser does not send the part after '#'. Nothing follows the URL, so that it can be copied to the end.
-            log::warn!("whoever has this URL controls the node; the page is at http://{addr}/#token={token}");
+            logs::warn!(
+                "whoever has this URL controls the node; the page is at http://{addr}/#token={token}"
+            );
         }
         Ok(Self { server, site: Site { addr, token } })
     }

@@ -14,7 +14,7 @@ use smol::Executor;
 use super::NatReport;
 use crate::{
     app::{config::subcommands::NatConfig, limits},
-    base::{metrics::DialOutcome, task, timeout::timeout},
+    base::{logs, metrics::DialOutcome, task, timeout::timeout},
     engine::api::advice::remedy,
     net::{
         named_hosts::NamedHost,
@@ -63,7 +63,7 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
     for addr in &config.listen {
         // A machine without IPv6 still has IPv4.
         if let Err(e) = quic.listen_on(ListenerId::next(), addr.clone()) {
-            log::info!("no STUN requests from {addr}: {e}");
+            logs::info!("no STUN requests from {addr}: {e}");
         }
     }
     let with = driver::Config {
@@ -86,7 +86,7 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
         }
         None => Vec::new(),
     };
-    log::debug!("the examination took {:.1} s", begun.elapsed().as_secs_f64());
+    logs::debug!("the examination took {:.1} s", begun.elapsed().as_secs_f64());
     let hosts = stun.named.report(Instant::now());
     let is_unknown =
         |host: &NamedHost| host.cause.as_ref().is_some_and(|cause| cause.outcome == DialOutcome::UnknownName);

@@ -35,7 +35,7 @@ pub(crate) fn hide(args: Vec<String>) -> Vec<String> {
         // SAFETY: this installs no handler. `exec` has restored the default, which would end warren at a closed pipe.
         unsafe { libc::signal(libc::SIGPIPE, libc::SIG_IGN) };
         // It returns only if it fails. Then the invitation still works.
-        log::debug!("the arguments are not hidden: {error}");
+        log::log!(target: "warren::hidden_arguments", log::Level::Debug, "the arguments are not hidden: {error}");
     }
     args
 }

@@ -10,6 +10,7 @@ use crate::{
         backoff::Backoff,
         delay::Delay,
         faults::{Kind, faults},
+        logs,
     },
     engine::{api::Handle, limits},
 };
@@ -65,7 +66,7 @@ impl<T> Named<T> {
                 opened = open();
                 report(&option, opened.as_ref().err());
                 if opened.is_ok() {
-                    log::info!("{option} works now");
+                    logs::info!("{option} works now");
                 }
             }
         };

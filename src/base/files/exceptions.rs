@@ -3,7 +3,7 @@
 use std::fmt::{self, Display};
 
 use super::os_text;
-use crate::base::{limits, model::unprintable};
+use crate::base::{limits, logs, model::unprintable};
 
 /// Why a file is left out. The numbers are part of the protocol and of checkpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ impl Exceptions {
         if self.named.len() + comma.len() + text.len() <= limits::EXCEPTIONS_BYTES {
             self.named.extend([comma, text]);
         } else {
-            log::warn!("in the transfer of a folder, {text}");
+            logs::warn!("in the transfer of a folder, {text}");
             self.unnamed = self.unnamed.saturating_add(1);
         }
     }

@@ -14,7 +14,7 @@ use libp2p::{
 };
 
 use crate::{
-    base::features,
+    base::{features, logs},
     net::{
         connections::{browsers::BrowserAddresses, limits},
         own_addresses::OwnAddresses,
@@ -94,7 +94,7 @@ impl NetworkBehaviour for Behaviour {
             _ => {}
         }
         if was_complete && !self.own.is_complete() {
-            log::info!(
+            logs::info!(
                 "this node has many addresses: peers learn the {} best of them",
                 self.own.iter().count()
             );

@@ -23,7 +23,7 @@ use libp2p::{
 
 use super::limits;
 use crate::{
-    base::{flat::FlatMap, rate_limit::Bucket},
+    base::{flat::FlatMap, logs, rate_limit::Bucket},
     net::{
         discovery::{
             dht_query::{DhtNetwork, DhtQuery, RoomKey},
@@ -147,7 +147,7 @@ impl Behaviour {
     pub fn set_server(&mut self, server: bool) {
         let mode = if server && self.dht == DhtNetwork::Private { Mode::Server } else { Mode::Client };
         if self.inner.mode() != mode {
-            log::info!("this node is a {mode} of the DHT now");
+            logs::info!("this node is a {mode} of the DHT now");
             self.inner.set_mode(Some(mode));
         }
     }
@@ -174,7 +174,7 @@ impl Behaviour {
         addrs.truncate(DHT_ADDRESSES);
         let Some(first) = addrs.first() else { return };
         if !self.table.contains_key(&peer) && !self.has_room_for(first) {
-            return log::debug!("the routing table has no room for {peer} at {first}");
+            return logs::debug!("the routing table has no room for {peer} at {first}");
         }
         for addr in addrs {
             let update = self.inner.add_address(&peer, addr);
@@ -536,7 +536,7 @@ impl NetworkBehaviour for Behaviour {
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, THandlerInEvent<Self>>> {
         if let Some((peer_id, id)) = self.too_fast.pop() {
-            log::info!("{peer_id} sends requests of the DHT without end: closing that connection");
+            logs::info!("{peer_id} sends requests of the DHT without end: closing that connection");
             return Poll::Ready(ToSwarm::CloseConnection { peer_id, connection: CloseConnection::One(id) });
         }
         loop {

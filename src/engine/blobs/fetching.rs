@@ -16,6 +16,7 @@ use super::{
 use crate::{
     base::{
         backoff::Backoff,
+        logs,
         metrics::BodyLoss,
         model::{Room, cursor::author_of},
         timeout::io_timeout,
@@ -257,7 +258,7 @@ impl Blobs {
             self.called.swap_remove(at);
         }
         let Some(error) = error else { return };
-        log::debug!("{} has not answered about a body of '{}': {error}", call.peer, call.room);
+        logs::debug!("{} has not answered about a body of '{}': {error}", call.peer, call.room);
         let time = match error.kind() {
             io::ErrorKind::InvalidData | io::ErrorKind::Unsupported => limits::BODY_SHUNNED,
             io::ErrorKind::TimedOut if view.neighbours(&call.room).contains(&call.peer) => {

@@ -5,6 +5,7 @@ use std::time::Instant;
 use super::limits;
 use crate::base::{
     faults::{Kind, faults},
+    logs,
     metrics::BodyLoss,
     rate_limit::Tally,
 };
@@ -40,7 +41,7 @@ impl Losses {
                 let message = format!("{count} large values were {text}");
                 match kind == BodyLoss::Skipped as usize || kind == BodyLoss::Evicted as usize {
                     true => faults!(Kind::OverBudget).occur(&"large values", message),
-                    false => log::warn!("{message}"),
+                    false => logs::warn!("{message}"),
                 }
             }
         }

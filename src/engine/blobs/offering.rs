@@ -12,7 +12,7 @@ use super::{
     wire::{self, Offered, Question},
 };
 use crate::{
-    base::model::Room,
+    base::{logs, model::Room},
     engine::{
         api::{Refusal, reply},
         rooms::limits::CONFIRM_PATIENCE,
@@ -100,7 +100,7 @@ impl Blobs {
                     return Some((room, lines, answer));
                 }
                 Some(answer) => reply(&answer, Err(Refusal::Undelivered(why.into()))),
-                None if is_open => log::warn!("{why}"),
+                None if is_open => logs::warn!("{why}"),
                 None => {}
             }
         }

@@ -21,6 +21,7 @@ use crate::{
     base::{
         faults::{Kind, faults},
         flat::FlatMap,
+        logs,
         model::{PeerName, limits::TEXT_BYTES},
         rate_limit::{Bucket, Rate},
     },
@@ -424,7 +425,7 @@ impl Mail {
     fn report(&self, problem: String) {
         // An attended node shows the event.
         if !self.is_attended {
-            log::warn!("{problem}");
+            logs::warn!("{problem}");
         }
         self.event_bus.emit(Event::Problem(problem));
     }

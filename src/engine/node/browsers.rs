@@ -6,7 +6,7 @@ use libp2p::Multiaddr;
 
 use super::Node;
 use crate::{
-    base::features,
+    base::{features, logs},
     net::transport::{Side, WebTransport, handshakes::Handshakes},
 };
 
@@ -38,7 +38,7 @@ impl Node {
         let suffix = server.suffix(now);
         let why = suffix.as_ref().err().copied();
         if let (None, Some(why)) = (std::mem::replace(obstacle, why), why) {
-            log::info!("{why}");
+            logs::info!("{why}");
         }
         self.swarm.behaviour_mut().upkeep.set_webtransport(suffix.ok());
     }

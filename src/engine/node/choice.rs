@@ -5,7 +5,7 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::Node;
 use crate::{
-    base::{features, model::Room},
+    base::{features, logs, model::Room},
     engine::api::{Answer, Refusal, reply},
     net::{nat::report::Reachability, scope},
 };
@@ -32,7 +32,7 @@ impl Node {
             self.meeting.on_needed();
         }
         if self.remembered.mainline == Some(true) {
-            log::info!("the mainline DHT is on, as was chosen earlier; 'warren ctl mainline off' ends that");
+            logs::info!("the mainline DHT is on, as was chosen earlier; 'warren ctl mainline off' ends that");
             self.meeting.set_on(true);
         }
     }

@@ -11,7 +11,7 @@ use smol::future;
 
 use super::{Node, behaviour::Behaviour};
 use crate::{
-    base::{model::Room, timeout::io_timeout},
+    base::{logs, model::Room, timeout::io_timeout},
     engine::{peering::limits::ROOM_NEIGHBOURS, rendezvous::Rendezvous, settings::Config},
     net::{
         connections::address_book::Book,
@@ -60,7 +60,7 @@ impl Dht {
     pub(super) fn new(config: &Config, local: PeerId, streams: &Streams) -> Self {
         let dht = config.dht.unwrap_or(DhtNetwork::Private);
         if dht == DhtNetwork::Public {
-            log::warn!(
+            logs::warn!(
                 "--dht public: strangers see this node's address and a hash of its rooms' names, and lookups cost far \
                  more traffic than in the private DHT"
             );
@@ -127,7 +127,7 @@ impl Dht {
     /// GB as a member of it.
     pub(super) fn set_server(&mut self, is_server: bool, swarm: &Swarm<Behaviour>) {
         if self.is_on && self.kademlia.dht == DhtNetwork::Private && self.is_server != is_server {
-            log::info!("this node is a {} of the DHT now", if is_server { "server" } else { "client" });
+            logs::info!("this node is a {} of the DHT now", if is_server { "server" } else { "client" });
             self.is_server = is_server;
             self.protocol.offer(is_server);
             swarm.connected_peers().for_each(|peer| self.protocol.tell_offer(*peer));
@@ -142,7 +142,7 @@ impl Dht {
                 Ok(Some(request)) => return Exchanged::Request(caller, stream, request),
                 // It tells the peer that its record has arrived. A failure would change nothing here.
                 Ok(None) => drop(stream.close().await),
-                Err(e) => log::debug!("a request of {} in the DHT is not answered: {e}", caller.peer),
+                Err(e) => logs::debug!("a request of {} in the DHT is not answered: {e}", caller.peer),
             }
             Exchanged::Served
         };
@@ -161,7 +161,7 @@ impl Node {
         let Dht { kademlia, rendezvous, routes, .. } = &mut self.dht;
         if *routes != kademlia.routes() {
             *routes = kademlia.routes();
-            log::debug!("{routes} nodes of the DHT are known");
+            logs::debug!("{routes} nodes of the DHT are known");
             if *routes == 1 && self.swarm.behaviour().relay_client.reservations().is_awaited() {
                 rendezvous.hold(now + limits::DHT_PROVIDE_DELAY);
             }
@@ -190,12 +190,12 @@ impl Node {
         match event {
             Event::Kademlia(kademlia::Event::Found(key, peers)) => {
                 let Some(room) = self.dht.rendezvous.room(&key).cloned() else { return };
-                log::debug!("the DHT has {} peers in room '{room}'", peers.len());
+                logs::debug!("the DHT has {} peers in room '{room}'", peers.len());
                 self.on_providers(&room, &peers, now);
                 self.connections.on_found(&room, peers, &self.rooms, &mut self.swarm, now);
             }
             Event::Kademlia(kademlia::Event::Done(query, succeeded)) => {
-                log::debug!("{query} has {}", if succeeded { "ended" } else { "failed" });
+                logs::debug!("{query} has {}", if succeeded { "ended" } else { "failed" });
                 self.api.metrics.queried(matches!(query, DhtQuery::Lookup(_)), succeeded);
                 self.dht.rendezvous.done(query, succeeded, now, fastrand::f64());
             }
@@ -219,10 +219,10 @@ impl Node {
         match kademlia.on_request(caller, request, &wires, now) {
             Ok(answer) => self.dht.serve(caller, stream, answer),
             Err(Refusal::Unfit) => {
-                log::debug!("{peer} asks the DHT for a value, or for a key that is too long")
+                logs::debug!("{peer} asks the DHT for a value, or for a key that is too long")
             }
             Err(Refusal::TooFast) => {
-                log::info!("{peer} sends requests of the DHT without end: closing its connections");
+                logs::info!("{peer} sends requests of the DHT without end: closing its connections");
                 // It may have disconnected in the meantime.
                 let _ = self.swarm.disconnect_peer_id(peer);
             }
@@ -255,7 +255,7 @@ impl Network for Wires<'_> {
             // Another subsystem dials it already.
             Err(DialError::DialPeerConditionFalse(_)) => {}
             Err(e) => {
-                log::debug!("{peer} is not asked in the DHT: {e}");
+                logs::debug!("{peer} is not asked in the DHT: {e}");
                 return false;
             }
         }
@@ -277,7 +277,7 @@ impl Network for Wires<'_> {
                 // Peers come and go, but a refused answer may be why nobody is found.
                 let level =
                     if e.kind() == io::ErrorKind::InvalidData { log::Level::Info } else { log::Level::Debug };
-                log::log!(level, "a request to {} in the DHT failed: {e}", ticket.peer);
+                logs::at!(level, "a request to {} in the DHT failed: {e}", ticket.peer);
             }
             Exchanged::Answer(ticket, answer.ok())
         }));

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     base::{
-        features,
+        features, logs,
         metrics::{DialOutcome, Metrics},
     },
     engine::{
@@ -56,7 +56,7 @@ impl Node {
             SwarmEvent::NewListenAddr { address, .. } => {
                 self.publish_as_relay(&address);
                 let addr = self.with_peer_id(address);
-                log::info!("listening on {addr}");
+                logs::info!("listening on {addr}");
                 self.api.event_bus.emit(Event::Listening(addr));
                 self.on_listeners_changed(now);
             }
@@ -65,14 +65,14 @@ impl Node {
                     self.swarm.remove_external_address(&address);
                 }
                 let addr = self.with_peer_id(address);
-                log::info!("no longer listening on {addr}");
+                logs::info!("no longer listening on {addr}");
                 self.api.event_bus.emit(Event::ListeningStopped(addr));
                 if self.listening.on_expired(listener_id, now) {
                     self.swarm.remove_listener(listener_id);
                 }
                 self.on_listeners_changed(now);
             }
-            SwarmEvent::ListenerError { error, .. } => log::warn!("a listener reports an error: {error}"),
+            SwarmEvent::ListenerError { error, .. } => logs::warn!("a listener reports an error: {error}"),
             SwarmEvent::ListenerClosed { addresses, reason, .. } => {
                 self.on_listener_closed(addresses, reason)
             }
@@ -87,14 +87,14 @@ impl Node {
                 match num_established {
                     0 => self.on_disconnected(peer_id, cause, now),
                     left => {
-                        log::debug!("one connection to {peer_id} closed, {left} left: {cause}");
+                        logs::debug!("one connection to {peer_id} closed, {left} left: {cause}");
                         self.on_closed(peer_id, connection_id, now);
                     }
                 }
             }
             SwarmEvent::NewExternalAddrCandidate { address } => self.traversal.on_observed(address),
             SwarmEvent::ExternalAddrConfirmed { address } => {
-                log::info!("this node publishes its external address {address}");
+                logs::info!("this node publishes its external address {address}");
                 self.on_moved(now);
             }
             SwarmEvent::Dialing { peer_id: Some(peer), .. } => self.connections.book.dialing(peer),
@@ -104,7 +104,7 @@ impl Node {
             SwarmEvent::IncomingConnectionError { send_back_addr, error, .. } => {
                 let stats = &mut self.api.stats;
                 stats.inbound_failures = stats.inbound_failures.wrapping_add(1);
-                log::debug!("connection from {send_back_addr} failed: {error}");
+                logs::debug!("connection from {send_back_addr} failed: {error}");
             }
             _ => {}
         }
@@ -203,11 +203,11 @@ impl Node {
         }
         match change {
             Change::Direct => {
-                log::info!("the connection to {peer} is direct now: {addr}");
+                logs::info!("the connection to {peer} is direct now: {addr}");
                 self.api.event_bus.emit(Event::PathChanged { peer, addr, is_relayed });
             }
             Change::Connected => {
-                log::info!("connected to {peer} at {addr}");
+                logs::info!("connected to {peer} at {addr}");
                 let inbound = is_inbound;
                 self.api.event_bus.emit(Event::PeerConnected { peer, addr, inbound, is_relayed });
             }
@@ -237,14 +237,14 @@ impl Node {
             self.rooms.on_connection_closed(peer, now);
         }
         if let Some(addr) = self.connections.on_closed(peer, id) {
-            log::info!("the connection to {peer} goes through a relay now: {addr}");
+            logs::info!("the connection to {peer} goes through a relay now: {addr}");
             self.api.event_bus.emit(Event::PathChanged { peer, addr, is_relayed: true });
             self.traversal.hole_punch.on_direct_closed(peer, now);
         }
     }
 
     fn on_disconnected(&mut self, peer: PeerId, cause: String, now: Instant) {
-        log::info!("disconnected from {peer}: {cause}");
+        logs::info!("disconnected from {peer}: {cause}");
         self.connections.on_disconnected(peer, now);
         self.rooms.on_lost(&peer, self.swarm.behaviour().mesh.was_in_mesh(&peer));
         self.traversal.on_disconnected(&peer);
@@ -362,7 +362,7 @@ impl Node {
     /// `is_used`: whether this node listens at an address of this machine.
     fn set_networks(&mut self, is_used: impl Fn(IpAddr) -> bool, now: Instant) {
         let local_networks = transport::local_networks().unwrap_or_else(|e| {
-            log::warn!(
+            logs::warn!(
                 "the networks of this machine cannot be listed, so peers in them are not dialled: {e}"
             );
             Vec::new()
@@ -409,7 +409,7 @@ impl Node {
             nat::Action::Dial(opts) => {
                 let (peer, dial) = (opts.get_peer_id(), opts.connection_id());
                 if let Err(e) = self.swarm.dial(opts) {
-                    log::debug!("a dial for a direct connection failed at once: {e}");
+                    logs::debug!("a dial for a direct connection failed at once: {e}");
                     self.traversal.hole_punch.on_dial_failure(peer, dial, &mut self.api.metrics);
                 }
             }

@@ -8,6 +8,7 @@ use super::Node;
 use crate::{
     base::{
         accounts::Account,
+        logs,
         model::{
             Room,
             relation::{Relation, With},
@@ -211,7 +212,7 @@ impl Node {
         self.connections.on_card(peer, addrs, &mut punched, &mut self.swarm, now);
         let ipv6 = punched[1].as_ref().and_then(|addr| Endpoint::from_quic(addr)?.resolve().ok());
         let other = other.filter(|_| punched[0].is_some());
-        log::debug!("the mainline DHT has a card of {peer}");
+        logs::debug!("the mainline DHT has a card of {peer}");
         self.traversal
             .approach(Approach { peer, own, other, ipv6, token, may_guess: is_trusted, stage }, now);
     }

@@ -6,7 +6,7 @@ use libp2p::{Multiaddr, multiaddr::Protocol};
 use super::{Node, StartFault};
 use crate::{
     base::{
-        features,
+        features, logs,
         model::{Invitation, Role, Room, limits},
     },
     engine::{
@@ -187,7 +187,7 @@ impl Node {
         let local = *self.swarm.local_peer_id();
         for addr in addrs.iter().filter(|addr| peer_of(addr) != Some(local)) {
             if let Err(refusal) = self.connect(addr.clone()) {
-                log::info!("an address of the invitation is left out: {refusal}");
+                logs::info!("an address of the invitation is left out: {refusal}");
             }
         }
         // These dials fail from any other network, and the meeting or the dial through the relay says what matters.

@@ -8,7 +8,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::{Node, limits, nick_of};
 use crate::{
     base::{
-        features, files,
+        features, files, logs,
         model::{Invitation, Nick, Role, Room, limits::NICK_BYTES},
     },
     engine::{
@@ -42,7 +42,7 @@ impl Node {
     /// Returns whether the client had one.
     pub(super) fn withdraw_pairing(&mut self, client: u32) -> bool {
         self.close_pairing(&|open| open.client == client)
-            .inspect(|_| log::info!("a pairing is withdrawn"))
+            .inspect(|_| logs::info!("a pairing is withdrawn"))
             .is_some()
     }
 
@@ -115,7 +115,7 @@ impl Node {
     }
 
     fn tell(&mut self, outcome: PairOutcome) {
-        log::info!("{}", outcome.message.replace('\n', "; "));
+        logs::info!("{}", outcome.message.replace('\n', "; "));
         self.api.event_bus.emit(Event::Pairing(Box::new(outcome)));
     }
 

@@ -82,7 +82,7 @@ impl Node {
         };
         match &result {
             Ok(changes) => {
-                log::info!("reloaded; {}", changes.sentence());
+                logs::info!("reloaded; {}", changes.sentence());
                 let options = changes.restart.join(", ");
                 let pending = format!("changed in the file, but only a restart changes it: {options}");
                 faults!(Kind::Configuration).end(&"reload");
@@ -99,7 +99,7 @@ impl Node {
     fn report_reload(&self, refusal: &Refusal) {
         match self.reloads.now.source.is_reloadable {
             true => faults!(Kind::Configuration).begin(&"reload", refusal.to_string()),
-            false => log::warn!("{refusal}"),
+            false => logs::warn!("{refusal}"),
         }
     }
 
@@ -180,7 +180,7 @@ impl Node {
         let refused: Vec<PeerId> =
             self.swarm.connected_peers().filter(|peer| !admission.admits(peer)).copied().collect();
         for peer in refused {
-            log::info!("disconnecting from {peer}, which may not connect any more");
+            logs::info!("disconnecting from {peer}, which may not connect any more");
             // It may have disconnected in the meantime.
             let _ = self.swarm.disconnect_peer_id(peer);
         }

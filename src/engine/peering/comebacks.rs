@@ -12,7 +12,7 @@ use super::{
     dialer::{dial_opts, one_circuit_each},
     limits,
 };
-use crate::net::scope;
+use crate::{base::logs, net::scope};
 
 /// The oldest first.
 #[derive(Default)]
@@ -64,7 +64,7 @@ impl Connections {
             addrs.retain(|addr| scope::relay_of(addr).is_some_and(|relay| table.has(&relay)));
             one_circuit_each(&mut addrs, table);
             if hangs && !addrs.is_empty() {
-                log::debug!("a dial of {peer} hangs: trying its relays again");
+                logs::debug!("a dial of {peer} hangs: trying its relays again");
                 let opts = dial_opts(&addrs);
                 comeback.dials.push(opts.connection_id());
                 // The dial that hangs reports why the peer cannot be reached.

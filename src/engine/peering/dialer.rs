@@ -12,7 +12,7 @@ use libp2p::{
 
 use super::{Connections, Dial, Network, View, target};
 use crate::{
-    base::{features, flat::FlatSet},
+    base::{features, flat::FlatSet, logs},
     engine::rooms::Rooms,
     net::{
         connections::{
@@ -56,14 +56,14 @@ impl Connections {
             let id = opts.connection_id();
             self.bootstraps.dialing(i, id);
             match network.dial(opts) {
-                Ok(()) => log::debug!("dialling {list}"),
+                Ok(()) => logs::debug!("dialling {list}"),
                 // The peer is connected already.
                 Err(DialError::DialPeerConditionFalse(_)) => match peer {
                     Some(peer) => self.bootstraps.connected(id, peer, now),
                     None => self.bootstraps.failed_at_once(i, now, fastrand::f64()),
                 },
                 Err(e) => {
-                    log::warn!("cannot dial {list}: {}", describe(&e));
+                    logs::warn!("cannot dial {list}: {}", describe(&e));
                     self.bootstraps.on_error(id, &|| host_error(&e), now);
                     self.bootstraps.failed_at_once(i, now, fastrand::f64());
                 }
@@ -82,7 +82,7 @@ impl Connections {
             one_circuit_each(&mut addrs, &self.table);
             self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(peer, addr), now);
             if addrs.is_empty() {
-                log::debug!("the candidate {peer} is not dialled: nobody in its network has answered yet");
+                logs::debug!("the candidate {peer} is not dialled: nobody in its network has answered yet");
                 self.book.failed(peer, [], now, fastrand::f64());
                 continue;
             }
@@ -96,7 +96,7 @@ impl Connections {
             let id = opts.connection_id();
             match network.dial(opts) {
                 Ok(()) => {
-                    log::debug!("dialling the candidate {peer} at {addrs:?}");
+                    logs::debug!("dialling the candidate {peer} at {addrs:?}");
                     // The swarm reports it, too, but later.
                     self.book.dialing(peer);
                     // There is room, as was checked above.
@@ -104,7 +104,7 @@ impl Connections {
                 }
                 // Another dial is under way, or the swarm refuses this one: try again later.
                 Err(e) => {
-                    log::debug!("the candidate {peer} is not dialled: {e}");
+                    logs::debug!("the candidate {peer} is not dialled: {e}");
                     self.book.postpone(peer, now);
                 }
             }
@@ -138,11 +138,11 @@ impl Connections {
         let id = opts.connection_id();
         match network.dial(opts) {
             Ok(()) => {
-                log::debug!("dialling {peer} at {addrs:?}, too");
+                logs::debug!("dialling {peer} at {addrs:?}, too");
                 // There is room, as was checked above.
                 let _ = self.dialing.insert(id, Dial { peer, since: now, addrs });
             }
-            Err(e) => log::debug!("{peer} is not dialled at {addrs:?}: {e}"),
+            Err(e) => logs::debug!("{peer} is not dialled at {addrs:?}: {e}"),
         }
     }
 
@@ -170,11 +170,11 @@ impl Connections {
         };
         if let Some((addrs, delay)) = self.bootstraps.failed(id, now, fastrand::f64()) {
             let (list, delay) = (list(addrs), delay.as_secs_f64());
-            log::log!(level, "no connection to {list}, next try in {delay:.0} s: {why}");
+            logs::at!(level, "no connection to {list}, next try in {delay:.0} s: {why}");
         } else if let Some(addr) = self.table.asked.remove(&id) {
             return Some((addr, why));
         } else {
-            log::debug!("a dial failed: {why}");
+            logs::debug!("a dial failed: {why}");
         }
         None
     }

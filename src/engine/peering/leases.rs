@@ -10,7 +10,7 @@ use super::{
     limits,
 };
 use crate::{
-    base::features,
+    base::{features, logs},
     net::{CircuitLimit, connections::table::AGENT, scope},
 };
 
@@ -44,7 +44,7 @@ impl Connections {
                 }
                 leased.on_dialled(now);
                 if let Err(e) = network.dial(dial_opts(&addrs)) {
-                    log::debug!("{} is not dialled: {e}", leased.peer);
+                    logs::debug!("{} is not dialled: {e}", leased.peer);
                 }
             }
             self.lease_due = self.lease_due.into_iter().chain(leased.due()).min();

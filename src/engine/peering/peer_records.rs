@@ -8,7 +8,10 @@ use super::{
     Connections, Network,
     dialer::{dial_opts, one_circuit_each},
 };
-use crate::net::{connections::address_book::Source, scope};
+use crate::{
+    base::logs,
+    net::{connections::address_book::Source, scope},
+};
 
 impl Connections {
     /// Whether a lease waits for a connection to a peer.
@@ -50,7 +53,7 @@ impl Connections {
         if !addrs.is_empty()
             && let Err(e) = network.dial(dial_opts(&addrs))
         {
-            log::debug!("{peer} is not dialled at {addrs:?}: {e}");
+            logs::debug!("{peer} is not dialled at {addrs:?}: {e}");
         }
     }
 }

@@ -6,7 +6,7 @@ use libp2p::{PeerId, swarm::ConnectionId};
 
 use super::{Connections, Network, has_surplus, limits};
 use crate::{
-    base::flat::FlatSet,
+    base::{flat::FlatSet, logs},
     engine::rooms::Rooms,
     net::connections::{
         limits::CONNECTIONS_HIGH,
@@ -30,7 +30,7 @@ impl Connections {
         unused.sort_by_key(|link| link.since);
         for link in unused.into_iter().skip(kept) {
             if now.duration_since(link.since) >= limits::UNUSED_PEER {
-                log::debug!("{} is in no room of this node: closing the connection", link.peer);
+                logs::debug!("{} is in no room of this node: closing the connection", link.peer);
                 self.candidates.unused(&link.peer, now);
                 network.disconnect(link.peer);
             }
@@ -46,7 +46,7 @@ impl Connections {
             rooms.iter().map(|(_, members)| members.iter_neighbours().copied().collect()).collect();
         let verdict = pruning::surplus(&self.links(rooms, network), &neighbours, now);
         for peer in verdict.go {
-            log::debug!("the room of {peer} has enough neighbours: closing the connection");
+            logs::debug!("the room of {peer} has enough neighbours: closing the connection");
             // Being on the local network is no reason to dial it again.
             self.candidates.unused(&peer, now);
             network.disconnect(peer);
@@ -60,7 +60,7 @@ impl Connections {
         links.retain(|link| !network.is_served(&link.peer));
         let verdict = pruning::verdict(&links, self.book.networks(), now);
         for peer in verdict.go {
-            log::info!("more than {} connections: closing those to {peer}", CONNECTIONS_HIGH);
+            logs::info!("more than {} connections: closing those to {peer}", CONNECTIONS_HIGH);
             network.disconnect(peer);
         }
         self.prune_by(verdict.again);
@@ -99,7 +99,7 @@ impl Connections {
             !connection.is_closing && (victim != peer || displaced.is_none() == (**other == id))
         });
         if let Some((id, connection)) = open.max_by_key(|(id, _)| **id) {
-            log::debug!("all connections are taken: closing that to {victim} at {}", connection.addr);
+            logs::debug!("all connections are taken: closing that to {victim} at {}", connection.addr);
             connection.is_closing = true;
             network.close(*id);
         }
@@ -137,7 +137,7 @@ impl Connections {
                 continue;
             }
             for id in surplus {
-                log::debug!("closing the second connection to {peer}");
+                logs::debug!("closing the second connection to {peer}");
                 network.close(id);
             }
         }

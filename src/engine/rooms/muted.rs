@@ -9,6 +9,7 @@ use super::limits;
 use crate::base::{
     features,
     flat::FlatSet,
+    logs,
     model::{
         MuteError,
         limits::{MUTED, PEER_ID_CHARS},
@@ -32,7 +33,7 @@ impl Muted {
         let (peers, damaged) = parse(&text_input::decode(&bytes.unwrap_or_default()));
         for (number, line) in damaged {
             file.set_damaged();
-            log::warn!(
+            logs::warn!(
                 "'{}' has a damaged line, which is left out: '{line}' in line {number} is no peer ID, or one too many",
                 path.display()
             );

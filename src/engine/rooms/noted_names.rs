@@ -12,7 +12,7 @@ use super::{
     limits,
 };
 use crate::{
-    base::{base64, files, hash::sha256, model::Room, store, text_input},
+    base::{base64, files, hash::sha256, logs, model::Room, store, text_input},
     engine::settings::name_notes::NameNotes,
 };
 
@@ -60,7 +60,7 @@ impl NotedNames {
         let names = self.written.insert(self.lost.iter().cloned().chain(private.cloned()).collect());
         let warn = |path: &PathBuf, e: io::Error| {
             let path = path.display();
-            log::warn!(
+            logs::warn!(
                 "'{path}' cannot be written: {e}; give --control to pub and sub, so that they use no public room in place of this node's"
             );
         };

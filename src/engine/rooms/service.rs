@@ -57,6 +57,7 @@ use super::{
 };
 use crate::{
     base::{
+        logs,
         metrics::Metrics,
         model::{Nick, Room},
     },
@@ -243,7 +244,7 @@ impl Rooms {
             gossip::Event::Writable => self.retry(cx),
             gossip::Event::Stalled { peer, messages } => {
                 cx.stats.dropped = cx.stats.dropped.wrapping_add(messages as u32);
-                log::info!(
+                logs::info!(
                     "{peer} accepts no data: {messages} messages were dropped, and are offered again later"
                 );
                 self.on_stalled(peer);

@@ -14,7 +14,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::{Grantee, Port};
 use crate::{
     base::{
-        base64,
+        base64, logs,
         model::{
             Nick, PeerName,
             limits::{NICK_BYTES, PEER_ID_CHARS},
@@ -74,7 +74,7 @@ impl ContactList {
                 (false, true) => "has no line end, and is left out",
                 (false, false) => "is no contact, former name or right, and is left out",
             };
-            log::warn!("line {number} of the file of contacts {why}");
+            logs::warn!("line {number} of the file of contacts {why}");
             is_damaged = true;
         }
         (list, is_damaged)

@@ -9,7 +9,7 @@
 use std::path::PathBuf;
 
 use crate::{
-    base::{files, store},
+    base::{files, logs, store},
     engine::{limits, settings::Kept},
 };
 
@@ -26,7 +26,7 @@ pub(super) fn settle(kept: &Kept, has_page: bool) {
     if is_due {
         let text = if is_limited(kept) { LIMITED } else { ALL };
         if let Err(e) = files::write_atomically(&path(kept), text.as_bytes()) {
-            log::info!("'{}' cannot be written: {e}; the next start tries again", path(kept).display());
+            logs::info!("'{}' cannot be written: {e}; the next start tries again", path(kept).display());
         }
     }
 }

@@ -21,6 +21,7 @@ use crate::{
         files::{archive, name, os_text, traits::Kind},
         flat::FlatMap,
         limits::FILE_PATH_BYTES,
+        logs,
         on_thread::on_thread,
         rate_limit::{self, Bucket, Rate},
         store,
@@ -136,7 +137,7 @@ impl Transfers {
                     "no files can be received in '{dir}': {e}; let the node's user write there (under systemd also \
                      by ReadWritePaths=), or name another directory"
                 );
-                log::warn!("{problem}");
+                logs::warn!("{problem}");
                 self.event_bus.emit(api::Event::Problem(problem));
             }
         }
@@ -226,7 +227,7 @@ impl Transfers {
     fn on_inbound(&mut self, peer: PeerId, mut stream: Stream, version: Version, rooms: &Rooms) {
         let own = self.callers.iter().filter(|(caller, _)| *caller == peer).count();
         if rule(&self.rules, &peer, 0, rooms).is_none() {
-            log::debug!("refused a file from {peer}, which --allow-files does not name");
+            logs::debug!("refused a file from {peer}, which --allow-files does not name");
             OfferStatus::NotAllowed.end(stream);
         } else if own >= limits::TRANSFERS_PER_PEER || self.callers.len() >= limits::TRANSFERS_OPEN {
             OfferStatus::Busy.end(stream);
@@ -463,7 +464,7 @@ impl Transfers {
             slot.changed = self.changes;
             let transfer = Box::new(shown(slot, rooms));
             if !is_progress {
-                log::info!(
+                logs::info!(
                     "file '{}' with {}: {} {}",
                     transfer.name,
                     transfer.peer,

@@ -21,7 +21,7 @@ use super::{
     session::{Session, Standing},
 };
 use crate::{
-    base::{delay::Delay, features},
+    base::{delay::Delay, features, logs},
     engine::{
         api::{Calls, Reason},
         limits::{TUNNEL_CALLS, TUNNEL_PLACES, TUNNEL_READ_BYTES},
@@ -167,7 +167,7 @@ impl Tunnel {
     }
 
     fn attach(&mut self, stream: Stream) {
-        log::debug!("the tunnel with {} has a new stream", self.peer);
+        logs::debug!("the tunnel with {} has a new stream", self.peer);
         let link = self.link.insert(Link::new(stream, self.session.hello()));
         link.opening = self.opener.as_ref().and_then(|opener| opener.express(&self.lease));
     }
@@ -252,7 +252,7 @@ impl Tunnel {
                     }
                     None => Err(Reason::Denied),
                 };
-                log::debug!("{peer} opens {:?}: {:?}", channel.service, connected.as_ref().map(drop));
+                logs::debug!("{peer} opens {:?}: {:?}", channel.service, connected.as_ref().map(drop));
                 *endpoint = connected.map_err(|reason| channel.abort(reason, log)).ok();
             }
             let Some(endpoint) = endpoint else { return false };
@@ -294,7 +294,7 @@ impl Tunnel {
     }
 
     fn end(&mut self, reason: Reason, now: Instant, cx: &mut Context<'_>) {
-        log::debug!("the tunnel with {} ends: {reason:?}", self.peer);
+        logs::debug!("the tunnel with {} ends: {reason:?}", self.peer);
         self.inputs.close();
         // Takes the channels that wait in the queue, and then reports that it is closed.
         let _ = self.poll_inputs(now, cx);

@@ -11,6 +11,7 @@ use crate::{
     base::{
         delay::Delay,
         faults::{Kind, faults},
+        logs,
     },
     engine::{
         api::OpenChannel,
@@ -68,7 +69,7 @@ impl Forward {
         let sockets = ports::bind(&mut listen, is_localhost);
         match sockets.and_then(|sockets| Listener::all(sockets, peer, &Service::Port(port))) {
             Ok(listeners) => {
-                log::info!("forwarding {listen} to {port} at {peer}");
+                logs::info!("forwarding {listen} to {port} at {peer}");
                 (self.listeners, self.reported) = (listeners, None);
                 self.set_fault(None);
             }
@@ -85,7 +86,7 @@ impl Forward {
 
     fn report(&mut self, why: &dyn std::fmt::Display) {
         if self.reported.is_none_or(|at| at.elapsed() >= limits::FORWARD_REPORT) {
-            log::warn!("--forward {}: {why}", self.rule.listen);
+            logs::warn!("--forward {}: {why}", self.rule.listen);
             self.reported = Some(Instant::now());
         }
     }

@@ -23,7 +23,7 @@ use super::{
     session::REFUSAL,
 };
 use crate::{
-    base::{features, timeout::io_timeout},
+    base::{features, logs, timeout::io_timeout},
     engine::{
         api::{Answer, Calls, Failure, OpenChannel, Reason, Refusal, TunnelCommand},
         directory::Directory,
@@ -175,7 +175,7 @@ impl Tunnels {
             self.send(caller.peer, false, TunnelInput::Stream(stream));
             return;
         }
-        log::debug!("{} has no right to a tunnel", caller.peer);
+        logs::debug!("{} has no right to a tunnel", caller.peer);
         let refuse = async move {
             stream.write_all(&REFUSAL).await?;
             stream.flush().await?;

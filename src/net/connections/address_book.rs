@@ -23,7 +23,7 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use self::{entry::AddressEntry, file::SavedPeer, peer::KnownPeer};
 use super::{access::AccessLists, limits};
 use crate::{
-    base::flat::FlatMap,
+    base::{flat::FlatMap, logs},
     net::{
         limits::ADDRESS_BYTES,
         scope::{self, Networks, Prefix},
@@ -120,7 +120,7 @@ impl Book {
             self.networks.remove_own(&mut addrs);
         }
         if addrs.len() > limits::BOOK_ADDRESSES {
-            log::debug!("only {} addresses of {peer} are kept", limits::BOOK_ADDRESSES);
+            logs::debug!("only {} addresses of {peer} are kept", limits::BOOK_ADDRESSES);
             // Hosts of containers have the same addresses on their bridges.
             addrs.sort_by_key(|addr| self.networks.rank(addr) != usize::MAX);
             addrs.truncate(limits::BOOK_ADDRESSES);

@@ -18,7 +18,7 @@ use super::{
     upkeep::{PING, ping},
 };
 use crate::{
-    base::timeout::timeout,
+    base::{logs, timeout::timeout},
     net::{
         protocols::{Protocol, StreamEvent, Streams},
         transport::{
@@ -45,7 +45,7 @@ impl NetworkWatch {
     pub fn start() -> Self {
         let changes = Changes::new();
         let changes =
-            changes.inspect_err(|e| log::debug!("changes of the network are not noticed: {e}")).ok();
+            changes.inspect_err(|e| logs::debug!("changes of the network are not noticed: {e}")).ok();
         NetworkWatch { changes, known: network_state() }
     }
 
@@ -54,7 +54,7 @@ impl NetworkWatch {
         if let Some(changes) = &mut self.changes {
             match poll_fn(|cx| changes.poll(cx)).await {
                 Ok(()) => return,
-                Err(e) => log::debug!("changes of the network are not noticed any more: {e}"),
+                Err(e) => logs::debug!("changes of the network are not noticed any more: {e}"),
             }
             self.changes = None;
         }

@@ -18,6 +18,7 @@ use crate::{
     base::{
         faults::{Kind, faults},
         limits::FAULT_LAPSE,
+        logs,
         timeout::timeout,
     },
     net::{
@@ -57,7 +58,7 @@ impl SameKey {
     pub fn on_found(&mut self, peer: PeerId, ends: [(ConnectionId, &Multiaddr); 2]) {
         let [(one, first), (other, second)] = ends;
         if !self.known.iter().any(|known| *known == peer) {
-            log::warn!(
+            logs::warn!(
                 "two running nodes have the same key, and so the peer ID {peer}: one is at {first}, one at {second}. Each \
                  misses messages. Give one of them a key of its own: stop it, remove its identity.key, start it again"
             );
@@ -84,7 +85,7 @@ impl SameKey {
             };
             // An older node does not support it.
             if let Some(Err(e)) = timeout(limits::CHECK_TIMEOUT, sent).await {
-                log::debug!("{peer} cannot be told that another node has its key: {e}");
+                logs::debug!("{peer} cannot be told that another node has its key: {e}");
             }
             None
         });

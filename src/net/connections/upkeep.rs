@@ -36,7 +36,7 @@ use self::handler::{Handler, Push};
 pub(super) use self::handler::{PING, ping};
 use super::{browsers::BrowserAddresses, limits};
 use crate::{
-    base::{features, mutex::Mutex},
+    base::{features, logs, mutex::Mutex},
     net::{
         introduction::Introduction,
         own_addresses::OwnAddresses,
@@ -227,7 +227,7 @@ impl NetworkBehaviour for Behaviour {
                 self.on_addresses(has_moved);
                 if was_complete && !self.own.is_complete() {
                     let count = self.own.iter().count();
-                    log::info!("this node has many addresses: peers learn the {count} best of them");
+                    logs::info!("this node has many addresses: peers learn the {count} best of them");
                 }
             }
             _ => {}

@@ -41,6 +41,7 @@ use super::{
 use crate::{
     base::{
         flat::FlatMap,
+        logs,
         rate_limit::{Bucket, Rate},
     },
     net::{
@@ -350,7 +351,7 @@ impl Kademlia {
                 let record = self.own_record(network);
                 if record.1.is_empty() {
                     // A new address repeats the announcement.
-                    log::debug!("this node has no address to announce in the DHT");
+                    logs::debug!("this node has no address to announce in the DHT");
                     return false;
                 }
                 self.id = self.id.wrapping_add(1);
@@ -407,7 +408,7 @@ impl Kademlia {
                 return network.dial((peer, addrs));
             }
         }
-        log::debug!("{peer} is not asked in the DHT: the dials for it are used up");
+        logs::debug!("{peer} is not asked in the DHT: the dials for it are used up");
         false
     }
 

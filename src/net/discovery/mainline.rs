@@ -33,7 +33,7 @@ use libp2p::identity::Keypair;
 use self::{client::Client, saved::Saved};
 pub(crate) use self::{item::Slot, votes::Seen};
 use crate::{
-    base::{delay::Delay, random},
+    base::{delay::Delay, logs, random},
     net::{
         server_name::ServerName,
         transport::{Datagrams, Side, dns, quic::Datagram},
@@ -187,7 +187,7 @@ async fn resolve(name: ServerName) -> Vec<SocketAddr> {
     let ips = match name.host.parse::<IpAddr>() {
         Ok(ip) => vec![ip.to_canonical()],
         Err(_) => dns::addresses(&name.host, dns::Config::default()).await.unwrap_or_else(|error| {
-            log::info!("mainline DHT: {error}");
+            logs::info!("mainline DHT: {error}");
             Vec::new()
         }),
     };

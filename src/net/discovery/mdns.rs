@@ -42,7 +42,7 @@ use self::{
 };
 use super::limits;
 use crate::{
-    base::delay::Delay,
+    base::{delay::Delay, logs},
     net::transport::{
         limits::INTERFACE_RETRY,
         netlink::{self, Watch},
@@ -116,7 +116,7 @@ impl Behaviour {
             Interfaces::Watched(watch) => match ready!(watch.poll(cx)) {
                 Ok(event) => self.on_interface(event, now),
                 Err(error) => {
-                    log::info!("mDNS cannot watch the network interfaces: {error}");
+                    logs::info!("mDNS cannot watch the network interfaces: {error}");
                     self.core.clear_subnets(now);
                     self.has_changed = true;
                     self.interfaces = Interfaces::Lost(Delay::new(INTERFACE_RETRY));
@@ -142,7 +142,7 @@ impl Behaviour {
                 self.core.subnet_down(at.index, Subnet { ip: at.ip, prefix: at.prefix }, now);
             }
             netlink::Event::LinkUp(index) => {
-                log::debug!("interface {index} is connected");
+                logs::debug!("interface {index} is connected");
                 self.core.link_up(index, now);
             }
             netlink::Event::Up(_) | netlink::Event::Down(_) => return,
@@ -160,7 +160,7 @@ impl Behaviour {
             self.core.set_uses(netlink::link_uses().unwrap_or_default(), now);
             if self.turn.is_none() {
                 self.turn = Some(Delay::new(limits::MDNS_TURN));
-                log::warn!(
+                logs::warn!(
                     "this machine has more than the {} networks that mDNS can use at once: those without a gateway \
                      take turns",
                     limits::MDNS_SEGMENTS
@@ -179,7 +179,7 @@ impl Behaviour {
         for segment in bare {
             match Socket::open(segment) {
                 Ok(socket) => {
-                    log::debug!("mDNS on {segment}");
+                    logs::debug!("mDNS on {segment}");
                     self.sockets.push((segment, socket));
                     if self.failed.contains(&segment) {
                         self.failed.retain(|failed| *failed != segment);
@@ -196,7 +196,7 @@ impl Behaviour {
         let is_known = self.failed.contains(&segment);
         let level = if is_known { log::Level::Debug } else { log::Level::Info };
         self.failed.extend((!is_known).then_some(segment));
-        log::log!(level, "no mDNS on {segment} for now: {error}");
+        logs::at!(level, "no mDNS on {segment} for now: {error}");
         self.retry.get_or_insert_with(|| Delay::new(limits::MDNS_RETRY));
     }
 
@@ -270,7 +270,7 @@ impl Behaviour {
                 && let Err(error) = socket.send(transmit.to, &transmit.bytes)
             {
                 // The link is down, or an address is not usable yet: the core sends again later.
-                log::debug!("mDNS cannot send on {}: {error}", transmit.segment);
+                logs::debug!("mDNS cannot send on {}: {error}", transmit.segment);
             }
         }
     }

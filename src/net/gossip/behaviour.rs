@@ -21,7 +21,7 @@ use super::{
     handler::{Handler, HandlerCommand, HandlerEvent},
 };
 use crate::{
-    base::{accounts::Account, delay::Delay},
+    base::{accounts::Account, delay::Delay, logs},
     net::scope,
 };
 
@@ -128,11 +128,11 @@ impl NetworkBehaviour for Behaviour {
             HandlerEvent::Accepted => self.router.on_accepted(&peer),
             HandlerEvent::Lost => self.router.on_stream_lost(&peer, connection, false),
             HandlerEvent::Unsupported => {
-                log::debug!("{peer} does not support gossipsub on connection {connection}");
+                logs::debug!("{peer} does not support gossipsub on connection {connection}");
                 self.router.on_stream_lost(&peer, connection, true);
             }
             HandlerEvent::Deaf => {
-                log::debug!("{peer} sends no readable gossipsub on connection {connection}");
+                logs::debug!("{peer} sends no readable gossipsub on connection {connection}");
                 self.unheard.push((peer, Some(connection)));
             }
         }

@@ -21,7 +21,7 @@ use libp2p::{
 };
 
 use super::{limits, wire::Splitter};
-use crate::base::delay::Delay;
+use crate::base::{delay::Delay, logs};
 
 /// The versions of gossipsub, the latest first.
 const VERSIONS: [StreamProtocol; 3] = [
@@ -149,7 +149,7 @@ impl Handler {
             result = flushed;
         }
         if let Err(e) = result {
-            log::debug!("a gossipsub stream has ended: {e}");
+            logs::debug!("a gossipsub stream has ended: {e}");
             return self.on_lost();
         }
         if self.sent > before && (!self.pending.is_empty() || self.sent >= limits::STREAM_WRITE / 2) {

@@ -31,6 +31,7 @@ use super::{Action, View};
 use crate::{
     base::{
         flat::FlatMap,
+        logs,
         metrics::{Metrics, PunchMethod, PunchOutcome},
     },
     net::{
@@ -226,7 +227,7 @@ impl HolePunch {
                 }
                 continue;
             }
-            log::debug!("attempt {count} at a direct connection to {peer}");
+            logs::debug!("attempt {count} at a direct connection to {peer}");
             let (own, stream) = (self.own_addresses(view), self.dcutr.open(peer));
             let (number, open) = (self.begin(peer, DcutrRole::B), self.udp.opener(view));
             self.dcutr.spawn(async move {
@@ -288,7 +289,9 @@ impl HolePunch {
                 match dials(peer, role, addrs, attempts.count > 1, view) {
                     dials if dials.is_empty() => {
                         metrics.punched(PunchMethod::Dcutr, PunchOutcome::Failed);
-                        log::debug!("no direct connection to {peer}: it sent no address that may be dialled");
+                        logs::debug!(
+                            "no direct connection to {peer}: it sent no address that may be dialled"
+                        );
                     }
                     dials => {
                         attempts.dials = dials.iter().map(DialOpts::connection_id).collect();
@@ -298,7 +301,7 @@ impl HolePunch {
             }
             Err(e) => {
                 metrics.punched(PunchMethod::Dcutr, PunchOutcome::Failed);
-                log::debug!("no agreement with {peer} on a direct connection: {e}");
+                logs::debug!("no agreement with {peer} on a direct connection: {e}");
             }
         }
     }
@@ -387,7 +390,7 @@ fn dials(
     }
     let offered = addrs.len();
     addrs.truncate(limits::DCUTR_ADDRESSES);
-    log::debug!("dialling {peer} directly at {addrs:?}, of {offered} addresses");
+    logs::debug!("dialling {peer} directly at {addrs:?}, of {offered} addresses");
     let opts = |addrs| DialOpts::peer_id(peer).addresses(addrs).condition(PeerCondition::Always);
     let quic: Vec<Multiaddr> = addrs.iter().filter(|addr| scope::is_quic(addr)).cloned().collect();
     let tcp: Vec<Multiaddr> = addrs.iter().filter(|addr| !scope::is_quic(addr)).cloned().collect();

@@ -42,7 +42,7 @@ use super::{
     limits,
     report::{RouterReport, Support},
 };
-use crate::base::timeout::timeout;
+use crate::base::{logs, timeout::timeout};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
@@ -152,7 +152,7 @@ impl PortMapper {
     /// this call, no request is sent.
     pub fn want(&self, mut wanted: Vec<RequestedMapping>) {
         if wanted.len() > limits::PORTMAP_MAPPINGS {
-            log::warn!("the router is asked for the first {} ports only", limits::PORTMAP_MAPPINGS);
+            logs::warn!("the router is asked for the first {} ports only", limits::PORTMAP_MAPPINGS);
         }
         wanted.truncate(limits::PORTMAP_MAPPINGS);
         // This replaces an unread earlier list. If the future has ended, the list has no effect.

@@ -23,7 +23,7 @@ use super::{
     uplink_report::{UplinkInfo, UplinkState},
 };
 use crate::{
-    base::{backoff::Backoff, delay::Delay},
+    base::{backoff::Backoff, delay::Delay, logs},
     net::{
         scope,
         transport::{
@@ -276,7 +276,7 @@ impl Uplinks {
         let has_moved =
             egress != before && egress != Egress::Kernel && (before != Egress::Kernel || nat64.is_some());
         if has_moved {
-            self.infos().iter().for_each(|uplink| log::info!("uplink {uplink}"));
+            self.infos().iter().for_each(|uplink| logs::info!("uplink {uplink}"));
         }
         UplinkChange { has_moved }
     }

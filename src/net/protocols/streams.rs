@@ -34,7 +34,7 @@ use super::{
     slots::{Caller, Slots},
 };
 use crate::{
-    base::{flat::FlatSet, mutex::Mutex},
+    base::{flat::FlatSet, logs, mutex::Mutex},
     net::{limits, scope::Networks},
 };
 
@@ -231,7 +231,7 @@ impl Handler {
         let Some(offer) = offers.find(name) else { return };
         match offer.waiting.take(caller, stream, limits::STREAM_PATIENCE, Instant::now()) {
             Some(_) => offer.signal.wake_by_ref(),
-            None => log::debug!("refused a stream of {name} from {}", self.peer),
+            None => logs::debug!("refused a stream of {name} from {}", self.peer),
         }
     }
 }

@@ -19,7 +19,7 @@ use libp2p::{PeerId, Stream, StreamProtocol};
 
 use super::limits;
 use crate::{
-    base::timeout::io_timeout,
+    base::{logs, timeout::io_timeout},
     net::{
         ip_from_bytes,
         protocols::{Caller, Protocol, StreamEvent, Streams, frame},
@@ -106,7 +106,7 @@ impl Attestor {
         let answer = async move {
             let sees = |peer, ip: IpAddr| seen.contains(&(peer, ip.to_canonical()));
             if let Err(e) = respond(stream, sees).await {
-                log::debug!("no attestation for {}: {e}", caller.peer);
+                logs::debug!("no attestation for {}: {e}", caller.peer);
             }
         };
         self.0.serve(caller, answer, ());

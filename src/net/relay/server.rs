@@ -46,7 +46,7 @@ use self::{
 };
 use super::{RelayLimits as Limits, limits, proto::Status};
 use crate::{
-    base::{delay::Delay, task::wake},
+    base::{delay::Delay, logs, task::wake},
     net::{
         own_addresses::OwnAddresses,
         scope::{self, Networks},
@@ -246,7 +246,7 @@ impl Behaviour {
             }
         };
         let bytes = response.unwrap_or_else(|refusal| {
-            log::debug!(
+            logs::debug!(
                 "refused a request of {peer} ({refusal:?}); there are {} reservations and {} circuits",
                 self.quota.reservations(),
                 self.quota.circuits()

@@ -16,7 +16,7 @@ use super::{
     interfaces::{AddressChange, Interfaces},
     netlink::Assignment,
 };
-use crate::base::{flat::FlatSet, task::wake};
+use crate::base::{flat::FlatSet, logs, task::wake};
 
 /// A listening socket of some transport. It listens until it is dropped.
 pub(crate) trait Listen {
@@ -86,7 +86,7 @@ impl<L: Listen> Listeners<L> {
             if new.can_change()
                 && let Err(e) = self.interfaces.watch()
             {
-                log::debug!("cannot watch the address of a listener: {e}");
+                logs::debug!("cannot watch the address of a listener: {e}");
             }
             self.events.extend(new.announce(new.listener.bound().ip()));
         }

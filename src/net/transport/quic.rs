@@ -91,7 +91,10 @@ pub use self::{
     webtransport::WebTransport,
 };
 use super::{handshakes::Handshakes, listeners::Listeners};
-use crate::net::{address, limits, unread::Budget};
+use crate::{
+    base::logs,
+    net::{address, limits, unread::Budget},
+};
 
 type Event = TransportEvent<Connecting, Error>;
 
@@ -164,7 +167,7 @@ impl Transport {
         };
         let local = listener.local();
         self.listeners.add(id, listener)?;
-        log::debug!("listening on QUIC {local}");
+        logs::debug!("listening on QUIC {local}");
         Ok(())
     }
 

@@ -53,7 +53,7 @@ use libp2p::{
 use self::listener::Listener;
 pub use self::{error::Error, stream::Stream};
 use super::{handshakes::Handshakes, limits, listeners::Listeners};
-use crate::net::address::Endpoint;
+use crate::{base::logs, net::address::Endpoint};
 
 type Event = TransportEvent<Ready<Result<Stream, Error>>, Error>;
 
@@ -97,7 +97,7 @@ impl Transport {
         let listener = Listener::bind(addr, self.config.backlog, shared, self.handshakes.clone())?;
         let bound = listener.bound;
         self.listeners.add(id, listener)?;
-        log::debug!("listening on TCP {bound}");
+        logs::debug!("listening on TCP {bound}");
         Ok(())
     }
 

@@ -30,7 +30,7 @@ use super::{
 };
 use crate::{
     app::frontend::limits,
-    base::model::Message,
+    base::{logs, model::Message},
     engine::{api::WholeEnvelope, limits::BODY_PIECE_BYTES, rooms::series::Value, settings::MqttUser},
 };
 
@@ -301,7 +301,7 @@ impl Broker {
         if self.may_warn() {
             (level, self.quiet) = (log::Level::Warn, self.now.after(limits::MQTT_REPORT));
         }
-        log::log!(level, "MQTT: {text}");
+        logs::at!(level, "MQTT: {text}");
     }
 
     /// Whether the next report is a warning.

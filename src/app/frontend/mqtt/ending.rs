@@ -4,7 +4,7 @@
 use std::task::{Context, Poll};
 
 use super::{Server, SessionFile, packet::Reason};
-use crate::app::frontend::limits;
+use crate::{app::frontend::limits, base::logs};
 
 impl Server {
     /// Ready: the server has ended, and the node goes on to its own end.
@@ -19,7 +19,7 @@ impl Server {
             Some((until, _)) if broker.now < until && (broker.work > 0 || !broker.is_drained()) => {}
             Some(_) => {
                 if !broker.outbox.is_empty() {
-                    log::warn!("MQTT: the room takes no messages; the last ones reach no other home");
+                    logs::warn!("MQTT: the room takes no messages; the last ones reach no other home");
                 }
                 while !self.clients.is_empty() {
                     self.close(0, Reason::Stopping, cx);

@@ -3,7 +3,10 @@
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use super::Uptime;
-use crate::{app::frontend::limits, base::rate_limit::Tally};
+use crate::{
+    app::frontend::limits,
+    base::{logs, rate_limit::Tally},
+};
 
 /// In the order of [`KINDS`].
 #[derive(Clone, Copy)]
@@ -55,7 +58,7 @@ impl Losses {
     pub(super) fn report(&mut self, now: Uptime) -> Option<Uptime> {
         for ((tally, first), (_, text)) in self.0.iter_mut().zip(KINDS) {
             if let Some(count) = tally.take(now, now.after(limits::MQTT_REPORT)) {
-                log::warn!("MQTT: {count} messages, the first for {first:?}, were {text}");
+                logs::warn!("MQTT: {count} messages, the first for {first:?}, were {text}");
             }
         }
         self.0.iter().filter_map(|(tally, _)| tally.due()).min()

@@ -14,6 +14,7 @@ use crate::{
     app::frontend::limits,
     base::{
         faults::{Kind, faults},
+        logs,
         model::{
             Content, Room, Timestamp,
             cursor::{Cursor, Position},
@@ -192,7 +193,7 @@ impl RoomLink {
         (self.step, broker.room) = (NextCommand::Send, RoomState::Open);
         if std::mem::take(&mut self.has_warned) {
             faults!(Kind::Unavailable).end(&"--mqtt");
-            log::info!("MQTT: '{}' is open, and clients are accepted now", self.client.room);
+            logs::info!("MQTT: '{}' is open, and clients are accepted now", self.client.room);
         }
     }
 }

@@ -11,7 +11,7 @@ use libp2p::identity::Keypair;
 use super::{broker::Broker, room::RoomLink};
 use crate::{
     app::frontend::limits,
-    base::{features, files, store::StateFile},
+    base::{features, files, logs, store::StateFile},
     engine::{rooms::private::sealed, settings::Config},
 };
 
@@ -75,7 +75,7 @@ impl SessionFile {
         {
             self.file.write_now([FIRST_LINE, &sealed].concat());
             if let (false, count @ 1..) = (self.has_bodies, broker.queued_references()) {
-                log::warn!(
+                logs::warn!(
                     "MQTT: {count} queued large payloads are lost unless another member has them; give --history"
                 );
             }

@@ -27,7 +27,7 @@ use crate::{
         limits,
         stdio::Line,
     },
-    base::{delay::Delay, mutex::Mutex, timeout::timeout},
+    base::{delay::Delay, logs, mutex::Mutex, timeout::timeout},
     engine::api::{Command, Handle},
 };
 
@@ -46,13 +46,13 @@ pub(super) async fn serve(
     let _ = stream.get_ref().set_nodelay(true);
     let socket = match stream.get_ref().try_clone() {
         Ok(copy) => SharedSocket { stream, frames: Mutex::new(Frames::new(copy, early)) },
-        Err(e) => return log::debug!("a WebSocket has failed: {e}"),
+        Err(e) => return logs::debug!("a WebSocket has failed: {e}"),
     };
     let input = LineReader { socket: &socket, is_pinged: false };
     let run =
         json_lines::run(&handle, events, Some(input), LineWriter { socket: &socket }, Carrier::Remote).await;
     if let Err(e) = &run {
-        log::debug!("a WebSocket has failed: {e}");
+        logs::debug!("a WebSocket has failed: {e}");
     }
     // The node may have ended.
     let _ = handle.request(Command::Disconnected).await;

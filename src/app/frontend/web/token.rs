@@ -6,7 +6,7 @@ use subtle::ConstantTimeEq;
 
 use crate::{
     app::frontend::{json::hex, limits},
-    base::{random, store::StateFile, text_input},
+    base::{logs, random, store::StateFile, text_input},
     engine::limits::WEB_TOKEN_FILE_BYTES,
 };
 
@@ -32,7 +32,7 @@ impl Token {
                 return Ok(Self { word: word.into(), _file: file });
             }
             let name = path.display();
-            log::warn!("a new token replaces the one in '{name}', which is invalid or open to other users");
+            logs::warn!("a new token replaces the one in '{name}', which is invalid or open to other users");
             if !is_token && !word.is_empty() {
                 file.set_damaged();
             }

@@ -10,7 +10,7 @@ use libp2p::{PeerId, Stream};
 
 use super::{Effect, Exchange, Mail, Outcome, take};
 use crate::{
-    base::{rate_limit::Rate, timeout::timeout},
+    base::{logs, rate_limit::Rate, timeout::timeout},
     engine::{
         api::{MailEvent, MailState},
         direct::{
@@ -158,7 +158,7 @@ impl Mail {
             return self.receive(envelope, data, origin, directory);
         }
         // A refusal would leave it in the mailbox for ever.
-        log::info!("dropped a message from the mailbox that is invalid, or of a muted peer");
+        logs::info!("dropped a message from the mailbox that is invalid, or of a muted peer");
         Verdict::Taken
     }
 

@@ -13,7 +13,7 @@ use super::{
     reserve::{Renewal, encode, load},
 };
 use crate::{
-    base::{model::Timestamp, store::StateFile},
+    base::{logs, model::Timestamp, store::StateFile},
     engine::rooms::{Settings, limits},
 };
 
@@ -77,7 +77,7 @@ impl PersistentClock {
         let before = self.clock.latest;
         let time = self.clock.tick(wall, now);
         if time.ahead(limits::CLOCK_AHEAD) < before {
-            log::warn!("the message clock is set back: it was days ahead of the time, which is known now");
+            logs::warn!("the message clock is set back: it was days ahead of the time, which is known now");
         }
         self.persist_bound();
         time

@@ -29,6 +29,7 @@ use crate::{
         faults::{Kind, faults},
         files,
         hash::sha256,
+        logs,
         model::{Room, limits::ROOM_NAME_BYTES},
         on_thread::on_thread,
         store::{self, Retry},
@@ -117,7 +118,7 @@ impl Disk {
                 if let Some(e) = head.err().filter(|_| path.is_file()) {
                     report_unreadable(&path, &e);
                 } else if !std::mem::replace(&mut has_foreign, true) {
-                    log::warn!(
+                    logs::warn!(
                         "'{name}' is another program's, or a later warren's, or begins with damaged bytes; such files are left alone"
                     );
                 }
@@ -344,7 +345,7 @@ fn write_new(dir: &Path, latest: Option<u32>, mut messages: &[Stored], replaced:
 /// Removes what an interrupted write has left, if it begins as a file of warren does.
 fn remove_leftover(path: &Path) {
     if store::read(path, MAGIC.len() as u64).is_ok_and(|head| MAGIC.starts_with(&head)) {
-        log::warn!("removed '{}', whose write was interrupted: what was new is lost", path.display());
+        logs::warn!("removed '{}', whose write was interrupted: what was new is lost", path.display());
         // If this fails, it only takes space.
         let _ = fs::remove_file(path);
     }

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     base::{
+        logs,
         model::{Room, Timestamp},
         timeout::io_timeout,
     },
@@ -156,7 +157,7 @@ pub(crate) async fn respond(
 
 async fn write(stream: &mut (impl AsyncWrite + Unpin), message: &impl prost::Message) -> io::Result<()> {
     // `warren-bench` adds these up.
-    log::trace!("sends {} bytes to compare", message.encoded_len());
+    logs::trace!("sends {} bytes to compare", message.encoded_len());
     frame::write(stream, message).await
 }
 

@@ -9,6 +9,7 @@ use super::{exchange::Ended, limits, sweep::Sweep};
 use crate::{
     base::{
         flat::FlatMap,
+        logs,
         model::{Room, Timestamp},
     },
     engine::rooms::limits::ORDER_TICK,
@@ -205,7 +206,7 @@ impl Schedule {
                 )
             }
             Err(error) => {
-                log::debug!("compared no history of '{room}' with {peer}: {error}");
+                logs::debug!("compared no history of '{room}' with {peer}: {error}");
                 let failures = if has_news { 1 } else { sweep.failures + 1 };
                 if failures >= limits::HISTORY_TRIES || error.kind() == std::io::ErrorKind::Unsupported {
                     return true;

@@ -46,6 +46,7 @@ use crate::{
         backoff::Backoff,
         base64, features,
         flat::FlatMap,
+        logs,
         model::{InvitationError, Role, Room, Secret, Timestamp, invitation::secret::RoomId},
         rate_limit::Bucket,
         store::StateFile,
@@ -260,7 +261,7 @@ impl PrivateRooms {
             return Err(Refusal::NotStored(why.into()));
         }
         if !self.file.is_on_disk() {
-            log::warn!("'{name}' is private only until this node ends; --state-dir keeps its keys");
+            logs::warn!("'{name}' is private only until this node ends; --state-dir keeps its keys");
         }
         let access = Access::found(name, &self.own, time).map_err(|e| Refusal::Private(e.to_string()))?;
         self.insert(name, Known { is_confirmed: true, ..Known::new(Entrance::Open(Box::new(access))) })
@@ -471,7 +472,7 @@ impl PrivateRooms {
             |known: &Known| known.is_joined && known.is_confirmed && known.access().is_some_and(is_untidy);
         for name in self.names_of(&is_due) {
             if let Err(refusal) = self.amend(&name, &Change::Tidy, time) {
-                log::warn!("the members of '{name}' cannot be listed: {refusal}");
+                logs::warn!("the members of '{name}' cannot be listed: {refusal}");
             }
         }
     }
@@ -493,7 +494,7 @@ impl PrivateRooms {
                 if self.rooms.get(name).is_some_and(matters) { Outcome::Missed } else { Outcome::Dropped }
             }
             Err(e) => {
-                log::debug!("{peer} does not say whether '{name}' has a new key: {e}");
+                logs::debug!("{peer} does not say whether '{name}' has a new key: {e}");
                 self.retry.get_or_insert(now + limits::NOTICE_RETRY);
                 Outcome::Failed
             }

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::base::{
     flat::FlatMap,
+    logs,
     model::{
         Role, Room,
         invitation::secret::{Seed, Ticket},
@@ -40,7 +41,7 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (FlatMap<Room, Known>, boo
         };
         let is_given_up = room.is_given_up;
         let entrance = entrance(&room, own).unwrap_or_else(|| {
-            log::info!("the file of private rooms has no key of this node for the room '{name}'");
+            logs::info!("the file of private rooms has no key of this node for the room '{name}'");
             Entrance::Closed(Lock::lost(room))
         });
         rooms.insert(name, Known { is_given_up, ..Known::new(entrance) });

@@ -12,6 +12,7 @@ use libp2p::PeerId;
 use super::{Context, Rooms, validation::reject};
 use crate::{
     base::{
+        logs,
         metrics::Validation,
         model::{MessageId, Role, Room, Secret},
         store::StateFile,
@@ -302,7 +303,7 @@ impl Rooms {
         }
         state.topic = topic;
         state.announcer = Announcer::new(now);
-        log::info!("the private room '{room}' has a new key");
+        logs::info!("the private room '{room}' has a new key");
         let members: Vec<PeerId> = state.members.iter().map(|(peer, _)| *peer).collect();
         for peer in members {
             if !self.privacy.is_kept(room) && !self.admits(room, &peer, None) {
@@ -322,7 +323,7 @@ impl Rooms {
         let Some(file) = self.privacy.keys.store() else { return };
         file.when_written(Box::new(move |failure| {
             if failure.is_some() {
-                log::warn!("the key of '{room}' is not stored: give its invitation again at the next start");
+                logs::warn!("the key of '{room}' is not stored: give its invitation again at the next start");
             }
         }));
     }

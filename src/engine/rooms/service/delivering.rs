@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use super::{Context, Rooms};
 use crate::{
     base::{
-        features,
+        features, logs,
         model::{
             Content, Message, Room, Timestamp,
             post::{Post, Turn},
@@ -82,7 +82,7 @@ impl Rooms {
     }
 
     fn ask(&mut self, room: &Room, Question { peers, from, needed }: Question) {
-        log::debug!("asks {} neighbours for what was said in '{room}' since {from}", peers.len());
+        logs::debug!("asks {} neighbours for what was said in '{room}' since {from}", peers.len());
         let sweep = Sweep::awaited(from, needed);
         for (place, peer) in (0..).zip(peers) {
             // In their order.
@@ -133,7 +133,7 @@ impl Rooms {
         if turn.gap > 0 && post.nick.is_some() {
             let (peer, count) = (post.author, turn.gap);
             let why = if is_ending { "this node leaves" } else { "no neighbour has them" };
-            log::info!("{count} messages of {peer} in '{room}' did not arrive: {why}");
+            logs::info!("{count} messages of {peer} in '{room}' did not arrive: {why}");
             cx.metrics.lost(room, count);
             self.outlet.faces().emit(Event::Gap {
                 room: room.clone(),

@@ -4,7 +4,10 @@ use libp2p::PeerId;
 
 use super::{Context, RoomEvent, Rooms, joined::JoinedRoom};
 use crate::{
-    base::model::{Room, spelling},
+    base::{
+        logs,
+        model::{Room, spelling},
+    },
     engine::{
         api::{Event, Refusal},
         rooms::members::Members,
@@ -27,7 +30,7 @@ impl Rooms {
             self.outlet.report(warning);
         }
         if let Some(doubt) = spelling::doubt("room", room.as_str()).filter(|_| !is_private) {
-            log::warn!("{doubt}");
+            logs::warn!("{doubt}");
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use libp2p::PeerId;
 
 use crate::{
     base::{
-        features,
+        features, logs,
         model::{
             MuteError, Nick, Timestamp,
             names::{Look, look_of},
@@ -64,7 +64,7 @@ impl Moderation {
     pub(super) fn take(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
         let is_taken = self.authors.take(author, lines, now);
         if !is_taken && let Some(count) = self.authors.report(lines, now) {
-            log::warn!("ignored {count} messages above --author-rate, the last one of {author}");
+            logs::warn!("ignored {count} messages above --author-rate, the last one of {author}");
         }
         is_taken
     }
@@ -90,7 +90,7 @@ impl Moderation {
 
     pub(super) fn mute(&mut self, peer: PeerId) -> Result<(), MuteError> {
         self.muted.insert(peer)?;
-        log::info!("muted {peer}");
+        logs::info!("muted {peer}");
         Ok(())
     }
 
@@ -98,7 +98,7 @@ impl Moderation {
         if !self.muted.remove(peer) {
             return Err(MuteError::NotMuted(peer.to_base58()));
         }
-        log::info!("no longer muted: {peer}");
+        logs::info!("no longer muted: {peer}");
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use libp2p::PeerId;
 use super::{Context, Rooms, privacy::recall};
 use crate::{
     base::{
-        features,
+        features, logs,
         model::{Nick, Room, post::Post},
     },
     engine::{
@@ -59,7 +59,7 @@ impl Rooms {
     /// Ignores a valid message. Neighbours remember it, and need not send it again.
     pub(super) fn ignore(&mut self, mut post: Post, room: &Room, cx: &mut Context<'_>) {
         cx.stats.ignored = cx.stats.ignored.wrapping_add(post.lines.max(1));
-        log::debug!("a message of {} is ignored", post.author);
+        logs::debug!("a message of {} is ignored", post.author);
         if let Some(message) = post.message.take().filter(|_| !self.is_future(post.time)) {
             let class = if message.content.is_chat() { Class::Chat } else { Class::Data };
             let key = Key { class, ..Key::new(&post.author, post.time, message.id) };

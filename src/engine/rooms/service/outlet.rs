@@ -3,7 +3,10 @@
 use std::collections::VecDeque;
 
 use super::RoomEvent;
-use crate::engine::api::{Event, EventBus};
+use crate::{
+    base::logs,
+    engine::api::{Event, EventBus},
+};
 
 pub(super) struct Outlet {
     event_bus: EventBus,
@@ -39,7 +42,7 @@ impl Outlet {
     /// Tells the frontends, and the log if no person reads them.
     pub(super) fn report(&mut self, problem: String) {
         if self.logs_problems && !self.problems.contains(&problem) {
-            log::warn!("{problem}");
+            logs::warn!("{problem}");
         }
         self.tell(problem);
     }

@@ -10,7 +10,10 @@ use libp2p::{
 
 use super::{Context, joined::JoinedRoom, privacy::Privacy};
 use crate::{
-    base::model::{Collector, Content, MessageId, Nick, Room, Timestamp, cursor::Place, limits::TEXT_BYTES},
+    base::{
+        logs,
+        model::{Collector, Content, MessageId, Nick, Room, Timestamp, cursor::Place, limits::TEXT_BYTES},
+    },
     engine::{
         api::{Answer, Line, Refusal},
         limits::DELIVERY,
@@ -289,7 +292,7 @@ impl Publisher {
             cx.mesh.check_receiver(topic, now).map_err(|error| target.publish_error(error))?;
         }
         // `warren-check private` looks for the topic.
-        log::trace!("publishes to {name}");
+        logs::trace!("publishes to {name}");
         let id = match &mut self.plain {
             None => {
                 let raw = RawMessage { data, topic: name.as_str().as_bytes(), ..RawMessage::default() };

@@ -7,6 +7,7 @@ use libp2p::PeerId;
 use super::{Context, Rooms};
 use crate::{
     base::{
+        logs,
         metrics::Recall,
         model::{
             Room, Timestamp,
@@ -178,7 +179,7 @@ impl Rooms {
         match received.ended.envelopes.len() {
             0 => self.on_validated(received, cx),
             count => {
-                log::debug!("{peer} sends {count} messages of '{}' from before", received.ended.room);
+                logs::debug!("{peer} sends {count} messages of '{}' from before", received.ended.room);
                 self.memory.received.push_back(received);
             }
         }
@@ -204,7 +205,7 @@ impl Rooms {
                 }
                 Err(error) => {
                     let ended = &mut received.ended;
-                    log::info!("{} sends what is no message of '{}': {error}", ended.peer, ended.room);
+                    logs::info!("{} sends what is no message of '{}': {error}", ended.peer, ended.room);
                     // It is not asked again.
                     ended.result = Err(std::io::ErrorKind::Unsupported.into());
                     received.done = ended.envelopes.len();
@@ -338,7 +339,7 @@ impl Rooms {
         let was_shown = time >= now.back(here) && self.replay.has(author, time);
         let is_stored = self.memory.insert(room, envelope.key(id), data, now, self.now);
         if is_stored {
-            log::trace!("missed {} bytes", data.len());
+            logs::trace!("missed {} bytes", data.len());
         }
         if is_stored && !was_shown {
             cx.metrics.recalled(Recall::Recovered);

@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use super::{Context, RoomEvent, Rooms};
 use crate::{
     base::{
-        features,
+        features, logs,
         metrics::Validation,
         model::{
             Content, Message, MessageId, Room,
@@ -63,7 +63,7 @@ impl Rooms {
                     cx.metrics.validated(&room, validation);
                     // Other results say nothing about the peer: the message may be good for others.
                     if validation == Validation::Invalid {
-                        log::debug!("{from} forwarded an invalid message");
+                        logs::debug!("{from} forwarded an invalid message");
                         cx.mesh.reject(&received, self.now);
                     }
                 }
@@ -104,7 +104,7 @@ impl Rooms {
                 (envelope, place)
             }
             Ok((envelope, ..)) => {
-                log::debug!("{} was not invited to '{room}', and is not shown", envelope.author);
+                logs::debug!("{} was not invited to '{room}', and is not shown", envelope.author);
                 cx.stats.unknown = cx.stats.unknown.wrapping_add(1);
                 return Err(Validation::Unknown);
             }
@@ -203,7 +203,7 @@ impl Rooms {
             }
             Body::Unknown(_) | Body::Letter(_) => {
                 cx.stats.unknown = cx.stats.unknown.wrapping_add(1);
-                log::debug!("{author} sent a message of an unknown kind");
+                logs::debug!("{author} sent a message of an unknown kind");
                 return false;
             }
         }
@@ -288,6 +288,6 @@ pub(super) fn reject(error: &OpenError, stats: &mut Stats) -> Validation {
         OpenError::Version(_) | OpenError::Unreadable => (&mut stats.unknown, Validation::Unknown),
     };
     *counter = counter.wrapping_add(1);
-    log::debug!("a message is not shown: {error}");
+    logs::debug!("a message is not shown: {error}");
     validation
 }

@@ -8,7 +8,10 @@ use super::{
     Book,
     file::{self, SaveSchedule},
 };
-use crate::{base::store::StateFile, net::connections::limits};
+use crate::{
+    base::{logs, store::StateFile},
+    net::connections::limits,
+};
 
 /// The file of the book, and when to write it.
 pub struct Store {
@@ -26,7 +29,7 @@ impl Store {
         let contents = file::from_text(&crate::base::text_input::decode(&bytes.unwrap_or_default()));
         if contents.skipped > 0 {
             file.set_damaged();
-            log::warn!("skipped {} malformed lines of the address book", contents.skipped);
+            logs::warn!("skipped {} malformed lines of the address book", contents.skipped);
         }
         let peers = contents.peers.iter().map(|saved| saved.peer).collect();
         book.restore(contents.peers, now);

@@ -28,7 +28,7 @@ use super::{
     info::{self, Info},
 };
 use crate::{
-    base::{bell::Bell, delay::Delay, timeout::io_timeout},
+    base::{bell::Bell, delay::Delay, logs, timeout::io_timeout},
     net::{connections::limits, protocols::frame},
 };
 
@@ -127,7 +127,7 @@ impl Handler {
         if let Some(oldest) = same.next()
             && same.count() + 1 == limits::UPKEEP_STREAMS
         {
-            log::debug!("{} has too many streams of identify or ping: the oldest is dropped", self.peer);
+            logs::debug!("{} has too many streams of identify or ping: the oldest is dropped", self.peer);
             drop(self.tasks.remove(oldest));
         }
         self.tasks.push((kind, task));
@@ -258,7 +258,7 @@ impl Handler {
     }
 
     fn on_unidentified(&self, error: &io::Error) {
-        log::info!("{} does not identify itself, so its protocols are not known: {error}", self.peer);
+        logs::info!("{} does not identify itself, so its protocols are not known: {error}", self.peer);
     }
 
     fn on_outcome(&mut self, outcome: Outcome) {

@@ -11,7 +11,10 @@
 use libp2p::{Multiaddr, PeerId, StreamProtocol, identity::PublicKey, multiaddr::Protocol};
 
 use crate::{
-    base::protobuf::{Fields, Value, write_bytes, write_varint},
+    base::{
+        logs,
+        protobuf::{Fields, Value, write_bytes, write_varint},
+    },
     net::{connections::limits, introduction::Introduction, scope::Networks},
 };
 
@@ -72,7 +75,7 @@ impl Info {
         let addresses = fitting(&mut listen_addrs.iter().map(Multiaddr::len));
         let names = fitting(&mut protocols.iter().map(|name| name.as_ref().len()));
         if addresses < listen_addrs.len() || names < protocols.len() {
-            log::debug!(
+            logs::debug!(
                 "{peer} lists too much: {addresses} of its addresses and {names} of its protocols are kept"
             );
         }

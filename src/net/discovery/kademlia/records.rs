@@ -7,9 +7,12 @@ use super::{
     limits,
     table::{Hash, hash},
 };
-use crate::net::{
-    scope::Prefix,
-    shares::{Origin, displaced},
+use crate::{
+    base::logs,
+    net::{
+        scope::Prefix,
+        shares::{Origin, displaced},
+    },
 };
 
 /// Provider records, limited by count in every direction, the oldest first.
@@ -51,7 +54,7 @@ impl Records {
         let oldest = own.or(all.clone().next()).map(|(at, _, _)| at);
         if let Some(at) = displaced((origin, 1), all).or(oldest) {
             let (peer, _) = self.0.remove(at).provider;
-            log::debug!("a record of {peer} in the DHT makes way for a newer one");
+            logs::debug!("a record of {peer} in the DHT makes way for a newer one");
         }
     }
 

@@ -3,7 +3,10 @@
 use libp2p::PeerId;
 
 use super::{addresses::Contact, limits};
-use crate::{base::hash::sha256, net::scope::Prefix};
+use crate::{
+    base::{hash::sha256, logs},
+    net::scope::Prefix,
+};
 
 /// A place in the DHT: the beginning of a key's SHA-256, which is enough to order peers. The distance of two is their XOR.
 pub(super) type Hash = u64;
@@ -67,7 +70,7 @@ impl Table {
             self.routes.push(route);
             return None;
         }
-        log::debug!("the routing table has no room for {peer}");
+        logs::debug!("the routing table has no room for {peer}");
         let is_rival = |other: &&Route| other.bucket == bucket && (!is_crowded || other.owner == owner);
         let mut rivals = self.routes.iter().filter(is_rival).map(|other| other.contact.0);
         let doubted = rivals.find(|other| !is_connected(other))?;

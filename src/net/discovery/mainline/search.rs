@@ -16,6 +16,7 @@ use super::{
     limits,
     node_id::{self, Id},
 };
+use crate::base::logs;
 
 /// The distance of a host until it has told its ID.
 const FARTHEST: Id = [0xff; 20];
@@ -348,7 +349,7 @@ impl Search {
 
     fn end(&mut self, nodes: u8, events: &mut VecDeque<Event>) {
         if self.put.is_some() {
-            log::debug!(
+            logs::debug!(
                 "{nodes} nodes of the mainline DHT have stored a value, after {} lookups",
                 self.tries
             );

@@ -30,7 +30,10 @@ use super::{
     Event,
     message::{self, Announcement, Message, PeerAnswer, Query},
 };
-use crate::net::{address::needs_zone, discovery::limits, transport::netlink::LinkUse};
+use crate::{
+    base::logs,
+    net::{address::needs_zone, discovery::limits, transport::netlink::LinkUse},
+};
 
 /// The port of full mDNS implementations.
 pub(super) const PORT: u16 = 5353;
@@ -223,7 +226,7 @@ impl Core {
             self.queue.on_received(segment);
         }
         if bytes.len() >= limits::MDNS_RECEIVE_BYTES {
-            return log::debug!(
+            return logs::debug!(
                 "ignored {source}'s datagram of {} bytes or more",
                 limits::MDNS_RECEIVE_BYTES
             );
@@ -323,7 +326,7 @@ impl Core {
             ip.is_some_and(|ip| self.is_on_link(segment.index, ip)) && !self.listen.contains(addr)
         });
         if addrs.len() > limits::MDNS_PEER_ADDRESSES {
-            log::debug!("only {} addresses of {peer} on this link are used", limits::MDNS_PEER_ADDRESSES);
+            logs::debug!("only {} addresses of {peer} on this link are used", limits::MDNS_PEER_ADDRESSES);
             addrs.truncate(limits::MDNS_PEER_ADDRESSES);
         }
         let new_peers = &mut self.sources.of(source, now).new_peers;

@@ -14,7 +14,10 @@ use libp2p::{Multiaddr, PeerId};
 
 use super::limits;
 use crate::{
-    base::backoff::{self, Backoff},
+    base::{
+        backoff::{self, Backoff},
+        logs,
+    },
     net::{
         nat::report::Reachability,
         scope::{self, Prefix},
@@ -293,7 +296,7 @@ impl Client {
         candidate.conclude(now, jitter);
         if candidate.reachable != before {
             let found = if candidate.reachable == Some(true) { "can" } else { "cannot" };
-            log::debug!("peers {found} dial this node at {}", candidate.addr);
+            logs::debug!("peers {found} dial this node at {}", candidate.addr);
         }
         self.update_verdict();
     }

@@ -31,7 +31,10 @@ use super::{
         Part, dial_status, invalid, read, status,
     },
 };
-use crate::{base::timeout::timeout, net::protocols::frame::write};
+use crate::{
+    base::{logs, timeout::timeout},
+    net::protocols::frame::write,
+};
 
 /// Requests a dial of `addr`, and sends up to `allowance` bytes if the server requires data. Returns the outcome, and
 /// how many bytes were sent.
@@ -43,7 +46,7 @@ pub async fn request_dial(
 ) -> (TestOutcome, u32) {
     let mut sent = 0;
     let outcome = exchange(stream, addr, nonce, allowance, &mut sent).await.unwrap_or_else(|e| {
-        log::debug!("the test of {addr} failed: {e}");
+        logs::debug!("the test of {addr} failed: {e}");
         TestOutcome::Failed
     });
     (outcome, sent)
@@ -226,7 +229,7 @@ async fn return_nonce(muxer: StreamMuxerBox, nonce: u64) -> Option<()> {
     };
     let returned = match select(std::pin::pin!(returned), &mut connection).await {
         Either::Left((returned, _)) => {
-            returned.inspect_err(|e| log::debug!("a nonce was not confirmed: {e}")).ok()
+            returned.inspect_err(|e| logs::debug!("a nonce was not confirmed: {e}")).ok()
         }
         Either::Right(((), _)) => None,
     };

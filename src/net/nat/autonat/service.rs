@@ -25,7 +25,7 @@ use super::{
     server::{DialPolicy, Server},
 };
 use crate::{
-    base::{features, flat::FlatSet, timeout::timeout},
+    base::{features, flat::FlatSet, logs, timeout::timeout},
     net::{
         introduction::Introduction,
         nat::{
@@ -330,7 +330,7 @@ impl AutoNat {
                         }
                         other => other,
                     };
-                    log::debug!("{} on {}: {outcome:?}, for {sent} bytes", test.server, test.addr);
+                    logs::debug!("{} on {}: {outcome:?}, for {sent} bytes", test.server, test.addr);
                     self.client.on_outcome(&test, outcome, sent, view.now, fastrand::f64());
                 }
                 RequestResult::Received(caller, request) => self.serve(caller, request),
@@ -379,7 +379,7 @@ impl AutoNat {
     fn request(&mut self, test: Test) {
         // The nonce need not be secret: only the server could gain by guessing it, and the server receives it anyway.
         let nonce = fastrand::u64(..);
-        log::debug!("requesting a test of {1} from {0}", test.server, test.addr);
+        logs::debug!("requesting a test of {1} from {0}", test.server, test.addr);
         self.pending.push(Pending { test: test.clone(), nonce, has_nonce: false });
         let stream = self.requests.open(test.server);
         self.requests.spawn(async move {
@@ -419,11 +419,11 @@ impl AutoNat {
             reachable.iter().filter(|addr| !previous.contains(addr)).cloned().collect();
         let is_changed = !gained.is_empty() || !lost.is_empty();
         for addr in gained {
-            log::info!("peers can reach this node at {addr}");
+            logs::info!("peers can reach this node at {addr}");
             actions.push(Action::AddExternalAddress(addr));
         }
         for addr in lost {
-            log::info!("peers cannot reach this node at {addr}");
+            logs::info!("peers cannot reach this node at {addr}");
             actions.push(Action::RemoveExternalAddress(addr));
         }
         let verdict = self.client.verdict();
@@ -437,7 +437,7 @@ impl AutoNat {
     }
 
     fn on_verdict(&mut self, verdict: Reachability, now: Instant) {
-        log::info!("{}", verdict.sentence());
+        logs::info!("{}", verdict.sentence());
         self.verdict = verdict;
         self.is_settled = false;
         self.settles = (verdict == Reachability::Reachable).then_some(now + limits::AUTONAT_CONFIRMED_FOR);
@@ -490,12 +490,12 @@ impl AutoNat {
         let addr = request.addr().clone();
         let dial = self.dialler().map(|dialler| dialler.dial(addr.clone(), opts));
         let Some(Ok(dial)) = dial else {
-            return log::debug!("{peer} requests a dial of {addr}, for which there is no transport");
+            return logs::debug!("{peer} requests a dial of {addr}, for which there is no transport");
         };
         let serve = async move {
             match request.serve(peer, dial).await {
-                Ok(is_reached) => log::debug!("dialled {peer} at {addr}; reached: {is_reached}"),
-                Err(e) => log::debug!("cannot send {peer} the result of dialling {addr}: {e}"),
+                Ok(is_reached) => logs::debug!("dialled {peer} at {addr}; reached: {is_reached}"),
+                Err(e) => logs::debug!("cannot send {peer} the result of dialling {addr}: {e}"),
             }
             RequestResult::Served
         };
@@ -506,7 +506,7 @@ impl AutoNat {
         if self.dialler.is_none() {
             let created = transport::beside(&self.key, self.transports);
             let (dialler, driver) =
-                created.inspect_err(|e| log::warn!("AutoNAT cannot dial for others: {e}")).ok()?;
+                created.inspect_err(|e| logs::warn!("AutoNAT cannot dial for others: {e}")).ok()?;
             self.streams.spawn(driver);
             self.dialler = Some(dialler);
         }

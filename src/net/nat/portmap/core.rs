@@ -31,6 +31,7 @@ use super::{
 use crate::{
     base::{
         backoff::Backoff,
+        logs,
         rate_limit::{Bucket, Rate},
     },
     net::{nat::limits, scope, unspecified},
@@ -426,7 +427,7 @@ impl GatewayCore {
     /// Checks the gateway's epoch. After a restart, all mappings are lost except the one that was just granted.
     fn on_epoch(&mut self, epoch: u32, fresh: Option<usize>, now: Instant) {
         if !self.epoch.update(epoch, now) {
-            log::debug!("the gateway was restarted, or its clock is wrong");
+            logs::debug!("the gateway was restarted, or its clock is wrong");
             let at = self.restarts.reaction_to(now);
             self.renew_all(at, fresh);
         }

@@ -26,7 +26,7 @@ use super::{
     spacing::Spacing,
 };
 use crate::{
-    base::{delay::Delay, timeout::timeout},
+    base::{delay::Delay, logs, timeout::timeout},
     net::{nat::limits, transport::netlink::routes::Changes},
 };
 
@@ -132,7 +132,7 @@ impl Driver {
             }
         }
         if timeout(limits::PORTMAP_RELEASE, self.release()).await.is_none() {
-            log::info!(
+            logs::info!(
                 "the gateway does not release the mapped ports; they stay open until their leases end"
             );
         }
@@ -169,7 +169,7 @@ impl Driver {
             && let Poll::Ready(result) = changes.poll(cx)
         {
             if let Err(error) = result {
-                log::debug!("changes of routes: {error}");
+                logs::debug!("changes of routes: {error}");
             }
             return Poll::Ready(Input::RoutesChanged);
         }
@@ -195,8 +195,8 @@ impl Driver {
     async fn look_up(&mut self, now: Instant) {
         let begun = processor_time();
         // First, so that no change after the lookup is missed.
-        let changes = Changes::new().inspect_err(|error| log::debug!("changes of routes: {error}"));
-        let routes = routes().inspect_err(|error| log::warn!("cannot look up the gateway: {error}"));
+        let changes = Changes::new().inspect_err(|error| logs::debug!("changes of routes: {error}"));
+        let routes = routes().inspect_err(|error| logs::warn!("cannot look up the gateway: {error}"));
         let took = processor_time().saturating_sub(begun);
         self.lookup_after = now + took * limits::PORTMAP_LOOKUP_REST;
         let is_complete = changes.is_ok() && routes.is_ok();
@@ -223,7 +223,7 @@ impl Driver {
                 Ok(Some(link)) => self.links[index] = Some(link),
                 Ok(None) => events.push(Event::Report(route.report())),
                 Err(error) => {
-                    log::warn!("cannot open a socket to the gateway {:?}: {error}", route.gateway);
+                    logs::warn!("cannot open a socket to the gateway {:?}: {error}", route.gateway);
                     (self.routes[index], self.lookup_due) =
                         (None, Some(Instant::now() + limits::PORTMAP_PAUSE));
                 }

@@ -5,10 +5,13 @@ use std::net::{IpAddr, SocketAddr};
 use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol as Part};
 
 use super::{Event, PortMapper, Protocol, RequestedMapping, Suspicion};
-use crate::net::{
-    nat::{Action, Settings, report::RouterReport},
-    protocols::Streams,
-    scope,
+use crate::{
+    base::logs,
+    net::{
+        nat::{Action, Settings, report::RouterReport},
+        protocols::Streams,
+        scope,
+    },
 };
 
 /// The mappings at the router.
@@ -95,16 +98,16 @@ impl PortMapping {
         match event {
             Event::Mapped { protocol, external, method, .. } => {
                 let addr = multiaddr(protocol, external);
-                log::debug!("the router maps {addr} to this node ({method})");
+                logs::debug!("the router maps {addr} to this node ({method})");
                 Some(Action::AddExternalAddress(addr))
             }
             Event::Lost { protocol, external, .. } => {
                 let addr = multiaddr(protocol, external);
-                log::info!("the router no longer maps {addr} to this node");
+                logs::info!("the router no longer maps {addr} to this node");
                 Some(Action::RemoveExternalAddress(addr))
             }
             Event::Report(report) => {
-                log::debug!("{report:?}");
+                logs::debug!("{report:?}");
                 if report.is_ipv6 {
                     return None;
                 }

@@ -34,7 +34,7 @@ use super::{
     verdict::Verdict,
 };
 use crate::{
-    base::{delay::Delay, random},
+    base::{delay::Delay, logs, random},
     net::{
         limits::STUN_TURNS,
         nat::{limits, report::StunCounts},
@@ -344,7 +344,7 @@ impl StunDriver {
         self.unresponsive.sort_last(&mut found);
         self.depth = depth;
         self.client.keeps_port = self.findings[Family::V4 as usize].may_be_independent();
-        log::debug!("checking the NAT with {} STUN servers: {depth:?}", found.len());
+        logs::debug!("checking the NAT with {} STUN servers: {depth:?}", found.len());
         for family in Family::ALL {
             let has_server = found.iter().any(|target| Family::of(target.server) == family);
             self.findings[family as usize].begin(has_server, now);
@@ -364,7 +364,7 @@ impl StunDriver {
             }
             match SideSocket::bind(*addr) {
                 Ok(socket) => self.alternates.push(socket),
-                Err(e) => log::info!(
+                Err(e) => logs::info!(
                     "the STUN server runs without {addr}, so clients cannot find out their NAT's mapping and filtering: {e}"
                 ),
             }
@@ -393,7 +393,7 @@ impl StunDriver {
             None => self.datagrams.respond(datagram, reply.from, &reply.bytes),
         };
         if let Err(error) = sent {
-            log::debug!("cannot send a STUN response to {}: {error}", reply.to);
+            logs::debug!("cannot send a STUN response to {}: {error}", reply.to);
         }
     }
 
@@ -402,7 +402,7 @@ impl StunDriver {
         while let Some(transmit) = self.client.poll_transmit() {
             // The client repeats the request.
             if let Err(error) = self.datagrams.send_to(&transmit.bytes, transmit.to) {
-                log::debug!("cannot send a STUN request to {}: {error}", transmit.to);
+                logs::debug!("cannot send a STUN request to {}: {error}", transmit.to);
             }
         }
         while let Some(found) = self.client.poll_event() {
@@ -417,7 +417,7 @@ impl StunDriver {
                     let is_named = self.named.on_result(server, Some(cause), now);
                     let is_news = self.unresponsive.remember(server) && is_named;
                     let level = if is_news { log::Level::Warn } else { log::Level::Debug };
-                    log::log!(level, "STUN server {server} {cause}");
+                    logs::at!(level, "STUN server {server} {cause}");
                 }
                 Found::Settled(family) | Found::Done(family) => {
                     self.conclude(family, matches!(found, Found::Done(_)), now);

@@ -15,7 +15,10 @@ use super::{
     verdict::Verdict,
 };
 use crate::{
-    base::faults::{Kind, faults},
+    base::{
+        faults::{Kind, faults},
+        logs,
+    },
     net::{
         address::needs_zone,
         named_hosts::{Health, HostKind, HostState, NamedHost},
@@ -68,9 +71,9 @@ impl StunService {
     /// Handles an event of [`Self::next`].
     pub(crate) fn record(&mut self, event: Event, actions: &mut Vec<Action>) {
         match event {
-            Event::External { addr, .. } => log::info!("the external UDP address of this node is {addr}"),
+            Event::External { addr, .. } => logs::info!("the external UDP address of this node is {addr}"),
             Event::Expired { addr, .. } => {
-                log::info!("the external UDP address of this node is no longer {addr}");
+                logs::info!("the external UDP address of this node is no longer {addr}");
             }
             Event::Verdict(verdict) => {
                 actions.push(Action::Nat(NatSummary::of(&verdict)));

@@ -16,7 +16,7 @@ use super::{
     verdict::{Mapping, Observation, Verdict},
 };
 use crate::{
-    base::{delay::Delay, random},
+    base::{delay::Delay, logs, random},
     net::{
         nat::limits,
         transport::{
@@ -68,7 +68,7 @@ pub(super) async fn run(servers: [Observation; 2]) -> Option<Survey> {
             break;
         }
     }
-    log::debug!("{} of {} requests of the survey had a response", samples.external.len(), samples.sent);
+    logs::debug!("{} of {} requests of the survey had a response", samples.external.len(), samples.sent);
     let mut last = servers[1];
     let port = *samples.external.get(limits::SURVEY_FIRST_SOCKETS..)?.last()?;
     let is_independent = samples.is_independent();

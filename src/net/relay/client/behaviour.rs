@@ -31,7 +31,7 @@ use super::{
     wire,
 };
 use crate::{
-    base::{delay::Delay, metrics::DialOutcome, task::wake},
+    base::{delay::Delay, logs, metrics::DialOutcome, task::wake},
     net::{
         CircuitLimit,
         limits::PENDING_OUTBOUND,
@@ -180,7 +180,7 @@ impl Behaviour {
             let is_named = self.reservations.is_named(&relay);
             let level = if is_named { log::Level::Warn } else { log::Level::Info };
             let delay = delay.as_secs_f64();
-            log::log!(level, "no reservation at the relay {relay}, next request in {delay:.0} s");
+            logs::at!(level, "no reservation at the relay {relay}, next request in {delay:.0} s");
         }
     }
 
@@ -273,7 +273,7 @@ impl Behaviour {
                     return;
                 }
                 if entry.is_reserved {
-                    log::info!("the relay {relay} does not renew the reservation: {error}");
+                    logs::info!("the relay {relay} does not renew the reservation: {error}");
                     return self.reservations.on_renewal_failed(listener, Instant::now());
                 }
                 let cause = || HostError::new(DialOutcome::Denied, &error);
@@ -322,7 +322,7 @@ impl Behaviour {
         let lifetime = info.lifetime;
         self.reservations.on_accepted(&peer, lifetime, Instant::now());
         if !is_renewal {
-            log::info!("peers can reach this node through the relay {peer}");
+            logs::info!("peers can reach this node through the relay {peer}");
             self.actions.push_back(ToSwarm::GenerateEvent(Event::Reserved { relay: peer, lifetime }));
         }
     }

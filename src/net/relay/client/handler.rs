@@ -22,7 +22,7 @@ use super::{
     wire::{self, ReservationInfo},
 };
 use crate::{
-    base::{task::wake, timeout::timeout},
+    base::{logs, task::wake, timeout::timeout},
     net::{
         CircuitLimit,
         relay::{HOP, STOP, limits},
@@ -201,7 +201,7 @@ impl ConnectionHandler for Handler {
                     match with_timeout(wire::accept(&mut stream, accepts_circuits)).await {
                         Ok((peer, limit)) => Some(HandlerEvent::Circuit { peer, stream, limit }),
                         Err(e) => {
-                            log::debug!("a circuit that a relay offered was not made: {e}");
+                            logs::debug!("a circuit that a relay offered was not made: {e}");
                             Some(HandlerEvent::CircuitFailed)
                         }
                     }

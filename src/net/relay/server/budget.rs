@@ -12,6 +12,7 @@ use crate::{
     base::{
         delay::Delay,
         flat::FlatMap,
+        logs,
         mutex::Mutex,
         rate_limit::{self, Bucket, Rate},
     },
@@ -165,7 +166,7 @@ impl Meter {
         let kib = ((all - self.rest) / KIB) as u32;
         if kib > 0 && !self.budgets.0.lock().take(account, kib, now) {
             if self.slow.is_none() {
-                log::debug!("the circuits of {} have used up their budget, and are slow", account.0);
+                logs::debug!("the circuits of {} have used up their budget, and are slow", account.0);
             }
             self.slow = SLOW.take_many(self.slow, kib, now).or(Some(now + SLOW.interval * SLOW.burst));
         }

@@ -29,7 +29,7 @@ use super::{
     quota::CircuitId,
 };
 use crate::{
-    base::timeout::timeout,
+    base::{logs, timeout::timeout},
     net::relay::{HOP, RelayLimits as Limits, STOP, limits},
 };
 
@@ -103,7 +103,7 @@ impl Handler {
 
     fn on_inbound(&mut self, mut stream: Stream) {
         if self.requests >= limits::RELAY_REQUESTS {
-            log::debug!("refused a request: more than {} at once on one connection", limits::RELAY_REQUESTS);
+            logs::debug!("refused a request: more than {} at once on one connection", limits::RELAY_REQUESTS);
             return;
         }
         self.requests += 1;
@@ -147,9 +147,9 @@ impl Handler {
             match with_timeout(written, Err(std::io::ErrorKind::TimedOut.into())).await {
                 Ok(()) => {
                     let (bytes, reason) = circuit::forward(source, target, &limits, meter).await;
-                    log::debug!("circuit {circuit} ended after {bytes} bytes: {reason}");
+                    logs::debug!("circuit {circuit} ended after {bytes} bytes: {reason}");
                 }
-                Err(e) => log::debug!("circuit {circuit} ended before it began: {e}"),
+                Err(e) => logs::debug!("circuit {circuit} ended before it began: {e}"),
             }
             TaskResult::Ended(circuit)
         };
@@ -208,7 +208,7 @@ impl ConnectionHandler for Handler {
                 self.on_outbound(protocol, info);
             }
             ConnectionEvent::DialUpgradeError(DialUpgradeError { info, error }) => {
-                log::debug!("cannot offer circuit {}: {error}", info.circuit);
+                logs::debug!("cannot offer circuit {}: {error}", info.circuit);
                 self.events.push_back(HandlerEvent::OfferAnswered(info.circuit, None));
             }
             _ => {}

@@ -22,7 +22,7 @@ use super::{
     resolver::{Family, Resolver},
 };
 use crate::{
-    base::{delay::Delay, mutex::Mutex},
+    base::{delay::Delay, logs, mutex::Mutex},
     net::{resolved::ResolvedNames, transport::limits},
 };
 
@@ -100,7 +100,7 @@ where
                     return Ok(connection);
                 }
                 Step::Dialled(_, Err(cause)) => {
-                    log::debug!("dialling {}: {cause}", self.addr);
+                    logs::debug!("dialling {}: {cause}", self.addr);
                     self.causes.push(Error::Transport(cause));
                     self.head_start = None;
                 }
@@ -215,7 +215,7 @@ fn matching(addr: &Multiaddr, index: usize, texts: &[String]) -> Vec<Multiaddr> 
         .map(|entry| before.iter().cloned().chain(entry.iter()).collect())
         .collect();
     if found.len() > limits::DNS_ADDRESSES {
-        log::info!("only {} records of {addr} are used", limits::DNS_ADDRESSES);
+        logs::info!("only {} records of {addr} are used", limits::DNS_ADDRESSES);
         // Only the wrapped transport knows what it can dial, but TCP and QUIC are the most likely.
         found.sort_by_key(|addr| !addr.iter().all(|part| is_usual(&part)));
         found.truncate(limits::DNS_ADDRESSES);

@@ -21,7 +21,7 @@ use super::{
     system::{ResolvConf, Settings},
 };
 use crate::{
-    base::{on_thread::on_thread, timeout::timeout},
+    base::{logs, on_thread::on_thread, timeout::timeout},
     net::{
         address::Endpoint,
         connect_udp,
@@ -80,7 +80,7 @@ impl Resolver {
             }
         }
         if v6.len().max(v4.len()) > limits::DNS_ADDRESSES {
-            log::debug!("only {} addresses of {name} in each family are used", limits::DNS_ADDRESSES);
+            logs::debug!("only {} addresses of {name} in each family are used", limits::DNS_ADDRESSES);
         }
         Ok(interleave(v6, v4))
     }
@@ -194,7 +194,7 @@ impl Resolver {
                     None => ServerError::TimedOut,
                 };
                 let server = &conf.servers[from];
-                log::debug!("looking up {name}: name server {server} {cause}");
+                logs::debug!("looking up {name}: name server {server} {cause}");
                 failure = LookupError::NoAnswer { name: owned(), server: server.ip.to_string(), cause };
                 if from == asked && turn < turns {
                     break;

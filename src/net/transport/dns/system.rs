@@ -10,7 +10,10 @@ use std::{
 };
 
 use super::message::is_name;
-use crate::net::{address::Endpoint, transport::limits};
+use crate::{
+    base::logs,
+    net::{address::Endpoint, transport::limits},
+};
 
 /// The settings for the lookup of one name.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,7 +42,7 @@ impl Settings {
 
 fn read<T: Default>(path: &Path, reader: impl FnOnce(File) -> io::Result<T>) -> T {
     File::open(path).and_then(reader).unwrap_or_else(|error| {
-        log::debug!("ignoring {}: {error}", path.display());
+        logs::debug!("ignoring {}: {error}", path.display());
         T::default()
     })
 }

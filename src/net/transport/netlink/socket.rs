@@ -19,7 +19,7 @@ use rustix::{
 
 use super::message::{dump_request, progress};
 use crate::{
-    base::delay::Delay,
+    base::{delay::Delay, logs},
     net::transport::{limits, readiness::Polled},
 };
 
@@ -43,7 +43,7 @@ impl Subscription {
             Err(error) => {
                 static WARNING: Once = Once::new();
                 WARNING.call_once(|| {
-                    log::warn!(
+                    logs::warn!(
                         "changes of this machine's addresses and routes are noticed only after up to {} s, since \
                          it allows no netlink socket: {error}",
                         limits::NETLINK_POLL.as_secs()
@@ -123,7 +123,7 @@ fn read_dump(socket: &OwnedFd, mut read: impl FnMut(&[u8])) -> io::Result<bool> 
             return Ok(is_consistent);
         }
     }
-    log::debug!("netlink: the rest of a long list is left out");
+    logs::debug!("netlink: the rest of a long list is left out");
     Ok(true)
 }
 

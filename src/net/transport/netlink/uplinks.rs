@@ -10,7 +10,10 @@ use super::{
     routes::{AF_INET, ROUTE_GROUPS, RTA_OIF, RTM_GETROUTE, RTM_NEWROUTE, default_route},
     socket::{Subscription, collect},
 };
-use crate::net::{ip_from_bytes, scope::Prefix, transport::limits};
+use crate::{
+    base::logs,
+    net::{ip_from_bytes, scope::Prefix, transport::limits},
+};
 
 // linux/rtnetlink.h.
 /// `RTNLGRP_LINK` and `RTNLGRP_ND_USEROPT`.
@@ -39,7 +42,7 @@ pub(crate) fn routes() -> Routes {
     match dump {
         Ok(dump) if dump.routed.len() <= limits::UPLINK_ROUTES => dump,
         _ => {
-            log::debug!("the kernel chooses the uplink: its routes are unknown, or too many");
+            logs::debug!("the kernel chooses the uplink: its routes are unknown, or too many");
             Routes::default()
         }
     }

@@ -31,9 +31,12 @@ use quinn_proto::{
 pub(super) use self::connection::ConnectionState;
 use self::filter::Filter;
 use super::config::{Keys, TokenClock};
-use crate::net::{
-    shares,
-    transport::{handshakes::Handshakes, limits},
+use crate::{
+    base::logs,
+    net::{
+        shares,
+        transport::{handshakes::Handshakes, limits},
+    },
 };
 
 /// Identifies a connection for as long as the program runs. quinn-proto reuses its handles; a stream that outlives its
@@ -308,7 +311,7 @@ impl Core {
                 self.process_events(id);
             }
             Err(error) => {
-                log::trace!("cannot accept a handshake from {remote}: {}", error.cause);
+                logs::trace!("cannot accept a handshake from {remote}: {}", error.cause);
                 if let Some(transmit) = error.response {
                     self.reply(transmit, answer);
                 }

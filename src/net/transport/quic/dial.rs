@@ -13,7 +13,7 @@ use super::{
     endpoint::{ConnectionGuard, Endpoint, Lease},
 };
 use crate::{
-    base::{delay::Delay, timeout::timeout},
+    base::{delay::Delay, logs, timeout::timeout},
     net::{
         address,
         transport::{
@@ -120,7 +120,7 @@ impl ExpectedConnection<'_> {
             fastrand::fill(&mut noise);
             if let Err(error) = self.endpoint.socket.send_to(&noise, self.remote, None) {
                 // The next one may find a route.
-                log::trace!("cannot send a punch packet to {}: {error}", self.remote);
+                logs::trace!("cannot send a punch packet to {}: {error}", self.remote);
             }
             Delay::new(Duration::from_millis(fastrand::u64(shortest..=longest))).await;
         }

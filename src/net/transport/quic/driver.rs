@@ -15,7 +15,7 @@ use super::{
     socket::Receiver,
 };
 use crate::{
-    base::{delay::Delay, features},
+    base::{delay::Delay, features, logs},
     net::transport::limits,
 };
 
@@ -96,7 +96,7 @@ impl EndpointDriver {
                 Poll::Pending => return false,
                 Poll::Ready(Ok(())) => self.errors = 0,
                 Poll::Ready(Err(error)) => {
-                    log::debug!("receiving on UDP {}: {error}", socket.local);
+                    logs::debug!("receiving on UDP {}: {error}", socket.local);
                     self.errors += 1;
                     if self.errors >= limits::QUIC_RECEIVE_ERRORS {
                         self.pause = Some(now + limits::QUIC_RECEIVE_PAUSE);

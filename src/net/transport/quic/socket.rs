@@ -15,10 +15,13 @@ use rustix::io::Errno;
 use socket2::{Domain, Protocol, Type};
 
 use super::core::Meta;
-use crate::net::transport::{
-    egress::{self, Egress},
-    limits,
-    readiness::Polled,
+use crate::{
+    base::logs,
+    net::transport::{
+        egress::{self, Egress},
+        limits,
+        readiness::Polled,
+    },
 };
 
 /// Bytes of a datagram's buffer without GRO: more than an Ethernet frame carries.
@@ -110,7 +113,7 @@ impl Socket {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
             // This is how MTU discovery finds the interface's own limit.
             Err(error) if Errno::from_io_error(&error) == Some(Errno::MSGSIZE) => {}
-            Err(error) => log::trace!("cannot send a datagram to {}: {error}", transmit.destination),
+            Err(error) => logs::trace!("cannot send a datagram to {}: {error}", transmit.destination),
             Ok(()) => {}
         }
         true

@@ -1,7 +1,10 @@
 use std::{io, time::Duration};
 
 use super::{Error, Stream, socket};
-use crate::{base::delay::Delay, net::address::Endpoint};
+use crate::{
+    base::{delay::Delay, logs},
+    net::address::Endpoint,
+};
 
 /// Connects to `target`, from `local_port` if that is possible.
 ///
@@ -31,7 +34,7 @@ async fn connect(target: &Endpoint, local_port: Option<u16>) -> io::Result<Strea
         // Port reuse is best effort. A connection between these two ends may exist already (or linger in TIME_WAIT), or
         // another program may hold the port on another address.
         Err(error) if local_port.is_some() && is_in_use(&error) => {
-            log::debug!("dialling {target} from a new port: {error}");
+            logs::debug!("dialling {target} from a new port: {error}");
             socket::connect(addr, None)?
         }
         socket => socket?,

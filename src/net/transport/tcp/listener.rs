@@ -12,7 +12,7 @@ use socket2::SockRef;
 
 use super::{Error, Stream, socket};
 use crate::{
-    base::{backoff::Backoff, delay::Delay},
+    base::{backoff::Backoff, delay::Delay, logs},
     net::{
         address::tcp_multiaddr,
         transport::{
@@ -77,7 +77,7 @@ impl Listener {
             );
             match bound {
                 Ok(listener) => self.at_uplinks.push(listener),
-                Err(error) => log::debug!("no listener for the uplink of TCP {addr}: {error}"),
+                Err(error) => logs::debug!("no listener for the uplink of TCP {addr}: {error}"),
             }
         }
         self.uplinks = uplinks;
@@ -101,7 +101,7 @@ impl Listener {
             match accepted.and_then(opened) {
                 Ok(connection) => return Poll::Ready(Ok(connection)),
                 Err(error) if is_about_one_connection(&error) && skipped < limits::TCP_ACCEPT_SKIPS => {
-                    log::debug!("a connection to {} failed before it was accepted: {error}", self.bound);
+                    logs::debug!("a connection to {} failed before it was accepted: {error}", self.bound);
                     skipped += 1;
                 }
                 Err(error) => return Poll::Ready(Err(error)),

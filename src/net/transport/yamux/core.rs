@@ -16,7 +16,7 @@ use super::{
     frame::{ACK, FIN, HEADER_BYTES, Header, Kind, NORMAL, RST, SYN},
 };
 use crate::{
-    base::{flat::FlatMap, rate_limit::Bucket, task::wake},
+    base::{flat::FlatMap, logs, rate_limit::Bucket, task::wake},
     net::{
         limits,
         transport::{STREAM_PACE, waiting::wait},
@@ -223,7 +223,7 @@ impl Core {
             self.arrivals.push_back(id);
             wake(&mut self.acceptor);
         } else if self.refused.len() < limits::YAMUX_STREAMS {
-            log::debug!("refused a stream: its connection has {} already", limits::YAMUX_STREAMS);
+            logs::debug!("refused a stream: its connection has {} already", limits::YAMUX_STREAMS);
             self.refused.push(id);
         } else {
             // The peer does not even read that it is refused.
@@ -429,7 +429,7 @@ impl Core {
     pub(super) fn end_largest_stream(&mut self) -> bool {
         let largest = self.streams.iter_mut().max_by_key(|(_, stream)| stream.unread());
         let Some((id, stream)) = largest.filter(|(_, stream)| stream.unread() > 0) else { return false };
-        log::debug!("stream {id} has {} unread bytes, and is reset", stream.unread());
+        logs::debug!("stream {id} has {} unread bytes, and is reset", stream.unread());
         stream.discard();
         wake(&mut stream.reader);
         wake(&mut stream.writer);

@@ -2,7 +2,10 @@
 
 use super::{PrivateEvent, PrivateRooms};
 use crate::{
-    base::model::{Role, Room, Secret, Timestamp},
+    base::{
+        logs,
+        model::{Role, Room, Secret, Timestamp},
+    },
     engine::rooms::private::{
         Access, Denied, Update,
         access::seconds,
@@ -33,13 +36,13 @@ impl PrivateRooms {
                     PrivateEvent::Closed(why)
                 }
                 Err(error) => {
-                    log::info!("a peer has sent no valid notice of '{name}': {error}");
+                    logs::info!("a peer has sent no valid notice of '{name}': {error}");
                     return None;
                 }
             },
             Entrance::Closed(lock) => {
                 let Some(revision) = revision(notice, &lock.secret).filter(|new| *new > lock.refused) else {
-                    log::info!("a peer has sent no valid notice of '{name}'");
+                    logs::info!("a peer has sent no valid notice of '{name}'");
                     return None;
                 };
                 match Access::open(notice, &self.own, Some(lock.secret.ticket())) {

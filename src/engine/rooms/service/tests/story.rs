@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use super::network::{FAST, Network, State, TICK, between};
-use crate::base::features;
+use crate::base::{features, logs};
 
 /// Enough for a sweep that fails a few times, and far less than the time between two routine comparisons.
 const QUIET: Duration = Duration::from_secs(90);
@@ -185,7 +185,7 @@ impl Story {
     }
 
     fn note(&mut self, text: String) {
-        log::debug!("{text}");
+        logs::debug!("{text}");
         self.notes.push(format!("{:7.2} s  {text}", self.network.elapsed().as_secs_f64()));
     }
 }

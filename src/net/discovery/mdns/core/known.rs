@@ -8,7 +8,10 @@ use std::{
 use libp2p::{Multiaddr, PeerId};
 
 use super::{Segment, rate::RateLimit};
-use crate::net::discovery::{limits, mdns::Event};
+use crate::{
+    base::logs,
+    net::discovery::{limits, mdns::Event},
+};
 
 /// All peers whose announcements have not expired. They are few, and announcements are rare: lists are fast enough, and
 /// each kind of map would add some kB to the program.
@@ -69,7 +72,7 @@ impl Known {
             events.extend(peer.apply(update, true, new_peers, now));
             self.peers.push(peer);
         } else if !update.addrs.is_empty() {
-            log::debug!("ignored {}: too many peers are announced", update.peer);
+            logs::debug!("ignored {}: too many peers are announced", update.peer);
         }
         self.update_due();
     }

@@ -27,7 +27,10 @@ use libp2p::{
 
 use super::{Nat, PunchToken, UdpPunch};
 use crate::{
-    base::metrics::{Metrics, PunchMethod, PunchOutcome},
+    base::{
+        logs,
+        metrics::{Metrics, PunchMethod, PunchOutcome},
+    },
     net::{
         nat::{
             Action, Traversal, hole_punch::limits, limits::PUNCH_LEAST_PORT, report::quic_addr, stun::survey,
@@ -211,7 +214,7 @@ impl Attempt {
             }
         }
         if !addrs.is_empty() {
-            log::debug!("dialling {peer} directly at {addrs:?}");
+            logs::debug!("dialling {peer} directly at {addrs:?}");
             let opts = DialOpts::peer_id(peer).addresses(addrs).condition(PeerCondition::Always);
             actions.push(Action::Dial(opts.build()));
         }

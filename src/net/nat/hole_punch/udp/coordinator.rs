@@ -17,6 +17,7 @@ use super::{
 use crate::{
     base::{
         flat::FlatMap,
+        logs,
         metrics::{Metrics, PunchMethod, PunchOutcome},
         random,
     },
@@ -166,18 +167,18 @@ impl UdpPunch {
         let is_accepting = matches!(path, Ok(PunchedPath::Accepting(..)));
         let mut retry = None;
         match path {
-            Ok(PunchedPath::Inbound(from)) => log::debug!("{peer} has a path to this node, from {from}"),
+            Ok(PunchedPath::Inbound(from)) => logs::debug!("{peer} has a path to this node, from {from}"),
             Ok(PunchedPath::Outbound(to, socket) | PunchedPath::Accepting(to, socket)) => {
-                log::debug!("there is a path to {peer}, at {to}");
+                logs::debug!("there is a path to {peer}, at {to}");
                 datagrams.adopt(to, socket);
                 let addr = Multiaddr::from(to.ip()).with(Part::Udp(to.port())).with(Part::QuicV1);
                 let opts = DialOpts::peer_id(peer).addresses(vec![addr]);
                 let opts = if is_accepting { opts.override_role() } else { opts };
                 actions.push(Action::Dial(opts.condition(PeerCondition::Always).build()));
             }
-            Err(e @ Error::TooManyPorts) => log::info!("{peer} stays relayed: {e}"),
+            Err(e @ Error::TooManyPorts) => logs::info!("{peer} stays relayed: {e}"),
             Err(e) => {
-                log::debug!("no path to {peer} was found: {e}");
+                logs::debug!("no path to {peer} was found: {e}");
                 if kind == Some(PlanKind::Search) && mappings > 0 {
                     self.backed_off.insert(peer, view.now + PUNCH_SEARCH_BACKOFF);
                     retry = (mappings == PUNCH_SEARCH).then_some((peer, None));
@@ -241,7 +242,7 @@ impl UdpPunch {
                     attestation::request(stream, peer, ip.into()).await
                 };
                 let response: io::Result<bool> = exchange.await;
-                log::debug!("the relay {relay} attests that {peer} is at {ip}: {response:?}");
+                logs::debug!("the relay {relay} attests that {peer} is at {ip}: {response:?}");
                 response.unwrap_or(false)
             };
             attested.boxed()
@@ -265,7 +266,7 @@ impl UdpPunch {
                 if let super::Part::Search { ip, .. } = agreement.plan.part {
                     (searched, spare, left) = (Some(ip), search, search);
                 }
-                log::debug!("punching a path to {peer}");
+                logs::debug!("punching a path to {peer}");
                 execute(agreement, &datagrams, &mut left).await
             };
             let path = path.await;

@@ -15,7 +15,10 @@ use super::super::{
     core::{GatewayAction, GatewayCore},
     pcp, upnp,
 };
-use crate::net::{nat::limits, transport::readiness::Polled};
+use crate::{
+    base::logs,
+    net::{nat::limits, transport::readiness::Polled},
+};
 
 pub(super) struct GatewayLink {
     pub(super) core: GatewayCore,
@@ -78,7 +81,7 @@ impl GatewayLink {
                 GatewayAction::Send(datagram) => {
                     // The core repeats the request. The cause appears as the error of the next read.
                     if let Err(error) = self.socket.0.get_ref().send(&datagram) {
-                        log::debug!("cannot send to the gateway {}: {error}", self.gateway);
+                        logs::debug!("cannot send to the gateway {}: {error}", self.gateway);
                     }
                 }
                 GatewayAction::Job(job) => {
@@ -111,7 +114,7 @@ impl GatewayLink {
                     self.core.handle_unreachable(Instant::now());
                 }
                 // Other errors, such as "no route", are temporary; the core repeats its requests.
-                Err(error) => log::debug!("cannot receive from the gateway {}: {error}", self.gateway),
+                Err(error) => logs::debug!("cannot receive from the gateway {}: {error}", self.gateway),
             }
             return Poll::Ready(());
         }
@@ -163,7 +166,7 @@ fn receive<'a>(from: &mut Option<Receiver>, cx: &mut Context<'_>, buffer: &'a mu
 }
 
 fn log_failure(error: &io::Error) {
-    log::debug!("cannot receive the gateway's announcements: {error}");
+    logs::debug!("cannot receive the gateway's announcements: {error}");
 }
 
 struct Receiver(Polled<UdpSocket>);

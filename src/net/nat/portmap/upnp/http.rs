@@ -13,7 +13,7 @@ use futures::{AsyncReadExt, AsyncWriteExt};
 
 use super::{head, xml};
 use crate::{
-    base::timeout::timeout,
+    base::{logs, timeout::timeout},
     net::{nat::limits, transport::tcp},
 };
 
@@ -159,7 +159,7 @@ async fn exchange(url: &Url, request: &str) -> Result<Response, Error> {
         progress = parse(&bytes).map_or(Progress::Incomplete, |(_, progress)| progress);
     }
     if bytes.len() >= limits::UPNP_HTTP_BYTES {
-        log::debug!("only {} bytes of the gateway's response are read", limits::UPNP_HTTP_BYTES);
+        logs::debug!("only {} bytes of the gateway's response are read", limits::UPNP_HTTP_BYTES);
     }
     parse(&bytes).map(|(response, _)| response).ok_or(Error::Malformed)
 }

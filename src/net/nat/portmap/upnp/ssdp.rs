@@ -11,7 +11,10 @@ use async_io::Async;
 use socket2::SockRef;
 
 use super::{Network, Url, head};
-use crate::{base::timeout::timeout, net::nat::limits};
+use crate::{
+    base::{logs, timeout::timeout},
+    net::nat::limits,
+};
 
 pub(super) const PORT: u16 = 1900;
 pub(super) const GROUP_V4: Ipv4Addr = Ipv4Addr::new(239, 255, 255, 250);
@@ -99,7 +102,7 @@ impl Search {
                 if let Err(error) =
                     self.socket.write_with(|socket| socket.send_to(request.as_bytes(), to)).await
                 {
-                    log::debug!("searching for UPnP at {to}: {error}");
+                    logs::debug!("searching for UPnP at {to}: {error}");
                 }
             }
         }
@@ -136,7 +139,7 @@ impl Search {
             false => return,
         };
         let Some(url) = Url::on(self.network.own, self.network.gateway, &location) else {
-            return log::debug!("ignored the description of {from} at {location:?}");
+            return logs::debug!("ignored the description of {from} at {location:?}");
         };
         if self.found.len() < most && !self.found.contains(&url) {
             self.found.push(url.clone());

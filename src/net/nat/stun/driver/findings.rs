@@ -10,12 +10,15 @@ use async_channel::{Sender, TrySendError};
 use futures::{FutureExt, future::BoxFuture};
 
 use super::Event;
-use crate::net::nat::{
-    limits,
-    stun::{
-        Family,
-        survey::{self, Survey},
-        verdict::{Allocation, Evidence, FilterTest, Filtering, Observation, Verdict},
+use crate::{
+    base::logs,
+    net::nat::{
+        limits,
+        stun::{
+            Family,
+            survey::{self, Survey},
+            verdict::{Allocation, Evidence, FilterTest, Filtering, Observation, Verdict},
+        },
     },
 };
 
@@ -105,7 +108,7 @@ impl Findings {
                 || self.latest.as_ref().is_some_and(|latest| latest.mapping != verdict.mapping),
         };
         if has_changed {
-            log::info!("the NAT: {}", verdict.display(now));
+            logs::info!("the NAT: {}", verdict.display(now));
         }
         self.is_unreported |= has_changed || (is_requested && self.has_server);
         if self.has_server || self.latest.is_some() {
@@ -150,7 +153,7 @@ impl Findings {
                 self.conclude(false, true, Instant::now());
             } else if let Some(block) = survey.block {
                 verdict.allocation = Allocation::Block(block);
-                log::info!("the NAT: {}", verdict.display(survey.last.at));
+                logs::info!("the NAT: {}", verdict.display(survey.last.at));
             } else {
                 verdict.observations.push(survey.last);
             }

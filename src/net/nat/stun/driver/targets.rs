@@ -8,15 +8,18 @@ use std::{
 use futures::future::{BoxFuture, FutureExt, join_all};
 
 use super::Config;
-use crate::net::{
-    connect_udp,
-    nat::{
-        limits,
-        stun::{Family, ServerName, client::Target},
-    },
-    transport::{
-        dns,
-        egress::{self, Egress},
+use crate::{
+    base::logs,
+    net::{
+        connect_udp,
+        nat::{
+            limits,
+            stun::{Family, ServerName, client::Target},
+        },
+        transport::{
+            dns,
+            egress::{self, Egress},
+        },
     },
 };
 
@@ -30,7 +33,7 @@ pub(super) fn resolve(config: &Config) -> BoxFuture<'static, Vec<Lookup>> {
     async move {
         let started = Instant::now();
         let found = join_all(lookups.iter().map(|name| look_up(name, &config))).await;
-        log::debug!("looked up {} STUN servers in {:?}", lookups.len(), started.elapsed());
+        logs::debug!("looked up {} STUN servers in {:?}", lookups.len(), started.elapsed());
         found
     }
     .boxed()
@@ -55,7 +58,7 @@ async fn look_up(name: &ServerName, config: &Config) -> Lookup {
         Ok(ip) => vec![ip],
         Err(_) => dns::addresses(&name.host, config.dns.clone()).await.map_err(|error| {
             // Only the operator names servers by name.
-            log::warn!("STUN server: {error}");
+            logs::warn!("STUN server: {error}");
             error.to_string()
         })?,
     };

@@ -23,6 +23,7 @@ use crate::{
     base::{
         features,
         flat::{FlatMap, FlatSet},
+        logs,
         rate_limit::Bucket,
         task::wake,
     },
@@ -174,7 +175,7 @@ impl ConnectionState {
             if self.pace.is_some() {
                 return Poll::Ready(Ok(stream));
             }
-            log::debug!("{} opens streams too fast", self.remote);
+            logs::debug!("{} opens streams too fast", self.remote);
             self.close();
         }
         match &self.lost {
@@ -222,7 +223,7 @@ impl ConnectionState {
     /// Discards the unread data of the stream with most, and resets it. `false`: there is none.
     pub(in crate::net::transport::quic) fn end_largest_stream(&mut self) -> bool {
         let Some(stream) = self.unread.largest() else { return false };
-        log::debug!("{} fills {stream}, which is not read in time: it is reset", self.remote);
+        logs::debug!("{} fills {stream}, which is not read in time: it is reset", self.remote);
         // An error means that this direction has ended already.
         let _ = self.quic.recv_stream(stream).stop(NO_ERROR);
         let _ = self.quic.send_stream(stream).reset(NO_ERROR);

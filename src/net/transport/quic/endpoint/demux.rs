@@ -8,7 +8,7 @@ use std::{
 };
 
 use crate::{
-    base::mutex::Mutex,
+    base::{logs, mutex::Mutex},
     net::{
         limits::MAINLINE_ANSWER_BYTES,
         transport::{
@@ -227,7 +227,7 @@ impl Table {
 /// Whether a datagram is within its limit. Logs one that is not.
 fn fits(bytes: &[u8], limit: usize) -> bool {
     if bytes.len() > limit {
-        log::debug!("ignored a datagram of more than {limit} bytes");
+        logs::debug!("ignored a datagram of more than {limit} bytes");
     }
     bytes.len() <= limit
 }

@@ -10,7 +10,7 @@ use smol::future;
 
 use super::Approach;
 use crate::{
-    base::timeout::timeout,
+    base::{logs, timeout::timeout},
     net::nat::hole_punch::{
         limits,
         udp::{Error, Part, Plan, Punched, UdpPunch, open, plan::plan, probe},
@@ -34,7 +34,7 @@ impl UdpPunch {
             _ => 0,
         };
         let (stop, stopped) = async_channel::bounded::<()>(1);
-        log::debug!("punching a path to {peer}");
+        logs::debug!("punching a path to {peer}");
         self.protocol.spawn(async move {
             let guess = async {
                 if let Part::Open { to, .. } = part {

@@ -1,0 +1,140 @@
+//! The targets of log lines. Filters and scripts name them, so a module keeps the target that it had in 0.3. Pure.
+
+const CRATE: &str = "warren::";
+
+/// Released targets, and the modules that have them. A submodule stands below its parent, since the last match counts.
+const MOVED: &[(&str, &str)] = &[
+    ("bodies", "engine::blobs"),
+    ("config", "engine::settings"),
+    ("connections", "net::connections"),
+    ("connections::manager", "engine::peering"),
+    ("connections::manager::cards", "engine::peering::peer_records"),
+    ("discovery", "net::discovery"),
+    ("face", "app::frontend"),
+    ("files", "base::files"),
+    ("identity", "base::identity"),
+    ("logs", "base::logs"),
+    ("mail", "engine::direct"),
+    ("meeting", "engine::meeting"),
+    ("mesh", "net::gossip"),
+    ("nat", "net::nat"),
+    ("nat_report", "app::nat_report"),
+    ("node", "engine::node"),
+    ("program", "app::program"),
+    ("protocols", "net::protocols"),
+    ("relay", "net::relay"),
+    ("rooms", "engine::rooms"),
+    ("state_dir", "engine::state_dir"),
+    ("store", "base::store"),
+    ("transfers", "engine::transfers"),
+    ("transport", "net::transport"),
+    ("transport::quic::demux", "net::transport::quic::endpoint::demux"),
+    ("tunnels", "engine::tunnels"),
+    ("v0_2", "compat::v0_2"),
+];
+
+/// The target of the module that calls this. It is computed at compile time, so that it also reaches the logger of a program
+/// that uses the library.
+macro_rules! target {
+    () => {{
+        const PARTS: [&str; 3] = $crate::base::logs::targets::parts(module_path!());
+        const BYTES: [u8; PARTS[0].len() + PARTS[1].len() + PARTS[2].len()] =
+            $crate::base::logs::targets::join(&PARTS);
+        const { if let Ok(text) = str::from_utf8(&BYTES) { text } else { module_path!() } }
+    }};
+}
+pub(crate) use target;
+
+/// The parts of a module's target.
+pub(crate) const fn parts(module: &'static str) -> [&'static str; 3] {
+    let path = module.split_at(CRATE.len()).1;
+    let mut row = MOVED.len();
+    while row > 0 {
+        row -= 1;
+        let (old, new) = MOVED[row];
+        // `==` on strings is not available at compile time.
+        if let Some((start, rest)) = path.split_at_checked(new.len())
+            && start.eq_ignore_ascii_case(new)
+            && matches!(rest.as_bytes(), [] | [b':', ..])
+        {
+            return [CRATE, old, rest];
+        }
+    }
+    [CRATE, path, ""]
+}
+
+pub(crate) const fn join<const N: usize>(mut parts: &[&str]) -> [u8; N] {
+    let mut bytes = [0; N];
+    let mut free = bytes.as_mut_slice();
+    while let [part, later @ ..] = parts {
+        let (place, rest) = free.split_at_mut(part.len());
+        place.copy_from_slice(part.as_bytes());
+        (free, parts) = (rest, later);
+    }
+    bytes
+}
+
+/// Adds rules to a filter, so that it may also name modules by their paths.
+pub(super) fn translate(filter: &str) -> String {
+    // A text to search for follows the slash.
+    let rules = filter.split('/').next().unwrap_or_default().split(',').map(str::trim);
+    let mut added: Vec<(usize, String)> = Vec::new();
+    for rule in rules.filter_map(|rule| rule.strip_prefix(CRATE)) {
+        let (target, level) = rule.split_at(rule.find('=').unwrap_or(rule.len()));
+        for (old, new) in MOVED {
+            // A target matches every path that begins with it.
+            if let Some(rest) = target.strip_prefix(new).or(new.starts_with(target).then_some("")) {
+                // The longest target has to win, and of two rules for one module the later one does.
+                let at = added.partition_point(|(length, _)| *length <= target.len());
+                added.insert(at, (target.len(), format!("{CRATE}{old}{rest}{level},")));
+            }
+        }
+    }
+    added.into_iter().map(|(_, rule)| rule).collect::<String>() + filter
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use log::{Level, Log, Metadata};
+
+    use super::*;
+
+    fn shows(filter: &str, target: &str) -> bool {
+        let logger = env_logger::Builder::new().parse_filters(&translate(filter)).build();
+        logger.enabled(&Metadata::builder().target(target).level(Level::Debug).build())
+    }
+
+    #[test]
+    fn a_module_has_its_released_target() {
+        assert_eq!(target!(), "warren::logs::targets::tests");
+        assert_eq!(
+            parts("warren::engine::peering::peer_records").concat(),
+            "warren::connections::manager::cards"
+        );
+        assert_eq!(parts("warren::engine::directory").concat(), "warren::engine::directory");
+    }
+
+    #[test]
+    fn a_filter_takes_targets_and_paths() {
+        for (filter, shown, hidden) in [
+            ("warren::mesh=debug", "mesh::router", "nat"),
+            ("warn, warren::engine::node::dht", "node::dht", "node"),
+            ("warren::net=debug/text", "nat::stun", "node"),
+            ("warren::net::nat=debug,warren::net=off", "nat", "relay"),
+            ("warren::nat=off,warren::net=debug", "relay", "nat"),
+        ] {
+            assert!(shows(filter, &format!("warren::{shown}")), "{filter}");
+            assert!(!shows(filter, &format!("warren::{hidden}")), "{filter}");
+        }
+    }
+
+    #[test]
+    fn each_module_of_the_table_exists() {
+        for (_, new) in MOVED {
+            let file = format!("{}/src/{}.rs", env!("CARGO_MANIFEST_DIR"), new.replace("::", "/"));
+            assert!(Path::new(&file).exists(), "{new} has moved");
+        }
+    }
+}
