@@ -41,9 +41,12 @@ use crate::{
     },
     net::{
         discovery::dht_query::DhtNetwork,
-        gossip::limits::{MESH, MESH_DEGREES},
+        gossip::{
+            self,
+            limits::{MESH, MESH_DEGREES},
+        },
+        limits::ADDRESSES,
         nat::limits::STUN_SERVER_NAMES,
-        relay::limits::ADDRESSES,
         scope::Prefix,
         server_name::ServerName,
         transport::TransportSet,
@@ -52,6 +55,65 @@ use crate::{
 
 /// `--stun-server public`: the servers of Google and Twilio.
 const PUBLIC_STUN: [(&str, u16); 2] = [("stun.l.google.com", 19302), ("global.stun.twilio.com", 3478)];
+
+impl Config {
+    /// Checks the options of a command line, and those of the configuration file that it names.
+    pub(crate) fn new(given: NodeOptions) -> Result<Self, ConfigError> {
+        Self::read(given, false)
+    }
+
+    /// The same. `is_users_file`: the command line did not name the file, so its own rooms come first.
+    pub(crate) fn read(given: NodeOptions, is_users_file: bool) -> Result<Self, ConfigError> {
+        let (file, mut all) = file::ConfigFile::read(&given)?;
+        let rooms_of_file = all.room.len();
+        all.merge(&given);
+        let mut options = all.clone();
+        let listed =
+            options.room_file.take().as_deref().map(file::room_file).transpose()?.unwrap_or_default();
+        let given_rooms = given.room.len() + if given.room_file.is_some() { listed.len() } else { 0 };
+        options.room.extend(listed);
+        if is_users_file && (given_rooms > 0 || given.room_file.is_some()) {
+            match given_rooms {
+                0 => options.room.clear(),
+                _ => options.room[..rooms_of_file + given_rooms].rotate_left(rooms_of_file),
+            }
+            // The file's texts are meant for the file's first room.
+            if options.room.len() > given_rooms {
+                options.publish.clone_from(&given.publish);
+            }
+        }
+        // Releases print this form for a node without an address, so it cannot be refused.
+        for room in
+            options.room.iter().filter(|room| Invitation::begins(room) && !room.contains(['?', '#', '%']))
+        {
+            print_error(&format!(
+                "'{room}' has no key, and means a room by its name alone; if it was cut short, copy all of it"
+            ));
+        }
+        let has_no_room = all.room_file.is_some() && options.room.is_empty();
+        let options = match features::PAIRING.is_built {
+            true => names::with_stored(options).map_err(|e| file.blame(e, &given))?,
+            false => options,
+        };
+        let mut config = check(options).map_err(|e| file.blame(e, &given))?;
+        let is_in_default =
+            !config.rooms.is_empty() && (has_no_room || all.room.is_empty() && all.room_file.is_none());
+        let empty_file = all.room_file.clone().or(given.config.clone().filter(|_| file.is_blank()));
+        if has_no_room {
+            config.rooms.clear();
+        }
+        config.source =
+            ReadOptions { given, all, is_users_file }.into_source(empty_file.filter(|_| is_in_default));
+        Ok(config)
+    }
+
+    /// For the node of a command, which leaves these ports to `warren run`.
+    pub(crate) fn drop_forwards(&mut self) {
+        let mut options = ReadOptions::of(&self.source);
+        (self.forwards, options.all.forward) = Default::default();
+        self.source = options.into_source(self.source.empty_file.take());
+    }
+}
 
 fn check(options: NodeOptions) -> Result<Config, ConfigError> {
     options.check_built()?;
@@ -125,7 +187,7 @@ fn check_node(
     })
 }
 
-pub(crate) fn common(options: &NodeOptions) -> CommonSettings {
+fn common(options: &NodeOptions) -> CommonSettings {
     CommonSettings {
         nick: options.nick.clone(),
         listen: options.listen.clone(),
@@ -163,7 +225,7 @@ fn identity_source(
     })
 }
 
-pub(crate) fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigError> {
+fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigError> {
     let mut servers = Vec::new();
     for value in values {
         if features::STUN.is_built && spelling::keyword(value) == "public" {
@@ -200,24 +262,22 @@ fn check_publish(texts: &[String]) -> Result<(), ConfigError> {
     Ok(())
 }
 
-pub(crate) fn mesh_sizes(degree: Option<&str>) -> Result<[usize; 3], ConfigError> {
+fn mesh_sizes(degree: Option<&str>) -> Result<[usize; 3], ConfigError> {
     let ([least, most], Some(degree)) = (MESH_DEGREES, degree) else { return Ok(MESH) };
-    Ok(crate::net::gossip::limits::mesh_sizes(
-        number("mesh-degree", degree, least as u64, most as u64)? as usize
-    ))
+    Ok(gossip::limits::mesh_sizes(number("mesh-degree", degree, least as u64, most as u64)? as usize))
 }
 
-pub(crate) fn author_rate(value: Option<&str>) -> Result<Option<u32>, ConfigError> {
+fn author_rate(value: Option<&str>) -> Result<Option<u32>, ConfigError> {
     let rate = |value| number("author-rate", value, 1, AUTHOR_RATE_MOST);
     Ok(value.map(rate).transpose()?.map(|rate| rate as u32))
 }
 
-pub(crate) fn lan(values: &[String]) -> Result<Vec<Prefix>, ConfigError> {
+fn lan(values: &[String]) -> Result<Vec<Prefix>, ConfigError> {
     at_most("lan", values.len(), ADDRESSES)?;
     values.iter().map(|value| Ok(spelling::bare(value).parse()?)).collect()
 }
 
-pub(crate) fn dht(value: Option<String>) -> Result<Option<DhtNetwork>, ConfigError> {
+fn dht(value: Option<String>) -> Result<Option<DhtNetwork>, ConfigError> {
     match value.as_deref() {
         None | Some("private") => Ok(Some(DhtNetwork::Private)),
         Some("public") => Ok(Some(DhtNetwork::Public)),
@@ -229,65 +289,6 @@ pub(crate) fn dht(value: Option<String>) -> Result<Option<DhtNetwork>, ConfigErr
 fn number(option: &'static str, value: &str, least: u64, most: u64) -> Result<u64, ConfigError> {
     let number = spelling::bare(value).parse().ok().filter(|n| (least..=most).contains(n));
     number.ok_or_else(|| ConfigError::Number { option, value: value.into(), least, most })
-}
-
-impl Config {
-    /// Checks the options of a command line, and those of the configuration file that it names.
-    pub(crate) fn new(given: NodeOptions) -> Result<Self, ConfigError> {
-        Self::read(given, false)
-    }
-
-    /// The same. `is_users_file`: the command line did not name the file, so its own rooms come first.
-    pub(crate) fn read(given: NodeOptions, is_users_file: bool) -> Result<Self, ConfigError> {
-        let (file, mut all) = file::ConfigFile::read(&given)?;
-        let rooms_of_file = all.room.len();
-        all.merge(&given);
-        let mut options = all.clone();
-        let listed =
-            options.room_file.take().as_deref().map(file::room_file).transpose()?.unwrap_or_default();
-        let given_rooms = given.room.len() + if given.room_file.is_some() { listed.len() } else { 0 };
-        options.room.extend(listed);
-        if is_users_file && (given_rooms > 0 || given.room_file.is_some()) {
-            match given_rooms {
-                0 => options.room.clear(),
-                _ => options.room[..rooms_of_file + given_rooms].rotate_left(rooms_of_file),
-            }
-            // The file's texts are meant for the file's first room.
-            if options.room.len() > given_rooms {
-                options.publish.clone_from(&given.publish);
-            }
-        }
-        // Releases print this form for a node without an address, so it cannot be refused.
-        for room in
-            options.room.iter().filter(|room| Invitation::begins(room) && !room.contains(['?', '#', '%']))
-        {
-            print_error(&format!(
-                "'{room}' has no key, and means a room by its name alone; if it was cut short, copy all of it"
-            ));
-        }
-        let has_no_room = all.room_file.is_some() && options.room.is_empty();
-        let options = match features::PAIRING.is_built {
-            true => names::with_stored(options).map_err(|e| file.blame(e, &given))?,
-            false => options,
-        };
-        let mut config = check(options).map_err(|e| file.blame(e, &given))?;
-        let is_in_default =
-            !config.rooms.is_empty() && (has_no_room || all.room.is_empty() && all.room_file.is_none());
-        let empty_file = all.room_file.clone().or(given.config.clone().filter(|_| file.is_blank()));
-        if has_no_room {
-            config.rooms.clear();
-        }
-        config.source =
-            ReadOptions { given, all, is_users_file }.into_source(empty_file.filter(|_| is_in_default));
-        Ok(config)
-    }
-
-    /// For the node of a command, which leaves these ports to `warren run`.
-    pub(crate) fn drop_forwards(&mut self) {
-        let mut options = ReadOptions::of(&self.source);
-        (self.forwards, options.all.forward) = Default::default();
-        self.source = options.into_source(self.source.empty_file.take());
-    }
 }
 
 #[cfg(test)]

@@ -8,16 +8,12 @@ use crate::net::{
     transport::limits::STREAM_INTERVAL,
 };
 
-// ---- connections --------------------------------------------------------------------------------
-
 /// What the operator named and what does not work yet, such as an address that DHCP assigns later, is tried again after
 /// this time, which doubles ...
 pub const NAMED_RETRY_FIRST: Duration = Duration::from_secs(1);
 
 /// ... up to this. An attempt costs some system calls, and a user waits no longer after the address has come.
 pub const NAMED_RETRY_MOST: Duration = Duration::from_secs(5);
-
-// ---- input, output and the control socket -------------------------------------------------------
 
 /// Bytes of events queued for one client of the control socket, by the size of their texts: about 3,000 chat lines. All
 /// clients together may hold 8 MB.
@@ -30,7 +26,7 @@ pub const KEY_LOCK: Duration = GOODBYE.saturating_mul(2);
 pub const KEY_LOCK_OF_CLIENT: Duration = GOODBYE.saturating_mul(4);
 
 /// How long a node that stops after it has sent messages waits until peers have received them. Unit: time. That is
-/// enough for a full queue at 1 Mbit/s, and [`CONTROL_TIMEOUT`] is longer.
+/// enough for a full queue at 1 Mbit/s, and `CONTROL_TIMEOUT` is longer.
 pub const DELIVERY: Duration = Duration::from_secs(20);
 
 /// How often the node looks whether streams have taken them.
@@ -41,8 +37,6 @@ const _: () = assert!(DELIVERY_PING.as_secs() < DELIVERY.as_secs());
 /// How long the node may take to say goodbye to its rooms when it ends.
 pub const GOODBYE: Duration = Duration::from_millis(500);
 
-// ---- bodies -------------------------------------------------------------------------------------
-
 /// Bytes of a large value: a photograph, or the description of a house's devices. A node's budget may allow fewer.
 pub(crate) const LARGE_BYTES: usize = 16 * 1024 * 1024;
 
@@ -52,24 +46,64 @@ pub(crate) const BODY_PIECE_BYTES: usize = 16 * 1024;
 // Their hashes are one message.
 const _: () = assert!(LARGE_BYTES / BODY_PIECE_BYTES * 32 < u16::MAX as usize);
 
-// ---- contacts -----------------------------------------------------------------------------------
-
 /// Contacts of a node, and as many names that contacts once had. Unit: names.
 pub(crate) const CONTACTS: usize = 64;
 
 /// The last known addresses of one contact. Unit: addresses. The address book has to have room for new ones beside them.
 pub(crate) const CONTACT_ADDRESSES: usize = SAVED_ADDRESSES;
 
-// ---- delivery -----------------------------------------------------------------------------------
-
 /// Bytes of events up to which a reader's queue is filled from the history. That begins when half of them are read.
 pub(crate) const FEED_BYTES: usize = 128 * 1024;
 
-// ---- DHT ----------------------------------------------------------------------------------------
+/// Addresses in a member's presence announcement. Unit: addresses.
+pub const PRESENCE_ADDRESSES: usize = 8;
+
+/// The same. Unit: bytes.
+pub const HISTORY_BYTES_MOST: u64 = 256 * 1024 * 1024;
+
+/// A message that is younger than this was only late, and is shown like others: until a dead connection is noticed
+/// (`DEAD_LINK`), and time to find another path.
+pub const HISTORY_YOUNG: Duration = Duration::from_secs(120);
+
+/// Peers whose nickname and mailbox are remembered for when they are away, at up to 700 bytes each.
+pub const MAIL_CONTACTS: usize = 256;
+
+/// Peers given with `--mailbox-for`: a household. Their letters may take 2 MiB.
+pub const MAILBOX_OWNERS: usize = 8;
+
+/// Members and invitations of one room for which a node keeps cards, and peers that it looks up by their IDs. A card costs
+/// a put an hour, so 0.6 MB a day. Unit: relations.
+pub(crate) const RELATIONS: usize = 12;
+
+/// Open invitations and keepers of a private room.
+pub const PRIVATE_INVITATIONS: usize = 64;
+
+/// Bytes of a file: 1 PiB, which JSON counts exactly.
+pub const FILE_BYTES: u64 = 1 << 50;
+
+/// Numbers that are tried for a name that is taken. Each costs a system call.
+pub const FILE_NAME_TRIES: u32 = 10_000;
+
+/// Bytes that are read at once: the greatest datagram and its length.
+pub const TUNNEL_READ_BYTES: usize = 64 * 1024 + 2;
+
+/// Reads or writes of one socket before the next one has its turn. Unit: calls.
+pub const TUNNEL_CALLS: usize = 16;
+
+/// Bytes of the name of a service. An IPv6 address with port and protocol has 51.
+pub const SERVICE_NAME_BYTES: usize = 64;
+
+/// Values of each option that grants a right, and grantees of a service. Unit: grants, of about 150 bytes.
+pub const GRANTS: usize = 256;
+
+/// Bytes of its file, to which an editor may have added a comment.
+pub(crate) const WEB_TOKEN_FILE_BYTES: u64 = 1024;
+
+// ---- the DHT ------------------------------------------------------------------------------------
 
 /// Delay between the first two announcements of a room; it doubles each time ... Unit: time.
 ///
-/// An announcement dials those of the [`DHT_REPLICATION`] nodes that are not neighbours: 60 kB. While the node still
+/// An announcement dials those of the `DHT_REPLICATION` nodes that are not neighbours: 60 kB. While the node still
 /// discovers the DHT, it announces again anyway whenever the number of known nodes has doubled.
 pub const DHT_PROVIDE_FIRST: Duration = Duration::from_secs(5 * 60);
 
@@ -95,7 +129,7 @@ pub const DHT_STEADY: Duration = Duration::from_secs(120);
 pub const DHT_LOOKUP_SATISFIED: Duration = Duration::from_secs(20 * 60);
 
 /// Queries for rooms that start in a row. Unit: queries, each of which opens up to two streams to a peer. In a small DHT they
-/// all go to one peer and end at once, and that peer ends the connection beyond [`STREAM_BURST`].
+/// all go to one peer and end at once, and that peer ends the connection beyond `STREAM_BURST`.
 pub(crate) const DHT_QUERY_BURST: u32 = 12;
 
 /// The time after which one more starts. That is a fifth of the streams that a peer accepts.
@@ -111,34 +145,6 @@ const _: () = assert!(DHT_PROVIDE_MOST.as_secs() * 3 <= DHT_RECORD_TTL.as_secs()
 const _: () = assert!(DHT_LOOKUP_FIRST.as_secs() < DHT_LOOKUP_MOST.as_secs());
 
 const _: () = assert!(3 * DHT_STEADY.as_secs() / 2 < DHT_PROVIDE_FIRST.as_secs());
-
-// ---- dial candidates ----------------------------------------------------------------------------
-
-/// Addresses in a member's presence announcement. Unit: addresses.
-pub const PRESENCE_ADDRESSES: usize = 8;
-
-// ---- history ------------------------------------------------------------------------------------
-
-/// The same. Unit: bytes.
-pub const HISTORY_BYTES_MOST: u64 = 256 * 1024 * 1024;
-
-/// A message that is younger than this was only late, and is shown like others: until a dead connection is noticed
-/// ([`DEAD_LINK`]), and time to find another path.
-pub const HISTORY_YOUNG: Duration = Duration::from_secs(120);
-
-// ---- mail ---------------------------------------------------------------------------------------
-
-/// Peers whose nickname and mailbox are remembered for when they are away, at up to 700 bytes each.
-pub const MAIL_CONTACTS: usize = 256;
-
-/// Peers given with `--mailbox-for`: a household. Their letters may take 2 MiB.
-pub const MAILBOX_OWNERS: usize = 8;
-
-// ---- meeting ------------------------------------------------------------------------------------
-
-/// Members and invitations of one room for which a node keeps cards, and peers that it looks up by their IDs. A card costs
-/// a put an hour, so 0.6 MB a day. Unit: relations.
-pub(crate) const RELATIONS: usize = 12;
 
 // ---- ports --------------------------------------------------------------------------------------
 
@@ -166,35 +172,3 @@ pub(crate) const PORT_SENDERS: usize = 1024;
 
 /// What the kernel is asked to queue at a forwarded UDP port. Unit: bytes. A thousand queries in one burst.
 pub(crate) const PORT_QUEUE_BYTES: usize = 512 * 1024;
-
-// ---- private rooms ------------------------------------------------------------------------------
-
-/// Open invitations and keepers of a private room.
-pub const PRIVATE_INVITATIONS: usize = 64;
-
-// ---- transfers ----------------------------------------------------------------------------------
-
-/// Bytes of a file: 1 PiB, which JSON counts exactly.
-pub const FILE_BYTES: u64 = 1 << 50;
-
-/// Numbers that are tried for a name that is taken. Each costs a system call.
-pub const FILE_NAME_TRIES: u32 = 10_000;
-
-// ---- tunnels ------------------------------------------------------------------------------------
-
-/// Bytes that are read at once: the greatest datagram and its length.
-pub const TUNNEL_READ_BYTES: usize = 64 * 1024 + 2;
-
-/// Reads or writes of one socket before the next one has its turn. Unit: calls.
-pub const TUNNEL_CALLS: usize = 16;
-
-/// Bytes of the name of a service. An IPv6 address with port and protocol has 51.
-pub const SERVICE_NAME_BYTES: usize = 64;
-
-/// Values of each option that grants a right, and grantees of a service. Unit: grants, of about 150 bytes.
-pub const GRANTS: usize = 256;
-
-// ---- the web page -------------------------------------------------------------------------------
-
-/// Bytes of its file, to which an editor may have added a comment.
-pub(crate) const WEB_TOKEN_FILE_BYTES: u64 = 1024;

@@ -54,8 +54,8 @@ pub(crate) const AMPLE_CIRCUIT_SECONDS: u32 = 10 * 60;
 /// Bytes that peers sent and this node has not read, on all connections together. Unit: bytes of memory.
 ///
 /// An honest node reads at once, and hardly needs it. With what Noise holds of unfinished messages, 64 KiB for each of
-/// [`CONNECTIONS`], a node grows by 12 MB at most, apart from the buffers of Noise. When half is used, windows shrink to
-/// [`YAMUX_WINDOW_CROWDED`].
+/// `CONNECTIONS`, a node grows by 12 MB at most, apart from the buffers of Noise. When half is used, windows shrink to
+/// `YAMUX_WINDOW_CROWDED`.
 pub const UNREAD_BYTES: usize = 6 * 1024 * 1024;
 
 /// How much more it is for each circuit that a relay serves. Unit: bytes.
@@ -80,3 +80,6 @@ pub const YAMUX_WINDOW: u32 = 256 * 1024;
 
 /// Dials by name of which the address that answered is remembered. Only the operator gives names. Unit: addresses.
 pub const DNS_RESOLVED: usize = 32;
+
+/// Addresses given with `--bootstrap`, `--listen` or `--external`, each.
+pub const ADDRESSES: usize = 64;

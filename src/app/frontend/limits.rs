@@ -12,6 +12,39 @@ use crate::{
     },
 };
 
+/// Bytes of the client's file, which is in memory once for each response. Several times its size.
+pub const PAGE_BYTES: u64 = 512 * 1024;
+
+const _: () = assert!(PART_BYTES / 3 * 4 + 256 < LINE_BYTES);
+
+/// Commands `read` of one client that wait at once, each with at most one line. Further commands wait behind them.
+pub(crate) const READS: usize = 8;
+
+const _: () = assert!((CURSOR_AUTHORS + 1) * CURSOR_WORD_CHARS < LINE_BYTES);
+
+/// Messages from before that a terminal shows after joining a room.
+pub const HISTORY_JOINED: usize = 20;
+
+/// How long a code works, and the longest time that any pairing waits.
+pub(crate) const PAIRING_CODE_AGE: Duration = Duration::from_secs(10 * 60);
+
+/// How long the end that was given a code looks for the other one: guessing the port of a NAT takes up to a minute.
+pub(crate) const PAIRING_SEARCH: Duration = Duration::from_secs(60);
+
+/// Clients of the control socket that forward, serve, or wait for a channel. Unit: clients, each a file descriptor.
+pub const CONTROL_UPGRADES: usize = 2 * TUNNEL_CHANNELS;
+
+/// How long a scrape waits for a node of the fleet. Unit: time. Prometheus gives up after 10 s, and should learn the reason.
+pub const FLEET_SCRAPE: Duration = Duration::from_secs(8);
+
+/// The metrics of one node of a fleet. Unit: bytes. One with all its rooms has less than half.
+pub const FLEET_METRICS_BYTES: usize = 512 * 1024;
+
+/// Operators' connections that a node serves at once. Unit: clients, each as costly as one of the control socket.
+pub const FLEET_CLIENTS: usize = 8;
+
+const _: () = assert!(FLEET_SCRAPE.as_secs() < HTTP_ANSWER_TIME.as_secs() && UDP_FLOWS < TUNNEL_CHANNELS);
+
 // ---- input, output and the control socket -------------------------------------------------------
 
 /// Bytes of one line of input: a command with the longest text, every byte escaped as `\u00xx`.
@@ -66,7 +99,7 @@ pub const CONTROL_VISITORS: usize = 4;
 pub const CONTROL_VISIT: Duration = Duration::from_secs(10);
 
 /// Responses queued for one client of the control socket; while the queue is full, nothing is read from the client. The
-/// longest response, of [`ROOMS`] with [`MEMBERS`] each, has some MB.
+/// longest response, of `ROOMS` with `MEMBERS` each, has some MB.
 pub const CONTROL_ANSWERS: usize = 4;
 
 /// Pause after some kB read from one client, so that the node and the other clients are served: each client may send 16
@@ -111,25 +144,6 @@ const _: () = assert!(SNAPSHOT_TIMEOUT.as_secs() < HTTP_ANSWER_TIME.as_secs());
 pub const HTTP_ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
 const _: () = assert!(HTTP_IDLE.as_secs() > 60 && HTTP_HEAD_TIME.as_secs() < HTTP_IDLE.as_secs());
-
-// ---- browsers -----------------------------------------------------------------------------------
-
-/// Bytes of the client's file, which is in memory once for each response. Several times its size.
-pub const PAGE_BYTES: u64 = 512 * 1024;
-
-const _: () = assert!(PART_BYTES / 3 * 4 + 256 < LINE_BYTES);
-
-// ---- clients ------------------------------------------------------------------------------------
-
-/// Commands `read` of one client that wait at once, each with at most one line. Further commands wait behind them.
-pub(crate) const READS: usize = 8;
-
-const _: () = assert!((CURSOR_AUTHORS + 1) * CURSOR_WORD_CHARS < LINE_BYTES);
-
-// ---- history ------------------------------------------------------------------------------------
-
-/// Messages from before that a terminal shows after joining a room.
-pub const HISTORY_JOINED: usize = 20;
 
 // ---- MQTT ---------------------------------------------------------------------------------------
 
@@ -282,30 +296,6 @@ pub(crate) const MQTT_RETAINED_OWN_SHARE: usize = 4;
 pub const MQTT_REPORT: Duration = Duration::from_secs(10);
 
 const _: () = assert!(MQTT_CONGESTED_BYTES + MQTT_TURN_BYTES < MQTT_QUEUE_BYTES);
-
-// ---- pairing ------------------------------------------------------------------------------------
-
-/// How long a code works, and the longest time that any pairing waits.
-pub(crate) const PAIRING_CODE_AGE: Duration = Duration::from_secs(10 * 60);
-
-/// How long the end that was given a code looks for the other one: guessing the port of a NAT takes up to a minute.
-pub(crate) const PAIRING_SEARCH: Duration = Duration::from_secs(60);
-
-// ---- tunnels ------------------------------------------------------------------------------------
-
-/// Clients of the control socket that forward, serve, or wait for a channel. Unit: clients, each a file descriptor.
-pub const CONTROL_UPGRADES: usize = 2 * TUNNEL_CHANNELS;
-
-/// How long a scrape waits for a node of the fleet. Unit: time. Prometheus gives up after 10 s, and should learn the reason.
-pub const FLEET_SCRAPE: Duration = Duration::from_secs(8);
-
-/// The metrics of one node of a fleet. Unit: bytes. One with all its rooms has less than half.
-pub const FLEET_METRICS_BYTES: usize = 512 * 1024;
-
-/// Operators' connections that a node serves at once. Unit: clients, each as costly as one of the control socket.
-pub const FLEET_CLIENTS: usize = 8;
-
-const _: () = assert!(FLEET_SCRAPE.as_secs() < HTTP_ANSWER_TIME.as_secs() && UDP_FLOWS < TUNNEL_CHANNELS);
 
 // ---- the web page -------------------------------------------------------------------------------
 

@@ -6,7 +6,7 @@ use crate::{
 };
 
 /// A command about contacts or rights. Each string is the name of a contact, a peer ID, or `room NAME`. The answer is
-/// [`Answer::Holders`](super::current::Answer::Holders).
+/// [`Answer::Holders`](super::Answer::Holders).
 #[derive(Clone, Debug)]
 pub(crate) enum ContactCommand {
     /// List the contacts.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// A connection that no protocol uses is closed after this. Long: a bootstrap peer without a common room is idle and
-/// wanted, and [`CONNECTIONS`] limits what peers can make us keep.
+/// wanted, and `CONNECTIONS` limits what peers can make us keep.
 pub const IDLE_CONNECTION: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// A timer that fires so much too late, or a wall clock that is so much further, shows that the machine slept. Unit: time. A busy

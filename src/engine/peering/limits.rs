@@ -13,6 +13,28 @@ use crate::{
     },
 };
 
+/// Lost peers that get extra dials. Unit: peers. A further one displaces the oldest.
+pub(crate) const COMEBACKS: usize = 3;
+
+/// Extra dials of one peer, at most. Unit: dials. They last for two dials that hang.
+pub(crate) const COMEBACK_TRIES: u8 = 7;
+
+/// Between two of them. Unit: time.
+pub(crate) const COMEBACK_PAUSE: Duration = Duration::from_secs(3);
+
+/// A dial that has lasted this long is taken to hang. Unit: time. A circuit takes some five round trips.
+pub(crate) const DIAL_HANGS: Duration = Duration::from_millis(1500);
+
+// A relay still has requests to spare for regular dials.
+const _: () = assert!(COMEBACKS * (COMEBACK_TRIES as usize) < RELAY_BURST_PER_PEER as usize);
+
+const _: () = assert!(DHT_PROVIDERS_PER_KEY > 4 * ROOM_NEIGHBOURS);
+
+/// Connected relays through which a leased peer is dialled on the chance that it has a reservation there. Unit: relays.
+pub const LEASE_RELAYS: usize = 3;
+
+const _: () = assert!(MESH[1] < MESH[0] && MESH[0] <= ROOM_NEIGHBOURS && MESH[2] <= ROOM_LINKS);
+
 // ---- connections --------------------------------------------------------------------------------
 
 /// How long two connections to one peer are both kept: identify and the exchange of subscriptions are done by then.
@@ -33,32 +55,13 @@ pub const CHECK_PAUSE: Duration = Duration::from_secs(1);
 pub const CHECK_SETTLE: Duration = Duration::from_millis(250);
 
 /// The least time between two checks of the connections that carry this node's messages, while it sends some. Unit: time. The
-/// transports may take [`DEAD_LINK`] to notice that nothing arrives any more; with this it is half as long.
+/// transports may take `DEAD_LINK` to notice that nothing arrives any more; with this it is half as long.
 pub const TALK_CHECK: Duration = Duration::from_secs(12);
 
 /// The least time between two checks of bootstrap peers and relays while a user asks for their state. Unit: time.
 pub const NAMED_CHECK: Duration = Duration::from_secs(2);
 
 const _: () = assert!(2 * CHECK_TIMEOUT.as_millis() < SURPLUS_GRACE.as_millis());
-
-// ---- comebacks ----------------------------------------------------------------------------------
-
-/// Lost peers that get extra dials. Unit: peers. A further one displaces the oldest.
-pub(crate) const COMEBACKS: usize = 3;
-
-/// Extra dials of one peer, at most. Unit: dials. They last for two dials that hang.
-pub(crate) const COMEBACK_TRIES: u8 = 7;
-
-/// Between two of them. Unit: time.
-pub(crate) const COMEBACK_PAUSE: Duration = Duration::from_secs(3);
-
-/// A dial that has lasted this long is taken to hang. Unit: time. A circuit takes some five round trips.
-pub(crate) const DIAL_HANGS: Duration = Duration::from_millis(1500);
-
-// A relay still has requests to spare for regular dials.
-const _: () = assert!(COMEBACKS * (COMEBACK_TRIES as usize) < RELAY_BURST_PER_PEER as usize);
-
-const _: () = assert!(DHT_PROVIDERS_PER_KEY > 4 * ROOM_NEIGHBOURS);
 
 // ---- dial candidates ----------------------------------------------------------------------------
 
@@ -109,10 +112,3 @@ const _: () = assert!(CANDIDATE_DIALS + DHT_QUERIES * DHT_PATHS <= PENDING_OUTBO
 const _: () = assert!(CANDIDATES > DHT_PROVIDERS_PER_KEY);
 
 const _: () = assert!(ROOM_LINKS >= 2 * ROOM_NEIGHBOURS && ROOM_LINKS < CONNECTIONS_LOW);
-
-// ---- mDNS ---------------------------------------------------------------------------------------
-
-/// Connected relays through which a leased peer is dialled on the chance that it has a reservation there. Unit: relays.
-pub const LEASE_RELAYS: usize = 3;
-
-const _: () = assert!(MESH[1] < MESH[0] && MESH[0] <= ROOM_NEIGHBOURS && MESH[2] <= ROOM_LINKS);

@@ -18,6 +18,52 @@ use crate::{
     },
 };
 
+/// Bytes of the file of muted peers, at 53 bytes each.
+pub const MUTED_FILE_BYTES: u64 = 64 * 1024;
+
+/// The most messages a second that `--author-rate` can allow each author.
+pub const AUTHOR_RATE_MOST: u64 = 1000;
+
+/// What an author may send at once: as much as in this many seconds. A pasted text has some lines.
+pub const AUTHOR_BURST_SECONDS: u32 = 10;
+
+/// Authors whose pace is remembered, at 100 bytes each. An attacker that makes up more has a burst for each.
+pub const PACED_AUTHORS: usize = 256;
+
+/// The least time between two log lines about authors that send too much.
+pub const AUTHOR_REPORT: Duration = Duration::from_secs(60);
+
+const _: () = assert!(MUTED_FILE_BYTES as usize >= MUTED * (PEER_ID_CHARS + 2));
+
+const _: () =
+    assert!(IDENTIFY_ADDRESS_BYTES + BROWSER_ADDRESS_BYTES + 25 * 48 + KEY_BYTES + 256 < IDENTIFY_BYTES);
+
+/// Bytes of the messages that one exchange brings in each direction. What is left comes with the next one, at once.
+pub const HISTORY_SYNC_BYTES: usize = 1024 * 1024;
+
+/// One more is allowed after this. Unit: time.
+pub const HISTORY_PACE: Duration = Duration::from_secs(2);
+
+/// Within this time a message has spread by gossip, and each neighbour has sent or announced it. An exchange in a busy room nearly
+/// always brings such a message. If each led to exchanges with all other neighbours, they would never end.
+pub(crate) const SPREADING: Duration = Duration::from_secs(3);
+
+const _: () = assert!(GOSSIP_RPC_BYTES >= 3 * ENVELOPE_BYTES);
+
+const _: () = assert!(ENVELOPE_BYTES < STALLED_BYTES * PUBLISH_HEARTBEATS as usize);
+
+/// When an author's live messages have been this late ...
+pub(crate) const AUTHOR_CLOCK_DELAY: Duration = Duration::from_secs(8);
+
+/// ... for so long, its line is slow or its clock was set back. Together they stay below `MQTT_STALE`.
+pub(crate) const AUTHOR_CLOCK_DOUBT: Duration = Duration::from_secs(3);
+
+/// An author's clock may have fallen behind by one in so many seconds since its last message.
+pub(crate) const AUTHOR_CLOCK_DECAY: u32 = 128;
+
+/// Bytes of the file with the names of rooms that are read: 900 of the longest names.
+pub(crate) const ROOM_NAMES_FILE_BYTES: u64 = 64 * 1024;
+
 // ---- rooms and messages -------------------------------------------------------------------------
 
 /// Bytes of a public key in libp2p's protobuf form: 36 for ed25519, 37 for secp256k1.
@@ -67,7 +113,7 @@ pub const PLAIN_SEEN: usize = 32 * 1024;
 pub const STALE_AFTER: Duration = Duration::from_secs(10 * 60);
 
 /// The same while the traces are full, and how far its message may be ahead then: clocks that NTP sets are less than a second
-/// off. Within this time gossipsub remembers the message itself: [`SEEN_IDS`].
+/// off. Within this time gossipsub remembers the message itself: `SEEN_IDS`.
 pub const CLOCK_SLACK: Duration = Duration::from_secs(10);
 
 /// How far a message may be ahead of this node's time for the next one of this node to be later still, so that a reply is ordered
@@ -141,28 +187,6 @@ const _: () = assert!(IDENTIFY_ADDRESS_BYTES + 25 * 48 + KEY_BYTES + 256 < IDENT
 const _: () = assert!(EVENT_BYTES > 16 * ENVELOPE_BYTES);
 
 const _: () = assert!(CONTROL_EVENT_BYTES > 16 * ENVELOPE_BYTES);
-
-// ---- authors ------------------------------------------------------------------------------------
-
-/// Bytes of the file of muted peers, at 53 bytes each.
-pub const MUTED_FILE_BYTES: u64 = 64 * 1024;
-
-/// The most messages a second that `--author-rate` can allow each author.
-pub const AUTHOR_RATE_MOST: u64 = 1000;
-
-/// What an author may send at once: as much as in this many seconds. A pasted text has some lines.
-pub const AUTHOR_BURST_SECONDS: u32 = 10;
-
-/// Authors whose pace is remembered, at 100 bytes each. An attacker that makes up more has a burst for each.
-pub const PACED_AUTHORS: usize = 256;
-
-/// The least time between two log lines about authors that send too much.
-pub const AUTHOR_REPORT: Duration = Duration::from_secs(60);
-
-const _: () = assert!(MUTED_FILE_BYTES as usize >= MUTED * (PEER_ID_CHARS + 2));
-
-const _: () =
-    assert!(IDENTIFY_ADDRESS_BYTES + BROWSER_ADDRESS_BYTES + 25 * 48 + KEY_BYTES + 256 < IDENTIFY_BYTES);
 
 // ---- delivery -----------------------------------------------------------------------------------
 
@@ -239,35 +263,6 @@ pub(crate) const BATCH_LINES: usize = 512;
 /// How long a neighbour that has not announced itself may be of 0.1 or 0.2, and so prevents batches. Other libp2p programs never do.
 pub(crate) const BATCH_UNSURE: Duration = Duration::from_secs(3);
 
-// ---- history ------------------------------------------------------------------------------------
-
-/// Bytes of the messages that one exchange brings in each direction. What is left comes with the next one, at once.
-pub const HISTORY_SYNC_BYTES: usize = 1024 * 1024;
-
-/// One more is allowed after this. Unit: time.
-pub const HISTORY_PACE: Duration = Duration::from_secs(2);
-
-// ---- mesh ---------------------------------------------------------------------------------------
-
-/// Within this time a message has spread by gossip, and each neighbour has sent or announced it. An exchange in a busy room nearly
-/// always brings such a message. If each led to exchanges with all other neighbours, they would never end.
-pub(crate) const SPREADING: Duration = Duration::from_secs(3);
-
-const _: () = assert!(GOSSIP_RPC_BYTES >= 3 * ENVELOPE_BYTES);
-
-const _: () = assert!(ENVELOPE_BYTES < STALLED_BYTES * PUBLISH_HEARTBEATS as usize);
-
-// ---- MQTT ---------------------------------------------------------------------------------------
-
-/// When an author's live messages have been this late ...
-pub(crate) const AUTHOR_CLOCK_DELAY: Duration = Duration::from_secs(8);
-
-/// ... for so long, its line is slow or its clock was set back. Together they stay below [`MQTT_STALE`].
-pub(crate) const AUTHOR_CLOCK_DOUBT: Duration = Duration::from_secs(3);
-
-/// An author's clock may have fallen behind by one in so many seconds since its last message.
-pub(crate) const AUTHOR_CLOCK_DECAY: u32 = 128;
-
 // ---- presence -----------------------------------------------------------------------------------
 
 /// Members up to which a lost one is asked for. In a larger room members come and go all the time, and each would cost all
@@ -299,8 +294,3 @@ pub(crate) const ROOM_TYPING_SHOWN: Duration = Duration::from_secs(2);
 const _: () = assert!(2 * MISSING_ANSWER.as_secs() < MISSING_WAIT.as_secs());
 
 const _: () = assert!(RELAY_SLOW_BURST as usize * 1024 > ENVELOPE_BYTES);
-
-// ---- store --------------------------------------------------------------------------------------
-
-/// Bytes of the file with the names of rooms that are read: 900 of the longest names.
-pub(crate) const ROOM_NAMES_FILE_BYTES: u64 = 64 * 1024;

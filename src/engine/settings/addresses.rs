@@ -9,7 +9,7 @@ use crate::{
     base::{features, model::spelling},
     net::{
         address::Host,
-        relay::limits,
+        limits,
         scope::{self, is_for_browsers},
         transport::TransportSet,
     },

@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use crate::net::connections::limits::CONNECTIONS_LOW;
 
-// ---- contacts -----------------------------------------------------------------------------------
-
 /// How long a channel may take to open while its peer is sought in the mainline DHT. Unit: time. A node that waits there
 /// is found within a minute.
 pub(crate) const TUNNEL_SEEK: Duration = Duration::from_secs(60);

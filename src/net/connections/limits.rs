@@ -8,6 +8,25 @@ use crate::net::{
     relay::limits::CONNECTIONS,
 };
 
+/// How long a peer that has yet to confirm the last messages may be silent. Unit: time. At 1 Mbit/s, a window of yamux takes 2 s, and the system's buffer more.
+pub const DELIVERY_PING: Duration = Duration::from_secs(10);
+
+/// Addresses for browsers, of this node and of each relay: both transports at twelve IP addresses.
+pub const BROWSER_ADDRESSES: usize = 24;
+
+/// Bytes that they have in an identify message, beside what other addresses leave of [`IDENTIFY_ADDRESS_BYTES`].
+pub const BROWSER_ADDRESS_BYTES: usize = 512;
+
+/// [`PING_INTERVAL`] for a browser. A page that misses two pings has slept for a week, and loses its connection.
+pub const BROWSER_PING_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// Longest time between two dials of a bootstrap peer while every room has neighbours. Unit: time.
+///
+/// An unanswered QUIC dial is five datagrams of 1,200 bytes: every minute, that was half of an idle node's traffic.
+pub const REDIAL_STEADY: Duration = Duration::from_secs(10 * 60);
+
+const _: () = assert!(REDIAL_STEADY.as_secs() > REDIAL_MOST.as_secs());
+
 // ---- connections --------------------------------------------------------------------------------
 
 /// Connections to one peer: simultaneous dials make two, as many through relays, and the direct connection that
@@ -15,11 +34,11 @@ use crate::net::{
 pub const CONNECTIONS_PER_PEER: u32 = 5;
 
 /// Connections above the limit that are being closed, since another network has a better right to their place. A peer that
-/// does not read can delay that until [`TCP_UNACKED`].
+/// does not read can delay that until `TCP_UNACKED`.
 pub const CLOSING_CONNECTIONS: usize = 32;
 
 /// Interval of pings on a connection. The first one is sent at once and measures the round-trip time. The transports
-/// detect dead links, see [`DEAD_LINK`]; later pings detect a peer whose program hangs while its machine still
+/// detect dead links, see `DEAD_LINK`; later pings detect a peer whose program hangs while its machine still
 /// acknowledges what TCP sends. With the pong and what QUIC adds, a ping wakes each end three times, so they are rare.
 pub const PING_INTERVAL: Duration = Duration::from_secs(120);
 
@@ -29,7 +48,7 @@ pub const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long opening a stream may take; libp2p-swarm's default, which the ping protocol does not change.
 pub const PING_STREAM: Duration = Duration::from_secs(10);
 
-/// Likewise: a peer that hangs behind a working link is noticed within this, with QUIC within [`DEAD_LINK`]. libp2p's
+/// Likewise: a peer that hangs behind a working link is noticed within this, with QUIC within `DEAD_LINK`. libp2p's
 /// ping does not report the first failure, waits for [`PING_INTERVAL`] again, and then opens a new stream, for which
 /// the swarm gives it [`PING_STREAM`].
 pub const HUNG_PEER: Duration = Duration::from_secs(260);
@@ -64,31 +83,6 @@ const _: () = assert!(IDENTIFY_ADDRESS_BYTES >= BOOK_ADDRESSES * (ADDRESS_BYTES 
 
 /// A connection must have lasted this long for the delay to start over after its loss.
 pub const REDIAL_SETTLED: Duration = Duration::from_secs(30);
-
-// ---- input, output and the control socket -------------------------------------------------------
-
-/// How long a peer that has yet to confirm the last messages may be silent. Unit: time. At 1 Mbit/s, a window of yamux takes 2 s, and the system's buffer more.
-pub const DELIVERY_PING: Duration = Duration::from_secs(10);
-
-// ---- browsers -----------------------------------------------------------------------------------
-
-/// Addresses for browsers, of this node and of each relay: both transports at twelve IP addresses.
-pub const BROWSER_ADDRESSES: usize = 24;
-
-/// Bytes that they have in an identify message, beside what other addresses leave of [`IDENTIFY_ADDRESS_BYTES`].
-pub const BROWSER_ADDRESS_BYTES: usize = 512;
-
-/// [`PING_INTERVAL`] for a browser. A page that misses two pings has slept for a week, and loses its connection.
-pub const BROWSER_PING_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
-
-// ---- dial candidates ----------------------------------------------------------------------------
-
-/// Longest time between two dials of a bootstrap peer while every room has neighbours. Unit: time.
-///
-/// An unanswered QUIC dial is five datagrams of 1,200 bytes: every minute, that was half of an idle node's traffic.
-pub const REDIAL_STEADY: Duration = Duration::from_secs(10 * 60);
-
-const _: () = assert!(REDIAL_STEADY.as_secs() > REDIAL_MOST.as_secs());
 
 // ---- address book, pruning and admission --------------------------------------------------------
 
@@ -201,7 +195,7 @@ const _: () =
 
 const _: () = assert!(CONNECTIONS_LOW < CONNECTIONS_HIGH && CONNECTIONS_HIGH < CONNECTIONS as usize);
 
-// ---- upkeep -------------------------------------------------------------------------------------
+// ---- identify and ping --------------------------------------------------------------------------
 
 /// One message of identify that this node reads. Unit: bytes. go-libp2p has the same limit.
 pub(crate) const IDENTIFY_READ_BYTES: usize = 8 * 1024;

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Dials at addresses known from hearsay in an IPv4 /24 or IPv6 /48 that never answered: this many at once ... Unit: dials.
 ///
 /// Each costs the owner of the network five datagrams of 1,200 bytes and four packets of TCP, from each node that learns of
-/// the address. An honest peer that is alone there has all its [`BOOK_TRIES`].
+/// the address. An honest peer that is alone there has all its `BOOK_TRIES`.
 pub const HEARSAY_BURST: u32 = 7;
 
 /// ... and one more after this: ten in the first hour. Unit: time.

@@ -4,6 +4,15 @@ use std::time::Duration;
 
 use crate::net::transport::limits::DATAGRAM_BYTES;
 
+/// IP families, each with its own addresses, NATs and router. Unit: families.
+pub const FAMILIES: usize = 2;
+
+/// How long it waits at least for the other IP family and for the router. Unit: time.
+pub const NAT_REPORT_LEAST: Duration = Duration::from_secs(3);
+
+/// Ports below this are not probed: NATs do not allocate them.
+pub const PUNCH_LEAST_PORT: u16 = 1024;
+
 // ---- blocks of ports ----------------------------------------------------------------------------
 
 /// The largest block. Unit: ports. Two of these meet in 58 % of all searches, two of twice the size in 20 %.
@@ -71,16 +80,6 @@ const _: () = assert!(2 * (SURVEY_COLLISIONS * BLOCK_PORTS).isqrt() as u32 <= SU
 
 // A hello has 12 bits for the size.
 const _: () = assert!(BLOCK_PORTS <= 1 << 12);
-
-// ---- nat ----------------------------------------------------------------------------------------
-
-/// IP families, each with its own addresses, NATs and router. Unit: families.
-pub const FAMILIES: usize = 2;
-
-// ---- warren nat ---------------------------------------------------------------------------------
-
-/// How long it waits at least for the other IP family and for the router. Unit: time.
-pub const NAT_REPORT_LEAST: Duration = Duration::from_secs(3);
 
 // ---- STUN ---------------------------------------------------------------------------------------
 
@@ -203,11 +202,6 @@ const _: () = assert!(
     2 * (STUN_BURST + STUN_RATE * STUN_OWNER_BURST.div_ceil(STUN_OWNER_RATE)) as usize <= STUN_OWNERS
 );
 
-// ---- UDP hole punching --------------------------------------------------------------------------
-
-/// Ports below this are not probed: NATs do not allocate them.
-pub const PUNCH_LEAST_PORT: u16 = 1024;
-
 // ---- port mapping -------------------------------------------------------------------------------
 
 /// Mappings requested at once. A node wants one for TCP and one for UDP.
@@ -295,7 +289,7 @@ pub const PORTMAP_TURNS: usize = 16;
 /// Bytes of a datagram from the gateway: PCP has at most 1100 (RFC 6887, section 7), SSDP fits an Ethernet frame.
 pub const PORTMAP_DATAGRAM_BYTES: usize = 1500;
 
-// ---- UPnP ---------------------------------------------------------------------------------------
+// ---- UPnP and uplinks ---------------------------------------------------------------------------
 
 /// How long a search takes at least. Unit: time. Answers come within a second (`MX: 1`) of either of two searches.
 pub const UPNP_SEARCH: Duration = Duration::from_millis(2500);
@@ -360,7 +354,7 @@ pub const UPLINKS: usize = 4;
 /// removes the routes.
 pub const UPLINK_SETTLE: Duration = Duration::from_millis(20);
 
-/// The same with more than [`UPLINK_ROUTES`]. Unit: time. Reading thousands of routes blocks the node for milliseconds.
+/// The same with more than `UPLINK_ROUTES`. Unit: time. Reading thousands of routes blocks the node for milliseconds.
 pub const UPLINK_SETTLE_LONG: Duration = Duration::from_secs(5);
 
 /// Addresses of named peers at which an uplink is probed. Unit: sockets. Two relays with QUIC and TCP.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::net::limits::{ADDRESS_BYTES, YAMUX_STREAMS};
+use crate::net::limits::{ADDRESS_BYTES, ADDRESSES, YAMUX_STREAMS};
 
 /// Established connections, in both directions. At about 80 kB each: 8 MB. For one more, the youngest of the network with
 /// most makes way.
@@ -12,9 +12,6 @@ pub const CONNECTIONS: u32 = 100;
 pub const NEGOTIATING_STREAMS: usize = 16;
 
 const _: () = assert!(NEGOTIATING_STREAMS < YAMUX_STREAMS);
-
-/// Addresses given with `--bootstrap`, `--listen` or `--external`, each.
-pub const ADDRESSES: usize = 64;
 
 /// How long a relay may take to attest a peer's address. Unit: time. A punch waits for that, and NAT mappings expire.
 pub const ATTESTATION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -85,7 +82,7 @@ pub const RELAY_RESERVATION: Duration = Duration::from_secs(60 * 60);
 /// Circuits through `warren relay`. Unit: circuits.
 ///
 /// One that carries chat buffers nothing. One with more data than its target reads, or than the relay can encrypt,
-/// fills the windows of its streams ([`UNREAD_BYTES_OF_CIRCUIT`]) until [`RELAY_STALL`]: all of these at once would be
+/// fills the windows of its streams (`UNREAD_BYTES_OF_CIRCUIT`) until [`RELAY_STALL`]: all of these at once would be
 /// 32 MB, and the half that one hostile network can get, in one direction, 8 MB.
 pub const RELAY_CIRCUITS: u64 = 64;
 
@@ -126,7 +123,7 @@ pub(crate) const MEMBER_RESERVATIONS: usize = 16;
 
 /// Circuits through such a node. Unit: circuits, each with two [`RELAY_BUFFER`]s: half a megabyte in all.
 ///
-/// What their ends do not read counts against [`UNREAD_BYTES`], which does not grow for them.
+/// What their ends do not read counts against `UNREAD_BYTES`, which does not grow for them.
 pub(crate) const MEMBER_CIRCUITS: usize = 16;
 
 /// Circuits there from one member, and as many to one. Unit: circuits.

@@ -370,7 +370,7 @@ impl KnownRelay {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::metrics::DialOutcome;
+    use crate::{base::metrics::DialOutcome, net::limits::ADDRESSES};
 
     fn addr(peer: PeerId) -> Multiaddr {
         format!("/ip4/203.0.113.1/tcp/4001/p2p/{peer}").parse().expect("valid")
@@ -583,7 +583,7 @@ mod tests {
             relays.on_relay_found(peer, addr(peer), now);
         }
         let used = request(&mut relays, now);
-        let named: Vec<PeerId> = (0..limits::ADDRESSES).map(|_| PeerId::random()).collect();
+        let named: Vec<PeerId> = (0..ADDRESSES).map(|_| PeerId::random()).collect();
         assert_eq!(relays.set_named(named.iter().map(|peer| (*peer, addr(*peer))), now), []);
         assert!(named.iter().all(|peer| relays.is_named(peer)));
         assert!(used.len() == limits::RESERVATIONS && used.iter().all(|(peer, _)| relays.is_used(peer)));

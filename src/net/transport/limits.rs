@@ -4,6 +4,45 @@ use std::time::Duration;
 
 use crate::net::limits::{BULK_WINDOW, PENDING_INBOUND, UNREAD_BYTES_BESIDE, YAMUX_STREAMS, YAMUX_WINDOW};
 
+/// How long the kernel may take for a list of our addresses. Unit: time. It takes microseconds; this is for a kernel
+/// that drops the request.
+pub const NETLINK_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Parts of a list of addresses or routes that are read; the rest is left out. Unit: datagrams of up to
+/// [`NETLINK_BYTES`], about 100 addresses or routes each.
+///
+/// So 100,000 routes, which take 0.1 s. The default route of IPv4 comes first.
+pub const NETLINK_ANSWERS: u32 = 1024;
+
+/// How often such a list is requested while it changes. The last one counts as it is.
+pub const NETLINK_DUMPS: u32 = 3;
+
+/// Interval of lookups on a machine that does not report changes of its addresses and routes. Unit: time.
+pub const NETLINK_POLL: Duration = Duration::from_secs(10);
+
+/// Punched sockets that wait for their dial. Unit: sockets.
+pub const PUNCH_QUEUED_SOCKETS: usize = 4;
+
+/// With more IPv4 routes, the kernel alone chooses the uplink. Unit: routes of 18 bytes, which are searched for each
+/// packet of a machine with two uplinks. A home has some twenty, and mwan3 copies them for each uplink.
+pub const UPLINK_ROUTES: usize = 256;
+
+/// An uplink is probed when packets have gone out for this long and none has come in. Unit: time. Several round trips.
+pub const UPLINK_SILENCE: Duration = Duration::from_secs(1);
+
+/// A packet that follows the one before later than this is not its repetition. Unit: time. QUIC's first two come sooner
+/// on any path, and its keep-alive later.
+pub const UPLINK_REPEAT: Duration = Duration::from_secs(3);
+
+/// QUIC datagrams at which a connection is full until it has sent them all. Unit: bytes. Streams have their turn only then.
+pub(crate) const CARRIER_BATCH_BYTES: usize = 16 * 1024;
+
+/// QUIC datagrams that wait for a connection, or for a tunnel. Unit: bytes. The oldest are dropped.
+pub(crate) const CARRIER_QUEUE_BYTES: usize = 256 * 1024;
+
+/// What quinn-proto may hold of the datagrams of one packet, which are taken at once. Unit: bytes.
+pub(crate) const CARRIER_PACKET_BYTES: usize = 8 * 1024;
+
 // ---- connections --------------------------------------------------------------------------------
 
 /// Inbound handshakes that may begin at once, wherever they come from: a room that starts together, or the clients of a
@@ -66,60 +105,13 @@ pub const WEBTRANSPORT_DATAGRAM_BYTES: usize = 1500;
 
 /// [`QUIC_IDLE`] as a listener offers it. The shorter time of both ends counts, so nothing changes between warrens.
 /// Chromium gives up a second early, which would be before [`QUIC_KEEP_ALIVE_ACCEPTED`].
-/// A dead link to a browser, or to another program that offers as much, can take longer than [`DEAD_LINK`] to be noticed.
+/// A dead link to a browser, or to another program that offers as much, can take longer than `DEAD_LINK` to be noticed.
 pub const WEBTRANSPORT_IDLE: Duration = Duration::from_secs(30);
 
 /// Days for which one certificate is used. With a day more at each end, these are the 14 that browsers accept.
 pub const CERTIFICATE_DAYS: u64 = 12;
 
 const _: () = assert!(WEBSOCKET_WRITE_BYTES <= u16::MAX as usize);
-
-// ---- address book, pruning and admission --------------------------------------------------------
-
-/// How long the kernel may take for a list of our addresses. Unit: time. It takes microseconds; this is for a kernel
-/// that drops the request.
-pub const NETLINK_TIMEOUT: Duration = Duration::from_millis(100);
-
-/// Parts of a list of addresses or routes that are read; the rest is left out. Unit: datagrams of up to
-/// [`NETLINK_BYTES`], about 100 addresses or routes each.
-///
-/// So 100,000 routes, which take 0.1 s. The default route of IPv4 comes first.
-pub const NETLINK_ANSWERS: u32 = 1024;
-
-/// How often such a list is requested while it changes. The last one counts as it is.
-pub const NETLINK_DUMPS: u32 = 3;
-
-/// Interval of lookups on a machine that does not report changes of its addresses and routes. Unit: time.
-pub const NETLINK_POLL: Duration = Duration::from_secs(10);
-
-// ---- UDP hole punching --------------------------------------------------------------------------
-
-/// Punched sockets that wait for their dial. Unit: sockets.
-pub const PUNCH_QUEUED_SOCKETS: usize = 4;
-
-// ---- UPnP ---------------------------------------------------------------------------------------
-
-/// With more IPv4 routes, the kernel alone chooses the uplink. Unit: routes of 18 bytes, which are searched for each
-/// packet of a machine with two uplinks. A home has some twenty, and mwan3 copies them for each uplink.
-pub const UPLINK_ROUTES: usize = 256;
-
-/// An uplink is probed when packets have gone out for this long and none has come in. Unit: time. Several round trips.
-pub const UPLINK_SILENCE: Duration = Duration::from_secs(1);
-
-/// A packet that follows the one before later than this is not its repetition. Unit: time. QUIC's first two come sooner
-/// on any path, and its keep-alive later.
-pub const UPLINK_REPEAT: Duration = Duration::from_secs(3);
-
-// ---- ports --------------------------------------------------------------------------------------
-
-/// QUIC datagrams at which a connection is full until it has sent them all. Unit: bytes. Streams have their turn only then.
-pub(crate) const CARRIER_BATCH_BYTES: usize = 16 * 1024;
-
-/// QUIC datagrams that wait for a connection, or for a tunnel. Unit: bytes. The oldest are dropped.
-pub(crate) const CARRIER_QUEUE_BYTES: usize = 256 * 1024;
-
-/// What quinn-proto may hold of the datagrams of one packet, which are taken at once. Unit: bytes.
-pub(crate) const CARRIER_PACKET_BYTES: usize = 8 * 1024;
 
 // ---- TCP ----------------------------------------------------------------------------------------
 
@@ -214,7 +206,7 @@ pub const STREAM_INTERVAL: Duration = Duration::from_millis(20);
 /// honest traffic seldom waits for this bound.
 pub(crate) const NOISE_READS: usize = 2 * YAMUX_READS;
 
-/// The window of all streams while half of [`UNREAD_BYTES`] is used. Unit: bytes.
+/// The window of all streams while half of `UNREAD_BYTES` is used. Unit: bytes.
 pub const YAMUX_WINDOW_CROWDED: u32 = 64 * 1024;
 
 /// Bytes of data in one frame, and written to a stream but not sent. Unit: bytes.
@@ -222,7 +214,7 @@ pub const YAMUX_WINDOW_CROWDED: u32 = 64 * 1024;
 /// Streams take turns after each frame: at 1 Mbit/s, a small message waits 0.13 s for each stream that is full.
 pub const YAMUX_FRAME_BYTES: usize = 16 * 1024;
 
-/// Frames of one stream that wait to be sent. One while half of [`UNREAD_BYTES`] is used.
+/// Frames of one stream that wait to be sent. One while half of `UNREAD_BYTES` is used.
 ///
 /// With one frame, the tasks of a relay's two connections wake each other for each 16 KiB.
 pub const YAMUX_FRAMES: usize = 4;
@@ -360,7 +352,7 @@ pub(crate) const QUIC_BULK_STREAM_WINDOW: u32 = BULK_WINDOW as u32 - QUIC_STREAM
 
 /// Bytes of all streams of one connection, unless it has bulk streams. Unit: bytes.
 ///
-/// What a hostile peer can make one connection hold. [`UNREAD_BYTES`] limits all of them together.
+/// What a hostile peer can make one connection hold. `UNREAD_BYTES` limits all of them together.
 pub const QUIC_WINDOW: u32 = 512 * 1024;
 
 /// The same for a connection that we accepted: any stranger makes one, and what it holds behind a gap is not seen.

@@ -119,7 +119,7 @@ pub const HISTORY_DELAY: Duration = Duration::from_secs(1);
 /// One of two neighbours begins. The other one does so after this, if the first did not: it may be besieged.
 pub const HISTORY_SECOND: Duration = Duration::from_secs(5);
 
-/// A node with more than [`ROOM_LINKS`] neighbours waits this much longer: by then most such connections are pruned.
+/// A node with more than `ROOM_LINKS` neighbours waits this much longer: by then most such connections are pruned.
 pub(crate) const HISTORY_SPARE: Duration = CONNECTION_YOUNG.saturating_add(HISTORY_SECOND);
 
 /// An exchange that failed is repeated after about this, then after twice as long ...

@@ -7,7 +7,7 @@ use crate::{
     net::limits::{ADDRESS_BYTES, PENDING_OUTBOUND},
 };
 
-// ---- DHT ----------------------------------------------------------------------------------------
+// ---- the DHT ------------------------------------------------------------------------------------
 
 /// Peers in the routing table. Unit: peers, of about 1 kB each.
 ///
@@ -32,7 +32,7 @@ pub const DHT_RECORDS: usize = 2048;
 
 /// Providers kept for one key, and accepted from one response. Unit: peers.
 ///
-/// A room needs some [`ROOM_NEIGHBOURS`]; the others replace those that have left by then.
+/// A room needs some `ROOM_NEIGHBOURS`; the others replace those that have left by then.
 pub const DHT_PROVIDERS_PER_KEY: usize = 32;
 
 /// Keys for which this node keeps a record of one provider. Unit: keys. As many as the provider may have rooms.
@@ -95,7 +95,7 @@ const _: () = assert!(
     DHT_BACKED_OFF >= (DHT_DIALS + DHT_UPKEEP_DIALS) as usize * (1 + DHT_BACKOFF.as_secs() as usize / 60)
 );
 
-// ---- kademlia -----------------------------------------------------------------------------------
+// ---- messages and requests ----------------------------------------------------------------------
 
 /// An answer that is read. Unit: bytes. As in go-libp2p, whose peers have dozens of addresses each.
 ///

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::net::limits::ADDRESS_BYTES;
 
-// ---- approach -----------------------------------------------------------------------------------
+// ---- punching without a relay -------------------------------------------------------------------
 
 /// Peers that are approached at once. Unit: peers, each with a socket for a second. A further one displaces the oldest.
 pub(crate) const APPROACHES: usize = 16;

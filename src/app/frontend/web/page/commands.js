@@ -61,7 +61,7 @@ const diagnose = () => {
 
 /**
  * The commands that change the view, or are not for a page: what to do with words behind them, and what without. A node
- * reads all others by its own table, face/commands/table.rs.
+ * reads all others by its own table, frontend/commands/table.rs.
  * @type {Record<string, (((words: string) => any) | null)[]>}
  */
 const commands = {
