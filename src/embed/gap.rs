@@ -6,7 +6,7 @@ use libp2p::PeerId;
 
 use crate::base::model;
 
-/// Messages that a subscription will never get, because no reachable member has them. `?` converts it to an [`Error`].
+/// Messages that a subscription will never get, because no reachable member has them. `?` converts it to an [`Error`](crate::Error).
 ///
 /// A lost message has no subject, so the gap may be one in subjects that you have not subscribed to.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -330,7 +330,7 @@ impl Warren {
     ///
     /// A name has 1 to 64 bytes and no white space. **It leads to a public room, which anybody can read**, unless this
     /// node has the key of a private room of that name: because it has joined that by an invitation or created it, now or
-    /// earlier with the same [state directory](Builder::state_dir). [`Room::is_private`] tells which it is. Check that
+    /// earlier with the same [state directory](crate::Builder::state_dir). [`Room::is_private`] tells which it is. Check that
     /// after an invitation, too: one that is cut off behind the room's name is that of a public room.
     ///
     /// Only members know that an invitation was revoked, so you learn it later, from [`Room::publish`].
@@ -351,7 +351,7 @@ impl Warren {
     /// Creates an encrypted room of which this node is the owner. Others need an [invitation](Room::invite) to join it.
     ///
     /// If the node has a private room of this name already, it joins that one. So a program with a
-    /// [state directory](Builder::state_dir) can call this at each start. [`Room::is_new`] tells which it was.
+    /// [state directory](crate::Builder::state_dir) can call this at each start. [`Room::is_new`] tells which it was.
     ///
     /// # Errors
     /// [`InUse`](crate::ErrorKind::InUse) if the node is in a public room of this name,

@@ -53,7 +53,7 @@ impl Warren {
     }
 
     /// The addresses at which peers may dial this node now, each with its ID at the end. They are for another node's
-    /// [`dial`](Self::dial) or [`Builder::bootstrap`].
+    /// [`dial`](Self::dial) or [`Builder::bootstrap`](crate::Builder::bootstrap).
     pub async fn addrs(&self) -> Result<Vec<Multiaddr>> {
         let Answer::WhoAmI(me) = self.ask(Command::WhoAmI).await? else { return Err(Error::unexpected()) };
         let mut addrs = Vec::new();
@@ -68,7 +68,7 @@ impl Warren {
     }
 
     /// Begins to dial an address, once. [`Event::Connected`](crate::Event::Connected) follows if that works. To stay
-    /// connected to a peer, use [`Builder::bootstrap`].
+    /// connected to a peer, use [`Builder::bootstrap`](crate::Builder::bootstrap).
     pub async fn dial(&self, addr: impl ToString) -> Result<()> {
         let text = addr.to_string();
         let addr = model::spelling::multiaddr(&text)

@@ -127,7 +127,7 @@ impl Handle {
         Handle { is_limited, ..self }
     }
 
-    /// Stops the node now. [`Command::Quit`] waits until earlier commands are done.
+    /// Stops the node now. `Command::Quit` waits until earlier commands are done.
     pub fn stop(&self) {
         // A full channel means that the node was stopped before.
         let _ = self.stop.try_send(());

@@ -276,7 +276,7 @@ impl Node {
         Ok(())
     }
 
-    /// Runs until [`Command::Quit`](crate::compat::v0_2::api::Command::Quit), [`Handle::stop`], or until no handle is left.
+    /// Runs until `Command::Quit`, [`Handle::stop`], or until no handle is left.
     pub async fn run(mut self) {
         self.api.faults.make_current();
         self.api.event_bus.emit(Event::Started(self.who_am_i()));

@@ -3,7 +3,7 @@
 //! [`streams`] negotiates them, so they need no connection handler of their own. Peers share what a protocol serves at once
 //! ([`slots`]), and cannot take from what this node begins itself.
 //!
-//! A protocol that moves much data calls [`mark_bulk`] for its stream, at both ends, once the peer's right is known.
+//! A protocol that moves much data calls `mark_bulk` for its stream, at both ends, once the peer's right is known.
 
 pub(crate) mod frame;
 mod lease;
@@ -97,7 +97,7 @@ struct Runner {
     results: Receiver<(Option<SlotId>, Erased)>,
     /// Tasks that this node began itself.
     running: usize,
-    /// Limit of these tasks, see [`Self::has_room`], and also of those that serve peers.
+    /// Limit of these tasks, see `Self::has_room`, and also of those that serve peers.
     limit: usize,
     /// The tasks that serve peers. Each ends when its sender is dropped.
     serving: Slots<Sender<()>>,

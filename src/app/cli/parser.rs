@@ -88,7 +88,7 @@ pub(crate) const COMMAND_OPTIONS: Parser = parser! {
     words: Vec<String> = operand();
 };
 
-/// Declares `NodeOptions`, `TABLE` and `PARSER`. A row is the help, a field and its [`Spec`]; `["Heading"]` begins a section.
+/// Declares `NodeOptions`, `TABLE` and `PARSER`. A row is the help, a field and its `Spec`; `["Heading"]` begins a section.
 macro_rules! options {
     ($(
         $([$heading:literal])? $(#[doc = $help:literal])+

@@ -23,7 +23,7 @@ pub struct Data {
     pub bytes: Vec<u8>,
     /// Members keep the last value of the subject, however old. An empty one deletes it.
     pub is_retained: bool,
-    /// Its place in a [`series`](crate::engine::rooms::series), encoded. Empty: it has none.
+    /// Its place in a `series`, encoded. Empty: it has none.
     pub series: Vec<u8>,
 }
 
@@ -58,7 +58,7 @@ impl Content {
         if let Content::Data(data) = self { Some(data) } else { None }
     }
 
-    /// Whether it belongs to a [`series`](crate::engine::rooms::series), and this build knows those.
+    /// Whether it belongs to a `series`, and this build knows those.
     pub fn is_of_series(&self) -> bool {
         features::MQTT.is_built && self.data().is_some_and(|data| data.series.len() > 1)
     }

@@ -25,33 +25,33 @@ pub(crate) enum Answer {
     /// gossipsub sends the message to at least one peer, or another client of this node receives it. The ID is the SHA-256
     /// of the gossip data.
     Sent { room: Room, id: MessageId },
-    /// To [`Command::SendLines`]: the IDs of those that were sent, and why the next one was not.
+    /// To `Command::SendLines`: the IDs of those that were sent, and why the next one was not.
     SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>> },
-    /// To [`Command::Body`].
+    /// To `Command::Body`.
     Body(Body),
-    /// To [`Chore::Save`]: the path.
+    /// To `Chore::Save`: the path.
     Saved(String),
-    /// To [`Chore::Download`].
+    /// To `Chore::Download`.
     Bytes(Vec<u8>),
     /// The rows of a QR code, with `1` for a dark module.
     Qr(Vec<String>),
-    /// To [`Command::Peers`], with the bytes from and to each.
+    /// To `Command::Peers`, with the bytes from and to each.
     Peers { peers: Vec<PeerInfo>, traffic: Vec<Bytes> },
-    /// To [`Command::Rooms`], with what this node is in each private one.
+    /// To `Command::Rooms`, with what this node is in each private one.
     Rooms { rooms: Vec<RoomInfo>, roles: Vec<Option<Role>> },
-    /// To [`Command::History`], the oldest first.
+    /// To `Command::History`, the oldest first.
     History(Room, Vec<Message>),
-    /// To [`Command::Follow`]: the cursor from which the events go on.
+    /// To `Command::Follow`: the cursor from which the events go on.
     Following(Room, Cursor),
-    /// To [`Command::Retained`]: the oldest first, and how far the walk has come.
+    /// To `Command::Retained`: the oldest first, and how far the walk has come.
     Retained(Vec<Message>, Box<Walk>),
     /// To the same without a walk: the hashes of the subjects, in ascending order.
     Subjects(Vec<u64>),
-    /// To [`Command::WhoAmI`].
+    /// To `Command::WhoAmI`.
     WhoAmI(WhoAmI),
-    /// To [`Command::File`]: the transfer that was meant, or all, the oldest first.
+    /// To `Command::File`: the transfer that was meant, or all, the oldest first.
     Transfers(Vec<Transfer>),
-    /// To [`Command::Stats`].
+    /// To `Command::Stats`.
     Stats {
         stats: Box<Stats>,
         traffic: Bytes,
@@ -60,7 +60,7 @@ pub(crate) enum Answer {
         /// `None`: the mainline DHT is off.
         mainline: Option<Box<MainlineStatus>>,
     },
-    /// To [`Command::Status`].
+    /// To `Command::Status`.
     Status {
         me: WhoAmI,
         stats: Box<Stats>,
@@ -74,9 +74,9 @@ pub(crate) enum Answer {
         mainline: Option<Box<MainlineStatus>>,
         faults: Vec<StandingFault>,
     },
-    /// To [`Command::Nat`].
+    /// To `Command::Nat`.
     Nat(NatInfo),
-    /// To [`Command::Invite`].
+    /// To `Command::Invite`.
     Invitation {
         invitation: Invitation,
         /// It works in the local network only.
@@ -84,32 +84,32 @@ pub(crate) enum Answer {
         /// The room that the command would have founded was there already.
         is_old: bool,
     },
-    /// To [`Command::Mainline`] and [`Command::MainlineChoice`]. `choice`: whether the DHT is on; `None` if it is off
+    /// To `Command::Mainline` and `Command::MainlineChoice`. `choice`: whether the DHT is on; `None` if it is off
     /// and the user was never asked. `is_wanted`: since the last choice, a room was joined by an invitation that may
     /// need it. `is_local`: invitations of this node work in the local network only.
     Mainline { choice: Option<bool>, is_wanted: bool, is_local: bool },
-    /// To [`Command::Join`] and [`Command::Accept`]: the name that the room has here.
+    /// To `Command::Join` and `Command::Accept`: the name that the room has here.
     Joined { room: Room, is_private: bool },
-    /// To [`Command::Remove`]: the peer, and the others that came by the same invitation.
+    /// To `Command::Remove`: the peer, and the others that came by the same invitation.
     Removed { peer: PeerId, companions: Vec<PeerId> },
-    /// To [`Command::Mute`], [`Command::Unmute`] and [`Command::WhoIs`]: the peer that was meant.
+    /// To `Command::Mute`, `Command::Unmute` and `Command::WhoIs`: the peer that was meant.
     Peer(PeerId, Option<Nick>),
-    /// To [`MailCommand::Send`].
+    /// To `MailCommand::Send`.
     Direct(Box<Direct>),
-    /// To [`MailCommand::Inbox`], the oldest first.
+    /// To `MailCommand::Inbox`, the oldest first.
     Inbox(Vec<Direct>),
-    /// To [`Command::IsFounded`].
+    /// To `Command::IsFounded`.
     IsFounded(bool),
-    /// To [`Command::IsNewcomer`].
+    /// To `Command::IsNewcomer`.
     IsNewcomer(bool),
-    /// To [`TunnelCommand::Fleet`].
+    /// To `TunnelCommand::Fleet`.
     Fleet(Vec<(PeerId, Option<Nick>)>),
-    /// To [`Command::Contact`].
+    /// To `Command::Contact`.
     Holders(Vec<Holder>),
-    /// To [`Command::Muted`].
+    /// To `Command::Muted`.
     Muted(Vec<(PeerId, Option<Nick>)>),
-    /// To [`Command::Pair`]: the number of its outcome, the code if this node has made it, and how long it waits.
+    /// To `Command::Pair`: the number of its outcome, the code if this node has made it, and how long it waits.
     Pairing { number: u32, code: Option<crate::base::model::code::Code>, wait: Duration },
-    /// To [`Command::Reload`].
+    /// To `Command::Reload`.
     Reloaded(OptionChanges),
 }

@@ -35,10 +35,10 @@ pub(crate) struct Pieces {
     pub(crate) file: Option<(File, u64)>,
 }
 
-/// What a [`Handle`] asks of the node's bodies. No frontend can spell these.
+/// What a `Handle` asks of the node's bodies. No frontend can spell these.
 #[derive(Clone, Debug)]
 pub(crate) enum BodyCommand {
-    /// Answer with [`Answer::Body`] when the node has it.
+    /// Answer with `Answer::Body` when the node has it.
     Get(Room, Large),
     /// Make room for a body, and hold it. With the hash of its subject if it is retained, or else 0.
     Hold(Room, Body, u64),

@@ -22,7 +22,7 @@ impl EventBus {
 
 impl EventReader {
     /// This reader shows the messages of one room to its users. Once it follows the room, it gets each message as a
-    /// [`WholeEnvelope`], also its client's own.
+    /// `WholeEnvelope`, also its client's own.
     pub(crate) fn attend(&self, room: Room) {
         let queue = &mut self.0.lock().queue;
         (queue.is_listening, queue.has_own, queue.is_live, queue.room) = (true, true, false, Some(room));

@@ -55,11 +55,11 @@ pub(crate) enum Command {
     SendLines { room: Option<Room>, lines: Vec<Content> },
     /// Send data of any size as a large value, with a media type and a file name, which may be empty.
     SendLarge { room: Option<Room>, data: Data, media_type: String, name: String },
-    /// What a [`Handle`] makes of large values.
+    /// What a `Handle` makes of large values.
     Body(BodyCommand),
     /// A part of a large value, in JSON lines.
     Part(Part),
-    /// What a [`Handle`] does with a file. The node never gets one.
+    /// What a `Handle` does with a file. The node never gets one.
     Chore(Chore),
     /// Return this answer, which a frontend has made itself, in the order of all answers.
     Echo(Arc<Answer>),
@@ -91,8 +91,8 @@ pub(crate) enum Command {
         sends_only: bool,
     },
     /// The client shows messages to a user: a message that only it receives is not lost. `own`: it also receives what
-    /// it sends itself, as [`Event::Said`], in the order of all messages. `live`: whether it does without
-    /// [`Event::History`]; `None` leaves that as it is.
+    /// it sends itself, as `Event::Said`, in the order of all messages. `live`: whether it does without
+    /// `Event::History`; `None` leaves that as it is.
     Listen { own: bool, live: Option<bool>, keep: bool },
     /// The client has disconnected. Not a command of users.
     Disconnected,
@@ -124,7 +124,7 @@ pub(crate) enum Command {
     IsNewcomer,
     /// Return the peer that a name means, as it does for a direct message.
     WhoIs(PeerName),
-    /// Open a pairing, or with `None` only end the one that this client has. [`Event::Pairing`] follows.
+    /// Open a pairing, or with `None` only end the one that this client has. `Event::Pairing` follows.
     Pair(Option<Box<PairWish>>),
     /// Change the nickname.
     Nick(Nick),
@@ -134,7 +134,7 @@ pub(crate) enum Command {
     Rooms,
     /// Return the latest messages of a room, or of the first one joined, from before a time in milliseconds since 1970.
     History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier, page: Paging },
-    /// Receive the messages and gaps of a room, or of the first one joined, as [`Event::At`], at the client's own pace.
+    /// Receive the messages and gaps of a room, or of the first one joined, as `Event::At`, at the client's own pace.
     /// `has_last`: also the retained values from before the start, first those that the node has, and others when it gets them.
     /// `is_joined`: in JSON, the lines of an envelope may be one event.
     Follow { room: Option<Room>, start: Start, has_last: bool, is_joined: bool },
@@ -240,7 +240,7 @@ pub(crate) enum Start {
 pub(crate) enum Chore {
     /// Send a file as an attachment.
     Attach { room: Option<Room>, path: String },
-    /// Write the latest attachment that has this name or [`Message::handle`], or any if that is empty, to a directory.
+    /// Write the latest attachment that has this name or `Message::handle`, or any if that is empty, to a directory.
     Save { room: Option<Room>, name: String, dir: String },
     /// Return bytes of a file that this node has received.
     Download { transfer: u64, offset: u64 },

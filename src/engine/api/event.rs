@@ -42,7 +42,7 @@ pub(crate) enum Event {
     /// Data was received, or another client of this node sent it.
     Data(Message),
     /// Messages of one room, either chat or data, from before this node joined it, or from while it had no connection; the
-    /// oldest first. A reader that is too slow for them does not get them, and can ask for them ([`Command::History`]).
+    /// oldest first. A reader that is too slow for them does not get them, and can ask for them (`Command::History`).
     History(Vec<Message>),
     /// A chat message was sent by another client of this node, or by this one, if it wants to receive its own.
     Said(Message),
@@ -50,7 +50,7 @@ pub(crate) enum Event {
     /// the history is long. Without a peer: lines of authors that do not number them.
     Gap { room: Room, peer: Option<PeerId>, nick: Option<Nick>, count: u32 },
     /// For a client that follows the room: a gap, or an event with one line, and the position behind it. A line that comes too
-    /// late for its turn has none. A reader that [wants batches](EventReader::want_batches) gets them in place of a line.
+    /// late for its turn has none. A reader that wants batches gets them in place of a line.
     At(Box<Event>, Option<Position>),
     /// For a client that follows a room with its retained values: it has got all that the node had then.
     RetainedEnd(Room),

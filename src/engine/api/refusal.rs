@@ -53,7 +53,7 @@ pub(crate) enum Refusal {
     Contact(String),
     #[error("the message could not be published: {0}")]
     Publish(String),
-    /// To [`Command::Confirm`].
+    /// To `Command::Confirm`.
     #[error("{0}")]
     Undelivered(String),
     #[error("not reloaded, and nothing has changed: {0}")]

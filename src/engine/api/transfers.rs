@@ -7,7 +7,7 @@ use crate::base::{
     model::{Nick, PeerName},
 };
 
-/// A command about files. The answer is [`Answer::Transfers`](crate::compat::v0_2::api::Answer::Transfers).
+/// A command about files. The answer is `Answer::Transfers`.
 #[derive(Clone, Debug)]
 pub enum FileCommand {
     /// Offer the regular file or the folder at a path of the node's machine. Only for frontends that have the rights of the node's user.

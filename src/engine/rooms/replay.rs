@@ -32,7 +32,7 @@ pub enum Freshness {
 /// How a message arrived.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival {
-    /// The time of the room: see [`super::clock`].
+    /// The time of the room: see `super::clock`.
     pub now: Timestamp,
     /// The address of the peer that delivered it.
     pub from: IpAddr,

@@ -4,7 +4,7 @@ use std::{any::Any, fmt, panic::RefUnwindSafe, sync::Arc};
 
 use super::{Config, ConfigError, Grantee, Service, contacts::ContactList};
 
-/// What a node needs to know about the options of its [`Config`]. The default is for a node within another program.
+/// What a node needs to know about the options of its `Config`. The default is for a node within another program.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigSource {
     pub(crate) options: Option<Arc<dyn Options>>,

@@ -13,7 +13,7 @@ use crate::base::{features, store};
 pub struct Kept {
     /// The address book.
     pub peers: PathBuf,
-    /// The upper bound of the message clock, see [`crate::engine::rooms::clock`].
+    /// The upper bound of the message clock, see `crate::engine::rooms::clock`.
     pub clock: PathBuf,
     /// Lines that were typed at a terminal.
     pub history: PathBuf,

@@ -59,7 +59,7 @@ pub enum Event {
     Gone { peer: PeerId },
 }
 
-/// mDNS discovery as a network behaviour. See the [module](crate::net::discovery::mdns).
+/// mDNS discovery as a network behaviour. See the module.
 pub struct Behaviour {
     core: Core,
     interfaces: Interfaces,

@@ -18,7 +18,7 @@ pub(super) struct Branch {
     pub(super) written: Option<Instant>,
     /// Messages that it has announced and this node lacks, the oldest first.
     pub(super) awaited: Vec<Awaited>,
-    /// Messages that this node has from a history, and that the peer has not sent or announced since: see [`Router::on_recovered`].
+    /// Messages that this node has from a history, and that the peer has not sent or announced since: see `Router::on_recovered`.
     pub(super) unconfirmed: Vec<(TopicId, u64)>,
 }
 

@@ -99,7 +99,7 @@ impl Attempts {
 }
 
 impl HolePunch {
-    /// `datagrams`: those of [`udp`] at the sockets of QUIC.
+    /// `datagrams`: those of `udp` at the sockets of QUIC.
     pub fn new(streams: &Streams, datagrams: Option<Datagrams>) -> Self {
         HolePunch {
             dcutr: Protocol::new(streams, dcutr::PROTOCOL, limits::DCUTR_AT_ONCE, true),

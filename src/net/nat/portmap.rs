@@ -122,7 +122,7 @@ impl Default for Config {
     }
 }
 
-/// Maps the requested ports and renews their mappings. See the [module](crate::net::nat::portmap).
+/// Maps the requested ports and renews their mappings. See the module.
 pub struct PortMapper {
     wanted: Sender<Vec<RequestedMapping>>,
     /// Channels of boxes share their code.

@@ -9,7 +9,7 @@
 //! - `/dns` queries IPv6 and IPv4 addresses at once and tries them alternately.
 //! - Addresses are dialled as soon as they are known, a quarter of a second apart (RFC 8305); the first connection
 //!   wins.
-//! - `/dnsaddr` records may contain further names. Lookups, addresses and dials are limited, see [`limits`].
+//! - `/dnsaddr` records may contain further names. Lookups, addresses and dials are limited, see `limits`.
 //! - Dropping the dial cancels all lookups and dials that belong to it. Nothing here blocks the loop's thread.
 //!
 //! Not supported: caching, DNSSEC, encrypted DNS, non-ASCII names (use `xn--` names).

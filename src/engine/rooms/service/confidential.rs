@@ -155,7 +155,7 @@ impl Rooms {
         Ok(here)
     }
 
-    /// See [`PrivateRooms::open_when_stored`].
+    /// See `PrivateRooms::open_when_stored`.
     pub(crate) fn open_when_stored(&mut self) {
         self.privacy.keys.open_when_stored();
     }

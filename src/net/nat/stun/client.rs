@@ -104,7 +104,7 @@ pub struct ClientCounters {
     pub errors: u32,
 }
 
-/// The client. See the [module](crate::net::nat::stun::client).
+/// The client. See the module.
 #[derive(Debug)]
 pub struct Client {
     ids: Ids,

@@ -83,7 +83,7 @@ pub struct ServerCounters {
 /// Selects a counter.
 type Counter = fn(&mut ServerCounters) -> &mut u32;
 
-/// The server. See the [module](crate::net::nat::stun::server).
+/// The server. See the module.
 #[derive(Debug)]
 pub struct Server {
     sockets: Vec<ServerSocket>,

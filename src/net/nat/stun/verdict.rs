@@ -86,7 +86,7 @@ pub enum Allocation {
     Random {
         spread: u16,
     },
-    /// Random ports of a block. Only a [survey](super::survey) finds this.
+    /// Random ports of a block. Only a survey finds this.
     Block(Block),
 }
 

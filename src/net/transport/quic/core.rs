@@ -1,6 +1,6 @@
 //! The endpoint as values: datagrams and times go in, datagrams, a deadline and events come out.
 //!
-//! No clock, no socket, no task. A task that waits for a connection or a stream leaves its [`Waker`] with the
+//! No clock, no socket, no task. A task that waits for a connection or a stream leaves its `Waker` with the
 //! [`ConnectionState`], which is all that the core knows of its environment. So everything can be tested with a
 //! simulated network and clock.
 //!
