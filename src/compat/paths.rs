@@ -242,6 +242,7 @@ pub mod face {
     pub mod web {
         pub use crate::app::frontend::web::WebServer;
         #[cfg(feature = "web")]
+        #[doc(hidden)]
         pub use crate::app::frontend::web::{Frames, Next};
     }
 }
