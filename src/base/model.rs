@@ -3,6 +3,7 @@
 pub(crate) mod code;
 mod content;
 pub(crate) mod cursor;
+pub(crate) mod dating;
 pub(crate) mod invitation;
 mod keep;
 pub(crate) mod large;
@@ -30,7 +31,7 @@ pub use self::{
 };
 pub(crate) use self::{
     invitation::{Collector, is_filler, is_fragment},
-    keep::Reach,
+    keep::{DiskKeep, Reach},
 };
 
 /// The name of a room: 1 to [`limits::ROOM_NAME_BYTES`] bytes of UTF-8 without white space or control

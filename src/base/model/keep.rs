@@ -13,6 +13,19 @@ pub struct Keep {
     pub bytes: usize,
 }
 
+/// What the options say about a history on disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DiskKeep {
+    /// `--keep`. `None`: as at the previous start.
+    pub(crate) age: Option<Duration>,
+    /// `--keep-disk`. `None`: as at the previous start.
+    pub(crate) bytes: Option<u64>,
+    /// Messages are acknowledged before they are stored, to spare flash memory.
+    pub(crate) is_lazy: bool,
+    /// A private room that this node founds or enters keeps its conversation.
+    pub(crate) keeps_conversations: bool,
+}
+
 /// How far back the history of a room reaches.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Reach {

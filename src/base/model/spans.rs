@@ -12,7 +12,7 @@ pub(crate) struct Span {
 }
 
 /// A set of lines of one run. With more than [`limits::SPANS`] ranges it forgets the earliest.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Spans {
     run: u64,
     /// In ascending order, with at least one number between two of them.
@@ -31,7 +31,7 @@ impl Span {
             .filter(|span| span.first.run != 0)
     }
 
-    fn numbers(self) -> Range<u32> {
+    pub(crate) fn numbers(self) -> Range<u32> {
         self.first.number..self.first.after(self.lines).number
     }
 }
@@ -50,6 +50,21 @@ impl Spans {
 
     /// Adds lines, unless they are of another run.
     pub(crate) fn insert(&mut self, span: Span) {
+        self.unite(span);
+        if self.ranges.len() > limits::SPANS {
+            self.ranges.remove(0);
+        }
+    }
+
+    /// The same for a set that must forget no line: with too many ranges it closes the earliest hole between two.
+    pub(crate) fn cover(&mut self, span: Span) {
+        self.unite(span);
+        if self.ranges.len() > limits::SPANS {
+            self.ranges[0].end = self.ranges.remove(1).end;
+        }
+    }
+
+    fn unite(&mut self, span: Span) {
         if span.first.run != self.run || span.lines == 0 {
             return;
         }
@@ -62,9 +77,6 @@ impl Spans {
             is_apart
         });
         self.ranges.insert(self.ranges.partition_point(|old| old.start < new.start), new);
-        if self.ranges.len() > limits::SPANS {
-            self.ranges.remove(0);
-        }
     }
 
     /// How many lines of a span are not in the set.

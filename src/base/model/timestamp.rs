@@ -47,6 +47,11 @@ impl Timestamp {
         self.0 >> 16
     }
 
+    /// The time to show for a message with this timestamp, whose author says that it is `lead` seconds ahead.
+    pub(crate) fn shown_ms(self, lead: u32) -> u64 {
+        self.ms().saturating_sub(u64::from(lead) * 1000)
+    }
+
     /// This timestamp, `by` later.
     pub fn ahead(self, by: Duration) -> Self {
         Self(self.0.saturating_add((by.as_millis() as u64) << 16))

@@ -121,8 +121,8 @@ impl Feed {
     }
 
     /// Whether the reader may not have got an entry of the history yet.
-    pub(crate) fn wants(&self, author: Author, time: Timestamp, turn: Option<(u32, Origin)>) -> bool {
-        let is_owed = turn.is_some_and(|(turn, _)| self.is_follower() || self.is_since(turn));
+    pub(crate) fn wants(&self, author: Author, time: Timestamp, turn: Option<(u64, Origin)>) -> bool {
+        let is_owed = turn.is_some_and(|(turn, _)| self.is_follower() || self.is_since(turn as u32));
         is_owed && !self.cursor.is_past(author, time)
     }
 

@@ -41,6 +41,7 @@ pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
         plain: config.plain,
         keep: config.keep,
         history_dir: config.history.as_deref(),
+        disk: Default::default(),
         clock_file: kept.map(|kept| kept.clock.as_path()),
         muted_file: kept.map(|kept| kept.muted.as_path()),
         private_file: config.private_rooms.as_deref(),

@@ -23,6 +23,8 @@
 //!   bytes   place   = 13; // for kinds 1 to 5: run (8 bytes) and number (4), see `cursor.rs`; 0.1 and 0.2 have none
 //!   bytes   large   = 14; // for kind 5, in place of the bytes: see `large.rs`
 //!   bytes   series  = 15; // for kind 5: see `series.rs`
+//!   uint32  lead    = 16; // seconds by which `time` is ahead of the time to show
+//!   bytes   endings = 17; // for kind 3, and the first line of a run: see `endings.rs`
 //! }
 //! ```
 //!
@@ -35,9 +37,11 @@
 //! Signatures are those of libp2p keys: ed25519 as in RFC 8032; secp256k1 as ECDSA over SHA-256 in DER, with the lower
 //! of the two valid values of `s`. Envelopes of an ed25519 key of small order are ignored: one signature is valid for any content.
 
+mod header;
 mod large;
 pub(crate) mod marks;
 
+pub(crate) use self::header::Header;
 use libp2p::{
     Multiaddr, PeerId,
     identity::{Keypair, PublicKey, SigningError},
@@ -45,7 +49,7 @@ use libp2p::{
 use prost::Message as _;
 
 use super::{
-    history::{Class, Key},
+    history::{Class, Entry, Key},
     limits, signature, weak_key,
 };
 use crate::{
@@ -53,7 +57,6 @@ use crate::{
         identity,
         model::{
             Content as Said, Data, Message, MessageId, Nick, Room, Timestamp,
-            cursor::Place,
             limits::TEXT_BYTES,
             post::{Origin, Post},
         },
@@ -106,6 +109,18 @@ impl Envelope {
     }
 }
 
+impl Entry {
+    /// What is remembered of an envelope. `data`: as gossipsub carries it, with the SHA-256 `id`.
+    pub(crate) fn of(envelope: &Envelope, header: &Header, id: MessageId, data: &[u8]) -> Self {
+        let mut entry = Entry::new(envelope.key(id), Some(data.into()));
+        (entry.place, entry.lead) = (header.place, header.lead);
+        if let Body::Said(content) = &envelope.body {
+            (entry.lines, entry.is_large) = (content.lines(), content.data().is_some_and(Data::is_large));
+        }
+        entry
+    }
+}
+
 impl Body {
     /// A chat message.
     pub fn text(text: impl Into<String>) -> Self {
@@ -144,14 +159,22 @@ impl Body {
 }
 
 impl Post {
-    pub(crate) fn new(envelope: Envelope, place: Place, id: MessageId, origin: Origin) -> Self {
+    pub(crate) fn new(envelope: Envelope, header: &Header, id: MessageId, origin: Origin) -> Self {
+        let place = header.place;
         let Envelope { author, room, nick, time, body } = envelope;
         let (is_goodbye, nick) = (matches!(body, Body::Gone), Some(nick));
         let mut post = Post { author, nick, time, place, lines: 0, message: None, origin, is_goodbye };
         if let Body::Said(content) = body {
             post.lines = content.lines();
             let (author, nick) = (Some(author), post.nick.clone());
-            post.message = Some(Box::new(Message { room, author, nick, content, time_ms: time.ms(), id }));
+            post.message = Some(Box::new(Message {
+                room,
+                author,
+                nick,
+                content,
+                time_ms: time.shown_ms(header.lead),
+                id,
+            }));
         }
         post
     }
@@ -220,6 +243,10 @@ struct Content {
     large: Vec<u8>,
     #[prost(bytes = "vec", tag = "15")]
     series: Vec<u8>,
+    #[prost(uint32, tag = "16")]
+    lead: u32,
+    #[prost(bytes = "vec", tag = "17")]
+    endings: Vec<u8>,
 }
 
 const VERSION: u32 = 1;
@@ -234,18 +261,16 @@ pub fn seal(
     time: Timestamp,
     body: &Body,
 ) -> Result<Vec<u8>, SigningError> {
-    seal_at(key, room, nick, (time, Place::default()), body, false)
+    seal_at(key, room, nick, (time, &Header::default()), body)
 }
 
-/// The same with the place of its first line, or of the author's next line if it has none. `is_broker`: an announcement says that
-/// the author is an MQTT broker of the room.
+/// The same with a header.
 pub(crate) fn seal_at(
     key: &Keypair,
     room: &Room,
     nick: &Nick,
-    (time, place): (Timestamp, Place),
+    (time, header): (Timestamp, &Header),
     body: &Body,
-    is_broker: bool,
 ) -> Result<Vec<u8>, SigningError> {
     let (kind, addrs) = match body {
         Body::Said(Said::Text(_)) => (1, &[][..]),
@@ -270,9 +295,11 @@ pub(crate) fn seal_at(
         addrs: addrs.iter().take(PRESENCE_ADDRESSES).map(Multiaddr::to_vec).collect(),
         subject: data.map_or("", |data| data.subject.as_str()).into(),
         bytes: data.map_or_else(Vec::new, |data| data.bytes.clone()),
-        retain: data.is_some_and(|data| data.is_retained) || is_broker && kind == 3,
+        retain: data.is_some_and(|data| data.is_retained) || header.is_broker && kind == 3,
         card: if let Body::Here(_, card) = body { card.clone() } else { Vec::new() },
-        place: if place.run == 0 { Vec::new() } else { place.encode() },
+        place: if header.place.run == 0 { Vec::new() } else { header.place.encode() },
+        lead: header.lead,
+        endings: header.endings.clone(),
         series: data.map_or_else(Vec::new, |data| data.series.clone()),
         large: Vec::new(),
     }
@@ -351,11 +378,6 @@ impl Unverified {
         Timestamp::from_bits(self.content.time)
     }
 
-    /// The place that the message names.
-    pub(crate) fn place(&self) -> Place {
-        Place::decode(&self.content.place)
-    }
-
     /// Checks for which topic the message is. `room`: the name that this node has for it.
     ///
     /// # Errors
@@ -370,11 +392,6 @@ impl Unverified {
     /// Whether members keep it for as long as it is the last one of its subject.
     pub fn is_retained(&self) -> bool {
         self.content.kind == 5 && self.content.retain
-    }
-
-    /// Whether it announces an MQTT broker of its room.
-    pub(crate) fn is_broker(&self) -> bool {
-        self.content.kind == 3 && self.content.retain
     }
 
     /// Checks the signature.

@@ -49,10 +49,10 @@ pub(crate) fn envelopes(script: &[u8]) -> bool {
                 write_bytes(&mut data, 2, &[0; 64]);
                 let Ok(unverified) = envelope::read(&data) else { continue };
                 assert!(unverified.missing().len() <= limits::PRESENCE_ADDRESSES);
-                let (place, envelope) = (unverified.place(), unverified.trust());
+                let (place, envelope) = (unverified.header().place, unverified.trust());
                 check(&envelope, place, content.len());
                 let origin = [Origin::Gossip, Origin::Recovered, Origin::Earlier][tag as usize % 3];
-                order.push(Post::new(envelope, place, message_id(&data), origin), true, now);
+                order.push(Post::new(envelope, &place.into(), message_id(&data), origin), true, now);
                 is_taken = true;
             }
         }
@@ -80,9 +80,9 @@ fn check(Envelope { room, nick, time, body, .. }: &Envelope, place: Place, size:
             assert!(!name.contains(['/', '\0']) && !matches!(&*name, "" | "." | ".."), "{name:?}");
         }
     }
-    let data = envelope::seal_at(&AUTHOR, room, nick, (*time, place), body, false).unwrap_or_default();
+    let data = envelope::seal_at(&AUTHOR, room, nick, (*time, &place.into()), body).unwrap_or_default();
     match envelope::read(&data) {
-        Ok(again) => assert_eq!((again.place(), &again.trust().body), (place, body)),
+        Ok(again) => assert_eq!((again.header().place, &again.trust().body), (place, body)),
         Err(e) => assert!(data.len() > TEXT_BYTES, "{e}"),
     }
 }
@@ -103,7 +103,13 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
     let bodies = said.into_iter().map(Body::Said).chain([here, Body::Gone]);
     let sealed = (0..).step_by(2).zip(bodies).map(|(number, body)| {
         let place = Place { run: (START_MS + 5) << 16, number };
-        envelope::seal_at(&AUTHOR, room, nick, (time(number), place), &body, true)
+        envelope::seal_at(
+            &AUTHOR,
+            room,
+            nick,
+            (time(number), &envelope::Header { is_broker: true, ..place.into() }),
+            &body,
+        )
     });
     let mark = marks::seal(&AUTHOR, (room, nick, time(0)), marks::MISSING, &[peer(2)]);
     let step = |data: Vec<u8>| {

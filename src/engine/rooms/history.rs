@@ -1,12 +1,16 @@
 //! What was said before: members remember the messages of their rooms, and those that were away get them.
 
 pub(crate) mod disk;
+mod entry;
 pub(crate) mod exchange;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 pub(crate) mod limits;
 pub(crate) mod log;
 mod pass;
+pub(crate) mod query;
+pub(crate) mod record;
+pub(crate) mod runs;
 pub(crate) mod schedule;
 pub(crate) mod service;
 pub(super) mod sweep;
@@ -15,7 +19,8 @@ pub(crate) mod window;
 
 pub use self::{
     disk::Disk,
-    log::{Class, Entry, History, Key},
+    entry::{Class, Entry, Key},
+    log::History,
     pass::Pass,
     service::Exchanges,
 };

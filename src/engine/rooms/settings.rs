@@ -15,6 +15,7 @@ pub(crate) struct Settings<'a> {
     pub(crate) keep: Keep,
     /// Where the history is written. `None`: it is in memory only.
     pub(crate) history_dir: Option<&'a Path>,
+    pub(crate) disk: crate::base::model::DiskKeep,
     /// The upper bound of the clock.
     pub(crate) clock_file: Option<&'a Path>,
     pub(crate) muted_file: Option<&'a Path>,
@@ -52,6 +53,7 @@ impl Settings<'_> {
             plain: false,
             keep: Keep { age: crate::base::limits::HISTORY_AGE, bytes: keep_bytes },
             history_dir: None,
+            disk: Default::default(),
             clock_file: None,
             muted_file: None,
             private_file: None,

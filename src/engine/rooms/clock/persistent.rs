@@ -101,6 +101,13 @@ impl PersistentClock {
         self.clock.time(wall, now) != Timestamp::from_wall(wall)
     }
 
+    /// Whether a neighbour's clock agrees with the system clock.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        let (wall, now) = self.clocks();
+        let agrees = |other: &Timestamp| other.is_near(Timestamp::from_wall(wall), limits::CLOCK_FOLLOWED);
+        self.clock.neighbours.clocks(now).iter().any(agrees)
+    }
+
     /// A neighbour at `ip` issued this timestamp and sent it just now.
     pub fn on_neighbour(&mut self, peer: PeerId, ip: IpAddr, time: Timestamp) {
         let (wall, now) = self.clocks();

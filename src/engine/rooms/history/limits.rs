@@ -172,3 +172,15 @@ pub(crate) const RETAINED_SAVE: Duration = Duration::from_secs(2);
 
 /// ... and the least time between two such writes: at most 8,640 a day, each of the new messages alone.
 pub(crate) const RETAINED_SAVE_EVERY: Duration = Duration::from_secs(10);
+
+/// Entries in a page of a query: as many as a reader decodes before other events have their turn.
+pub(crate) const QUERY_ENTRIES: usize = 256;
+
+/// Bytes of their data: what fills a reader's queue.
+pub(crate) const QUERY_BYTES: usize = 128 * 1024;
+
+/// Runs in a page, and so in one exchange, at some 50 bytes each.
+pub(crate) const QUERY_RUNS: usize = 256;
+
+/// Runs of a room that stay in memory although none of their messages does, at 300 bytes each.
+pub(crate) const RUNS: usize = 2 * QUERY_RUNS;

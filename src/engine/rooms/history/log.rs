@@ -19,6 +19,7 @@ use libp2p::PeerId;
 pub use self::comparing::Remembered;
 use self::shares::Measure;
 use super::limits;
+pub use super::{Class, Entry, Key};
 use crate::{
     base::{
         accounts::Account,
@@ -31,46 +32,6 @@ use crate::{
     },
     engine::{api::walk::Bookmark, rooms::limits::CLOCK_RESERVE},
 };
-
-/// A message of a room.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
-    /// By the author's clock.
-    pub time: Timestamp,
-    /// The SHA-256 of the data.
-    pub id: MessageId,
-    /// The lowest two bits are a [`Class`].
-    author: Author,
-    /// As in [`Key`].
-    subject: u64,
-    /// The envelope. `None`: it is unwanted.
-    pub data: Option<Arc<[u8]>>,
-    /// Which turn of this node it had, and how it came. `None`: it waits for earlier messages.
-    pub(crate) turn: Option<(u32, Origin)>,
-    /// Of a last value: [`History::serial`] when it came, and when the first one of its subject did.
-    pub(crate) serial: u32,
-    pub(crate) first_serial: u32,
-}
-
-/// What a message names.
-#[derive(Clone, Copy, Debug)]
-pub struct Key<'a> {
-    pub author: &'a PeerId,
-    pub time: Timestamp,
-    pub id: MessageId,
-    /// A number for the subject of which it may be the last value. 0: it is not retained.
-    pub subject: u64,
-    pub class: Class,
-}
-
-/// Each counts as an author of its own, so that a node's sensors do not push out its chat, nor its deletions its retained values.
-#[derive(Clone, Copy, Debug)]
-pub enum Class {
-    /// Also what this node cannot read.
-    Chat,
-    Data,
-    Deletion,
-}
 
 /// The messages of all rooms.
 #[derive(Debug)]
@@ -105,29 +66,6 @@ struct Share {
     bytes: usize,
     /// Its messages up to this time were removed to make room, and do not come back.
     removed: Timestamp,
-}
-
-impl Entry {
-    /// Logs are ordered by this.
-    fn place(&self) -> (Timestamp, &MessageId) {
-        (self.time, &self.id)
-    }
-
-    pub(crate) fn author(&self) -> Author {
-        self.author & !0b11
-    }
-
-    fn new(Key { author, time, id, subject, class }: Key<'_>, data: Option<Arc<[u8]>>) -> Self {
-        let author = author_of(author) | class as Author;
-        Entry { time, id, author, subject, data, turn: None, serial: 0, first_serial: 0 }
-    }
-}
-
-impl<'a> Key<'a> {
-    /// Of chat, or of a message that this node cannot read.
-    pub fn new(author: &'a PeerId, time: Timestamp, id: MessageId) -> Self {
-        Key { author, time, id, subject: 0, class: Class::Chat }
-    }
 }
 
 impl History {
@@ -193,7 +131,7 @@ impl History {
     }
 
     /// A message has had its turn.
-    pub(crate) fn set_turn(&mut self, room: &Room, time: Timestamp, id: &MessageId, turn: (u32, Origin)) {
+    pub(crate) fn set_turn(&mut self, room: &Room, time: Timestamp, id: &MessageId, turn: (u64, Origin)) {
         for logs in [&mut self.logs, &mut self.retained] {
             if let Some(log) = logs.get_mut(room)
                 && let Ok(at) = log.find(time, id)

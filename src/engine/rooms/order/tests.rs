@@ -50,7 +50,7 @@ impl Test {
         let time = Timestamp::from_ms(run_ms + u64::from(number));
         let envelope = Envelope { author: self.author, room, nick, time, body };
         self.order.push(
-            Post::new(envelope, Place { run: run_ms << 16, number }, [0; 32], origin),
+            Post::new(envelope, &Place { run: run_ms << 16, number }.into(), [0; 32], origin),
             true,
             self.now,
         );
@@ -278,7 +278,7 @@ fn messages_without_numbers_are_sorted_until_the_first_comparison() {
         let (room, nick) = ("den".parse().expect("valid"), "ada".parse().expect("valid"));
         let time = Timestamp::from_bits(START << 16 | count);
         let envelope = Envelope { author: test.author, room, nick, time, body: Body::text(text) };
-        test.order.push(Post::new(envelope, Place::default(), [0; 32], Origin::Gossip), true, test.now);
+        test.order.push(Post::new(envelope, &Default::default(), [0; 32], Origin::Gossip), true, test.now);
     }
     test.order.on_compared(Timestamp::END, test.now);
     assert_eq!(test.turns(), "a b c");

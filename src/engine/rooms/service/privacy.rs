@@ -267,6 +267,6 @@ pub(super) fn recall_post(
     origin: Origin,
 ) -> Option<Post> {
     let (message, _) = read(private, room, entry.data.as_ref()?, Source::Memory).ok()?;
-    let place = message.place();
-    Some(Post::new(message.trust(), place, entry.id, origin))
+    let header = message.header();
+    Some(Post::new(message.trust(), &header, entry.id, origin))
 }

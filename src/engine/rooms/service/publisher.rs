@@ -20,7 +20,7 @@ use crate::{
         rooms::{
             Settings,
             clock::PersistentClock,
-            envelope::{self, Body},
+            envelope::{self, Body, Header},
             limits,
             plain::Signer,
             private::Access,
@@ -83,11 +83,11 @@ pub(super) struct Outgoing {
     pub(super) give_up: Instant,
 }
 
-/// A message's data, and the time and the place that it names.
+/// A message's data, and the time and the header that it names.
 pub(super) struct SealedMessage {
     pub(super) data: Vec<u8>,
     pub(super) time: Timestamp,
-    pub(super) place: Place,
+    pub(super) header: Header,
 }
 
 /// Why a message was not published.
@@ -242,12 +242,12 @@ impl Publisher {
         if is_first || state.place.after(TEXT_BYTES as u32).number == u32::MAX {
             state.place = Place { run: time.bits(), number: 0 };
         }
-        let place = state.place;
+        let header = Header { is_broker: self.is_broker(room), ..state.place.into() };
         let data = match body {
             Body::Said(Content::Text(text)) if self.plain.is_some() => text.as_bytes().to_vec(),
-            _ => envelope::seal_at(&self.key, &topic, &self.nick, (time, place), body, self.is_broker(room))?,
+            _ => envelope::seal_at(&self.key, &topic, &self.nick, (time, &header), body)?,
         };
-        Ok(Some(SealedMessage { data: target.encrypt(body, time, data)?, time, place }))
+        Ok(Some(SealedMessage { data: target.encrypt(body, time, data)?, time, header }))
     }
 
     /// The same for a [mark](envelope::marks). `None`: it cannot be sent.
@@ -264,7 +264,7 @@ impl Publisher {
         Some(SealedMessage {
             data: target.encrypt(&Body::Unknown(kind), time, data).ok()?,
             time,
-            place: Place::default(),
+            header: Header::default(),
         })
     }
 

@@ -206,9 +206,9 @@ impl Rooms {
             body,
         };
         self.store(room, envelope.key(id), &sealed.data);
-        let post = Post::new(envelope, sealed.place, id, origin);
+        let post = Post::new(envelope, &sealed.header, id, origin);
         if let Some(state) = self.joined.get_mut(room) {
-            state.place = sealed.place.after(post.lines);
+            state.place = post.place.after(post.lines);
         }
         self.expect_acknowledgement(room, &post, cx);
         self.post(room, post, true, cx);

@@ -172,7 +172,10 @@ impl Rooms {
                 work += limits::FEED_DECODED;
                 self.present(room, &mut post);
                 let (author_now, turn) = (self.author_time(room, &post), &post.into());
-                if !feed.catch_up(&mut Delivery { room, turn, number, now, author_now, event: None }, queue) {
+                if !feed.catch_up(
+                    &mut Delivery { room, turn, number: number as u32, now, author_now, event: None },
+                    queue,
+                ) {
                     return;
                 }
             }

@@ -292,7 +292,7 @@ impl Rooms {
         }
         let here = self.joined.get(room).map_or(Duration::ZERO, |state| self.now - state.joined);
         let opened = self.privacy.read(room, data, Source::Neighbour).and_then(|(message, admission)| {
-            let (author, time, place) = (message.author(), message.time(), message.place());
+            let (author, time, header) = (message.author(), message.time(), message.header());
             if self.memory.history.has(room, time, &id) {
                 return Ok(None);
             }
@@ -309,9 +309,9 @@ impl Rooms {
             }
             let verified =
                 message.verify_signature().map_err(|error| self.privacy.signature_error(room, error));
-            Ok(Some((verified?, place)))
+            Ok(Some((verified?, header)))
         });
-        let (envelope, place) = match opened {
+        let (envelope, header) = match opened {
             Ok(Some(opened)) if opened.0.body.is_said() => opened,
             Ok(_) => return Ok(false),
             // Other nodes may not know these keys, or may know later versions.
@@ -332,7 +332,7 @@ impl Rooms {
         let may_send = *author == self.local
             || self.moderation.take_old(author, (time, envelope.body.lines()), paces, *began);
         if self.moderation.denies(author) || !may_send {
-            self.ignore(Post::new(envelope, place, id, Origin::Earlier), room, cx);
+            self.ignore(Post::new(envelope, &header, id, Origin::Earlier), room, cx);
             return Ok(false);
         }
         // Or was, before this node left the room and came back.
@@ -344,7 +344,7 @@ impl Rooms {
         if is_stored && !was_shown {
             cx.metrics.recalled(Recall::Recovered);
         }
-        let mut post = Post::new(envelope, place, id, Origin::Earlier);
+        let mut post = Post::new(envelope, &header, id, Origin::Earlier);
         if self.is_only_late(&post, here, now) {
             post.origin = Origin::Recovered;
         }

@@ -145,7 +145,7 @@ impl Memory {
         let number = self.turns;
         if let Some(message) = &post.message {
             self.turns = number.wrapping_add(1);
-            self.history.set_turn(room, post.time, &message.id, (number, post.origin));
+            self.history.set_turn(room, post.time, &message.id, (number.into(), post.origin));
         }
         number
     }

@@ -84,24 +84,24 @@ impl Rooms {
             self.replay.has(&message.author(), message.time())
                 || self.memory.history.has(room, message.time(), &delivery.id)
         };
-        let (mut is_broker, mut missing) = (false, Vec::new());
+        let mut missing = Vec::new();
         let opened = match self.privacy.read(room, data, delivery.source) {
             Ok((message, _)) if is_known(&message) => {
                 cx.stats.duplicate = cx.stats.duplicate.wrapping_add(1);
                 return Err(Validation::Known);
             }
             Ok((message, admission)) => {
-                let place = message.place();
-                (is_broker, missing) = (message.is_broker(), message.missing());
+                let header = message.header();
+                missing = message.missing();
                 let verified =
                     message.verify_signature().map_err(|error| self.privacy.signature_error(room, error));
-                verified.map(|envelope| (envelope, place, admission))
+                verified.map(|envelope| (envelope, header, admission))
             }
             Err(error) => Err(error),
         };
-        let (envelope, place) = match opened {
-            Ok((envelope, place, admission)) if self.admits(room, &envelope.author, admission.as_ref()) => {
-                (envelope, place)
+        let (envelope, header) = match opened {
+            Ok((envelope, header, admission)) if self.admits(room, &envelope.author, admission.as_ref()) => {
+                (envelope, header)
             }
             Ok((envelope, ..)) => {
                 logs::debug!("{} was not invited to '{room}', and is not shown", envelope.author);
@@ -111,10 +111,10 @@ impl Rooms {
             Err(error) => return Err(reject(&error, cx.stats)),
         };
         if self.moderation.denies(&envelope.author) {
-            self.ignore(Post::new(envelope, place, delivery.id, Origin::Gossip), room, cx);
+            self.ignore(Post::new(envelope, &header, delivery.id, Origin::Gossip), room, cx);
             return Err(Validation::Ignored);
         }
-        let is_live = delivery.from == envelope.author;
+        let (place, is_live) = (header.place, delivery.from == envelope.author);
         let from = (cx.ip_of)(&delivery.from);
         let (counter, validation) = match self.check_time(&envelope, from, is_live) {
             Freshness::Fresh => {
@@ -123,7 +123,7 @@ impl Rooms {
                     return self.on_mark(&envelope, kind, &missing).map(|()| Some(author));
                 }
                 if !self.moderation.take(&author, envelope.body.lines(), self.now) {
-                    self.ignore(Post::new(envelope, place, id, Origin::Gossip), room, cx);
+                    self.ignore(Post::new(envelope, &header, id, Origin::Gossip), room, cx);
                     return Err(Validation::Ignored);
                 }
                 let is_stored = envelope.body.is_said() && self.store(room, envelope.key(id), data);
@@ -138,8 +138,8 @@ impl Rooms {
                 }
                 if self.note(room, &envelope, from, cx) {
                     self.note_version(&envelope, place);
-                    self.note_broker(&envelope, place, is_broker);
-                    self.post(room, Post::new(envelope, place, id, Origin::Gossip), is_new, cx);
+                    self.note_broker(&envelope, place, header.is_broker);
+                    self.post(room, Post::new(envelope, &header, id, Origin::Gossip), is_new, cx);
                 }
                 return Ok(Some(author));
             }

@@ -1,0 +1,124 @@
+//! A message as the history has it, in memory and on disk. Pure.
+
+use std::sync::Arc;
+
+use libp2p::PeerId;
+
+use super::runs::RunId;
+use crate::base::model::{
+    MessageId, Timestamp,
+    cursor::{Author, Place, author_of},
+    dating::{Dating, Steady},
+    post::Origin,
+    spans::Span,
+};
+
+/// A message of a room.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// By the author's clock.
+    pub time: Timestamp,
+    /// The SHA-256 of the data.
+    pub id: MessageId,
+    /// The lowest two bits are a [`Class`].
+    pub(super) author: Author,
+    /// As in [`Key`].
+    pub(crate) subject: u64,
+    /// The envelope. `None`: it is unwanted.
+    pub data: Option<Arc<[u8]>>,
+    /// Of its first line. It has no run if its author does not count, or if this node cannot read it.
+    pub(crate) place: Place,
+    pub(crate) lines: u32,
+    /// Seconds by which `time` is ahead of the time to show.
+    pub(crate) lead: u32,
+    /// It refers to the body of a large value.
+    pub(crate) is_large: bool,
+    pub(crate) said: Dating,
+    /// Its age in the history is counted from then.
+    pub(crate) arrived: Steady,
+    /// How many lines of the room had their turns here before it, and how it came. `None`: it waits for earlier messages.
+    pub(crate) turn: Option<(u64, Origin)>,
+    /// Of a last value: [`History::serial`](super::History::serial) when it came, and when the first one of its subject did.
+    pub(crate) serial: u32,
+    pub(crate) first_serial: u32,
+}
+
+/// What a message names.
+#[derive(Clone, Copy, Debug)]
+pub struct Key<'a> {
+    pub author: &'a PeerId,
+    pub time: Timestamp,
+    pub id: MessageId,
+    /// A number for the subject of which it may be the last value. 0: it is not retained.
+    pub subject: u64,
+    pub class: Class,
+}
+
+/// Each counts as an author of its own, so that a node's sensors do not push out its chat, nor its deletions its retained values.
+#[derive(Clone, Copy, Debug)]
+pub enum Class {
+    /// Also what this node cannot read.
+    Chat,
+    Data,
+    Deletion,
+}
+
+impl Entry {
+    /// Of one line without a number.
+    pub(crate) fn new(Key { author, time, id, subject, class }: Key<'_>, data: Option<Arc<[u8]>>) -> Self {
+        Entry {
+            time,
+            id,
+            author: author_of(author) | class as Author,
+            subject,
+            data,
+            place: Place::default(),
+            lines: 1,
+            lead: 0,
+            is_large: false,
+            said: Dating::default(),
+            arrived: 0,
+            turn: None,
+            serial: 0,
+            first_serial: 0,
+        }
+    }
+
+    /// Logs are ordered by this.
+    pub(super) fn place(&self) -> (Timestamp, &MessageId) {
+        (self.time, &self.id)
+    }
+
+    pub(crate) fn author(&self) -> Author {
+        self.author & !0b11
+    }
+
+    pub(crate) fn is_chat(&self) -> bool {
+        self.author & 0b11 == Class::Chat as Author
+    }
+
+    pub(crate) fn run(&self) -> RunId {
+        (self.author(), self.place.run)
+    }
+
+    pub(crate) fn span(&self) -> Span {
+        Span { first: self.place, lines: self.lines }
+    }
+
+    /// The time to show, in milliseconds since 1970.
+    pub(crate) fn shown_ms(&self) -> u64 {
+        self.time.shown_ms(self.lead)
+    }
+
+    /// Bytes of its data.
+    pub(crate) fn size(&self) -> usize {
+        self.data.as_ref().map_or(0, |data| data.len())
+    }
+}
+
+impl<'a> Key<'a> {
+    /// Of chat, or of a message that this node cannot read.
+    pub fn new(author: &'a PeerId, time: Timestamp, id: MessageId) -> Self {
+        Key { author, time, id, subject: 0, class: Class::Chat }
+    }
+}

@@ -1,0 +1,70 @@
+//! What a node hands to its history on disk, and what it gets back.
+
+use std::time::Duration;
+
+use super::{Entry, runs::Run};
+use crate::base::model::{MessageId, Reach, Room, Timestamp, cursor::Author, dating::Steady, post::Origin};
+
+/// A change to a room.
+#[derive(Debug)]
+pub(crate) enum Write {
+    /// A message. If the room has it already, only a missing turn is added.
+    Add(Entry),
+    /// A message that waited has had its turn.
+    Turn(Timestamp, MessageId, (u64, Origin)),
+    /// The last value of its subject. It stays until it is replaced or released.
+    Retain(Entry),
+    /// The last value of a subject has made way for others.
+    Release(u64),
+    /// It is [merged](Run::merge) with what the room has of that run.
+    Run(Box<Run>),
+    /// See [`StoredRoom`].
+    Counts { turns: u64, changes: u64, state: Vec<u8> },
+    /// The data of an author's messages and last values is unwanted.
+    Deny(Author),
+    /// The room's chat does not expire, unless `--keep` is given.
+    KeepConversation,
+    /// The user has left the room, and all of it goes.
+    Forget,
+}
+
+/// What earlier starts have left.
+#[derive(Debug, Default)]
+pub(crate) struct Opened {
+    /// Of the latest commit.
+    pub(crate) steady: Steady,
+    /// The age and the bytes that hold now: those of the options, or else of an earlier start.
+    pub(crate) age: Duration,
+    pub(crate) bytes: u64,
+    pub(crate) rooms: Vec<StoredRoom>,
+}
+
+#[derive(Debug)]
+pub(crate) struct StoredRoom {
+    pub(crate) room: Room,
+    /// How many lines have had their turns, and how many messages have arrived.
+    pub(crate) turns: u64,
+    pub(crate) changes: u64,
+    /// What else the node has noted of the room. Empty after an import.
+    pub(crate) state: Vec<u8>,
+    pub(crate) keeps_conversation: bool,
+    pub(crate) reach: Reach,
+    /// Those that have changed last: [`RUNS`](super::limits::RUNS) at most.
+    pub(crate) runs: Vec<Run>,
+    pub(crate) retained: Vec<Entry>,
+    /// The messages that have had no turn, by their timestamps.
+    pub(crate) waiting: Vec<Entry>,
+    /// The latest messages that refer to a large value, by their turns.
+    pub(crate) large: Vec<Entry>,
+}
+
+/// What time it is, for expiry.
+#[derive(Clone, Debug)]
+pub(crate) struct Tidy {
+    pub(crate) steady: Steady,
+    /// Milliseconds since 1970, if another clock confirms them. Only then does the time between two starts count, and only for
+    /// messages that are [dated](crate::base::model::dating::Dating::is_dated).
+    pub(crate) confirmed_ms: Option<u64>,
+    /// Last values have no age in these rooms.
+    pub(crate) joined: Vec<Room>,
+}
