@@ -1,5 +1,7 @@
 //! What was said before: members remember the messages of their rooms, and those that were away get them.
 
+#[cfg_attr(not(feature = "history"), path = "history/database/inert.rs")]
+pub(crate) mod database;
 pub(crate) mod disk;
 mod entry;
 pub(crate) mod exchange;

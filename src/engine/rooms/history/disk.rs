@@ -97,53 +97,19 @@ impl Disk {
     /// The same. `found` returns `true` for a message that this node cannot read now, and may later: its file is not removed.
     pub(crate) fn load(dir: PathBuf, found: &mut dyn FnMut(Room, &[u8]) -> bool) -> io::Result<Self> {
         files::make_private_dir(&dir)?;
-        let mut numbers = Vec::new();
-        for entry in fs::read_dir(&dir)? {
-            let name = entry?.file_name();
-            let Some(name) = name.to_str() else { continue };
-            if let Some(number) = number_of(name) {
-                numbers.push(number);
-            } else if files::target_of(name).and_then(number_of).is_some() {
-                remove_leftover(&dir.join(name));
-            }
-        }
-        numbers.sort_unstable();
-        let (mut files, mut stored_bytes, mut has_foreign) = (Vec::new(), 0, false);
-        for number in numbers {
+        let (mut files, mut stored_bytes) = (Vec::new(), 0);
+        for number in own_files(&dir)? {
             let path = path(&dir, number);
-            let name = path.display();
-            // A user's file may be large.
-            let head = store::read(&path, MAGIC.len() as u64);
-            if !head.as_ref().is_ok_and(|head| head == MAGIC) {
-                if let Some(e) = head.err().filter(|_| path.is_file()) {
-                    report_unreadable(&path, &e);
-                } else if !std::mem::replace(&mut has_foreign, true) {
-                    logs::warn!(
-                        "'{name}' is another program's, or a later warren's, or begins with damaged bytes; such files are left alone"
-                    );
-                }
-                continue;
-            }
-            match store::read(&path, 2 * HISTORY_BYTES_MOST) {
-                Ok(bytes) => {
-                    let (mut is_spared, mut size) = (false, 0);
-                    let damaged = decode(&bytes, &mut |room, data| {
-                        size += data.len();
-                        is_spared |= found(room, data);
-                    });
-                    if damaged > 0 {
-                        let message = format!(
-                            "left out {damaged} damaged bytes of '{name}'; the node keeps the file as '{name}.damaged' \
-                             until you remove that"
-                        );
-                        store::report_damage(&faults!(Kind::Damaged), &path, message);
-                    }
-                    if !is_spared {
-                        files.push((number, damaged > 0));
-                        stored_bytes += size;
-                    }
-                }
-                Err(e) => report_unreadable(&path, &e),
+            let Some(bytes) = read(&path) else { continue };
+            let (mut is_spared, mut size) = (false, 0);
+            let damaged = decode(&bytes, &mut |room, data| {
+                size += data.len();
+                is_spared |= found(room, data);
+            });
+            report_damage(&path, damaged);
+            if !is_spared {
+                files.push((number, damaged > 0));
+                stored_bytes += size;
             }
         }
         Ok(Self::new(dir, files, stored_bytes))
@@ -309,6 +275,57 @@ impl Disk {
     }
 }
 
+/// The numbers of warren's files in a directory, in ascending order. Removes what interrupted writes have left.
+pub(super) fn own_files(dir: &Path) -> io::Result<Vec<u32>> {
+    let mut numbers = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let name = entry?.file_name();
+        let Some(name) = name.to_str() else { continue };
+        if let Some(number) = number_of(name) {
+            numbers.push(number);
+        } else if files::target_of(name).and_then(number_of).is_some() {
+            remove_leftover(&dir.join(name));
+        }
+    }
+    numbers.sort_unstable();
+    let (mut own, mut has_foreign) = (Vec::new(), false);
+    for number in numbers {
+        let path = path(dir, number);
+        let name = path.display();
+        // A user's file may be large.
+        let head = store::read(&path, MAGIC.len() as u64);
+        if !head.as_ref().is_ok_and(|head| head == MAGIC) {
+            if let Some(e) = head.err().filter(|_| path.is_file()) {
+                report_unreadable(&path, &e);
+            } else if !std::mem::replace(&mut has_foreign, true) {
+                logs::warn!(
+                    "'{name}' is another program's, or a later warren's, or begins with damaged bytes; such files are left alone"
+                );
+            }
+            continue;
+        }
+        own.push(number);
+    }
+    Ok(own)
+}
+
+/// `None`: the file is unreadable, and a fault says so.
+pub(super) fn read(path: &Path) -> Option<Vec<u8>> {
+    store::read(path, 2 * HISTORY_BYTES_MOST).inspect_err(|e| report_unreadable(path, e)).ok()
+}
+
+/// Reports the damaged bytes of a file, if it has any.
+pub(super) fn report_damage(path: &Path, damaged: usize) {
+    if damaged > 0 {
+        let name = path.display();
+        let message = format!(
+            "left out {damaged} damaged bytes of '{name}'; the node keeps the file as '{name}.damaged' \
+             until you remove that"
+        );
+        store::report_damage(&faults!(Kind::Damaged), path, message);
+    }
+}
+
 fn report_unreadable(path: &Path, error: &io::Error) {
     let (name, file) = (path.display(), path.to_owned());
     let message = format!("cannot read '{name}': {error}; the next start reads it again");
@@ -351,7 +368,7 @@ fn remove_leftover(path: &Path) {
     }
 }
 
-fn path(dir: &Path, number: u32) -> PathBuf {
+pub(super) fn path(dir: &Path, number: u32) -> PathBuf {
     dir.join(name_of(number))
 }
 
@@ -367,7 +384,7 @@ fn encoded_bytes(messages: &[Stored]) -> usize {
     messages.iter().map(|(room, data)| HEADER_BYTES + room.as_str().len() + data.len()).sum()
 }
 
-fn encode(messages: &[Stored]) -> Vec<u8> {
+pub(super) fn encode(messages: &[Stored]) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
     bytes.reserve_exact(encoded_bytes(messages));
     for (room, data) in messages {
@@ -388,7 +405,7 @@ pub(super) fn framed(rest: &[u8]) -> Vec<u8> {
 }
 
 /// Hands over the messages of a file. Returns the number of damaged bytes.
-pub(super) fn decode(bytes: &[u8], found: &mut dyn FnMut(Room, &[u8])) -> usize {
+pub(super) fn decode<'a>(bytes: &'a [u8], found: &mut dyn FnMut(Room, &'a [u8])) -> usize {
     let Some(mut rest) = bytes.strip_prefix(MAGIC) else { return bytes.len() };
     let mut damaged = 0;
     while let Some((length, behind)) = rest.split_first_chunk::<4>() {

@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
+use libp2p::PeerId;
+
 use super::{Entry, runs::Run};
-use crate::base::model::{MessageId, Reach, Room, Timestamp, cursor::Author, dating::Steady, post::Origin};
+use crate::base::model::{
+    MessageId, Nick, Reach, Room, Timestamp, cursor::Author, dating::Steady, post::Origin,
+};
 
 /// A change to a room.
 #[derive(Debug)]
@@ -26,6 +30,17 @@ pub(crate) enum Write {
     KeepConversation,
     /// The user has left the room, and all of it goes.
     Forget,
+}
+
+/// What a node makes of a message in a file of 0.2 or 0.3.
+#[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "nearly all are messages, and none is kept")]
+pub(crate) enum Import {
+    /// The message and its author. The import dates it, and gives it a turn.
+    Message(Entry, PeerId, Option<Nick>),
+    /// It is unreadable now, but its key may come back: the file stays.
+    Later,
+    Never,
 }
 
 /// What earlier starts have left.

@@ -1,0 +1,188 @@
+//! The history on disk: one SQLite database. Every call blocks, so one thread of its own has it.
+//!
+//! Nothing that it holds in memory grows with the number of messages, and every statement names its index.
+//! `database/schema.sql` describes the file.
+
+mod books;
+mod cutoffs;
+mod evicting;
+mod expiring;
+mod failure;
+mod file;
+mod import;
+mod limits;
+mod lines;
+mod reading;
+mod rows;
+mod runs;
+mod space;
+mod sql;
+mod walk;
+mod windows;
+mod writing;
+
+use std::{io, path::Path};
+
+use self::{
+    books::Books,
+    cutoffs::Cutoffs,
+    failure::{Failure, Result},
+    file::File,
+    space::Space,
+    sql::Sql,
+};
+use super::{
+    query::{Found, Query},
+    record::{Import, Opened, Tidy, Write},
+};
+use crate::base::model::{DiskKeep, Reach, Room, Timestamp, dating::Steady};
+
+/// An open history. Its errors are sentences for users. Dropping it discards what is not committed.
+pub(crate) struct Database {
+    file: File,
+    books: Books,
+    space: Space,
+    /// Those of the latest window, since the next window of a sweep needs the same.
+    cutoffs: Option<Cutoffs>,
+    /// Why a query has lost the open transaction. The next change or commit reports it.
+    lost: Option<io::Error>,
+}
+
+/// The database during one call.
+struct Work<'a> {
+    sql: Sql<'a>,
+    path: &'a Path,
+    books: &'a mut Books,
+    space: &'a mut Space,
+    cutoffs: &'a mut Option<Cutoffs>,
+}
+
+impl Database {
+    /// Opens or creates the database in a directory, and moves the files of 0.2 and 0.3 into it. `describe` reads their
+    /// messages, some of them twice.
+    ///
+    /// # Errors
+    /// `InvalidData` for a damaged, foreign or later file, `ResourceBusy` if another process has it, and those of the disk.
+    pub(crate) fn open(
+        dir: &Path,
+        keep: DiskKeep,
+        now: Timestamp,
+        describe: &mut dyn FnMut(&Room, &[u8]) -> Import,
+    ) -> io::Result<(Database, Opened)> {
+        let path = dir.join(file::NAME);
+        let mut database = Self::load(&path, keep).map_err(|failure| failure.explain(&path))?;
+        // Reading comes first, so that nothing is written to a file in which it finds damage.
+        let mut opened = database.read(|work| work.opened())?;
+        database.file.is_sound = true;
+        if database.import(dir, now, describe)? {
+            opened.rooms.clear();
+            opened = database.read(|work| work.opened())?;
+        }
+        // On a full disk the history can still be read, and a later commit stores the options.
+        let _ = database.commit(opened.steady);
+        Ok((database, opened))
+    }
+
+    fn load(path: &Path, keep: DiskKeep) -> Result<Self> {
+        let file = File::open(path)?;
+        let books = Books::load(&Sql::new(&file.connection), keep, path)?;
+        let space = Space::new(&file, books.bytes())?;
+        Ok(Database { file, books, space, cutoffs: None, lost: None })
+    }
+
+    /// Adds changes to the open transaction. An error discards the whole transaction.
+    pub(crate) fn write(&mut self, room: &Room, writes: Vec<Write>) -> io::Result<()> {
+        self.change(|work| work.write(room, writes))
+    }
+
+    /// Whether the open transaction is as large as it should get. The bound on the files holds if it is committed then.
+    pub(crate) fn is_due(&self) -> bool {
+        self.space.is_due()
+    }
+
+    /// Has the disk store the open transaction. An error discards the transaction.
+    pub(crate) fn commit(&mut self, steady: Steady) -> io::Result<()> {
+        if !self.file.is_in_transaction() && !self.books.are_options_new && self.lost.is_none() {
+            return Ok(());
+        }
+        self.change(|work| {
+            work.books.save(&work.sql, steady)?;
+            work.sql.batch("COMMIT")
+        })?;
+        self.books.on_committed();
+        self.space.on_committed(&self.file);
+        Ok(())
+    }
+
+    /// Answers from all that was written, committed or not.
+    pub(crate) fn query(&mut self, room: &Room, query: &Query) -> io::Result<Found> {
+        self.read(|work| work.query(room, query))
+    }
+
+    /// Removes some of what is too old, forgotten, denied or beyond the bound, within the open transaction. Returns whether
+    /// there may be more. An error discards the whole transaction.
+    pub(crate) fn tidy(&mut self, now: &Tidy) -> io::Result<bool> {
+        self.change(|work| work.tidy(now))
+    }
+
+    pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
+        self.books.named().map(|(_, room, ledger)| (room, ledger.reach())).collect()
+    }
+
+    fn work(&mut self) -> Work<'_> {
+        let Database { file, books, space, cutoffs, .. } = self;
+        Work { sql: Sql::new(&file.connection), path: &file.path, books, space, cutoffs }
+    }
+
+    fn read<T>(&mut self, read: impl FnOnce(&mut Work<'_>) -> Result<T>) -> io::Result<T> {
+        let was_open = self.file.is_in_transaction();
+        let result = read(&mut self.work());
+        result.map_err(|failure| {
+            self.file.is_sound &= !failure.is_damage();
+            // A read can push changed pages out of the cache, and SQLite rolls back if it cannot write them.
+            if was_open && !self.file.is_in_transaction() {
+                self.roll_back();
+                self.lost = Some(failure.explain(&self.file.path));
+            }
+            failure.explain(&self.file.path)
+        })
+    }
+
+    fn change<T>(&mut self, change: impl FnOnce(&mut Work<'_>) -> Result<T>) -> io::Result<T> {
+        if let Some(error) = self.lost.take() {
+            return Err(error);
+        }
+        let result = self.begin().and_then(|()| {
+            let mut work = self.work();
+            let result = change(&mut work);
+            work.books.is_changed |= work.sql.has_changed();
+            result
+        });
+        result.map_err(|failure| {
+            self.file.is_sound &= !failure.is_damage();
+            self.roll_back();
+            failure.explain(&self.file.path)
+        })
+    }
+
+    fn begin(&mut self) -> Result<()> {
+        if !self.file.is_sound {
+            return Err(Failure::Damaged);
+        }
+        if !self.file.is_in_transaction() {
+            self.file.connection.execute_batch("BEGIN")?;
+            self.space.on_begun(&self.file, self.books.bytes())?;
+        }
+        Ok(())
+    }
+
+    fn roll_back(&mut self) {
+        self.file.roll_back();
+        self.books.roll_back();
+        self.space.on_rolled_back();
+        self.cutoffs = None;
+    }
+}
+
+#[cfg(test)]
+mod tests;

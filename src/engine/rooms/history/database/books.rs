@@ -1,0 +1,306 @@
+//! The options and counters of the history. They are in memory, and a commit writes those that have changed to one table.
+
+use std::{collections::BTreeMap, path::Path, time::Duration};
+
+use super::{
+    failure::{Failure, Result},
+    limits,
+    rows::{KINDS, seal, unseal},
+    sql::Sql,
+};
+use crate::base::{
+    limits::HISTORY_AGE,
+    logs,
+    model::{DiskKeep, Reach, Room, dating::Steady},
+};
+
+/// The number of a room in the database, from 1.
+pub(super) type RoomId = i64;
+
+/// An author and a class, as in an entry.
+pub(super) type ShareId = i64;
+
+#[derive(Default)]
+pub(super) struct Books {
+    pub(super) head: Head,
+    /// The head before the open transaction.
+    committed: Head,
+    rooms: BTreeMap<RoomId, Ledger>,
+    /// The ledgers that the open transaction has touched, as they were before.
+    before: BTreeMap<RoomId, Option<Ledger>>,
+    /// The open transaction has changed a row of any table.
+    pub(super) is_changed: bool,
+    /// The file has other options than the head.
+    pub(super) are_options_new: bool,
+    /// This start has `--keep`.
+    pub(super) is_age_given: bool,
+}
+
+/// What holds for all rooms.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Head {
+    /// Counts the starts that have written anything, this one included.
+    #[prost(int64, tag = "1")]
+    pub(super) start: i64,
+    /// The latest that it has heard of.
+    #[prost(int64, tag = "2")]
+    pub(super) steady: Steady,
+    /// The latest `--keep`. `u64::MAX` is `forever`.
+    #[prost(uint64, optional, tag = "3")]
+    age_ms: Option<u64>,
+    /// The latest `--keep-disk`.
+    #[prost(uint64, optional, tag = "4")]
+    pub(super) bytes: Option<u64>,
+    /// Runs without a message.
+    #[prost(uint64, tag = "5")]
+    pub(super) empty_runs: u64,
+}
+
+/// What is counted and noted of one room.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Ledger {
+    /// Empty if the room is forgotten, until its rows are removed.
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    #[prost(uint64, tag = "2")]
+    pub(super) turns: u64,
+    #[prost(uint64, tag = "3")]
+    pub(super) changes: u64,
+    #[prost(bytes = "vec", tag = "4")]
+    pub(super) state: Vec<u8>,
+    #[prost(bool, tag = "5")]
+    pub(super) keeps_conversation: bool,
+    /// Messages that were ever added.
+    #[prost(int64, tag = "6")]
+    pub(super) added: i64,
+    /// The sum of the shares.
+    #[prost(message, required, tag = "7")]
+    pub(super) total: Share,
+    /// How many shares have a message.
+    #[prost(uint64, tag = "8")]
+    pub(super) shares: u64,
+    /// The shares that have changed last. Their rows are out of date.
+    #[prost(message, repeated, tag = "9")]
+    hot: Vec<Share>,
+    #[prost(uint64, optional, tag = "10")]
+    pub(super) oldest_ms: Option<u64>,
+    /// The latest shown time of an evicted message, and the latest arrival of one.
+    #[prost(uint64, optional, tag = "11")]
+    pub(super) evicted_ms: Option<u64>,
+    #[prost(int64, tag = "12")]
+    pub(super) evicted: Steady,
+    /// Since when the node runs without being in the room.
+    #[prost(int64, optional, tag = "13")]
+    pub(super) left: Option<Steady>,
+    #[prost(message, repeated, tag = "14")]
+    pub(super) denials: Vec<Denial>,
+    /// A bit for each kind of message that it has had. Most rooms have one or two, and no query seeks the others.
+    #[prost(uint32, tag = "15")]
+    pub(super) kinds: u32,
+}
+
+/// The messages of one class of one author.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct Share {
+    #[prost(sfixed64, tag = "1")]
+    pub(super) id: ShareId,
+    #[prost(int64, tag = "2")]
+    pub(super) count: i64,
+    /// Bytes that they would take of a budget in memory.
+    #[prost(int64, tag = "3")]
+    pub(super) cost: i64,
+}
+
+/// A share whose data is being removed. Queries give none of it.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct Denial {
+    #[prost(sfixed64, tag = "1")]
+    pub(super) share: ShareId,
+    /// The data before this `time` is gone.
+    #[prost(sfixed64, tag = "2")]
+    pub(super) from: i64,
+}
+
+impl Books {
+    pub(super) fn load(sql: &Sql<'_>, keep: DiskKeep, path: &Path) -> Result<Self> {
+        let mut books = Books { is_age_given: keep.age.is_some(), ..Books::default() };
+        sql.each("SELECT room, record FROM books", &[], &mut |row| {
+            match row.get(0)? {
+                0 => books.head = unseal(row, 1).ok_or(Failure::Damaged)?,
+                room => _ = books.rooms.insert(room, unseal(row, 1).ok_or(Failure::Damaged)?),
+            }
+            Ok(true)
+        })?;
+        let (age, bytes, stored) = (books.age(), books.bytes(), books.head.clone());
+        let age_ms = keep.age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+        (books.head.age_ms, books.head.bytes) = (age_ms.or(stored.age_ms), keep.bytes.or(stored.bytes));
+        books.are_options_new = books.head != stored;
+        let name = path.display();
+        let ends_conversations = books.head.age_ms != stored.age_ms
+            && books.age() != Duration::MAX
+            && books.rooms.values().any(|ledger| ledger.keeps_conversation);
+        if !books.rooms.is_empty() && books.age() < age || ends_conversations {
+            let seconds = books.age().as_secs();
+            logs::warn!("--keep is shorter than before: '{name}' now drops messages after {seconds} seconds");
+        }
+        if !books.rooms.is_empty() && books.bytes() < bytes {
+            let bytes = books.bytes();
+            logs::warn!(
+                "--keep-disk is smaller than before: '{name}' now drops messages beyond {bytes} bytes"
+            );
+        }
+        books.head.start += 1;
+        books.committed = books.head.clone();
+        Ok(books)
+    }
+
+    pub(super) fn age(&self) -> Duration {
+        match self.head.age_ms {
+            None => HISTORY_AGE,
+            Some(u64::MAX) => Duration::MAX,
+            Some(ms) => Duration::from_millis(ms),
+        }
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.head.bytes.unwrap_or(limits::DISK_BYTES).max(limits::DISK_BYTES_LEAST)
+    }
+
+    pub(super) fn advance(&mut self, steady: Steady) {
+        self.head.steady = self.head.steady.max(steady);
+    }
+
+    /// All rooms, forgotten ones too.
+    pub(super) fn all(&self) -> impl Iterator<Item = (RoomId, &Ledger)> {
+        self.rooms.iter().map(|(id, ledger)| (*id, ledger))
+    }
+
+    pub(super) fn named(&self) -> impl Iterator<Item = (RoomId, Room, &Ledger)> {
+        self.all().filter_map(|(id, ledger)| Some((id, ledger.name.parse().ok()?, ledger)))
+    }
+
+    pub(super) fn find(&self, name: &str) -> Option<RoomId> {
+        self.all().find(|(_, ledger)| ledger.name == name).map(|(id, _)| id)
+    }
+
+    pub(super) fn find_or_add(&mut self, room: &Room) -> RoomId {
+        self.find(room.as_str()).unwrap_or_else(|| {
+            let id = 1 + self.rooms.keys().zip(1..).take_while(|(id, nth)| *id == nth).count() as RoomId;
+            self.edit(id).name = room.as_str().into();
+            id
+        })
+    }
+
+    /// The number has to come from these books.
+    pub(super) fn ledger(&self, room: RoomId) -> &Ledger {
+        &self.rooms[&room]
+    }
+
+    pub(super) fn edit(&mut self, room: RoomId) -> &mut Ledger {
+        self.before.entry(room).or_insert_with(|| self.rooms.get(&room).cloned());
+        self.rooms.entry(room).or_default()
+    }
+
+    pub(super) fn remove(&mut self, room: RoomId) {
+        let ledger = self.rooms.remove(&room);
+        self.before.entry(room).or_insert(ledger);
+    }
+
+    pub(super) fn share(&self, sql: &Sql<'_>, room: RoomId, id: ShareId) -> Result<Share> {
+        if let Some(share) = self.ledger(room).hot.iter().find(|share| share.id == id) {
+            return Ok(*share);
+        }
+        let mut row =
+            sql.numbers("SELECT count, cost FROM shares WHERE room = ? AND share = ?", &[&room, &id], 1)?;
+        let [count, cost] = row.pop().unwrap_or_default();
+        Ok(Share { id, count, cost })
+    }
+
+    /// The `most` largest shares of a room and perhaps a few others, the largest first.
+    pub(super) fn largest_shares(&self, sql: &Sql<'_>, room: RoomId, most: usize) -> Result<Vec<Share>> {
+        let hot = &self.ledger(room).hot;
+        let text =
+            "SELECT share, count, cost FROM shares INDEXED BY by_cost WHERE room = ? ORDER BY cost DESC";
+        let rows = sql.numbers(text, &[&room], most + hot.len())?.into_iter();
+        let mut shares: Vec<Share> = rows.map(|[id, count, cost]| Share { id, count, cost }).collect();
+        shares.retain(|share| hot.iter().all(|hot| hot.id != share.id));
+        for share in hot.iter().filter(|share| share.count > 0) {
+            shares.insert(shares.partition_point(|other| other.cost > share.cost), *share);
+        }
+        Ok(shares)
+    }
+
+    /// Adds a change, which may be negative, to its share and to the room.
+    pub(super) fn count(&mut self, sql: &Sql<'_>, room: RoomId, change: Share) -> Result<()> {
+        let old = self.share(sql, room, change.id)?;
+        let (new, ledger) = (old.plus(change), self.edit(room));
+        ledger.total = ledger.total.plus(change);
+        ledger.shares = (ledger.shares + u64::from(new.count > 0)).saturating_sub(u64::from(old.count > 0));
+        ledger.hot.retain(|share| share.id != new.id);
+        if new.count == 0 {
+            sql.change("DELETE FROM shares WHERE room = ? AND share = ?", &[&room, &new.id])?;
+            return Ok(());
+        }
+        ledger.hot.push(new);
+        if ledger.hot.len() > limits::HOT_SHARES {
+            let Share { id, count, cost } = ledger.hot.remove(0);
+            sql.change("REPLACE INTO shares VALUES(?, ?, ?, ?)", &[&room, &id, &count, &cost])?;
+        }
+        Ok(())
+    }
+
+    /// Writes what has changed. The passing of time alone is not worth a write to flash.
+    pub(super) fn save(&mut self, sql: &Sql<'_>, steady: Steady) -> Result<()> {
+        const SAVE: &str = "REPLACE INTO books VALUES(?, ?)";
+        self.advance(steady);
+        for (room, before) in &self.before {
+            match self.rooms.get(room) {
+                ledger if ledger == before.as_ref() => false,
+                Some(ledger) => sql.change(SAVE, &[room, &seal(ledger)])?,
+                None => sql.change("DELETE FROM books WHERE room = ?", &[room])?,
+            };
+        }
+        if self.is_changed || self.are_options_new || sql.has_changed() {
+            sql.change(SAVE, &[&0_i64, &seal(&self.head)])?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_committed(&mut self) {
+        self.before.clear();
+        (self.committed, self.is_changed, self.are_options_new) = (self.head.clone(), false, false);
+    }
+
+    pub(super) fn roll_back(&mut self) {
+        for (room, before) in std::mem::take(&mut self.before) {
+            match before {
+                Some(ledger) => self.rooms.insert(room, ledger),
+                None => self.rooms.remove(&room),
+            };
+        }
+        (self.head, self.is_changed) = (self.committed.clone(), false);
+    }
+}
+
+impl Ledger {
+    pub(super) fn reach(&self) -> Reach {
+        let [messages, bytes] =
+            [self.total.count, self.total.cost].map(|sum| usize::try_from(sum).unwrap_or(usize::MAX));
+        Reach { oldest_ms: self.oldest_ms, whole_since_ms: self.evicted_ms, messages, bytes }
+    }
+
+    pub(super) fn kinds(&self) -> impl Iterator<Item = i64> {
+        KINDS.filter(|kind| self.kinds & 1 << kind != 0)
+    }
+
+    pub(super) fn is_denied(&self, share: ShareId) -> bool {
+        self.denials.iter().any(|denial| denial.share == share)
+    }
+}
+
+impl Share {
+    fn plus(self, change: Share) -> Share {
+        let sum = |one: i64, other| one.saturating_add(other).max(0);
+        Share { id: self.id, count: sum(self.count, change.count), cost: sum(self.cost, change.cost) }
+    }
+}

@@ -1,0 +1,152 @@
+//! Which messages do not fit into the budget of another member.
+//!
+//! The result is that of `log/shares.rs`, which goes through the messages that do not fit. This goes through those that do, the
+//! latest first, so that its cost depends on the budget and not on the length of the history.
+
+use super::{
+    Work,
+    books::{RoomId, Share},
+    failure::Result,
+    limits,
+    rows::{cost_of, signed},
+    sql::numbers_of,
+    walk::{Direction, Mark, walk},
+};
+use crate::engine::{
+    limits::HISTORY_BYTES_MOST,
+    rooms::history::{
+        limits::{HISTORY_ENTRIES, HISTORY_EVICTED},
+        window::Terms,
+    },
+};
+
+/// The `time` up to which messages do not fit.
+#[derive(Clone)]
+pub(super) enum Cut {
+    Common(i64),
+    /// One mark for each share of the room.
+    ByShare(Vec<Mark>),
+}
+
+/// A cut, and what it was made for.
+pub(super) struct Cutoffs {
+    cut: Cut,
+    budget: Budget,
+    /// The room's counts at that time.
+    added: i64,
+    total: Share,
+    /// How many messages fit.
+    rows: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Budget {
+    room: RoomId,
+    most: i64,
+    /// It counts messages, as 0.2 does, and not bytes.
+    is_count: bool,
+    has_shares: bool,
+}
+
+impl Budget {
+    fn of_share(self, share: &Share) -> i64 {
+        if self.is_count { share.count } else { share.cost }
+    }
+
+    fn of_message(self, size: i64) -> i64 {
+        if self.is_count { 1 } else { cost_of(size) }
+    }
+}
+
+impl Work<'_> {
+    pub(super) fn cut(&mut self, room: RoomId, terms: Option<Terms>) -> Result<Cut> {
+        let ledger = self.books.ledger(room);
+        let (added, total) = (ledger.added, ledger.total);
+        let mut budget = Budget {
+            room,
+            most: signed(terms.map_or(HISTORY_ENTRIES, |terms| terms.budget) as u64),
+            is_count: terms.is_none(),
+            has_shares: terms.is_none_or(|terms| !terms.is_keeper)
+                && ledger.shares <= limits::COMPARED_SHARES,
+        };
+        if budget.of_share(&total) <= budget.most {
+            return Ok(Cut::Common(i64::MIN));
+        }
+        budget.most = budget.most.min(signed(HISTORY_BYTES_MOST));
+        if let Some(known) = self.cutoffs.as_ref().filter(|known| known.budget == budget) {
+            let drift = added.abs_diff(known.added) + total.count.abs_diff(known.total.count);
+            let is_near = known.rows > limits::CUTOFF_ROWS && drift < known.rows / HISTORY_EVICTED as u64;
+            if is_near || (added, total) == (known.added, known.total) {
+                return Ok(known.cut.clone());
+            }
+        }
+        let (cut, rows) =
+            if budget.has_shares { self.cut_by_share(budget)? } else { self.cut_in_common(budget)? };
+        *self.cutoffs = Some(Cutoffs { cut: cut.clone(), budget, added, total, rows });
+        Ok(cut)
+    }
+
+    fn cut_in_common(&self, budget: Budget) -> Result<(Cut, u64)> {
+        let (mut left, mut cutoff, mut rows) = (budget.most, i64::MIN, 0);
+        self.walk_kinds(budget.room, 0, i64::MAX, Direction::Back, &mut |mark| {
+            (left, rows) = (left - budget.of_message(mark.size), rows + 1);
+            if left < 0 {
+                cutoff = mark.time;
+            }
+            Ok(left >= 0)
+        })?;
+        Ok((Cut::Common(cutoff), rows))
+    }
+
+    fn cut_by_share(&self, budget: Budget) -> Result<(Cut, u64)> {
+        let Budget { room, most, .. } = budget;
+        let shares = self.books.largest_shares(&self.sql, room, limits::COMPARED_SHARES as usize)?;
+        // The largest share with which all would fit.
+        let mut level = 0;
+        for bit in (0..=most.max(1).ilog2()).rev() {
+            let tried = level | 1 << bit;
+            if shares.iter().map(|share| budget.of_share(share).clamp(0, tried)).sum::<i64>() <= most {
+                level = tried;
+            }
+        }
+        let (mut marks, mut starts, mut left, mut rows) = (Vec::new(), Vec::new(), most, 0);
+        for share in shares {
+            let (mut kept, mut cutoff) = (budget.of_share(&share).max(0), i64::MIN);
+            if kept > level {
+                kept = 0;
+                let text = "SELECT time, ifnull(size, 0) FROM messages INDEXED BY by_share \
+                            WHERE room = ? AND share = ? ORDER BY time DESC";
+                self.sql.each(text, &[&room, &share.id], &mut |row| {
+                    let [time, size] = numbers_of(row)?;
+                    let fits = kept + budget.of_message(size) <= level;
+                    if fits {
+                        (kept, rows) = (kept + budget.of_message(size), rows + 1);
+                    } else {
+                        cutoff = time;
+                    }
+                    Ok(fits)
+                })?;
+                starts.push(Mark::before(cutoff.saturating_add(1), share.id));
+            }
+            left -= kept;
+            marks.push(Mark::before(cutoff, share.id));
+        }
+        // What the shares leave unused goes to the latest of the other messages.
+        let mut last = Mark::before(i64::MIN, 0);
+        let step = |mark: &Mark| self.next_of_share(room, mark, Direction::Back);
+        let mut fitted = Vec::new();
+        walk(starts, Direction::Back, &step, &mut |mark| {
+            left -= budget.of_message(mark.size);
+            if mark.time != last.time {
+                fitted.clear();
+            }
+            last = *mark;
+            fitted.extend((left >= 0).then_some(mark.stretch));
+            Ok(left >= 0)
+        })?;
+        for mark in &mut marks {
+            mark.time = mark.time.min(last.time.saturating_sub(fitted.contains(&mark.stretch).into()));
+        }
+        Ok((Cut::ByShare(marks), rows))
+    }
+}

@@ -1,0 +1,187 @@
+//! Removes what is too old, forgotten or denied. It goes in steps, since whatever a transaction removes passes through the
+//! write-ahead log.
+
+use super::{
+    Work,
+    books::{Denial, RoomId, Share},
+    failure::{Failure, Result},
+    limits,
+    rows::{LANES, NOT_CHAT, cost_of, lane_start, signed},
+    sql::numbers_of,
+};
+use crate::{
+    base::model::dating::{Steady, millis},
+    engine::rooms::history::record::Tidy,
+};
+
+/// What has arrived before one of these times is too old.
+#[derive(Clone, Copy)]
+struct Horizon {
+    steady: Steady,
+    wall_ms: i64,
+}
+
+impl Work<'_> {
+    /// Takes one step. Returns `false` if there was nothing to do.
+    pub(super) fn tidy(&mut self, now: &Tidy) -> Result<bool> {
+        self.books.advance(now.steady);
+        let age = millis(self.books.age());
+        let wall_ms = now.confirmed_ms.map_or(i64::MIN, |ms| signed(ms) - age);
+        let horizon = Horizon { steady: now.steady.saturating_sub(age), wall_ms };
+        let long_ago = now.steady.saturating_sub(millis(limits::EMPTY_RUN_AGE));
+        if self.remove_unwanted()? {
+            return Ok(true);
+        }
+        let rooms: Vec<_> =
+            self.books.named().map(|(id, room, _)| (id, now.joined.contains(&room))).collect();
+        for (room, is_joined) in rooms {
+            let ledger = self.books.edit(room);
+            ledger.left = (!is_joined).then(|| ledger.left.unwrap_or(now.steady));
+            // One start without the room must not cost it the values that it has retained for years.
+            let left = ledger.left.unwrap_or(Steady::MAX);
+            if self.expire_messages(room, horizon)?
+                || left < horizon.steady && self.expire_retained(room, horizon)?
+            {
+                return Ok(true);
+            }
+            if left < horizon.steady.max(long_ago) && self.is_empty(room)? {
+                self.purge(room)?;
+            }
+        }
+        let is_beyond = self.space.measure(&self.sql)?.1 > self.space.bound;
+        Ok(self.prune_runs(long_ago)?
+            || self.space.shrink(&self.sql)?
+            || is_beyond && self.evict(self.space.step_rows())?)
+    }
+
+    fn expire_messages(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
+        let keeps_chat = self.books.ledger(room).keeps_conversation && !self.books.is_age_given;
+        let ledger = self.books.edit(room);
+        ledger.evicted_ms.take_if(|_| !keeps_chat && ledger.evicted < horizon.steady);
+        let (mut old, most) = (Vec::new(), self.space.step_rows());
+        for lane in LANES.filter(|lane| !keeps_chat || lane & NOT_CHAT != 0) {
+            let text = "SELECT seq, arrived < ? OR ifnull(wall < ?, 0) FROM messages WHERE seq >= ? AND seq < ? ORDER BY seq";
+            let (start, end) = (lane_start(room, lane), lane_start(room, lane + 1));
+            self.sql.each(text, &[&horizon.steady, &horizon.wall_ms, &start, &end], &mut |row| {
+                let goes = old.len() < most && row.get(1)?;
+                old.extend(goes.then_some([row.get(0)?]));
+                Ok(goes)
+            })?;
+        }
+        self.remove(room, &old, false)?;
+        Ok(!old.is_empty())
+    }
+
+    fn expire_retained(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
+        let text =
+            "SELECT subject, ifnull(size, 0) FROM retained WHERE room = ? AND (arrived < ? OR wall < ?)";
+        let old =
+            self.sql.numbers(text, &[&room, &horizon.steady, &horizon.wall_ms], self.space.step_rows())?;
+        let mut left = self.space.step_bytes();
+        for &[subject, size] in &old {
+            self.release(room, subject)?;
+            if !self.spend(&mut left, size) {
+                break;
+            }
+        }
+        Ok(!old.is_empty())
+    }
+
+    fn is_empty(&self, room: RoomId) -> Result<bool> {
+        let ledger = self.books.ledger(room);
+        Ok(ledger.total.count == 0 && !ledger.keeps_conversation && !self.has_values_or_runs(room)?)
+    }
+
+    fn has_values_or_runs(&self, room: RoomId) -> Result<bool> {
+        Ok(self.sql.number("SELECT 1 FROM retained WHERE room = ?", &[&room])?.is_some()
+            || self.sql.number("SELECT 1 FROM runs WHERE room = ?", &[&room])?.is_some())
+    }
+
+    /// Goes on with a forgotten room or a denied author. Returns `false` if there is none.
+    pub(super) fn remove_unwanted(&mut self) -> Result<bool> {
+        let denying = self.books.all().find(|(_, ledger)| !ledger.denials.is_empty()).map(|(room, _)| room);
+        match (self.books.find(""), denying) {
+            (Some(room), _) => self.purge(room).map(|()| true),
+            (None, Some(room)) => self.strip(room).map(|()| true),
+            (None, None) => Ok(false),
+        }
+    }
+
+    /// Removes some rows of a room, and with the last ones its ledger.
+    pub(super) fn purge(&mut self, room: RoomId) -> Result<()> {
+        let (start, end, most) = (lane_start(room, 0), lane_start(room, LANES.end), self.space.step_rows());
+        let text = "SELECT seq FROM messages WHERE seq >= ? AND seq < ?";
+        self.remove(room, &self.sql.numbers(text, &[&start, &end], most)?, false)?;
+        if self.sql.number(text, &[&start, &end])?.is_some() {
+            return Ok(());
+        }
+        self.expire_retained(room, Horizon { steady: Steady::MAX, wall_ms: i64::MAX })?;
+        for run in self.sql.numbers("SELECT room, author, run FROM runs WHERE room = ?", &[&room], most)? {
+            self.remove_run_if_empty(run)?;
+        }
+        if !self.has_values_or_runs(room)? {
+            self.books.remove(room);
+            (*self.cutoffs, self.space.wants_checkpoint) = (None, true);
+        }
+        Ok(())
+    }
+
+    /// Removes some data of the share that was denied last.
+    pub(super) fn strip(&mut self, room: RoomId) -> Result<()> {
+        let Some(Denial { share, from }) = self.books.edit(room).denials.pop() else { return Ok(()) };
+        let text = "SELECT seq, time, size, run FROM messages INDEXED BY by_share \
+                    WHERE room = ? AND share = ? AND time >= ? AND size IS NOT NULL ORDER BY time";
+        let (most, mut left) = (self.space.step_rows(), self.space.step_bytes());
+        for ([seq, time, size, run], nth) in
+            self.sql.numbers(text, &[&room, &share, &from], most)?.into_iter().zip(1..)
+        {
+            self.sql.change("UPDATE messages SET data = NULL, size = NULL WHERE seq = ?", &[&seq])?;
+            self.books.count(
+                &self.sql,
+                room,
+                Share { id: share, count: 0, cost: cost_of(0) - cost_of(size) },
+            )?;
+            self.note_emptiness([room, share & !0b11, run])?;
+            if !self.spend(&mut left, size) || nth == most {
+                self.books.edit(room).denials.push(Denial { share, from: time });
+                return Ok(());
+            }
+        }
+        self.space.wants_checkpoint = true;
+        Ok(())
+    }
+
+    /// Removes the first of these messages, and as many others as fit into a step. `is_early`: their age is not over.
+    pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], is_early: bool) -> Result<()> {
+        let (mut left, mut runs) = (self.space.step_bytes(), Vec::new());
+        for [seq] in messages {
+            let text = "SELECT share, run, ifnull(size, 0), shown, arrived FROM messages WHERE seq = ?";
+            let [id, run, size, shown, arrived] =
+                self.sql.first(text, &[seq], numbers_of)?.ok_or(Failure::Damaged)?;
+            self.sql.change("DELETE FROM messages WHERE seq = ?", &[seq])?;
+            self.books.count(&self.sql, room, Share { id, count: -1, cost: -cost_of(size) })?;
+            runs.push([room, id & !0b11, run]);
+            if is_early {
+                let ledger = self.books.edit(room);
+                ledger.evicted_ms = ledger.evicted_ms.max(Some(shown as u64));
+                ledger.evicted = ledger.evicted.max(arrived);
+                self.space.has_evicted = true;
+            }
+            if !self.spend(&mut left, size) {
+                break;
+            }
+        }
+        if !messages.is_empty() {
+            self.books.edit(room).oldest_ms = self.oldest_ms(room)?;
+        }
+        runs.dedup();
+        runs.into_iter().try_for_each(|run| self.note_emptiness(run).map(drop))
+    }
+
+    /// Takes removed data from the bytes that are left of a step. Returns whether the step goes on.
+    fn spend(&mut self, left: &mut u64, size: i64) -> bool {
+        self.space.touch(size as u64);
+        *left = left.saturating_sub(size as u64);
+        *left > 0
+    }
+}

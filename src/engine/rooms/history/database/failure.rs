@@ -1,0 +1,86 @@
+//! What goes wrong with the database, and how a user is told.
+
+use std::{io, path::Path};
+
+use rusqlite::{Error, ErrorCode};
+
+pub(super) type Result<T> = std::result::Result<T, Failure>;
+
+#[derive(Debug)]
+pub(super) enum Failure {
+    Damaged,
+    Foreign,
+    Later,
+    InUse,
+    DiskFull,
+    /// `--keep-disk` is reached, and no message is left to evict.
+    BoundReached,
+    Io(io::Error),
+}
+
+impl Failure {
+    pub(super) fn is_damage(&self) -> bool {
+        matches!(self, Failure::Damaged | Failure::Foreign)
+    }
+
+    pub(super) fn explain(&self, path: &Path) -> io::Error {
+        use io::ErrorKind::{InvalidData, ResourceBusy, StorageFull};
+        let name = path.display();
+        let (kind, reason) = match self {
+            Failure::Damaged => (
+                InvalidData,
+                "is damaged, and is left as it is; restore it from a backup, or move it away to begin a new one",
+            ),
+            Failure::Foreign => (
+                InvalidData,
+                "is damaged or another program's file, and is left as it is; move it away, or give --history another directory",
+            ),
+            Failure::Later => (
+                InvalidData,
+                "was written by a later warren, and is left as it is; upgrade, or give --history another directory",
+            ),
+            Failure::InUse => (
+                ResourceBusy,
+                "is in use by another node or program; stop that, or give --history another directory",
+            ),
+            Failure::DiskFull => (
+                StorageFull,
+                "cannot grow: its disk is full, or less than a tenth of it is free; make room there",
+            ),
+            Failure::BoundReached => (StorageFull, "is full of retained values; raise --keep-disk"),
+            Failure::Io(e) => {
+                return io::Error::new(e.kind(), format!("cannot use the history '{name}': {e}"));
+            }
+        };
+        io::Error::new(kind, format!("the history '{name}' {reason}"))
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        if error.kind() == io::ErrorKind::StorageFull { Failure::DiskFull } else { Failure::Io(error) }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let code = match &error {
+            Error::SqliteFailure(failure, _) => failure.code,
+            Error::InvalidColumnType(..)
+            | Error::IntegralValueOutOfRange(..)
+            | Error::FromSqlConversionFailure(..) => ErrorCode::DatabaseCorrupt,
+            _ => ErrorCode::Unknown,
+        };
+        match code {
+            // The statements are fixed, so SQLite refuses one only if the schema in the file has changed.
+            ErrorCode::DatabaseCorrupt | ErrorCode::ConstraintViolation | ErrorCode::Unknown => {
+                crate::base::logs::debug!("SQLite reports: {error}");
+                Failure::Damaged
+            }
+            ErrorCode::NotADatabase => Failure::Foreign,
+            ErrorCode::DatabaseBusy => Failure::InUse,
+            ErrorCode::DiskFull => Failure::DiskFull,
+            _ => Failure::Io(io::Error::other(error.to_string())),
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Opens, creates and closes the files of the database.
+//!
+//! The exclusive lock keeps a second node out, and lets the write-ahead log do without shared memory, which jffs2 lacks. Only
+//! SQLite may open the main file once it exists: closing any other descriptor of it would give up that lock.
+//!
+//! FAT stores the size of a file apart from the list of its clusters, and a power cut between the two breaks the file. So there
+//! the write-ahead log gets its whole size once and keeps it, and a commit changes nothing but its contents.
+
+use std::{
+    fs,
+    io::{self, Read},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+};
+
+use rusqlite::{Connection, OpenFlags, config::DbConfig};
+
+use super::{
+    failure::{Failure, Result},
+    limits,
+    sql::Sql,
+};
+use crate::base::{
+    files::{self, durable},
+    store,
+};
+
+pub(super) const NAME: &str = "history.db";
+
+const WAL_NAME: &str = "history.db-wal";
+
+/// SQLite's `application_id`.
+const APPLICATION: u64 = u32::from_be_bytes(*b"wrrn") as u64;
+
+/// SQLite's `user_version`.
+const VERSION: u64 = 1;
+
+/// What statfs(2) calls vfat and exFAT.
+const FAT_TYPES: [i128; 2] = [0x4d44, 0x2011_bab0];
+
+pub(super) struct File {
+    pub(super) connection: Connection,
+    pub(super) path: PathBuf,
+    pub(super) is_on_fat: bool,
+    /// It has been read, and has shown no damage. Otherwise nothing is written to it.
+    pub(super) is_sound: bool,
+}
+
+impl File {
+    pub(super) fn open(path: &Path) -> Result<Self> {
+        provide(path)?;
+        // SQLite would take a relative path that begins with `file:` for a URI.
+        let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        let connection = Connection::open_with_flags(Path::new(".").join(path), flags)?;
+        connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+        // Otherwise new values can make SQLite prepare a statement again.
+        connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
+        connection.busy_timeout(limits::LOCK_PATIENCE)?;
+        let is_on_fat = rustix::fs::statfs(path).is_ok_and(|disk| FAT_TYPES.contains(&disk.f_type.into()));
+        let file = File { connection, path: path.into(), is_on_fat, is_sound: false };
+        file.set_up()?;
+        Ok(file)
+    }
+
+    fn set_up(&self) -> Result<()> {
+        let sql = Sql::new(&self.connection);
+        for pragma in [
+            "locking_mode=EXCLUSIVE",
+            "cell_size_check=ON",
+            "synchronous=FULL",
+            "temp_store=MEMORY",
+            "secure_delete=ON",
+        ] {
+            sql.pragma(pragma)?;
+        }
+        match (sql.pragma("application_id")?, sql.pragma("user_version")?) {
+            (APPLICATION, VERSION) => {}
+            (APPLICATION, 0) => return Err(Failure::Damaged),
+            (APPLICATION, _) => return Err(Failure::Later),
+            (0, 0) if sql.pragma("schema_version")? == 0 && length(&self.path) <= limits::PAGE_BYTES => {
+                self.create(&sql)?;
+            }
+            _ => return Err(Failure::Foreign),
+        }
+        sql.pragma("journal_mode=WAL")?;
+        sql.pragma(&format!("cache_size=-{}", limits::CACHE_KIB))?;
+        // A read creates the log. One that a killed node has left may hold a commit that is not synced yet.
+        sql.pragma("schema_version")?;
+        let wal = wal_of(&self.path);
+        Ok(durable::settle(&files::open(&wal)?, &wal)?)
+    }
+
+    fn create(&self, sql: &Sql<'_>) -> Result<()> {
+        let is_small = self.disk().is_some_and(|(size, _)| size < limits::SMALL_DISK_BYTES);
+        let page = if is_small { limits::SMALL_PAGE_BYTES } else { limits::PAGE_BYTES };
+        sql.pragma(&format!("page_size={page}"))?;
+        sql.pragma("auto_vacuum=INCREMENTAL")?;
+        let schema = include_str!("schema.sql");
+        sql.batch(&format!(
+            "BEGIN; PRAGMA application_id={APPLICATION}; PRAGMA user_version={VERSION}; {schema} COMMIT"
+        ))
+    }
+
+    /// Keeps the write-ahead log within so many bytes, if no transaction has more than three quarters of them.
+    pub(super) fn limit_wal(&self, bytes: u64, page_bytes: u64) -> Result<()> {
+        let sql = Sql::new(&self.connection);
+        sql.pragma(&format!("wal_autocheckpoint={}", bytes / 4 / page_bytes))?;
+        if self.is_on_fat {
+            let mut wal = fs::OpenOptions::new().append(true).open(wal_of(&self.path))?;
+            // A full disk can still be read.
+            let _ = io::copy(&mut io::repeat(0).take(bytes.saturating_sub(self.wal_bytes())), &mut wal);
+            durable::sync(&wal)?;
+        }
+        sql.pragma(&format!("journal_size_limit={bytes}")).map(drop)
+    }
+
+    pub(super) fn wal_bytes(&self) -> u64 {
+        length(&wal_of(&self.path))
+    }
+
+    /// Bytes of both files.
+    pub(super) fn bytes(&self) -> u64 {
+        length(&self.path) + self.wal_bytes()
+    }
+
+    /// The size of the file system and its free bytes, if it tells them.
+    pub(super) fn disk(&self) -> Option<(u64, u64)> {
+        let disk = rustix::fs::statvfs(&self.path).ok().filter(|disk| disk.f_blocks > 0)?;
+        Some((disk.f_blocks.saturating_mul(disk.f_frsize), disk.f_bavail.saturating_mul(disk.f_frsize)))
+    }
+
+    pub(super) fn is_in_transaction(&self) -> bool {
+        !self.connection.is_autocommit()
+    }
+
+    /// Moves the write-ahead log into the main file.
+    pub(super) fn checkpoint(&self, empties_wal: bool) {
+        let pragma =
+            if empties_wal && !self.is_on_fat { "wal_checkpoint(TRUNCATE)" } else { "wal_checkpoint" };
+        if self.is_sound {
+            // After a failure the log still has everything.
+            let _ = Sql::new(&self.connection).pragma(pragma);
+        }
+    }
+
+    pub(super) fn roll_back(&self) {
+        // It fails if no transaction is open, as after SQLite's own rollback.
+        let _ = self.connection.execute_batch("ROLLBACK");
+        // On a full disk, the next transaction can then use the space that the log has.
+        self.checkpoint(false);
+    }
+}
+
+impl Drop for File {
+    fn drop(&mut self) {
+        self.roll_back();
+        let keeps_wal = !self.is_sound || self.is_on_fat;
+        // A log that stays is read by the next start.
+        let _ = self.connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, keeps_wal);
+    }
+}
+
+/// Makes an empty file for the owner only, unless there is one. SQLite gives its other files the same mode.
+fn provide(path: &Path) -> Result<()> {
+    files::make_private_dir(durable::dir_of(path))?;
+    let wal = wal_of(path);
+    if !store::exists(path) {
+        // It belongs to a database that the user has moved away.
+        if length(&wal) > 0 {
+            store::set_aside(&wal)?;
+        }
+        let file = fs::OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
+        durable::settle(&file, path)?;
+    }
+    let file = fs::metadata(path)?;
+    // SQLite overwrites a file of one byte, and removes the log of an empty one.
+    if !file.is_file() || file.len() == 1 || file.len() == 0 && length(&wal) > 0 {
+        return Err(Failure::Foreign);
+    }
+    Ok(())
+}
+
+/// SQLite follows a symbolic link, and keeps the log beside its target.
+fn wal_of(path: &Path) -> PathBuf {
+    match path.is_symlink().then(|| path.canonicalize()) {
+        Some(Ok(mut target)) => {
+            target.as_mut_os_string().push("-wal");
+            target
+        }
+        _ => path.with_file_name(WAL_NAME),
+    }
+}
+
+fn length(path: &Path) -> u64 {
+    fs::metadata(path).map_or(0, |file| file.len())
+}

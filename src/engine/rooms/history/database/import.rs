@@ -1,0 +1,161 @@
+//! Moves the files of 0.2 and 0.3 into the database, one after the other.
+//!
+//! A file is removed only after its messages are committed, and a message that the database has is passed over. So the import may
+//! be cut at any point. Of a file that has to stay, the database notes which messages are done: they must not come back after
+//! they have expired.
+
+use std::{fs, io, path::Path};
+
+use libp2p::PeerId;
+
+use super::{Database, Work, failure::Result, limits, rows::time_column};
+use crate::{
+    base::{
+        faults::{Kind, faults},
+        files::durable,
+        hash::sha256,
+        logs,
+        model::{
+            Nick, Room, Timestamp,
+            dating::{Dating, Steady},
+            post::Origin,
+        },
+        store,
+    },
+    engine::rooms::history::{Entry, disk, record::Import, runs::Run},
+};
+
+type Describe<'a> = &'a mut dyn FnMut(&Room, &[u8]) -> Import;
+
+/// A message of a file.
+struct Old<'a> {
+    room: Room,
+    /// Without its data, so that the file is in memory only once.
+    entry: Entry,
+    data: Option<&'a [u8]>,
+    author: PeerId,
+    nick: Option<Nick>,
+}
+
+impl Database {
+    /// Returns whether there was a file.
+    pub(super) fn import(&mut self, dir: &Path, now: Timestamp, describe: Describe<'_>) -> io::Result<bool> {
+        let numbers = disk::own_files(dir).map_err(|e| super::Failure::from(e).explain(dir))?;
+        let paths: Vec<_> = numbers.into_iter().map(|number| disk::path(dir, number)).collect();
+        // If the latest file shows that the clock is behind, the newest message stands in for it.
+        let mut newest = now;
+        for bytes in paths.iter().rev().filter_map(|path| disk::read(path)) {
+            disk::decode(&bytes, &mut |room, data| {
+                if let Import::Message(entry, ..) = describe(&room, data) {
+                    newest = newest.max(entry.time);
+                }
+            });
+            if newest == now && now.is_plausible() {
+                break;
+            }
+        }
+        for path in &paths {
+            match self.import_file(path, newest, describe) {
+                Ok(()) => {}
+                Err(e) if e.kind() == io::ErrorKind::InvalidData => return Err(e),
+                Err(e) => {
+                    let (name, file) = (path.display(), path.clone());
+                    let message = format!("the next start imports '{name}' and the later files, since {e}");
+                    faults!(Kind::Unreadable).begin_while(&name, message, move || store::exists(&file));
+                    break;
+                }
+            }
+        }
+        Ok(!paths.is_empty())
+    }
+
+    fn import_file(&mut self, path: &Path, newest: Timestamp, describe: Describe<'_>) -> io::Result<()> {
+        let Some(bytes) = disk::read(path) else { return Ok(()) };
+        let (hash, steady) = (sha256(&bytes), self.books.head.steady);
+        let text = "SELECT open FROM imports WHERE hash = ?";
+        let was_open: Option<Vec<u8>> =
+            self.read(|work| work.sql.first(text, &[&hash], |row| Ok(row.get(0)?)))?;
+        let (mut messages, mut open, mut count) = (Vec::new(), Vec::new(), 0_usize);
+        let damaged = disk::decode(&bytes, &mut |room, data| {
+            let (byte, bit) = (count / 8, 1_u8 << (count % 8));
+            count += 1;
+            if was_open.as_ref().is_some_and(|open| open.get(byte).is_none_or(|bits| bits & bit == 0)) {
+                return;
+            }
+            match describe(&room, data) {
+                Import::Message(mut entry, author, nick) => {
+                    let at = steady - newest.ms().saturating_sub(entry.time.ms()) as Steady;
+                    (entry.said, entry.arrived) = (Dating { at, is_exact: false, is_dated: true }, steady);
+                    messages.push(Old { room, data: entry.data.take().map(|_| data), entry, author, nick });
+                }
+                Import::Later => {
+                    open.resize(byte + 1, 0);
+                    open[byte] |= bit;
+                }
+                Import::Never => {}
+            }
+        });
+        disk::report_damage(path, damaged);
+        messages.sort_unstable_by_key(|old| (old.entry.time, old.entry.id));
+        let mut messages = messages.into_iter();
+        while messages.len() > 0 {
+            self.commit(steady)?;
+            self.change(|work| work.import_some(&mut messages))?;
+        }
+        if was_open.as_ref() != Some(&open) {
+            self.change(|work| work.sql.change("REPLACE INTO imports VALUES(?, ?)", &[&hash, &open]))?;
+        }
+        self.commit(steady)?;
+        if open.is_empty() {
+            let removed = if damaged > 0 { store::set_aside(path) } else { fs::remove_file(path) };
+            match removed.and_then(|()| durable::sync_path(durable::dir_of(path))) {
+                Ok(()) => {
+                    _ = self.change(|work| work.sql.change("DELETE FROM imports WHERE hash = ?", &[&hash]))?
+                }
+                Err(e) => logs::warn!("cannot remove '{}', which is imported: {e}", path.display()),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Work<'_> {
+    /// Imports what fits into a transaction, and evicts nothing.
+    fn import_some(&mut self, messages: &mut dyn Iterator<Item = Old<'_>>) -> Result<()> {
+        while !self.space.is_due()
+            && let Some(old) = messages.next()
+        {
+            self.import(old)?;
+        }
+        // 0.3 can have stored more than the default holds, but not twice as much.
+        if self.books.head.bytes.is_none() && self.space.measure(&self.sql)?.1 > self.space.bound {
+            self.books.head.bytes = Some(2 * limits::DISK_BYTES);
+        }
+        Ok(())
+    }
+
+    fn import(&mut self, Old { room, mut entry, data, author, nick }: Old<'_>) -> Result<()> {
+        let room = self.books.find_or_add(&room);
+        if self.find(room, entry.time, &entry.id)?.is_some() {
+            return Ok(());
+        }
+        let ledger = self.books.edit(room);
+        (entry.data, entry.turn) = (data.map(Into::into), Some((ledger.turns, Origin::Earlier)));
+        let (turns, changes) = (ledger.turns + u64::from(entry.lines), ledger.changes + 1);
+        (ledger.turns, ledger.changes) = (turns, changes);
+        self.add(room, &entry)?;
+        let text = "SELECT 1 FROM retained WHERE room = ? AND subject = ? AND (NOT imported OR (time, id) >= (?, ?))";
+        let (subject, time) = (entry.subject as i64, time_column(entry.time));
+        if subject != 0 && self.sql.number(text, &[&room, &subject, &time, &entry.id])?.is_none() {
+            self.retain(room, &entry, true)?;
+        }
+        if entry.place.run == 0 {
+            return Ok(());
+        }
+        let stored = self.run(room, entry.run())?;
+        let mut run = stored.clone().unwrap_or_else(|| Run::new(author, entry.place.run, entry.said.at));
+        run.add(&entry, changes);
+        (run.nick, run.next, run.time, run.turn) = (nick, entry.span().numbers().end, entry.time, turns);
+        self.merge_run(room, run, stored.as_ref())
+    }
+}

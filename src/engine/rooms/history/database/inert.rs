@@ -1,0 +1,46 @@
+//! Stands in for the database in a build without `history`. There is no value of it.
+
+use std::{io, path::Path};
+
+use super::{
+    query::{Found, Query},
+    record::{Import, Opened, Tidy, Write},
+};
+use crate::base::model::{DiskKeep, Reach, Room, Timestamp, dating::Steady};
+
+pub(crate) enum Database {}
+
+impl Database {
+    pub(crate) fn open(
+        _: &Path,
+        _: DiskKeep,
+        _: Timestamp,
+        _: &mut dyn FnMut(&Room, &[u8]) -> Import,
+    ) -> io::Result<(Database, Opened)> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub(crate) fn write(&mut self, _: &Room, _: Vec<Write>) -> io::Result<()> {
+        match *self {}
+    }
+
+    pub(crate) fn is_due(&self) -> bool {
+        match *self {}
+    }
+
+    pub(crate) fn commit(&mut self, _: Steady) -> io::Result<()> {
+        match *self {}
+    }
+
+    pub(crate) fn query(&mut self, _: &Room, _: &Query) -> io::Result<Found> {
+        match *self {}
+    }
+
+    pub(crate) fn tidy(&mut self, _: &Tidy) -> io::Result<bool> {
+        match *self {}
+    }
+
+    pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
+        match *self {}
+    }
+}

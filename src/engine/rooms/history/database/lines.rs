@@ -1,0 +1,106 @@
+//! Finds the lines that a member wants by their numbers.
+
+use super::{
+    Work,
+    books::{RoomId, ShareId},
+    failure::Result,
+    limits,
+    rows::{shares_of, time_column, time_of},
+    sql::numbers_of,
+    walk::{Direction, Mark, walk},
+};
+use crate::{
+    base::model::Timestamp,
+    engine::rooms::history::{
+        limits::HISTORY_WINDOW,
+        query::{Found, Want},
+    },
+};
+
+impl Work<'_> {
+    pub(super) fn lines(&self, room: RoomId, wants: &[Want], after: Timestamp, most: usize) -> Result<Found> {
+        let (after, mut stretches, mut starts) = (time_column(after), Vec::new(), Vec::new());
+        for want in wants.iter().filter(|want| !want.numbers.is_empty()) {
+            for share in shares_of(want.run.0).into_iter().take(if want.is_chat { 1 } else { usize::MAX }) {
+                if !self.books.ledger(room).is_denied(share)
+                    && let Some(first) = self.first_wanted(room, share, want, after)?
+                {
+                    starts.push(Mark {
+                        number: first - 1,
+                        stretch: stretches.len() as i64,
+                        ..Mark::default()
+                    });
+                    stretches.push((share, want));
+                }
+            }
+        }
+        let step = |mark: &Mark| {
+            let (share, want) = stretches[mark.stretch as usize];
+            let text = "SELECT 0, time, seq, size, number, id FROM messages INDEXED BY by_number \
+                        WHERE room = ? AND share = ? AND run = ? AND run != 0 AND size IS NOT NULL \
+                        AND number > ? AND number < ? AND time > ? AND said >= ? ORDER BY number";
+            let values = rusqlite::params![
+                room,
+                share,
+                want.run.1 as i64,
+                mark.number,
+                want.numbers.end,
+                after,
+                want.since
+            ];
+            self.sql.first(text, values, |row| mark.read(row))
+        };
+        let (mut found, mut left) = (Found::default(), most.min(limits::ANSWER_BYTES) as i64);
+        walk(starts, Direction::Forward, &step, &mut |mark| {
+            // Two wants may name lines of one message.
+            if found.entries.last().is_some_and(|last| last.id == mark.id) {
+                return Ok(true);
+            }
+            left = left.saturating_sub(mark.size);
+            if left < 0 && !found.entries.is_empty() || found.entries.len() >= HISTORY_WINDOW {
+                found.next = Some(time_of(mark.time));
+                return Ok(false);
+            }
+            found.entries.extend(self.message(room, mark.seq, true)?);
+            Ok(true)
+        })?;
+        // Messages of one time stay together, unless they are all.
+        if let Some(last) = found.entries.iter().rposition(|entry| Some(entry.time) != found.next) {
+            found.entries.truncate(last + 1);
+        }
+        Ok(found)
+    }
+
+    /// The number before which a share has nothing for a want. Within a run the stamps rise with the numbers, and no line was
+    /// said later than the next one. So a bisection finds it.
+    fn first_wanted(&self, room: RoomId, share: ShareId, want: &Want, after: i64) -> Result<Option<i64>> {
+        const BEFORE: &str = "SELECT number, lines FROM messages INDEXED BY by_number WHERE room = ? AND share = ? \
+                              AND run = ? AND run != 0 AND size IS NOT NULL AND number <= ? ORDER BY number DESC";
+        const FROM: &str = "SELECT number, time, said FROM messages INDEXED BY by_number WHERE room = ? AND share = ? \
+                            AND run = ? AND run != 0 AND size IS NOT NULL AND number >= ? ORDER BY number";
+        let (run, mut low, mut high) =
+            (want.run.1 as i64, i64::from(want.numbers.start), i64::from(want.numbers.end));
+        if let Some([number @ 0..=i64::MAX, lines]) =
+            self.sql.first(BEFORE, &[&room, &share, &run, &low], numbers_of)?
+            && number.saturating_add(lines) > low
+        {
+            low = number;
+        }
+        // Most often the first line is wanted.
+        let (mut probe, mut is_found) = (low, false);
+        while low < high {
+            match self
+                .sql
+                .first(FROM, &[&room, &share, &run, &probe], numbers_of)?
+                .filter(|[number, _, _]| *number < high)
+            {
+                Some([number, time, said]) if time <= after || said < want.since => {
+                    low = number.max(probe) + 1
+                }
+                row => (high, is_found) = (probe, is_found || row.is_some()),
+            }
+            probe = low.midpoint(high);
+        }
+        Ok(is_found.then_some(low))
+    }
+}

@@ -1,0 +1,158 @@
+//! What a start reads, and the pages that readers ask for.
+
+use super::{
+    Work,
+    books::RoomId,
+    failure::Result,
+    limits,
+    rows::{AHEAD, NOT_CHAT, signed, time_column, time_of},
+    walk::{Direction, Mark, walk},
+};
+use crate::{
+    base::model::{MessageId, Room, Timestamp},
+    engine::rooms::history::{
+        Entry,
+        limits::{QUERY_BYTES, QUERY_ENTRIES},
+        query::{Found, Query},
+        record::{Opened, StoredRoom},
+    },
+};
+
+/// An answer that is being filled.
+struct Page {
+    found: Found,
+    /// What is left for it.
+    entries: usize,
+    bytes: usize,
+}
+
+impl Work<'_> {
+    pub(super) fn opened(&self) -> Result<Opened> {
+        const WAITING: &str = "SELECT * FROM messages INDEXED BY waiting \
+                               WHERE room = ? AND turn IS NULL AND size IS NOT NULL ORDER BY time, id";
+        const LARGE: &str = "SELECT * FROM messages INDEXED BY large \
+                             WHERE room = ? AND large AND size IS NOT NULL AND turn >= 0 ORDER BY turn DESC";
+        let mut rooms = Vec::new();
+        for (id, room, ledger) in self.books.named() {
+            let read = |text, entries, bytes| -> Result<Vec<Entry>> {
+                let mut page = Page::new(entries, bytes);
+                self.sql.each(text, &[&id], &mut |row| Ok(page.push(self.entry(id, row))))?;
+                Ok(page.found.entries)
+            };
+            let mut retained = read("SELECT * FROM retained WHERE room = ?", usize::MAX, usize::MAX)?;
+            retained.sort_unstable_by_key(|entry| (entry.time, entry.id));
+            let mut large = read(LARGE, limits::OPENED_ENTRIES, limits::ANSWER_BYTES)?;
+            large.reverse();
+            rooms.push(StoredRoom {
+                room,
+                turns: ledger.turns,
+                changes: ledger.changes,
+                state: ledger.state.clone(),
+                keeps_conversation: ledger.keeps_conversation,
+                reach: ledger.reach(),
+                runs: self.latest_runs(id)?,
+                retained,
+                waiting: read(WAITING, limits::OPENED_ENTRIES, limits::ANSWER_BYTES)?,
+                large,
+            });
+        }
+        let steady = self.books.head.steady.saturating_add(1);
+        Ok(Opened { steady, age: self.books.age(), bytes: self.books.bytes(), rooms })
+    }
+
+    pub(super) fn query(&mut self, room: &Room, query: &Query) -> Result<Found> {
+        let Some(room) = self.books.find(room.as_str()) else { return Ok(Found::default()) };
+        match query {
+            Query::Turns(from) => self.turns(room, *from),
+            Query::Page { before, is_chat } => self.page(room, *before, *is_chat),
+            Query::Changed { after, since } => self.changed_runs(room, *after, *since),
+            Query::Runs(ids) => {
+                Ok(Found { runs: self.runs(room, &mut ids.iter().copied())?, ..Found::default() })
+            }
+            Query::Lines { wants, after, most } => self.lines(room, wants, *after, *most),
+            Query::Window { window, most, is_rest } => self.window(room, window, *most, *is_rest),
+        }
+    }
+
+    fn turns(&self, room: RoomId, from: u64) -> Result<Found> {
+        let from = signed(from);
+        let text = "SELECT CASE WHEN turn + lines > ?2 THEN turn ELSE ?2 END FROM messages INDEXED BY by_turn \
+                    WHERE room = ?1 AND turn <= ?2 ORDER BY turn DESC";
+        let first = self.sql.number(text, &[&room, &from])?.unwrap_or(from);
+        let mut page = Page::new(QUERY_ENTRIES, QUERY_BYTES);
+        let text = "SELECT * FROM messages INDEXED BY by_turn WHERE room = ? AND turn >= ? ORDER BY turn";
+        self.sql.each(text, &[&room, &first], &mut |row| Ok(page.push(self.entry(room, row))))?;
+        Ok(page.found)
+    }
+
+    fn page(
+        &self,
+        room: RoomId,
+        (shown, time, id): (u64, Timestamp, MessageId),
+        is_chat: bool,
+    ) -> Result<Found> {
+        let before = Mark { shown: signed(shown), time: time_column(time), id, ..Mark::default() };
+        // The same place among the messages that show their timestamps.
+        let by_time = match time_column(Timestamp::from_ms(shown)) {
+            _ if shown > Timestamp::END.ms() => Mark::behind(i64::MAX, 0),
+            first if shown > time.ms() => Mark::before(first, 0),
+            first if shown < time.ms() => Mark::behind(first | i64::from(u16::MAX), 0),
+            _ => before,
+        };
+        let kinds = self.books.ledger(room).kinds().filter(|kind| !is_chat || kind & NOT_CHAT == 0);
+        let starts =
+            kinds.map(|kind| Mark { stretch: kind, ..if kind & AHEAD == 0 { by_time } else { before } });
+        let step = |mark: &Mark| {
+            if mark.stretch & AHEAD == 0 {
+                let next = self.next_of_kind(room, mark, Direction::Back)?;
+                return Ok(next.map(|next| Mark { shown: signed(time_of(next.time).ms()), ..next }));
+            }
+            let text = "SELECT shown, time, seq, 0, 0, id FROM messages INDEXED BY by_shown \
+                        WHERE room = ? AND kind = ? AND lead != 0 AND (shown, time, id) < (?, ?, ?) \
+                        ORDER BY shown DESC, time DESC, id DESC";
+            self.sql
+                .first(text, &[&room, &mark.stretch, &mark.shown, &mark.time, &mark.id], |row| mark.read(row))
+        };
+        let mut page = Page::new(QUERY_ENTRIES, QUERY_BYTES);
+        walk(starts.collect(), Direction::Back, &step, &mut |mark| {
+            Ok(page.push(self.message(room, mark.seq, true)?))
+        })?;
+        Ok(page.found)
+    }
+
+    /// The earliest time that a message of the room shows.
+    pub(super) fn oldest_ms(&self, room: RoomId) -> Result<Option<u64>> {
+        let mut oldest = None;
+        for kind in self.books.ledger(room).kinds() {
+            let text = match kind & AHEAD {
+                0 => {
+                    "SELECT shown FROM messages INDEXED BY by_time WHERE room = ? AND kind = ? ORDER BY time"
+                }
+                _ => {
+                    "SELECT shown FROM messages INDEXED BY by_shown WHERE room = ? AND kind = ? AND lead != 0 ORDER BY shown"
+                }
+            };
+            oldest = self.sql.number(text, &[&room, &kind])?.into_iter().chain(oldest).min();
+        }
+        Ok(oldest.map(|ms| ms as u64))
+    }
+}
+
+impl Page {
+    fn new(entries: usize, bytes: usize) -> Self {
+        Page { found: Found::default(), entries, bytes }
+    }
+
+    /// Returns `false` if the page was full. `None` is a damaged entry.
+    fn push(&mut self, entry: Option<Entry>) -> bool {
+        match entry {
+            None => {}
+            Some(entry) if self.entries == 0 || self.bytes == 0 => self.found.next = Some(entry.time),
+            Some(entry) => {
+                (self.entries, self.bytes) = (self.entries - 1, self.bytes.saturating_sub(entry.size()));
+                self.found.entries.push(entry);
+            }
+        }
+        self.found.next.is_none()
+    }
+}

@@ -1,0 +1,222 @@
+//! Entries as rows. Most columns are the fields of [`Entry`]; these are the others:
+//!
+//! | column | |
+//! |---|---|
+//! | `seq` | The room, a lane, and a count of arrivals. The messages of one lane expire in this order, without an index. |
+//! | `kind` | Divides the index by time, so that it also serves as the index of chat and of messages without numbers. |
+//! | `wall` | The arrival in milliseconds since 1970, if the message is dated. |
+//! | `size` | Bytes of `data`, or null. |
+//! | `exact` | The start for which `said` is exact, or 0. |
+//! | `start` | The start in which the message had its turn, and for which `origin` holds. |
+
+use std::{ops::Range, sync::Arc};
+
+use rusqlite::{Row, types::ValueRef};
+
+use super::{
+    Work,
+    books::{RoomId, ShareId},
+    failure::Result,
+};
+use crate::{
+    base::{
+        faults::{Kind, faults},
+        hash::sha256,
+        model::{
+            Timestamp,
+            cursor::{Author, Place},
+            dating::Dating,
+            post::Origin,
+        },
+    },
+    engine::rooms::history::{Class, Entry, limits::HISTORY_ENTRY_BYTES},
+};
+
+/// A bit of a kind and of a lane.
+pub(super) const NOT_CHAT: i64 = 1;
+
+/// The other bits of a kind.
+pub(super) const UNNUMBERED: i64 = 2;
+pub(super) const AHEAD: i64 = 4;
+pub(super) const KINDS: Range<i64> = 0..8;
+
+/// The other bit of a lane.
+const DATED: i64 = 2;
+pub(super) const LANES: Range<i64> = 0..4;
+
+/// Bits of `seq` that count a room's arrivals: enough for 50 years at 10,000 a second.
+const ARRIVAL_BITS: u32 = 44;
+
+/// The column of `time`, with which the fields of an entry begin.
+const FIELDS: usize = 6;
+
+/// A timestamp as a signed number of the same order.
+pub(super) fn time_column(time: Timestamp) -> i64 {
+    time.bits() as i64 ^ i64::MIN
+}
+
+pub(super) fn time_of(column: i64) -> Timestamp {
+    Timestamp::from_bits((column ^ i64::MIN) as u64)
+}
+
+/// For counts, which only a query takes beyond `i64::MAX`.
+pub(super) fn signed(count: u64) -> i64 {
+    i64::try_from(count).unwrap_or(i64::MAX)
+}
+
+/// What a message with so much data takes of a budget.
+pub(super) fn cost_of(size: i64) -> i64 {
+    size.clamp(0, i32::MAX.into()) + HISTORY_ENTRY_BYTES as i64
+}
+
+/// Chat comes first.
+pub(super) fn shares_of(author: Author) -> [ShareId; 3] {
+    [Class::Chat, Class::Data, Class::Deletion].map(|class| (author | class as Author) as ShareId)
+}
+
+/// The `seq` with which a lane begins.
+pub(super) fn lane_start(room: RoomId, lane: i64) -> i64 {
+    (room.wrapping_mul(LANES.end) + lane) << ARRIVAL_BITS
+}
+
+pub(super) fn kind_of(entry: &Entry) -> i64 {
+    i64::from(!entry.is_chat()) * NOT_CHAT
+        + i64::from(entry.place.run == 0) * UNNUMBERED
+        + i64::from(entry.lead != 0) * AHEAD
+}
+
+pub(super) fn lane_of(entry: &Entry) -> i64 {
+    i64::from(!entry.is_chat()) * NOT_CHAT + i64::from(entry.said.is_dated) * DATED
+}
+
+pub(super) fn origin_column(origin: Origin) -> i64 {
+    match origin {
+        Origin::Client(client) => client.into(),
+        Origin::Gossip => -1,
+        Origin::Recovered => -2,
+        Origin::Configuration => -3,
+        Origin::Earlier => -4,
+    }
+}
+
+fn origin_of(column: i64) -> Origin {
+    match column {
+        -1 => Origin::Gossip,
+        -2 => Origin::Recovered,
+        -3 => Origin::Configuration,
+        _ => u32::try_from(column).map_or(Origin::Earlier, Origin::Client),
+    }
+}
+
+/// A record behind its checksum.
+pub(super) fn seal(record: &impl prost::Message) -> Vec<u8> {
+    let bytes = record.encode_to_vec();
+    [&sha256(&bytes)[..4], &bytes].concat()
+}
+
+/// `None`: it is damaged.
+pub(super) fn unseal<T: prost::Message + Default>(row: &Row<'_>, column: usize) -> Option<T> {
+    let (sum, bytes) = row.get_ref(column).ok()?.as_blob().ok()?.split_at_checked(4)?;
+    T::decode(bytes).ok().filter(|_| sha256(bytes).starts_with(sum))
+}
+
+impl Work<'_> {
+    /// Inserts a row into `messages` or `retained`, which differ in their `first` column only.
+    pub(super) fn insert(
+        &mut self,
+        text: &'static str,
+        first: i64,
+        room: RoomId,
+        entry: &Entry,
+    ) -> Result<()> {
+        let Entry { place, said, arrived, .. } = entry;
+        let (start, shown) = (self.books.head.start, signed(entry.shown_ms()));
+        let values = rusqlite::params![
+            first,
+            room,
+            kind_of(entry),
+            shown,
+            said.is_dated.then(|| shown.saturating_add(arrived.saturating_sub(said.at))),
+            entry.data.as_ref().map(|data| data.len() as i64),
+            time_column(entry.time),
+            entry.id,
+            entry.author as ShareId,
+            entry.subject as i64,
+            place.run as i64,
+            place.number,
+            entry.lines,
+            entry.lead,
+            entry.is_large,
+            said.at,
+            if said.is_exact { start } else { 0 },
+            said.is_dated,
+            arrived,
+            entry.turn.map(|(turn, _)| signed(turn)),
+            entry.turn.map_or(0, |(_, origin)| origin_column(origin)),
+            start,
+            entry.data.as_deref(),
+        ];
+        self.sql.change(text, values)?;
+        self.books.advance(*arrived);
+        self.space.touch(entry.size() as u64);
+        Ok(())
+    }
+
+    /// A message by its `seq`. `None`: it is damaged.
+    pub(super) fn message(&self, room: RoomId, seq: i64, has_data: bool) -> Result<Option<Entry>> {
+        let text = match has_data {
+            true => "SELECT * FROM messages WHERE seq = ?",
+            false => {
+                "SELECT 0, 0, 0, 0, 0, 0, time, id, share, subject, run, number, lines, lead, large, said, exact, dated, \
+                 arrived, turn, origin, start, NULL FROM messages WHERE seq = ?"
+            }
+        };
+        let entry = self.sql.first(text, &[&seq], |row| Ok(self.entry(room, row)))?;
+        Ok(self.unless_damaged(entry).flatten())
+    }
+
+    /// The entry of a whole row. `None`: it is damaged.
+    pub(super) fn entry(&self, room: RoomId, row: &Row<'_>) -> Option<Entry> {
+        let mut entry = self.unless_damaged(decode(row, self.books.head.start))?;
+        entry.data.take_if(|_| self.books.ledger(room).is_denied(entry.author as ShareId));
+        Some(entry)
+    }
+
+    /// Reports a fault for `None`.
+    pub(super) fn unless_damaged<T>(&self, read: Option<T>) -> Option<T> {
+        if read.is_none() {
+            let name = self.path.display();
+            let message = format!("'{name}' has damaged messages, which are left out; check its disk");
+            faults!(Kind::Damaged).begin(&name, message);
+        }
+        read
+    }
+}
+
+fn decode(row: &Row<'_>, start: i64) -> Option<Entry> {
+    let number = |field: usize| row.get::<_, i64>(FIELDS + field).ok();
+    let small = |field| u32::try_from(number(field)?).ok();
+    let id = row.get(FIELDS + 1).ok()?;
+    let data = match row.get_ref(FIELDS + 16).ok()? {
+        ValueRef::Null => None,
+        ValueRef::Blob(data) if sha256(data) == id => Some(Arc::from(data)),
+        _ => return None,
+    };
+    let origin = if number(15)? == start { origin_of(number(14)?) } else { Origin::Earlier };
+    Some(Entry {
+        time: time_of(number(0)?),
+        id,
+        author: number(2)? as Author,
+        subject: number(3)? as u64,
+        data,
+        place: Place { run: number(4)? as u64, number: small(5)? },
+        lines: small(6)?,
+        lead: small(7)?,
+        is_large: number(8)? != 0,
+        said: Dating { at: number(9)?, is_exact: number(10)? == start, is_dated: number(11)? != 0 },
+        arrived: number(12)?,
+        turn: number(13).map(|turn| (turn as u64, origin)),
+        serial: 0,
+        first_serial: 0,
+    })
+}

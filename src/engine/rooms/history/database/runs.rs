@@ -1,0 +1,224 @@
+//! The runs of authors, which outlive their messages.
+
+use std::collections::BTreeSet;
+
+use libp2p::PeerId;
+
+use super::{
+    Work,
+    books::RoomId,
+    failure::{Failure, Result},
+    limits,
+    rows::{seal, shares_of, signed, unseal},
+    sql::numbers_of,
+};
+use crate::{
+    base::model::{Timestamp, cursor::Place, dating::Steady, spans::Span},
+    engine::rooms::history::{
+        limits::{QUERY_RUNS, RUNS},
+        query::Found,
+        runs::{End, Run, RunId},
+    },
+};
+
+/// A [`Run`] in the file.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Record {
+    #[prost(bytes = "vec", tag = "1")]
+    author: Vec<u8>,
+    #[prost(string, tag = "2")]
+    nick: String,
+    /// The first number and the length of each span.
+    #[prost(uint32, repeated, tag = "3")]
+    had: Vec<u32>,
+    #[prost(uint64, tag = "4")]
+    chat_bytes: u64,
+    #[prost(uint64, tag = "5")]
+    other_bytes: u64,
+    #[prost(int64, tag = "6")]
+    began: Steady,
+    #[prost(int64, tag = "7")]
+    said: Steady,
+    #[prost(uint64, tag = "8")]
+    changed: u64,
+    #[prost(uint32, tag = "9")]
+    next: u32,
+    #[prost(uint64, tag = "10")]
+    time: u64,
+    #[prost(uint64, tag = "11")]
+    turn: u64,
+    /// 0 open, 1 unknown, 2 known.
+    #[prost(uint32, tag = "12")]
+    end: u32,
+}
+
+impl Work<'_> {
+    pub(super) fn run(&self, room: RoomId, (author, run): RunId) -> Result<Option<Run>> {
+        let text = "SELECT record FROM runs WHERE room = ? AND author = ? AND run = ?";
+        let found = self.sql.first(text, &[&room, &(author as i64), &(run as i64)], |row| {
+            Ok(self.unless_damaged(unseal(row, 0).and_then(|record| decode(run, &record))))
+        });
+        Ok(found?.flatten())
+    }
+
+    /// Those of these runs that the room has.
+    pub(super) fn runs(&self, room: RoomId, ids: &mut dyn Iterator<Item = RunId>) -> Result<Vec<Run>> {
+        ids.filter_map(|id| self.run(room, id).transpose()).collect()
+    }
+
+    /// The runs that have changed last, in the order of their changes.
+    pub(super) fn latest_runs(&self, room: RoomId) -> Result<Vec<Run>> {
+        let text = "SELECT author, run FROM runs INDEXED BY by_change WHERE room = ? ORDER BY changed DESC";
+        let ids = self.sql.numbers(text, &[&room], RUNS)?;
+        self.runs(room, &mut ids.into_iter().rev().map(|[author, run]| (author as u64, run as u64)))
+    }
+
+    /// Either condition may exclude nearly all runs. So the index of each is tried in turn, with more and more patience.
+    pub(super) fn changed_runs(&self, room: RoomId, after: u64, since: Steady) -> Result<Found> {
+        const BY_CHANGE: &str = "SELECT changed, said, author, run FROM runs INDEXED BY by_change \
+                                 WHERE room = ? AND changed > ? ORDER BY changed";
+        const BY_PERIOD: &str =
+            "SELECT changed, said, author, run FROM runs INDEXED BY by_period WHERE room = ? AND period >= ?";
+        let (after, mut page) = (signed(after), BTreeSet::new());
+        let (mut patience, mut is_sorted) = (2 * QUERY_RUNS as u64, true);
+        loop {
+            let (text, from) = if is_sorted { (BY_CHANGE, after) } else { (BY_PERIOD, period_of(since)) };
+            let mut left = patience;
+            page.clear();
+            self.sql.each(text, &[&room, &from], &mut |row| {
+                let [changed, said, author, run] = numbers_of(row)?;
+                if changed > after && said >= since {
+                    page.insert([changed, author, run]);
+                }
+                if page.len() > QUERY_RUNS + 1 {
+                    page.pop_last();
+                }
+                left -= 1;
+                Ok(left > 0 && !(is_sorted && page.len() > QUERY_RUNS))
+            })?;
+            if left > 0 {
+                break;
+            }
+            (patience, is_sorted) = (2 * patience, !is_sorted);
+        }
+        let next = (page.len() > QUERY_RUNS).then(Timestamp::default);
+        let mut ids = page.into_iter().take(QUERY_RUNS).map(|[_, author, run]| (author as u64, run as u64));
+        Ok(Found { runs: self.runs(room, &mut ids)?, next, ..Found::default() })
+    }
+
+    /// `stored`: what the room has of the run.
+    pub(super) fn merge_run(&mut self, room: RoomId, mut new: Run, stored: Option<&Run>) -> Result<()> {
+        if let Some(stored) = stored {
+            new.merge(stored);
+        }
+        let record = encode(&new);
+        if stored.is_some_and(|stored| encode(stored) == record) {
+            return Ok(());
+        }
+        let (author, run, period) = (new.id().0 as i64, new.id().1 as i64, period_of(new.said));
+        let values =
+            rusqlite::params![room, author, run, signed(new.changed), new.said, period, seal(&record)];
+        // SQLite writes the index of each column that is set, even to the same value.
+        let text = if stored.is_some_and(|stored| period_of(stored.said) == period) {
+            "UPDATE runs SET changed = ?4, said = ?5, record = ?7 WHERE room = ?1 AND author = ?2 AND run = ?3"
+        } else {
+            "INSERT INTO runs VALUES(?1, ?2, ?3, ?4, ?5, ?6, NULL, ?7) \
+             ON CONFLICT DO UPDATE SET changed = ?4, said = ?5, period = ?6, record = ?7"
+        };
+        self.sql.change(text, values)?;
+        self.space.touch(0);
+        self.note_emptiness([room, author, run]).map(drop)
+    }
+
+    /// Notes whether a run is without a message, and returns that.
+    pub(super) fn note_emptiness(&mut self, [room, author, run]: [i64; 3]) -> Result<bool> {
+        let text = "SELECT 1 FROM messages INDEXED BY by_number \
+                    WHERE room = ? AND share = ? AND run = ? AND run != 0 AND size IS NOT NULL";
+        let mut is_empty = true;
+        for share in shares_of(author as u64) {
+            is_empty = is_empty && self.sql.number(text, &[&room, &share, &run])?.is_none();
+        }
+        let text = "UPDATE runs SET emptied = ?4 \
+                    WHERE room = ?1 AND author = ?2 AND run = ?3 AND (emptied IS NULL) != (?4 IS NULL)";
+        let head = &mut self.books.head;
+        if self.sql.change(text, &[&room, &author, &run, &is_empty.then_some(head.steady)])? {
+            head.empty_runs = head.empty_runs.saturating_add_signed(if is_empty { 1 } else { -1 });
+        }
+        Ok(is_empty)
+    }
+
+    /// Removes some runs that have been empty since before a time, or are too many. Returns whether it has met any.
+    pub(super) fn prune_runs(&mut self, before: Steady) -> Result<bool> {
+        let surplus = self.books.head.empty_runs.saturating_sub(self.space.ceiling / limits::EMPTY_RUN_BYTES);
+        let (before, most) = if surplus > 0 { (Steady::MAX, surplus) } else { (before, u64::MAX) };
+        let text = "SELECT room, author, run FROM runs INDEXED BY emptied WHERE emptied < ? ORDER BY emptied";
+        let runs = self.sql.numbers(text, &[&before], most.min(self.space.step_rows() as u64) as usize)?;
+        runs.iter().try_for_each(|run| self.remove_run_if_empty(*run))?;
+        Ok(!runs.is_empty())
+    }
+
+    pub(super) fn remove_run_if_empty(&mut self, [room, author, run]: [i64; 3]) -> Result<()> {
+        if self.note_emptiness([room, author, run])? {
+            let text = "DELETE FROM runs WHERE room = ? AND author = ? AND run = ?";
+            if !self.sql.change(text, &[&room, &author, &run])? {
+                return Err(Failure::Damaged);
+            }
+            self.books.head.empty_runs = self.books.head.empty_runs.saturating_sub(1);
+            self.space.touch(0);
+        }
+        Ok(())
+    }
+}
+
+fn period_of(said: Steady) -> i64 {
+    said.div_euclid(limits::RUN_PERIOD_MS)
+}
+
+fn encode(run: &Run) -> Record {
+    let Run {
+        author,
+        ref nick,
+        ref had,
+        bytes: [chat_bytes, other_bytes],
+        began,
+        said,
+        changed,
+        next,
+        time,
+        turn,
+        end,
+    } = *run;
+    Record {
+        author: author.to_bytes(),
+        nick: nick.as_ref().map_or("", |nick| nick.as_str()).into(),
+        had: had.iter().flat_map(|span| [span.first.number, span.lines]).collect(),
+        chat_bytes,
+        other_bytes,
+        began,
+        said,
+        changed,
+        next,
+        time: time.bits(),
+        turn,
+        end: end as u32,
+    }
+}
+
+fn decode(run: u64, record: &Record) -> Option<Run> {
+    let Record { began, said, changed, next, turn, .. } = *record;
+    let mut decoded = Run {
+        nick: record.nick.parse().ok(),
+        bytes: [record.chat_bytes, record.other_bytes],
+        began,
+        changed,
+        next,
+        time: Timestamp::from_bits(record.time),
+        turn,
+        end: *[End::Open, End::Unknown, End::Known].get(record.end as usize)?,
+        ..Run::new(PeerId::from_bytes(&record.author).ok()?, run, said)
+    };
+    for &[number, lines] in record.had.as_chunks().0 {
+        decoded.had.cover(Span { first: Place { run, number }, lines });
+    }
+    Some(decoded)
+}

@@ -1,0 +1,130 @@
+//! How large the files may get, by `--keep-disk` and by what is free on the disk.
+//!
+//! A disk that others fill stops the database from growing, and does not shrink it: one large download would erase the history.
+
+use super::{failure::Result, file::File, limits, sql::Sql};
+use crate::base::faults::{Kind, faults};
+
+/// All sizes are bytes.
+#[derive(Default)]
+pub(super) struct Space {
+    page: u64,
+    /// Set aside for the write-ahead log.
+    wal: u64,
+    is_on_fat: bool,
+    /// Of the main file, by `--keep-disk`.
+    pub(super) bound: u64,
+    /// What its pages in use may take during this transaction. After the bound was lowered it is above that, so that no single
+    /// write has to evict all the difference.
+    pub(super) ceiling: u64,
+    /// The disk sets the ceiling.
+    pub(super) is_disk_short: bool,
+    /// At least so much is left below the ceiling.
+    spare: u64,
+    /// An estimate of what the transaction has changed.
+    touched: u64,
+    /// The transaction has dropped messages before their age.
+    pub(super) has_evicted: bool,
+    /// The transaction has removed what should not stay in the write-ahead log, or has shrunk the main file.
+    pub(super) wants_checkpoint: bool,
+}
+
+impl Space {
+    pub(super) fn new(file: &File, bytes: u64) -> Result<Self> {
+        let page = Sql::new(&file.connection).pragma("page_size")?;
+        let (least, most) = limits::WAL_BYTES;
+        let most = if file.is_on_fat { limits::FAT_WAL_BYTES } else { most };
+        let wal = (bytes.min(allowed(file)) / limits::WAL_PART).clamp(least, most);
+        file.limit_wal(wal, page)?;
+        Ok(Space { page, wal, is_on_fat: file.is_on_fat, ..Space::default() })
+    }
+
+    pub(super) fn on_begun(&mut self, file: &File, bytes: u64) -> Result<()> {
+        let (size, used) = self.measure(&Sql::new(&file.connection))?;
+        let by_disk = allowed(file).saturating_sub(self.wal).max(size);
+        self.bound = bytes.saturating_sub(self.wal);
+        self.is_disk_short = by_disk < self.bound;
+        self.ceiling = self.bound.min(by_disk).max(used);
+        self.spare = self.ceiling - used;
+        Ok(())
+    }
+
+    pub(super) fn on_committed(&mut self, file: &File) {
+        if self.wants_checkpoint || self.is_due() && file.wal_bytes() > self.wal {
+            file.checkpoint(true);
+        }
+        if self.has_evicted {
+            let name = file.path.display();
+            let remedy = match self.is_disk_short {
+                true => "make room on its disk, of which a tenth stays free",
+                false => "raise --keep-disk",
+            };
+            let message =
+                format!("the history '{name}' is full, and drops old messages before their age; {remedy}");
+            faults!(Kind::OverBudget).occur(&name, message);
+        }
+        self.on_rolled_back();
+    }
+
+    pub(super) fn on_rolled_back(&mut self) {
+        (self.touched, self.has_evicted, self.wants_checkpoint) = (0, false, false);
+    }
+
+    /// The size of the main file, and that of its pages in use.
+    pub(super) fn measure(&self, sql: &Sql<'_>) -> Result<(u64, u64)> {
+        let pages = sql.pragma("page_count")?;
+        Ok((pages * self.page, pages.saturating_sub(sql.pragma("freelist_count")?) * self.page))
+    }
+
+    /// Sets space aside for a row with so much data. Returns `false` if there is none.
+    pub(super) fn reserve(&mut self, sql: &Sql<'_>, data: usize) -> Result<bool> {
+        let needed = data as u64 + limits::ROW_PAGES * self.page;
+        if self.spare < needed {
+            self.spare = self.ceiling.saturating_sub(self.measure(sql)?.1);
+        }
+        Ok(self.spare.checked_sub(needed).map(|left| self.spare = left).is_some())
+    }
+
+    /// A row with so much data was added, changed or removed. Most of its index pages are those of its neighbours.
+    pub(super) fn touch(&mut self, data: u64) {
+        self.touched = self.touched.saturating_add(data).saturating_add(self.page / 2);
+    }
+
+    pub(super) fn is_due(&self) -> bool {
+        self.touched >= self.step_bytes()
+    }
+
+    /// Data that one step of tidying or eviction removes.
+    pub(super) fn step_bytes(&self) -> u64 {
+        self.wal / limits::WAL_PART
+    }
+
+    /// Rows that such a step removes. The log has room even if no two of them share a page.
+    pub(super) fn step_rows(&self) -> usize {
+        (self.step_bytes() / self.page).max(1) as usize
+    }
+
+    /// Gives some free pages back to the file system, if they are many. Returns whether it has.
+    pub(super) fn shrink(&mut self, sql: &Sql<'_>) -> Result<bool> {
+        let (size, used) = self.measure(sql)?;
+        let are_many = size - used > (size / limits::UNUSED_PART).max(limits::WAL_BYTES.0);
+        if size == used || size <= self.bound && (!are_many || self.is_on_fat && used > size / 2) {
+            return Ok(false);
+        }
+        sql.pragma(&format!("incremental_vacuum({})", self.step_rows()))?;
+        self.touch(self.step_bytes());
+        self.wants_checkpoint = true;
+        Ok(self.measure(sql)?.0 < size)
+    }
+}
+
+/// What the disk allows for both files.
+fn allowed(file: &File) -> u64 {
+    file.disk().map_or(u64::MAX, |(size, free)| allowed_of(size, free.saturating_add(file.bytes())))
+}
+
+/// `usable`: what is free, or taken by the database.
+pub(super) fn allowed_of(size: u64, usable: u64) -> u64 {
+    let granted = (size / limits::GRANTED_PART).min(limits::GRANTED_BYTES).min(usable / 2);
+    usable.saturating_sub(size.div_ceil(limits::FREE_PART)).max(granted)
+}

@@ -1,0 +1,114 @@
+//! Runs statements, and prepares each only once for a call. rusqlite's own cache needs a feature that its older versions lack.
+
+use std::cell::{Cell, RefCell};
+
+use rusqlite::{Connection, Row, Statement, ToSql};
+
+use super::failure::Result;
+
+pub(super) type Values<'a> = &'a [&'a dyn ToSql];
+
+pub(super) struct Sql<'a> {
+    connection: &'a Connection,
+    prepared: RefCell<Vec<(&'static str, Statement<'a>)>>,
+    has_changed: Cell<bool>,
+}
+
+impl<'a> Sql<'a> {
+    pub(super) fn new(connection: &'a Connection) -> Self {
+        Sql { connection, prepared: RefCell::default(), has_changed: Cell::new(false) }
+    }
+
+    /// Hands over rows for as long as `visit` returns `true`. It may run other statements.
+    pub(super) fn each(
+        &self,
+        text: &'static str,
+        values: Values<'_>,
+        visit: &mut dyn FnMut(&Row<'_>) -> Result<bool>,
+    ) -> Result<()> {
+        let at = self.prepared.borrow().iter().rposition(|(known, _)| std::ptr::eq(*known, text));
+        let mut statement = match at {
+            Some(at) => self.prepared.borrow_mut().swap_remove(at).1,
+            None => self.connection.prepare(text)?,
+        };
+        let mut rows = statement.query(values)?;
+        while let Some(row) = rows.next()?
+            && visit(row)?
+        {}
+        drop(rows);
+        #[cfg(test)]
+        super::tests::count_steps(&statement);
+        self.prepared.borrow_mut().push((text, statement));
+        Ok(())
+    }
+
+    /// The first row.
+    pub(super) fn first<T>(
+        &self,
+        text: &'static str,
+        values: Values<'_>,
+        read: impl Fn(&Row<'_>) -> Result<T>,
+    ) -> Result<Option<T>> {
+        let mut first = None;
+        self.each(text, values, &mut |row| {
+            first = Some(read(row)?);
+            Ok(false)
+        })?;
+        Ok(first)
+    }
+
+    /// The first column of the first row.
+    pub(super) fn number(&self, text: &'static str, values: Values<'_>) -> Result<Option<i64>> {
+        self.first(text, values, |row| Ok(row.get(0)?))
+    }
+
+    /// The first rows, which consist of numbers. `most` is 1 at least.
+    pub(super) fn numbers<const N: usize>(
+        &self,
+        text: &'static str,
+        values: Values<'_>,
+        most: usize,
+    ) -> Result<Vec<[i64; N]>> {
+        let mut rows = Vec::new();
+        self.each(text, values, &mut |row| {
+            rows.push(numbers_of(row)?);
+            Ok(rows.len() < most)
+        })?;
+        Ok(rows)
+    }
+
+    /// Inserts, updates or deletes. Returns whether that has met a row.
+    pub(super) fn change(&self, text: &'static str, values: Values<'_>) -> Result<bool> {
+        self.each(text, values, &mut |_| Ok(true))?;
+        let has_changed = self.connection.changes() > 0;
+        self.has_changed.set(self.has_changed.get() || has_changed);
+        Ok(has_changed)
+    }
+
+    pub(super) fn has_changed(&self) -> bool {
+        self.has_changed.get()
+    }
+
+    /// Runs statements that return no rows.
+    pub(super) fn batch(&self, text: &str) -> Result<()> {
+        Ok(self.connection.execute_batch(text)?)
+    }
+
+    /// Runs a pragma to its end. Returns its last number, or 0.
+    pub(super) fn pragma(&self, text: &str) -> Result<u64> {
+        let mut statement = self.connection.prepare(&format!("PRAGMA {text}"))?;
+        let (mut rows, mut number) = (statement.query(&[] as Values<'_>)?, 0_i64);
+        while let Some(row) = rows.next()? {
+            number = row.get(0).unwrap_or_default();
+        }
+        Ok(number as u64)
+    }
+}
+
+pub(super) fn numbers_of<const N: usize>(row: &Row<'_>) -> Result<[i64; N]> {
+    let mut numbers = [0; N];
+    for (column, number) in numbers.iter_mut().enumerate() {
+        *number = row.get(column)?;
+    }
+    Ok(numbers)
+}

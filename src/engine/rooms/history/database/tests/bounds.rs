@@ -1,0 +1,148 @@
+//! Size and age.
+
+use super::*;
+
+fn has_text(dir: &TestDir, text: &str) -> bool {
+    contents(dir).iter().any(|(_, bytes)| String::from_utf8_lossy(bytes).contains(text))
+}
+
+#[test]
+fn a_flooder_evicts_only_its_own_oldest_messages_and_the_files_stay_within_the_bound() {
+    for (size, batch, rounds) in [(16_000, 2, 100), (100, 16, 300)] {
+        let dir = TestDir::new();
+        let mut database = open_with(&dir, bounded(MB)).0;
+        database.put(&room("attic"), [Write::Add(line(1, 0, 100))]);
+        database.put(&den(), (0..30).map(|number| Write::Add(line(number, number, 100))));
+        database.put(&den(), [Write::Retain(value(1, line(1, 0, 100)))]);
+        assert_eq!(fault_kinds(), []);
+        for first in (0..rounds).map(|round| 30 + round * batch) {
+            database.put(
+                &den(),
+                (first..first + batch).map(|number| Write::Add(value(0, line(1, number, size)))),
+            );
+            assert!(database.file.bytes() <= MB, "{} at {first}", database.file.bytes());
+        }
+        let numbers = database.numbers();
+        assert!(
+            numbers[30] > 30 && numbers.iter().copied().eq((0..30).chain(numbers[30]..30 + rounds * batch))
+        );
+        assert_eq!(fault_kinds(), [Kind::OverBudget]);
+        drop(database);
+        let rooms = open(&dir).1.rooms;
+        assert_eq!(
+            (rooms[0].reach.messages, rooms[1].reach.messages, rooms[1].retained.len()),
+            (1, numbers.len(), 1)
+        );
+        assert_eq!(rooms[1].reach.whole_since_ms, Some(NOW_MS + u64::from(numbers[30]) - 1));
+        assert!(rooms[1].reach.bytes as u64 > MB / 4);
+    }
+}
+
+#[test]
+fn of_a_crowd_of_authors_the_oldest_go_and_their_runs_do_not_fill_the_file() {
+    let dir = TestDir::new();
+    let mut database = open_with(&dir, bounded(MB)).0;
+    database.put(&den(), (0..2500).flat_map(|nth| with_run(nth, line(nth, nth, 300 + nth as usize % 50))));
+    let numbers = database.numbers();
+    assert!(numbers.len() > 400 && numbers.iter().copied().eq(numbers[0]..2500), "{numbers:?}");
+    let runs =
+        [0, numbers[0] - 1].map(|nth| database.ask(&Query::Runs(vec![line(nth, 0, 0).run()])).runs.len());
+    assert_eq!(runs, [0, 1]);
+}
+
+#[test]
+fn a_history_full_of_retained_values_refuses_the_whole_transaction_and_goes_on() {
+    let dir = TestDir::new();
+    let mut database = open_with(&dir, bounded(MB)).0;
+    let retain = |nth: u32| Write::Retain(value(nth.into(), line(0, nth, 16_000)));
+    database.put(&den(), [Write::Add(line(0, 0, 0))]);
+    database.write(&room("attic"), vec![Write::Add(line(0, 1, 0))]).expect("it writes");
+    let error = database.write(&den(), (1..100).map(retain).collect()).expect_err("it is full");
+    assert!(
+        error.kind() == io::ErrorKind::StorageFull && error.to_string().contains("--keep-disk"),
+        "{error}"
+    );
+    database.put(&den(), [Write::Add(line(0, 2, 0))]);
+    assert_eq!(
+        (database.numbers(), database.reaches().len(), database.reaches()[0].1.messages),
+        (vec![0, 2], 1, 2)
+    );
+    assert_eq!(fault_kinds(), []);
+}
+
+#[test]
+fn options_hold_until_others_are_given_and_a_smaller_bound_shrinks_the_file() {
+    let dir = TestDir::new();
+    drop(open_with(&dir, DiskKeep { age: Some(Duration::MAX), ..bounded(9 * MB) }));
+    let (mut database, opened) = open(&dir);
+    assert_eq!((opened.age, opened.bytes), (Duration::MAX, 9 * MB));
+    database.put(&den(), (0..200).map(|number| Write::Add(line(0, number, 10_000))));
+    database.tidy_all(10_000 * DAY, Some(2 * NOW_MS));
+    drop(database);
+    let mut database = open_with(&dir, bounded(MB)).0;
+    assert_eq!(database.numbers().len(), 200);
+    database.tidy_all(10_000 * DAY, None);
+    assert!(database.file.bytes() <= MB && database.numbers().ends_with(&Vec::from_iter(150..200)));
+}
+
+#[test]
+fn a_tenth_of_a_disk_stays_free_but_a_large_one_grants_a_little() {
+    assert_eq!(space::allowed_of(10 * MB, 6 * MB), 5 * MB);
+    assert!(space::allowed_of(10 * MB, MB) < limits::WAL_BYTES.0);
+    assert_eq!(space::allowed_of(1_000_000 * MB, 50_000 * MB), 8 * MB);
+}
+
+#[test]
+fn age_counts_from_arrival_and_by_the_wall_only_if_that_is_confirmed() {
+    let dir = TestDir::new();
+    let mut database = open(&dir).0;
+    let dated = Entry { said: Dating { at: -DAY, is_exact: true, is_dated: true }, ..line(0, 1, 0) };
+    database.put(&den(), [line(0, 0, 0), dated, Entry { arrived: DAY, ..line(0, 2, 0) }].map(Write::Add));
+    let wall = |days: u64| Some(NOW_MS + days * DAY as u64);
+    for (days, confirmed, left) in
+        [(2, None, &[0, 1, 2][..]), (2, wall(4), &[0, 1, 2]), (2, wall(5), &[0, 2]), (4, None, &[2])]
+    {
+        database.tidy_all(days * DAY, confirmed);
+        assert_eq!(database.numbers(), left);
+    }
+    assert_eq!((database.reaches()[0].1.oldest_ms, fault_kinds()), (Some(NOW_MS + 2), vec![]));
+}
+
+#[test]
+fn a_conversation_stays_and_a_room_that_is_not_joined_goes_at_last() {
+    let dir = TestDir::new();
+    let retained = value(1, line(0, 1, 0));
+    for room in [den(), room("attic")] {
+        let writes = [Write::Add(retained.clone()), Write::Retain(retained.clone())];
+        open(&dir).0.put(&room, with_run(0, line(0, 0, 0)).into_iter().chain(writes));
+    }
+    open(&dir).0.put(&den(), [Write::KeepConversation]);
+    let left = |days, age| {
+        open_with(&dir, DiskKeep { age, ..DiskKeep::default() }).0.tidy_all(days * DAY, None);
+        Vec::from_iter(
+            open(&dir).1.rooms.iter().map(|room| [room.reach.messages, room.retained.len(), room.runs.len()]),
+        )
+    };
+    assert_eq!(left(4, None), [[1, 1, 1], [0, 1, 1]]);
+    assert_eq!(left(8, None), [[1, 1, 1], [0, 0, 1]]);
+    assert_eq!(left(100, None), [[1, 1, 1]]);
+    assert_eq!(left(100, Some(Duration::from_secs(600))), [[0, 1, 1]]);
+}
+
+#[test]
+fn what_is_denied_or_forgotten_is_gone_at_once_and_leaves_the_files_in_steps() {
+    let dir = TestDir::new();
+    let mut database = open_with(&dir, bounded(4 * MB)).0;
+    database.put(&den(), (0..200).flat_map(|number| with_run(number % 2, line(number % 2, number, 5000))));
+    let denied = line(1, 0, 0).author();
+    database.put(&den(), [Write::Retain(value(1, line(1, 0, 0))), Write::Deny(denied)]);
+    assert!(database.all(&den()).iter().all(|entry| entry.data.is_none() == (entry.author() == denied)));
+    database.tidy_all(0, None);
+    assert!(has_text(&dir, "secret 0") && !has_text(&dir, "secret 1"));
+    database.put(&den(), [Write::Forget, Write::Add(line(2, 7, 0))]);
+    drop(database);
+    let (mut database, opened) = open(&dir);
+    assert_eq!((database.numbers(), opened.rooms.len(), opened.rooms[0].runs.len()), (vec![7], 1, 0));
+    database.tidy_all(0, None);
+    assert!(!has_text(&dir, "secret 0") && database.file.bytes() < MB / 2);
+}

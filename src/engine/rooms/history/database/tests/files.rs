@@ -1,0 +1,107 @@
+//! Locks, and files that are not as they should be.
+
+use std::os::unix::fs::PermissionsExt;
+
+use super::*;
+
+fn stored() -> (TestDir, PathBuf, Vec<u8>) {
+    let dir = TestDir::new();
+    open(&dir)
+        .0
+        .put(&den(), (0..60).flat_map(|number| with_run(number % 20, line(number % 20, number, 100))));
+    let [(path, bytes)] = contents(&dir).try_into().expect("one file");
+    (dir, path, bytes)
+}
+
+#[test]
+fn the_files_are_private_and_one_node_has_them() {
+    let (dir, ..) = stored();
+    let database: Box<dyn Send> = Box::new(open(&dir).0);
+    let error = try_open(&dir, DiskKeep::default()).err().expect("it is locked");
+    assert!(error.to_string().contains("in use by another node"), "{error}");
+    let mode = |(path, _): (PathBuf, _)| fs::metadata(path).expect("a file").permissions().mode() & 0o777;
+    assert_eq!(Vec::from_iter(contents(&dir).into_iter().map(mode)), [0o600; 2]);
+    drop(database);
+    assert_eq!(open(&dir).0.numbers().len(), 60);
+}
+
+#[test]
+fn a_damaged_foreign_or_later_file_is_refused_and_stays_as_it_is() {
+    let (dir, path, good) = stored();
+    let with = |at: usize, new: &[u8]| [&good[..at], new, &good[at + new.len()..]].concat();
+    for (bytes, word) in [
+        (b"\n".to_vec(), "another program"),
+        (b"ls -l\n".repeat(100), "another program"),
+        (with(0, &[0; 1024]), "damaged"),
+        (with(60, &[0; 12]), "another program"),
+        (with(63, &[2]), "later warren"),
+        (with(100, &[7; 50]), "damaged"),
+        (with(4096, &vec![0; good.len() - 4096]), "damaged"),
+        (good[..good.len() / 2].to_vec(), "damaged"),
+    ] {
+        fs::write(&path, &bytes).expect("it writes");
+        let error = try_open(&dir, bounded(MB)).err().expect(word);
+        assert!(error.kind() == io::ErrorKind::InvalidData && error.to_string().contains(word), "{error}");
+        assert!(fs::read(&path).expect("a file") == bytes, "{error}");
+    }
+}
+
+#[test]
+fn a_damaged_message_is_left_out_and_reported() {
+    let (dir, path, mut bytes) = stored();
+    let at = bytes.windows(11).position(|text| text == b"secret 7 47").expect("the message");
+    bytes[at] ^= 1;
+    fs::write(path, bytes).expect("it writes");
+    assert!(open(&dir).0.numbers().into_iter().eq((0..47).chain(48..60)));
+    assert_eq!(fault_kinds(), [Kind::Damaged]);
+}
+
+#[test]
+fn any_damage_gives_true_data_or_an_error() {
+    let ((_, _, good), mut rng, mut errors) = (stored(), fastrand::Rng::with_seed(5), 0);
+    let used: Vec<usize> = (4096..good.len()).filter(|at| good[*at] != 0).collect();
+    for _ in 0..100 {
+        let (dir, mut bytes) = (TestDir::new(), good.clone());
+        (0..8).for_each(|_| bytes[used[rng.usize(..used.len())]] = rng.u8(..));
+        fs::write(dir.0.join(file::NAME), bytes).expect("it writes");
+        let result = try_open(&dir, DiskKeep::default()).and_then(|(mut database, _)| {
+            for query in [
+                Query::Turns(0),
+                Query::Window { window: window(Some((9000, false))), most: 9000, is_rest: false },
+            ] {
+                let entries = database.query(&den(), &query)?.entries;
+                assert!(
+                    entries
+                        .iter()
+                        .all(|entry| entry.data.as_ref().is_none_or(|data| sha256(data) == entry.id))
+                );
+            }
+            for _ in 0..100 {
+                if !database.tidy(&Tidy { steady: 9 * DAY, confirmed_ms: None, joined: Vec::new() })? {
+                    return Ok(());
+                }
+            }
+            panic!("tidying does not end");
+        });
+        errors +=
+            result.inspect_err(|e| assert_eq!(e.kind(), io::ErrorKind::InvalidData, "{e}")).map_or(1, |()| 0);
+    }
+    assert!(errors > 0);
+}
+
+#[test]
+fn a_log_that_is_cut_anywhere_gives_the_commits_before_the_cut() {
+    let (dir, mut ends) = (TestDir::new(), Vec::new());
+    let mut database = open(&dir).0;
+    for number in 0..5 {
+        database.put(&den(), with_run(0, line(0, number, 100)));
+        ends.push(database.file.wal_bytes() as usize);
+    }
+    let [(_, main), (_, wal)] = contents(&dir).try_into().expect("two files");
+    for cut in ends.iter().flat_map(|end| [end - 5000, end - 1, *end]) {
+        let copy = TestDir::new();
+        fs::write(copy.0.join("history.db"), &main).expect("it writes");
+        fs::write(copy.0.join("history.db-wal"), &wal[..cut]).expect("it writes");
+        assert_eq!(open(&copy).0.numbers().len(), ends.partition_point(|end| *end <= cut));
+    }
+}

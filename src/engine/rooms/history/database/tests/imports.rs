@@ -1,0 +1,92 @@
+//! The files of 0.2 and 0.3.
+
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
+use super::*;
+use crate::engine::rooms::history::disk;
+
+const SIZE: usize = 16_000;
+
+fn write_file(dir: &TestDir, file: u32, numbers: &[u32]) -> PathBuf {
+    let messages = numbers.iter().map(|number| (den(), line(0, *number, SIZE).data.expect("data")));
+    let path = disk::path(&dir.0, file);
+    fs::write(&path, disk::encode(&messages.collect::<Vec<_>>())).expect("it writes");
+    path
+}
+
+/// Odd lines are values of one subject. The clock shows 1970.
+fn import(dir: &TestDir, mut is_readable: impl FnMut(u32) -> bool) -> (Database, Opened) {
+    FaultList::default().make_current();
+    let mut describe = |_: &Room, data: &[u8]| {
+        let number = String::from_utf8_lossy(&data[9..20]).trim().parse().expect("a number");
+        let entry = Entry { subject: u64::from(number % 2), turn: None, ..line(0, number, SIZE) };
+        if is_readable(number) { Import::Message(entry, peer(0), None) } else { Import::Later }
+    };
+    Database::open(&dir.0, bounded(MB), Timestamp::default(), &mut describe).expect("it opens")
+}
+
+#[test]
+fn an_import_that_is_cut_at_any_step_ends_as_a_whole_one() {
+    for cut in 0..24 {
+        let dir = TestDir::new();
+        let write_all = || {
+            [
+                write_file(&dir, 0, &[2, 0, 1]),
+                write_file(&dir, 1, &[2, 3, 4, 5]),
+                write_file(&dir, 7, &[7, 6]),
+            ]
+        };
+        if cut < 18 {
+            write_all();
+            let mut calls = 0..;
+            let cut_import = || import(&dir, |_| calls.next() < Some(cut) || resume_unwind(Box::new(())));
+            assert!(catch_unwind(AssertUnwindSafe(cut_import)).is_err());
+        } else {
+            // Some messages of a file are committed, and the file is still there.
+            write_file(&dir, 0, &Vec::from_iter(0..=cut - 18));
+            drop(import(&dir, |_| true));
+            write_all();
+        }
+        let (mut database, opened) = import(&dir, |_| true);
+        let (entries, stored) = (database.all(&den()), &opened.rooms[0]);
+        assert!(entries.iter().map(|entry| entry.turn).eq((0..8).map(|turn| Some((turn, Origin::Earlier)))));
+        assert!(entries.iter().all(|entry| entry.said.is_dated && entry.arrived < opened.steady));
+        assert!(cut >= 18 || entries.iter().map(|entry| entry.said.at - entry.arrived).eq(-7..=0));
+        assert_eq!((stored.turns, stored.changes, stored.runs[0].next, stored.runs[0].turn), (8, 8, 8, 8));
+        assert_eq!(stored.runs[0].bytes[0], stored.reach.bytes as u64);
+        assert!(stored.retained == entries[7..]);
+        drop(database);
+        assert_eq!(contents(&dir).len(), 1);
+    }
+}
+
+#[test]
+fn a_spared_file_brings_only_what_was_unreadable_and_replaces_no_new_value() {
+    let dir = TestDir::new();
+    let path = write_file(&dir, 0, &[0, 1, 2, 3]);
+    let mut database = import(&dir, |number| number < 3).0;
+    assert_eq!(database.numbers(), [0, 1, 2]);
+    database.put(&den(), [Write::Retain(value(1, line(5, 0, 0)))]);
+    database.tidy_all(9 * DAY, None);
+    drop(database);
+    let (mut database, opened) = import(&dir, |_| true);
+    assert_eq!(
+        (database.numbers(), opened.rooms[0].retained[0].id, path.exists()),
+        (vec![3], line(5, 0, 0).id, false)
+    );
+}
+
+#[test]
+fn foreign_files_stay_and_damaged_ones_are_set_aside() {
+    let dir = TestDir::new();
+    let path = write_file(&dir, 1, &[0, 1]);
+    let mut bytes = fs::read(&path).expect("a file");
+    bytes[100] ^= 1;
+    fs::write(&path, &bytes).expect("it writes");
+    fs::write(disk::path(&dir.0, 0), "mine").expect("it writes");
+    assert_eq!((import(&dir, |_| true).0.numbers(), fault_kinds()), (vec![1], vec![Kind::Damaged]));
+    assert!(
+        contents(&dir)[..2]
+            == [(disk::path(&dir.0, 0), b"mine".into()), (path.with_extension("log.damaged"), bytes)]
+    );
+}

@@ -1,0 +1,83 @@
+//! The messages of a window by time, for members that do not compare numbers.
+
+use super::{
+    Work,
+    books::RoomId,
+    cutoffs::Cut,
+    failure::Result,
+    limits,
+    rows::{UNNUMBERED, time_column, time_of},
+    walk::{Direction::Forward, Mark, walk},
+};
+use crate::engine::rooms::history::{
+    limits::{HISTORY_ENTRIES, HISTORY_WINDOW},
+    query::Found,
+    window::Window,
+};
+
+impl Work<'_> {
+    pub(super) fn window(
+        &mut self,
+        room: RoomId,
+        window: &Window,
+        most: usize,
+        is_rest: bool,
+    ) -> Result<Found> {
+        let since = window.terms.map_or(window.from, |terms| terms.since.max(window.from));
+        let [from, since, until, needed] = [window.from, since, window.until, window.needed].map(time_column);
+        let (count, mut left) = match window.terms {
+            Some(_) => (HISTORY_WINDOW, most.min(limits::ANSWER_BYTES) as i64),
+            None => (HISTORY_ENTRIES, i64::MAX),
+        };
+        let (mut marks, mut next) = (Vec::new(), None);
+        let mut take = |mark: &Mark| {
+            if mark.time >= until {
+                return Ok(false);
+            }
+            left = left.saturating_sub(mark.size);
+            if left < 0 || marks.len() >= count {
+                // Messages of one time stay together, unless they are all.
+                next = Some(mark.time.max(from.saturating_add(1)));
+                return Ok(false);
+            }
+            marks.push(*mark);
+            Ok(true)
+        };
+        // The time of the first message that is left out.
+        let mut thinned = i64::MAX;
+        match if is_rest { None } else { Some(self.cut(room, window.terms)?) } {
+            None => self.walk_kinds(room, UNNUMBERED, since, Forward, &mut take)?,
+            Some(Cut::Common(cutoff)) => {
+                let first = cutoff.min(needed).saturating_add(1).max(since);
+                self.walk_kinds(room, 0, first, Forward, &mut take)?;
+                self.walk_kinds(room, 0, since, Forward, &mut |mark| {
+                    thinned = if mark.time < first { mark.time } else { thinned };
+                    Ok(false)
+                })?;
+            }
+            Some(Cut::ByShare(mut starts)) => {
+                let (step, before) =
+                    (|mark: &Mark| self.next_of_share(room, mark, Forward), since.saturating_sub(1));
+                for start in &mut starts {
+                    start.time = start.time.min(needed).max(before);
+                    if start.time > before
+                        && let Some(first) = step(&Mark { time: before, ..*start })?
+                        && first.time <= start.time
+                    {
+                        thinned = thinned.min(first.time);
+                    }
+                }
+                walk(starts, Forward, &step, &mut take)?;
+            }
+        }
+        let until = next.unwrap_or(until);
+        // The one window of 0.2 may have more than an answer holds. Its latest messages get their data.
+        let (mut entries, mut left) = (Vec::new(), limits::ANSWER_BYTES as i64);
+        for mark in marks.iter().rev().filter(|mark| mark.time < until) {
+            left = left.saturating_sub(mark.size);
+            entries.extend(self.message(room, mark.seq, left >= 0)?);
+        }
+        entries.reverse();
+        Ok(Found { entries, runs: Vec::new(), next: next.map(time_of), is_thinned: thinned < until })
+    }
+}

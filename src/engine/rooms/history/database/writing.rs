@@ -1,0 +1,152 @@
+//! Applies the changes that a node hands over.
+
+use std::collections::BTreeMap;
+
+use super::{
+    Work,
+    books::{Denial, RoomId, Share, ShareId},
+    failure::Result,
+    rows::{cost_of, kind_of, lane_of, lane_start, origin_column, shares_of, signed, time_column},
+    sql::numbers_of,
+};
+use crate::{
+    base::model::{MessageId, Room, Timestamp, cursor::Author, post::Origin},
+    engine::rooms::history::{Entry, record::Write},
+};
+
+impl Work<'_> {
+    pub(super) fn write(&mut self, name: &Room, mut writes: Vec<Write>) -> Result<()> {
+        anticipate_turns(&mut writes);
+        for write in writes {
+            let room = self.books.find_or_add(name);
+            match write {
+                Write::Add(entry) => match (self.find(room, entry.time, &entry.id)?, entry.turn) {
+                    (None, _) => {
+                        self.make_room(entry.size())?;
+                        self.add(room, &entry)?;
+                    }
+                    (Some(_), Some(turn)) => self.set_turn(room, entry.time, &entry.id, turn)?,
+                    (Some(_), None) => {}
+                },
+                Write::Turn(time, id, turn) => self.set_turn(room, time, &id, turn)?,
+                Write::Retain(entry) => {
+                    let text = "SELECT ifnull(size, 0) FROM retained WHERE room = ? AND subject = ?";
+                    // A full history still takes a value in place of one that is as large.
+                    if self.sql.number(text, &[&room, &(entry.subject as i64)])? < Some(entry.size() as i64) {
+                        self.make_room(entry.size())?;
+                    }
+                    self.retain(room, &entry, false)?;
+                }
+                Write::Release(subject) => self.release(room, subject as i64)?,
+                Write::Run(run) => {
+                    let stored = self.run(room, run.id())?;
+                    if stored.is_none() {
+                        self.make_room(0)?;
+                    }
+                    self.merge_run(room, *run, stored.as_ref())?;
+                }
+                Write::Counts { turns, changes, state } => {
+                    let ledger = self.books.edit(room);
+                    (ledger.turns, ledger.changes, ledger.state) = (turns, changes, state);
+                }
+                Write::Deny(author) => self.deny(room, author)?,
+                Write::KeepConversation => self.books.edit(room).keeps_conversation = true,
+                Write::Forget => {
+                    let ledger = self.books.edit(room);
+                    (ledger.name, ledger.state) = Default::default();
+                    self.purge(room)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The `seq` and the subject of a message. Its kind depends on whether the node could read it.
+    pub(super) fn find(&self, room: RoomId, time: Timestamp, id: &MessageId) -> Result<Option<[i64; 2]>> {
+        let text = "SELECT seq, subject FROM messages INDEXED BY by_time WHERE room = ? AND kind = ? AND time = ? AND id = ?";
+        for kind in self.books.ledger(room).kinds() {
+            if let found @ Some(_) =
+                self.sql.first(text, &[&room, &kind, &time_column(time), id], numbers_of)?
+            {
+                return Ok(found);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Adds a message that the room does not have.
+    pub(super) fn add(&mut self, room: RoomId, entry: &Entry) -> Result<()> {
+        let (ledger, id) = (self.books.edit(room), entry.author as ShareId);
+        ledger.added += 1;
+        ledger.kinds |= 1 << kind_of(entry);
+        ledger.oldest_ms = Some(ledger.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
+        // With data, its author is wanted again.
+        ledger.denials.retain(|denial| denial.share != id || entry.data.is_none());
+        let seq = lane_start(room, lane_of(entry)) + ledger.added;
+        self.insert(
+            "INSERT INTO messages VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+            seq,
+            room,
+            entry,
+        )?;
+        // Known cutoffs would hide a new share.
+        if self.cutoffs.is_some() && self.books.share(&self.sql, room, id)?.count == 0 {
+            *self.cutoffs = None;
+        }
+        self.books.count(&self.sql, room, Share { id, count: 1, cost: cost_of(entry.size() as i64) })
+    }
+
+    pub(super) fn retain(&mut self, room: RoomId, entry: &Entry, is_imported: bool) -> Result<()> {
+        let text = "REPLACE INTO retained VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)";
+        self.insert(text, is_imported.into(), room, entry)
+    }
+
+    pub(super) fn release(&mut self, room: RoomId, subject: i64) -> Result<()> {
+        self.space.touch(0);
+        self.sql.change("DELETE FROM retained WHERE room = ? AND subject = ?", &[&room, &subject]).map(drop)
+    }
+
+    fn set_turn(&mut self, room: RoomId, time: Timestamp, id: &MessageId, turn: (u64, Origin)) -> Result<()> {
+        let Some([seq, subject]) = self.find(room, time, id)? else { return Ok(()) };
+        let (turn, origin, start) = (signed(turn.0), origin_column(turn.1), self.books.head.start);
+        let text = "SELECT ifnull(size, 0) FROM messages WHERE seq = ? AND turn IS NULL";
+        if let Some(size) = self.sql.number(text, &[&seq])? {
+            self.space.touch(size as u64);
+            let text = "UPDATE messages SET turn = ?, origin = ?, start = ? WHERE seq = ?";
+            self.sql.change(text, &[&turn, &origin, &start, &seq])?;
+        }
+        if subject != 0 {
+            let text = "UPDATE retained SET turn = ?, origin = ?, start = ? \
+                        WHERE room = ? AND subject = ? AND id = ? AND turn IS NULL";
+            self.sql.change(text, &[&turn, &origin, &start, &room, &subject, id])?;
+        }
+        Ok(())
+    }
+
+    fn deny(&mut self, room: RoomId, author: Author) -> Result<()> {
+        for share in shares_of(author) {
+            let text = "UPDATE retained SET data = NULL, size = NULL WHERE room = ? AND share = ? AND size IS NOT NULL";
+            self.space.wants_checkpoint |= self.sql.change(text, &[&room, &share])?;
+            let Share { count, cost, .. } = self.books.share(&self.sql, room, share)?;
+            if cost > count.saturating_mul(cost_of(0)) && !self.books.ledger(room).is_denied(share) {
+                self.books.edit(room).denials.push(Denial { share, from: i64::MIN });
+                self.strip(room)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Gives messages the turns that follow in the same batch, so that their rows are written once.
+fn anticipate_turns(writes: &mut [Write]) {
+    let mut turns = BTreeMap::new();
+    for write in writes.iter_mut().rev() {
+        match write {
+            Write::Turn(_, id, turn) => _ = turns.insert(*id, *turn),
+            Write::Add(entry) | Write::Retain(entry) => {
+                entry.turn = entry.turn.or(turns.get(&entry.id).copied())
+            }
+            _ => {}
+        }
+    }
+}
