@@ -5,7 +5,7 @@ RUN apk add --no-cache musl-dev npm python3
 WORKDIR /warren
 COPY . .
 RUN browser/build \
-    && cargo build --locked --release --bin warren \
+    && LIBSQLITE3_FLAGS="$(grep ^- cross/sqlite-flags)" cargo build --locked --release --bin warren \
     && mkdir -p /root-fs/usr/bin /root-fs/var/lib/warren \
     && cp target/release/warren /root-fs/usr/bin/ \
     && install -D -m 644 browser/peer.html /root-fs/usr/share/warren/peer.html \

@@ -25,6 +25,8 @@ ifneq ($(filter mips mipsel powerpc,$(ARCH)),)
   CARGO_RUSTFLAGS+=--cfg=fix_y2038
 endif
 
+export LIBSQLITE3_FLAGS:=$(shell grep ^- $(CURDIR)/../../cross/sqlite-flags)
+
 define Package/warren/Default
   SECTION:=net
   CATEGORY:=Network
