@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bigEndian, concat, hex, number } from "./src/bytes.js";
 import { Client } from "./src/client.js";
+import { fieldsOf } from "./src/face/events.js";
 import { hash, identity } from "./src/keys.js";
 import * as limits from "./src/limits.js";
 import { ACTION, DATA, GONE, HERE, TEXT, msOf, open, seal } from "./src/rooms/envelope.js";
@@ -238,4 +239,10 @@ test("texts that share an envelope are lines of their own, and take a number eac
   const value = concat(...["one", "two"].map((word) => concat([1, 0, 0, 0, 0, 0, 3], word)));
   const reader = new Reader().take([line(0), batch(1, value, { series: Uint8Array.of(1) }), line(3)]);
   assert.deepEqual(reader.final, ["line 0", "one", "two", "line 3"]);
+});
+
+test("a line whose timestamp has a lead is shown and placed by its time", () => {
+  const early = open(seal(ada, line(0, { ms: BEFORE + 6 * HOUR, lead: 6 * 3600 })), "garden");
+  const { lines } = new Reader().take([line(0, { author: "bob", ms: BEFORE + 1 }), early]);
+  assert.deepEqual(lines.map((each) => fieldsOf({ name: "garden" }, each).timeMs), [BEFORE, BEFORE + 1]);
 });

@@ -257,6 +257,11 @@ impl Open {
         now >= self.until.0 || SystemTime::now() >= self.until.1
     }
 
+    /// Whether a pairing that has expired did so by the system clock alone.
+    pub(crate) fn is_cut_short(&self, now: Instant) -> bool {
+        self.until.0.saturating_duration_since(now).as_secs() > 0
+    }
+
     /// The peer that has waited longest to be asked.
     fn next_ask(&self) -> Option<(Instant, PeerId)> {
         self.peers.iter().filter_map(|(peer, due)| Some(((*due)?, *peer))).min_by_key(|(due, _)| *due)

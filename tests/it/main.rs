@@ -19,6 +19,8 @@ mod calm;
 mod chat;
 #[cfg(feature = "default")]
 mod choosing;
+#[cfg(feature = "default")]
+mod clocks;
 #[cfg(feature = "control")]
 mod commands;
 #[cfg(feature = "default")]

@@ -56,7 +56,7 @@ fn after_a_power_cut_messages_are_in_order_although_the_clock_is_in_1970() {
     for text in &before {
         router.say(text);
     }
-    let heard = lines(&mut far, &before);
+    lines(&mut far, &before);
     // Dropping it kills it.
     drop(router);
 
@@ -69,10 +69,11 @@ fn after_a_power_cut_messages_are_in_order_although_the_clock_is_in_1970() {
         for text in &after {
             router.say(text);
         }
-        let mut last = heard.last().expect("many").number("timeMs");
+        let mut last = 0.0;
         for line in lines(&mut far, &after) {
             assert!(line.number("timeMs") >= last, "{line:?} is from before {last}");
             last = line.number("timeMs");
+            assert!(last <= now_ms() as f64, "{line:?} is shown in the future");
         }
         assert_eq!(far.stat("stale"), 0.0, "nothing was taken for a replay");
     }

@@ -3,7 +3,7 @@ import { encode as encodeQr } from "uqr";
 import { findInvitation, lookAlikeWarning, lookOf } from "../../../src/app/frontend/web/page/privacy.js";
 import { hex } from "../bytes.js";
 import * as limits from "../limits.js";
-import { ACTION, TEXT, msOf } from "../rooms/envelope.js";
+import { ACTION, TEXT, shownMs } from "../rooms/envelope.js";
 import { hasSecret } from "../rooms/invitation.js";
 import { attempt, refuseUnless } from "../tasks.js";
 import { fieldsOf, inRoom } from "./events.js";
@@ -96,7 +96,7 @@ export const COMMANDS = {
     const room = roomOf(client, name);
     /** @type {Fields[]} */
     const all = room.lines();
-    const wanted = all.filter(({ time, large, missing }) => !missing && msOf(time) < before && (attachments || !large));
+    const wanted = all.filter(({ time, lead, large, missing }) => !missing && shownMs(time, lead) < before && (attachments || !large));
     const latest = wanted.slice(Math.max(0, wanted.length - Math.min(limit, limits.HISTORY_LINES_MOST)));
     const messages = latest.filter(({ large }) => !large).map((line) => fieldsOf(room, line));
     const large = latest.flatMap((line, index) => (line.large ? { ...fieldsOf(room, line), index } : []));

@@ -2,7 +2,7 @@
 import { writeReference } from "../bodies/body.js";
 import { base64url, hex } from "../bytes.js";
 import * as limits from "../limits.js";
-import { ACTION, ATTACHMENT, msOf } from "../rooms/envelope.js";
+import { ACTION, ATTACHMENT, shownMs } from "../rooms/envelope.js";
 
 /**
  * @typedef {import("../../../src/app/frontend/web/page/backend.js").Fields} Fields
@@ -31,8 +31,8 @@ export const inRoom = (room) => ({ room: room.name, ...(room.access && { private
  * A line of the conversation as `message` or `large` have it.
  * @type {(room: Room, line: Fields) => Fields}
  */
-export function fieldsOf(room, { author, nick, time, kind, text, large, id }) {
-  const from = { ...inRoom(room), peerId: author, nick, timeMs: msOf(time) };
+export function fieldsOf(room, { author, nick, time, lead, kind, text, large, id }) {
+  const from = { ...inRoom(room), peerId: author, nick, timeMs: shownMs(time, lead) };
   if (!large) return { ...from, kind: kind === ACTION ? "action" : "text", text, messageId: hex(id) };
   const { size, mediaType, name } = large, labels = { ...(mediaType && { mediaType }), ...(name && { name }) };
   const reference = base64(writeReference(large));
@@ -44,10 +44,10 @@ export function fieldsOf(room, { author, nick, time, kind, text, large, id }) {
  * its note comes as a line of the history, which has a place.
  * @type {(room: Room, line: Fields) => Fields}
  */
-function noteOf(room, { author, nick, time, missing }) {
+function noteOf(room, { author, nick, time, lead, missing }) {
   const from = `\u2068${nick}\u2069 (…${author.slice(-6)})`;
   const note = `${missing} message${missing > 1 ? "s" : ""} from ${from} did not arrive`;
-  return { event: "message", ...inRoom(room), history: true, timeMs: msOf(time) - 1, note };
+  return { event: "message", ...inRoom(room), history: true, timeMs: shownMs(time, lead) - 1, note };
 }
 
 /** @type {(room: Room, now: number) => Told} */
@@ -133,7 +133,7 @@ export class Events {
         yield noteOf(room, line);
         continue;
       }
-      const isLate = at < last || (line.isRecovered && msOf(line.time) < told.since);
+      const isLate = at < last || (line.isRecovered && shownMs(line.time, line.lead) < told.since);
       const event = line.author === this.#client.own.peer && !line.isRecovered ? "said" : "message";
       yield { event, ...fieldsOf(room, line), ...(isLate && { history: true }) };
     }

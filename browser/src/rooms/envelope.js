@@ -30,6 +30,9 @@ const Content = message({
   place: [13, bytes],
   large: [14, bytes],
   series: [15, bytes],
+  lead: [16, uint],
+  echoes: [19, bytes],
+  borrowed: [21, bool],
 });
 
 const isName = (word, most) => word !== "" && utf8(word).length <= most && !UNPRINTABLE.test(word);
@@ -38,6 +41,12 @@ export const isRoomName = (word) => isName(word, limits.ROOM_NAME_BYTES) && !/\s
 
 /** Milliseconds since 1970 of a timestamp. */
 export const msOf = (time) => Number(time >> 16n);
+
+/**
+ * The time to show for a timestamp whose author says that it is `lead` seconds ahead.
+ * @type {(time: bigint, lead?: number) => number}
+ */
+export const shownMs = (time, lead = 0) => Math.max(0, msOf(time) - 1000 * lead);
 
 /** A hybrid logical clock. It trusts the device's own. */
 export class Clock {

@@ -28,18 +28,21 @@ export class Log {
 
   /** Returns the entry of a verified message if that is new. A member of a private room can wrap another one's in many frames. */
   add(message, data, now = Date.now()) {
-    const { author, nick, time, text, seqno, isRecovered } = message;
+    const { author, nick, time, lead, text, seqno, isRecovered } = message;
     const name = `${author} ${seqno ?? time}`, id = hash(data ?? name);
     if (this.#known.has(name)) return undefined;
     const large = attachmentOf(message), texts = large ? undefined : textsOf(message);
-    const parts = texts?.map((text, at) => ({ author, nick, time, kind: TEXT, text, id: lineId(id, at), isRecovered }));
+    const parts = texts?.map((text, at) => ({ author, nick, time, lead, kind: TEXT, text, id: lineId(id, at), isRecovered }));
     // An attachment is part of the conversation.
     const kind = parts || large ? TEXT : message.kind;
     this.#known.add(name).add(hex(id));
     while (this.#known.size > 8 * limits.HISTORY_ENTRIES) this.#known.delete(this.#known.values().next().value);
     const share = kind === DATA ? `${author} data` : author, size = (data ?? utf8(text)).length;
     const before = this.entries.findLastIndex((other) => (Number(other.time - time) || compare(other.id, id)) < 0);
-    const entry = { author, nick, time, shownAt: shownAt(time, now), kind, text, parts, large, id, isRecovered, share, size, data: data?.slice() };
+    const entry = {
+      author, nick, time, lead, shownAt: shownAt(time, now, lead), kind, text, parts, large, id, isRecovered, share, size,
+      data: data?.slice(),
+    };
     this.entries.splice(before + 1, 0, entry);
     this.#count(share, size);
     while (this.entries.length > limits.HISTORY_ENTRIES || this.#bytes > limits.LOG_BYTES) this.#evict();

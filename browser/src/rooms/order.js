@@ -5,13 +5,14 @@
 import { Cursor, bigEndian, concat, hex, number, text } from "../bytes.js";
 import * as limits from "../limits.js";
 import { attempt, remember } from "../tasks.js";
-import { DATA, GONE, HERE, msOf } from "./envelope.js";
+import { DATA, GONE, HERE, msOf, shownMs } from "./envelope.js";
 
 /**
  * @typedef {object} Numbered A verified message.
  * @property {string} author
  * @property {string} nick
  * @property {bigint} time
+ * @property {number} [lead]
  * @property {number} kind
  * @property {Uint8Array} [place] A run of 8 bytes, of which 6 are the time of its beginning, and a number of 4.
  * @property {string} subject
@@ -28,7 +29,7 @@ import { DATA, GONE, HERE, msOf } from "./envelope.js";
  * @property {number} since When it last changed, or the page last had no neighbour.
  * @property {Dated} next The message after it.
  *
- * @typedef {{ author: string, nick: string, time: bigint, shownAt: number }} Dated
+ * @typedef {{ author: string, nick: string, time: bigint, lead?: number, shownAt: number }} Dated
  * @typedef {Dated & { kind?: number, missing?: number, hole?: Hole, parts?: Line[] }} Line A message, the `parts` that
  *   share an envelope, or a notice of `missing` ones.
  */
@@ -40,9 +41,9 @@ export const runOf = ({ place }) => (place?.length === PLACE_BYTES ? hex(place.s
 
 /**
  * A line from the future stands where it arrived, or it would stay below all later ones.
- * @type {(time: bigint, now: number) => number}
+ * @type {(time: bigint, now: number, lead?: number) => number}
  */
-export const shownAt = (time, now) => (msOf(time) > now + limits.CLOCK_FOLLOWED ? now : msOf(time));
+export const shownAt = (time, now, lead) => (shownMs(time, lead) > now + limits.CLOCK_FOLLOWED ? now : shownMs(time, lead));
 
 export class Order {
   /** The number of this page's next line. */
@@ -78,9 +79,10 @@ export class Order {
    * @param {boolean} [isLive] It was said just now, whatever its author's clock says.
    */
   add(message, now, isLive = false) {
-    const { author, nick, time, place } = message, run = runOf(message);
+    const { author, nick, time, lead, place } = message, run = runOf(message);
     if (!place || !run) return;
-    const first = number(place.subarray(RUN_BYTES)), next = { author, nick, time, shownAt: shownAt(time, now) };
+    const first = number(place.subarray(RUN_BYTES));
+    const next = { author, nick, time, lead, shownAt: shownAt(time, now, lead) };
     // Once runs are being forgotten, the beginning of one that looks new may well have arrived.
     const isOwed = number(place.subarray(0, 6)) >= this.#start && this.#holes.size < limits.RUNS;
     const known = this.#holes.get(author + run), holes = known ?? [{ author, from: 0, to: Infinity, isOwed, since: now, next }];

@@ -76,7 +76,7 @@ pub(crate) enum Refusal {
         "members of '{0}' have rights on the node's machine; do this there, with 'warren invite' or 'warren ctl join'"
     )]
     GrantsRights(Room),
-    #[error("the invitation to '{0}' has expired; ask for a new one")]
+    #[error("the invitation to '{0}' has expired; ask for a new one, or check the clocks at both ends")]
     Expired(Room),
     #[error("the room has {most} open invitations; revoke them first", most = limits::PRIVATE_INVITATIONS)]
     TooManyInvitations,

@@ -277,7 +277,8 @@ impl Mail {
             return Err(refusal("it is muted or denied, and could not answer"));
         }
         let invalid = || refusal("it is not the peer ID of a key");
-        let data = wire::sign(&self.key, &to, rooms.nick(), time, text).ok_or_else(invalid)?;
+        let data = wire::sign_at(&self.key, &to, rooms.nick(), (time, &rooms.header_at(time)), text)
+            .ok_or_else(invalid)?;
         let letter = Letter::new(self.store.local, to, MailState::Sent, data);
         while !self.store.has_room(&letter) {
             let full = || refusal(Refusal::OUTBOX_FULL);
@@ -331,9 +332,9 @@ impl Mail {
         if directory.rooms.is_silenced(&peer) || !state.is_received() && letter.from != self.store.local {
             return None;
         }
-        let Envelope { nick, time, body: Body::Letter(text), .. } =
-            envelope::read(&letter.data).ok()?.trust()
-        else {
+        let read = envelope::read(&letter.data).ok()?;
+        let lead = read.header().lead;
+        let Envelope { nick, time, body: Body::Letter(text), .. } = read.trust() else {
             return None;
         };
         let nick = if state.is_received() {
@@ -341,7 +342,7 @@ impl Mail {
         } else {
             directory.nick_of(&peer)
         };
-        Some(Direct { peer, nick, state, text, time_ms: time.ms(), id: letter.id })
+        Some(Direct { peer, nick, state, text, time_ms: time.shown_ms(lead), id: letter.id })
     }
 
     fn card(&self) -> Option<Card> {

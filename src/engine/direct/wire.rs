@@ -19,7 +19,7 @@ use prost::Message as _;
 use crate::{
     base::model::{Nick, Timestamp},
     engine::rooms::{
-        envelope::{self, Body, Envelope},
+        envelope::{self, Body, Envelope, Header},
         private::sealed,
     },
     net::scope::peer_of,
@@ -111,7 +111,18 @@ fn permit(mailbox: &PeerId) -> Vec<u8> {
 
 /// Signs a letter. `None`: the key cannot sign, or the peer ID is longer than that of any key.
 pub fn sign(key: &Keypair, to: &PeerId, nick: &Nick, time: Timestamp, text: String) -> Option<Vec<u8>> {
-    envelope::seal(key, &to.to_base58().parse().ok()?, nick, time, &Body::Letter(text)).ok()
+    sign_at(key, to, nick, (time, &Header::default()), text)
+}
+
+/// The same with a header.
+pub(super) fn sign_at(
+    key: &Keypair,
+    to: &PeerId,
+    nick: &Nick,
+    at: (Timestamp, &Header),
+    text: String,
+) -> Option<Vec<u8>> {
+    envelope::seal_at(key, &to.to_base58().parse().ok()?, nick, at, &Body::Letter(text)).ok()
 }
 
 /// The envelope of a letter, if its author signed it for this recipient.

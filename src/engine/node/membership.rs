@@ -76,7 +76,11 @@ impl Node {
         let result = match config.secrets.iter().find(|(other, _)| other == room) {
             Some((_, secret)) => self.in_rooms(|rooms, cx| {
                 let is_new = !rooms.is_private(room);
-                let room = rooms.accept_secret(room, secret, cx)?;
+                let room = rooms.accept_secret(room, secret, cx).inspect_err(|refusal| {
+                    if matches!(refusal, Refusal::Expired(_)) {
+                        rooms.retry_when_clock_is_set(room, secret);
+                    }
+                })?;
                 if is_new {
                     rooms.warn_unless_stored(room);
                 }

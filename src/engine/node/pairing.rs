@@ -59,10 +59,15 @@ impl Node {
         while let Some(open) = self.close_pairing(&|open| open.has_expired(now)) {
             let seconds = open.wish.wait.as_secs();
             let message = match open.is_host() {
+                _ if open.is_cut_short(now) => {
+                    "the code has expired, because this machine has slept or its clock was set; pair again"
+                        .into()
+                }
                 true => format!("nobody came within {seconds} s, and the code has expired"),
                 false => format!(
                     "nobody answered the code within {seconds} s: it may be used or expired, or the other end is out \
-                    of reach. Two homes need the DHT (--mainline) at both ends, or a common relay (--bootstrap)"
+                    of reach. Two homes need the DHT (--mainline) at both ends, or a common relay (--bootstrap). \
+                    The DHT needs clocks that differ by less than a day"
                 ),
             };
             self.tell(PairOutcome {
@@ -191,6 +196,7 @@ impl Node {
             outcome.message += &format!("; 'warren ssh USER@{name}' logs in");
         }
         if let Some(room) = &wish.room {
+            self.rooms.on_guest_paired(room, *peer);
             outcome.message += &format!("\n{name} is admitted to the private room {room}");
             outcome.room = Some(room.clone());
         }
@@ -202,6 +208,9 @@ impl Node {
                 && !self.rooms.is_private(&room)
             {
                 return Err(Refusal::GrantsRights(room));
+            }
+            if let Some(secret) = &invitation.secret {
+                self.rooms.on_paired(secret.room, *self.swarm.local_peer_id());
             }
             let room = self.accept(invitation)?;
             self.rooms.open_when_stored();

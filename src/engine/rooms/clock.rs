@@ -12,8 +12,10 @@
 //! ahead of the time by at most [`limits::CLOCK_FOLLOWED`], or by hours if most networks do, as after a power cut. An upper bound
 //! of the timestamps is persisted, because the machine may lose its clock again: `reserve`. After a crash the node continues from the
 //! time rather than from that bound if the machine was not rebooted, or its clock is set, or a neighbour agrees with it.
+//! A message whose timestamp is further ahead says by how much, and is shown with the time.
 
 mod neighbours;
+mod ntp;
 mod persistent;
 mod reserve;
 #[cfg(test)]
@@ -32,7 +34,7 @@ use self::{
     neighbours::Neighbours,
     reserve::{Bound, Lead, Renewal, UpperBound},
 };
-use super::limits;
+use super::{envelope::Header, limits};
 use crate::base::model::Timestamp;
 
 /// The clock of one node. Pure: each call gets the system clock and the monotonic one.
@@ -135,13 +137,27 @@ impl Clock {
         wall: SystemTime,
         now: Instant,
     ) {
+        self.on_envelope(peer, ip, (time, &Header::default()), wall, now);
+    }
+
+    /// The same with the header of its envelope.
+    fn on_envelope(
+        &mut self,
+        peer: PeerId,
+        ip: IpAddr,
+        (time, header): (Timestamp, &Header),
+        wall: SystemTime,
+        now: Instant,
+    ) {
+        let time = header.shown(time);
         if !time.is_plausible() {
             return;
         }
-        self.neighbours.on_message(peer, ip, time, now);
+        self.neighbours.on_message(peer, ip, time, header.is_borrowed, now);
         let wall = Timestamp::from_wall(wall);
         self.is_disputed |= !time.is_near(wall, limits::CLOCK_FOLLOWED);
-        if !self.is_disputed {
+        // A neighbour with a lead may have had the same power cut, and its clock may have stood still as long.
+        if !self.is_disputed && header.lead == 0 {
             self.resume_at(time.max(wall));
         }
     }

@@ -25,6 +25,8 @@
 //!   bytes   series  = 15; // for kind 5: see `series.rs`
 //!   uint32  lead    = 16; // seconds by which `time` is ahead of the time to show
 //!   bytes   endings = 17; // for kind 3, and the first line of a run: see `endings.rs`
+//!   bytes   echoes  = 19; // for kind 3: see `replay/echoes.rs`
+//!   bool    borrowed = 21; // the time to show is not that of the author's system clock
 //! }
 //! ```
 //!
@@ -247,6 +249,10 @@ struct Content {
     lead: u32,
     #[prost(bytes = "vec", tag = "17")]
     endings: Vec<u8>,
+    #[prost(bytes = "vec", tag = "19")]
+    echoes: Vec<u8>,
+    #[prost(bool, tag = "21")]
+    borrowed: bool,
 }
 
 const VERSION: u32 = 1;
@@ -299,6 +305,8 @@ pub(crate) fn seal_at(
         card: if let Body::Here(_, card) = body { card.clone() } else { Vec::new() },
         place: if header.place.run == 0 { Vec::new() } else { header.place.encode() },
         lead: header.lead,
+        borrowed: header.is_borrowed,
+        echoes: header.echoes.clone(),
         endings: header.endings.clone(),
         series: data.map_or_else(Vec::new, |data| data.series.clone()),
         large: Vec::new(),

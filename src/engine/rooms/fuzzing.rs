@@ -111,7 +111,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
             &body,
         )
     });
-    let mark = marks::seal(&AUTHOR, (room, nick, time(0)), marks::MISSING, &[peer(2)]);
+    let mark = marks::seal(&AUTHOR, (room, nick, time(0)), &Default::default(), marks::MISSING, &[peer(2)]);
     let step = |data: Vec<u8>| {
         let mut step = vec![0, 100];
         write_bytes(&mut step, 3, Fields(&data).bytes(1));

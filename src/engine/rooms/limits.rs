@@ -157,6 +157,30 @@ pub const CLOCK_SAVES: u32 = 3;
 /// send: timestamps that outgrow one of [`CLOCK_LEADS`] cost one more.
 pub const CLOCK_SAVE_EVERY: Duration = Duration::from_secs(5 * 60 * 60);
 
+/// The most that a run which cannot go by its system clock skips at random before its first timestamp. That timestamp names the
+/// run, and a restored file would otherwise give the same one again. It leaves most of [`CLOCK_COUNT`].
+pub(crate) const CLOCK_SCATTER: Duration = Duration::from_millis(256);
+
+/// How long after NTP has set the system clock its note vouches for it. systemd-timesyncd polls at least every 2,048 s.
+pub(crate) const NTP_NOTE_AGE: Duration = Duration::from_secs(40 * 60);
+
+/// The least time between two looks at those notes.
+pub(crate) const NTP_LOOK: Duration = Duration::from_secs(10);
+
+/// Open questions whether an author is live, and answers to such questions, that a node holds. Each takes 8 bytes of an
+/// announcement. The oldest makes way, and is asked again at its author's next message.
+pub(crate) const ECHOES: usize = 128;
+
+/// How long an answer to such a question counts: several times [`PRESENCE_INTERVAL`], for members on the way that ask first.
+pub(crate) const ECHO_WAIT: Duration = Duration::from_secs(60);
+
+/// How far the timestamps of an author that has answered may run ahead of the time since then: twice [`CLOCK_FOLLOWED`].
+pub(crate) const ECHO_SLACK: Duration = Duration::from_secs(2 * 60);
+
+/// Its latest timestamps from before the answer that stay known, among them those of its goodbyes. They take places of the
+/// [`REPLAY_WINDOW`].
+pub(crate) const ECHO_KEPT: usize = 32;
+
 /// Bytes of the file that holds the upper bound.
 pub const CLOCK_FILE_BYTES: u64 = 1024;
 

@@ -59,6 +59,8 @@ pub struct Member {
     typed: Option<Instant>,
     /// The time of its last announcement, or 0 if it does not answer those that ask for it.
     announced: Timestamp,
+    /// How far its clock was ahead of this node's then, in the bits of a timestamp. It wraps for one that is behind.
+    skew: u64,
     /// The address of the peer that delivered its first message.
     from: Option<IpAddr>,
     /// Whether it is a neighbour. Then its subscription or its connection shows when it leaves.
@@ -245,6 +247,7 @@ impl Members {
             last_chat: None,
             typed: None,
             announced: Timestamp::default(),
+            skew: 0,
             from: None,
             neighbour: false,
             is_older: false,

@@ -3,8 +3,9 @@
 //! gossipsub remembers message IDs only for some time ([`SEEN_TIME`](crate::net::gossip::limits::SEEN_TIME)). This filter catches later repetitions: an
 //! author's timestamps rise, so it keeps the latest ones of each author and a floor below them, like the sliding window
 //! of IPsec (RFC 4303, section 3.4.3), but with sparse numbers. Of an author that has to make room it keeps the latest
-//! timestamp: see `traces`.
+//! timestamp: see `traces`. An author whose timestamps seem old can prove that they are not: see `echoes`.
 
+mod echoes;
 mod traces;
 
 use std::{
@@ -14,6 +15,7 @@ use std::{
 
 use libp2p::PeerId;
 
+pub(crate) use self::echoes::Echoes;
 use self::traces::{Hashed, Traces};
 use super::limits;
 use crate::{base::model::Timestamp, net::shares};
@@ -91,6 +93,8 @@ struct Window {
     last: u64,
     /// The address of the peer that delivered its first message.
     from: IpAddr,
+    /// A timestamp that the author has proven to be new, and the time of the room then.
+    proof: Option<(Timestamp, Timestamp)>,
 }
 
 impl Default for Replay {
@@ -118,6 +122,17 @@ impl Replay {
             self.authors.insert(author, Window::above(floor, arrival.from));
         }
         let Some(window) = self.authors.get_mut(&author) else { return Freshness::Stale };
+        if window.outruns_proof(time, arrival.now) {
+            // The author's clock was set, or the message is from before that clock went wrong.
+            let floor = window.latest().max(arrival.now.back(limits::STALE_AFTER));
+            if time > floor {
+                (window.floor, window.proof) = (floor, None);
+            } else if arrival.is_live {
+                (window.floor, window.proof) = (window.floor.max(time.previous()), Some((time, arrival.now)));
+            } else {
+                return Freshness::Stale;
+            }
+        }
         if arrival.is_live && window.is_from_restarted_author(time) {
             let ceiling = time.ahead(limits::CLOCK_AHEAD);
             *window = Window { ceiling, ..Window::above(time.previous(), window.from) };
@@ -128,6 +143,19 @@ impl Replay {
             window.last = self.messages;
         }
         freshness
+    }
+
+    /// As [`Self::check`], for a stale message that its author has proven to be new. The author's timestamps go on from there.
+    pub(crate) fn restart(&mut self, author: PeerId, time: Timestamp, arrival: Arrival) -> Freshness {
+        self.evict(arrival.now);
+        let mut seen =
+            self.authors.get_mut(&author).map(|window| std::mem::take(&mut window.seen)).unwrap_or_default();
+        while seen.len() > limits::ECHO_KEPT {
+            seen.pop_front();
+        }
+        let proof = Some((time, arrival.now));
+        self.authors.insert(author, Window { seen, proof, ..Window::above(time.previous(), arrival.from) });
+        self.check(author, time, arrival)
     }
 
     /// Whether [`Self::check`] would find a forwarded message of `author` at `time` not fresh. It changes nothing, so
@@ -175,7 +203,8 @@ impl Replay {
         let oldest = traces::nth_lowest(last, at);
         let (traces, since) = (&mut self.traces, now.back(limits::AUTHOR_SILENCE));
         self.authors.retain(|author, window| {
-            let stays = (window.last > oldest || !is_there(window)) && window.latest() >= since;
+            let is_silent = window.latest() < since && window.proof.is_none();
+            let stays = (window.last > oldest || !is_there(window)) && !is_silent;
             if !stays {
                 traces.keep(author, window.latest(), now);
             }
@@ -187,12 +216,27 @@ impl Replay {
 impl Window {
     /// An empty window, in which everything above `floor` is fresh.
     fn above(floor: Timestamp, from: IpAddr) -> Self {
-        Window { seen: VecDeque::new(), floor, ceiling: Timestamp::from_bits(u64::MAX), last: 0, from }
+        Window {
+            seen: VecDeque::new(),
+            floor,
+            ceiling: Timestamp::from_bits(u64::MAX),
+            last: 0,
+            from,
+            proof: None,
+        }
     }
 
     /// The latest timestamp, or the floor if there is none.
     fn latest(&self) -> Timestamp {
         self.seen.back().copied().unwrap_or(self.floor)
+    }
+
+    /// Whether `time` is further beyond the proven timestamp than the author's clock can have run by `now`.
+    fn outruns_proof(&self, time: Timestamp, now: Timestamp) -> bool {
+        self.proof.is_some_and(|(proven, then)| {
+            time.back(limits::ECHO_SLACK).bits().saturating_sub(proven.bits())
+                > now.bits().saturating_sub(then.bits())
+        })
     }
 
     /// Whether the author's clock has jumped: `time` is far behind the known timestamps, and would be stale, or it is

@@ -7,6 +7,7 @@ mod acknowledging;
 mod confidential;
 mod delivering;
 mod exclusion;
+mod expiry;
 mod joined;
 mod joining;
 mod lagging;
@@ -289,7 +290,7 @@ impl Rooms {
         let mut on_left =
             |room: &Room, peer| faces.emit(Event::MemberLeft { room: room.clone(), peer, nick: None });
         if self.joined.expire(now, &mut on_left) {
-            self.privacy.keys.tidy(self.clock.time());
+            self.tidy_private();
         }
     }
 

@@ -1,6 +1,10 @@
 //! The clocks of the neighbours, as their own messages show them. Pure.
 
-use std::{net::IpAddr, ops::Range, time::Instant};
+use std::{
+    net::IpAddr,
+    ops::Range,
+    time::{Duration, Instant},
+};
 
 use libp2p::PeerId;
 
@@ -22,16 +26,25 @@ pub(super) struct Neighbours {
 struct Neighbour {
     network: Prefix,
     time: Timestamp,
+    /// It has its time from its own neighbours, perhaps from this node.
+    is_borrowed: bool,
     arrived: Instant,
 }
 
 impl Neighbours {
-    pub(super) fn on_message(&mut self, peer: PeerId, ip: IpAddr, time: Timestamp, now: Instant) {
+    pub(super) fn on_message(
+        &mut self,
+        peer: PeerId,
+        ip: IpAddr,
+        time: Timestamp,
+        is_borrowed: bool,
+        now: Instant,
+    ) {
         if self.all.len() >= CONNECTIONS as usize && !self.all.contains_key(&peer) {
             let oldest = self.all.values().map(|neighbour| neighbour.arrived).min();
             self.all.retain(|_, neighbour| Some(neighbour.arrived) > oldest);
         }
-        self.all.insert(peer, Neighbour { network: Prefix::of_owner(ip), time, arrived: now });
+        self.all.insert(peer, Neighbour { network: Prefix::of_owner(ip), time, is_borrowed, arrived: now });
         let ends = self.all.values().map(|neighbour| neighbour.arrived + limits::MEMBER_SILENCE);
         self.known = ends.filter(|end| *end > now).min().map(|end| (now..end, self.compute(now)));
     }
@@ -52,6 +65,21 @@ impl Neighbours {
             }
             _ => self.compute(now),
         }
+    }
+
+    /// Whether the system clock of any neighbour is near `time`. `None`: none is known.
+    pub(super) fn agree(&self, time: Timestamp, within: Duration, now: Instant) -> Option<bool> {
+        let mut verdict = None;
+        for neighbour in self.all.values() {
+            let age = now.saturating_duration_since(neighbour.arrived);
+            if !neighbour.is_borrowed && age < limits::MEMBER_SILENCE {
+                if neighbour.time.ahead(age).is_near(time, within) {
+                    return Some(true);
+                }
+                verdict = Some(false);
+            }
+        }
+        verdict
     }
 
     fn compute(&self, now: Instant) -> Vec<Timestamp> {

@@ -1,8 +1,8 @@
 //! The clock of a node over restarts: a timestamp is reserved in a file before the clock reaches it.
 
 use std::{
+    hash::{BuildHasher, RandomState},
     net::IpAddr,
-    path::Path,
     time::{Instant, SystemTime},
 };
 
@@ -10,20 +10,24 @@ use libp2p::PeerId;
 
 use super::{
     Clock,
-    reserve::{Renewal, encode, load},
+    ntp::{NOTES, Ntp},
+    reserve::{Bound, Renewal, encode, load},
 };
 use crate::{
     base::{logs, model::Timestamp, store::StateFile},
-    engine::rooms::{Settings, limits},
+    engine::rooms::{Settings, envelope::Header, limits},
 };
-
-/// systemd-timesyncd(8) makes this file when it has set the system clock.
-const SYNCHRONIZED: &str = "/run/systemd/timesync/synchronized";
 
 /// A [`Clock`] and its file, if it has one.
 pub struct PersistentClock {
     clock: Clock,
     file: StateFile,
+    /// The next run continues from the bounds of this one.
+    is_lasting: bool,
+    /// What a file would have.
+    #[cfg(test)]
+    written: Option<Bound>,
+    ntp: Ntp,
     /// See [`Self::wait_for_time`].
     waits_until: Option<Instant>,
     /// What the system clock and the monotonic one show in this turn of the node. `None`: they are read each time.
@@ -35,15 +39,54 @@ impl PersistentClock {
     pub(crate) fn from_settings(settings: &Settings<'_>) -> Self {
         // Messages of plain rooms have no timestamp.
         let (file, persisted) = load(settings.clock_file.filter(|_| !settings.plain));
-        let mut clock = Clock::new(persisted.map(|(bound, _)| bound), SystemTime::now(), Instant::now());
-        if persisted.is_some_and(|(_, is_same_boot)| is_same_boot || Path::new(SYNCHRONIZED).exists()) {
-            clock.trust(SystemTime::now());
+        let (wall, now) = (SystemTime::now(), Instant::now());
+        // The system's random numbers: those of `fastrand` follow from the time since the boot.
+        let random = RandomState::new().hash_one(0_u64);
+        let mut this = Self::start(file, persisted.map(|(bound, _)| bound), random, wall, now);
+        this.look_for_ntp(wall, now);
+        if persisted.is_some_and(|(_, is_same_boot)| is_same_boot || this.is_confirmed()) {
+            this.clock.trust(wall);
         }
-        PersistentClock { clock, file, waits_until: None, clocks: None }
+        this
+    }
+
+    /// The clock of a machine that has booted, without a file. It continues from what `former` has persisted: as after a clean
+    /// stop if that has [ended](Self::end), and otherwise as after a power cut.
+    #[cfg(test)]
+    pub(crate) fn after(former: Option<&Self>, wall: SystemTime, now: Instant) -> Self {
+        let written = former.and_then(|former| former.written);
+        let this = Self::start(StateFile::default(), written, fastrand::u64(..), wall, now);
+        PersistentClock { is_lasting: true, clocks: Some((wall, now)), ..this }
+    }
+
+    fn start(file: StateFile, bound: Option<Bound>, random: u64, wall: SystemTime, now: Instant) -> Self {
+        let (mut clock, time) = (Clock::new(bound, wall, now), Timestamp::from_wall(wall));
+        if !time.is_plausible() || !clock.latest.is_near(time, limits::CLOCK_FOLLOWED) {
+            let offset = random % Timestamp::default().ahead(limits::CLOCK_SCATTER).bits();
+            clock.latest = Timestamp::from_bits(clock.latest.bits().saturating_add(offset));
+        }
+        PersistentClock {
+            clock,
+            is_lasting: file.is_on_disk(),
+            file,
+            #[cfg(test)]
+            written: bound,
+            ntp: Ntp::default(),
+            waits_until: None,
+            clocks: None,
+        }
     }
 
     pub(crate) fn set_clocks(&mut self, wall: SystemTime, now: Instant) {
         self.clocks = Some((wall, now));
+        self.look_for_ntp(wall, now);
+    }
+
+    /// NTP matters only for what lasts from one run to the next.
+    fn look_for_ntp(&mut self, wall: SystemTime, now: Instant) {
+        if self.file.is_on_disk() {
+            self.ntp.look(&NOTES, Timestamp::from_wall(wall), now);
+        }
     }
 
     fn clocks(&self) -> (SystemTime, Instant) {
@@ -101,11 +144,40 @@ impl PersistentClock {
         self.clock.time(wall, now) != Timestamp::from_wall(wall)
     }
 
-    /// Whether a neighbour's clock agrees with the system clock.
+    /// What an envelope says of its timestamp `time`, which was just issued.
+    pub(crate) fn header(&self, time: Timestamp) -> Header {
+        let shown = self.time();
+        let ahead_ms = time.ms().saturating_sub(shown.ms());
+        // A reply that has followed a faster clock is still shown behind what it answers.
+        let is_far = ahead_ms > limits::CLOCK_FOLLOWED.as_millis() as u64;
+        let lead = if is_far { ahead_ms.div_ceil(1000).try_into().unwrap_or(u32::MAX) } else { 0 };
+        Header { lead, is_borrowed: self.is_borrowed(), ..Header::default() }
+    }
+
+    /// Whether NTP has set the system clock, or the system clock of a neighbour agrees with it.
     pub(crate) fn is_confirmed(&self) -> bool {
         let (wall, now) = self.clocks();
-        let agrees = |other: &Timestamp| other.is_near(Timestamp::from_wall(wall), limits::CLOCK_FOLLOWED);
-        self.clock.neighbours.clocks(now).iter().any(agrees)
+        let wall = Timestamp::from_wall(wall);
+        let is_shared = || self.clock.neighbours.agree(wall, limits::CLOCK_FOLLOWED, now) == Some(true);
+        wall.is_plausible() && (self.ntp.confirms(wall, now) || is_shared())
+    }
+
+    /// What is wrong with the system clock, for people.
+    pub(crate) fn fault(&self) -> Option<&'static str> {
+        let (wall, now) = self.clocks();
+        let wall = Timestamp::from_wall(wall);
+        if !wall.is_plausible() {
+            return Some("is not set");
+        }
+        let is_alone = self.clock.neighbours.agree(wall, limits::CLOCK_AHEAD, now) == Some(false);
+        (is_alone && !self.ntp.confirms(wall, now))
+            .then_some("differs from those of its peers by more than a day")
+    }
+
+    /// As [`Self::on_neighbour`], with the header of the envelope.
+    pub(crate) fn on_envelope(&mut self, peer: PeerId, ip: IpAddr, at: (Timestamp, &Header)) {
+        let (wall, now) = self.clocks();
+        self.clock.on_envelope(peer, ip, at, wall, now);
     }
 
     /// A neighbour at `ip` issued this timestamp and sent it just now.
@@ -129,7 +201,7 @@ impl PersistentClock {
     /// The clock has advanced: writes a higher bound if little is left of the last one.
     fn persist_bound(&mut self) {
         let (wall, now) = self.clocks();
-        if self.file.is_on_disk()
+        if self.is_lasting
             && let Some(renewal) = self.clock.wanted_bound(wall, now)
         {
             self.persist(renewal);
@@ -141,11 +213,13 @@ impl PersistentClock {
         if let Some(bound) = self.clock.end() {
             self.persist(Renewal { bound, is_urgent: true });
         }
-        self.file = StateFile::default();
+        (self.file, self.is_lasting) = (StateFile::default(), false);
     }
 
     /// Flash may take a second for it, so only an urgent one is waited for.
-    fn persist(&self, Renewal { bound, is_urgent }: Renewal) {
+    fn persist(&mut self, Renewal { bound, is_urgent }: Renewal) {
+        #[cfg(test)]
+        self.written.replace(bound);
         if is_urgent { self.file.write_now(encode(bound)) } else { self.file.write(encode(bound)) }
     }
 }

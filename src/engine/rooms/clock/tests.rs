@@ -424,6 +424,66 @@ fn a_reply_is_later_than_what_it_answers_but_nobody_drags_it_far() {
     assert_eq!((machine.send().ms(), machine.time()), (NOON + 6 * HOUR, NOON));
 }
 
+/// A clock that has started at `wall`, and its first timestamp.
+fn started(former: Option<&PersistentClock>, wall: u64) -> (PersistentClock, Timestamp) {
+    let mut clock = PersistentClock::after(former, at(wall), Instant::now());
+    clock.begin();
+    let first = clock.tick();
+    (clock, first)
+}
+
+fn hear(reader: &mut PersistentClock, author: &mut PersistentClock) {
+    let time = author.tick();
+    reader.on_envelope(PeerId::random(), Ipv4Addr::LOCALHOST.into(), (time, &author.header(time)));
+}
+
+#[test]
+fn a_timestamp_from_the_reserve_is_shown_and_lent_as_the_time() {
+    let (mut former, first) = started(None, NOON);
+    assert_eq!(former.header(first).lead, 0);
+    let (mut clock, time) = started(Some(&former), NOON + MINUTE);
+    let shown = time.shown_ms(clock.header(time).lead);
+    assert!(time.ms() >= NOON + 6 * HOUR && (NOON + MINUTE - 999..=NOON + MINUTE).contains(&shown));
+    let mut unset = started(None, 0).0;
+    hear(&mut unset, &mut clock);
+    assert_eq!(unset.time().ms(), shown);
+    let mut twin = PersistentClock::after(Some(&former), at(NOON + MINUTE), Instant::now());
+    hear(&mut twin, &mut clock);
+    assert!(twin.is_unsure(), "both clocks may have stood still");
+    former.end();
+    assert_eq!(started(Some(&former), NOON + MINUTE).1.ms(), NOON + MINUTE);
+}
+
+#[test]
+fn two_starts_from_one_file_begin_with_different_timestamps() {
+    fastrand::seed(1);
+    let (former, last) = started(None, NOON);
+    let [(one, first), (_, second)] = [(); 2].map(|()| started(Some(&former), 0));
+    assert!(first != second && first.min(second) > last);
+    assert!(started(Some(&one), 0).1 > first);
+}
+
+#[test]
+fn only_a_second_clock_that_is_set_confirms_a_clock() {
+    for (own, other, is_confirmed, has_fault) in [
+        (NOON, NOON, true, false),
+        (NOON, NOON + HOUR, false, false),
+        (NOON, NOON + YEAR, false, true),
+        (0, 0, false, true),
+        // The other node borrows the time of this one.
+        (NOON, 0, false, false),
+    ] {
+        let [mut clock, mut neighbour] = [own, other].map(|wall| started(None, wall).0);
+        hear(&mut neighbour, &mut clock);
+        hear(&mut clock, &mut neighbour);
+        assert_eq!(
+            (clock.is_confirmed(), clock.fault().is_some()),
+            (is_confirmed, has_fault),
+            "{own} {other}"
+        );
+    }
+}
+
 proptest! {
     #[test]
     fn it_never_runs_backwards_over_power_cuts(

@@ -1,7 +1,9 @@
 //! What an envelope says beside the fields of [`Envelope`](super::Envelope).
 
+use std::time::Duration;
+
 use super::Unverified;
-use crate::base::model::cursor::Place;
+use crate::base::model::{Timestamp, cursor::Place};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Header {
@@ -9,10 +11,26 @@ pub(crate) struct Header {
     pub(crate) place: Place,
     /// Seconds by which its timestamp is ahead of the time to show.
     pub(crate) lead: u32,
+    /// The author has that time from its neighbours, so it confirms nobody's clock.
+    pub(crate) is_borrowed: bool,
+    /// Questions and answers, as `replay/echoes.rs` encodes them.
+    pub(crate) echoes: Vec<u8>,
     /// How the author's latest runs have ended, as `endings.rs` encodes them.
     pub(crate) endings: Vec<u8>,
     /// It announces an MQTT broker of its room.
     pub(crate) is_broker: bool,
+}
+
+impl Header {
+    /// What time it was for the author of an envelope with the timestamp `time`.
+    pub(crate) fn shown(&self, time: Timestamp) -> Timestamp {
+        time.back(Duration::from_secs(self.lead.into()))
+    }
+
+    /// The same, or the timestamp if the author did not know the time. Rights are judged by it.
+    pub(crate) fn written(&self, time: Timestamp) -> Timestamp {
+        Some(self.shown(time)).filter(|shown| shown.is_plausible()).unwrap_or(time)
+    }
 }
 
 impl From<Place> for Header {
@@ -27,6 +45,8 @@ impl Unverified {
         Header {
             place: Place::decode(&content.place),
             lead: content.lead,
+            is_borrowed: content.borrowed,
+            echoes: content.echoes.clone(),
             endings: content.endings.clone(),
             is_broker: content.kind == 3 && content.retain,
         }

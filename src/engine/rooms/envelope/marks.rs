@@ -8,7 +8,7 @@ use libp2p::{
     multiaddr::Protocol,
 };
 
-use super::{Content, Unverified, VERSION, addresses};
+use super::{Content, Header, Unverified, VERSION, addresses};
 use crate::{
     base::model::{Nick, Room, Timestamp},
     net::scope::peer_of,
@@ -24,10 +24,12 @@ pub(crate) const MISSING: u32 = 8;
 pub(crate) fn seal(
     key: &Keypair,
     (room, nick, time): (&Room, &Nick, Timestamp),
+    header: &Header,
     kind: u32,
     peers: &[PeerId],
 ) -> Result<Vec<u8>, SigningError> {
     let mut content = Content { version: VERSION, time: time.bits(), kind, ..Content::default() };
+    (content.lead, content.borrowed) = (header.lead, header.is_borrowed);
     content.author = key.public().encode_protobuf();
     (content.room, content.nick) = (room.as_str().into(), nick.as_str().into());
     for peer in peers {

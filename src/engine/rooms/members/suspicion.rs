@@ -50,6 +50,18 @@ impl Suspicion {
 }
 
 impl Members {
+    /// A member's announcement shows `time`, and this node's clock `own`. A small difference may be the time on the way.
+    pub(crate) fn compare_clock(&mut self, peer: &PeerId, time: Timestamp, own: Timestamp) {
+        let skew =
+            if time.is_near(own, limits::MISSING_AGE) { 0 } else { time.bits().wrapping_sub(own.bits()) };
+        self.all.get_mut(peer).into_iter().for_each(|member| member.skew = skew);
+    }
+
+    /// What this node's clock showed when that of a member showed `time`.
+    pub(crate) fn own_time(&self, peer: &PeerId, time: Timestamp) -> Timestamp {
+        Timestamp::from_bits(time.bits().wrapping_sub(self.all.get(peer).map_or(0, |member| member.skew)))
+    }
+
     /// A member has announced itself. `time`: none for one that does not answer.
     pub(crate) fn announced(&mut self, peer: &PeerId, time: Option<Timestamp>) {
         self.all.get_mut(peer).into_iter().for_each(|member| member.announced = time.unwrap_or_default());

@@ -1,6 +1,7 @@
 //! What a node knows of one private room: it reads and writes there, changes the room as an owner, or keeps it unread. Pure,
 //! but for random keys.
 
+mod lasting;
 mod membership;
 pub(super) mod relations;
 
@@ -333,17 +334,8 @@ impl Access {
                         new.newcomers.insert(*peer, newcomer.clone());
                     }
                 }
-                // Of an epoch that two owners began at once, this notice may not know the other one.
-                let secrets = [old.epoch.secret()].into_iter().chain(old.past.iter().map(Epoch::secret));
-                for secret in secrets.copied().collect::<Vec<_>>() {
-                    let is_known = new.past.iter().chain([&new.epoch]).any(|epoch| *epoch.secret() == secret);
-                    if !is_known
-                        && new.past.len() < limits::PRIVATE_EPOCHS
-                        && let Ok(epoch) = Epoch::new(&secret)
-                    {
-                        new.past.push(epoch);
-                    }
-                }
+                // A notice has only the latest epochs, and perhaps only one of two that owners began at once.
+                new.keep_epochs(Epoch::new(old.epoch.secret()).into_iter().chain(old.past.drain(..)));
                 let is_lost = |(_, lost): &(Arc<[u8]>, State)| !new.state.with(lost).is_like(&new.state);
                 if new.owner.is_none() {
                     let replaced = (self.notice.clone(), old.state.clone());

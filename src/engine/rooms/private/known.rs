@@ -133,4 +133,7 @@ pub(super) struct StoredRoom {
     pub(super) sender: Vec<u8>,
     #[prost(bool, tag = "9")]
     pub(super) is_given_up: bool,
+    /// See [`Access::old_secrets`].
+    #[prost(bytes = "vec", tag = "10")]
+    pub(super) old_secrets: Vec<u8>,
 }

@@ -17,8 +17,15 @@ pub(crate) const PRIVATE_REMOVED: usize = PRIVATE_MEMBERS / 2;
 /// Bytes of a notice, with as many as there can be of each.
 pub const NOTICE_BYTES: usize = 96 * 1024;
 
-/// Earlier epochs whose messages members still read.
+/// Earlier epochs whose keys a notice has, so that a newcomer reads their messages.
 pub const PRIVATE_EPOCHS: usize = 32;
+
+/// Earlier epochs whose keys a member keeps, since its history stays encrypted: a new key each week for 39 years. Each takes
+/// 32 bytes of the file, and some 500 of memory.
+pub(crate) const KEPT_EPOCHS: usize = 2048;
+
+/// How long after a pairing its invitation counts as new, whatever the clocks say. An owner lists the guest within seconds.
+pub(crate) const PAIRED_WAIT: Duration = Duration::from_secs(2 * 60);
 
 /// Private rooms that a node knows, also if it is not in them now.
 pub const PRIVATE_ROOMS: usize = 2 * ROOMS;

@@ -20,7 +20,8 @@ use crate::base::{
 const MAGIC: &[u8] = b"warren private rooms 1\n";
 
 /// Bytes of the largest file.
-pub(super) const FILE_BYTES: u64 = (limits::PRIVATE_ROOMS * (limits::NOTICE_BYTES + 512)) as u64;
+pub(super) const FILE_BYTES: u64 =
+    (limits::PRIVATE_ROOMS * (limits::NOTICE_BYTES + 32 * limits::KEPT_EPOCHS + 512)) as u64;
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Stored {
@@ -66,7 +67,9 @@ fn entrance(room: &StoredRoom, own: &Identity) -> Option<Entrance> {
     let seed = Seed::try_from(room.seed.as_slice()).ok();
     let role = Role::ALL.into_iter().find(|role| *role as u32 == room.role);
     let ticket = seed.zip(role).map(|(seed, role)| Ticket { role, seed });
-    Access::open(&room.notice, own, ticket).ok().map(|access| Entrance::Open(Box::new(access)))
+    let mut access = Access::open(&room.notice, own, ticket).ok()?;
+    access.restore_secrets(&room.old_secrets);
+    Some(Entrance::Open(Box::new(access)))
 }
 
 /// What the file has for these rooms.
@@ -84,6 +87,7 @@ pub(super) fn encode(rooms: &FlatMap<Room, Known>) -> Vec<u8> {
                 name,
                 is_given_up: known.is_given_up,
                 notice: access.notice().to_vec(),
+                old_secrets: access.old_secrets(),
                 role: access.ticket().map_or(0, |ticket| ticket.role as u32),
                 seed: access.ticket().map_or_else(Vec::new, |ticket| ticket.seed.to_vec()),
                 ..StoredRoom::default()

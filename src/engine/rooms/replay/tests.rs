@@ -241,3 +241,48 @@ fn an_author_that_has_been_silent_for_days_keeps_only_a_trace() {
     }
     assert_eq!(replay.check(authors[0], t(now), arrival(now, false)), Freshness::Fresh);
 }
+
+#[test]
+fn a_proof_makes_only_what_follows_it_fresh() {
+    let (mut replay, ada, slow) = (Replay::default(), PeerId::random(), NOON - 5 * HOUR);
+    assert_eq!(replay.restart(ada, t(slow), arrival(NOON, false)), Freshness::Fresh);
+    let mut check = |time, now| replay.check(ada, t(time), arrival(now, false));
+    assert_eq!(check(slow - 1, NOON), Freshness::Stale);
+    assert_eq!(check(NOON - HOUR, NOON), Freshness::Stale, "from before its clock went wrong");
+    assert_eq!(check(slow + HOUR, NOON + HOUR), Freshness::Fresh);
+    assert_eq!(check(NOON + HOUR, NOON + HOUR), Freshness::Fresh, "its clock was set");
+    assert_eq!(check(NOON - HOUR, NOON + HOUR), Freshness::Stale);
+}
+
+#[test]
+fn what_an_author_said_before_its_clock_was_set_back_stays_refused() {
+    let (mut replay, ada, fast) = (Replay::default(), PeerId::random(), NOON + HOUR);
+    assert!((0..200).all(|n| at_noon(&mut replay, ada, fast + n, false) == Freshness::Fresh));
+    assert_eq!(replay.restart(ada, t(NOON), arrival(NOON, false)), Freshness::Fresh);
+    assert!((1..200).all(|n| at_noon(&mut replay, ada, NOON + n, false) == Freshness::Fresh));
+    assert!((0..200).all(|n| at_noon(&mut replay, ada, fast + n, false) != Freshness::Fresh));
+}
+
+#[test]
+fn an_answer_counts_once_for_its_author_and_not_for_long() {
+    let [room, other] = ["den", "lobby"].map(|name| name.parse().expect("a name"));
+    let (ada, bob, now) = (PeerId::random(), PeerId::random(), std::time::Instant::now());
+    let (mut reader, mut author) = (Echoes::default(), Echoes::default());
+    reader.ask(&room, &ada, now);
+    let question = reader.encode(&room, now);
+    assert!(reader.encode(&other, now).is_empty());
+    reader.on_announced(&room, &[1; 32], now);
+    assert!(!author.on_tokens(&room, &bob, &question, &[1; 32], now));
+    assert!(author.on_tokens(&room, &ada, &question, &[1; 32], now));
+    let answer = author.encode(&room, now);
+    author.on_announced(&room, &[2; 32], now);
+    assert!(author.encode(&room, now).is_empty());
+    assert!(reader.is_answer(&ada, &answer, now) && !reader.is_answer(&bob, &answer, now));
+    assert!(!reader.is_answer(&ada, &answer, now + limits::ECHO_WAIT));
+    reader.settle(&other, &ada);
+    reader.ask(&room, &ada, now);
+    reader.on_announced(&room, &[3; 32], now);
+    assert!(!reader.is_answer(&ada, &answer, now));
+    (0..1000).for_each(|_| reader.ask(&room, &PeerId::random(), now));
+    assert_eq!(reader.encode(&room, now).len(), 8 * limits::ECHOES);
+}

@@ -80,7 +80,11 @@ impl Rooms {
 
     /// Whether an author may speak in a room.
     pub(super) fn admits(&mut self, room: &Room, author: &PeerId, admission: Option<&Admission>) -> bool {
-        !self.privacy.keys.has(room) || self.privacy.keys.admits(room, author, admission, self.clock.time())
+        if !self.privacy.keys.has(room) {
+            return true;
+        }
+        let time = self.time_for_guest(room, author, admission);
+        self.privacy.keys.admits(room, author, admission, time)
     }
 
     /// A member has spoken. In a private room it counts as a neighbour from now on, if it is one.
@@ -150,7 +154,7 @@ impl Rooms {
     ) -> Result<Room, Refusal> {
         self.check_private(name)?;
         let was_keyless = self.is_keyless(name);
-        let here = self.privacy.keys.redeem(name, secret, self.clock.time())?;
+        let here = self.privacy.keys.redeem(name, secret, self.time_as_guest(&secret.room))?;
         self.join_private(&here, was_keyless && here == *name, cx)?;
         Ok(here)
     }
@@ -237,6 +241,7 @@ impl Rooms {
     }
 
     pub(super) fn poll_private(&mut self, now: Instant, cx: &mut Context<'_>) {
+        self.retry_invitations(cx);
         self.privacy.keys.poll(self.clock.time(), now);
         while let Some((room, event)) = self.privacy.keys.next_event() {
             (self.privacy.has_changed, self.privacy.is_unreviewed) = (true, true);

@@ -23,7 +23,8 @@ impl Exclusion {
     pub(super) fn why(self, room: &Room) -> String {
         match self {
             Exclusion::Expired => format!(
-                "the invitation to '{room}' expired before an owner admitted this node; ask for a new one"
+                "the invitation to '{room}' expired before an owner admitted this node; ask for a new one, or set \
+                 the clock if it is wrong"
             ),
             Exclusion::Full => format!(
                 "the private room '{room}' is full with {} members, and does not admit this node; ask an owner to \
@@ -43,7 +44,7 @@ impl Rooms {
     pub(super) fn exclusion(&self, room: &Room) -> Option<Exclusion> {
         let access = self.privacy.keys.get(room).filter(|access| access.awaits_listing())?;
         let (present, removed) = access.entries();
-        if access.has_invitation_expired(self.clock.time()) {
+        if access.has_invitation_expired(self.time_as_guest(access.id())) {
             Some(Exclusion::Expired)
         } else if present >= limits::PRIVATE_MEMBERS {
             Some(Exclusion::Full)
@@ -57,7 +58,7 @@ impl Rooms {
         std::mem::take(&mut self.privacy.is_unreviewed)
     }
 
-    /// Reports the standing faults of the joined rooms.
+    /// Reports the standing faults of the joined rooms, and of the clock.
     pub(crate) fn review_faults(&self) {
         let (mut closed, mut full) = (Vec::new(), Vec::new());
         for room in self.order() {
@@ -77,5 +78,11 @@ impl Rooms {
         }
         faults!(Kind::RoomClosed).shown(self.outlet.is_read_by_person()).set_all(closed);
         faults!(Kind::RoomFull).set_all(full);
+        let advice = |what| {
+            format!(
+                "the clock of this machine {what}; invitations, browsers and the mainline DHT need the right date"
+            )
+        };
+        faults!(Kind::Clock).set(&"system clock", self.clock.fault().map(advice));
     }
 }

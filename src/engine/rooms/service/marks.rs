@@ -9,7 +9,7 @@ use crate::{
         api::{Answer, Event, Refusal},
         rooms::{
             envelope::{
-                Envelope,
+                Envelope, Header,
                 marks::{MISSING, TYPING},
             },
             limits,
@@ -33,6 +33,7 @@ impl Rooms {
     pub(super) fn on_mark(
         &mut self,
         mark: &Envelope,
+        header: &Header,
         kind: u32,
         missing: &[PeerId],
     ) -> Result<(), Validation> {
@@ -53,12 +54,13 @@ impl Rooms {
         if !self.moderation.take(author, 1, now) {
             return Err(Validation::Ignored);
         }
+        let time = state.members.own_time(author, header.shown(*time));
         let is_believed = !is_muted && time.is_near(self.clock.time(), limits::MISSING_AGE);
         for peer in missing {
             if *peer == self.local {
                 state.announcer.hurry(now);
             } else if is_believed {
-                state.members.on_asked(peer, Some(*time), now);
+                state.members.on_asked(peer, Some(time), now);
             }
         }
         if kind == MISSING && missing.is_empty() {

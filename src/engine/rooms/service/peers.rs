@@ -110,6 +110,11 @@ impl Rooms {
         self.clock.tick()
     }
 
+    /// The header of a direct message with the timestamp `time`.
+    pub(crate) fn header_at(&self, time: Timestamp) -> crate::engine::rooms::envelope::Header {
+        self.clock.header(time)
+    }
+
     /// Whether a peer is in a room of this node.
     pub fn has_member(&self, peer: &PeerId) -> bool {
         self.joined.values().any(|state| state.members.member(peer).is_some())

@@ -122,7 +122,10 @@ impl Rooms {
             let published = self.publish(&room, &self.publisher.announcement(addrs), cx);
             let Some(state) = self.joined.get_mut(&room) else { continue };
             match published {
-                Ok(_) => state.announcer.done(now),
+                Ok((_, id)) => {
+                    state.announcer.done(now);
+                    self.publisher.echoes.on_announced(&room, &id, now);
+                }
                 // All queues are full.
                 Err(_) => state.announcer.postpone(now),
             }

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use libp2p::{PeerId, identity::Keypair};
 
+use super::expiry::Expiry;
 use crate::{
     base::{
         features,
@@ -30,6 +31,7 @@ use crate::{
 
 pub(super) struct Privacy {
     pub(super) keys: PrivateRooms,
+    pub(super) expiry: Expiry,
     /// A private room has reported an event that the node has not heard of.
     pub(super) has_changed: bool,
     /// The standing faults of the rooms may have changed.
@@ -53,6 +55,7 @@ impl Privacy {
         });
         Privacy {
             keys,
+            expiry: Expiry::default(),
             has_changed: false,
             is_unreviewed: false,
             names,

@@ -24,6 +24,7 @@ use crate::{
             limits,
             plain::Signer,
             private::Access,
+            replay::Echoes,
         },
     },
     net::gossip::{PublishError, RawMessage, Router, TopicId},
@@ -34,6 +35,8 @@ pub(super) struct Publisher {
     nick: Nick,
     /// The encoded card of the mailbox, for announcements. Empty: there is none.
     card: Vec<u8>,
+    /// What announcements ask and answer.
+    pub(super) echoes: Echoes,
     /// For rooms of bare text, without envelopes.
     plain: Option<Signer>,
     /// While a message waits, others wait, too: that is the back-pressure on clients.
@@ -130,6 +133,7 @@ impl Publisher {
             key: key.clone(),
             nick,
             card: Vec::new(),
+            echoes: Echoes::default(),
             plain: settings.plain.then(|| Signer::new(key)),
             sending: None,
             batch_texts: settings.batch_texts.to_vec(),
@@ -242,7 +246,10 @@ impl Publisher {
         if is_first || state.place.after(TEXT_BYTES as u32).number == u32::MAX {
             state.place = Place { run: time.bits(), number: 0 };
         }
-        let header = Header { is_broker: self.is_broker(room), ..state.place.into() };
+        let mut header = Header { is_broker: self.is_broker(room), place: state.place, ..clock.header(time) };
+        if matches!(body, Body::Here(..)) {
+            header.echoes = self.echoes.encode(room, target.now);
+        }
         let data = match body {
             Body::Said(Content::Text(text)) if self.plain.is_some() => text.as_bytes().to_vec(),
             _ => envelope::seal_at(&self.key, &topic, &self.nick, (time, &header), body)?,
@@ -260,12 +267,9 @@ impl Publisher {
         let topic =
             target.privacy.topic(target.room).filter(|_| !self.is_plain() && !target.clock.is_unsure())?;
         let time = target.clock.tick();
-        let data = envelope::marks::seal(&self.key, (&topic, &self.nick, time), kind, peers).ok()?;
-        Some(SealedMessage {
-            data: target.encrypt(&Body::Unknown(kind), time, data).ok()?,
-            time,
-            header: Header::default(),
-        })
+        let header = target.clock.header(time);
+        let data = envelope::marks::seal(&self.key, (&topic, &self.nick, time), &header, kind, peers).ok()?;
+        Some(SealedMessage { data: target.encrypt(&Body::Unknown(kind), time, data).ok()?, time, header })
     }
 
     /// Seals again what waits for a room.

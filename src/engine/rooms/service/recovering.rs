@@ -304,7 +304,7 @@ impl Rooms {
             // In a private room a member could wrap another one's message as often as it likes.
             let is_twin =
                 self.privacy.is_confidential(room) && self.memory.history.has_of(room, time, &author);
-            if is_twin || !self.privacy.admitted(room, &author, admission.as_ref(), time) {
+            if is_twin || !self.privacy.admitted(room, &author, admission.as_ref(), header.written(time)) {
                 return Err(OpenError::Unreadable);
             }
             let verified =

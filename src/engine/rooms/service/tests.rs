@@ -16,4 +16,5 @@ mod node;
 mod pipe;
 mod presence;
 mod promise;
+mod skews;
 mod story;

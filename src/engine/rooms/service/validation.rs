@@ -19,7 +19,7 @@ use crate::{
     engine::{
         api::Stats,
         rooms::{
-            envelope::{Body, Envelope, OpenError, Unverified, marks},
+            envelope::{Body, Envelope, Header, OpenError, Unverified, marks},
             limits,
             members::Sign,
             plain,
@@ -116,11 +116,11 @@ impl Rooms {
         }
         let (place, is_live) = (header.place, delivery.from == envelope.author);
         let from = (cx.ip_of)(&delivery.from);
-        let (counter, validation) = match self.check_time(&envelope, from, is_live) {
+        let (counter, validation) = match self.check_time(&envelope, (&header, &delivery.id), from, is_live) {
             Freshness::Fresh => {
                 let (author, id) = (envelope.author, delivery.id);
                 if let Body::Unknown(kind @ (marks::TYPING | marks::MISSING)) = envelope.body {
-                    return self.on_mark(&envelope, kind, &missing).map(|()| Some(author));
+                    return self.on_mark(&envelope, &header, kind, &missing).map(|()| Some(author));
                 }
                 if !self.moderation.take(&author, envelope.body.lines(), self.now) {
                     self.ignore(Post::new(envelope, &header, id, Origin::Gossip), room, cx);
@@ -137,7 +137,7 @@ impl Rooms {
                     self.joined.answer_newcomer(room, self.now);
                 }
                 if self.note(room, &envelope, from, cx) {
-                    self.note_version(&envelope, place);
+                    self.note_version(&envelope, &header);
                     self.note_broker(&envelope, place, header.is_broker);
                     self.post(room, Post::new(envelope, &header, id, Origin::Gossip), is_new, cx);
                 }
@@ -152,14 +152,20 @@ impl Rooms {
 
     /// Whether a message with a valid signature is new. Moves the clock along. `from`: the address of the peer that delivered
     /// it. `is_live`: that is its author.
-    fn check_time(&mut self, envelope: &Envelope, from: IpAddr, is_live: bool) -> Freshness {
+    fn check_time(
+        &mut self,
+        envelope: &Envelope,
+        (header, id): (&Header, &MessageId),
+        from: IpAddr,
+        is_live: bool,
+    ) -> Freshness {
         if envelope.author == self.local {
             return Freshness::Duplicate;
         }
         let before = self.clock.now();
         if is_live {
             let (time, was_unsure) = (self.clock.time(), self.clock.is_unsure());
-            self.clock.on_neighbour(envelope.author, from, envelope.time);
+            self.clock.on_envelope(envelope.author, from, (envelope.time, header));
             // Announcements have waited for the time.
             if was_unsure && !self.clock.is_unsure() {
                 self.announce_soon(self.now);
@@ -169,17 +175,31 @@ impl Rooms {
             }
         }
         let arrival = Arrival { now: self.clock.time(), from, is_live };
-        let freshness = self.replay.check(envelope.author, envelope.time, arrival);
+        let (Envelope { author, room, time, .. }, echoes) = (envelope, &mut self.publisher.echoes);
+        let mut freshness = self.replay.check(*author, *time, arrival);
+        if freshness == Freshness::Stale && echoes.is_answer(author, &header.echoes, self.now) {
+            freshness = self.replay.restart(*author, *time, arrival);
+        }
+        // A stale question is answered, too: two members may each doubt the other.
+        if echoes.on_tokens(room, &self.local, &header.echoes, id, self.now)
+            && let Some(state) = self.joined.get_mut(room)
+        {
+            state.announcer.hurry(self.now);
+        }
         match freshness {
             Freshness::Fresh => {
+                echoes.settle(room, author);
                 self.clock.follow(envelope.time);
                 // The clock was far behind, and peers took this node's announcement for old: repeat it.
                 if self.clock.now().back(limits::STALE_AFTER) > before {
                     self.announce_soon(self.now);
                 }
             }
-            // It may be a newcomer whose clock was never set: an announcement sets it.
-            Freshness::Stale => self.joined.answer_newcomer(&envelope.room, self.now),
+            // A clock may be wrong. An announcement asks the author for a proof, and sets a clock that was never set.
+            Freshness::Stale => {
+                echoes.ask(room, author, self.now);
+                self.joined.answer_newcomer(room, self.now);
+            }
             Freshness::Duplicate => {}
         }
         freshness
@@ -217,11 +237,13 @@ impl Rooms {
     }
 
     /// Notes whether an author is of 0.1 or 0.2, which number no lines and do not answer who asks for them.
-    fn note_version(&mut self, Envelope { author, room, time, body, .. }: &Envelope, place: Place) {
+    fn note_version(&mut self, Envelope { author, room, time, body, .. }: &Envelope, header: &Header) {
         let Some(state) = self.joined.get_mut(room) else { return };
-        state.members.set_older(author, place.run == 0);
+        state.members.set_older(author, header.place.run == 0);
         if matches!(body, Body::Here(..)) {
-            state.members.announced(author, (place.run != 0).then_some(*time));
+            state.members.compare_clock(author, header.shown(*time), self.clock.time());
+            let time = state.members.own_time(author, header.shown(*time));
+            state.members.announced(author, (header.place.run != 0).then_some(time));
         }
     }
 
@@ -235,8 +257,8 @@ impl Rooms {
         cx: &mut Context<'_>,
     ) {
         let (time, content) = (self.clock.tick(), Content::Text(text));
-        let message =
-            Message { room: room.clone(), author: Some(author), nick: None, content, time_ms: time.ms(), id };
+        let time_ms = self.clock.header(time).shown(time).ms();
+        let message = Message { room: room.clone(), author: Some(author), nick: None, content, time_ms, id };
         let (place, message) = (Place::default(), Some(Box::new(message)));
         let post = Post { author, nick: None, time, place, lines: 1, message, origin, is_goodbye: false };
         self.deliver(room, post.into(), cx);

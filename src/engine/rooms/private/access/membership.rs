@@ -26,12 +26,20 @@ impl Access {
         if let Some(invited) = invited.filter(|_| !is_full) {
             // A listed member needs an invitation only to become an owner.
             if listed.is_none() || invited.is(Role::Owner) {
-                let newcomer = admission.member(peer, invited.is(Role::Owner), now.bits());
+                // Later than all that this notice says of the peer, and no later than what the next one will.
+                let changed = self.revision.time.saturating_add(1);
+                let newcomer = admission.member(peer, invited.is(Role::Owner), changed);
                 keys.newcomers.insert(*peer, newcomer);
             }
             return true;
         }
         listed.is_some()
+    }
+
+    /// Whether a proof names an invitation that makes an owner.
+    pub(crate) fn is_for_owner(&self, admission: &Admission) -> bool {
+        let mut invitations = self.member().into_iter().flat_map(|keys| &keys.state.invitations);
+        invitations.any(|invited| invited.number() == admission.invitation && invited.is(Role::Owner))
     }
 
     /// Whether this node speaks by its invitation, and needs an owner to list it.

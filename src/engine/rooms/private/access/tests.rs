@@ -347,3 +347,69 @@ fn relations_outlast_a_restart_and_a_new_key_but_no_removal() {
     change(&owner, &mut access, &Change::Remove(guest.peer));
     assert_eq!(secret(&access, &owner, With::Peer(guest.peer)), None);
 }
+
+#[test]
+fn a_member_keeps_more_keys_than_a_notice_has_also_over_a_restart() {
+    use crate::engine::rooms::private::{
+        known::{Entrance, Known},
+        stored,
+    };
+
+    let (owner, mut access) = found();
+    let mut frames = Vec::new();
+    for _ in 0..limits::PRIVATE_EPOCHS + 3 {
+        frames.push(access.seal(TIME, true, b"old".to_vec()).expect("seals"));
+        let secret = access.invitation(Role::Member, TIME).expect("an owner");
+        change(&owner, &mut access, &Change::Invite(secret));
+        change(&owner, &mut access, &Change::Revoke { keepers: false });
+    }
+    let readable = |access: &Access| {
+        frames
+            .iter()
+            .filter(|data| access.read(Frame::read(data).expect("valid"), Source::Memory).is_ok())
+            .count()
+    };
+    assert_eq!(readable(&invite(&owner, &mut access, Role::Member).1), limits::PRIVATE_EPOCHS);
+    assert_eq!(access.old_secrets().len(), 3 * 32);
+    let mut rooms = FlatMap::default();
+    rooms.insert("den".parse().expect("a name"), Known::new(Entrance::Open(Box::new(access))));
+    let (rooms, ..) = stored::decode(&stored::encode(&rooms), &owner);
+    assert_eq!(rooms.values().find_map(Known::access).map(readable), Some(frames.len()));
+}
+
+#[test]
+fn an_invitation_from_a_fast_clock_expires_a_week_after_the_clock_is_set() {
+    let (owner, mut access) = found();
+    let secret = access.invitation(Role::Member, TIME.ahead(100 * INVITATION_AGE)).expect("an owner");
+    change(&owner, &mut access, &Change::Invite(secret));
+    let notice = access.shorten_invitations(TIME).expect("it is too long");
+    assert_eq!(access.update(&notice, &owner), Ok(Update::State));
+    let end = seconds(TIME.ahead(INVITATION_AGE));
+    assert!(!access.is_untidy(end - 1) && access.is_untidy(end));
+    assert_eq!(access.shorten_invitations(TIME), None);
+}
+
+#[test]
+fn a_newcomer_that_came_under_a_fast_clock_is_listed_once() {
+    let (owner, mut access) = found();
+    let (guest, opened) = invite(&owner, &mut access, Role::Member);
+    let proof = opened.member().and_then(|keys| keys.admission.as_ref());
+    assert!(access.admits(&guest.peer, proof, TIME.ahead(INVITATION_AGE / 2)));
+    change(&owner, &mut access, &Change::Tidy);
+    assert!(access.lists(&guest.peer) && !access.is_untidy(0));
+}
+
+#[test]
+fn a_line_from_before_a_removal_counts_although_its_timestamp_is_hours_ahead() {
+    let (owner, mut access) = found();
+    let (guest, opened) = invite(&owner, &mut access, Role::Member);
+    say(&opened, &guest, &mut access).expect("reads");
+    let removal = TIME.ahead(52 * INVITATION_AGE);
+    let notice = access.change(&Change::Remove(guest.peer), &owner, removal).expect("an owner");
+    access.update(&notice.expect("a change"), &owner).expect("valid");
+    let admitted = |lead| {
+        let header = crate::engine::rooms::envelope::Header { lead, ..Default::default() };
+        access.admitted(&guest.peer, None, header.written(removal.ahead(Duration::from_secs(20_000))))
+    };
+    assert_eq!([0, 19_999, 20_001, seconds(removal)].map(admitted), [false, false, true, false]);
+}

@@ -15,6 +15,17 @@ use crate::{
 };
 
 impl PrivateRooms {
+    /// It is certainly `time`. Invitations that an owner made under a fast clock must not stay open for years.
+    pub(crate) fn shorten_invitations(&mut self, time: Timestamp) {
+        for name in self.names_of(&|known| known.is_joined && known.is_confirmed) {
+            if let Some(notice) = self.get(&name).and_then(|access| access.shorten_invitations(time))
+                && let Some(event) = self.update(&name, &notice)
+            {
+                self.on_update(&name, event, None);
+            }
+        }
+    }
+
     /// Takes over a notice. `None`: it changes nothing.
     pub(super) fn update(&mut self, name: &Room, notice: &[u8]) -> Option<PrivateEvent> {
         let known = self.rooms.get_mut(name)?;

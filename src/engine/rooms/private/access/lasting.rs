@@ -1,0 +1,48 @@
+//! What lasts longer than a notice says, and what must not: the keys of old epochs, and invitations from a fast clock.
+
+use super::{Access, Draft, Epoch, Keys, MemberKeys, limits, seconds};
+use crate::{
+    base::model::{Timestamp, limits::INVITATION_AGE},
+    engine::rooms::limits::CLOCK_AHEAD,
+};
+
+impl Access {
+    /// The secrets of the earlier epochs that the notice lacks, one after the other, the latest first.
+    pub(in crate::engine::rooms::private) fn old_secrets(&self) -> Vec<u8> {
+        let Some(keys) = self.member() else { return Vec::new() };
+        let is_old = |secret: &&[u8; 32]| !keys.state.past.iter().any(|listed| listed == *secret);
+        keys.past.iter().map(Epoch::secret).filter(is_old).flatten().copied().collect()
+    }
+
+    /// Takes back what [`Self::old_secrets`] gave.
+    pub(in crate::engine::rooms::private) fn restore_secrets(&mut self, secrets: &[u8]) {
+        if let Keys::Member(keys) = &mut self.keys {
+            keys.keep_epochs(secrets.as_chunks().0.iter().filter_map(|secret| Epoch::new(secret).ok()));
+        }
+    }
+
+    /// A notice in which invitations that are dated in the future expire as if they were made at `time`. `None`: there are none,
+    /// or this node is no owner.
+    pub(in crate::engine::rooms::private) fn shorten_invitations(&self, time: Timestamp) -> Option<Vec<u8>> {
+        let keys = self.member()?;
+        let (owner, end) = (keys.owner.as_ref()?, time.ahead(INVITATION_AGE));
+        let far = seconds(end.ahead(CLOCK_AHEAD));
+        keys.state.open_invitations().find(|invited| invited.expires > far)?;
+        let mut state = keys.state.clone();
+        for invited in state.invitations.iter_mut().filter(|invited| invited.expires > far) {
+            invited.expires = seconds(end);
+        }
+        let (epoch, time) = (self.revision.epoch, self.after_revision(time));
+        Draft { room: &self.id, epoch, time, secret: keys.epoch.secret(), owner, state }.issue().ok()
+    }
+}
+
+impl MemberKeys {
+    /// Adds those of some distinct epochs that are not known, as the oldest ones.
+    pub(super) fn keep_epochs(&mut self, epochs: impl Iterator<Item = Epoch>) {
+        let known = || self.past.iter().chain([&self.epoch]);
+        let unknown = epochs.filter(|epoch| known().all(|other| other.secret() != epoch.secret()));
+        let unknown: Vec<Epoch> = unknown.take(limits::KEPT_EPOCHS.saturating_sub(self.past.len())).collect();
+        self.past.extend(unknown);
+    }
+}
