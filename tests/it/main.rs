@@ -82,6 +82,8 @@ mod relaying;
 #[cfg(feature = "default")]
 mod remembering;
 mod repl;
+#[cfg(feature = "default")]
+mod retained;
 mod rpcs;
 #[cfg(feature = "default")]
 mod saved;

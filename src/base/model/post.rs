@@ -18,6 +18,23 @@ pub(crate) struct Post {
     pub(crate) origin: Origin,
     /// Nothing follows in its run.
     pub(crate) is_goodbye: bool,
+    pub(crate) standing: Standing,
+}
+
+/// What has become of a retained value when a reader gets it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Standing {
+    /// Rises with each value of the subject that wins at this node. One that has lost is just below the winner.
+    pub(crate) rank: u64,
+    /// Of one that has lost: the turn of the winner, if that has had it.
+    pub(crate) winner_turn: Option<u64>,
+}
+
+impl Default for Standing {
+    /// Nothing beats a message that is not retained.
+    fn default() -> Self {
+        Standing { rank: u64::MAX, winner_turn: None }
+    }
 }
 
 /// How a post reached this node.
@@ -49,6 +66,11 @@ pub(crate) struct Turn {
 impl Post {
     pub(crate) fn is_earlier(&self) -> bool {
         self.origin == Origin::Earlier
+    }
+
+    /// Whether it is a retained value that a reader of the current ones must not get at a turn.
+    pub(crate) fn is_outdated(&self, turn: u64) -> bool {
+        self.standing.winner_turn.is_some_and(|winner| winner <= turn)
     }
 
     pub(crate) fn is_of_series(&self) -> bool {

@@ -78,6 +78,8 @@ pub(crate) enum Event {
 #[derive(Clone, Debug)]
 pub(crate) struct WholeEnvelope {
     pub(crate) message: Message,
+    /// See [`Standing::rank`](crate::base::model::post::Standing::rank).
+    pub(crate) rank: u64,
     /// Behind its last value. `None`: it comes too late for its turn.
     pub(crate) position: Option<Position>,
     /// For how long it has been on its way, whatever the author's clock shows.

@@ -107,7 +107,7 @@ impl Feed {
             None => is_before || !is_message || follower.is_from_now && turn.is_some(),
             Some(_) => is_before && turn.is_none_or(|origin| origin == Origin::Earlier),
         };
-        if is_wanted {
+        if is_wanted && !post.is_outdated(0) {
             queue.push_at(event_of(message, Origin::Earlier), None);
         }
     }
@@ -196,6 +196,9 @@ impl Feed {
     /// A post that the cursor has passed, although the reader may not have got it.
     fn offer_again(&mut self, delivery: &mut Delivery<'_>, read: Option<Position>, queue: &mut Queue) {
         let Turn { post, is_late, .. } = delivery.turn;
+        if self.omits(delivery) {
+            return;
+        }
         let Some(follower) = &mut self.follower else { return queue.push_post(delivery) };
         let Some(message) = &post.message else { return };
         let was_told = read.is_some_and(|read| read.next.shares_run(post.place));
@@ -227,6 +230,8 @@ impl Feed {
         if queue.is_broker() {
             self.give_gap(post, now, queue);
             delivery.push_whole(Some(end_of(post, post.lines)), queue);
+        } else if self.omits(delivery) {
+            self.give_gap(post, now, queue);
         } else if self.is_follower() {
             self.give_gap(post, now, queue);
             let first = end_of(post, 1);
@@ -248,6 +253,12 @@ impl Feed {
         if post.lines > 0 {
             self.cursor.advance(end_of(post, post.lines), now);
         }
+    }
+
+    /// A follower of the retained values has to end on those that have won.
+    fn omits(&self, delivery: &Delivery<'_>) -> bool {
+        self.follower.as_ref().is_some_and(|follower| follower.walk.is_some())
+            && delivery.turn.post.is_outdated(delivery.number.into())
     }
 
     /// Moves a follower up to the place of a post, and tells it what it has skipped.
@@ -296,7 +307,8 @@ impl Delivery<'_> {
         let post = &self.turn.post;
         let Some(message) = post.message.as_deref().cloned() else { return };
         let age = Duration::from_millis(self.author_now.ms().saturating_sub(post.time.ms()));
-        let envelope = WholeEnvelope { message, position, age, is_earlier: post.is_earlier() };
+        let envelope =
+            WholeEnvelope { message, rank: post.standing.rank, position, age, is_earlier: post.is_earlier() };
         queue.push(&Arc::new(Event::Envelope(Box::new(envelope))));
     }
 }

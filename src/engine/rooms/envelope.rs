@@ -25,6 +25,7 @@
 //!   bytes   series  = 15; // for kind 5: see `series.rs`
 //!   uint32  lead    = 16; // seconds by which `time` is ahead of the time to show
 //!   bytes   endings = 17; // for kind 3, and the first line of a run: see `endings.rs`
+//!   fixed64 value_version = 18; // for kind 5, if it is retained: see `history/version.rs`
 //!   bytes   echoes  = 19; // for kind 3: see `replay/echoes.rs`
 //!   bool    borrowed = 21; // the time to show is not that of the author's system clock
 //! }
@@ -51,7 +52,7 @@ use libp2p::{
 use prost::Message as _;
 
 use super::{
-    history::{Class, Entry, Key},
+    history::{Class, Entry, Key, version::Version},
     limits, signature, weak_key,
 };
 use crate::{
@@ -60,7 +61,7 @@ use crate::{
         model::{
             Content as Said, Data, Message, MessageId, Nick, Room, Timestamp,
             limits::TEXT_BYTES,
-            post::{Origin, Post},
+            post::{Origin, Post, Standing},
         },
     },
     engine::limits::PRESENCE_ADDRESSES,
@@ -116,6 +117,7 @@ impl Entry {
     pub(crate) fn of(envelope: &Envelope, header: &Header, id: MessageId, data: &[u8]) -> Self {
         let mut entry = Entry::new(envelope.key(id), Some(data.into()));
         (entry.place, entry.lead) = (header.place, header.lead);
+        entry.version = Version::of(envelope.time, header.version);
         if let Body::Said(content) = &envelope.body {
             (entry.lines, entry.is_large) = (content.lines(), content.data().is_some_and(Data::is_large));
         }
@@ -165,7 +167,9 @@ impl Post {
         let place = header.place;
         let Envelope { author, room, nick, time, body } = envelope;
         let (is_goodbye, nick) = (matches!(body, Body::Gone), Some(nick));
-        let mut post = Post { author, nick, time, place, lines: 0, message: None, origin, is_goodbye };
+        let standing = Standing::default();
+        let mut post =
+            Post { author, nick, time, place, lines: 0, message: None, origin, is_goodbye, standing };
         if let Body::Said(content) = body {
             post.lines = content.lines();
             let (author, nick) = (Some(author), post.nick.clone());
@@ -249,6 +253,8 @@ struct Content {
     lead: u32,
     #[prost(bytes = "vec", tag = "17")]
     endings: Vec<u8>,
+    #[prost(fixed64, tag = "18")]
+    value_version: u64,
     #[prost(bytes = "vec", tag = "19")]
     echoes: Vec<u8>,
     #[prost(bool, tag = "21")]
@@ -308,6 +314,7 @@ pub(crate) fn seal_at(
         borrowed: header.is_borrowed,
         echoes: header.echoes.clone(),
         endings: header.endings.clone(),
+        value_version: header.version.0,
         series: data.map_or_else(Vec::new, |data| data.series.clone()),
         large: Vec::new(),
     }

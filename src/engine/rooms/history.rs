@@ -7,16 +7,19 @@ mod entry;
 pub(crate) mod exchange;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+pub(crate) mod inquiry;
 pub(crate) mod limits;
 pub(crate) mod log;
 mod pass;
 pub(crate) mod query;
 pub(crate) mod record;
+mod rivals;
 pub(crate) mod runs;
 pub(crate) mod schedule;
 pub(crate) mod service;
 pub(super) mod sweep;
 pub(crate) mod sync;
+pub(crate) mod version;
 pub(crate) mod window;
 
 pub use self::{

@@ -25,6 +25,7 @@ mod publishing;
 mod reading;
 mod recovering;
 mod remembering;
+mod retaining;
 #[cfg(test)]
 mod tests;
 mod validation;
@@ -51,7 +52,7 @@ use self::{
 use super::{
     Settings,
     clock::PersistentClock,
-    history::{disk::Saved, service::ExchangeResult},
+    history::{disk::Saved, inquiry::Inquiries, service::ExchangeResult},
     members::Members,
     private::Incoming,
     replay::{Replay, Seen},
@@ -80,6 +81,7 @@ pub struct Rooms {
     moderation: Moderation,
     publisher: Publisher,
     memory: Memory,
+    inquiries: Inquiries,
     replay: Replay,
     /// Messages of plain rooms that were shown.
     plain_seen: Seen,
@@ -147,6 +149,7 @@ impl Rooms {
             privacy,
             moderation: Moderation::new(settings, local, &nick),
             publisher: Publisher::new(settings, key, nick),
+            inquiries: Inquiries::new(streams, memory.history.is_on()),
             memory,
             replay: Replay::default(),
             plain_seen: Seen::default(),
@@ -162,6 +165,7 @@ impl Rooms {
     pub(crate) fn set_clocks(&mut self, wall: SystemTime, now: Instant) {
         self.now = now;
         self.clock.set_clocks(wall, now);
+        self.memory.history.now = self.clock.time();
     }
 
     /// To be called once, before a room is joined.
@@ -211,9 +215,14 @@ impl Rooms {
 
     /// Waits for the next event of the rooms' own protocols, which is for [`Self::on_stream`].
     pub async fn next(&mut self) -> StreamResult {
-        let Self { memory, privacy, .. } = self;
+        let Self { memory, privacy, inquiries, .. } = self;
         let private = async { StreamResult::Private(Box::new(privacy.keys.next().await)) };
-        future::or(memory.next(), private).await
+        let inquiry = async {
+            inquiries.wait().await;
+            // The released enum has no variant for it, so `on_stream` looks for it at each event.
+            StreamResult::History(Box::new(StreamEvent::Done(ExchangeResult::Nothing)))
+        };
+        future::or(memory.next(), future::or(private, inquiry)).await
     }
 
     pub fn on_stream(
@@ -222,6 +231,7 @@ impl Rooms {
         is_connected: impl Fn(&PeerId) -> bool,
         cx: &mut Context<'_>,
     ) {
+        self.on_inquiry(cx);
         match result {
             StreamResult::History(event) => self.on_exchange(*event, is_connected, cx),
             StreamResult::Private(event) => self.privacy.keys.on_stream(*event, self.now),
@@ -264,6 +274,7 @@ impl Rooms {
             self.next_turn(),
             self.next_reading(),
             self.next_confirmation(),
+            self.next_inquiry(),
             Some(self.joined.next_timeout()),
         ];
         announcements.chain(others.into_iter().flatten()).min()
@@ -280,6 +291,7 @@ impl Rooms {
         self.poll_order(cx);
         self.poll_readers(cx);
         self.poll_doubts(cx);
+        self.poll_writers(cx);
         if self.publisher.next_timeout(now).is_some_and(|due| due <= now) {
             self.retry(cx);
         }

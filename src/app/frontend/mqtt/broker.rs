@@ -261,20 +261,20 @@ impl Broker {
 
     /// Handles a message of the room that has its turn.
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
-        let WholeEnvelope { message, position, age, is_earlier } = envelope;
+        let WholeEnvelope { message, rank, position, age, is_earlier } = envelope;
         let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
         // What the clients of this node sent before the restart is in the queues already.
         let is_queued = message.author == self.local && data.position().is_some();
         self.work += 1;
         if !is_earlier {
-            self.on_message(message, *age);
+            self.on_message(message, *rank, *age);
         } else if !is_queued && (position.is_some() || data.is_retained) {
-            let is_news = self.is_news(message);
-            self.on_retained(message, false);
+            let is_news = self.is_news(message, *rank);
+            self.on_retained(message, *rank, false);
             if is_news && self.has_gap {
                 return;
             }
-            self.accept(message, Provenance::Missed, *age);
+            self.accept(message, *rank, Provenance::Missed, *age);
         }
     }
 
@@ -284,14 +284,14 @@ impl Broker {
     }
 
     /// Handles a message that was said since this node is in the room.
-    pub(super) fn on_message(&mut self, message: &Message, age: Duration) {
+    pub(super) fn on_message(&mut self, message: &Message, rank: u64, age: Duration) {
         let Some(data) = message.content.data() else { return };
         self.work += data.bytes.len();
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
-            self.retained.on_stored(data.subject.as_str(), own.number, version(message));
+            self.retained.on_stored(data.subject.as_str(), own.number, version(message, rank));
         } else {
             let arrival = if data.position().is_some() { Provenance::InOrder } else { Provenance::Unordered };
-            self.accept(message, arrival, age);
+            self.accept(message, rank, arrival, age);
         }
     }
 
@@ -341,7 +341,7 @@ impl Broker {
     }
 
     /// Takes the values of an envelope.
-    fn accept(&mut self, envelope: &Message, arrival: Provenance, age: Duration) {
+    fn accept(&mut self, envelope: &Message, rank: u64, arrival: Provenance, age: Duration) {
         let Some(data) = envelope.content.data() else { return };
         if let (Some(author), Some(nick), Some(_)) = (envelope.author, &envelope.nick, data.position()) {
             self.on_home(author, nick, false);
@@ -360,13 +360,13 @@ impl Broker {
                 continue;
             }
             let message = Publication::new(&value, data.is_retained, age, self.now);
-            let version = version(envelope);
+            let version = version(envelope, rank);
             let is_own = self.local.is_some() && envelope.author == self.local;
             let later = match arrival {
                 _ if data.is_retained => self.retained.insert(&message, version, is_own),
                 // One from before has lost its retain flag if there is a later one.
                 Provenance::Missed => {
-                    self.retained.get(value.subject).filter(|known| known.version > version).cloned()
+                    self.retained.get(value.subject).filter(|known| known.version.rank() > rank).cloned()
                 }
                 _ => None,
             };
@@ -379,13 +379,15 @@ impl Broker {
                 Provenance::Missed => session.is_restored,
                 _ => true,
             };
-            self.distribute_to(is_for, &message, None);
-            // Subscribers must end on the value that is retained.
-            if let Some(later) = later
-                && !(matches!(arrival, Provenance::InOrder | Provenance::Missed)
-                    && later.version.has_author_of(version))
-            {
-                self.distribute_to(is_for, &later.message, None);
+            // Subscribers must end on the value that is retained, and must not go back to one that it has replaced.
+            let is_ordered = matches!(arrival, Provenance::InOrder | Provenance::Missed);
+            match later.filter(|later| !(is_ordered && later.version.has_author_of(version))) {
+                None => self.distribute_to(is_for, &message, None),
+                // A restored session may not have got that yet.
+                Some(later) if arrival == Provenance::Missed => {
+                    self.distribute_to(is_for, &later.message, None)
+                }
+                Some(_) => {}
             }
         }
     }
@@ -494,7 +496,7 @@ impl Broker {
     }
 }
 
-fn version(message: &Message) -> Version {
+fn version(message: &Message, rank: u64) -> Version {
     let author = message.author.map(|author| author.to_bytes()).unwrap_or_default();
-    Version::Stored(message.time_ms, author.last_chunk().map_or(0, |end| u32::from_be_bytes(*end)))
+    Version::Stored(rank, author.last_chunk().map_or(0, |end| u32::from_be_bytes(*end)))
 }

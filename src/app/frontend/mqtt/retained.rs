@@ -50,12 +50,12 @@ enum Kind {
     Deletion,
 }
 
-/// The greater one counts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// The room decides which value counts.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Version {
-    /// The room has it: milliseconds since 1970, and the end of its author's peer ID.
+    /// The room has it: its rank there, and the end of its author's peer ID.
     Stored(u64, u32),
-    /// It is in the envelope of this number, which gets a later time than all that this node has received.
+    /// It is in the envelope of this number, which beats all that this node has received.
     Pending(u32),
 }
 
@@ -70,6 +70,11 @@ pub(super) struct Replays {
 }
 
 impl Version {
+    /// The greater one counts.
+    pub(super) fn rank(self) -> u64 {
+        if let Version::Stored(rank, _) = self { rank } else { u64::MAX }
+    }
+
     pub(super) fn has_author_of(self, other: Self) -> bool {
         matches!((self, other), (Version::Stored(_, one), Version::Stored(_, other)) if one == other)
     }
@@ -152,7 +157,9 @@ impl Retained {
         };
         let new = RetainedEntry { message: message.clone(), version, serial: self.serial, kind };
         match self.find(&message.topic) {
-            Ok(at) if version < self.entries[at].version => return Some(self.entries[at].clone()),
+            Ok(at) if version.rank() < self.entries[at].version.rank() => {
+                return Some(self.entries[at].clone());
+            }
             Ok(at) => {
                 let old = std::mem::replace(&mut self.entries[at], new);
                 self.bytes[old.kind as usize] -= self.cost(&old.message);

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use super::Unverified;
-use crate::base::model::{Timestamp, cursor::Place};
+use crate::{
+    base::model::{Timestamp, cursor::Place},
+    engine::rooms::history::version::Version,
+};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Header {
@@ -19,6 +22,8 @@ pub(crate) struct Header {
     pub(crate) endings: Vec<u8>,
     /// It announces an MQTT broker of its room.
     pub(crate) is_broker: bool,
+    /// Of a retained value.
+    pub(crate) version: Version,
 }
 
 impl Header {
@@ -49,6 +54,7 @@ impl Unverified {
             echoes: content.echoes.clone(),
             endings: content.endings.clone(),
             is_broker: content.kind == 3 && content.retain,
+            version: Version(content.value_version),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use libp2p::PeerId;
 
-use super::runs::RunId;
+use super::{runs::RunId, version::Version};
 use crate::base::model::{
     MessageId, Timestamp,
     cursor::{Author, Place, author_of},
@@ -24,6 +24,8 @@ pub struct Entry {
     pub(super) author: Author,
     /// As in [`Key`].
     pub(crate) subject: u64,
+    /// Decides among the values of that subject.
+    pub(crate) version: Version,
     /// The envelope. `None`: it is unwanted.
     pub data: Option<Arc<[u8]>>,
     /// Of its first line. It has no run if its author does not count, or if this node cannot read it.
@@ -71,6 +73,7 @@ impl Entry {
             id,
             author: author_of(author) | class as Author,
             subject,
+            version: Version::of(time, Version::default()),
             data,
             place: Place::default(),
             lines: 1,

@@ -29,6 +29,36 @@ pub(crate) const HISTORY_FORMER_AUTHORS: usize = 2048;
 /// Subjects of a room of which 0.2 keeps a retained value, and so the most that are compared with it. Here only bytes limit them.
 pub const RETAINED_SUBJECTS: usize = 1000;
 
+/// Neighbours that a writer asks for the version of a subject. Some may be older nodes, or have just started themselves.
+pub(crate) const INQUIRY_PEERS: usize = 8;
+
+/// Such questions that are served at once: cron starts the jobs of many machines in the same second.
+pub(crate) const INQUIRIES: usize = 16;
+
+/// Bytes of a question, with a topic and a proof.
+pub(crate) const INQUIRY_BYTES: usize = 1024;
+
+/// How long a value waits for the first answer: two round trips on a bad mobile link ...
+pub(crate) const INQUIRY_PATIENCE: Duration = Duration::from_secs(3);
+
+/// ... and from then on for the others.
+pub(crate) const INQUIRY_GRACE: Duration = Duration::from_millis(500);
+
+/// For so long the answers also serve further values of the subject, so that a pipe does not wait at each line.
+pub(crate) const INQUIRY_VALID: Duration = INQUIRY_PATIENCE.saturating_add(INQUIRY_GRACE);
+
+/// A neighbour that gave no answer is not asked for so long, so that it does not delay each value.
+pub(crate) const INQUIRY_PAUSE: Duration = Duration::from_secs(60);
+
+/// Bytes of the retained values that a node wrote alone in a room, and may have to repeat: the states of 500 devices ...
+pub(crate) const LONE_BYTES: usize = 256 * 1024;
+
+/// ... each of which takes up to so many beside its payload.
+pub(crate) const LONE_VALUE_BYTES: usize = 448;
+
+/// Such a value counts as later than one of unknown age for as long as a node may take to connect after its start.
+pub(crate) const LONE_RECENT: Duration = Duration::from_secs(60);
+
 /// The least time between two warnings that retained values were evicted.
 pub(crate) const RETAINED_REPORT: Duration = Duration::from_secs(10);
 

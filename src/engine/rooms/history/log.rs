@@ -30,7 +30,7 @@ use crate::{
             post::Origin,
         },
     },
-    engine::{api::walk::Bookmark, rooms::limits::CLOCK_RESERVE},
+    engine::api::walk::Bookmark,
 };
 
 /// The messages of all rooms.
@@ -44,6 +44,12 @@ pub struct History {
     pub(crate) serial: u32,
     /// Last values that were dropped for want of room, and of which no warning has told yet.
     pub(crate) evicted: usize,
+    /// How often `serial` has wrapped around.
+    laps: u32,
+    /// Subjects whose last value was dropped without a successor, until the disk is told.
+    pub(crate) released: Vec<(Room, u64)>,
+    /// The node's time, or 0 before it runs. See [`version`](super::version) for the little that it decides.
+    pub(crate) now: Timestamp,
 }
 
 /// The messages of one room, by time and ID.
@@ -70,7 +76,16 @@ struct Share {
 
 impl History {
     pub fn new(keep: Keep) -> Self {
-        History { keep, logs: FlatMap::default(), retained: FlatMap::default(), serial: 0, evicted: 0 }
+        History {
+            keep,
+            logs: FlatMap::default(),
+            retained: FlatMap::default(),
+            serial: 0,
+            evicted: 0,
+            laps: 0,
+            released: Vec::new(),
+            now: Timestamp::default(),
+        }
     }
 
     /// Bytes of memory that the messages and retained values of all rooms take, with their entries.
@@ -91,13 +106,17 @@ impl History {
 
     /// Remembers a message. Returns `false` if it is known, or too old. Its signature must have been checked.
     pub fn insert(&mut self, room: &Room, key: Key<'_>, data: &[u8], now: Timestamp) -> bool {
+        self.now = now;
+        self.insert_entry(room, Entry::new(key, Some(data.into())), now)
+    }
+
+    /// The same with what its header says.
+    pub(crate) fn insert_entry(&mut self, room: &Room, entry: Entry, now: Timestamp) -> bool {
         let (since, _entered) = (self.since(now), Account::History.enter());
         if !self.is_on() {
             return false;
         }
-        let (Key { time, subject, .. }, entry) = (key, Entry::new(key, Some(data.into())));
-        // One from the future would keep later ones out.
-        let is_last = subject != 0 && time <= now.ahead(CLOCK_RESERVE) && self.retain(room, entry.clone());
+        let is_last = entry.subject != 0 && self.retain(room, entry.clone());
         self.add(room, entry, since) || is_last
     }
 

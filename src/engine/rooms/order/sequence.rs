@@ -244,6 +244,7 @@ impl Sequence {
             message: None,
             origin: Origin::Gossip,
             is_goodbye: false,
+            standing: Default::default(),
         })
     }
 

@@ -173,6 +173,7 @@ impl Rooms {
         if self.moderation.is_muted(&post.author) {
             post.message = None;
         }
+        post.standing = self.standing(room, post);
         let is_earlier = post.is_earlier();
         if let Some(message) = &mut post.message {
             message.nick = post.nick.clone();

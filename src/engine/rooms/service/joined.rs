@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use heapless::LinearMap;
 use libp2p::PeerId;
 
-use super::delivering::Backlog;
+use super::{delivering::Backlog, retaining::Writer};
 use crate::{
     base::model::{Room, Timestamp, cursor::Place, limits::ROOMS},
     engine::{
@@ -68,6 +68,7 @@ pub(super) struct JoinedRoom {
     pub(super) lagging: Vec<Lagging>,
     /// The neighbours that only send, and some that have left since the latest one came.
     pub(super) senders: Vec<PeerId>,
+    pub(super) writer: Writer,
 }
 
 impl JoinedRooms {
@@ -243,6 +244,7 @@ impl JoinedRoom {
             is_ending: false,
             lagging: Vec::new(),
             senders: Vec::new(),
+            writer: Writer::default(),
         }
     }
 

@@ -262,6 +262,19 @@ pub(super) fn recall(private: &PrivateRooms, room: &Room, data: &[u8]) -> Option
     read(private, room, data, Source::Memory).ok().map(|(message, _)| message.trust())
 }
 
+/// The same with its entry for the history.
+pub(super) fn recall_entry(
+    private: &PrivateRooms,
+    room: &Room,
+    id: crate::base::model::MessageId,
+    data: &[u8],
+) -> Option<(Envelope, Entry)> {
+    let (message, _) = read(private, room, data, Source::Memory).ok()?;
+    let (header, envelope) = (message.header(), message.trust());
+    let entry = Entry::of(&envelope, &header, id, data);
+    Some((envelope, entry))
+}
+
 /// The same for readers.
 pub(super) fn recall_post(
     private: &PrivateRooms,

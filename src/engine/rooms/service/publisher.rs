@@ -249,6 +249,8 @@ impl Publisher {
         let mut header = Header { is_broker: self.is_broker(room), place: state.place, ..clock.header(time) };
         if matches!(body, Body::Here(..)) {
             header.echoes = self.echoes.encode(room, target.now);
+        } else if body.retained() != 0 {
+            header.version = state.writer.seen.next(header.shown(time));
         }
         let data = match body {
             Body::Said(Content::Text(text)) if self.plain.is_some() => text.as_bytes().to_vec(),
@@ -270,6 +272,16 @@ impl Publisher {
         let header = target.clock.header(time);
         let data = envelope::marks::seal(&self.key, (&topic, &self.nick, time), &header, kind, peers).ok()?;
         Some(SealedMessage { data: target.encrypt(&Body::Unknown(kind), time, data).ok()?, time, header })
+    }
+
+    /// Seals a retained value again if this node has learnt of a greater version while it waited.
+    pub(super) fn refresh(&self, target: &mut Target<'_>, mut outgoing: Outgoing) -> Outgoing {
+        if (1..=target.state.writer.seen.0).contains(&outgoing.sealed.header.version.0)
+            && let Ok(Some(sealed)) = self.seal(target, &outgoing.body)
+        {
+            outgoing.sealed = sealed;
+        }
+        outgoing
     }
 
     /// Seals again what waits for a room.

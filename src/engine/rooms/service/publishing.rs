@@ -18,6 +18,7 @@ use crate::{
         api::{Answer, Event, Line, Refusal, limits::SEND_LINES_TIME, line_id, reply},
         rooms::{
             envelope::{Body, Envelope},
+            history::Entry,
             limits,
         },
     },
@@ -107,10 +108,10 @@ impl Rooms {
         if lines.is_empty() {
             return Ok(());
         }
-        let exclusion = self.exclusion(room);
+        let (exclusion, is_asking) = (self.exclusion(room), self.awaits_version(room, &lines[0].0));
         let (publisher, mut target) = self.target(room).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
         let outgoing = match kept.take() {
-            Some(outgoing) => outgoing,
+            Some(outgoing) => publisher.refresh(&mut target, outgoing),
             None => {
                 let (body, count) = publisher.pack(&target, lines);
                 match publisher.seal(&mut target, &body).map_err(|e| Refusal::Publish(e.to_string()))? {
@@ -119,13 +120,12 @@ impl Rooms {
                 }
             }
         };
-        match exclusion {
-            Some(Exclusion::AwaitsOwner) if target.now < outgoing.give_up => {
-                *kept = Some(outgoing);
-                return Ok(());
-            }
-            Some(exclusion) => return Err(Refusal::NotAdmitted(exclusion.why(room))),
-            None => {}
+        if (is_asking || matches!(exclusion, Some(Exclusion::AwaitsOwner))) && target.now < outgoing.give_up {
+            *kept = Some(outgoing);
+            return Ok(());
+        }
+        if let Some(exclusion) = exclusion {
+            return Err(Refusal::NotAdmitted(exclusion.why(room)));
         }
         let Outgoing { body, sealed, .. } = &outgoing;
         let id = match publisher.hand_over(&target, sealed, body, cx) {
@@ -205,11 +205,12 @@ impl Rooms {
             time: sealed.time,
             body,
         };
-        self.store(room, envelope.key(id), &sealed.data);
+        self.store_entry(room, Entry::of(&envelope, &sealed.header, id, &sealed.data));
         let post = Post::new(envelope, &sealed.header, id, origin);
         if let Some(state) = self.joined.get_mut(room) {
             state.place = post.place.after(post.lines);
         }
+        self.note_written(room, &post);
         self.expect_acknowledgement(room, &post, cx);
         self.post(room, post, true, cx);
     }

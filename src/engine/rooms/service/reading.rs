@@ -218,7 +218,7 @@ impl Rooms {
         let Some(walk) = walk else { return Ok(Answer::Subjects(self.memory.history.subjects(&room))) };
         self.want_history(&room);
         let walk = self.walk(&room, walk, &mut |post, _| {
-            messages.extend(post.message.map(|message| *message));
+            messages.extend(post.message.map(|message| (*message, post.standing.rank)));
             true
         });
         Ok(Answer::Retained(messages, Box::new(walk)))

@@ -20,7 +20,7 @@ use crate::{
             authors::AuthorRates,
             envelope::{self, OpenError},
             history::{
-                Pass,
+                Entry, Pass,
                 limits::{BORROWED_TIME_LAG, HISTORY_FIRST, HISTORY_PER_TURN, HISTORY_RECEIVED},
                 service::{Ended, ExchangeResult, Offer, delay},
                 sweep::Sweep,
@@ -337,7 +337,7 @@ impl Rooms {
         }
         // Or was, before this node left the room and came back.
         let was_shown = time >= now.back(here) && self.replay.has(author, time);
-        let is_stored = self.memory.insert(room, envelope.key(id), data, now, self.now);
+        let is_stored = self.memory.insert(room, Entry::of(&envelope, &header, id, data), now, self.now);
         if is_stored {
             logs::trace!("missed {} bytes", data.len());
         }

@@ -10,7 +10,7 @@ use smol::future;
 
 use super::{
     Context, Rooms, StreamResult,
-    privacy::{Privacy, recall, recall_post},
+    privacy::{Privacy, recall_entry, recall_post},
     recovering::Received,
 };
 use crate::{
@@ -28,7 +28,7 @@ use crate::{
         rooms::{
             Settings,
             history::{
-                Disk, Exchanges, History, Key,
+                Disk, Entry, Exchanges, History, Key,
                 disk::Saved,
                 limits::{
                     HISTORY_INTERVAL, HISTORY_SECOND, HISTORY_SPARE, RETAINED_REPORT, RETAINED_SUBJECTS,
@@ -89,10 +89,10 @@ impl Memory {
         };
         let mut found = |room: Room, data: &[u8]| {
             let id = message_id(data);
-            if let Some(message) = recall(&privacy.keys, &room, data) {
+            if let Some((message, entry)) = recall_entry(&privacy.keys, &room, id, data) {
                 match settings.deny.contains(&message.author) {
                     true => memory.history.insert_id(&room, message.key(id), now),
-                    false => _ = memory.history.insert(&room, message.key(id), data, now),
+                    false => _ = memory.history.insert_entry(&room, entry, now),
                 }
             } else if let Some((time, author)) = privacy.keys.kept(&room, data) {
                 memory.history.insert(&room, Key::new(&author, time, id), data, now);
@@ -109,18 +109,12 @@ impl Memory {
     }
 
     /// Remembers a message. Returns `false` if it is known, or too old.
-    pub(super) fn insert(
-        &mut self,
-        room: &Room,
-        key: Key<'_>,
-        data: &[u8],
-        time: Timestamp,
-        now: Instant,
-    ) -> bool {
-        let is_new = self.history.insert(room, key, data, time);
+    pub(super) fn insert(&mut self, room: &Room, entry: Entry, time: Timestamp, now: Instant) -> bool {
+        let (subject, data) = (entry.subject, entry.data.clone().unwrap_or_default());
+        let is_new = self.history.insert_entry(room, entry, time);
         if let Some(disk) = self.disk().filter(|_| is_new) {
-            disk.add(room, data, now);
-            if key.subject != 0 {
+            disk.add(room, &data, now);
+            if subject != 0 {
                 disk.hurry(now);
             }
         }
@@ -252,6 +246,7 @@ impl Rooms {
                 }
             }
         }
+        self.memory.history.released.clear();
         self.validate_recovered(cx);
         while let Some((room, peer, offer)) = self.next_exchange(cx) {
             self.memory.exchanges.begin_at(room, peer, offer, now);
@@ -273,7 +268,12 @@ impl Rooms {
 
     /// Remembers a message that gossip has brought, or that this node sent. Returns `false` if the history refuses it.
     pub(super) fn store(&mut self, room: &Room, key: Key<'_>, data: &[u8]) -> bool {
-        !self.is_future(key.time) && self.memory.insert(room, key, data, self.clock.time(), self.now)
+        self.store_entry(room, Entry::new(key, Some(data.into())))
+    }
+
+    /// The same with what its header says.
+    pub(super) fn store_entry(&mut self, room: &Room, entry: Entry) -> bool {
+        !self.is_future(entry.time) && self.memory.insert(room, entry, self.clock.time(), self.now)
     }
 
     /// Whether a message is so far ahead that it would be remembered for ever.

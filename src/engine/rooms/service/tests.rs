@@ -18,3 +18,4 @@ mod presence;
 mod promise;
 mod skews;
 mod story;
+mod versions;

@@ -20,6 +20,7 @@ use crate::{
         api::Stats,
         rooms::{
             envelope::{Body, Envelope, Header, OpenError, Unverified, marks},
+            history::Entry,
             limits,
             members::Sign,
             plain,
@@ -126,7 +127,8 @@ impl Rooms {
                     self.ignore(Post::new(envelope, &header, id, Origin::Gossip), room, cx);
                     return Err(Validation::Ignored);
                 }
-                let is_stored = envelope.body.is_said() && self.store(room, envelope.key(id), data);
+                let is_stored = envelope.body.is_said()
+                    && self.store_entry(room, Entry::of(&envelope, &header, id, data));
                 // One that a full history refuses may have been recovered, shown and dropped again: its number tells.
                 let is_new = is_stored || place.run == 0 || !self.memory.history.is_on();
                 // A member that was killed and is back at once has never seemed to leave, but knows nobody's name.
@@ -260,7 +262,17 @@ impl Rooms {
         let time_ms = self.clock.header(time).shown(time).ms();
         let message = Message { room: room.clone(), author: Some(author), nick: None, content, time_ms, id };
         let (place, message) = (Place::default(), Some(Box::new(message)));
-        let post = Post { author, nick: None, time, place, lines: 1, message, origin, is_goodbye: false };
+        let post = Post {
+            author,
+            nick: None,
+            time,
+            place,
+            lines: 1,
+            message,
+            origin,
+            is_goodbye: false,
+            standing: Default::default(),
+        };
         self.deliver(room, post.into(), cx);
     }
 

@@ -58,7 +58,9 @@ impl Mirror {
         broker.work += 1;
         match answer.inspect_err(|_| self.walk = Walk::default())? {
             Answer::Retained(messages, walk) => {
-                messages.iter().for_each(|message| broker.on_retained(message, !self.is_loaded()));
+                messages
+                    .iter()
+                    .for_each(|(message, rank)| broker.on_retained(message, *rank, !self.is_loaded()));
                 self.walk = *walk;
             }
             Answer::Subjects(subjects) => {
@@ -74,27 +76,31 @@ impl Mirror {
 
 impl Broker {
     /// The room has this retained value or deletion. `is_loaded`: it had it when the broker began.
-    pub(in crate::app::frontend::mqtt) fn on_retained(&mut self, message: &Message, is_loaded: bool) {
+    pub(in crate::app::frontend::mqtt) fn on_retained(
+        &mut self,
+        message: &Message,
+        rank: u64,
+        is_loaded: bool,
+    ) {
         let Some(data) = message.content.data() else { return };
         self.work += data.bytes.len();
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
-            self.retained.on_stored(data.subject.as_str(), own.number, version(message));
-        } else if self.is_news(message) {
+            self.retained.on_stored(data.subject.as_str(), own.number, version(message, rank));
+        } else if self.is_news(message, rank) {
             // A deletion is for those that may have got a value.
             let is_told = !data.bytes.is_empty()
                 || self.retained.has_lost
                 || self.retained.may_have(data.subject.as_str());
             let arrival = if is_told && !is_loaded { Provenance::Mirrored } else { Provenance::Loaded };
-            self.accept(message, arrival, self.age_of(message));
+            self.accept(message, rank, arrival, self.age_of(message));
         }
     }
 
     /// Whether a message changes the retained value of its topic.
-    pub(super) fn is_news(&self, message: &Message) -> bool {
+    pub(super) fn is_news(&self, message: &Message, rank: u64) -> bool {
         let Some(data) = message.content.data().filter(|data| data.is_retained) else { return false };
         self.retained.get(data.subject.as_str()).is_none_or(|known| {
-            known.version < version(message)
-                || known.version == version(message) && known.message.payload != data.bytes
+            known.version.rank() < rank || known.version.rank() == rank && known.message.payload != data.bytes
         })
     }
 }

@@ -31,7 +31,9 @@ fn restored(record: &[u8], seconds: u64) -> Broker {
 
 fn arrive(broker: &mut Broker, message: &Message, age: Duration, is_earlier: bool) {
     let position = Some(Position::default());
-    broker.on_envelope(&WholeEnvelope { message: message.clone(), position, age, is_earlier });
+    let is_retained = message.content.data().is_some_and(|data| data.is_retained);
+    let rank = if is_retained { message.time_ms } else { u64::MAX };
+    broker.on_envelope(&WholeEnvelope { message: message.clone(), rank, position, age, is_earlier });
 }
 
 /// The CONNECT of MQTT 5 for a session of 60 s.
@@ -124,7 +126,7 @@ fn only_restored_sessions_get_what_was_said_meanwhile_and_a_retained_value_once(
     let own = Message { author: after.local, ..command.clone() };
     for message in [&own, &command, &value] {
         // The room has a value before its envelope has its turn.
-        after.on_retained(&value, false);
+        after.on_retained(&value, value.time_ms, false);
         arrive(after, message, Duration::from_secs(60), true);
     }
     let second = packet(0x32, &[&text("t"), &[0, 2, 1]]);

@@ -7,8 +7,14 @@ use std::collections::vec_deque::Iter;
 
 use super::{Entry, History, Log, shares::Measure};
 use crate::{
-    base::model::{Room, Timestamp},
-    engine::{api::walk::Bookmark, rooms::history::limits},
+    base::model::{MessageId, Room, Timestamp, cursor::Author, post::Standing},
+    engine::{
+        api::walk::Bookmark,
+        rooms::{
+            history::{limits, rivals, version::Version},
+            limits::CLOCK_FOLLOWED,
+        },
+    },
 };
 
 impl History {
@@ -31,35 +37,70 @@ impl History {
         self.retained.values().map(Log::cost).sum()
     }
 
-    /// Keeps the message if it is the last value of its subject: the later one counts, and of two at the same time the one with
-    /// the greater ID.
-    pub(super) fn retain(&mut self, room: &Room, mut entry: Entry) -> bool {
+    /// The last value of a subject, or its deletion.
+    pub(crate) fn last(&self, room: &Room, subject: u64) -> Option<&Entry> {
+        let log = self.retained.get(room)?;
+        log.entries.get(log.find_subject(subject, *log.subjects.get(&subject)?)?)
+    }
+
+    /// The version that the next value of a subject has to exceed.
+    pub(crate) fn version(&self, room: &Room, subject: u64) -> Version {
+        self.last(room, subject).map(|last| last.version.unless_void(self.now)).unwrap_or_default()
+    }
+
+    /// What has become of a value of a subject.
+    pub(crate) fn standing(&self, room: &Room, subject: u64, id: &MessageId) -> Standing {
+        let next = u64::from(self.laps) << 32 | u64::from(self.serial);
+        let Some(last) = self.last(room, subject) else {
+            return Standing { rank: 2 * next, winner_turn: None };
+        };
+        let serial = next - u64::from(self.serial.wrapping_sub(last.serial));
+        // Readers never get a winner without data.
+        let has_lost = last.id != *id && last.data.is_some();
+        let winner_turn = last.turn.filter(|_| has_lost).map(|(turn, _)| turn);
+        Standing { rank: 2 * serial + u64::from(!has_lost), winner_turn }
+    }
+
+    /// Keeps the message if it [beats](rivals) the last value of its subject.
+    pub(crate) fn retain(&mut self, room: &Room, mut entry: Entry) -> bool {
         let log = self.retained.get_or_insert(room.clone(), Log::default());
         let (subject, time) = (entry.subject, entry.time);
         (entry.serial, entry.first_serial) = (self.serial, self.serial);
-        if let Some(at) = log.subjects.get(&subject).and_then(|time| log.find_subject(subject, *time)) {
-            if entry.place() <= log.entries[at].place() {
+        let held = log.subjects.get(&subject).and_then(|time| log.find_subject(subject, *time));
+        if let Some(at) = held {
+            if !rivals::replaces(&mut entry, &mut log.entries[at], self.now) {
                 return false;
             }
             entry.first_serial = log.entries[at].first_serial;
             // Also if the later one is refused.
             log.remove(at);
         }
-        if !log.insert(entry) {
-            log.subjects.remove(&subject);
+        // An author's values at or below its floor were evicted, unless its stamps have gone back since.
+        let floor = log.authors.get(&entry.author).map(|share| share.removed).unwrap_or_default();
+        let has_gone_back = time.ahead(CLOCK_FOLLOWED) < floor
+            && (entry.said.is_exact || time.is_near(self.now, CLOCK_FOLLOWED));
+        let (author, is_new) = (entry.author, entry.version.is_named() && (held.is_some() || has_gone_back));
+        log.set_floor(author, if is_new { Timestamp::default() } else { floor });
+        let is_kept = log.insert(entry);
+        log.set_floor(author, floor);
+        if !is_kept {
+            if log.subjects.remove(&subject).is_some() {
+                self.released.push((room.clone(), subject));
+            }
             return false;
         }
         log.subjects.insert(subject, time);
         self.serial = self.serial.wrapping_add(1);
+        self.laps += u32::from(self.serial == 0);
         while self.retained_cost() > self.keep.retained_bytes()
-            && let Some(largest) = self.retained.values_mut().max_by_key(|log| log.cost())
+            && let Some((room, largest)) = self.retained.iter_mut().max_by_key(|(_, log)| log.cost())
         {
             let most = largest.cost() - largest.cost().div_ceil(limits::HISTORY_EVICTED);
             largest.evict(Measure::Deletions, most);
             let before = largest.entries.len();
             largest.evict(Measure::Bytes, most);
             self.evicted += before - largest.entries.len();
-            largest.prune_subjects();
+            largest.prune_subjects(room, &mut self.released);
         }
         true
     }
@@ -74,7 +115,7 @@ impl History {
             }
             if !is_joined(room) {
                 log.expire(since);
-                log.prune_subjects();
+                log.prune_subjects(room, &mut self.released);
             }
             !log.entries.is_empty()
         });
@@ -88,9 +129,21 @@ impl Log {
         Some(from + of_time.position(|entry| entry.subject == subject)?)
     }
 
-    fn prune_subjects(&mut self) {
+    fn set_floor(&mut self, author: Author, floor: Timestamp) {
+        if let Some(share) = self.authors.get_mut(&author) {
+            share.removed = floor;
+        }
+    }
+
+    fn prune_subjects(&mut self, room: &Room, released: &mut Vec<(Room, u64)>) {
         let mut subjects = std::mem::take(&mut self.subjects);
-        subjects.retain(|subject, time| self.find_subject(*subject, *time).is_some());
+        subjects.retain(|subject, time| {
+            let stays = self.find_subject(*subject, *time).is_some();
+            if !stays {
+                released.push((room.clone(), *subject));
+            }
+            stays
+        });
         self.subjects = subjects;
     }
 

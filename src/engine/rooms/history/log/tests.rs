@@ -3,9 +3,12 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::*;
-use crate::engine::rooms::history::window::{Terms, Window};
+use crate::engine::rooms::{
+    history::window::{Terms, Window},
+    limits::CLOCK_RESERVE,
+};
 
-const NOON: u64 = 1_790_000_000_000;
+const NOON: u64 = 1_800_000_000_000;
 const KEEP: Keep = Keep { age: Duration::from_secs(3600), bytes: 40_000 };
 
 fn at(ms: u64) -> Timestamp {
@@ -243,9 +246,10 @@ fn a_value_from_the_future_keeps_no_later_one_out() {
     let (mut history, ada) = (History::new(KEEP), PeerId::random());
     let ahead = Key { time: at(0).ahead(CLOCK_RESERVE * 2), subject: 1, ..key(&ada, 0) };
     history.insert(&room(), ahead, b"x", at(0));
-    assert!(history.retained(&room()).next().is_none());
+    assert!(history.is_last(&room(), ahead.time, &id(0)), "it may be this node that is behind");
     history.insert(&room(), Key { subject: 1, ..key(&ada, 1) }, b"y", at(1));
-    assert_eq!(history.retained(&room()).len(), 1);
+    history.insert(&room(), ahead, b"x", at(1));
+    assert!(history.retained(&room()).map(|entry| entry.id).eq([id(1)]));
 }
 
 #[test]

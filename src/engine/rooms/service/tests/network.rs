@@ -161,6 +161,7 @@ impl Network {
         }
         if is_active {
             self.exchange_notices();
+            self.answer_inquiries();
         }
     }
 

@@ -1,0 +1,96 @@
+//! A writer that may not have a subject's retained value asks its neighbours for the version of theirs.
+//!
+//! ```text
+//!   one stream of /warren/version/1.0.0 for each question
+//!
+//!   ── Question ──▶   behind its length as a varint
+//!   ◀── version ───   8 bytes, big-endian; 0 if there is no value
+//!
+//!   message Question { string room = 1; fixed64 subject = 2; bytes proof = 3; }
+//! ```
+//! `subject` is the subject's hash. `room` and `proof` are those of a [`Hello`](super::sync::Hello).
+
+use std::io;
+
+use futures::{AsyncReadExt, AsyncWriteExt};
+use libp2p::{PeerId, Stream, StreamProtocol};
+
+use super::{limits, version::Version};
+use crate::{
+    base::timeout::io_timeout,
+    net::protocols::{Caller, Protocol, StreamEvent, Streams, frame},
+};
+
+const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/version/1.0.0");
+
+pub(crate) struct Inquiries {
+    protocol: Protocol<Option<Step>>,
+    /// What [`Self::wait`] has found.
+    pub(crate) step: Option<Step>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Question {
+    #[prost(string, tag = "1")]
+    pub(crate) room: String,
+    #[prost(fixed64, tag = "2")]
+    pub(crate) subject: u64,
+    #[prost(bytes = "vec", tag = "3")]
+    pub(crate) proof: Vec<u8>,
+}
+
+pub(crate) enum Step {
+    Asked(Caller, Question, Box<Stream>),
+    /// With the subject of the question.
+    Answered(PeerId, u64, io::Result<Version>),
+}
+
+impl Inquiries {
+    /// `is_offered`: this node keeps retained values.
+    pub(crate) fn new(streams: &Streams, is_offered: bool) -> Self {
+        Inquiries { protocol: Protocol::new(streams, PROTOCOL, limits::INQUIRIES, is_offered), step: None }
+    }
+
+    /// Waits until there is a [`Self::step`].
+    pub(crate) async fn wait(&mut self) {
+        while self.step.is_none() {
+            match self.protocol.next().await {
+                StreamEvent::Done(step) => self.step = step,
+                StreamEvent::Inbound(caller, mut stream) => {
+                    let read = async move {
+                        let question = frame::read(&mut *stream, limits::INQUIRY_BYTES);
+                        let question = io_timeout(limits::INQUIRY_PATIENCE, question).await.ok()?;
+                        Some(Step::Asked(caller, question, stream))
+                    };
+                    self.protocol.serve(caller, read, None);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn ask(&mut self, peer: PeerId, question: Question) {
+        let (stream, subject) = (self.protocol.open(peer), question.subject);
+        let ask = async move {
+            let (mut stream, mut version) = (stream.await?, [0; 8]);
+            frame::write(&mut stream, &question).await?;
+            stream.read_exact(&mut version).await?;
+            Ok(Version(u64::from_be_bytes(version)))
+        };
+        self.protocol.spawn(async move {
+            Some(Step::Answered(peer, subject, io_timeout(limits::INQUIRY_PATIENCE, ask).await))
+        });
+    }
+
+    pub(crate) fn answer(&mut self, caller: Caller, mut stream: Box<Stream>, version: Version) {
+        let write = async move {
+            stream.write_all(&version.0.to_be_bytes()).await?;
+            stream.close().await
+        };
+        let task = async move {
+            // The peer goes on without an answer.
+            let _ = io_timeout(limits::INQUIRY_PATIENCE, write).await;
+            None
+        };
+        self.protocol.serve(caller, task, None);
+    }
+}
