@@ -28,11 +28,14 @@ pub(crate) fn options() -> BTreeMap<String, Vec<String>> {
         options.insert(subcommand.into(), names.collect());
     }
     assert!(options["run"].len() >= 18 && options["id"].len() >= 6 && options.len() >= 13, "{options:?}");
+    assert!(options["pub"].contains(&"bootstrap".into()), "{options:?}");
     options
 }
 
 fn options_in(file: &str) -> BTreeMap<String, Vec<String>> {
     let source = read(file);
+    let shared = source.split("$later").nth(1).expect("the rows that the macro adds");
+    let source = source.replace("..PEER_OPTIONS;\n", shared);
     let mut options: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut subcommand = None;
     for line in source.lines().map(str::trim) {
@@ -173,12 +176,17 @@ fn every_limit_has_a_reason_and_is_used() {
 fn every_feature_is_documented() {
     let manifest = read("Cargo.toml");
     let features = manifest.split("\n[features]\n").nth(1).expect("features");
-    let features: Vec<&str> = features.split("\n# Aliases").next().expect("their end").lines().collect();
+    let features: Vec<&str> = features.split("\n[").next().expect("their end").lines().collect();
     let header = manifest.lines().position(|line| line == "[features]").expect("features");
     let above = manifest.lines().nth(header - 1).unwrap_or_default();
     for (i, line) in features.iter().enumerate().filter(|(_, line)| line.contains(" = [")) {
         let before = if i == 0 { above } else { features[i - 1] };
-        assert!(before.starts_with("# "), "Cargo.toml: nothing is said of the feature {line}");
+        // One comment stands for all aliases, which only name features above it.
+        let aliases = features[..i].iter().position(|line| line.starts_with("# Aliases"));
+        let own = &features[..aliases.unwrap_or(0)];
+        let is_feature = |name| own.iter().any(|line| line.starts_with(&format!("{name} = [")));
+        let is_alias = line.contains('"') && line.split('"').skip(1).step_by(2).all(is_feature);
+        assert!(before.starts_with("# ") || is_alias, "Cargo.toml: nothing is said of the feature {line}");
     }
 }
 
@@ -269,6 +277,13 @@ fn no_test_passes_because_it_cannot_run() {
         let source = read(&path);
         let is_all_tests = path.ends_with("/tests.rs") || path.split('/').any(|name| name == "tests");
         let tests = source.split_once("#[cfg(test)]\nmod tests {").map_or("", |(_, tests)| tests);
+        // The subcommands of the lab's programs may skip, and tell `.ci/run` so.
+        let is_program =
+            path.starts_with("tests/system/") && path.contains("/src/") && !path.ends_with("/tests.rs");
+        let code = blank(if is_all_tests && !is_program { &source } else { tests });
+        let mut uses = code.split("verdict::").skip(1).filter_map(|rest| rest.split([';', '(']).next());
+        let skips = uses.any(|names| words(names).any(|name| name == "skip" || name == "exit_code"));
+        assert!(!skips, "{path} skips a test through the lab's verdict");
         for line in if is_all_tests { &source } else { tests }.lines() {
             let prints = ["print!(", "println!(", "writeln!("].iter().any(|call| line.contains(call));
             assert!(!(prints && line.to_ascii_lowercase().contains("skip")), "{path} skips a test: {line}");
