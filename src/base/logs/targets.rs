@@ -81,15 +81,19 @@ pub(super) fn translate(filter: &str) -> String {
     let mut added: Vec<(usize, String)> = Vec::new();
     for rule in rules.filter_map(|rule| rule.strip_prefix(CRATE)) {
         let (target, level) = rule.split_at(rule.find('=').unwrap_or(rule.len()));
+        // In 0.3 `net` was the module of addresses alone. `net::` names the whole folder.
+        if "net".starts_with(target) {
+            continue;
+        }
         for (old, new) in MOVED {
             // A target matches every path that begins with it.
             if let Some(rest) = target.strip_prefix(new).or(new.starts_with(target).then_some("")) {
-                // The longest target has to win, and of two rules for one module the later one does.
-                let at = added.partition_point(|(length, _)| *length <= target.len());
-                added.insert(at, (target.len(), format!("{CRATE}{old}{rest}{level},")));
+                added.push((target.len(), format!("{CRATE}{old}{rest}{level},")));
             }
         }
     }
+    // The longest target has to win, and of two rules for one module the later one does.
+    added.sort_by_key(|(length, _)| *length);
     added.into_iter().map(|(_, rule)| rule).collect::<String>() + filter
 }
 
@@ -119,11 +123,13 @@ mod tests {
     #[test]
     fn a_filter_takes_targets_and_paths() {
         for (filter, shown, hidden) in [
+            ("warren::net=debug", "net::address", "nat"),
+            ("warren::n=debug", "node", "relay"),
             ("warren::mesh=debug", "mesh::router", "nat"),
             ("warn, warren::engine::node::dht", "node::dht", "node"),
-            ("warren::net=debug/text", "nat::stun", "node"),
-            ("warren::net::nat=debug,warren::net=off", "nat", "relay"),
-            ("warren::nat=off,warren::net=debug", "relay", "nat"),
+            ("warren::net::=debug/text", "nat::stun", "node"),
+            ("warren::net::nat=debug,warren::net::=off", "nat", "relay"),
+            ("warren::nat=off,warren::net::=debug", "relay", "nat"),
         ] {
             assert!(shows(filter, &format!("warren::{shown}")), "{filter}");
             assert!(!shows(filter, &format!("warren::{hidden}")), "{filter}");
