@@ -60,7 +60,7 @@ use std::{net::SocketAddr, path::PathBuf};
 use libp2p::{Multiaddr, PeerId};
 
 /// Where a node's key comes from.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IdentitySource {
     /// A file that the operator named. If it cannot be used, the node does not start.
     File(PathBuf),
@@ -69,7 +69,6 @@ pub enum IdentitySource {
     /// A number, for tests.
     Seed(u64),
     /// There is no directory for a file: a temporary identity.
-    #[default]
     Temporary,
 }
 
@@ -88,7 +87,7 @@ pub(crate) fn at_most(option: &'static str, count: usize, most: usize) -> Result
 }
 
 /// A node's configuration.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Config {
     /// Addresses to listen on.
     pub(crate) listen: Vec<Multiaddr>,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::limits::RETAINED_SPARED_BYTES;
 
 /// How much is remembered.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keep {
     /// The greatest age of a message.
     pub age: Duration,

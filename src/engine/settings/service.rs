@@ -6,14 +6,13 @@ use super::{ConfigError, IdentitySource, path, state::usual_state_dir};
 use crate::base::{features, logs::Format, model::spelling};
 
 /// Where the control socket is.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControlSocket {
     /// At a path that the operator named. If it cannot be created, the node does not start.
     At(PathBuf),
     /// At the default path. If it cannot be created, the node runs without it.
     Usual(PathBuf),
     /// There is none.
-    #[default]
     Off,
 }
 
