@@ -109,7 +109,7 @@ impl Config {
 
     /// For the node of a command, which leaves these ports to `warren run`.
     pub(crate) fn drop_forwards(&mut self) {
-        let mut options = ReadOptions::of(&self.source);
+        let mut options = ReadOptions::of(&self.source).into_owned();
         (self.forwards, options.all.forward) = Default::default();
         self.source = options.into_source(self.source.empty_file.take());
     }
@@ -139,7 +139,8 @@ fn check_node(
     options.room.extend(options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());
     let Named { rooms, invited, inviters, secrets } = named_rooms(&options.room, default_rooms)?;
     let everywhere = everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports);
-    let common = common(&options).check(transports, everywhere, invited)?;
+    let keep = keep::keep(options.keep.as_deref(), options.keep_bytes.as_deref())?;
+    let common = common(&options).check(transports, everywhere, invited, keep)?;
     check_publish(&options.publish)?;
     let (allow, deny) = access::lists(&options.allow, &options.deny)?;
     let state_dir = path("state-dir", options.state_dir.take())?;
@@ -177,7 +178,6 @@ fn check_node(
         live: options.live,
         plain: options.plain,
         history: path("history", options.history.take())?,
-        keep: keep::keep(options.keep.as_deref(), options.keep_bytes.as_deref())?,
         metrics,
         web,
         mqtt,

@@ -165,8 +165,8 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     // It is the identity that `warren run` has.
     if let (true, config @ Some(_)) = (is_usual, settings::user_file()) {
         let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
-        let options = ReadOptions::of(&of_file.source).all;
-        (args.identity, args.state_dir) = (options.identity, options.state_dir);
+        let options = &ReadOptions::of(&of_file.source).all;
+        (args.identity, args.state_dir) = (options.identity.clone(), options.state_dir.clone());
     }
     let config = IdConfig::check(args)?;
     logs::set(LogConfig::default());

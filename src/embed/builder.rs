@@ -11,14 +11,14 @@ use libp2p::identity::{KeyType, Keypair};
 
 use super::{Error, ErrorKind, Host, Result, Warren, error::of_setting, warren::Ending};
 use crate::{
-    base::{features, files, identity, on_thread},
+    base::{features, files, identity, model::Keep, on_thread},
     engine::{
         limits,
         node::Node,
         settings::{
             Config, IdentitySource, Kept,
             common::CommonSettings,
-            error::NotBuilt,
+            keep,
             limits::{HISTORY_AGE_LEAST, HISTORY_AGE_MOST},
             transports::everywhere,
         },
@@ -241,11 +241,14 @@ impl Builder {
         if self.history_dir.is_some() && !features::HISTORY.is_built {
             return Err(Error::not_built(features::HISTORY));
         }
-        self.check_built().map_err(|error| of_setting(error.into()))?;
+        self.settings.check_built().map_err(|error| of_setting(error.into()))?;
         let state_dir = path("state_dir", self.state_dir.as_ref())?;
         let history = path("history_dir", self.history_dir.as_ref())?;
         let everywhere = everywhere(0, None, true, TransportSet::All);
-        let common = self.settings.check(TransportSet::All, everywhere, Vec::new()).map_err(of_setting)?;
+        let common = self
+            .settings
+            .check(TransportSet::All, everywhere, Vec::new(), self.keep()?)
+            .map_err(of_setting)?;
         let mut config = Config { history, ..common };
         if let Some(dir) = state_dir {
             let kept = Kept::in_dir(&dir);
@@ -255,29 +258,19 @@ impl Builder {
             config.private_rooms = Some(kept.private_rooms.clone());
             config.kept = Some(kept);
         }
-        if let Some((age, bytes)) = self.history {
-            if age > HISTORY_AGE_MOST || bytes as u64 > limits::HISTORY_BYTES_MOST {
-                return Err(Error::invalid(format!(
-                    "a history of {age:?} and {bytes} bytes is too long; at most {:?} and {} bytes fit",
-                    HISTORY_AGE_MOST,
-                    limits::HISTORY_BYTES_MOST
-                )));
-            }
-            (config.keep.age, config.keep.bytes) = (age.max(HISTORY_AGE_LEAST), bytes);
-        }
         Ok(config)
     }
 
-    fn check_built(&self) -> Result<(), NotBuilt> {
-        if let Some(addr) = &self.settings.mailbox
-            && !features::MAIL.is_built
-        {
-            return Err(NotBuilt { option: format!("mailbox '{addr}'"), noun: features::MAIL.noun });
+    fn keep(&self) -> Result<Keep> {
+        let Some((age, bytes)) = self.history else { return keep::keep(None, None).map_err(of_setting) };
+        if age > HISTORY_AGE_MOST || bytes as u64 > limits::HISTORY_BYTES_MOST {
+            return Err(Error::invalid(format!(
+                "a history of {age:?} and {bytes} bytes is too long; at most {:?} and {} bytes fit",
+                HISTORY_AGE_MOST,
+                limits::HISTORY_BYTES_MOST
+            )));
         }
-        if self.settings.no_relaying && !features::RELAY_SERVER.is_built {
-            return Err(NotBuilt { option: "no-relaying".into(), noun: features::RELAY_SERVER.noun });
-        }
-        Ok(())
+        Ok(Keep { age: age.max(HISTORY_AGE_LEAST), bytes })
     }
 }
 

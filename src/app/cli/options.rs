@@ -65,12 +65,9 @@ impl NodeOptions {
     pub(crate) fn check_built(&self) -> Result<(), NotBuilt> {
         for (spec, field) in TABLE.iter().zip(&self.fields()) {
             let Some(noun) = spec.missing else { continue };
-            let option = match field.values().first().map(String::as_str) {
-                None | Some("off") => continue,
-                Some("") => spec.name(),
-                Some(value) => format!("{} '{value}'", spec.name()),
-            };
-            return Err(NotBuilt { option, noun });
+            if let Some(value) = field.values().first().filter(|value| *value != "off") {
+                return Err(NotBuilt::new(&spec.name(), value, noun));
+            }
         }
         Ok(())
     }

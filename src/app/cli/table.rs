@@ -4,7 +4,7 @@ use super::{
     parser::{options, parser},
     spec::{Field, Mode, Spec, switch, value},
 };
-use crate::base::features;
+use crate::{base::features, engine::settings::common::CommonSettings};
 
 options! {
     ["Common options"]
@@ -89,7 +89,7 @@ options! {
     batch_texts: Vec<String> = value("name").only(Mode::Run);
 
     /// multiaddr with /p2p/PEER of your own node that holds direct messages while this one is away; see --mailbox-for
-    mailbox: Option<String> = value("multiaddr").only(Mode::Run).needs(features::MAIL);
+    mailbox: Option<String> = value("multiaddr").only(Mode::Run).needs(CommonSettings::MAILBOX);
 
     /// peer ID of a node whose direct messages this one holds, sealed, while that is away; may be repeated
     mailbox_for: Vec<String> = value("peer").needs(features::MAIL);
@@ -226,7 +226,7 @@ options! {
     no_portmap: bool = switch();
 
     /// do not relay for the members of private rooms, as a node that peers can dial otherwise does
-    no_relaying: bool = switch().only(Mode::Run).needs(features::RELAY_SERVER);
+    no_relaying: bool = switch().only(Mode::Run).needs(CommonSettings::RELAYING);
 
     ["Sockets"]
 

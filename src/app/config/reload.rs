@@ -1,6 +1,6 @@
 //! The options of a running node: reads the configuration file again, and names the options that have changed.
 
-use std::{any::Any, fs, sync::Arc};
+use std::{any::Any, borrow::Cow, fs, sync::Arc};
 
 use super::names;
 use crate::{
@@ -25,9 +25,9 @@ pub(crate) struct ReadOptions {
 
 impl ReadOptions {
     /// The options of a source. One that the program did not make has none.
-    pub(crate) fn of(source: &ConfigSource) -> Self {
+    pub(crate) fn of(source: &ConfigSource) -> Cow<'_, Self> {
         let options = source.options.as_deref().and_then(|options| (options as &dyn Any).downcast_ref());
-        options.cloned().unwrap_or_default()
+        options.map(Cow::Borrowed).unwrap_or_default()
     }
 
     pub(super) fn into_source(self, empty_file: Option<String>) -> ConfigSource {

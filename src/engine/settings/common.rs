@@ -3,10 +3,14 @@
 use libp2p::Multiaddr;
 
 use crate::{
+    base::{
+        features::{self, Feature},
+        model::Keep,
+    },
     engine::settings::{
         Config, ConfigError, ControlSocket, IdentitySource, MailConfig, MainlineConfig,
         addresses::{addresses, dialable, external, is_loopback, listenable, relays, without_peer},
-        keep::keep,
+        error::NotBuilt,
         rooms::named_rooms,
     },
     net::{discovery::dht_query::DhtNetwork, gossip::limits, transport::TransportSet},
@@ -31,6 +35,21 @@ pub(crate) struct CommonSettings {
 }
 
 impl CommonSettings {
+    /// The features that `mailbox` and `no_relaying` need, also in the program's table of options.
+    pub(crate) const MAILBOX: Feature = features::MAIL;
+    pub(crate) const RELAYING: Feature = features::RELAY_SERVER;
+
+    /// Refuses the first setting that this build cannot serve.
+    pub(crate) fn check_built(&self) -> Result<(), NotBuilt> {
+        match &self.mailbox {
+            Some(addr) if !Self::MAILBOX.is_built => Err(NotBuilt::new("mailbox", addr, Self::MAILBOX.noun)),
+            _ if self.no_relaying && !Self::RELAYING.is_built => {
+                Err(NotBuilt::new("no-relaying", "", Self::RELAYING.noun))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The configuration of a node without files, rooms and frontends. It listens `everywhere` unless addresses are named,
     /// and has the members that have `invited` it among its bootstrap peers.
     pub(crate) fn check(
@@ -38,6 +57,7 @@ impl CommonSettings {
         transports: TransportSet,
         everywhere: Vec<Multiaddr>,
         invited: Vec<Multiaddr>,
+        keep: Keep,
     ) -> Result<Config, ConfigError> {
         let mail = MailConfig::new(self.mailbox.as_slice(), &self.mailbox_for, self.no_typing)?;
         let named = addresses("listen", &self.listen, &|addr| listenable(&without_peer(addr), transports))?;
@@ -62,7 +82,7 @@ impl CommonSettings {
             relays_for_members: !self.no_relaying,
             mainline: MainlineConfig::off(),
             mesh_sizes: limits::MESH,
-            keep: keep(None, None)?,
+            keep,
             stun_servers: Vec::new(),
             rooms: Vec::new(),
             secrets: Vec::new(),

@@ -86,6 +86,13 @@ pub struct NotBuilt {
     pub noun: &'static str,
 }
 
+impl NotBuilt {
+    /// The `value` of a switch is empty.
+    pub(crate) fn new(name: &str, value: &str, noun: &'static str) -> Self {
+        NotBuilt { option: if value.is_empty() { name.into() } else { format!("{name} '{value}'") }, noun }
+    }
+}
+
 /// Why a word is not an address.
 #[derive(Debug)]
 pub struct AddressError {
