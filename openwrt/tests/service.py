@@ -58,6 +58,8 @@ RUN = {
     "keep": ("3d", ["keep 3d"]),
     "keep_bytes": ("512K", ["keep-bytes 512K"]),
     "history": ("/etc/warren/history", ["history /etc/warren/history"]),
+    "keep_disk": ("8M", ["keep-disk 8M"]),
+    "sync": ("lazy", ["sync lazy"]),
     "verbose": ("2", ["verbose", "verbose"]),
     "relay": ([ADDR], [f"relay {ADDR}"]),
     "stun_server": (["192.0.2.9:3478"], ["stun-server 192.0.2.9:3478"]),

@@ -20,7 +20,7 @@ use crate::{
     base::{
         features,
         logs::LogConfig,
-        model::{Invitation, limits::TEXT_BYTES, spelling},
+        model::{DiskKeep, Invitation, Keep, limits::TEXT_BYTES, spelling},
         standard_streams::print_error,
     },
     engine::{
@@ -35,6 +35,7 @@ use crate::{
             rooms::{Named, named_rooms},
             service::{self, control, log_format},
             state::{Kept, usual_state_dir},
+            sync,
             transports::{everywhere, transports, web_origins},
             tunnels::{ForwardRule, TunnelConfig},
         },
@@ -144,9 +145,10 @@ fn check_node(
     check_publish(&options.publish)?;
     let (allow, deny) = access::lists(&options.allow, &options.deny)?;
     let state_dir = path("state-dir", options.state_dir.take())?;
-    let identity = identity_source(options.identity.take(), options.secret_key_seed, state_dir.clone())?;
-    let metrics = service::address("metrics", options.metrics, 9464)?;
-    let web = service::address("web", options.web, 8080)?;
+    let identity =
+        identity_source(options.identity.take(), options.secret_key_seed.take(), state_dir.clone())?;
+    let metrics = service::address("metrics", options.metrics.take(), 9464)?;
+    let web = service::address("web", options.web.take(), 8080)?;
     service::are_apart(metrics, web)?;
     Ok(Config {
         stun_servers: stun_servers(&options.stun_server)?,
@@ -178,12 +180,26 @@ fn check_node(
         live: options.live,
         plain: options.plain,
         history: path("history", options.history.take())?,
+        disk: disk(&options, keep)?,
+        is_sync_named: options.sync.is_some(),
         metrics,
         web,
         mqtt,
         mqtt_files,
         log: LogConfig { verbosity: options.verbose, format: log_format(options.log_format.take())? },
         ..common
+    })
+}
+
+fn disk(options: &NodeOptions, keep: Keep) -> Result<DiskKeep, ConfigError> {
+    if !features::HISTORY.is_built {
+        return Ok(DiskKeep::default());
+    }
+    Ok(DiskKeep {
+        age: options.keep.is_some().then_some(keep.age),
+        bytes: options.keep_disk.as_deref().map(keep::disk_bytes).transpose()?,
+        is_lazy: options.sync.as_deref().map_or(Ok(false), sync::is_lazy)?,
+        keeps_conversations: false,
     })
 }
 

@@ -11,7 +11,11 @@ use libp2p::identity::{KeyType, Keypair};
 
 use super::{Error, ErrorKind, Host, Result, Warren, error::of_setting, warren::Ending};
 use crate::{
-    base::{features, files, identity, model::Keep, on_thread},
+    base::{
+        features, files, identity,
+        model::{DiskKeep, Keep},
+        on_thread,
+    },
     engine::{
         limits,
         node::Node,
@@ -19,7 +23,7 @@ use crate::{
             Config, IdentitySource, Kept,
             common::CommonSettings,
             keep,
-            limits::{HISTORY_AGE_LEAST, HISTORY_AGE_MOST},
+            limits::{HISTORY_AGE_LEAST, KEEP_DISK_LEAST},
             transports::everywhere,
         },
     },
@@ -52,6 +56,8 @@ pub struct Builder {
     state_dir: Option<PathBuf>,
     history_dir: Option<PathBuf>,
     history: Option<(Duration, usize)>,
+    disk_bytes: Option<u64>,
+    syncs: Option<bool>,
 }
 
 impl Builder {
@@ -150,9 +156,9 @@ impl Builder {
         self
     }
 
-    /// How long the node remembers the messages of its rooms, up to 30 days, and in how many bytes, up to 256 MiB.
+    /// How long the node remembers the messages of its rooms, and in how many bytes of memory, up to 256 MiB.
     /// Slow readers and members that were away catch up from this history. The default is 72 hours and a 32nd of the
-    /// machine's memory.
+    /// machine's memory. [`Duration::MAX`] keeps messages for as long as they fit.
     pub fn history(mut self, age: Duration, bytes: usize) -> Self {
         self.history = Some((age, bytes));
         self
@@ -161,6 +167,20 @@ impl Builder {
     /// Also writes the history and retained values to a directory, so that they outlast a restart of all members.
     pub fn history_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.history_dir = Some(dir.into());
+        self
+    }
+
+    /// Bytes that the history may take in its [directory](Self::history_dir), at least 1 MiB. Values of more than 16 KiB
+    /// may take as much again. The default is that of the previous start, or 1 GiB.
+    pub fn history_disk(mut self, bytes: u64) -> Self {
+        self.disk_bytes = Some(bytes);
+        self
+    }
+
+    /// Whether a message is in the [directory](Self::history_dir) before it is acknowledged. Otherwise the node writes
+    /// every 10 minutes, to spare flash memory. The default is `true`, except on raw flash and on OpenWrt's overlay.
+    pub fn history_sync(mut self, is_on: bool) -> Self {
+        self.syncs = Some(is_on);
         self
     }
 
@@ -249,7 +269,18 @@ impl Builder {
             .settings
             .check(TransportSet::All, everywhere, Vec::new(), self.keep()?)
             .map_err(of_setting)?;
-        let mut config = Config { history, ..common };
+        if let Some(bytes @ ..KEEP_DISK_LEAST) = self.disk_bytes {
+            return Err(Error::invalid(format!(
+                "history_disk of {bytes} bytes is too small; give at least {KEEP_DISK_LEAST}"
+            )));
+        }
+        let disk = DiskKeep {
+            age: self.history.map(|_| common.keep.age),
+            bytes: self.disk_bytes,
+            is_lazy: self.syncs == Some(false),
+            keeps_conversations: false,
+        };
+        let mut config = Config { history, disk, is_sync_named: self.syncs.is_some(), ..common };
         if let Some(dir) = state_dir {
             let kept = Kept::in_dir(&dir);
             // Unlike the program, this node does not go on with a temporary identity if another node has that key.
@@ -263,10 +294,9 @@ impl Builder {
 
     fn keep(&self) -> Result<Keep> {
         let Some((age, bytes)) = self.history else { return keep::keep(None, None).map_err(of_setting) };
-        if age > HISTORY_AGE_MOST || bytes as u64 > limits::HISTORY_BYTES_MOST {
+        if bytes as u64 > limits::HISTORY_BYTES_MOST {
             return Err(Error::invalid(format!(
-                "a history of {age:?} and {bytes} bytes is too long; at most {:?} and {} bytes fit",
-                HISTORY_AGE_MOST,
+                "a history of {bytes} bytes is too long; at most {} bytes fit",
                 limits::HISTORY_BYTES_MOST
             )));
         }

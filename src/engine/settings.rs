@@ -20,6 +20,7 @@ pub(crate) mod rooms;
 pub(crate) mod service;
 pub(crate) mod source;
 pub(crate) mod state;
+pub(crate) mod sync;
 pub(crate) mod transports;
 pub(crate) mod tunnels;
 
@@ -47,7 +48,7 @@ pub(crate) use self::{
 use crate::{
     base::{
         logs::LogConfig,
-        model::{Keep, Nick, Room, Secret},
+        model::{DiskKeep, Keep, Nick, Room, Secret},
     },
     net::{
         discovery::dht_query::DhtNetwork, relay::settings::RelayLimits, scope::Prefix,
@@ -175,6 +176,10 @@ pub(crate) struct Config {
     pub(crate) keep: Keep,
     /// Where it also writes that. `None`: to memory only.
     pub(crate) history: Option<PathBuf>,
+    /// What the options say about that directory. `node/settings.rs` adds the defaults.
+    pub(crate) disk: DiskKeep,
+    /// The operator has chosen when to sync. Otherwise the file system decides.
+    pub(crate) is_sync_named: bool,
     /// Use mDNS, in a build that has it.
     pub(crate) mdns: bool,
     /// The verbosity and the format of the log.

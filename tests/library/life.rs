@@ -17,14 +17,15 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_warren");
 
 #[test]
 fn a_wrong_setting_is_quoted() {
-    let wrong: [(Builder, &str); 7] = [
+    let wrong: [(Builder, &str); 8] = [
         (builder("a\nb"), "nickname"),
         (builder("ada").bootstrap("nowhere"), "bootstrap 'nowhere' is not a multiaddr"),
         (builder("ada").relay("/ip4/127.0.0.1/tcp/4001"), "must end with /p2p/PEER"),
         (builder("ada").mailbox("/ip4/127.0.0.1/tcp/4001"), "must end with /p2p/PEER"),
         (builder("ada").state_dir(""), "state_dir '' is empty"),
         (builder("ada").state_dir("unused").key(Keypair::generate_ed25519()), "not both"),
-        (builder("ada").history(Duration::MAX, 1), "too long"),
+        (builder("ada").history(Duration::MAX, usize::MAX), "too long"),
+        (builder("ada").history_disk(1000), "too small"),
     ];
     for (builder, words) in wrong {
         let error = smol::block_on(builder.spawn()).expect_err(words);

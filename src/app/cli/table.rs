@@ -74,8 +74,8 @@ options! {
     /// others can read
     room_file: Option<String> = value("path").reloads();
 
-    /// how long to remember what is said in rooms, for members that were away: as 72h, 3d, 30m or off, which keeps 2
-    /// minutes for connections that die (default: 72h)
+    /// how long to remember what is said in rooms, for members that were away: as 72h, 3d, 30m, forever or off, which
+    /// keeps 2 minutes for connections that die (default: 72h, or what the history on disk had before)
     keep: Option<String> = value("time");
 
     /// memory for the history of rooms, as 4M or 512K (default: a 32nd of the memory, from 4M to 256M)
@@ -83,6 +83,13 @@ options! {
 
     /// directory in which the history of rooms outlasts a restart of all members (default: in memory only)
     history: Option<String> = value("dir").needs(features::HISTORY);
+
+    /// disk space for the history, as 500M or 20G; large values may take as much again (default: as before, or 1G)
+    keep_disk: Option<String> = value("size").needs(features::HISTORY);
+
+    /// always: store each message before acknowledging it; lazy: write every 10 minutes, to spare flash (default: lazy
+    /// on a router's own flash, else always)
+    sync: Option<String> = value("when").one_of("always lazy").needs(features::HISTORY);
 
     /// room in which texts that are ready together share a signature, as data does; warren 0.1 and 0.2 cannot read
     /// those; may be repeated

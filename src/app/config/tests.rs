@@ -17,7 +17,7 @@ fn read(option: &str, value: &str) -> Result<String, String> {
     let addresses =
         (c.bootstrap, c.listen, c.external, c.relays, c.stun_servers, c.mainline, c.web, c.metrics);
     let rights = (c.deny, c.file_rules, c.tunnels, c.forwards, c.relay_limits, c.lan);
-    Ok(format!("{:?}", (addresses, rights, c.keep, c.rooms, c.dht, c.history)))
+    Ok(format!("{:?}", (addresses, rights, c.keep, c.disk, c.rooms, c.dht, c.history)))
 }
 
 #[test]
@@ -27,6 +27,9 @@ fn each_spelling_gives_the_result_of_the_clean_one() {
         ("keep-bytes", "48M", &["48MB", "48m", "48MiB", "48 M", "50331648"]),
         ("keep", "150m", &["2h30m", "2.5h", "2,5 H", "150min"]),
         ("keep", "14d", &["2w", "14 days", "336 h", "336H"]),
+        ("keep", "730d", &["2y", "2 years"]),
+        ("keep-disk", "1536M", &["1.5 GB"]),
+        ("sync", "lazy", &["Lazy "]),
         ("keep", "off", &["Off "]),
         ("accept-files", "2560M from PEER", &["2.5G from PEER", "2560 MB\u{a0}FROM  <PEER>"]),
         ("accept-files", &inbox, &["from PEER to ~/in box", "PEER To \"~/in box\""]),
@@ -64,6 +67,9 @@ fn an_ambiguous_value_is_quoted_with_what_to_write() {
     for (option, value, advice) in [
         ("keep-bytes", "1,024K", "1500 or 1.5"),
         ("keep-bytes", "64", "as 4M"),
+        ("keep-disk", "500", "as 500M"),
+        ("keep-disk", "4K", "from 1M"),
+        ("sync", "never", "always or lazy"),
         ("keep", "1M", "min or d"),
         ("bootstrap", "2001:db8::1:4001", "[ ]"),
         ("bootstrap", "pi", "needs its port"),

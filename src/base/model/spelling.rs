@@ -13,21 +13,22 @@ use super::{limits, unprintable};
 /// The port of a peer whose address has none.
 pub(crate) const PEER_PORT: u16 = 4001;
 
-/// The names of each unit, without the `s` of a plural, and how many of the unit before it make one.
-const SIZES: &[(&str, u16)] = &[
+/// The names of each unit, without the `s` of a plural, and its bytes or milliseconds.
+const SIZES: &[(&str, u64)] = &[
     ("b byte", 1),
-    ("k ki kb kib kbyte kilobyte kibibyte", 1024),
-    ("m mi mb mib mbyte megabyte mebibyte", 1024),
-    ("g gi gb gib gbyte gigabyte gibibyte", 1024),
-    ("t ti tb tib tbyte terabyte tebibyte", 1024),
+    ("k ki kb kib kbyte kilobyte kibibyte", 1 << 10),
+    ("m mi mb mib mbyte megabyte mebibyte", 1 << 20),
+    ("g gi gb gib gbyte gigabyte gibibyte", 1 << 30),
+    ("t ti tb tib tbyte terabyte tebibyte", 1 << 40),
 ];
-const TIMES: &[(&str, u16)] = &[
+const TIMES: &[(&str, u64)] = &[
     ("ms msec millisecond", 1),
     ("s sec second", 1000),
-    ("m min minute", 60),
-    ("h hr hour", 60),
-    ("d day", 24),
-    ("w wk week", 7),
+    ("m min minute", 60_000),
+    ("h hr hour", 3_600_000),
+    ("d day", 86_400_000),
+    ("w wk week", 7 * 86_400_000),
+    ("y yr year", 365 * 86_400_000),
 ];
 
 pub(crate) fn is_quote(c: char) -> bool {
@@ -94,7 +95,7 @@ fn may_be_months(text: &str) -> bool {
 }
 
 /// The sum of numbers with ever smaller units, rounded down.
-fn quantity(text: &str, units: &[(&str, u16)], plain: u64) -> Option<u64> {
+fn quantity(text: &str, units: &[(&str, u64)], plain: u64) -> Option<u64> {
     let text = keyword(text);
     let (mut rest, mut sum, mut above) = (text.strip_prefix('+').unwrap_or(&text), 0u64, u64::MAX);
     loop {
@@ -108,7 +109,7 @@ fn quantity(text: &str, units: &[(&str, u16)], plain: u64) -> Option<u64> {
         let singular = word.strip_suffix('s').filter(|singular| singular.len() > 1).unwrap_or(word);
         let mut unit = 1;
         let is_known = units.iter().any(|(names, factor)| {
-            unit *= u64::from(*factor);
+            unit = *factor;
             names.split(' ').any(|name| name == singular)
         });
         if !is_known {

@@ -54,7 +54,7 @@ impl Timestamp {
 
     /// This timestamp, `by` later.
     pub fn ahead(self, by: Duration) -> Self {
-        Self(self.0.saturating_add((by.as_millis() as u64) << 16))
+        Self(self.0.saturating_add(span(by)))
     }
 
     /// The last timestamp before this one.
@@ -64,7 +64,7 @@ impl Timestamp {
 
     /// This timestamp, `by` earlier.
     pub fn back(self, by: Duration) -> Self {
-        Self(self.0.saturating_sub((by.as_millis() as u64) << 16))
+        Self(self.0.saturating_sub(span(by)))
     }
 
     /// Whether the two are at most `within` apart.
@@ -82,4 +82,9 @@ impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.ms(), self.0 & 0xffff)
     }
+}
+
+/// A duration in the unit of timestamps, or the greatest one.
+fn span(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis() << 16).unwrap_or(u64::MAX)
 }

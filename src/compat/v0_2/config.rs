@@ -152,7 +152,7 @@ twins! {
         relay_limits, kept, private_rooms, identity, needs_key_file, identity_out, publish, stdin, json,
         plain, keep, history, mdns, log, control, source, metrics, web, web_origins, mqtt;
         live: false, mainline: Default::default(), relays_for_members: true,
-        name_notes: Default::default(),
+        name_notes: Default::default(), disk: Default::default(), is_sync_named: false,
         inviters: Vec::new(), remembers: false, is_interactive: false, mqtt_files: Default::default(),
         forwards: Vec::new(), batch_texts: Vec::new(), mesh_sizes: MESH,
     }

@@ -1,10 +1,11 @@
 //! What each subsystem gets of the configuration.
 
 use crate::{
+    base::{features, limits::HISTORY_AGE, model::DiskKeep},
     engine::{
         peering::Settings,
         rooms,
-        settings::{Config, IdentitySource},
+        settings::{Config, IdentitySource, sync},
     },
     net::{connections::access::AccessLists, nat},
 };
@@ -35,13 +36,26 @@ pub(crate) fn nat(config: &Config) -> nat::Settings<'_> {
     }
 }
 
+pub(crate) fn disk(config: &Config) -> DiskKeep {
+    let Some(dir) = config.history.as_deref().filter(|_| features::HISTORY.is_built) else {
+        return DiskKeep::default();
+    };
+    DiskKeep {
+        // The `Config` of 0.2 has only `keep`.
+        age: config.disk.age.or(Some(config.keep.age).filter(|age| *age != HISTORY_AGE)),
+        bytes: config.disk.bytes,
+        is_lazy: if config.is_sync_named { config.disk.is_lazy } else { sync::wears_flash(dir) },
+        keeps_conversations: config.remembers,
+    }
+}
+
 pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
     let kept = config.kept.as_ref();
     rooms::Settings {
         plain: config.plain,
         keep: config.keep,
         history_dir: config.history.as_deref(),
-        disk: Default::default(),
+        disk: disk(config),
         clock_file: kept.map(|kept| kept.clock.as_path()),
         muted_file: kept.map(|kept| kept.muted.as_path()),
         private_file: config.private_rooms.as_deref(),

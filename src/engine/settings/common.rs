@@ -110,6 +110,8 @@ impl CommonSettings {
             live: false,
             plain: false,
             history: None,
+            disk: Default::default(),
+            is_sync_named: false,
             log: Default::default(),
             control: ControlSocket::Off,
             source: Default::default(),

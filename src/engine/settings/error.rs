@@ -61,7 +61,7 @@ pub enum ConfigError {
         spelling::ambiguity(value)
     )]
     FileRule { option: &'static str, value: String },
-    #[error("--keep '{0}' is not a time up to 30 days, as 72h, 3d or 30m, and not off{more}", more = spelling::ambiguity_of_time(.0))]
+    #[error("--keep '{0}' is not a time, as 72h, 3d or 30m, and not forever or off{more}", more = spelling::ambiguity_of_time(.0))]
     Keep(String),
     #[error("--keep-bytes '{0}' is not a size up to 256M, as 4M or 512K{more}", more = spelling::ambiguity(.0))]
     KeepBytes(String),

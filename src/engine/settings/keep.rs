@@ -1,4 +1,4 @@
-//! Reads `--keep` and `--keep-bytes`, which say how much a node remembers, and chooses their defaults.
+//! Reads `--keep`, `--keep-bytes` and `--keep-disk`, which say how much a node remembers, and chooses their defaults.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ pub(crate) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, Confi
     let age = match age {
         None => HISTORY_AGE,
         Some(value) if spelling::keyword(value) == "off" => limits::HISTORY_AGE_LEAST,
-        Some(value) => time(value).ok_or_else(|| ConfigError::Keep(value.into()))?,
+        Some(value) if spelling::keyword(value) == "forever" => Duration::MAX,
+        Some(value) => spelling::time(value, 0).ok_or_else(|| ConfigError::Keep(value.into()))?,
     };
     let bytes = match bytes {
         None => default_bytes(&files::system_text),
@@ -26,6 +27,15 @@ pub(crate) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, Confi
             .ok_or_else(|| ConfigError::KeepBytes(value.into()))? as usize,
     };
     Ok(Keep { age, bytes })
+}
+
+/// From `--keep-disk`.
+pub(crate) fn disk_bytes(value: &str) -> Result<u64, ConfigError> {
+    spelling::size(value, 0).filter(|bytes| *bytes >= limits::KEEP_DISK_LEAST).ok_or_else(|| {
+        let why = format!("'{value}' is not a size from 1M, as 500M or 20G{}", spelling::ambiguity(value));
+        // The variants are those of 0.2, and this one takes any sentence.
+        ConfigError::Grant { option: "keep-disk", why }
+    })
 }
 
 /// A share of the machine's memory, or of the lowest limit of this process or its control groups, in whole MiB. `read` returns
@@ -111,13 +121,24 @@ mod tests {
     }
 
     #[test]
+    fn a_history_may_be_of_any_age() {
+        let now = crate::base::model::Timestamp::from_ms(1_800_000_000_000);
+        // The last one is 2^48 ms, which has no bit left in a timestamp.
+        for word in ["Forever", "100 years", "281474976710656ms"] {
+            let age = keep(Some(word), None).expect(word).age;
+            assert!(now.back(age).bits() == 0 && now.ahead(age) > now, "{word}");
+            assert_eq!(time(word), None);
+        }
+    }
+
+    #[test]
     fn times_and_sizes_have_a_unit() {
         let hours = |n: u64| Duration::from_secs(3600 * n);
         let parsed = |age, bytes| keep(age, bytes).expect("valid");
         assert_eq!(parsed(None, Some("4M")), Keep { age: hours(72), bytes: 4 << 20 });
         assert_eq!(parsed(Some("2d"), Some("512K")), Keep { age: hours(48), bytes: 512 << 10 });
         assert_eq!(parsed(Some("off"), Some("0M")), Keep { age: limits::HISTORY_AGE_LEAST, bytes: 0 });
-        for wrong in ["", "h", "72", "-1h", "5w", "99999999999999999999d", "9999d", "1,500h"] {
+        for wrong in ["", "h", "72", "-1h", "99999999999999999999d", "never", "1,500h"] {
             assert!(matches!(keep(Some(wrong), None), Err(ConfigError::Keep(word)) if word == wrong));
         }
         assert!(keep(None, Some("4")).is_err() && keep(None, Some("9999M")).is_err());

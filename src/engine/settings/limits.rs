@@ -17,7 +17,10 @@ pub const HISTORY_BYTES: usize = 4 * 1024 * 1024;
 /// With `--keep off`: what a dead connection took along is still made up for.
 pub const HISTORY_AGE_LEAST: Duration = HISTORY_YOUNG;
 
-/// The most that the operator can set.
+/// The least `--keep-disk`: less would not hold a database with its journal.
+pub(crate) const KEEP_DISK_LEAST: u64 = 1024 * 1024;
+
+/// How far back `sub --since` reaches.
 pub const HISTORY_AGE_MOST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// Bytes of the password file, and of the server's other files: 20,000 users with the long salts of mosquitto 2.1.

@@ -75,12 +75,17 @@ fn a_time_and_its_spellings_read_the_same() {
         assert_eq!(time(&text, 0), meant, "{text:?}");
         assert_eq!(time(&format!("{seconds} s"), 0), meant, "as status prints it");
     }
-    for (text, ms) in
-        [("2.5", 2500), ("250ms", 250), (".5h", 1_800_000), ("45M", 2_700_000), ("1m ago", 60_000)]
-    {
+    for (text, ms) in [
+        ("2.5", 2500),
+        ("250ms", 250),
+        ("1y", 31_536_000_000),
+        (".5h", 1_800_000),
+        ("45M", 2_700_000),
+        ("1m ago", 60_000),
+    ] {
         assert_eq!(time(text, 1000), Some(Duration::from_millis(ms)), "{text}");
     }
-    for wrong in ["", "72", "1h30", "30m1h", "1:30", "-1h", "1 month", "1y", "2M", "1,000s", "1h and"] {
+    for wrong in ["", "72", "1h30", "30m1h", "1:30", "-1h", "1 month", "2M", "1,000s", "1h and"] {
         assert_eq!(time(wrong, 0), None, "{wrong}");
     }
     assert!(ambiguity_of_time("2M").contains("months") && ambiguity_of_time("1,000s").contains("comma"));
