@@ -161,7 +161,7 @@ impl From<Refusal> for Error {
             }
             Refusal::Undelivered(_) | Refusal::NoBody(_) => ErrorKind::Undelivered,
             Refusal::NotStored(_) => ErrorKind::Storage,
-            Refusal::NotBuilt(_) => ErrorKind::Unsupported,
+            Refusal::NotBuilt(_) | Refusal::NoQueue(_) => ErrorKind::Unsupported,
             _ => ErrorKind::Other,
         };
         Error::new(kind, refusal)

@@ -24,7 +24,12 @@ impl Gap {
         self.author
     }
 
-    /// How many are lost.
+    /// Whether nobody can tell how many are lost, if any, because their author has crashed.
+    pub fn is_unknown(&self) -> bool {
+        self.count == 0
+    }
+
+    /// How many are lost; 0 if that [is unknown](Self::is_unknown).
     pub fn count(&self) -> u64 {
         self.count.into()
     }
@@ -34,6 +39,9 @@ impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Gap { room, author, count, detail } = self;
         let author = author.map(|author| format!(" of {author}")).unwrap_or_default();
+        if self.is_unknown() {
+            return write!(f, "messages{author} in '{room}' may be lost, because that node ended abruptly");
+        }
         let (messages, are) = if *count == 1 { ("message", "is") } else { ("messages", "are") };
         write!(
             f,

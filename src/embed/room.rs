@@ -21,7 +21,7 @@ use crate::{
         model::{self, Content, Data, PeerName, Role},
     },
     engine::{
-        api::{Answer, Command, Refusal, limits::SEND_BYTES},
+        api::{Answer, Command, Refusal, SendMode, limits::SEND_BYTES},
         rooms::limits::BATCH_LINES,
     },
 };
@@ -39,6 +39,7 @@ pub struct Room {
     is_private: bool,
     pub(super) is_new: bool,
     patience: Duration,
+    mode: SendMode,
     /// Messages that this handle and its clones have sent since the last flush.
     unconfirmed: Arc<AtomicU32>,
 }
@@ -66,6 +67,16 @@ impl Room {
         Room { patience, ..self }
     }
 
+    /// Sets whether this handle sends without waiting for another member. The node then keeps each message in its
+    /// [history](crate::Builder::history), from which members fetch it when they come. Only with a
+    /// [directory](crate::Builder::history_dir) does that outlast the node. With a history of 0 bytes, sending fails as
+    /// [`Unsupported`](crate::ErrorKind::Unsupported).
+    #[must_use]
+    pub fn with_queue(mut self, is_on: bool) -> Self {
+        self.mode.is_queued = is_on;
+        self
+    }
+
     /// Sends data to all members.
     ///
     /// A subject has levels with a slash between them, as `cellar/temp`: up to 256 bytes without `+` and `#`. The payload
@@ -78,7 +89,8 @@ impl Room {
     /// # Errors
     /// [`NoMembers`](crate::ErrorKind::NoMembers) if no other member is reached [in time](Self::with_patience),
     /// [`Invalid`](crate::ErrorKind::Invalid), [`TooLarge`](crate::ErrorKind::TooLarge), and
-    /// [`Denied`](crate::ErrorKind::Denied) if the node was removed from the room.
+    /// [`Denied`](crate::ErrorKind::Denied) if the node was removed from the room. After
+    /// [`Storage`](crate::ErrorKind::Storage) members may have the message, but the node's disk does not.
     pub async fn publish(&self, subject: impl AsRef<str>, payload: impl Into<Vec<u8>>) -> Result<()> {
         self.send(data(subject.as_ref(), payload.into(), false)?).await
     }
@@ -87,7 +99,8 @@ impl Room {
     /// around [`publish`](Self::publish), which waits for each. Calls that run at the same time share them, too.
     ///
     /// # Errors
-    /// Those of [`publish`](Self::publish). The payloads before the one that fails are sent, and no later one.
+    /// Those of [`publish`](Self::publish). The payloads before the one that fails are sent, and no later one. Only
+    /// after [`Storage`](crate::ErrorKind::Storage) may later ones have gone out, too.
     pub async fn publish_all(
         &self,
         subject: impl AsRef<str>,
@@ -235,6 +248,7 @@ impl Room {
             is_private,
             is_new: false,
             patience: limits::PUBLISH_WAIT,
+            mode: SendMode::default(),
             unconfirmed: Arc::default(),
         }
     }
@@ -262,8 +276,9 @@ impl Room {
             self.send(first).await?;
             let short = std::iter::from_fn(|| all.next_if(|line| line.size() <= SEND_BYTES));
             let lines: Vec<_> = short.take(BATCH_LINES).collect();
-            let Answer::SentLines { ids, refusal, .. } =
-                self.ask(Command::SendLines { room: Some(self.id()), lines: lines.clone() }).await?
+            let Answer::SentLines { ids, refusal, .. } = self
+                .ask(self.mode.apply(Command::SendLines { room: Some(self.id()), lines: lines.clone() }))
+                .await?
             else {
                 return Err(Error::unexpected());
             };
@@ -290,7 +305,8 @@ impl Room {
         loop {
             self.check_joined()?;
             let tried = Instant::now();
-            match self.client.send(content.clone()).await {
+            let command = Command::Send { room: Some(self.id()), content: content.clone() };
+            match self.client.ask(self.mode.apply(command)).await {
                 Ok(_) => break,
                 Err(Refusal::NoPeers(_) | Refusal::Closed(_)) if began.elapsed() < self.patience => {
                     // Each try of a large value keeps the node busy.

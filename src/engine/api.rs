@@ -41,8 +41,8 @@ pub use self::{
     tunnels::{Call, OpenChannel, TunnelCommand},
 };
 pub(crate) use self::{
-    answer::Answer,
-    command::{Command, Start},
+    answer::{Answer, Storage},
+    command::{Command, SendMode, Start},
     event::Event,
     refusal::Refusal,
 };
@@ -217,6 +217,7 @@ impl Handle {
             let _ = answer.try_send(Err(Refusal::Mainline(why)));
             return Ok(receiver);
         }
+        let (command, mode) = command.take_mode();
         let command = match features::HAS_LARGE && command.is_large() {
             false => command,
             true => match self.prepare(command, is_remote).await {
@@ -229,7 +230,7 @@ impl Handle {
             },
         };
         let is_remote = is_remote && !(self.may_grant && command.grants());
-        self.requests.send(command, answer, is_remote).await?;
+        self.requests.send(command, mode, answer, is_remote).await?;
         Ok(receiver)
     }
 }

@@ -3,6 +3,7 @@
 //! An envelope has only a [reference](crate::base::model::large). Each member and keeper pulls the body from one peer at a time, within
 //! its budget ([`cache`]), so a body enters each node once and outlasts its author.
 
+mod budget;
 mod cache;
 mod disk;
 mod fetching;
@@ -11,6 +12,7 @@ pub(crate) mod fuzzing;
 pub(crate) mod limits;
 mod losses;
 mod offering;
+mod receipts;
 mod serving;
 mod storing;
 #[cfg(test)]
@@ -21,24 +23,26 @@ use std::{io, path::Path, time::Instant};
 
 use async_channel::Sender;
 use libp2p::{PeerId, Stream};
+use smol::future;
 
 use self::{
-    cache::{Cache, Draft, Rank, Search},
+    cache::{Cache, Draft, Life, Rank, Search},
     disk::Folder,
     fetching::Call,
     losses::Losses,
     offering::{Confirmation, Told},
+    receipts::Receipt,
     storing::Held,
 };
 use crate::{
     base::{
-        model::{Room, Timestamp, cursor::author_of, large::BodyId},
+        model::{Room, cursor::author_of, dating::Steady, large::BodyId},
         store::Retry,
     },
     engine::{
-        api::{Answer, Body, Refusal, reply},
+        api::{Answer, Body, Refusal, Storage, reply},
         limits::LARGE_BYTES,
-        rooms::{Reference, Rooms},
+        rooms::{Claim, Reference, Rooms},
     },
     net::{
         gossip::{Router, TopicId},
@@ -58,8 +62,15 @@ pub(crate) struct Blobs {
     may_write: bool,
     /// A write has failed, and not all bodies have been written since.
     retry: Option<Retry>,
-    /// The budget of the cache while the disk works.
-    disk_budget: usize,
+    /// Why the latest write has failed.
+    failure: String,
+    /// Bodies are acknowledged before they are written.
+    is_lazy: bool,
+    /// When to look at the free space of the disk again.
+    survey: Instant,
+    /// When the bodies of earlier starts were found.
+    opened: Option<Steady>,
+    receipts: Vec<Receipt>,
     is_writing: bool,
     protocol: Protocol<Outcome>,
     streams: Streams,
@@ -98,16 +109,28 @@ enum Outcome {
     /// The file of a body was verified for a client.
     Verified(Room, Body, Reply, bool),
     Written(Room, BodyId, io::Result<()>),
+    /// The rooms have answered for a [`Receipt`].
+    Sent,
     Nothing,
 }
 
 impl Blobs {
     /// `budget`: bytes of memory. `history`: the directory of the history, if that is on disk.
-    pub(crate) fn new(budget: usize, history: Option<&Path>, streams: &Streams, now: Instant) -> Self {
+    pub(crate) fn new(
+        budget: usize,
+        history: Option<&Path>,
+        is_lazy: bool,
+        streams: &Streams,
+        now: Instant,
+    ) -> Self {
         let mut cache = Cache { entries: Vec::new(), budget };
         let folder = history.filter(|_| budget > 0).map(|history| Folder::open(history, &mut cache, now));
         Blobs {
-            disk_budget: cache.budget,
+            failure: String::new(),
+            is_lazy,
+            survey: now,
+            opened: None,
+            receipts: Vec::new(),
             retry: None,
             cache,
             memory_budget: budget,
@@ -136,13 +159,24 @@ impl Blobs {
         self.folder.is_some()
     }
 
+    pub(crate) fn storage(&self) -> Storage {
+        match self.folder {
+            None => Storage::Memory,
+            Some(_) if self.is_lazy => Storage::Lazy,
+            Some(_) => Storage::Disk,
+        }
+    }
+
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         self.due
     }
 
     /// Waits for the next event, which is for [`Self::on_event`].
     pub(crate) async fn next(&mut self) -> Event {
-        Event(Box::new(self.protocol.next().await))
+        let sent = future::poll_fn(|cx| {
+            receipts::poll_sent(&mut self.receipts, cx).map(|()| StreamEvent::Done(Outcome::Sent))
+        });
+        Event(Box::new(future::or(sent, self.protocol.next()).await))
     }
 
     pub(crate) fn on_event(&mut self, Event(event): Event, view: &View<'_>) {
@@ -167,6 +201,7 @@ impl Blobs {
             StreamEvent::Done(Outcome::Written(room, id, result)) => {
                 self.on_written(&room, id, result, view.now)
             }
+            StreamEvent::Done(Outcome::Sent) => {}
             StreamEvent::Done(Outcome::Nothing) => return,
         }
         self.due = Some(view.now);
@@ -174,14 +209,20 @@ impl Blobs {
 
     /// A large value was said in a room.
     pub(crate) fn on_reference(&mut self, reference: Reference, view: &View<'_>) {
-        let Reference { room, body, author, claim, own, is_attachment } = reference;
+        let Reference { room, body, author, claim, own, is_young } = reference;
         let at = self.cache.enter(&room, body, author_of(&author), view.now);
         let entry = &mut self.cache.entries[at];
         if entry.source.is_none() {
             // Attachments are a share of their own, so that their author's camera does not push them out.
-            entry.author = author_of(&author) | u64::from(is_attachment);
+            entry.author = author_of(&author) | u64::from(claim.is_attachment);
         }
         (entry.source, entry.time) = (Some(author), entry.time.max(claim.time));
+        let outlasts =
+            |other: Claim| (other.is_attachment, other.arrived) > (claim.is_attachment, claim.arrived);
+        if !matches!(entry.life, Life::Claimed(other) if outlasts(other)) {
+            entry.life = Life::Claimed(claim);
+        }
+        entry.said = is_young.then_some(view.now).or(entry.said);
         if claim.subject == 0 {
             entry.floor = entry.floor.max(Rank::Passing);
         } else if view.rooms.is_current(&room, &claim) {
@@ -219,7 +260,7 @@ impl Blobs {
     /// The bodies of a room go with its history.
     pub(crate) fn on_left(&mut self, room: &Room, now: Instant) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
-            (entry.time, entry.floor, entry.search.due) = (Timestamp::default(), Rank::Spare, None);
+            (entry.life, entry.floor, entry.search.due) = (Life::Over, Rank::Spare, None);
             entry.answer(&Err(Refusal::NotInRoom(room.clone())));
             self.due = Some(now);
         }
@@ -239,11 +280,13 @@ impl Blobs {
         }
         self.due = None;
         self.shunned.retain(|(_, until)| now < *until);
+        self.poll_budget(view);
         self.tidy(view);
         self.poll_held(view);
         self.poll_searches(view);
         self.poll_offers(view);
         self.poll_retry(now);
+        self.poll_receipts(now);
         self.poll_disk(now);
         self.losses.report(Some(now));
         if !self.cache.entries.is_empty() || self.losses.is_pending() {

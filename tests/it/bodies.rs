@@ -95,10 +95,10 @@ fn a_body_crosses_a_relay_that_holds_none() {
 
 #[test]
 fn a_member_dials_the_author_if_its_only_neighbour_is_too_small() {
-    let mut router = start("router", &["--keep-bytes", "64K"]);
+    let mut router = start("router", &["--keep-bytes", "64K", "--keep-disk", "1M"]);
     let (ada, bob) = (router.joined_by(start, "ada", &[]), router.joined_by(start, "bob", &[]));
     router.until_mesh(2);
-    let value = text("photo", 400_000);
+    let value = text("photo", 600_000);
     publish(&ada, &["lobby/photo", "--retain"], &value);
     has(&bob, "lobby/photo", &value);
     router.program.until_logged("1 large values were not fetched, for want of room");
@@ -159,8 +159,7 @@ fn a_damaged_file_is_fetched_again_and_files_of_others_stay() {
 
 #[test]
 fn snapshots_go_round_a_small_budget_beside_a_retained_value() {
-    // With its disk, it holds 2 MB.
-    let mut router = start("router", &["--keep-bytes", "256K"]);
+    let mut router = start("router", &["--keep-bytes", "256K", "--keep-disk", "2M"]);
     let (camera, devices) = (router.joined_by(start, "camera", &[]), text("devices", 831_000));
     publish(&camera, &["lobby/devices", "--retain"], &devices);
     for word in ["one", "two", "three", "four", "five"] {
@@ -175,4 +174,33 @@ fn snapshots_go_round_a_small_budget_beside_a_retained_value() {
     has(&router, "lobby/devices", &devices);
     assert_eq!((lost(&router, "evicted"), lost(&router, "skipped")), (0, 0));
     assert!(files(&router.dir).len() <= 4);
+}
+
+#[test]
+fn an_acknowledged_body_is_in_its_file_unless_the_node_is_lazy() {
+    for (sync, expected) in [("always", 1), ("lazy", 0)] {
+        let ada = start("ada", &["--sync", sync]);
+        publish(&ada, &["lobby/photo", "--queue"], &text("photo", 900_000));
+        let is_whole = |file: &&PathBuf| file.metadata().is_ok_and(|file| file.len() > 900_000);
+        assert_eq!(files(&ada.dir).iter().filter(is_whole).count(), expected, "{sync}");
+        assert_eq!(files(&stop(ada)).len(), 1, "{sync}");
+    }
+}
+
+#[test]
+fn a_body_that_cannot_be_written_goes_out_unacknowledged_and_takes_no_stored_one_along() {
+    let mut ada = start("ada", &["--keep-bytes", "256K"]);
+    for word in ["one", "two", "three", "four"] {
+        publish(&ada, &[&format!("lobby/{word}"), "--retain"], &text(word, 100_000));
+    }
+    let (bodies, aside) = (ada.dir.path("history/bodies"), ada.dir.path("aside"));
+    fs::rename(&bodies, &aside).and_then(|()| fs::write(&bodies, "in the way")).expect("it moves");
+    let value = text("five", 100_000);
+    let ended =
+        finish(&ada.dir, &["pub", "lobby/five", "--retain", "--file", &ada.dir.file("value", &value, 0o600)]);
+    assert!(ended.code == Some(1) && ended.stderr.contains("members may have"), "{ended:?}");
+    fs::remove_file(&bodies).and_then(|()| fs::rename(&aside, &bodies)).expect("it moves back");
+    let bob = ada.joined_by(start, "bob", &[]);
+    has(&bob, "lobby/five", &value);
+    has(&bob, "lobby/one", &text("one", 100_000));
 }

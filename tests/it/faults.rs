@@ -124,7 +124,10 @@ fn each_state_file_that_cannot_be_written_is_a_fault_that_ends_by_itself() {
 #[test]
 fn a_large_value_is_written_when_the_disk_works_again() {
     let (dir, bob) = (Arc::new(Dir::new()), Node::start("bob", &[]));
-    let mut ada = Machine::start_in(&dir, &["--history", &dir.path("history"), "--bootstrap", &bob.addr]);
+    let mut ada = Machine::start_in(
+        &dir,
+        &["--history", &dir.path("history"), "--sync", "lazy", "--bootstrap", &bob.addr],
+    );
     ada.node.meets(&bob);
     let (bodies, map) =
         (dir.file("history/bodies", "in the way", 0o600), dir.file("map", [7; 40_000], 0o600));

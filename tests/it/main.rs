@@ -75,6 +75,8 @@ mod private;
 mod pty;
 #[cfg(feature = "control")]
 mod pubsub;
+#[cfg(feature = "default")]
+mod queue;
 #[cfg(feature = "quic")]
 mod quic;
 mod reboot;

@@ -66,3 +66,19 @@ fn a_value_beyond_the_budget_is_a_gap() {
         Ok(())
     });
 }
+
+#[test]
+fn a_queue_takes_values_before_any_member_is_there() {
+    run(async {
+        let (ada, bob) = (builder("ada").spawn().await?, builder("bob").spawn().await?);
+        let den = ada.join("den").await?.with_patience(Duration::ZERO).with_queue(true);
+        let values = [picture(1), picture(2), picture(3), picture(50_000)];
+        den.publish_all("a", values.clone()).await?;
+        let room = bob.join(den.invite().await?).await?;
+        let mut all = room.subscribe_from("a", Start::Since(std::time::UNIX_EPOCH)).await?;
+        for value in values {
+            assert!(all.next().await.expect("a message")?.payload() == value);
+        }
+        Ok(())
+    });
+}

@@ -119,6 +119,9 @@ arguments_with_peers! {
     /// how long to wait until a peer, or another client of the same node, is in the room (default: 30 s)
     wait: Option<String> = value("seconds");
 
+    /// wait for no receiver: the running node keeps the messages, and members fetch them later
+    queue: bool = switch();
+
     /// report each line that cannot be sent, and go on with the next one
     keep_going: bool = switch();
 

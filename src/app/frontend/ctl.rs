@@ -131,7 +131,7 @@ pub enum CtlError {
     #[error("cannot run a node: {0}")]
     Start(String),
     /// `has_more`: the input had not ended when its lines were counted.
-    #[error("nobody else was in room '{room}' for {} s, and {}{unsent} {} not sent; --wait SECONDS waits longer",
+    #[error("nobody else was in room '{room}' for {} s, and {}{unsent} {} not sent; --wait SECONDS waits longer, and --queue leaves messages with a running node",
         wait.as_secs(), if *has_more { "more than " } else { "" },
         if *unsent == 1 { "message was" } else { "messages were" })]
     Alone { room: Room, wait: Duration, unsent: usize, has_more: bool },

@@ -162,7 +162,16 @@ pub(super) fn status(view: &View<'_>) -> Vec<String> {
     row("not shown", or_none(bad.join(", ")));
     if status.has("keepBytes") {
         row("history", format!("{} of {} bytes (--keep-bytes)", count("historyBytes"), count("keepBytes")));
-        status.list("histories").iter().for_each(|room| row("history", reach(room)));
+        for room in status.list("histories") {
+            row("history", reach(room));
+            if let Some(lines @ 1.0..) = room.number("queued") {
+                let plural = if lines > 1.0 { "s" } else { "" };
+                row(
+                    "queued",
+                    format!("{}: {lines} message{plural} that no other member has yet", room.text("room")),
+                );
+            }
+        }
     }
     row("dials", format!("{} succeeded, {} failed", count("dials"), count("dialFailures")));
     row("as a relay", format!("{} reservations, {} circuits", count("reservations"), count("circuits")));
@@ -200,6 +209,9 @@ fn reach(room: &JsonValue) -> String {
             // Writing to a string cannot fail.
             let _ = write!(text, "{before}{}{after}", local_time::date(time as u64).trim_end());
         }
+    }
+    if let Some(bytes) = room.number("bytes").filter(|_| room.has("onDisk")) {
+        text += &format!("; {bytes} bytes on disk (--keep-disk)");
     }
     text
 }

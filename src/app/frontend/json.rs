@@ -34,7 +34,9 @@ use crate::{
         features,
         model::{Content, Invitation, Message, Nick, Reach, Role, Room},
     },
-    engine::api::{Answer, Diagnosis, Event, MainlineStatus, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI},
+    engine::api::{
+        Answer, Diagnosis, Event, MainlineStatus, PeerInfo, Refusal, RoomInfo, Stats, Storage, WhoAmI,
+    },
     net::{
         named_hosts::NamedHost,
         nat::{
@@ -105,7 +107,7 @@ pub(crate) fn event_line(event: &Event) -> String {
         }
         Event::Gap { room, peer, nick, count } => {
             let gap = Object::event("gap").show("room", room).maybe("peerId", peer.as_ref());
-            nicknamed(gap, nick.as_ref()).number("count", count).line()
+            nicknamed(gap, nick.as_ref()).number("count", count).flag_if("unknown", *count == 0).line()
         }
         Event::At(event, Some(end)) if !matches!(**event, Event::Gap { .. }) => {
             lines::of(event, Some(end), false)
@@ -163,6 +165,8 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
             let head = refusal.as_deref().map_or(ok, |why| Object::continued(refused(why)));
             head.show("room", room).raw("messageIds", &["\"", &ids.join(" "), "\""].concat())
         }
+        Answer::Visiting(Ok(storage)) => ok.text("queue", self::storage(*storage)),
+        Answer::Visiting(Err(why)) => ok.text("noQueue", why),
         Answer::Saved(path) => ok.text("path", path),
         Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),
         Answer::Qr(rows) => ok.array("rows", rows.iter().map(|row| string(row))),
@@ -398,6 +402,8 @@ fn reach((room, reach): &(Room, Reach)) -> String {
         .show("room", room)
         .number("messages", reach.messages)
         .number("bytes", reach.bytes)
+        .flag_if("onDisk", reach.is_on_disk)
+        .number("queued", reach.queued)
         .maybe_number("oldestMs", reach.oldest_ms.map(|time| time as f64))
         .maybe_number("wholeSinceMs", reach.whole_since_ms.map(|time| time as f64))
         .line()
@@ -500,6 +506,14 @@ fn path(is_relayed: bool) -> &'static str {
     if is_relayed { "relayed" } else { "direct" }
 }
 
+fn storage(storage: Storage) -> &'static str {
+    match storage {
+        Storage::Memory => "memory",
+        Storage::Lazy => "lazy",
+        Storage::Disk => "disk",
+    }
+}
+
 fn direction(inbound: bool) -> &'static str {
     if inbound { "inbound" } else { "outbound" }
 }
@@ -511,6 +525,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::NotInRoom(_) | Refusal::NoRoom => "not_in_room",
         Refusal::TooManyRooms => "too_many_rooms",
         Refusal::TooLong(_) | Refusal::TooLarge { .. } => "too_long",
+        Refusal::NoQueue(_) => "no_queue",
         Refusal::NoBody(_) => "no_body",
         Refusal::EmptyText => "empty",
         Refusal::TextOnly => "no_actions",

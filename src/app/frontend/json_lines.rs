@@ -156,7 +156,9 @@ async fn read(
     let mut parts = Parts::default();
     while let Some(line) = parts.next_line(&mut input).await? {
         let Some(line) = parse(line) else { continue };
-        if let Ok(Parsed { command: Command::Send { .. } | Command::SendLines { .. }, .. }) = line.0 {
+        if let Ok(parsed) = &line.0
+            && let Command::Send { .. } | Command::SendLines { .. } = parsed.command.without_mode()
+        {
             input.on_message();
         }
         if !give(handle, line, &mut parts, (&answers, &room), progress, carrier).await {
@@ -182,7 +184,8 @@ fn parse(line: Line) -> Option<(Result<Parsed, BadLine>, bool)> {
         }
         Line::NotText => Err(BadLine::new("bad_json", format!("a line is {NOT_TEXT}"))),
     };
-    let is_small = is_short && matches!(parsed, Ok(Parsed { command: Command::Send { .. }, .. }));
+    let is_small = is_short
+        && parsed.as_ref().is_ok_and(|parsed| matches!(parsed.command.without_mode(), Command::Send { .. }));
     Some((parsed, is_small))
 }
 

@@ -87,9 +87,9 @@ async fn snapshot(handle: &Handle) -> Option<Box<Snapshot>> {
 async fn own_metrics(handle: &Handle) -> Option<String> {
     // The types of a snapshot are those of 0.2, and have no place for this.
     let answer = timeout(limits::SNAPSHOT_TIMEOUT, handle.request(Command::Stats)).await?;
-    let Ok(Answer::Stats { lost, mainline, .. }) = answer else { return None };
+    let Ok(Answer::Stats { lost, reaches, mainline, .. }) = answer else { return None };
     let faults = handle.faults.standing(Instant::now());
-    encode::encode(snapshot(handle).await?, lost, mainline, faults, process::Usage::now()).ok()
+    encode::encode(snapshot(handle).await?, lost, reaches, mainline, faults, process::Usage::now()).ok()
 }
 
 /// Metrics in the format that the client accepts.

@@ -32,9 +32,12 @@ pub(super) fn attachment(name: &str, size: u64, handle: &str) -> String {
     format!("attached '{}', {size} bytes; /save {handle}", crate::base::files::name::safe(name))
 }
 
-/// Says that messages are missing.
+/// Says that messages are missing. A `count` of 0 is unknown.
 pub(super) fn gap(room: &str, author: Option<String>, count: u32) -> String {
     let from = author.map(|author| format!(" from {author}")).unwrap_or_default();
+    if count == 0 {
+        return format!("[{room}] messages{from} may be missing, because that node ended abruptly");
+    }
     format!("[{room}] {count} message{}{from} did not arrive", if count == 1 { "" } else { "s" })
 }
 

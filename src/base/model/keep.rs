@@ -34,8 +34,11 @@ pub(crate) struct Reach {
     /// Messages up to this time were dropped for want of room, before their age was over.
     pub(crate) whole_since_ms: Option<u64>,
     pub(crate) messages: usize,
-    /// What it takes of the budget.
+    /// What it takes of `--keep-bytes`, or on disk of `--keep-disk`. It saturates.
     pub(crate) bytes: usize,
+    pub(crate) is_on_disk: bool,
+    /// Lines of this node that no other member is known to have.
+    pub(crate) queued: u64,
 }
 
 impl Keep {

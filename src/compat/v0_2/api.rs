@@ -258,7 +258,7 @@ twins! {
     [
         Peers(peers; traffic: Vec::new()), Rooms(rooms; roles: Vec::new()), Removed(peer, companions),
         Invitation(invitation; is_local: false, is_old: false),
-        Stats(stats; traffic: [0; 2], lost: Vec::new(), mainline: None),
+        Stats(stats; traffic: [0; 2], lost: Vec::new(), reaches: Vec::new(), mainline: None),
         Status(
             me, stats, diagnosis;
             traffic: [0; 2], keep_bytes: None, reaches: Vec::new(), mainline: None, faults: Vec::new()

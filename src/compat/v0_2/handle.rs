@@ -106,7 +106,7 @@ fn is_large(message: &Message) -> bool {
 fn item(item: live::Item) -> Option<Item> {
     match item {
         live::Item::Event(event) => match Arc::unwrap_or_clone(event) {
-            live::Event::Gap { count, .. } => Some(Item::Missed(count as usize)),
+            live::Event::Gap { count, .. } => Some(Item::Missed(count.max(1) as usize)),
             live::Event::Data(message) if is_large(&message) => Some(Item::Missed(1)),
             live::Event::History(mut messages) if messages.iter().any(is_large) => {
                 messages.retain(|message| !is_large(message));

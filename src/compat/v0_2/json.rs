@@ -36,7 +36,7 @@ pub struct ParsedCommand {
 /// Parses one line.
 pub fn parse(line: &str) -> Result<ParsedCommand, BadLine> {
     let Parsed { command, name, id, .. } = parse_line(line)?;
-    match command.into() {
+    match command.take_mode().0.into() {
         Some(command) => Ok(ParsedCommand { command, name, id }),
         None => Err(BadLine { id, ..BadLine::new("bad_command", LATER_COMMAND.into()) }),
     }

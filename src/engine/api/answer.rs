@@ -25,6 +25,8 @@ pub(crate) enum Answer {
     /// gossipsub sends the message to at least one peer, or another client of this node receives it. The ID is the SHA-256
     /// of the gossip data.
     Sent { room: Room, id: MessageId },
+    /// To `Command::Visit`: where the node queues messages for the room, or why it does not.
+    Visiting(Result<Storage, &'static str>),
     /// To `Command::SendLines`: the IDs of those that were sent, and why the next one was not.
     SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>> },
     /// To `Command::Body`.
@@ -57,6 +59,7 @@ pub(crate) enum Answer {
         traffic: Bytes,
         /// The lines that the gaps of each room have reported.
         lost: Vec<(Room, u64)>,
+        reaches: Vec<(Room, Reach)>,
         /// `None`: the mainline DHT is off.
         mainline: Option<Box<MainlineStatus>>,
     },
@@ -112,4 +115,13 @@ pub(crate) enum Answer {
     Pairing { number: u32, code: Option<crate::base::model::code::Code>, wait: Duration },
     /// To `Command::Reload`.
     Reloaded(OptionChanges),
+}
+
+/// Where a queued message is when the node acknowledges it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Storage {
+    Memory,
+    /// In memory, and on disk some minutes later.
+    Lazy,
+    Disk,
 }

@@ -42,6 +42,8 @@ pub(crate) enum BodyCommand {
     Get(Room, Large),
     /// Make room for a body, and hold it. With the hash of its subject if it is retained, or else 0.
     Hold(Room, Body, u64),
+    /// Answer when a held body is on the disk, if the node syncs and the disk works.
+    Store(Room, Body),
     /// Count a value that is too large. It has no answer.
     Refused,
     /// Publish the reference to a body that the node holds.

@@ -1,9 +1,12 @@
 //! What a client can ask of a node, and who may ask it.
 
+mod mode;
+
 use std::sync::Arc;
 
 use libp2p::{Multiaddr, PeerId};
 
+pub(crate) use self::mode::SendMode;
 use super::{
     Answer,
     body::BodyCommand,
@@ -55,6 +58,8 @@ pub(crate) enum Command {
     SendLines { room: Option<Room>, lines: Vec<Content> },
     /// Send data of any size as a large value, with a media type and a file name, which may be empty.
     SendLarge { room: Option<Room>, data: Data, media_type: String, name: String },
+    /// One of these three in another mode than the usual one. A `Handle` unwraps it.
+    InMode(SendMode, Box<Command>),
     /// What a `Handle` makes of large values.
     Body(BodyCommand),
     /// A part of a large value, in JSON lines.

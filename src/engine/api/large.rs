@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use smol::future;
 
 use super::{
-    Answer, Command, Handle, Refusal,
+    Answer, Command, Handle, Refusal, SendMode,
     body::{Body, BodyCommand, Pieces, cipher},
     limits,
 };
@@ -57,12 +57,23 @@ impl Handle {
         if let Command::Chore(chore) = command {
             return self.do_chore(chore, is_remote);
         }
-        self.stow(command)
+        self.hold(command)
+    }
+
+    /// [`Self::hold`] for a client that sends the reference in a message of its own making, so the body is stored first.
+    pub(crate) fn stow(&self, command: Command) -> BoxFuture<'_, Result<Command, Refusal>> {
+        Box::pin(async move {
+            let command = self.hold(command).await?;
+            if let Command::Body(BodyCommand::Send(room, body, _)) = &command {
+                self.ask_bodies(BodyCommand::Store(room.clone(), body.clone())).await?;
+            }
+            Ok(command)
+        })
     }
 
     /// Has the node hold the bytes of a [large](Command::is_large) command, and returns the command that publishes them. This
     /// is work of the client's own task, so that no other client waits for it.
-    pub(crate) fn stow(&self, command: Command) -> BoxFuture<'_, Result<Command, Refusal>> {
+    fn hold(&self, command: Command) -> BoxFuture<'_, Result<Command, Refusal>> {
         Box::pin(async move {
             let (room, mut data, media_type, name) = match command {
                 Command::Send { room, content: Content::Data(data) } => {
@@ -120,7 +131,7 @@ impl Handle {
 
     pub(super) async fn ask_node(&self, command: Command) -> Result<Answer, Refusal> {
         let (answer, receiver) = async_channel::bounded(1);
-        self.requests.send(command, answer, false).await?;
+        self.requests.send(command, SendMode::default(), answer, false).await?;
         receiver.recv().await.unwrap_or(Err(Refusal::Ended))
     }
 }

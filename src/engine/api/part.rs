@@ -20,6 +20,7 @@ pub(crate) struct Upload {
     pub(crate) data: Data,
     pub(crate) media_type: String,
     pub(crate) name: String,
+    pub(crate) is_queued: bool,
     /// Bytes that it will have.
     pub(crate) size: usize,
 }

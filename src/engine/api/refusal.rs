@@ -53,6 +53,8 @@ pub(crate) enum Refusal {
     Contact(String),
     #[error("the message could not be published: {0}")]
     Publish(String),
+    #[error("nothing was queued: {0}")]
+    NoQueue(&'static str),
     /// To `Command::Confirm`.
     #[error("{0}")]
     Undelivered(String),
@@ -108,5 +110,5 @@ impl Refusal {
 }
 
 fn budget_advice(most: usize) -> &'static str {
-    if most < limits::LARGE_BYTES { " in this node; raise its --keep-bytes" } else { "" }
+    if most < limits::LARGE_BYTES { " in this node; raise its --keep-bytes, or its --keep-disk" } else { "" }
 }

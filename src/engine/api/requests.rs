@@ -11,13 +11,14 @@ use std::{
 
 use async_channel::{Receiver, Sender};
 
-use super::{Answer, Command, Refusal};
+use super::{Answer, Command, Refusal, SendMode};
 use crate::base::model::{Content, Room};
 
 /// A command with the channel for its answer.
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) command: Command,
+    pub(crate) mode: SendMode,
     /// The receiver may be gone.
     pub(crate) answer: Sender<Result<Answer, Refusal>>,
     pub(crate) client: u32,
@@ -64,10 +65,11 @@ impl RequestSender {
     pub(super) async fn send(
         &self,
         command: Command,
+        mode: SendMode,
         answer: Sender<Result<Answer, Refusal>>,
         is_remote: bool,
     ) -> Result<(), Refusal> {
-        let request = Request { command, answer, client: self.client, is_remote };
+        let request = Request { command, mode, answer, client: self.client, is_remote };
         self.requests.send(request).await.map_err(|_| Refusal::Ended)
     }
 
@@ -97,11 +99,12 @@ impl Requests {
         }
     }
 
-    /// The next request, if it is there already, and is a further message of the latest sender for the same room.
-    pub(crate) fn next_line(&mut self, to: &Option<Room>) -> Option<Line> {
+    /// The next request, if it is there already, and is a further message of the latest sender for the same room, in the
+    /// same mode.
+    pub(crate) fn next_line(&mut self, to: &Option<Room>, like: SendMode) -> Option<Line> {
         match self.waiting.pop_front().or_else(|| self.requests.try_recv().ok())? {
-            Request { command: Command::Send { room, content }, answer, client, .. }
-                if client == self.sender && room == *to =>
+            Request { command: Command::Send { room, content }, mode, answer, client, .. }
+                if client == self.sender && room == *to && mode == like =>
             {
                 Some((content, Some(answer)))
             }
@@ -143,7 +146,7 @@ mod tests {
 
     fn send(client: &RequestSender, command: Command) {
         let (answer, _) = async_channel::bounded(1);
-        block_on(client.send(command, answer, false)).expect("a place in the queue");
+        block_on(client.send(command, SendMode::default(), answer, false)).expect("a place in the queue");
     }
 
     fn text(text: &str) -> Command {
@@ -172,8 +175,8 @@ mod tests {
         }
         for together in [&["1", "2"][..], &["Rooms", "3"], &["4"]] {
             let first = next(&mut requests, false);
-            let rest =
-                std::iter::from_fn(|| requests.next_line(&None)).map(|line| line.0.text().0.to_owned());
+            let rest = std::iter::from_fn(|| requests.next_line(&None, SendMode::default()))
+                .map(|line| line.0.text().0.to_owned());
             assert_eq!(first.into_iter().chain(rest).collect::<Vec<_>>(), together);
         }
     }
@@ -201,7 +204,8 @@ mod tests {
     #[test]
     fn no_client_waits_for_a_node_that_is_gone() {
         let ((client, requests), (answer, answered)) = (queue(1), async_channel::bounded(1));
-        block_on(client.send(Command::Peers, answer, false)).expect("a place in the queue");
+        block_on(client.send(Command::Peers, SendMode::default(), answer, false))
+            .expect("a place in the queue");
         drop(requests);
         assert!(answered.is_closed());
     }

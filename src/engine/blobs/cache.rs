@@ -9,7 +9,7 @@ use libp2p::PeerId;
 
 use super::{Reply, limits};
 use crate::{
-    base::model::{Room, Timestamp, cursor::Author, large::BodyId},
+    base::model::{Room, Timestamp, cursor::Author, dating::Steady, large::BodyId},
     engine::{api::Pieces, limits::LARGE_BYTES, rooms::Claim},
 };
 
@@ -40,6 +40,11 @@ pub(super) struct Entry {
     pub(super) source: Option<PeerId>,
     /// Of its latest reference.
     pub(super) time: Timestamp,
+    pub(super) life: Life,
+    /// When a reference to it came that was said a moment before.
+    pub(super) said: Option<Instant>,
+    /// An answer waits until it is on the disk.
+    pub(super) is_owed: bool,
     /// The retained values that have it, while they are the last ones of their subjects.
     pub(super) claims: Vec<Claim>,
     /// Its rank without those. At a keeper, what members say.
@@ -64,6 +69,19 @@ pub(super) struct Entry {
     pub(super) search: Search,
     /// Clients that wait for it, each with the time at which it gives up.
     pub(super) waiters: Vec<(Reply, Instant)>,
+}
+
+/// What a body expires with, unless a retained value has it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Life {
+    /// Nothing: it was never published, or its room is left.
+    Over,
+    /// A client has published or read it then, and its reference may still wait for its turn.
+    Awaited(Instant),
+    /// It is from an earlier start, and no reference is known. Its age counts from this start.
+    Stored,
+    /// Its latest reference.
+    Claimed(Claim),
 }
 
 pub(super) enum State {
@@ -132,6 +150,33 @@ impl Entry {
         if self.claims.is_empty() { self.floor } else { Rank::Current }
     }
 
+    /// Sorts older bodies first. Authors' stamps only break ties.
+    pub(super) fn recency(&self) -> (Steady, Timestamp) {
+        (if let Life::Claimed(claim) = self.life { claim.arrived } else { Steady::MIN }, self.time)
+    }
+
+    /// Stands for a reference that this node cannot read, or no longer has at hand.
+    pub(super) fn assumed_claim(&self, arrived: Steady) -> Claim {
+        Claim {
+            subject: 0,
+            time: self.time,
+            id: Default::default(),
+            arrived,
+            is_attachment: self.author & 1 == 1,
+        }
+    }
+
+    /// A client knows of a reference to it.
+    pub(super) fn await_reference(&mut self, now: Instant) {
+        if matches!(self.life, Life::Over | Life::Awaited(_)) {
+            self.life = Life::Awaited(now);
+        }
+    }
+
+    pub(super) fn is_worth_writing(&self) -> bool {
+        self.rank() > Rank::Spare || self.is_owed || matches!(self.life, Life::Awaited(_))
+    }
+
     /// Whether it is worth more than a snapshot of a camera.
     pub(super) fn is_precious(&self) -> bool {
         self.rank() == Rank::Current || self.author & 1 == 1 || self.id.size >= limits::BODY_PRECIOUS_BYTES
@@ -161,8 +206,7 @@ impl Entry {
         let is_wanted = self.is_served() || is_serving && self.unshared.is_some();
         let time = if is_wanted { limits::BODY_SPARED } else { limits::BODY_FRESH };
         let since = self.read.map_or(self.since, |read| read.max(self.since));
-        // One that has no time yet was never published.
-        self.is_pinned() || self.is_whole() && self.time != Timestamp::default() && now < since + time
+        self.is_pinned() || self.is_whole() && self.life != Life::Over && now < since + time
     }
 }
 
@@ -202,6 +246,9 @@ impl Cache {
             author,
             source: None,
             time: Timestamp::default(),
+            life: Life::Over,
+            said: None,
+            is_owed: false,
             claims: Vec::new(),
             floor: Rank::Spare,
             state: State::Absent,
@@ -253,11 +300,14 @@ impl Cache {
                     need != Need::Keeping && other.share[0] != own[0] && room > self.budget / 2
                 }
                 _ if shares.of(other.share) > shares.of(own) || need == Need::Reading => true,
-                _ => rank != Rank::Current && (need != Need::Keeping || other.entry.time < newcomer.time),
+                _ => {
+                    rank != Rank::Current
+                        && (need != Need::Keeping || other.entry.recency() < newcomer.recency())
+                }
             };
             let order = |(_, other): &(usize, &Holder<'_>)| {
                 let share = std::cmp::Reverse(shares.of(other.share));
-                (other.rank == Rank::Current, other.is_spared, other.rank, share, other.entry.time)
+                (other.rank == Rank::Current, other.is_spared, other.rank, share, other.entry.recency())
             };
             let most = in_use.unwrap_or(self.budget.saturating_sub(used));
             let first = others.iter().enumerate().filter(|(_, other)| may_go(other)).min_by_key(order);
@@ -275,6 +325,11 @@ impl Cache {
     pub(super) fn is_overfull(&self) -> bool {
         let held = self.entries.iter().filter(|entry| entry.takes_room());
         held.map(|entry| self.cost(entry) as u64).sum::<u64>() > self.budget as u64
+    }
+
+    /// What the bodies with a file take of the budget.
+    pub(super) fn stored(&self) -> u64 {
+        self.entries.iter().filter(|entry| entry.has_file).map(|entry| self.cost(entry) as u64).sum()
     }
 
     fn places(&self) -> usize {

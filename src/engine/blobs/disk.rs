@@ -16,7 +16,7 @@ use std::{
 };
 
 use super::{
-    cache::{Cache, Draft, Entry, State},
+    cache::{Cache, Draft, Entry, Life, State},
     limits,
     wire::Offered,
 };
@@ -45,12 +45,10 @@ const HEADER_BYTES: u64 = 256;
 pub(super) struct Folder(pub(super) PathBuf);
 
 impl Folder {
-    /// Enters the bodies of earlier runs, and sets the budget for a node with a disk. It leaves half of the free space.
+    /// Enters the bodies of earlier runs.
     pub(super) fn open(history: &Path, cache: &mut Cache, now: Instant) -> Self {
-        let (folder, memory) = (Folder(history.join("bodies")), cache.budget);
-        let wanted = memory.saturating_mul(limits::BODY_DISK_FACTOR).min(limits::BODY_SHARE * LARGE_BYTES);
-        let mut space =
-            rustix::fs::statvfs(history).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        let folder = Folder(history.join("bodies"));
+        cache.budget = limits::BODY_DISK_BYTES;
         // The folder is made for the first body.
         for file in fs::read_dir(&folder.0).into_iter().flatten().flatten() {
             let path = file.path();
@@ -61,18 +59,25 @@ impl Folder {
             if path != folder.path(entry) {
                 continue;
             }
-            let length = header(entry).len() as u64 + Pieces::hash_bytes(id) as u64 + id.size as u64;
-            if id.size > LARGE_BYTES || file.metadata().is_ok_and(|file| file.len() != length) {
+            if id.size > LARGE_BYTES || file.metadata().is_ok_and(|file| file.len() != length(entry)) {
                 // The node has ended while it wrote that.
                 folder.remove(entry);
                 continue;
             }
             (entry.time, entry.floor, entry.state, entry.has_file) = (time, rank, State::Whole, true);
-            entry.serial = 1;
-            space = space.saturating_add(length);
+            (entry.serial, entry.life) = (1, Life::Stored);
         }
-        cache.budget = memory.max((space / 2).min(wanted as u64) as usize);
         folder
+    }
+
+    /// Bytes that may still be written. Some file systems report no size at all.
+    pub(super) fn space(&self) -> u64 {
+        let disk = self.0.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
+        disk.filter(|disk| disk.f_blocks > 0).map_or(u64::MAX, |disk| {
+            // As in `df`, the blocks that are reserved for root are no part of the disk.
+            let blocks = disk.f_blocks.saturating_sub(disk.f_bfree).saturating_add(disk.f_bavail);
+            disk.f_bavail.saturating_sub(blocks / limits::BODY_DISK_SPARED).saturating_mul(disk.f_frsize)
+        })
     }
 
     /// Opens the file of a whole body. Its pieces are verified when they are read.
@@ -87,10 +92,20 @@ impl Folder {
     /// Begins the file of a body, and returns it with the offset of the first piece.
     pub(super) fn create(&self, entry: &Entry, hashes: &[u8]) -> io::Result<(File, u64)> {
         files::make_private_dir(&self.0)?;
-        // A client may still read an earlier one.
-        self.remove(entry);
+        // A value that is published again gets the same bytes in place, so that a power cut cannot take the earlier one.
+        let is_there = fs::symlink_metadata(self.path(entry))
+            .is_ok_and(|file| file.is_file() && file.len() == length(entry));
+        if !is_there {
+            self.remove(entry);
+            if self.space() < length(entry) {
+                return Err(io::Error::new(
+                    io::ErrorKind::StorageFull,
+                    "a tenth of the disk has to stay free",
+                ));
+            }
+        }
         let mut options = fs::OpenOptions::new();
-        let file = options.read(true).write(true).create_new(true).mode(0o600).open(self.path(entry))?;
+        let file = options.read(true).write(true).create_new(!is_there).mode(0o600).open(self.path(entry))?;
         let head = [&header(entry), hashes].concat();
         file.write_all_at(&head, 0).inspect_err(|_| self.remove(entry))?;
         Ok((file, head.len() as u64))
@@ -123,6 +138,11 @@ impl Draft {
         self.count += 1;
         Ok(())
     }
+}
+
+/// Bytes of a whole file.
+fn length(entry: &Entry) -> u64 {
+    header(entry).len() as u64 + Pieces::hash_bytes(entry.id) as u64 + entry.id.size as u64
 }
 
 fn header(entry: &Entry) -> Vec<u8> {

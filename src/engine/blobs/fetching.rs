@@ -60,7 +60,7 @@ impl Blobs {
         }
         due.sort_by_key(|at| {
             let entry = &self.cache.entries[*at];
-            (entry.waiters.first().map(|(_, give_up)| Reverse(*give_up)), entry.rank(), entry.time)
+            (entry.waiters.first().map(|(_, give_up)| Reverse(*give_up)), entry.rank(), entry.recency())
         });
         // The end of any task brings the node back here.
         for at in due.into_iter().rev() {
@@ -303,6 +303,6 @@ impl Entry {
 
     /// Whether it was said a moment ago.
     pub(super) fn is_young(&self, view: &View<'_>) -> bool {
-        self.time.ahead(HISTORY_YOUNG) > view.rooms.times().0
+        self.said.is_some_and(|said| view.now < said + HISTORY_YOUNG)
     }
 }

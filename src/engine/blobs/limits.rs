@@ -6,8 +6,17 @@ use std::time::Duration;
 /// as `--keep-bytes`.
 pub(crate) const BODY_SHARE: usize = 2;
 
-/// With `--history`, bodies may take so many times `--keep-bytes` on disk, as far as the largest value needs that.
-pub(crate) const BODY_DISK_FACTOR: usize = 8;
+/// Bytes of the bodies on disk without `--keep-disk`.
+pub(crate) const BODY_DISK_BYTES: usize = 1024 * 1024 * 1024;
+
+/// The most with it, so that no sum of sizes overflows.
+pub(crate) const BODY_DISK_BYTES_MOST: usize = usize::MAX / 4;
+
+/// Bodies leave this part of a disk free.
+pub(crate) const BODY_DISK_SPARED: u64 = 10;
+
+/// How long a body stays whose reference has not had its turn: longer than a message waits for earlier ones.
+pub(crate) const BODY_AWAITED: Duration = Duration::from_secs(15 * 60);
 
 /// A node knows of one body for so many bytes of its budget, at some 300 bytes each, and holds at most half of them ...
 pub(crate) const BODY_ENTRY_BYTES: usize = 8 * 1024;

@@ -12,9 +12,9 @@ use crate::base::{
 
 /// What the warning of each [`BodyLoss`] says.
 const WARNINGS: [&str; BodyLoss::WORDS.len()] = [
-    "not published, for want of room; raise --keep-bytes",
-    "not fetched, for want of room; raise --keep-bytes",
-    "evicted although they are retained; raise --keep-bytes",
+    "not published, for want of room; raise --keep-bytes or --keep-disk",
+    "not fetched, for want of room; raise --keep-bytes or --keep-disk",
+    "evicted although they are retained; raise --keep-bytes or --keep-disk",
     "not found at any member that this node reaches",
     "damaged on disk, and are fetched again",
     "not written to disk, so bodies are in memory only until it works again",

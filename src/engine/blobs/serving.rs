@@ -5,7 +5,9 @@ use std::sync::Arc;
 use libp2p::{PeerId, Stream};
 
 use super::{
-    Blobs, Outcome, View, limits,
+    Blobs, Outcome, View,
+    cache::Life,
+    limits,
     wire::{self, Offered, Question},
 };
 use crate::{
@@ -87,14 +89,18 @@ impl Blobs {
 
     /// Returns the status of a body. A keeper fetches it from now on.
     fn on_offered(&mut self, room: &Room, body: &Offered, peer: PeerId, view: &View<'_>) -> u8 {
-        let (now, since) = view.rooms.times();
-        if view.rooms.is_kept(room) && body.time >= since {
+        if view.rooms.is_kept(room) {
             let at = self.cache.enter(room, body.id, author_of(&peer), view.now);
             let entry = &mut self.cache.entries[at];
-            let is_new = entry.time < since;
+            let is_new = entry.life == Life::Over;
             // A replaced value does not come back, whatever a member says that has yet to hear of it.
             entry.floor = if is_new { body.rank } else { entry.floor.min(body.rank) };
-            (entry.source, entry.time) = (Some(peer), body.time.min(now));
+            entry.source = Some(peer);
+            if is_new || body.time > entry.time {
+                entry.time = body.time;
+                entry.life = Life::Claimed(entry.assumed_claim(view.rooms.arrival()));
+                entry.said = view.rooms.seems_young(body.time).then_some(view.now);
+            }
             if is_new || entry.search.round > 0 {
                 entry.look_for(view.now);
             }

@@ -6,14 +6,14 @@ use smol::future;
 
 use super::{
     Blobs, Outcome, Reply, View,
-    cache::{Draft, Entry, Full, Need, Rank, Search, State},
+    cache::{Draft, Entry, Full, Life, Need, Rank, Search, State},
     limits,
 };
 use crate::{
     base::{
         faults::{Kind, faults},
         metrics::BodyLoss,
-        model::{Room, Timestamp, cursor::author_of, large::BodyId},
+        model::{Room, cursor::author_of, large::BodyId},
         store::Retry,
     },
     engine::{
@@ -50,7 +50,7 @@ impl Blobs {
         self.due = Some(view.now);
         // A client may ask again for each part, also for a body whose reference this node has forgotten.
         let entry = &mut self.cache.entries[at];
-        entry.time = entry.time.max(view.rooms.times().1.ahead(limits::BODY_TIDY));
+        entry.await_reference(view.now);
         entry.read = Some(view.now);
         let is_verified = entry.verified.is_some_and(|time| view.now < time + limits::BODY_VERIFIED);
         let Some(pieces) = self.open(at, view.now) else {
@@ -77,13 +77,16 @@ impl Blobs {
     /// Writes what is not written yet.
     pub(crate) async fn end(&mut self) {
         self.may_write = self.folder.is_some();
+        self.poll_receipts(Instant::now());
         for at in 0..self.cache.entries.len() {
-            if let Some(write) = self.begin_write(at)
-                && let Err(e) = write.await
-            {
-                self.on_write_failure(&e, Instant::now());
+            if let Some(write) = self.begin_write(at) {
+                let Entry { room, id, .. } = &self.cache.entries[at];
+                let (room, id) = (room.clone(), *id);
+                let result = write.await;
+                self.on_written(&room, id, result, Instant::now());
             }
         }
+        self.poll_receipts(Instant::now());
         if self.may_write {
             self.on_all_written();
         }
@@ -110,7 +113,7 @@ impl Blobs {
 
     /// Evicts what is in the way of a body.
     pub(super) fn make_room(&mut self, at: usize, need: Need, now: Instant) -> Result<(), Full> {
-        for victim in self.cache.victims(at, need, now)? {
+        for victim in [self.cache.victims(at, need, now)?, self.victims_in_memory(at, need)?].concat() {
             let entry = &mut self.cache.entries[victim];
             entry.search.due = None;
             let is_replaced = matches!(&*entry.claims, [claim] if need == Need::Publishing(claim.subject));
@@ -122,11 +125,11 @@ impl Blobs {
         Ok(())
     }
 
-    /// Where the pieces of a body go, for which there is room: in memory, or in a file if little memory is left.
+    /// Where the pieces of a body go, for which there is room: in a file, or at a lazy node in memory while enough is left.
     pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces, now: Instant) -> Option<Box<Draft>> {
         let is_tight = self.cache.memory() + pieces.id.size > self.memory_budget / limits::BODY_SHARE;
         let entry = &mut self.cache.entries[at];
-        if let Some(folder) = self.folder.as_ref().filter(|_| is_tight && self.may_write) {
+        if let Some(folder) = self.folder.as_ref().filter(|_| (is_tight || !self.is_lazy) && self.may_write) {
             let file = folder.create(entry, &pieces.hashes);
             entry.has_file = file.is_ok();
             pieces.file = Some(file.inspect_err(|e| self.on_write_failure(e, now)).ok()?);
@@ -152,15 +155,15 @@ impl Blobs {
     /// Drops what the node has of a body.
     pub(super) fn release(&mut self, at: usize) {
         let entry = &mut self.cache.entries[at];
-        if let Some(folder) = self.folder.as_ref().filter(|_| entry.has_file) {
+        if let Some(folder) = self.folder.as_ref().filter(|_| entry.takes_room() || entry.has_file) {
             folder.remove(entry);
         }
-        (entry.state, entry.memory, entry.has_file) = (State::Absent, None, false);
+        (entry.state, entry.memory, entry.has_file, entry.is_owed) = (State::Absent, None, false, false);
     }
 
     /// Notes which values were replaced, and drops the bodies that no remembered message has.
     pub(super) fn tidy(&mut self, view: &View<'_>) {
-        let (_, since) = view.rooms.times();
+        let opened = *self.opened.get_or_insert(view.rooms.arrival());
         for at in (0..self.cache.entries.len()).rev() {
             let entry = &mut self.cache.entries[at];
             let (room, rank) = (&entry.room, entry.rank());
@@ -169,11 +172,17 @@ impl Blobs {
                 self.serial += 1;
                 entry.serial = self.serial;
             }
-            // The values of a room that a client joins after the start are not known to be retained until then.
-            let is_unknown = entry.time != Timestamp::default()
-                && view.now < entry.since + limits::BODY_TIDY
-                && view.rooms.members(&entry.room).is_none();
-            if entry.claims.is_empty() && entry.time < since && !entry.is_pinned() && !is_unknown {
+            let is_read = entry.read.is_some_and(|read| view.now < read + limits::BODY_TIDY);
+            let has_expired = match entry.life {
+                Life::Over => true,
+                _ if is_read => false,
+                Life::Awaited(since) => view.now >= since + limits::BODY_AWAITED,
+                // The values of a room that a client joins after the start are not known to be retained until then.
+                Life::Stored if view.now < entry.since + limits::BODY_TIDY => false,
+                Life::Stored => view.rooms.has_expired(&entry.room, &entry.assumed_claim(opened)),
+                Life::Claimed(claim) => view.rooms.has_expired(&entry.room, &claim),
+            };
+            if entry.claims.is_empty() && has_expired && !entry.is_pinned() {
                 self.release(at);
                 self.cache.entries.remove(at);
             }
@@ -181,7 +190,9 @@ impl Blobs {
         while self.cache.is_overfull() {
             let loose =
                 self.cache.entries.iter().enumerate().filter(|(_, e)| e.takes_room() && !e.is_pinned());
-            let Some((at, entry)) = loose.min_by_key(|(_, entry)| (entry.rank(), entry.time)) else { break };
+            let Some((at, entry)) = loose.min_by_key(|(_, entry)| (entry.rank(), entry.recency())) else {
+                break;
+            };
             if entry.rank() == Rank::Current {
                 self.losses.add(BodyLoss::Evicted);
             }
@@ -219,7 +230,11 @@ impl Blobs {
             return Err(Full { most, will_pass: true });
         }
         self.make_room(at, Need::Publishing(held.subject), now)?;
-        self.release(at);
+        // Its file may be damaged, so it is written again, but stays until then.
+        match self.cache.entries[at].is_whole() {
+            true => self.cache.entries[at].has_file = false,
+            false => self.release(at),
+        }
         self.complete(at, held.body.pieces.clone(), now);
         Ok(held.body.pieces.clone())
     }
@@ -233,14 +248,14 @@ impl Blobs {
                 continue;
             }
             let is_idle = !entry.is_pinned() && !entry.is_served();
-            let is_spare = entry.rank() == Rank::Spare;
+            let is_spare = !entry.is_worth_writing();
             if entry.has_file && is_idle {
                 entry.memory = None;
             } else if is_spare && is_tight && is_idle && now >= entry.since + limits::BODY_FRESH {
                 self.release(at);
             } else if entry.has_file || is_spare {
                 self.wake_at(now + if is_tight { limits::BODY_FRESH } else { limits::BODY_TIDY });
-            } else if !is_tight && self.retry.is_none() && now < write_time(entry) {
+            } else if !is_tight && self.is_lazy && self.retry.is_none() && now < write_time(entry) {
                 let due = write_time(entry);
                 self.wake_at(due);
             } else if !self.is_writing
@@ -289,9 +304,10 @@ impl Blobs {
             self.losses.add(BodyLoss::Unwritten);
         }
         self.retry = Some(Retry::after(self.retry.take(), now));
-        (self.may_write, self.cache.budget) = (false, self.memory_budget);
+        (self.may_write, self.survey) = (false, now);
         if let Some(dir) = self.folder.as_ref().map(|folder| folder.0.display()) {
-            faults!(Kind::NotStored).begin(&dir, format!("cannot write large values in '{dir}': {error}"));
+            self.failure = format!("cannot write large values in '{dir}': {error}");
+            faults!(Kind::NotStored).begin(&dir, self.failure.clone());
         }
     }
 
@@ -311,7 +327,6 @@ impl Blobs {
 
     fn on_all_written(&mut self) {
         if let (Some(_), Some(folder)) = (self.retry.take(), &self.folder) {
-            self.cache.budget = self.disk_budget;
             faults!(Kind::NotStored).end(&folder.0.display());
         }
     }
@@ -348,7 +363,7 @@ impl Blobs {
 
 /// Whether a body is in memory only, and worth keeping.
 fn is_unwritten(entry: &Entry) -> bool {
-    entry.memory.is_some() && !entry.has_file && entry.rank() > Rank::Spare
+    entry.memory.is_some() && !entry.has_file && entry.is_worth_writing()
 }
 
 fn write_time(entry: &Entry) -> Instant {

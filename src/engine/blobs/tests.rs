@@ -13,7 +13,7 @@ use super::{
     *,
 };
 use crate::{
-    base::model::{Content, Data, large::Large},
+    base::model::{Content, Data, Timestamp, large::Large},
     engine::{
         api::Pieces,
         limits::BODY_PIECE_BYTES,
@@ -43,8 +43,10 @@ impl Story {
         let at = self.cache.enter(&room.parse().expect("a room"), id, author, self.now);
         let entry = &mut self.cache.entries[at];
         entry.time = Timestamp::from_ms(self.count);
+        let claim = entry.assumed_claim(self.count as i64);
+        entry.life = Life::Claimed(claim);
         match rank {
-            Rank::Current => entry.claims.push(Claim { subject: self.count, time: entry.time, id: id.hash }),
+            Rank::Current => entry.claims.push(Claim { subject: self.count, ..claim }),
             rank => entry.floor = rank,
         }
         at
@@ -61,6 +63,18 @@ impl Story {
         let at = self.hear("den", author, kb, rank);
         self.take(at, Need::Keeping)
     }
+}
+
+#[test]
+fn bodies_make_way_in_the_order_of_arrival_whatever_their_stamps() {
+    let mut story = Story::new();
+    for _ in 0..3 {
+        story.keep(4, 300, Rank::Passing).expect("there is room");
+    }
+    story.cache.entries[0].time = Timestamp::END;
+    let from_1970 = story.hear("den", 4, 300, Rank::Passing);
+    story.cache.entries[from_1970].time = Timestamp::default();
+    assert_eq!(story.take(from_1970, Need::Keeping), Ok(vec![0]));
 }
 
 #[test]

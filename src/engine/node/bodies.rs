@@ -4,14 +4,14 @@ use std::time::Instant;
 
 use async_channel::Sender;
 
-use super::Node;
+use super::{Node, settings};
 use crate::{
     base::{
         features::{self, Optional},
         model::{Content, Room},
     },
     engine::{
-        api::{Answer, Body, BodyCommand, Refusal, Request, reply},
+        api::{Answer, BodyCommand, Refusal, Request, SendMode, Storage, reply},
         blobs::{Blobs, Event, View},
         rooms::RoomEvent,
         settings::Config,
@@ -22,8 +22,6 @@ use crate::{
 /// The bodies, and what waits for them.
 pub(super) struct LargeValues {
     bodies: Optional<Blobs, { features::HAS_LARGE as usize }>,
-    /// The body of the message that waits for a slow peer: it is not evicted meanwhile.
-    publishing: Option<Body>,
     /// The command to end, while neighbours are fetching what this node has published.
     quit: Option<Request>,
 }
@@ -31,12 +29,18 @@ pub(super) struct LargeValues {
 impl LargeValues {
     pub(super) fn new(config: &Config, streams: &Streams, now: Instant) -> Self {
         let budget = if config.plain { 0 } else { config.keep.bytes };
-        let bodies = Optional::new(|| Blobs::new(budget, config.history.as_deref(), streams, now));
-        LargeValues { bodies, publishing: None, quit: None }
+        let bodies = Optional::new(|| {
+            Blobs::new(budget, config.history.as_deref(), settings::disk(config).is_lazy, streams, now)
+        });
+        LargeValues { bodies, quit: None }
     }
 
     pub(super) fn largest(&self) -> usize {
         self.bodies.get().map_or(0, Blobs::largest)
+    }
+
+    pub(super) fn storage(&self) -> Storage {
+        self.bodies.get().map_or(Storage::Memory, Blobs::storage)
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
@@ -61,6 +65,7 @@ impl Node {
     pub(super) fn on_body_command(
         &mut self,
         command: BodyCommand,
+        mode: SendMode,
         client: u32,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
@@ -68,15 +73,24 @@ impl Node {
         match command {
             BodyCommand::Get(room, large) => bodies.get(room, large.id(), answer, &view),
             BodyCommand::Hold(room, body, subject) => bodies.hold(room, body, subject, answer, view.now),
+            BodyCommand::Store(room, body) => {
+                reply(&bodies.when_stored(room, body.clone(), answer), Ok(Answer::Body(body)))
+            }
             BodyCommand::Refused => bodies.on_refused(view.now),
             // Another client has made the room a private one in the meantime.
-            BodyCommand::Send(room, body, _) if self.rooms.is_private(&room) && !body.is_encrypted() => {
+            BodyCommand::Send(room, body, _) if view.rooms.is_private(&room) && !body.is_encrypted() => {
                 reply(&answer, Err(Refusal::NotInRoom(room)));
             }
             BodyCommand::Send(room, body, data) => {
-                self.large.publishing = Some(body);
+                let answer = bodies.when_stored(room.clone(), body, answer);
                 self.in_rooms(|rooms, cx| {
-                    rooms.send_message(Some(room), Content::Data(data), (client, answer), cx)
+                    rooms.send_lines(
+                        Some(room),
+                        vec![(Content::Data(data), Some(answer))],
+                        mode,
+                        (client, None),
+                        cx,
+                    )
                 });
             }
         }
@@ -139,9 +153,6 @@ impl Node {
             && let Some((room, lines, answer)) = bodies.next_confirmed(&view)
         {
             self.rooms.confirm(Some(room), lines, answer);
-        }
-        if !self.rooms.is_blocked() {
-            self.large.publishing = None;
         }
     }
 

@@ -19,7 +19,7 @@ use crate::{
 };
 
 impl Node {
-    pub(super) fn on_request(&mut self, Request { command, answer, client, is_remote }: Request) {
+    pub(super) fn on_request(&mut self, Request { command, mode, answer, client, is_remote }: Request) {
         self.renew_webtransport(SystemTime::now());
         if is_remote && let Some(refusal) = self.refuse_remote(&command) {
             return reply(&answer, Err(refusal));
@@ -51,25 +51,28 @@ impl Node {
             Command::Send { room, content } => {
                 let mut lines = vec![(content, Some(answer))];
                 while lines.len() < limits::BATCH_LINES
-                    && let Some(line) = self.api.inbox.requests.next_line(&room)
+                    && let Some(line) = self.api.inbox.requests.next_line(&room, mode)
                 {
                     lines.push(line);
                 }
-                return self.in_rooms(|rooms, cx| rooms.send_lines(room, lines, (client, None), cx));
+                return self.in_rooms(|rooms, cx| rooms.send_lines(room, lines, mode, (client, None), cx));
             }
             Command::SendLines { room, lines } => {
                 let lines = lines.into_iter().map(|line| (line, None)).collect();
-                return self.in_rooms(|rooms, cx| rooms.send_lines(room, lines, (client, Some(answer)), cx));
+                return self
+                    .in_rooms(|rooms, cx| rooms.send_lines(room, lines, mode, (client, Some(answer)), cx));
             }
             Command::Body(command) if features::HAS_LARGE => {
                 Account::Bodies.switch();
-                return self.on_body_command(command, client, answer);
+                return self.on_body_command(command, mode, client, answer);
             }
             Command::Body(_) | Command::SendLarge { .. } => Err(Refusal::NotBuilt("large values")),
             Command::Echo(answer) if features::HAS_LARGE || features::QR.is_built => {
                 Ok(Arc::unwrap_or_clone(answer))
             }
-            Command::Part(_) | Command::Chore(_) | Command::Echo(_) => Err(Refusal::LocalOnly),
+            Command::Part(_) | Command::InMode(..) | Command::Chore(_) | Command::Echo(_) => {
+                Err(Refusal::LocalOnly)
+            }
             Command::Typing(room) => self.in_rooms(|rooms, cx| rooms.send_typing(room, cx)),
             Command::Join(room) => self.join_named(room),
             Command::Accept(_)
@@ -84,8 +87,8 @@ impl Node {
             Command::Visit { room, inviter, sends_only } => {
                 inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
                 self.api.event_bus.visit(client, &room);
-                self.in_rooms(|rooms, cx| rooms.visit_room(room, client, sends_only, cx))
-                    .map(|()| Answer::Done)
+                self.in_rooms(|rooms, cx| rooms.visit_room(room.clone(), client, sends_only, cx))
+                    .map(|()| Answer::Visiting(self.rooms.check_queue(&room).map(|()| self.large.storage())))
             }
             Command::Listen { own, live, keep } => Ok(self.add_listener(client, own, live, keep)),
             Command::Pair(wish) => return self.pair(wish, client, answer),
@@ -158,6 +161,7 @@ impl Node {
                 stats: Box::new(self.stats()),
                 traffic: self.bytes(),
                 lost: self.api.metrics.losses(),
+                reaches: self.rooms.reaches(),
                 mainline: self.mainline_status(),
             }),
             Command::Status => Ok(self.status()),

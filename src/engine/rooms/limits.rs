@@ -284,6 +284,9 @@ const _: () = assert!(CONFIRM_PATIENCE.as_secs() < DELIVERY.as_secs());
 /// Lines that share an envelope at most. As events they take a quarter of a reader's queue.
 pub(crate) const BATCH_LINES: usize = 512;
 
+/// Clients whose next lines may be chained: more than the control socket has. One that is forgotten sends them again.
+pub(crate) const CHAINS: usize = 32;
+
 /// How long a neighbour that has not announced itself may be of 0.1 or 0.2, and so prevents batches. Other libp2p programs never do.
 pub(crate) const BATCH_UNSURE: Duration = Duration::from_secs(3);
 

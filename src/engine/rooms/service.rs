@@ -22,6 +22,7 @@ mod presence;
 mod privacy;
 mod publisher;
 mod publishing;
+mod queueing;
 mod reading;
 mod recovering;
 mod remembering;
@@ -90,6 +91,7 @@ pub struct Rooms {
     confirmations: Vec<Confirmation>,
     /// Large values that have had their turns, for the bodies.
     references: Vec<large::Reference>,
+    body_terms: large::Terms,
     outlet: Outlet,
     /// Typing marks are sent and shown.
     has_typing: bool,
@@ -156,6 +158,7 @@ impl Rooms {
             handovers: Vec::new(),
             confirmations: Vec::new(),
             references: Vec::new(),
+            body_terms: large::Terms::new(settings, now),
             outlet: Outlet::new(event_bus, settings.logs_problems),
             has_typing: settings.has_typing,
         }

@@ -18,6 +18,7 @@ pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {
         media_type: media_type.unwrap_or_default().into(),
         name: name.unwrap_or_default().into(),
         room,
+        is_queued: fields.mode().is_queued,
         size,
     })))
 }

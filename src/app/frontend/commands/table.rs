@@ -30,7 +30,7 @@ const TRANSFER: Spec = operand("number", "").counts("transfer");
 
 /// What programs send, and what a typed line without a slash is.
 pub(super) const SEND: Row =
-    command("send", |f| Ok(Command::Send { room: f.room()?, content: f.content()? }))
+    command("send", |f| Ok(f.mode().apply(Command::Send { room: f.room()?, content: f.content()? })))
         .takes(&[IN_ROOM, TEXT])
         .shell(
             "send",
@@ -160,7 +160,11 @@ pub(super) static TABLE: &[Row] = &[
     command("follow", |f| {
         Ok(Command::Follow { has_last: f.flag("last")?, room: f.room()?, start: f.start()?, is_joined: f.flag("joined")? })
     }),
-    command("send_lines", |f| Ok(Command::SendLines { room: f.room()?, lines: f.lines()? })),
+    command("send_lines", |f| {
+        let mut mode = f.mode();
+        mode.is_chained = f.flag_if_any("chained") == Some(true);
+        Ok(mode.apply(Command::SendLines { room: f.room()?, lines: f.lines()? }))
+    }),
     command("confirm", |f| {
         let lines = f.number("lines")?.map_or(1, |lines| lines.try_into().unwrap_or(u32::MAX));
         Ok(Command::Confirm { room: f.room()?, lines })

@@ -151,6 +151,11 @@ impl ControlClient {
             .map_err(|e| broken(e, self.patience))
     }
 
+    /// Waits for the next answer to a command that was [told](Self::tell) with the ID 0.
+    pub(super) fn next_answer(&mut self) -> Result<ReceivedLine, CtlError> {
+        self.answer(0, Instant::now())
+    }
+
     /// Sends an upgrade and waits for its answer.
     pub(super) fn upgrade(&mut self, upgrade: &Upgrade) -> Result<ReceivedLine, CtlError> {
         self.upgrade_with(upgrade, &[])

@@ -20,8 +20,14 @@ use crate::{
 };
 
 /// Returns the node's answer to the last part.
-pub(super) fn send(client: &mut ControlClient, room: &Room, data: &Data) -> Result<ReceivedLine, CtlError> {
+pub(super) fn send(
+    client: &mut ControlClient,
+    room: &Room,
+    data: &Data,
+    is_queued: bool,
+) -> Result<ReceivedLine, CtlError> {
     let begin = Object::command("send_large").show("room", room).show("subject", &data.subject);
+    let begin = begin.flag_if("queue", is_queued);
     let mut answer = client.ask(&begin.flag("retain", data.is_retained).number("size", data.bytes.len()));
     // The node is of 0.2, or was built without large values.
     if matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("bad_command")) {

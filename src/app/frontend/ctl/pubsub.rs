@@ -14,6 +14,7 @@ use super::{
     CtlError, InputLines, address,
     client::ControlClient,
     input, large,
+    limits::{PUBLISH_BRISK, PUBLISH_FLIGHTS},
     own_node::{OwnNode, Start},
     print_json, room_guard,
 };
@@ -59,9 +60,20 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     let file = args.file.map(|path| read(path, words.first(), subject.is_some())).transpose()?;
     let own = OwnNode { is_user: false, bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
     let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(PUBLISH_WAIT);
-    let (mut client, is_own) = room_guard::open(&room, is_public, args.control, own, start)?;
+    let start: Start<'_> = if args.queue { &|_| Err(String::new()) } else { start };
+    let (mut client, is_own) = match room_guard::open(&room, is_public, args.control, own, start) {
+        Err(CtlError::Start(_)) if args.queue => {
+            return Err(not_queued(
+                "a temporary node would take the messages along; use one that 'warren run' has started",
+            ));
+        }
+        opened => opened?,
+    };
     client.warn_of(&room);
-    client.ask(&visit.flag("sendOnly", true))?;
+    let visit = client.ask(&visit.flag("sendOnly", true))?.value;
+    if args.queue {
+        check_queue(&visit)?;
+    }
     let is_retained = args.retain;
     let mut publisher = Publisher {
         client,
@@ -73,6 +85,10 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         sent: 0,
         has_large: false,
         is_older: false,
+        is_queued: args.queue,
+        syncs: visit.text("queue") == "disk",
+        flights: VecDeque::new(),
+        window: 1,
     };
     let result = match file {
         Some(bytes) => publisher.send(bytes),
@@ -84,6 +100,10 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         Err(unsent @ CtlError::Unsent { .. }) => {
             publisher.confirm().unwrap_or_else(|e| print_error(&e.to_string()));
             Err(unsent)
+        }
+        Err(CtlError::Refused(mut refusal)) if refusal.is("not_stored") => {
+            refusal.why += "; members may have the message all the same";
+            Err(CtlError::Refused(refusal))
         }
         failed => failed,
     };
@@ -105,6 +125,23 @@ pub(super) fn end(mut client: ControlClient) {
     let _ = client.ask(&Object::command("quit"));
 }
 
+/// Reads in the answer to `visit` whether the node queues. An older one would ignore the wish.
+fn check_queue(visit: &JsonValue) -> Result<(), CtlError> {
+    match (visit.text("queue"), visit.text("noQueue")) {
+        ("", "") => return Err(not_queued("the node is too old for --queue; restart it with this warren")),
+        ("", why) => return Err(not_queued(why)),
+        ("memory", _) => {
+            print_error("the node queues in memory only; with --history its queue outlasts a restart")
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn not_queued(why: &str) -> CtlError {
+    CtlError::Failed(format!("nothing was queued: {why}"))
+}
+
 struct Publisher {
     client: ControlClient,
     room: Room,
@@ -119,9 +156,16 @@ struct Publisher {
     has_large: bool,
     /// The node is of 0.2, and takes one line at a time.
     is_older: bool,
+    is_queued: bool,
+    /// Each answer of the node waits for its disk.
+    syncs: bool,
+    /// The number of lines in each command that has no answer yet.
+    flights: VecDeque<usize>,
+    /// How many such commands there may be.
+    window: usize,
 }
 
-/// Lines that are read and not sent yet, with their numbers.
+/// Lines that are read and not acknowledged yet, with their numbers.
 type ReadyLines = VecDeque<Result<(usize, Vec<u8>), CtlError>>;
 
 impl Publisher {
@@ -131,7 +175,9 @@ impl Publisher {
         loop {
             let mut bytes: usize = ready.iter().flatten().map(|(_, line)| line.len()).sum();
             while (ready.is_empty()
-                || ready.len() < BATCH_LINES && bytes < LINES_READ_BYTES && lines.is_ready())
+                || ready.len() < self.window * BATCH_LINES
+                    && bytes < self.window * LINES_READ_BYTES
+                    && lines.is_ready())
                 && let Some(next) = lines.next()
             {
                 bytes += next.as_ref().map_or(0, |(_, line)| line.len());
@@ -146,6 +192,10 @@ impl Publisher {
             let Some(next) = ready.pop_front() else { break };
             let sent = next.and_then(|(line, bytes)| {
                 refused.map_or_else(|| self.send(bytes), Err).map_err(|e| match e {
+                    CtlError::Refused(refusal) if refusal.is("not_stored") => CtlError::Failed(format!(
+                        "line {line} of standard input: {}; members may have it and some later lines",
+                        refusal.why
+                    )),
                     CtlError::Refused(refusal) => CtlError::Line { line, why: refusal.why },
                     e => e,
                 })
@@ -166,14 +216,14 @@ impl Publisher {
         if failed > 0 { Err(CtlError::Unsent { failed, sent: self.sent }) } else { Ok(()) }
     }
 
-    /// Sends as many of the first lines as fit a command, and removes those that the node takes. `false`: the first one has to
-    /// go alone. A refusal is that of the first line that is left.
-    fn send_together(&mut self, ready: &mut ReadyLines) -> Result<bool, CtlError> {
+    /// Gives the node as many of the lines behind those in flight as fit a command. Returns whether it has.
+    fn launch(&mut self, ready: &ReadyLines) -> Result<bool, CtlError> {
         let subject = self.subject.as_ref().map_or("", Subject::as_str);
         let (mut texts, mut filled, mut json_bytes) = (Vec::new(), 0, 0);
         // The lines of the envelopes that are full.
         let mut whole = 0;
-        for (_, line) in ready.iter().map_while(|line| line.as_ref().ok()) {
+        let flying = self.flights.iter().sum();
+        for (_, line) in ready.iter().skip(flying).take(BATCH_LINES).map_while(|line| line.as_ref().ok()) {
             let size = series::Value { subject, bytes: line, ..Default::default() }.size();
             let is_plain = scan::plain_length(line, *b"\"\\\x7f", false) == line.len();
             if series::BATCH.len() + filled + size >= limits::TEXT_BYTES {
@@ -195,12 +245,26 @@ impl Publisher {
         if whole > 0 {
             texts.truncate(whole);
         }
-        if texts.len() < 2 || self.is_retained || self.is_older {
+        let can_grow = flying > 0 && whole == 0 && texts.len() < BATCH_LINES;
+        if texts.len() < 2 || can_grow || self.is_retained || self.is_older {
             return Ok(false);
         }
         let command =
             Object::command("send_lines").show("room", &self.room).maybe("subject", self.subject.as_ref());
-        let (answer, refusal) = match self.client.ask(&command.text("text", &texts.join("\n"))) {
+        let command = command.flag_if("queue", self.is_queued).flag_if("chained", flying > 0);
+        self.client.tell(command.text("text", &texts.join("\n")).number("id", 0))?;
+        self.flights.push_back(texts.len());
+        Ok(true)
+    }
+
+    /// Sends the first lines, and removes those that the node's next answer acknowledges. `false`: the first one has to
+    /// go alone. A refusal is that of the first line that is left.
+    fn send_together(&mut self, ready: &mut ReadyLines) -> Result<bool, CtlError> {
+        while self.flights.len() < self.window && self.launch(ready)? {}
+        let Some(count) = self.flights.pop_front() else { return Ok(false) };
+        let (began, expected) = (Instant::now(), self.sent + count);
+        self.client.asked += 1;
+        let (answer, refusal) = match self.client.next_answer() {
             Ok(answer) => (answer.value, None),
             Err(CtlError::Refused(refusal)) => {
                 (refusal.line.as_deref().and_then(json::read).unwrap_or(JsonValue::Null), Some(refusal))
@@ -222,7 +286,17 @@ impl Publisher {
             ready.pop_front();
             self.sent += 1;
         }
+        let is_brisk = self.sent == expected && began.elapsed() < PUBLISH_BRISK;
+        self.window = if self.syncs && is_brisk { PUBLISH_FLIGHTS } else { 1 };
         write(printed).map_err(CtlError::Stdio)?;
+        // The node sends nothing of the commands that are chained to one that fell short. Only a failure of its disk comes
+        // too late for that, and ends this program.
+        while self.sent < expected && self.flights.pop_front().is_some() {
+            match self.client.next_answer() {
+                Ok(_) | Err(CtlError::Refused(_)) => {}
+                Err(e) => return Err(e),
+            }
+        }
         let (Some(mut refusal), code) = (refusal, answer.text("error")) else {
             return Ok(answer.has("messageIds"));
         };
@@ -238,7 +312,7 @@ impl Publisher {
 
     /// Waits until the node's neighbours have what was sent.
     fn confirm(&mut self) -> Result<(), CtlError> {
-        if self.sent == 0 {
+        if self.sent == 0 || self.is_queued {
             return Ok(());
         }
         let _waiting = waiting(&"the members to confirm that they have all");
@@ -268,11 +342,13 @@ impl Publisher {
             let answer = match content.data() {
                 Some(data) if content.size() > limits::TEXT_BYTES => {
                     self.has_large = true;
-                    large::send(&mut self.client, &self.room, data)
+                    large::send(&mut self.client, &self.room, data, self.is_queued)
                 }
-                _ => self
-                    .client
-                    .ask(&json::content(Object::command("send").show("room", &self.room), &content)),
+                _ => {
+                    let send =
+                        Object::command("send").show("room", &self.room).flag_if("queue", self.is_queued);
+                    self.client.ask(&json::content(send, &content))
+                }
             };
             let is_alone = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("no_peers"));
             if is_alone && Instant::now() < give_up {

@@ -17,7 +17,7 @@ use crate::{
         },
     },
     engine::{
-        api::{Command, Earlier, Paging, Start},
+        api::{Command, Earlier, Paging, SendMode, Start},
         rooms::limits::BATCH_LINES,
         settings::{AddressError, Grantee, Port, Service},
     },
@@ -218,6 +218,10 @@ impl Fields {
     /// For a flag that was a field of the program's own in 0.2, so that another value is no error.
     pub(in crate::app::frontend) fn flag_if_any(&self, name: &str) -> Option<bool> {
         field(&self.value, name)?.get().copied()
+    }
+
+    pub(in crate::app::frontend) fn mode(&self) -> SendMode {
+        SendMode { is_queued: self.flag_if_any("queue") == Some(true), is_chained: false }
     }
 
     /// A [`Self::number`] that has to be there.

@@ -22,7 +22,7 @@ use crate::{
         stdio::Line,
     },
     base::{base64, features},
-    engine::api::{Answer, Body, Command, Handle, Part, Refusal, Upload, limits::PART_BYTES},
+    engine::api::{Answer, Body, Command, Handle, Part, Refusal, SendMode, Upload, limits::PART_BYTES},
 };
 
 #[derive(Default)]
@@ -65,8 +65,9 @@ impl<'a> Parts<'a> {
             }
         };
         match self.upload.take_if(|upload| upload.data.bytes.len() == upload.size) {
-            Some(Upload { room, data, media_type, name: file, .. }) => {
+            Some(Upload { room, data, media_type, name: file, is_queued, .. }) => {
                 let command = Command::SendLarge { room, data, media_type, name: file };
+                let command = SendMode { is_queued, is_chained: false }.apply(command);
                 Step::Give(Parsed { command, name, id, typed: None })
             }
             None => Step::Answer(json::answer_line(name, id.as_deref(), &result)),

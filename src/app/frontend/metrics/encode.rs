@@ -15,7 +15,7 @@ use crate::{
         accounts,
         faults::{Kind, StandingFault},
         features,
-        model::Room,
+        model::{Reach, Room},
     },
     engine::api::{MainlineStatus, RoomSnapshot, Snapshot},
     net::named_hosts::{HostState, NamedHost},
@@ -25,6 +25,7 @@ use crate::{
 pub(super) fn encode(
     snapshot: Box<Snapshot>,
     lost: Vec<(Room, u64)>,
+    reaches: Vec<(Room, Reach)>,
     mainline: Option<Box<MainlineStatus>>,
     faults: Vec<StandingFault>,
     usage: Usage,
@@ -32,6 +33,7 @@ pub(super) fn encode(
     let mut text = String::with_capacity(16 * 1024);
     let mut warren = Registry::with_prefix("warren");
     warren.register_collector(Box::new(MetricSource((*snapshot, lost, mainline))));
+    warren.register_collector(Box::new(MetricSource(reaches)));
     warren.register_collector(Box::new(MetricSource(faults)));
     text::encode_registry(&mut text, &warren)?;
     let mut process = Registry::with_prefix("process");
@@ -109,6 +111,13 @@ impl Encoder<'_> {
 
 fn count(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
     metric.encode_counter::<NoLabelSet, u64, u64>(&value, None)
+}
+
+impl Collector for MetricSource<Vec<(Room, Reach)>> {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
+        let samples = self.0.iter().map(|(room, reach)| ([room.as_str()], reach.queued));
+        Encoder(encoder).gauges("queued_messages", "Messages that no other member has yet", ["room"], samples)
+    }
 }
 
 /// Without their subjects, since anybody who reaches the port would see the paths.

@@ -149,7 +149,7 @@ fn the_mainline_dht_has_metrics_while_it_is_on() {
     use crate::engine::api::MainlineStatus;
 
     let page = |status| {
-        encode::encode(snapshot(&[]), Vec::new(), status, Vec::new(), process::Usage::default())
+        encode::encode(snapshot(&[]), Vec::new(), Vec::new(), status, Vec::new(), process::Usage::default())
             .expect("text")
     };
     assert!(!page(None).contains("warren_mainline"));
@@ -164,9 +164,11 @@ fn the_mainline_dht_has_metrics_while_it_is_on() {
 
 #[test]
 fn counters_are_encoded() {
+    let reach = crate::base::model::Reach { queued: 5, ..Default::default() };
+    let reaches = vec![("den".parse().expect("a room"), reach)];
     let lost = vec![("den".parse().expect("a name"), 9)];
     let samples = parse(
-        &encode::encode(snapshot(&["den", "attic"]), lost, None, Vec::new(), process::Usage::now())
+        &encode::encode(snapshot(&["den", "attic"]), lost, reaches, None, Vec::new(), process::Usage::now())
             .expect("text"),
     );
     let value = |name, labels: &[(&str, &str)]| value(&samples, name, labels);
@@ -178,6 +180,7 @@ fn counters_are_encoded() {
     assert_eq!(value("warren_hole_punches_total", &[("kind", "walk"), ("outcome", "missed")]), 6.0);
     assert_eq!(value("warren_dropped_total", &[("queue", "events")]), 8.0);
     assert_eq!(value("warren_lost_messages_total", &[("room", "den")]), 9.0);
+    assert_eq!(value("warren_queued_messages", &[("room", "den")]), 5.0);
     assert_eq!(value("warren_known_peers", &[]), 64.0);
     let relay = [("kind", "relay"), ("addr", "/ip4/192.0.2.1/tcp/1")];
     let next = value("warren_named_next_try_seconds", &relay);
@@ -197,8 +200,15 @@ fn a_room_can_have_any_name() {
     let names = ["a\"} 1\\n", "\\", "{le=\"+Inf\"}", "# EOF", "π"].map(|name| name.replace(' ', "_"));
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let samples = parse(
-        &encode::encode(snapshot(&names), Vec::new(), None, Vec::new(), process::Usage::default())
-            .expect("text"),
+        &encode::encode(
+            snapshot(&names),
+            Vec::new(),
+            Vec::new(),
+            None,
+            Vec::new(),
+            process::Usage::default(),
+        )
+        .expect("text"),
     );
     for name in names {
         assert_eq!(value(&samples, "warren_room_members", &[("room", name)]), 3.0);
@@ -208,7 +218,8 @@ fn a_room_can_have_any_name() {
 #[test]
 fn a_node_without_rooms_has_the_other_metrics() {
     let page =
-        encode::encode(snapshot(&[]), Vec::new(), None, Vec::new(), process::Usage::default()).expect("text");
+        encode::encode(snapshot(&[]), Vec::new(), Vec::new(), None, Vec::new(), process::Usage::default())
+            .expect("text");
     let samples = parse(&page);
     assert!(samples.keys().all(|(name, _)| name.starts_with("warren_")), "{page}");
     assert!(samples.len() > 20, "{page}");
@@ -220,7 +231,8 @@ fn the_largest_page_is_limited() {
     let names: Vec<String> = (0..limits::ROOMS).map(long).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let page =
-        encode::encode(snapshot(&names), Vec::new(), None, Vec::new(), process::Usage::now()).expect("text");
+        encode::encode(snapshot(&names), Vec::new(), Vec::new(), None, Vec::new(), process::Usage::now())
+            .expect("text");
     assert_eq!(parse(&page).keys().filter(|(name, _)| name == "warren_mesh_peers").count(), limits::ROOMS);
     // Eleven series per room.
     assert!(

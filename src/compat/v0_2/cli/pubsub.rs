@@ -156,7 +156,7 @@ pub struct Page {
 twins! {
     struct Publish, live::Publish {
         room, retain, file, wait, keep_going, json, bootstrap, identity, control, words;
-        escape: false, mainline: false, mainline_node: Vec::new()
+        escape: false, queue: false, mainline: false, mainline_node: Vec::new()
     }
 }
 

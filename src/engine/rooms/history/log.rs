@@ -208,6 +208,8 @@ impl History {
 
     pub(crate) fn reach(&self, room: &Room) -> Reach {
         self.logs.get(room).map_or_else(Reach::default, |log| Reach {
+            is_on_disk: false,
+            queued: 0,
             oldest_ms: log.entries.front().map(|entry| entry.time.ms()),
             whole_since_ms: Some(log.evicted.ms()).filter(|ms| *ms > 0),
             messages: log.entries.len(),

@@ -1,13 +1,19 @@
 //! What the bodies of large values need of the rooms: the references that are said there, and who may have a body.
 
+use std::time::Instant;
+
 use super::{Rooms, privacy::recall_post};
-use crate::base::{
-    features,
-    model::{
-        MessageId, Room, Timestamp,
-        large::BodyId,
-        post::{Origin, Post},
+use crate::{
+    base::{
+        features,
+        model::{
+            MessageId, Room, Timestamp,
+            dating::{Steady, millis},
+            large::BodyId,
+            post::{Origin, Post},
+        },
     },
+    engine::{limits::HISTORY_YOUNG, rooms::Settings},
 };
 
 /// A large value that was said in a room.
@@ -18,7 +24,8 @@ pub(crate) struct Reference {
     pub(crate) claim: Claim,
     /// The number of its line, if this node has just said it.
     pub(crate) own: Option<u32>,
-    pub(crate) is_attachment: bool,
+    /// It was said a moment ago, so its body may still be on its way to the neighbours.
+    pub(crate) is_young: bool,
 }
 
 /// Names the message of a reference.
@@ -28,6 +35,22 @@ pub(crate) struct Claim {
     pub(crate) subject: u64,
     pub(crate) time: Timestamp,
     pub(crate) id: MessageId,
+    /// Its age counts from here.
+    pub(crate) arrived: Steady,
+    /// It is a part of the room's conversation.
+    pub(crate) is_attachment: bool,
+}
+
+/// What the age and the budget of bodies go by.
+pub(super) struct Terms {
+    started: Instant,
+    disk_bytes: Option<u64>,
+}
+
+impl Terms {
+    pub(super) fn new(settings: &Settings<'_>, started: Instant) -> Self {
+        Terms { started, disk_bytes: settings.disk.bytes }
+    }
 }
 
 impl Rooms {
@@ -55,9 +78,24 @@ impl Rooms {
         self.memory.history.is_last(room, claim.time, &claim.id)
     }
 
-    /// The time by the node's clock, and the earliest one of which it remembers messages.
-    pub(crate) fn times(&self) -> (Timestamp, Timestamp) {
-        (self.clock.time(), self.memory.history.since(self.clock.time()))
+    /// Whether a message is older than the room keeps them. Its ID is zero if only its body is known.
+    pub(crate) fn has_expired(&self, _room: &Room, claim: &Claim) -> bool {
+        self.arrival() - claim.arrived > millis(self.keep().age)
+    }
+
+    /// [`Claim::arrived`] of what arrives now.
+    pub(crate) fn arrival(&self) -> Steady {
+        millis(self.now.saturating_duration_since(self.body_terms.started))
+    }
+
+    /// The `--keep-disk` that is in force. `None`: the default.
+    pub(crate) fn disk_bytes(&self) -> Option<u64> {
+        self.body_terms.disk_bytes
+    }
+
+    /// Whether a stamp looks like one of a moment ago. That decides only how patiently a body is sought.
+    pub(crate) fn seems_young(&self, time: Timestamp) -> bool {
+        time.is_near(self.clock.time(), HISTORY_YOUNG)
     }
 
     /// The name of a room on the wire. `None`: this node is not in it, or has no key for it.
@@ -95,7 +133,13 @@ impl Rooms {
         let data = message.content.data()?;
         let body = data.large().filter(|_| !self.moderation.is_muted(&post.author))?.id();
         let subject = if data.is_retained { data.subject.hash() } else { 0 };
-        let claim = Claim { subject, time: post.time, id: message.id };
+        let claim = Claim {
+            subject,
+            time: post.time,
+            id: message.id,
+            arrived: self.arrival(),
+            is_attachment: message.content.attachment().is_some(),
+        };
         let own = post.is_own().then_some(post.place.number);
         Some(Reference {
             room: room.clone(),
@@ -103,7 +147,7 @@ impl Rooms {
             author: post.author,
             claim,
             own,
-            is_attachment: message.content.attachment().is_some(),
+            is_young: own.is_some() || matches!(post.origin, Origin::Gossip) || self.seems_young(post.time),
         })
     }
 }

@@ -41,6 +41,8 @@ pub(super) struct Publisher {
     plain: Option<Signer>,
     /// While a message waits, others wait, too: that is the back-pressure on clients.
     pub(super) sending: Option<Box<Sending>>,
+    /// The clients whose latest command has sent all of its lines, the latest first.
+    pub(super) chains: Vec<u32>,
     /// The rooms in which texts share envelopes.
     batch_texts: Vec<Room>,
     /// When a client of this node sent the latest message.
@@ -65,6 +67,8 @@ pub(super) struct Target<'a> {
 pub(super) struct Sending {
     pub(super) room: Room,
     pub(super) client: u32,
+    /// They need no receiver.
+    pub(super) is_queued: bool,
     /// Those that are not sent yet.
     pub(super) lines: VecDeque<Line>,
     /// The envelope of the first of them.
@@ -136,6 +140,7 @@ impl Publisher {
             echoes: Echoes::default(),
             plain: settings.plain.then(|| Signer::new(key)),
             sending: None,
+            chains: Vec::new(),
             batch_texts: settings.batch_texts.to_vec(),
             latest_sent: None,
             invitations: Collector::default(),

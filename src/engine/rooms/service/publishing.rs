@@ -15,7 +15,7 @@ use crate::{
         post::{Origin, Post},
     },
     engine::{
-        api::{Answer, Event, Line, Refusal, limits::SEND_LINES_TIME, line_id, reply},
+        api::{Answer, Event, Line, Refusal, SendMode, limits::SEND_LINES_TIME, line_id, reply},
         rooms::{
             envelope::{Body, Envelope},
             history::Entry,
@@ -34,7 +34,7 @@ impl Rooms {
         (client, answer): (u32, Sender<Result<Answer, Refusal>>),
         cx: &mut Context<'_>,
     ) {
-        self.send_lines(room, vec![(content, Some(answer))], (client, None), cx);
+        self.send_lines(room, vec![(content, Some(answer))], SendMode::default(), (client, None), cx);
     }
 
     /// The same for messages that are ready together. With one `answer` for all, none is sent after one that is refused.
@@ -42,14 +42,15 @@ impl Rooms {
         &mut self,
         room: Option<Room>,
         lines: Vec<Line>,
+        mode: SendMode,
         (client, answer): (u32, Option<Sender<Result<Answer, Refusal>>>),
         cx: &mut Context<'_>,
     ) {
-        let room = match self.joined.named(room) {
+        let room = match self.admit_lines(room, mode, client) {
             Ok(room) => room,
-            Err(refusal) => {
+            Err(result) => {
                 let own = lines.into_iter().map(|line| line.1);
-                return own.chain([answer]).for_each(|to| reply_if_asked(to, Err(refusal.clone())));
+                return own.chain([answer]).for_each(|to| reply_if_asked(to, (*result).clone()));
             }
         };
         let (mut checked, mut refusal) = (VecDeque::with_capacity(lines.len()), None);
@@ -67,6 +68,7 @@ impl Rooms {
         let sending = Sending {
             room,
             client,
+            is_queued: mode.is_queued,
             began: self.now,
             lines: checked,
             outgoing: None,
@@ -90,6 +92,9 @@ impl Rooms {
             sending.lines.drain(..).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
             sending.refusal = Some(Box::new(refusal));
         }
+        if sending.lines.is_empty() && sending.refusal.is_none() && sending.answer.is_some() {
+            self.extend_chain(sending.client);
+        }
         let is_overdue = sending.outgoing.is_none() && self.now > sending.began + SEND_LINES_TIME;
         if is_overdue && !sending.ids.is_empty() && !sending.lines.is_empty() {
             (sending.lines, sending.refusal) = Default::default();
@@ -103,7 +108,7 @@ impl Rooms {
 
     /// Publishes an envelope, or keeps it for later if a peer has to take earlier ones first or is to come back.
     fn try_send(&mut self, sending: &mut Sending, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        let Sending { room, client, lines, outgoing: kept, ids, .. } = sending;
+        let Sending { room, client, is_queued, lines, outgoing: kept, ids, .. } = sending;
         let give_up = self.now + PUBLISH_PATIENCE;
         if lines.is_empty() {
             return Ok(());
@@ -130,8 +135,8 @@ impl Rooms {
         let Outgoing { body, sealed, .. } = &outgoing;
         let id = match publisher.hand_over(&target, sealed, body, cx) {
             Ok(id) => id,
-            // A series goes on while no peer takes messages: they get it from the history, and put it in order.
-            Err(error) if self.is_for_later(room, body, &error, cx) => {
+            // A series or a queue goes on while no peer takes messages: they get it from the history, and put it in order.
+            Err(error) if self.is_for_later(room, &outgoing, *is_queued, &error, cx) => {
                 self.compare_room(room, self.now + limits::HISTORY_PACE);
                 message_id(&sealed.data)
             }
@@ -175,10 +180,17 @@ impl Rooms {
     }
 
     /// Whether a message that was not published is only remembered.
-    fn is_for_later(&self, room: &Room, body: &Body, error: &SendError, cx: &Context<'_>) -> bool {
-        matches!(body, Body::Said(content) if content.is_of_series())
+    fn is_for_later(
+        &self,
+        room: &Room,
+        outgoing: &Outgoing,
+        is_queued: bool,
+        error: &SendError,
+        cx: &Context<'_>,
+    ) -> bool {
+        (is_queued || matches!(&outgoing.body, Body::Said(content) if content.is_of_series()))
             && self.subscription(room).is_some_and(|topic| match error {
-                SendError::Busy => cx.mesh.is_stalled(topic),
+                SendError::Busy => cx.mesh.is_stalled(topic) || is_queued && self.now >= outgoing.give_up,
                 error => matches!(error, SendError::NoPeers | SendError::Away),
             })
     }

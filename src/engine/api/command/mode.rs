@@ -1,0 +1,32 @@
+//! How a client wants its messages sent.
+
+use super::Command;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SendMode {
+    /// The node takes them without a receiver, and members fetch them later.
+    pub(crate) is_queued: bool,
+    /// For [`Command::SendLines`]: none is sent unless the client's previous such command has sent all of its lines. So
+    /// a client need not wait for that answer to keep its order.
+    pub(crate) is_chained: bool,
+}
+
+impl SendMode {
+    pub(crate) fn apply(self, command: Command) -> Command {
+        if self == Self::default() { command } else { Command::InMode(self, Box::new(command)) }
+    }
+}
+
+impl Command {
+    /// The inverse of [`SendMode::apply`].
+    pub(crate) fn take_mode(self) -> (Command, SendMode) {
+        match self {
+            Command::InMode(mode, command) => (*command, mode),
+            command => (command, SendMode::default()),
+        }
+    }
+
+    pub(crate) fn without_mode(&self) -> &Command {
+        if let Command::InMode(_, command) = self { command } else { self }
+    }
+}

@@ -1,0 +1,51 @@
+//! The budget of a node with a disk. It follows `--keep-disk` and the free space, and a disk that fills up or fails takes
+//! nothing away that is stored.
+
+use super::{
+    Blobs, View,
+    cache::{Entry, Full, Need, Rank},
+    limits,
+};
+
+impl Blobs {
+    pub(super) fn poll_budget(&mut self, view: &View<'_>) {
+        let Some(folder) = self.folder.as_ref().filter(|_| view.now >= self.survey) else { return };
+        self.survey = view.now + limits::BODY_FRESH;
+        let stored = self.cache.stored();
+        let space = match self.retry {
+            Some(_) => self.memory_budget as u64,
+            // Half of what they could take is left for the messages.
+            None => folder.space().saturating_sub(stored) / 2,
+        };
+        // Without any space, values still pass through memory.
+        let least = (limits::BODY_SHARE * self.largest()) as u64;
+        let room = stored.saturating_add(space).max(least);
+        let wanted = view.rooms.disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
+        self.cache.budget = room.min(wanted).min(limits::BODY_DISK_BYTES_MOST as u64) as usize;
+    }
+
+    /// While the disk fails, the budget does not bound the memory. Returns the places of the bodies that have to go for
+    /// the one at `new` then.
+    pub(super) fn victims_in_memory(&self, new: usize, need: Need) -> Result<Vec<usize>, Full> {
+        if self.may_write || self.folder.is_none() {
+            return Ok(Vec::new());
+        }
+        let entries = &self.cache.entries;
+        let is_retained = matches!(need, Need::Publishing(1..)) || entries[new].rank() == Rank::Current;
+        let may_go = |entry: &Entry| {
+            entry.takes_room()
+                && !entry.has_file
+                && !entry.is_pinned()
+                && (is_retained || entry.rank() < Rank::Current)
+        };
+        let (mut victims, mut used) = (Vec::new(), self.cache.memory());
+        while used + entries[new].id.size > self.memory_budget {
+            let loose = (0..entries.len()).filter(|at| may_go(&entries[*at]) && !victims.contains(at));
+            let first = loose.min_by_key(|at| (entries[*at].rank(), entries[*at].recency()));
+            let at = first.ok_or(Full { most: self.memory_budget.saturating_sub(used), will_pass: false })?;
+            used -= entries[at].id.size;
+            victims.push(at);
+        }
+        Ok(victims)
+    }
+}

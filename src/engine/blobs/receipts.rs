@@ -1,0 +1,73 @@
+//! The answers to clients that publish a body. At a node that syncs, they wait until the body is on the disk.
+
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+    time::Instant,
+};
+
+use async_channel::Receiver;
+use futures::StreamExt;
+
+use super::{Blobs, Reply};
+use crate::{
+    base::model::Room,
+    engine::api::{Answer, Body, Refusal, Storage, reply},
+};
+
+pub(super) struct Receipt {
+    room: Room,
+    /// It is not evicted meanwhile.
+    body: Body,
+    /// Brings `result`.
+    sent: Pin<Box<Receiver<Result<Answer, Refusal>>>>,
+    result: Option<Result<Answer, Refusal>>,
+    answer: Reply,
+}
+
+impl Blobs {
+    /// Returns a channel to use in place of `answer`. A refusal passes at once, so a body that nobody takes is not written.
+    pub(crate) fn when_stored(&mut self, room: Room, body: Body, answer: Reply) -> Reply {
+        let (sender, sent) = async_channel::bounded(1);
+        self.receipts.push(Receipt { room, body, sent: Box::pin(sent), result: None, answer });
+        sender
+    }
+
+    /// Passes on the answers that wait for nothing more, and marks the bodies of the others for writing.
+    pub(super) fn poll_receipts(&mut self, now: Instant) {
+        let syncs = matches!(self.storage(), Storage::Disk);
+        self.receipts.retain_mut(|receipt| {
+            let Some(mut result) = receipt.result.take().or_else(|| receipt.sent.try_recv().ok()) else {
+                return true;
+            };
+            let has_gone_out = matches!(result, Ok(_) | Err(Refusal::NotStored(_)));
+            if let Some(at) = self.cache.find(&receipt.room, receipt.body.pieces.id).filter(|_| has_gone_out)
+            {
+                let entry = &mut self.cache.entries[at];
+                entry.await_reference(now);
+                entry.is_owed = syncs && !entry.has_file && entry.memory.is_some();
+                if entry.is_owed && self.may_write {
+                    receipt.result = Some(result);
+                    return true;
+                }
+                // A body that has yet to be published still goes out.
+                if entry.is_owed && !matches!(result, Ok(Answer::Body(_))) {
+                    result = Err(Refusal::NotStored(self.failure.clone()));
+                }
+            }
+            reply(&receipt.answer, result);
+            false
+        });
+    }
+}
+
+/// Is ready when a receipt has got its result.
+pub(super) fn poll_sent(receipts: &mut [Receipt], cx: &mut Context<'_>) -> Poll<()> {
+    for receipt in receipts.iter_mut().filter(|receipt| receipt.result.is_none()) {
+        if let Poll::Ready(result) = receipt.sent.poll_next_unpin(cx) {
+            receipt.result = Some(result.unwrap_or(Err(Refusal::Ended)));
+            return Poll::Ready(());
+        }
+    }
+    Poll::Pending
+}
