@@ -51,7 +51,7 @@ impl Handle {
                 }
                 _ if is_remote => return Err(Refusal::LocalOnly),
                 Chore::Attach { room, path } => {
-                    return self.stow(attach(room, &path, self.largest_body)?).await;
+                    return self.hold(attach(room, &path, self.largest_body)?).await;
                 }
                 Chore::Save { room, name, dir } => {
                     let wanted = Earlier::Data(ATTACHMENT.parse().map_err(|_| Refusal::Ended)?);

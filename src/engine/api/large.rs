@@ -73,7 +73,7 @@ impl Handle {
 
     /// Has the node hold the bytes of a [large](Command::is_large) command, and returns the command that publishes them. This
     /// is work of the client's own task, so that no other client waits for it.
-    fn hold(&self, command: Command) -> BoxFuture<'_, Result<Command, Refusal>> {
+    pub(super) fn hold(&self, command: Command) -> BoxFuture<'_, Result<Command, Refusal>> {
         Box::pin(async move {
             let (room, mut data, media_type, name) = match command {
                 Command::Send { room, content: Content::Data(data) } => {
