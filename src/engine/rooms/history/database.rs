@@ -1,6 +1,6 @@
 //! The history on disk: one SQLite database. Every call blocks, so one thread of its own has it.
 //!
-//! Nothing that it holds in memory grows with the number of messages, and every statement names its index.
+//! Nothing that it holds in memory grows with the number of messages, and no statement sorts.
 //! `database/schema.sql` describes the file.
 
 mod books;

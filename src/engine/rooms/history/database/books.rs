@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::Path, time::Duration};
 use super::{
     failure::{Failure, Result},
     limits,
-    rows::{KINDS, seal, unseal},
+    rows::{KINDS, RoomId, ShareId, seal, unseal},
     sql::Sql,
 };
 use crate::base::{
@@ -13,12 +13,6 @@ use crate::base::{
     logs,
     model::{DiskKeep, Reach, Room, dating::Steady},
 };
-
-/// The number of a room in the database, from 1.
-pub(super) type RoomId = i64;
-
-/// An author and a class, as in an entry.
-pub(super) type ShareId = i64;
 
 #[derive(Default)]
 pub(super) struct Books {

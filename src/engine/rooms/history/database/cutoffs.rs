@@ -5,10 +5,10 @@
 
 use super::{
     Work,
-    books::{RoomId, Share},
+    books::Share,
     failure::Result,
     limits,
-    rows::{cost_of, signed},
+    rows::{RoomId, cost_of, signed},
     sql::numbers_of,
     walk::{Direction, Mark, walk},
 };

@@ -2,10 +2,9 @@
 
 use super::{
     Work,
-    books::RoomId,
     failure::{Failure, Result},
     limits,
-    rows::cost_of,
+    rows::{RoomId, cost_of},
     walk::Direction,
 };
 use crate::{base::model::dating::Steady, engine::rooms::history::limits::HISTORY_EVICTED};
@@ -15,7 +14,7 @@ impl Work<'_> {
     pub(super) fn make_room(&mut self, data: usize) -> Result<()> {
         while !self.space.reserve(&self.sql, data)? {
             // With so little space, each message would push out one that was just acknowledged.
-            let is_cramped = self.space.ceiling < limits::DISK_BYTES_LEAST - limits::WAL_BYTES.0;
+            let is_cramped = self.space.ceiling < self.space.least;
             if is_cramped || !self.evict(limits::EVICTED_ROWS.min(self.space.step_rows()))? {
                 return Err(if self.space.is_disk_short { Failure::DiskFull } else { Failure::BoundReached });
             }

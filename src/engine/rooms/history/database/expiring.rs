@@ -3,10 +3,10 @@
 
 use super::{
     Work,
-    books::{Denial, RoomId, Share},
+    books::{Denial, Share},
     failure::{Failure, Result},
     limits,
-    rows::{LANES, NOT_CHAT, cost_of, lane_start, signed},
+    rows::{LANES, NOT_CHAT, RoomId, cost_of, lane_start, signed},
     sql::numbers_of,
 };
 use crate::{

@@ -45,7 +45,7 @@ impl Failure {
             ),
             Failure::DiskFull => (
                 StorageFull,
-                "cannot grow: its disk is full, or less than a tenth of it is free; make room there",
+                "cannot grow: No space left on its disk, of which a tenth stays free; make room there",
             ),
             Failure::BoundReached => (StorageFull, "is full of retained values; raise --keep-disk"),
             Failure::Io(e) => {

@@ -123,10 +123,11 @@ impl File {
         length(&self.path) + self.wal_bytes()
     }
 
-    /// The size of the file system and its free bytes, if it tells them.
+    /// The size of the file system and its free bytes, if it tells them. As for df(1), blocks that are reserved are no part of it.
     pub(super) fn disk(&self) -> Option<(u64, u64)> {
         let disk = rustix::fs::statvfs(&self.path).ok().filter(|disk| disk.f_blocks > 0)?;
-        Some((disk.f_blocks.saturating_mul(disk.f_frsize), disk.f_bavail.saturating_mul(disk.f_frsize)))
+        let blocks = disk.f_blocks.saturating_sub(disk.f_bfree).saturating_add(disk.f_bavail);
+        Some((blocks.saturating_mul(disk.f_frsize), disk.f_bavail.saturating_mul(disk.f_frsize)))
     }
 
     pub(super) fn is_in_transaction(&self) -> bool {
@@ -176,6 +177,10 @@ fn provide(path: &Path) -> Result<()> {
     // SQLite overwrites a file of one byte, and removes the log of an empty one.
     if !file.is_file() || file.len() == 1 || file.len() == 0 && length(&wal) > 0 {
         return Err(Failure::Foreign);
+    }
+    // SQLite would not tell why it cannot write.
+    for path in [path, durable::dir_of(path)] {
+        rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(io::Error::from)?;
     }
     Ok(())
 }

@@ -11,11 +11,8 @@ pub(super) const DISK_BYTES_LEAST: u64 = 512 * 1024;
 /// The database does not grow into the last tenth of its file system ...
 pub(super) const FREE_PART: u64 = 10;
 
-/// ... but it may always have a thousandth, since a large disk that others have filled so far still has gigabytes ...
+/// ... but it may always have a thousandth, since a large disk that others have filled so far still has gigabytes.
 pub(super) const GRANTED_PART: u64 = 1000;
-
-/// ... up to the bytes that 0.3 took there.
-pub(super) const GRANTED_BYTES: u64 = 8 * 1024 * 1024;
 
 /// Bytes of a page. Smaller ones cost more system calls for each large message.
 pub(super) const PAGE_BYTES: u64 = 4096;
@@ -35,11 +32,19 @@ pub(super) const CACHE_KIB: u64 = 1024;
 /// The write-ahead log gets this part of the bound ...
 pub(super) const WAL_PART: u64 = 8;
 
-/// ... within these bytes. A start after a crash reads it all.
-pub(super) const WAL_BYTES: (u64, u64) = (256 * 1024, 16 * 1024 * 1024);
+/// ... up to so many bytes. A start after a crash reads it all.
+pub(super) const WAL_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The most on FAT, where the first start fills it with zeros.
 pub(super) const FAT_WAL_BYTES: u64 = 2 * 1024 * 1024;
+
+/// The least that the log and the main file each need: these pages for tables and indexes ...
+pub(super) const LEAST_PAGES: u64 = 40;
+
+/// ... and these bytes for a few of the largest messages.
+pub(super) const LEAST_DATA_BYTES: u64 = 96 * 1024;
+
+const _: () = assert!(DISK_BYTES_LEAST >= 2 * (LEAST_PAGES * PAGE_BYTES + LEAST_DATA_BYTES));
 
 /// Free pages go back to the file system when they are more than this part of the file. Fewer are soon used again.
 pub(super) const UNUSED_PART: u64 = 8;

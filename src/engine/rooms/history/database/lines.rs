@@ -2,10 +2,9 @@
 
 use super::{
     Work,
-    books::{RoomId, ShareId},
     failure::Result,
     limits,
-    rows::{shares_of, time_column, time_of},
+    rows::{RoomId, ShareId, shares_of, time_column, time_of},
     sql::numbers_of,
     walk::{Direction, Mark, walk},
 };

@@ -2,10 +2,9 @@
 
 use super::{
     Work,
-    books::RoomId,
     failure::Result,
     limits,
-    rows::{AHEAD, NOT_CHAT, signed, time_column, time_of},
+    rows::{AHEAD, NOT_CHAT, RoomId, signed, time_column, time_of},
     walk::{Direction, Mark, walk},
 };
 use crate::{

@@ -13,11 +13,7 @@ use std::{ops::Range, sync::Arc};
 
 use rusqlite::{Row, types::ValueRef};
 
-use super::{
-    Work,
-    books::{RoomId, ShareId},
-    failure::Result,
-};
+use super::{Work, failure::Result};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -31,6 +27,12 @@ use crate::{
     },
     engine::rooms::history::{Class, Entry, limits::HISTORY_ENTRY_BYTES},
 };
+
+/// The number of a room in the database, from 1.
+pub(super) type RoomId = i64;
+
+/// An author and a class, as in an entry.
+pub(super) type ShareId = i64;
 
 /// A bit of a kind and of a lane.
 pub(super) const NOT_CHAT: i64 = 1;

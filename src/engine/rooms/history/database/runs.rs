@@ -6,10 +6,9 @@ use libp2p::PeerId;
 
 use super::{
     Work,
-    books::RoomId,
     failure::{Failure, Result},
     limits,
-    rows::{seal, shares_of, signed, unseal},
+    rows::{RoomId, seal, shares_of, signed, unseal},
     sql::numbers_of,
 };
 use crate::{

@@ -9,6 +9,8 @@ use crate::base::faults::{Kind, faults};
 #[derive(Default)]
 pub(super) struct Space {
     page: u64,
+    /// What each file needs to be of use.
+    pub(super) least: u64,
     /// Set aside for the write-ahead log.
     wal: u64,
     is_on_fat: bool,
@@ -32,11 +34,11 @@ pub(super) struct Space {
 impl Space {
     pub(super) fn new(file: &File, bytes: u64) -> Result<Self> {
         let page = Sql::new(&file.connection).pragma("page_size")?;
-        let (least, most) = limits::WAL_BYTES;
-        let most = if file.is_on_fat { limits::FAT_WAL_BYTES } else { most };
-        let wal = (bytes.min(allowed(file)) / limits::WAL_PART).clamp(least, most);
+        let least = limits::LEAST_PAGES * page + limits::LEAST_DATA_BYTES;
+        let most = if file.is_on_fat { limits::FAT_WAL_BYTES } else { limits::WAL_BYTES };
+        let wal = (bytes.min(allowed(file)) / limits::WAL_PART).min(most).max(least);
         file.limit_wal(wal, page)?;
-        Ok(Space { page, wal, is_on_fat: file.is_on_fat, ..Space::default() })
+        Ok(Space { page, least, wal, is_on_fat: file.is_on_fat, ..Space::default() })
     }
 
     pub(super) fn on_begun(&mut self, file: &File, bytes: u64) -> Result<()> {
@@ -107,7 +109,7 @@ impl Space {
     /// Gives some free pages back to the file system, if they are many. Returns whether it has.
     pub(super) fn shrink(&mut self, sql: &Sql<'_>) -> Result<bool> {
         let (size, used) = self.measure(sql)?;
-        let are_many = size - used > (size / limits::UNUSED_PART).max(limits::WAL_BYTES.0);
+        let are_many = size - used > (size / limits::UNUSED_PART).max(self.least);
         if size == used || size <= self.bound && (!are_many || self.is_on_fat && used > size / 2) {
             return Ok(false);
         }
@@ -125,6 +127,6 @@ fn allowed(file: &File) -> u64 {
 
 /// `usable`: what is free, or taken by the database.
 pub(super) fn allowed_of(size: u64, usable: u64) -> u64 {
-    let granted = (size / limits::GRANTED_PART).min(limits::GRANTED_BYTES).min(usable / 2);
+    let granted = (size / limits::GRANTED_PART).min(usable / 2);
     usable.saturating_sub(size.div_ceil(limits::FREE_PART)).max(granted)
 }

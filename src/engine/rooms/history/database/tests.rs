@@ -2,6 +2,7 @@
 
 mod bounds;
 mod costs;
+mod disks;
 mod files;
 mod imports;
 mod model;

@@ -6,8 +6,8 @@ use rusqlite::Row;
 
 use super::{
     Work,
-    books::{RoomId, ShareId},
     failure::{Failure, Result},
+    rows::{RoomId, ShareId},
     sql::numbers_of,
 };
 use crate::base::model::MessageId;

@@ -2,11 +2,10 @@
 
 use super::{
     Work,
-    books::RoomId,
     cutoffs::Cut,
     failure::Result,
     limits,
-    rows::{UNNUMBERED, time_column, time_of},
+    rows::{RoomId, UNNUMBERED, time_column, time_of},
     walk::{Direction::Forward, Mark, walk},
 };
 use crate::engine::rooms::history::{

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use super::{
     Work,
-    books::{Denial, RoomId, Share, ShareId},
+    books::{Denial, Share},
     failure::Result,
-    rows::{cost_of, kind_of, lane_of, lane_start, origin_column, shares_of, signed, time_column},
+    rows::{
+        RoomId, ShareId, cost_of, kind_of, lane_of, lane_start, origin_column, shares_of, signed, time_column,
+    },
     sql::numbers_of,
 };
 use crate::{

@@ -42,7 +42,8 @@ fn a_flooder_evicts_only_its_own_oldest_messages_and_the_files_stay_within_the_b
 fn of_a_crowd_of_authors_the_oldest_go_and_their_runs_do_not_fill_the_file() {
     let dir = TestDir::new();
     let mut database = open_with(&dir, bounded(MB)).0;
-    database.put(&den(), (0..2500).flat_map(|nth| with_run(nth, line(nth, nth, 300 + nth as usize % 50))));
+    let entry = |nth: u32| Entry { arrived: nth.into(), ..line(nth, nth, 300 + nth as usize % 50) };
+    database.put(&den(), (0..2500).flat_map(|nth| with_run(nth, entry(nth))));
     let numbers = database.numbers();
     assert!(numbers.len() > 400 && numbers.iter().copied().eq(numbers[0]..2500), "{numbers:?}");
     let runs =
@@ -88,8 +89,8 @@ fn options_hold_until_others_are_given_and_a_smaller_bound_shrinks_the_file() {
 #[test]
 fn a_tenth_of_a_disk_stays_free_but_a_large_one_grants_a_little() {
     assert_eq!(space::allowed_of(10 * MB, 6 * MB), 5 * MB);
-    assert!(space::allowed_of(10 * MB, MB) < limits::WAL_BYTES.0);
-    assert_eq!(space::allowed_of(1_000_000 * MB, 50_000 * MB), 8 * MB);
+    assert!(space::allowed_of(10 * MB, MB) < limits::LEAST_DATA_BYTES);
+    assert_eq!(space::allowed_of(1_000_000 * MB, 50_000 * MB), 1000 * MB);
 }
 
 #[test]

@@ -68,7 +68,9 @@ fn one_message_writes_few_pages_and_no_change_writes_none() {
     database.put(&den(), [Write::Add(line(0, 5, 200)), Write::Release(4), Write::Deny(8)]);
     database.tidy_all(1000, None);
     assert_eq!(database.file.wal_bytes(), 0);
+    database.file.limit_wal(100 * MB, limits::PAGE_BYTES).expect("the log does not begin anew");
     (1000..1050).for_each(|number| database.put(&den(), with_run(0, line(0, number, 200))));
     let pages = database.file.wal_bytes() / limits::PAGE_BYTES;
-    assert!(pages <= 50 * 9, "{pages}");
+    // The message and its four indexes, the run and its index, the books, and now and then a page that splits.
+    assert!((50 * 8..50 * 10).contains(&pages), "{pages}");
 }

@@ -1,0 +1,62 @@
+//! Small, full and read-only file systems.
+
+use std::process::Command;
+
+use super::*;
+
+struct Tmpfs(TestDir);
+
+impl Tmpfs {
+    fn new(bytes: u64) -> Self {
+        let disk = Tmpfs(TestDir::new());
+        disk.mount(&format!("size={bytes}"));
+        disk
+    }
+
+    fn mount(&self, options: &str) {
+        let status =
+            Command::new("mount").args(["-t", "tmpfs", "-o", options, "tmpfs"]).arg(&self.0.0).status();
+        assert!(status.expect("mount").success());
+    }
+}
+
+impl Drop for Tmpfs {
+    fn drop(&mut self) {
+        // If it stays, so does the directory, which is temporary.
+        let _ = Command::new("umount").arg("--lazy").arg(&self.0.0).status();
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_flood_leaves_a_tenth_of_a_small_disk_free() {
+    for bytes in [MB / 2, 8 * MB] {
+        let disk = Tmpfs::new(bytes);
+        let mut database = open(&disk.0).0;
+        for number in 0..1200 {
+            database.put(&den(), with_run(0, line(0, number, [100, 16_000][number as usize % 2])));
+            assert!(database.file.disk().expect("its size").1 >= bytes / 10, "at {number} of {bytes}");
+        }
+        assert!(database.reaches()[0].1.bytes as u64 > bytes / 3 && fault_kinds() == [Kind::OverBudget]);
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_disk_that_others_have_filled_costs_no_message_and_is_used_again_when_it_has_room() {
+    let disk = Tmpfs::new(4 * MB);
+    let filler = disk.0.0.join("filler");
+    open(&disk.0).0.put(&den(), (0..100).map(|number| Write::Add(line(0, number, 5000))));
+    fs::write(&filler, vec![0; 4 << 20]).expect_err("it does not fit");
+    let mut database = open_with(&disk.0, bounded(9 * MB)).0;
+    let result = database.write(&den(), with_run(0, line(0, 100, 5000))).and_then(|()| database.commit(0));
+    assert_eq!(result.map_err(|e| e.kind()), Err(io::ErrorKind::StorageFull));
+    fs::remove_file(filler).expect("it is removed");
+    database.put(&den(), with_run(0, line(0, 101, 5000)));
+    assert!(database.numbers().into_iter().eq((0..100).chain([101])));
+    drop(database);
+    assert_eq!(open(&disk.0).1.bytes, 9 * MB);
+    disk.mount("remount,ro");
+    let error = try_open(&disk.0, DiskKeep::default()).err().expect("it cannot write");
+    assert_eq!(error.kind(), io::ErrorKind::ReadOnlyFilesystem);
+}
