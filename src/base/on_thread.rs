@@ -26,7 +26,11 @@ pub(crate) fn detach(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     start(Box::new(work), limits::THREAD_STACK_BYTES).map(drop)
 }
 
-fn start(work: Box<dyn FnOnce() + Send>, stack_bytes: usize) -> io::Result<thread::JoinHandle<()>> {
+/// The same with a stack of any size, for a thread that is to be joined.
+pub(crate) fn start(
+    work: Box<dyn FnOnce() + Send>,
+    stack_bytes: usize,
+) -> io::Result<thread::JoinHandle<()>> {
     let faults = FaultList::current();
     let work = move || {
         faults.make_current();

@@ -100,3 +100,16 @@ pub(crate) fn write_bytes(into: &mut Vec<u8>, tag: u64, bytes: &[u8]) {
     write_varint(into, bytes.len() as u64);
     into.extend_from_slice(bytes);
 }
+
+/// So many varints in a row.
+pub(crate) fn varints<const N: usize>(bytes: &mut &[u8]) -> Option<[u64; N]> {
+    let mut numbers = [0; N];
+    for number in &mut numbers {
+        *number = varint(bytes)?;
+    }
+    Some(numbers)
+}
+
+pub(crate) fn write_varints(into: &mut Vec<u8>, numbers: &[u64]) {
+    numbers.iter().for_each(|number| write_varint(into, *number));
+}

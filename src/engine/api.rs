@@ -15,6 +15,7 @@ mod large;
 pub(crate) mod limits;
 mod mail;
 mod mainline;
+pub(crate) mod outset;
 mod paging;
 mod pairing;
 mod part;

@@ -4,6 +4,7 @@
 
 mod authors;
 pub(crate) mod clock;
+mod endings;
 pub(crate) mod envelope;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;

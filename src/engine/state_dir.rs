@@ -83,6 +83,7 @@ fn report_temporary(why: String) {
 fn remove_leftovers(kept: &Kept) {
     kept.all().into_iter().for_each(|path| files::remove_leftovers(path));
     files::remove_leftovers(&store::with_suffix(&kept.private_rooms, ".names"));
+    files::remove_leftovers(&kept.named("runs"));
     if features::PAIRING.is_built {
         files::remove_leftovers(&kept.contacts());
     }

@@ -45,7 +45,10 @@ fn a_stop_that_could_not_save_fails_and_names_the_file() {
 #[test]
 fn a_stop_fails_if_only_its_own_write_of_the_history_does() {
     let (dir, bob) = (Arc::new(Dir::new()), Node::start("bob", &[]));
-    let mut ada = Machine::start_in(&dir, &["--history", &dir.path("history"), "--bootstrap", &bob.addr]);
+    let mut ada = Machine::start_in(
+        &dir,
+        &["--history", &dir.path("history"), "--sync", "lazy", "--bootstrap", &bob.addr],
+    );
     ada.node.meets(&bob);
     fs::remove_dir_all(dir.path("history")).expect("removed");
     dir.file("history", "in the way", 0o600);

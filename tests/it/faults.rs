@@ -70,12 +70,12 @@ fn a_history_that_cannot_be_written_is_in_status_metrics_and_log_until_it_is_wri
     let options = ["--history", &history, "--metrics", "127.0.0.1:0", "--bootstrap", &bob.addr];
     let mut ada = Machine::start_in(&dir, &options);
     ada.node.meets(&bob);
-    ada.node.say("for later");
+    assert_eq!(ada.node.ask("send", &[("text", "for later")]).text("error"), "not_stored");
     let why = fault(&mut ada.node, "not_stored", &history);
     let status = ada.run("status", &[]).stdout;
-    assert!(why.starts_with("cannot write the history"), "{why}");
+    assert!(why.starts_with("cannot use the history"), "{why}");
     assert!(
-        ["fault ", "advice"].iter().all(|row| status.contains(&format!("{row}      cannot write"))),
+        ["fault ", "advice"].iter().all(|row| status.contains(&format!("{row}      cannot use"))),
         "{status}"
     );
     let metrics = endpoint(&ada.node);

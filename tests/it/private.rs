@@ -312,8 +312,12 @@ fn a_stranger_cannot_make_a_keeper_store_a_byte() {
     });
     keeper.done("quit", &[]);
     drop(keeper);
-    let stored = fs::read_dir(&history).expect("a directory").flatten().count();
-    assert_eq!(stored, 0, "nothing was worth a file");
+    let mut keeper = node(&dir, "keeper", &["--room", &kept, "--history", &history]);
+    let histories = keeper.done("status", &[]).list("histories");
+    assert!(
+        !histories.is_empty() && histories.iter().all(|room| room.has("onDisk") && !room.has("oldestMs")),
+        "{histories:?}"
+    );
 }
 
 fn identity() -> Identity {

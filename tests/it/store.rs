@@ -14,16 +14,17 @@ use crate::{
 };
 
 /// The files of a state directory that has been used for everything.
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "private-rooms",
     "private-rooms.names",
     "peers",
     "clock",
+    "runs",
     "web-token",
     "muted",
     "mail",
     "transfers/0",
-    "rooms/00000000.log",
+    "rooms/history.db",
 ];
 
 /// A user's machine, and a stranger in the public rooms `family` and `den`.
@@ -115,7 +116,12 @@ fn with_each_file(harm: fn(&str, &[u8]) -> Vec<u8>, check: fn(&Home, &str, &[u8]
         ada.meets(&home.stranger);
         let answers = home.change_all(&mut ada);
         home.keeps_its_secret(&mut ada);
-        stop(ada);
+        if name.ends_with(".db") && !harmed.is_empty() {
+            assert_eq!(ada.ask("quit", &[]).text("error"), "not_stored");
+            drop(ada);
+        } else {
+            stop(ada);
+        }
         check(&home, name, &harmed, &answers);
     }
 }
@@ -190,15 +196,18 @@ fn a_retained_value_outlasts_a_kill_within_seconds() {
     let Home { dir, stranger } = Home::new();
     let history = dir.path("rooms");
     let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--room", "den", "--history", &history];
-    let mut ada =
-        Node::start_in(dir.clone(), "ada", &[&words[..], &["--bootstrap", &stranger.addr]].concat());
+    let mut ada = Node::start_in(
+        dir.clone(),
+        "ada",
+        &[&words[..], &["--sync", "lazy", "--bootstrap", &stranger.addr]].concat(),
+    );
     ada.meets(&stranger);
-    // The second value is added to the file of the first.
+
     for value in ["armed", "disarmed"] {
         ada.program
             .write(format!(r#"{{"cmd":"send","subject":"alarm","text":"{value}","retain":true}}"#) + "\n");
         until("the value on the disk", || {
-            let bytes = fs::read(format!("{history}/00000000.log")).ok()?;
+            let bytes = fs::read(format!("{history}/history.db-wal")).ok()?;
             String::from_utf8_lossy(&bytes).contains(value).then_some(())
         });
     }

@@ -1,18 +1,20 @@
-//! How far a reader has read a room: for each author the position behind its latest line. Pure.
+//! How far a reader has read a room. Pure.
 //!
-//! Authors make the times and the numbers, so a cursor means the same at every member, and after a restart of the node.
+//! Its *mark* counts the lines that its node has delivered, so it holds for any number of authors. Its *positions* name the
+//! latest line of each author, so that it also holds at another member, and at a node that has restarted without a disk.
 //!
 //! ```text
-//! cursor   = start position*              separated by white space; of two positions of one author the later one counts
-//! position = author.time.run.next         all numbers are hexadecimal
+//! cursor    = start (position | mark | beginning)*     separated by white space; all numbers are hexadecimal
+//! position  = author.time.run.next                     of two positions in one run the later one counts
+//! mark      = log+1.0.turn.0                           0.3 takes these two for positions of authors that never speak
+//! beginning = log+2.start.steady.0
 //! ```
 
 use std::{fmt, str::FromStr};
 
 use libp2p::PeerId;
 
-use super::{Timestamp, limits};
-use crate::base::flat::FlatMap;
+use super::{Timestamp, dating::Steady, limits};
 
 /// 62 bits of a peer ID, too many to find a second key with them. The lowest two are 0, for users to tell classes apart.
 pub(crate) type Author = u64;
@@ -34,14 +36,37 @@ pub(crate) struct Position {
     pub(crate) time: Timestamp,
     /// The line that follows.
     pub(crate) next: Place,
+    pub(crate) mark: Mark,
+    /// A later run of its author was read before.
+    pub(crate) is_late: bool,
+}
+
+/// A point in a node's order of delivery.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Mark {
+    /// Names a room's history at one start of one node. 0: there is no mark.
+    pub(crate) log: u64,
+    pub(crate) turn: u64,
+}
+
+/// When a reader has first followed a node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Beginning {
+    pub(crate) log: u64,
+    /// What its cursor's start was then.
+    pub(crate) start: Timestamp,
+    pub(crate) steady: Steady,
 }
 
 /// What a reader has read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cursor {
     /// Of authors without a position, all up to this time counts as read.
-    start: Timestamp,
-    positions: FlatMap<Author, Position>,
+    pub(crate) start: Timestamp,
+    /// In the order in which they were reached.
+    positions: Vec<Position>,
+    pub(crate) marks: Vec<Mark>,
+    pub(crate) beginning: Option<Beginning>,
 }
 
 /// A word that is no part of a cursor.
@@ -90,69 +115,98 @@ impl Place {
     }
 }
 
+impl Position {
+    pub(crate) fn new(author: Author, time: Timestamp, next: Place) -> Self {
+        Position { author, time, next, ..Position::default() }
+    }
+
+    /// The position so many lines earlier in its envelope.
+    pub(crate) fn before(self, lines: u32) -> Self {
+        let mark = Mark { turn: self.mark.turn.saturating_sub(lines.into()), ..self.mark };
+        Position { next: self.next.before(lines), mark, ..self }
+    }
+}
+
 impl Cursor {
     /// A reader that wants what is later than `start`.
     pub(crate) fn new(start: Timestamp) -> Self {
-        Cursor { start, positions: FlatMap::default() }
+        Cursor { start, ..Cursor::default() }
     }
 
-    pub(crate) fn position(&self, author: Author) -> Option<&Position> {
-        self.positions.get(&author)
+    pub(crate) fn position(&self, author: Author, run: u64) -> Option<&Position> {
+        self.of_author(author).find(|read| read.next.run == run)
     }
 
-    /// Whether all lines of an envelope are read, as far as its time tells.
-    pub(crate) fn is_past(&self, author: Author, time: Timestamp) -> bool {
-        self.position(author).map_or(time <= self.start, |read| time < read.time)
+    /// Where the reader has last read of an author.
+    pub(crate) fn latest(&self, author: Author) -> Option<&Position> {
+        self.of_author(author).next()
     }
 
-    /// Whether the line before a position is read.
-    pub(crate) fn has(&self, line: &Position) -> bool {
-        match self.position(line.author) {
-            Some(read) if read.next.shares_run(line.next) => line.next.number <= read.next.number,
-            Some(read) => (line.time, line.next.number) <= (read.time, read.next.number),
-            None => line.time <= self.start,
-        }
+    /// The latest first.
+    pub(crate) fn of_author(&self, author: Author) -> impl Iterator<Item = &Position> {
+        self.positions.iter().rev().filter(move |read| read.author == author)
     }
 
-    /// How many lines are missing between what is read of an author and a place. Of a run that began before the reader did,
-    /// and of which it has read nothing, none are.
-    pub(crate) fn missing(&self, author: Author, place: Place) -> u32 {
-        match self.position(author) {
-            Some(read) if read.next.shares_run(place) => place.number.saturating_sub(read.next.number),
-            read if place.began() >= read.map_or(self.start, |read| read.next.began().max(self.start)) => {
-                place.number
-            }
-            _ => 0,
-        }
+    /// The time of the line that was read last, or else the start.
+    pub(crate) fn latest_time(&self) -> Timestamp {
+        self.positions.last().map_or(self.start, |read| read.time)
     }
 
-    /// A line is read. With too many authors the one that was silent longest makes way, and the start moves up to its time.
-    /// Those that are dated later than `now` go first, since they would move the start past what is yet to be said.
+    /// A line is read. With too many positions the earliest makes way, and the start moves up to its time. Those that are dated
+    /// later than `now` go first, since they would move the start past what is yet to be said.
     pub(crate) fn advance(&mut self, position: Position, now: Timestamp) {
-        self.positions.insert(position.author, position);
-        if self.positions.len() > limits::CURSOR_AUTHORS {
-            let rank = |read: &&Position| if read.time > now { Timestamp::default() } else { read.time };
-            let others = self.positions.values().filter(|read| read.author != position.author);
-            if let Some(gone) = others.min_by_key(rank) {
-                self.start = self.start.max(rank(&gone));
-                let author = gone.author;
-                self.positions.remove(&author);
-            }
+        self.reach(position.mark);
+        let (author, positions) = (position.author, &mut self.positions);
+        let same =
+            positions.iter().rposition(|read| read.author == author && read.next.run == position.next.run);
+        let replaced = same.or_else(|| {
+            (0..positions.len())
+                .rev()
+                .filter(|at| positions[*at].author == author)
+                .nth(limits::CURSOR_RUNS - 1)
+        });
+        if let Some(at) = replaced {
+            positions.remove(at);
+        } else if positions.len() >= limits::CURSOR_AUTHORS {
+            let rank = |read: &Position| if read.time > now { Timestamp::default() } else { read.time };
+            let earliest = (0..positions.len()).min_by_key(|at| rank(&positions[*at])).unwrap_or(0);
+            self.start = self.start.max(rank(&positions.remove(earliest)));
         }
+        positions.push(Position::new(author, position.time, position.next));
+    }
+
+    fn reach(&mut self, mark: Mark) {
+        if let Some(known) = self.marks.iter_mut().find(|known| known.log == mark.log) {
+            known.turn = known.turn.max(mark.turn);
+        } else if mark.log != 0 {
+            self.marks.truncate(limits::CURSOR_MARKS - 1);
+            self.marks.insert(0, mark);
+        }
+    }
+}
+
+/// With the space before it.
+impl fmt::Display for Mark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.log == 0 { Ok(()) } else { write!(f, " {:x}.0.{:x}.0", self.log | 1, self.turn) }
     }
 }
 
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Position { author, time, next } = self;
-        write!(f, "{author:x}.{:x}.{:x}.{:x}", time.bits(), next.run, u64::from(next.number))
+        let Position { author, time, next, mark, .. } = self;
+        write!(f, "{author:x}.{:x}.{:x}.{:x}{mark}", time.bits(), next.run, u64::from(next.number))
     }
 }
 
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}", self.start.bits())?;
-        self.positions.values().try_for_each(|position| write!(f, " {position}"))
+        if let Some(Beginning { log, start, steady }) = self.beginning {
+            write!(f, " {:x}.{:x}.{:x}.0", log | 2, start.bits(), steady.cast_unsigned())?;
+        }
+        self.marks.iter().rev().try_for_each(|mark| mark.fmt(f))?;
+        self.positions.iter().try_for_each(|position| write!(f, " {position}"))
     }
 }
 
@@ -164,7 +218,7 @@ impl FromStr for Position {
         let mut next = || hexadecimal(parts.next().unwrap_or_default());
         match (next(), next(), next(), next().and_then(|number| u32::try_from(number).ok()), parts.next()) {
             (Some(author), Some(time), Some(run), Some(number), None) => {
-                Ok(Position { author, time: Timestamp::from_bits(time), next: Place { run, number } })
+                Ok(Position::new(author, Timestamp::from_bits(time), Place { run, number }))
             }
             _ => Err(CursorError::new(word)),
         }
@@ -181,7 +235,13 @@ impl FromStr for Cursor {
         let mut cursor = Cursor::new(Timestamp::from_bits(start));
         let now = Timestamp::from_wall(std::time::SystemTime::now());
         for word in words {
-            cursor.advance(word.parse()?, now);
+            let position @ Position { author, time, next, .. } = word.parse()?;
+            let log = author & !0b11;
+            match author - log {
+                1 => cursor.reach(Mark { log, turn: next.run }),
+                2 => cursor.beginning = Some(Beginning { log, start: time, steady: next.run.cast_signed() }),
+                _ => cursor.advance(position, now),
+            }
         }
         Ok(cursor)
     }
@@ -207,33 +267,15 @@ mod tests {
     /// Behind the line with a number, in a run that began at `run_ms`.
     fn behind(author: Author, time_ms: u64, run_ms: u64, number: u32) -> Position {
         let next = Place { run: run_ms << 16, number: number + 1 };
-        Position { author, time: Timestamp::from_ms(time_ms), next }
-    }
-
-    #[test]
-    fn lines_that_share_an_envelope_are_read_one_by_one() {
-        for run_ms in [0, 100] {
-            let mut cursor = Cursor::new(Timestamp::from_ms(50));
-            cursor.advance(behind(4, 200, run_ms, 1), NOW);
-            assert!(cursor.has(&behind(4, 200, run_ms, 1)) && !cursor.has(&behind(4, 200, run_ms, 2)));
-            assert!(!cursor.is_past(4, Timestamp::from_ms(200)));
-        }
-    }
-
-    #[test]
-    fn what_was_said_before_the_start_is_not_missing() {
-        let mut cursor = Cursor::new(Timestamp::from_ms(500));
-        let place = |run_ms: u64, number| Place { run: run_ms << 16, number };
-        assert_eq!((cursor.missing(4, place(100, 7)), cursor.missing(4, place(600, 7))), (0, 7));
-        cursor.advance(behind(4, 700, 100, 7), NOW);
-        assert_eq!((cursor.missing(4, place(100, 11)), cursor.missing(4, place(800, 2))), (3, 2));
+        Position::new(author, Timestamp::from_ms(time_ms), next)
     }
 
     #[test]
     fn its_text_gives_the_same_cursor_and_a_later_position_replaces_an_earlier_one() {
         let mut cursor = Cursor::new(Timestamp::from_ms(500));
         cursor.advance(behind(4, 700, 100, 7), NOW);
-        let later = behind(4, 800, 100, 8);
+        cursor.beginning = Some(Beginning { log: 8, start: NOW, steady: 77 });
+        let later = Position { mark: Mark { log: 12, turn: 9 }, ..behind(4, 800, 100, 8) };
         let parsed: Cursor = format!("{cursor}\n{later}\r\n").parse().expect("valid");
         cursor.advance(later, NOW);
         assert_eq!(parsed.to_string(), cursor.to_string());
@@ -248,9 +290,9 @@ mod tests {
         let mut cursor = Cursor::new(Timestamp::from_ms(500));
         cursor.advance(behind(0, 600, 0, 0), NOW);
         (1..2000).for_each(|author| cursor.advance(behind(author, 99_000, 0, 0), NOW));
-        assert!(cursor.position(0).is_some() && !cursor.has(&behind(5000, 501, 0, 0)));
+        assert!(cursor.latest(0).is_some() && cursor.start == Timestamp::from_ms(500));
         (2000..4000).for_each(|author| cursor.advance(behind(author, author, 0, 0), NOW));
-        assert!((2000..4000).all(|author| cursor.has(&behind(author, author, 0, 0))));
+        assert!((2000..4000).all(|author| cursor.latest(author).is_some() || author <= cursor.start.ms()));
         assert_eq!(cursor.positions.len(), limits::CURSOR_AUTHORS);
     }
 }

@@ -17,7 +17,16 @@ pub(crate) struct Dating {
     pub(crate) is_dated: bool,
 }
 
-/// The milliseconds of a duration. One that is longer than any node runs counts as 35,000 years, so that sums cannot overflow.
+/// The longest time that is counted: 35,000 years, so that sums cannot overflow.
+pub(crate) const LONGEST: Steady = 1 << 50;
+
+impl Dating {
+    /// The least age of the message at a time.
+    pub(crate) fn age(self, now: Steady) -> Duration {
+        Duration::from_millis((now - self.at).max(0).cast_unsigned())
+    }
+}
+
 pub(crate) fn millis(duration: Duration) -> Steady {
-    duration.as_millis().min(1 << 50) as Steady
+    duration.as_millis().min(LONGEST as u128) as Steady
 }

@@ -70,3 +70,15 @@ pub(crate) const RETAINED_SPARED_BYTES: usize = 1024 * 1024;
 
 /// How long an invitation admits. Unit: time. After that the room has a new key, which the invitation does not open.
 pub const INVITATION_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+
+/// Runs of one author of which a cursor has positions. The last lines of an earlier run may come after a later one has begun.
+pub(crate) const CURSOR_RUNS: usize = 8;
+
+/// Starts of nodes of which a cursor has marks. A client that keeps a position for each author gives them in any order.
+pub(crate) const CURSOR_MARKS: usize = 64;
+
+/// Two clocks that differ by less agree.
+pub(crate) const CLOCKS_AGREE: Duration = Duration::from_secs(60);
+
+/// An author's timestamps never go back by less than this.
+pub(crate) const SET_BACK: Duration = Duration::from_secs(24 * 60 * 60);

@@ -2,7 +2,11 @@
 
 use libp2p::PeerId;
 
-use super::{Message, Nick, Timestamp, cursor::Place};
+use super::{
+    Message, Nick, Timestamp,
+    cursor::Place,
+    dating::{Dating, Steady},
+};
 
 /// A message, or only the news of how far its author has counted.
 #[derive(Clone, Debug)]
@@ -18,6 +22,13 @@ pub(crate) struct Post {
     pub(crate) origin: Origin,
     /// Nothing follows in its run.
     pub(crate) is_goodbye: bool,
+    /// Its author has crashed, and does not know whether the run had more lines.
+    pub(crate) is_cut: bool,
+    pub(crate) said: Dating,
+    /// Seconds by which `time` is ahead of the time to show.
+    pub(crate) lead: u32,
+    /// How long before it its run has begun.
+    pub(crate) run_age: Steady,
     pub(crate) standing: Standing,
 }
 
@@ -57,13 +68,41 @@ pub(crate) struct Turn {
     pub(crate) post: Post,
     /// Lines before it that were given up.
     pub(crate) gap: u32,
-    /// The place behind the author's previous post.
-    pub(crate) previous: Place,
+    /// An earlier post of its run has had its turn, so nothing but `gap` is missing.
+    pub(crate) is_continued: bool,
+    /// What is missing of its run was said while this node listened.
+    pub(crate) is_heard: bool,
+    /// How many turns the room has had before. `None`: it has no place in the history.
+    pub(crate) number: Option<u64>,
     /// Later lines of its author had their turn before.
     pub(crate) is_late: bool,
 }
 
 impl Post {
+    /// The news that an author has counted up to a place.
+    pub(crate) fn head(author: PeerId, nick: Option<Nick>, time: Timestamp, place: Place) -> Self {
+        Post {
+            author,
+            nick,
+            time,
+            place,
+            lines: 0,
+            message: None,
+            origin: Origin::Earlier,
+            is_goodbye: false,
+            is_cut: false,
+            said: Dating::default(),
+            lead: 0,
+            standing: Standing::default(),
+            run_age: time.ms().saturating_sub(place.run >> 16).cast_signed(),
+        }
+    }
+
+    /// When the first line of its run was said.
+    pub(crate) fn began(&self) -> Steady {
+        self.said.at - self.run_age
+    }
+
     pub(crate) fn is_earlier(&self) -> bool {
         self.origin == Origin::Earlier
     }
@@ -84,6 +123,6 @@ impl Post {
 
 impl From<Post> for Turn {
     fn from(post: Post) -> Self {
-        Turn { post, gap: 0, previous: Place::default(), is_late: false }
+        Turn { post, gap: 0, is_continued: false, is_heard: false, number: None, is_late: false }
     }
 }

@@ -279,7 +279,7 @@ impl Rooms {
         limit: usize,
         wanted: &Earlier,
     ) -> Result<Answer, Refusal> {
-        convert(self.list_history(room, before, limit, (wanted, Default::default())))
+        convert(self.list_in_memory(room, before, limit, (wanted, Default::default())))
     }
 
     /// Sends a message of a client, and answers when it has left.

@@ -15,10 +15,7 @@ use super::{
     queue::{Item, Queue, size},
 };
 use crate::{
-    base::{
-        model::{Room, cursor::Cursor},
-        mutex::Mutex,
-    },
+    base::{model::Room, mutex::Mutex},
     engine::limits,
 };
 
@@ -92,12 +89,14 @@ impl EventBus {
                 if !(is_ending && feed.is_follower()) {
                     feed.offer(delivery, queue);
                 }
-            } else if queue.has_room(post) || !queue.wants(post) {
-                queue.push_post(delivery);
-            } else {
-                let mut feed = Feed::new(delivery.room.clone(), delivery.number);
+            } else if let Some(turn) =
+                delivery.turn.number.filter(|_| queue.wants(post) && !queue.has_room(post))
+            {
+                let mut feed = Feed::new(delivery.room.clone(), turn);
                 feed.offer(delivery, queue);
                 feeds.push(feed);
+            } else {
+                queue.push_post(delivery);
             }
         });
     }
@@ -116,13 +115,19 @@ impl EventBus {
         });
     }
 
-    /// Visits the cursors of a room's followers.
-    pub(crate) fn each_cursor(&self, room: &Room, visit: &mut dyn FnMut(&Cursor)) {
+    /// Visits the feeds of a room.
+    pub(crate) fn each_feed(&self, room: &Room, visit: &mut dyn FnMut(&mut Feed)) {
         self.each(&mut |Reader { feeds, .. }| {
-            feeds
-                .iter()
-                .filter(|feed| feed.is_follower() && feed.room == *room)
-                .for_each(|feed| visit(feed.cursor()));
+            feeds.iter_mut().filter(|feed| feed.room == *room).for_each(&mut *visit)
+        });
+    }
+
+    /// The readers that want each message from before read a room's history from a turn on.
+    pub(crate) fn rewind(&self, room: &Room, turn: u64) {
+        self.each(&mut |Reader { queue, feeds, .. }| {
+            if queue.has_all && !queue.is_live && !feeds.iter().any(|feed| feed.room == *room) {
+                feeds.push(Feed::new(room.clone(), turn));
+            }
         });
     }
 
@@ -145,7 +150,10 @@ impl EventBus {
         poll_fn(|cx| {
             let mut result = Poll::Pending;
             self.each(&mut |reader| {
-                let is_behind = reader.feeds.iter().any(|feed| feed.bookmark.is_some() && !feed.is_paused);
+                let is_behind = reader
+                    .feeds
+                    .iter()
+                    .any(|feed| feed.bookmark.is_some() && !feed.is_paused && !feed.is_waiting);
                 reader.node = is_behind.then(|| cx.waker().clone());
                 if is_behind && reader.queue.is_hungry() {
                     result = Poll::Ready(());
@@ -200,7 +208,7 @@ impl EventBus {
         self.each(&mut |Reader { queue, feeds, .. }| {
             // A follower goes on from its cursor.
             for mut feed in feeds.drain(..).filter(|feed| !feed.is_follower()) {
-                feed.on_end(&mut std::iter::empty(), Default::default(), queue);
+                feed.on_end(queue);
             }
             queue.closed = true;
             queue.wake();

@@ -8,12 +8,14 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     Event, WholeEnvelope,
+    outset::{Outset, Sighting},
     queue::Queue,
-    walk::{Bookmark, END, Walk},
+    walk::Walk,
 };
 use crate::base::model::{
     Message, Room, Timestamp,
-    cursor::{Author, Cursor, Position, author_of},
+    cursor::{Cursor, Mark, Place, Position},
+    limits::SET_BACK,
     post::{Origin, Post, Turn},
 };
 
@@ -21,68 +23,86 @@ pub(crate) struct Feed {
     pub(crate) room: Room,
     cursor: Cursor,
     follower: Option<Follower>,
-    /// `Some`: it is behind.
-    pub(crate) bookmark: Option<Bookmark>,
+    /// `Some`: it is behind, and reads on at this turn.
+    pub(crate) bookmark: Option<u64>,
     /// It does not read on until the room has been compared with a neighbour.
     pub(crate) is_paused: bool,
-    /// It goes on from a cursor that its client has kept.
-    pub(crate) is_resumed: bool,
+    /// It waits for the disk.
+    pub(crate) is_waiting: bool,
+    /// At this bookmark it has read the late lines among so many turns.
+    pub(crate) detoured: Option<(u64, u64)>,
+    /// Tells which page of the history is its own, and for how long that is needed.
+    pub(crate) token: Arc<()>,
     /// The first turn that it has not got because it is behind.
-    first_turn: u32,
-    /// Lines since then that it has yet to get. A follower counts only those without numbers, which leave no gap.
+    first_turn: u64,
+    /// Lines since then that it has yet to get. A follower counts only those whose loss no numbers would show.
     owed: u32,
 }
 
 struct Follower {
-    /// Its cursor when it began. Of an author that has begun another run since, how far it came in the run before.
-    start: Cursor,
+    outset: Outset,
+    /// Lines may be missing in runs of which it has read nothing.
+    has_skipped: bool,
+    /// It has been at the end of the history, and was offered each post since.
+    is_current: bool,
+    /// Turns that it has skipped, of runs that the node may have forgotten, and that no gap has told.
+    untold: u32,
     /// `Some`: it wants retained values, however old.
     walk: Option<Walk>,
     /// Another pass may have some for it.
     is_owed_last: bool,
-    /// It wanted no earlier messages but those.
-    is_from_now: bool,
 }
 
 /// A post, and what the readers share of it.
 pub(crate) struct Delivery<'a> {
     pub(crate) room: &'a Room,
     pub(crate) turn: &'a Turn,
-    /// Counts the turns of this node.
-    pub(crate) number: u32,
+    /// All turns before this one are read with it.
+    pub(crate) mark: u64,
     pub(crate) now: Timestamp,
-    /// The same by the clock of the post's author.
-    pub(crate) author_now: Timestamp,
+    pub(crate) age: Duration,
     pub(crate) event: Option<Arc<Event>>,
 }
 
 impl Feed {
-    /// For a reader that has fallen behind at a turn.
-    pub(super) fn new(room: Room, first_turn: u32) -> Self {
+    /// For a reader that is behind from a turn on.
+    pub(super) fn new(room: Room, first_turn: u64) -> Self {
         Feed {
             room,
             cursor: Cursor::default(),
             follower: None,
-            bookmark: None,
+            bookmark: Some(first_turn),
             is_paused: false,
-            is_resumed: false,
+            is_waiting: false,
+            detoured: None,
+            token: Arc::default(),
             first_turn,
             owed: 0,
         }
     }
 
-    /// For a follower. `is_behind`: the history may have messages that it wants.
-    pub(crate) fn follow(
-        room: Room,
-        cursor: Cursor,
-        walk: Option<Walk>,
-        is_behind: bool,
-        next_turn: u32,
-    ) -> Self {
-        let follower =
-            Some(Follower { start: cursor.clone(), walk, is_owed_last: false, is_from_now: !is_behind });
-        let bookmark = is_behind.then(Bookmark::default).or(walk.map(|_| END));
+    /// For a follower.
+    pub(crate) fn follow(room: Room, outset: Outset, walk: Option<Walk>, next_turn: u64) -> Self {
+        let bookmark = (!outset.is_from_now || walk.is_some()).then_some(outset.turn);
+        let (cursor, has_skipped) = (outset.cursor.clone(), !outset.is_native);
+        let follower = Some(Follower {
+            is_current: outset.is_from_now,
+            outset,
+            has_skipped,
+            untold: 0,
+            walk,
+            is_owed_last: false,
+        });
         Feed { cursor, follower, bookmark, ..Feed::new(room, next_turn) }
+    }
+
+    /// The node has joined the room again, and may count its turns anew.
+    pub(crate) fn rejoin(&mut self, outset: Outset) {
+        let next_turn = outset.mark().turn;
+        *self = match self.follower.take() {
+            Some(follower) => Feed::follow(self.room.clone(), outset, follower.walk, next_turn),
+            None => Feed { owed: self.owed, ..Feed::new(self.room.clone(), next_turn) },
+        };
     }
 
     /// Its walk, if a pass is under way or is to begin.
@@ -98,16 +118,19 @@ impl Feed {
         }
     }
 
-    /// Gives a follower a retained value of a pass, unless it gets that as a line. `turn`: how it has had its turn.
-    /// `is_message`: the history has it among the messages, too.
-    pub(crate) fn give_last(&self, post: &Post, turn: Option<Origin>, is_message: bool, queue: &mut Queue) {
-        let (Some(follower), Some(message)) = (&self.follower, &post.message) else { return };
-        let is_before = follower.start.has(&end_of(post, post.lines));
-        let is_wanted = match follower.walk.and_then(|walk| walk.from) {
-            None => is_before || !is_message || follower.is_from_now && turn.is_some(),
-            Some(_) => is_before && turn.is_none_or(|origin| origin == Origin::Earlier),
+    /// Gives a follower a retained value of a pass, unless it gets that as a line. `is_message`: the history has it among the
+    /// messages, too.
+    pub(crate) fn give_last(&self, post: &Post, line: &Sighting, is_message: bool, queue: &mut Queue) {
+        let (Some(Follower { outset, walk, .. }), Some(message)) = (&self.follower, &post.message) else {
+            return;
         };
-        if is_wanted && !post.is_outdated(0) {
+        let is_line =
+            is_message && line.turn.is_none_or(|(turn, _)| turn >= outset.turn) && outset.wants(line);
+        let is_first_pass = walk.is_some_and(|walk| walk.from.is_none());
+        if !is_line
+            && !post.is_outdated(0)
+            && (is_first_pass || line.turn.is_none_or(|(_, origin)| origin == Origin::Earlier))
+        {
             queue.push_at(event_of(message, Origin::Earlier), None);
         }
     }
@@ -116,175 +139,207 @@ impl Feed {
         &self.cursor
     }
 
+    /// `None`: it is no follower.
+    pub(crate) fn outset(&self) -> Option<&Outset> {
+        self.follower.as_ref().map(|follower| &follower.outset)
+    }
+
     pub(crate) fn is_follower(&self) -> bool {
         self.follower.is_some()
     }
 
-    /// Whether the reader may not have got an entry of the history yet.
-    pub(crate) fn wants(&self, author: Author, time: Timestamp, turn: Option<(u64, Origin)>) -> bool {
-        let is_owed = turn.is_some_and(|(turn, _)| self.is_follower() || self.is_since(turn as u32));
-        is_owed && !self.cursor.is_past(author, time)
+    /// Whether the reader has yet to get a line.
+    pub(crate) fn wants(&self, line: &Sighting) -> bool {
+        let is_unread = self.next_in(line.end).is_none_or(|next| next < line.end.next.number);
+        self.outset().is_none_or(|outset| is_unread && outset.wants(line))
+    }
+
+    /// The reader does not want a line, so it misses nothing up to there. A position without a time says that it has read nothing
+    /// of the run.
+    pub(crate) fn leave_out(&mut self, line: Position, now: Timestamp) {
+        self.pass(Position { time: Timestamp::default(), ..line }, now);
+    }
+
+    /// Moves the cursor forwards in a run.
+    fn pass(&mut self, end: Position, now: Timestamp) {
+        if end.next.run != 0 && self.next_in(end).is_none_or(|next| next < end.next.number) {
+            self.cursor.advance(end, now);
+        }
+    }
+
+    /// The history has none of the turns from the bookmark up to `end`. `forgotten`: before this turn it may not even know
+    /// their runs.
+    pub(crate) fn skip_to(&mut self, end: u64, forgotten: u64) {
+        if let (Some(start), Some(follower)) = (self.bookmark.replace(end), &mut self.follower) {
+            let unknown =
+                if follower.outset.is_native { end.min(forgotten).saturating_sub(start) } else { 0 };
+            follower.untold = follower.untold.saturating_add(unknown.try_into().unwrap_or(u32::MAX));
+            follower.has_skipped = true;
+        }
+    }
+
+    /// How many lines the reader has missed before a post of the history.
+    pub(crate) fn missing(&self, post: &Post) -> u32 {
+        let first = Sighting::first_of(post);
+        let unread =
+            || self.follower.as_ref().filter(|follower| follower.has_skipped)?.outset.first_unread(&first);
+        self.next_in(first.end).or_else(unread).map_or(0, |next| post.place.number.saturating_sub(next))
     }
 
     /// A post has its turn.
     pub(super) fn offer(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
-        let Turn { post, previous, is_late, .. } = delivery.turn;
-        let end = end_of(post, post.lines);
-        let read = self.cursor.position(end.author).copied();
-        let is_new = match read {
-            // An author's clock may be slow, or have been set back.
-            None => !self.cursor.has(&end) || !post.is_earlier(),
-            Some(read) => !self.cursor.has(&end) || previous.run != 0 && read.next == *previous && !is_late,
+        let Turn { post, gap, is_continued, number, .. } = delivery.turn;
+        let line = Sighting::of(post, *number);
+        let is_wanted = self.wants(&line);
+        let Some(number) = number.filter(|_| is_wanted || post.lines == 0) else {
+            return self.offer_again(delivery, &line, queue);
         };
-        if post.lines > 0 && !is_new {
-            return self.offer_again(delivery, read, queue);
+        let is_current = self.follower.as_ref().is_none_or(|follower| follower.is_current);
+        if is_current && is_wanted && (post.lines > 0 || *gap > 0) && self.next_in(line.end).is_none() {
+            // From here on numbers show what it loses.
+            let unread = || self.outset()?.first_unread(&Sighting::first_of(post));
+            let next = if *is_continued && self.is_follower() {
+                Some(post.place.before(*gap).number)
+            } else {
+                unread()
+            };
+            let next = Place { number: next.unwrap_or(post.place.number), ..post.place };
+            self.pass(Position::new(line.end.author, post.place.began(), next), delivery.now);
         }
         if self.bookmark.is_none() && queue.has_room(post) {
-            return self.give(delivery, true, queue);
+            return self.give(delivery, queue);
         }
-        if self.bookmark.is_none() {
-            self.first_turn = delivery.number;
-        }
-        let before = (post.time.previous(), [u8::MAX; _]);
-        self.bookmark = Some(self.bookmark.map_or(before, |bookmark| bookmark.min(before)));
-        if post.lines > 0 && read.is_none() && (!self.is_follower() || self.cursor.has(&end)) {
-            self.cursor.advance(Position { time: before.0, ..end_of(post, 0) }, delivery.now);
-        }
+        self.fall_behind(number.saturating_sub(u64::from(*gap) + u64::from(post.is_cut)));
         self.owed = self.owed.saturating_add(self.counted(post, queue));
     }
 
     /// Gives the reader a post of the history. Returns `false` if it has to read of a loss first.
     pub(crate) fn catch_up(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) -> bool {
         let post = &delivery.turn.post;
-        let end = end_of(post, post.lines);
-        if self.cursor.has(&end) {
-            return true;
-        }
-        let lost = self.cursor.missing(end.author, post.place).min(self.owed);
+        let lost = self.missing(post).min(self.owed);
         if !self.is_follower() && lost > 0 && !post.is_earlier() {
             self.owed -= lost;
-            self.cursor.advance(Position { time: post.time.previous(), ..end_of(post, 0) }, delivery.now);
+            self.pass(Sighting::of(post, None).end.before(post.lines), delivery.now);
             queue.miss(lost as usize);
             return false;
         }
-        if self.is_since(delivery.number) {
+        if delivery.turn.number >= Some(self.first_turn) {
             self.owed = self.owed.saturating_sub(self.counted(post, queue));
         }
-        self.give(delivery, false, queue);
+        self.give(delivery, queue);
         true
     }
 
-    /// The reader has read all of the history. `heads`: how far the authors have come.
-    pub(crate) fn on_end(
-        &mut self,
-        heads: &mut dyn Iterator<Item = Post>,
-        now: Timestamp,
-        queue: &mut Queue,
-    ) {
-        self.bookmark = self.follower.as_ref().filter(|follower| follower.is_owed_last).map(|_| END);
-        let count = std::mem::take(&mut self.owed);
-        if !self.is_follower() {
-            return queue.miss(count as usize);
-        }
-        heads.for_each(|head| self.give_gap(&head, now, queue));
+    /// The reader has read all of the history.
+    pub(crate) fn on_end(&mut self, queue: &mut Queue) {
+        let (owed, bookmark) = (std::mem::take(&mut self.owed), self.bookmark.take());
+        let Some(follower) = &mut self.follower else { return queue.miss(owed as usize) };
+        self.bookmark = bookmark.filter(|_| follower.is_owed_last);
+        follower.is_current = true;
+        let count = owed.max(std::mem::take(&mut follower.untold));
         if count > 0 {
-            let gap = Event::Gap { room: self.room.clone(), peer: None, nick: None, count };
-            queue.push_at(gap, None);
+            queue.push_at(Event::Gap { room: self.room.clone(), peer: None, nick: None, count }, None);
         }
     }
 
-    /// A post that the cursor has passed, although the reader may not have got it.
-    fn offer_again(&mut self, delivery: &mut Delivery<'_>, read: Option<Position>, queue: &mut Queue) {
-        let Turn { post, is_late, .. } = delivery.turn;
-        if self.omits(delivery) {
+    /// Tells a follower what it has missed before a post, and whether the end of its run is unknown. `turn`: for the mark.
+    pub(crate) fn give_gap(&mut self, post: &Post, turn: u64, now: Timestamp, queue: &mut Queue) {
+        let (count, first) = (self.missing(post), Sighting::first_of(post));
+        let Some(Follower { outset, untold, .. }) =
+            self.follower.as_mut().filter(|_| count > 0 || post.is_cut)
+        else {
             return;
+        };
+        let (author, mark) = (first.end.author, Mark { log: outset.mark().log, turn });
+        let read = self.cursor.position(author, post.place.run).copied();
+        let mut position =
+            Position { mark, ..read.unwrap_or(Position::new(author, post.place.began(), post.place)) };
+        position.next.number = position.next.number.max(post.place.number);
+        // A reader that had gone on to a later run was told then.
+        let was_told = outset.cursor.latest(author).is_some_and(|read| read.next.run > post.place.run);
+        let is_cut = post.is_cut
+            && !was_told
+            && (read.is_some_and(|read| read.time > Timestamp::default()) || outset.wants(&first));
+        *untold = untold.saturating_sub(count);
+        for count in [(count > 0).then_some(count), is_cut.then_some(0)].into_iter().flatten() {
+            self.cursor.advance(position, now);
+            // A post without a nickname is that of a muted peer.
+            if post.nick.is_some() {
+                let gap = Event::Gap {
+                    room: self.room.clone(),
+                    peer: Some(post.author),
+                    nick: post.nick.clone(),
+                    count,
+                };
+                queue.push_at(gap, Some(position));
+            }
         }
+    }
+
+    /// A post that the cursor has passed, or that has no place in the history.
+    fn offer_again(&mut self, delivery: &mut Delivery<'_>, line: &Sighting, queue: &mut Queue) {
+        let Turn { post, is_late, number, .. } = delivery.turn;
         let Some(follower) = &mut self.follower else { return queue.push_post(delivery) };
-        let Some(message) = &post.message else { return };
-        let was_told = read.is_some_and(|read| read.next.shares_run(post.place));
-        if follower.walk.is_some() && message.content.data().is_some() {
-            follower.is_owed_last = true;
-            if self.bookmark.is_none() {
-                (self.bookmark, self.first_turn) = (Some(END), delivery.number);
-            }
+        let is_data = post.message.as_ref().is_some_and(|message| message.content.data().is_some());
+        follower.is_owed_last |= follower.walk.is_some() && is_data;
+        let is_owed_last = follower.is_owed_last;
+        if queue.is_broker() && *is_late && follower.outset.wants(line) {
+            delivery.push_whole(None, queue);
         }
-        let start = &follower.start;
-        if queue.is_broker() {
-            let end = end_of(post, post.lines);
-            if *is_late && !(start.has(&end) && (post.is_earlier() || start.position(end.author).is_some())) {
-                delivery.push_whole(None, queue);
-            }
-            return;
+        if self.bookmark.is_none() && number.is_some() {
+            self.leave_out(line.end, delivery.now);
         }
-        each_line(post, &mut |line, end| {
-            let is_before = start.has(&end) && (post.is_earlier() || start.position(end.author).is_some());
-            if !is_before && *is_late && !was_told {
-                queue.push_at(event_of(line, post.origin), None);
-            }
-        });
+        if is_owed_last {
+            self.fall_behind(delivery.mark);
+        }
     }
 
-    /// `is_new`: none of its lines is read, whatever their time is.
-    fn give(&mut self, delivery: &mut Delivery<'_>, is_new: bool, queue: &mut Queue) {
+    fn fall_behind(&mut self, turn: u64) {
+        if self.bookmark.is_none() {
+            (self.bookmark, self.first_turn) = (Some(turn), turn);
+        }
+    }
+
+    fn give(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
         let (post, now) = (&delivery.turn.post, delivery.now);
-        if queue.is_broker() {
-            self.give_gap(post, now, queue);
-            delivery.push_whole(Some(end_of(post, post.lines)), queue);
-        } else if self.omits(delivery) {
-            self.give_gap(post, now, queue);
-        } else if self.is_follower() {
-            self.give_gap(post, now, queue);
-            let first = end_of(post, 1);
-            let is_partly_read =
-                self.cursor.position(first.author).is_some_and(|read| read.time == post.time);
-            let is_unread = |end: &Position| is_new && !is_partly_read || !self.cursor.has(end);
-            if let Some(message) = post.message.as_ref().filter(|_| queue.has_batches && is_unread(&first)) {
-                queue.push_at(event_of(message, post.origin), Some(end_of(post, post.lines)));
-            } else {
-                each_line(post, &mut |line, end| {
-                    if is_unread(&end) {
-                        queue.push_at(event_of(line, post.origin), Some(end));
-                    }
-                });
-            }
-        } else {
+        let line = Sighting::of(post, delivery.turn.number);
+        let Some(log) = self.outset().map(|outset| outset.mark().log) else {
             queue.push_post(delivery);
+            return self.pass(line.end, now);
+        };
+        let end =
+            Position { mark: Mark { log, turn: delivery.mark }, is_late: self.is_late(line.end), ..line.end };
+        self.give_gap(post, end.before(post.lines).mark.turn, now, queue);
+        let wants_last = self.follower.as_ref().is_some_and(|follower| follower.walk.is_some());
+        let is_unread = |end: Position| self.wants(&Sighting { end, ..line });
+        match &post.message {
+            _ if queue.is_broker() => delivery.push_whole(Some(end), queue),
+            // A follower of the retained values has to end on those that have won.
+            _ if wants_last && post.is_outdated(delivery.turn.number.unwrap_or_default()) => {}
+            Some(message) if queue.has_batches && is_unread(end.before(post.lines - 1)) => {
+                queue.push_at(event_of(message, post.origin), Some(end));
+            }
+            _ => each_line(post, end, &mut |line, end| {
+                if is_unread(end) {
+                    queue.push_at(event_of(line, post.origin), Some(end));
+                }
+            }),
         }
         if post.lines > 0 {
-            self.cursor.advance(end_of(post, post.lines), now);
+            self.cursor.advance(end, now);
         }
     }
 
-    /// A follower of the retained values has to end on those that have won.
-    fn omits(&self, delivery: &Delivery<'_>) -> bool {
-        self.follower.as_ref().is_some_and(|follower| follower.walk.is_some())
-            && delivery.turn.post.is_outdated(delivery.number.into())
+    /// Whether the reader has read of a later run of a line's author, unless that author's clock was set back.
+    fn is_late(&self, line: Position) -> bool {
+        let is_later = |read: &Position| read.time > line.time && read.time < line.time.ahead(SET_BACK);
+        self.cursor.of_author(line.author).any(|read| is_later(read) && read.next.number > 0)
     }
 
-    /// Moves a follower up to the place of a post, and tells it what it has skipped.
-    fn give_gap(&mut self, post: &Post, now: Timestamp, queue: &mut Queue) {
-        let (author, place) = (author_of(&post.author), post.place);
-        let read = self.cursor.position(author).filter(|read| read.next.shares_run(place));
-        let position = Position { author, time: read.map_or(place.began(), |read| read.time), next: place };
-        if place.run == 0 || self.cursor.position(author).is_some() && self.cursor.has(&position) {
-            return;
-        }
-        if let (None, Some(former), Some(follower)) = (read, self.cursor.position(author), &mut self.follower)
-        {
-            follower.start.advance(*former, now);
-        }
-        let count = self.cursor.missing(author, place);
-        self.cursor.advance(position, now);
-        // A post without a nickname is that of a muted peer.
-        if count > 0 && post.nick.is_some() {
-            let gap = Event::Gap {
-                room: self.room.clone(),
-                peer: Some(post.author),
-                nick: post.nick.clone(),
-                count,
-            };
-            queue.push_at(gap, Some(position));
-        }
+    /// The number of the next line that it reads in the run of a position.
+    fn next_in(&self, line: Position) -> Option<u32> {
+        let read = self.cursor.position(line.author, line.next.run).filter(|_| line.next.run != 0);
+        read.map(|read| read.next.number)
     }
 
     /// What a post adds to [`Self::owed`].
@@ -296,19 +351,20 @@ impl Feed {
         };
         if is_counted { post.lines } else { 0 }
     }
-
-    fn is_since(&self, turn: u32) -> bool {
-        turn.wrapping_sub(self.first_turn).cast_signed() >= 0
-    }
 }
 
 impl Delivery<'_> {
     fn push_whole(&self, position: Option<Position>, queue: &mut Queue) {
         let post = &self.turn.post;
         let Some(message) = post.message.as_deref().cloned() else { return };
-        let age = Duration::from_millis(self.author_now.ms().saturating_sub(post.time.ms()));
-        let envelope =
-            WholeEnvelope { message, rank: post.standing.rank, position, age, is_earlier: post.is_earlier() };
+
+        let envelope = WholeEnvelope {
+            message,
+            rank: post.standing.rank,
+            position,
+            age: self.age,
+            is_earlier: post.is_earlier(),
+        };
         queue.push(&Arc::new(Event::Envelope(Box::new(envelope))));
     }
 }
@@ -324,19 +380,14 @@ pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
     }
 }
 
-/// The position behind so many lines of a post.
-fn end_of(post: &Post, lines: u32) -> Position {
-    Position { author: author_of(&post.author), time: post.time, next: post.place.after(lines) }
-}
-
 /// Visits the lines of a post as frontends show them, each with the position behind it.
-fn each_line(post: &Post, visit: &mut dyn FnMut(&Message, Position)) {
+fn each_line(post: &Post, end: Position, visit: &mut dyn FnMut(&Message, Position)) {
     let Some(message) = &post.message else { return };
     let mut count = 0;
     message.unpack(&mut |line| {
         count += 1;
         // A batch without a valid value is shown whole.
-        visit(line, end_of(post, if line.content.batch().is_some() { post.lines } else { count }));
+        visit(line, if line.content.batch().is_some() { end } else { end.before(post.lines - count) });
     });
 }
 

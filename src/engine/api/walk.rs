@@ -1,12 +1,9 @@
-//! A reader's way through the history and the retained values of a room. Pure.
+//! A reader's way through the retained values of a room. Pure.
 
 use crate::base::model::{MessageId, Timestamp};
 
-/// Where to read on in a history: behind the entry with this time and ID.
+/// Where to read on in the retained values: behind the entry with this time and ID.
 pub(crate) type Bookmark = (Timestamp, MessageId);
-
-/// Behind all entries.
-pub(super) const END: Bookmark = (Timestamp::END, [u8::MAX; _]);
 
 /// A reader's way through the retained values of a room, in passes. The first pass has all that the history had when it began,
 /// and each later one those that have come since. The numbers are serials of the history.

@@ -98,7 +98,7 @@ impl Blobs {
             entry.source = Some(peer);
             if is_new || body.time > entry.time {
                 entry.time = body.time;
-                entry.life = Life::Claimed(entry.assumed_claim(view.rooms.arrival()));
+                entry.life = Life::Claimed(entry.assumed_claim(view.rooms.steady()));
                 entry.said = view.rooms.seems_young(body.time).then_some(view.now);
             }
             if is_new || entry.search.round > 0 {

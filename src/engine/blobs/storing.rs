@@ -163,7 +163,7 @@ impl Blobs {
 
     /// Notes which values were replaced, and drops the bodies that no remembered message has.
     pub(super) fn tidy(&mut self, view: &View<'_>) {
-        let opened = *self.opened.get_or_insert(view.rooms.arrival());
+        let opened = *self.opened.get_or_insert(view.rooms.steady());
         for at in (0..self.cache.entries.len()).rev() {
             let entry = &mut self.cache.entries[at];
             let (room, rank) = (&entry.room, entry.rank());

@@ -140,7 +140,7 @@ impl Node {
             }
             Command::Peers => Ok(self.peers()),
             Command::History { room, before, limit, wanted, page } => {
-                self.rooms.list_history(room, before, limit, (&wanted, page))
+                return self.rooms.list_history(room, before, limit, (&wanted, page), answer);
             }
             Command::Follow { room, start, has_last, .. } => self.rooms.follow(room, start, has_last, client),
             Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),

@@ -57,6 +57,7 @@ pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
         history_dir: config.history.as_deref(),
         disk: disk(config),
         clock_file: kept.map(|kept| kept.clock.as_path()),
+        runs_file: kept.map(|kept| kept.named("runs")),
         muted_file: kept.map(|kept| kept.muted.as_path()),
         private_file: config.private_rooms.as_deref(),
         name_notes: config.name_notes.clone(),

@@ -51,6 +51,7 @@ impl Node {
         future::zip(self.say_goodbye(), released).await;
         // Messages have arrived and were shown until now.
         self.rooms.save().await;
+        self.rooms.close();
         if let Some(request) = quit {
             let unsaved = self.api.faults.why_unsaved().map(Refusal::NotStored);
             reply(&request.answer, unsaved.map_or(Ok(Answer::Done), Err));

@@ -21,6 +21,7 @@
 //!   bool    retain  = 11; // members keep the last one of its subject; for kind 3: the author is an MQTT broker of the room
 //!   bytes   card    = 12; // for kind 3: the author's mailbox, see `mail/wire.rs`
 //!   bytes   place   = 13; // for kinds 1 to 5: run (8 bytes) and number (4), see `cursor.rs`; 0.1 and 0.2 have none
+//!   uint64  run_age = 20; // milliseconds since that run began, if `time` has jumped or stood still meanwhile
 //!   bytes   large   = 14; // for kind 5, in place of the bytes: see `large.rs`
 //!   bytes   series  = 15; // for kind 5: see `series.rs`
 //!   uint32  lead    = 16; // seconds by which `time` is ahead of the time to show
@@ -45,6 +46,8 @@ mod large;
 pub(crate) mod marks;
 
 pub(crate) use self::header::Header;
+use std::time::Duration;
+
 use libp2p::{
     Multiaddr, PeerId,
     identity::{Keypair, PublicKey, SigningError},
@@ -60,8 +63,9 @@ use crate::{
         identity,
         model::{
             Content as Said, Data, Message, MessageId, Nick, Room, Timestamp,
+            dating::millis,
             limits::TEXT_BYTES,
-            post::{Origin, Post, Standing},
+            post::{Origin, Post},
         },
     },
     engine::limits::PRESENCE_ADDRESSES,
@@ -164,12 +168,13 @@ impl Body {
 
 impl Post {
     pub(crate) fn new(envelope: Envelope, header: &Header, id: MessageId, origin: Origin) -> Self {
-        let place = header.place;
         let Envelope { author, room, nick, time, body } = envelope;
         let (is_goodbye, nick) = (matches!(body, Body::Gone), Some(nick));
-        let standing = Standing::default();
         let mut post =
-            Post { author, nick, time, place, lines: 0, message: None, origin, is_goodbye, standing };
+            Post { origin, is_goodbye, lead: header.lead, ..Post::head(author, nick, time, header.place) };
+        if header.run_age > 0 {
+            post.run_age = millis(Duration::from_millis(header.run_age));
+        }
         if let Body::Said(content) = body {
             post.lines = content.lines();
             let (author, nick) = (Some(author), post.nick.clone());
@@ -245,6 +250,8 @@ struct Content {
     card: Vec<u8>,
     #[prost(bytes = "vec", tag = "13")]
     place: Vec<u8>,
+    #[prost(uint64, tag = "20")]
+    run_age: u64,
     #[prost(bytes = "vec", tag = "14")]
     large: Vec<u8>,
     #[prost(bytes = "vec", tag = "15")]
@@ -317,6 +324,7 @@ pub(crate) fn seal_at(
         value_version: header.version.0,
         series: data.map_or_else(Vec::new, |data| data.series.clone()),
         large: Vec::new(),
+        run_age: header.run_age,
     }
     .pack_large()
     .sign(key)

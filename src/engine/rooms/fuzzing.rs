@@ -39,7 +39,7 @@ static AUTHOR: LazyLock<Keypair> = LazyLock::new(|| key(1));
 /// If an envelope changes when it is sealed again, has more than its bytes, or is held for ever.
 pub(crate) fn envelopes(script: &[u8]) -> bool {
     let (mut now, mut is_taken) = (Instant::now(), false);
-    let mut order = Order::new(Timestamp::from_ms(START_MS), now);
+    let mut order = Order::new(0, now);
     for (tag, value) in Fields(script) {
         match value {
             Value::Number(time) => now += Duration::from_millis(time % 100_000),

@@ -1,5 +1,6 @@
 //! What was said before: members remember the messages of their rooms, and those that were away get them.
 
+pub(crate) mod archive;
 #[cfg_attr(not(feature = "history"), path = "history/database/inert.rs")]
 pub(crate) mod database;
 pub(crate) mod disk;
@@ -8,8 +9,11 @@ pub(crate) mod exchange;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 pub(crate) mod inquiry;
+pub(crate) mod ledger;
 pub(crate) mod limits;
+pub(crate) mod link;
 pub(crate) mod log;
+pub(crate) mod numbers;
 mod pass;
 pub(crate) mod query;
 pub(crate) mod record;

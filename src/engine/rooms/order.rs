@@ -10,6 +10,7 @@
 //!   only if a reader that resumes would miss them.
 
 mod author_clock;
+mod listening;
 mod round;
 mod sequence;
 #[cfg(test)]
@@ -21,24 +22,30 @@ use libp2p::PeerId;
 
 pub(crate) use self::round::Neighbours;
 use self::{
+    listening::Listening,
     round::Round,
-    sequence::{Held, Sequence, Setting},
+    sequence::{Held, Sequence, Stage},
 };
-use super::limits;
-use crate::base::{
-    features,
-    flat::FlatMap,
-    model::{
-        Timestamp,
-        cursor::{Author, Cursor, Place, author_of},
-        post::{Origin, Post, Turn},
-        spans::Spans,
+use super::{history::ledger::Ledger, limits};
+use crate::{
+    base::{
+        features,
+        flat::FlatMap,
+        model::{
+            Timestamp,
+            cursor::{Author, Place, author_of},
+            dating::Steady,
+            post::{Origin, Post, Turn},
+            spans::Spans,
+        },
     },
+    engine::api::outset::Sighting,
 };
 
 pub(crate) struct Order {
     sequences: FlatMap<Author, Box<Sequence>>,
-    listening: Listening,
+    pub(crate) ledger: Ledger,
+    pub(crate) listening: Listening,
     /// This node has compared its history with a neighbour since it was last alone.
     is_settled: bool,
     round: Option<Round>,
@@ -49,14 +56,6 @@ pub(crate) struct Order {
     /// Of what is held.
     bytes: usize,
     ready: VecDeque<Turn>,
-}
-
-/// Since when a missing line is a loss.
-struct Listening {
-    /// Since then this node would have noticed what was said.
-    start: Timestamp,
-    /// Where the latest readers have resumed: they have listened for longer than this node.
-    resumed: Vec<Cursor>,
 }
 
 /// What to ask neighbours for.
@@ -78,10 +77,11 @@ pub(crate) struct Progress {
 
 impl Order {
     /// For a room that is joined at `start`.
-    pub(crate) fn new(start: Timestamp, now: Instant) -> Self {
+    pub(crate) fn new(start: Steady, now: Instant) -> Self {
         Order {
             sequences: FlatMap::default(),
-            listening: Listening { start, resumed: Vec::new() },
+            ledger: Ledger::new(),
+            listening: Listening::new(start),
             is_settled: false,
             round: None,
             next_round: now,
@@ -98,24 +98,26 @@ impl Order {
             let since = self.sequences.values().map(|sequence| sequence.waits_since);
             let silent = since.filter(|since| now > *since + limits::AUTHOR_SILENCE).count();
             if self.sequences.len() >= limits::ORDER_AUTHORS || silent > limits::ORDER_SILENT_AUTHORS {
-                self.evict(post.time, now);
+                self.evict(now);
             }
             self.sequences.insert(key, Box::new(Sequence::new(post.author, now)));
         }
         // What an answer brings needs no further question.
         let arrived =
             self.round.as_ref().filter(|_| !sequence::is_live(&post)).map_or(now, |round| round.began);
-        let (is_own, setting) = (post.is_own(), self.setting());
-        let Some(sequence) = self.sequences.get_mut(&key) else { return };
+        let (is_own, (sequences, mut stage)) = (post.is_own(), self.stage(now));
+        let Some(sequence) = sequences.get_mut(&key) else { return };
         if features::MQTT.is_built && post.origin == Origin::Gossip {
             sequence.clock.on_live(post.time, now);
         }
-        self.bytes -= sequence.bytes;
-        let late = sequence.hold(post, arrived, now);
-        self.ready.extend(late.filter(|_| is_new));
-        while sequence.release(&|_, _| is_own, setting, now, &mut self.ready) {}
-        self.bytes += sequence.bytes;
-        if sequence.is_waiting() {
+        let before = sequence.bytes;
+        if let Some(late) = sequence.hold(post, arrived, &stage).filter(|_| is_new) {
+            stage.give(late);
+        }
+        while sequence.release(&|_, _| is_own, &mut stage) {}
+        let after = sequence.bytes;
+        self.bytes = self.bytes + after - before;
+        if after > 0 {
             self.due.get_or_insert(now + limits::ORDER_TICK);
         }
     }
@@ -137,21 +139,13 @@ impl Order {
     pub(crate) fn relieve(&mut self, now: Instant) {
         let largest = self.sequences.iter().max_by_key(|(_, sequence)| sequence.bytes).map(|(key, _)| *key);
         let is_first = std::cell::Cell::new(true);
-        self.release(&|sequence, _, _| Some(sequence.key()) == largest && is_first.replace(false), now);
+        self.release(&|sequence, _| Some(sequence.key()) == largest && is_first.replace(false), now);
     }
 
     /// Gives up all holes: this node leaves the room.
     pub(crate) fn end(&mut self, now: Instant) {
-        self.release(&|_, _, _| true, now);
-    }
-
-    /// A reader goes on from a cursor.
-    pub(crate) fn on_resumed(&mut self, cursor: Cursor) {
-        let resumed = &mut self.listening.resumed;
-        if resumed.len() >= limits::ORDER_READERS {
-            resumed.remove(0);
-        }
-        resumed.push(cursor);
+        self.ledger.is_ending = true;
+        self.release(&|_, _| true, now);
     }
 
     pub(crate) fn is_settled(&self) -> bool {
@@ -166,7 +160,12 @@ impl Order {
     /// This node has all that a neighbour has of the time before `until`.
     pub(crate) fn on_compared(&mut self, until: Timestamp, now: Instant) {
         self.is_settled |= until == Timestamp::END;
-        self.release(&|sequence, held, _| sequence.is_unknown() && held.post.time < until, now);
+        self.release(&|sequence, held| sequence.is_unknown() && held.post.time < until, now);
+    }
+
+    /// A neighbour has sent all the lines that it has up to a time, and has more. So many cannot wait for other neighbours.
+    pub(crate) fn on_fetched(&mut self, until: Timestamp, now: Instant) {
+        self.release(&|sequence, held| !sequence.is_gap(held) && sequence.has_fetched(until), now);
     }
 
     /// An exchange has succeeded. `is_fetching`: it has brought something, or the neighbour still gets messages from others.
@@ -212,13 +211,15 @@ impl Order {
 
     /// Ends the waits that are over, and begins a round if others remain.
     pub(crate) fn poll(&mut self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
+        // The ledger and the readers may have changed.
+        self.release(&|_, _| false, now);
         if neighbours.peers.is_empty() {
             self.round = None;
-            self.release(&|sequence, held, start| sequence.is_over_alone(held, start, now), now);
+            self.release(&|sequence, held| sequence.is_over_alone(held, now), now);
         } else if let Some(round) = self.round.take() {
             let state = round.state(neighbours, now);
             self.is_settled |= state.has_ended && !round.is_early || state.ends_beginnings;
-            self.release(&|sequence, held, start| round.ends_wait(state, sequence, held, start, now), now);
+            self.release(&|sequence, held| round.ends_wait(state, sequence, held, now), now);
             self.round = Some(round).filter(|_| !state.has_ended && self.bytes > 0);
         }
         let tick = if neighbours.peers.is_empty() { limits::ORDER_PACE } else { limits::ORDER_TICK };
@@ -232,9 +233,18 @@ impl Order {
         Some(question)
     }
 
-    /// The authors that this node has heard since it listens, each with the place of its next line.
-    pub(crate) fn heads(&self) -> impl Iterator<Item = Post> {
-        self.sequences.values().filter_map(|sequence| sequence.head())
+    /// Whether a live post of its author shows that a recovered one is no older than a neighbour says.
+    pub(crate) fn vouches_for(&self, post: &Post) -> bool {
+        let live = self.sequences.get(&author_of(&post.author)).and_then(|sequence| sequence.live);
+        live.is_some_and(|(time, at)| post.time >= time.back(post.said.age(at) + limits::CLOCK_SLACK))
+    }
+
+    /// The number from which on the lines of a run would be missed, given its first line.
+    pub(crate) fn needed(&self, first: &Sighting) -> u32 {
+        let (author, run) = (first.end.author, first.end.next.run);
+        let follows_heard = self.sequences.get(&author).is_some_and(|sequence| sequence.hears(run));
+        let heard = self.listening.heard_from(first, self.ledger.get((author, run)), follows_heard);
+        heard.unwrap_or(u32::MAX).min(self.listening.unread_from(first))
     }
 
     pub(crate) fn progress(&self, author: &PeerId) -> Progress {
@@ -255,7 +265,7 @@ impl Order {
         let mut question = Question { peers: Vec::new(), from: Timestamp::END, needed: Timestamp::END };
         let mut authors = Vec::new();
         for sequence in self.sequences.values() {
-            let Some((from, is_gap)) = sequence.question(&self.listening, self.is_settled, now) else {
+            let Some((from, is_gap)) = sequence.question(self.is_settled, now) else {
                 continue;
             };
             question.from = question.from.min(from);
@@ -266,45 +276,32 @@ impl Order {
         (!authors.is_empty()).then_some(question)
     }
 
-    fn setting(&self) -> Setting {
-        let is_crowded = self.sequences.len() >= limits::ORDER_AUTHORS;
-        Setting { start: self.listening.start, is_settled: self.is_settled, is_crowded }
+    fn stage(&mut self, now: Instant) -> (&mut FlatMap<Author, Box<Sequence>>, Stage<'_>) {
+        let Order { sequences, ledger, listening, ready, is_settled, .. } = self;
+        let is_crowded = sequences.len() >= limits::ORDER_AUTHORS;
+        (sequences, Stage { ledger, listening, ready, is_settled: *is_settled, is_crowded, now })
     }
 
-    /// Gives their turns to the posts that have waited enough, and to those that follow them. `is_over` also gets the time since
-    /// which lines before the post would be missed.
-    fn release(&mut self, is_over: &dyn Fn(&Sequence, &Held, Timestamp) -> bool, now: Instant) {
-        let (setting, listening) = (self.setting(), &self.listening);
-        let is_over =
-            &|sequence: &Sequence, held: &Held| is_over(sequence, held, listening.start_for(&held.post));
-        let mut waiting: Vec<_> =
-            self.sequences.values_mut().filter(|sequence| sequence.is_waiting()).collect();
+    /// Gives their turns to the posts that have waited enough, and to those that follow them.
+    fn release(&mut self, is_over: &dyn Fn(&Sequence, &Held) -> bool, now: Instant) {
+        let (sequences, mut stage) = self.stage(now);
+        let mut waiting: Vec<_> = sequences.values_mut().filter(|sequence| sequence.is_waiting()).collect();
         // By time, so that a conversation reads as it went.
         while let Some(at) = (0..waiting.len()).min_by_key(|at| waiting[*at].first_time()) {
-            if !waiting[at].release(is_over, setting, now, &mut self.ready) {
+            if !waiting[at].release(is_over, &mut stage) {
                 waiting.swap_remove(at);
             }
         }
         self.bytes = self.sequences.values().map(|sequence| sequence.bytes).sum();
     }
 
-    /// Makes room for an author. `time`: that of its post.
-    fn evict(&mut self, time: Timestamp, now: Instant) {
+    /// Makes room for an author.
+    fn evict(&mut self, now: Instant) {
         let least =
             self.sequences.iter().min_by_key(|(_, sequence)| (sequence.is_waiting(), sequence.waits_since));
-        let (key, setting) = (least.map_or(0, |(key, _)| *key), self.setting());
+        let key = least.map_or(0, |(key, _)| *key);
         let Some(mut sequence) = self.sequences.remove(&key) else { return };
         self.bytes -= sequence.bytes;
-        while sequence.release(&|_, _| true, setting, now, &mut self.ready) {}
-        // Its earlier lines must not count as missing when it speaks again.
-        self.listening.start = self.listening.start.max(sequence.latest.min(time));
-    }
-}
-
-impl Listening {
-    /// Since when the lines before a post would be missed. What a reader would be told as a gap is, whenever it was said.
-    fn start_for(&self, post: &Post) -> Timestamp {
-        let is_missed = |cursor: &Cursor| cursor.missing(author_of(&post.author), post.place) > 0;
-        if self.resumed.iter().any(is_missed) { Timestamp::default() } else { self.start }
+        while sequence.release(&|_, _| true, &mut self.stage(now).1) {}
     }
 }

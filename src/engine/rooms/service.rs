@@ -4,6 +4,8 @@
 //! of `remembering`. Each of the other files is a job that takes several parts.
 
 mod acknowledging;
+mod aging;
+mod catching_up;
 mod confidential;
 mod delivering;
 mod exclusion;
@@ -22,11 +24,14 @@ mod presence;
 mod privacy;
 mod publisher;
 mod publishing;
+mod querying;
 mod queueing;
 mod reading;
 mod recovering;
 mod remembering;
 mod retaining;
+mod storing;
+mod supplying;
 #[cfg(test)]
 mod tests;
 mod validation;
@@ -53,6 +58,7 @@ use self::{
 use super::{
     Settings,
     clock::PersistentClock,
+    endings::Endings,
     history::{disk::Saved, inquiry::Inquiries, service::ExchangeResult},
     members::Members,
     private::Incoming,
@@ -60,7 +66,7 @@ use super::{
 };
 use crate::{
     base::{
-        logs,
+        features, logs,
         metrics::Metrics,
         model::{Nick, Room},
     },
@@ -83,6 +89,9 @@ pub struct Rooms {
     publisher: Publisher,
     memory: Memory,
     inquiries: Inquiries,
+    /// What readers that are behind read next.
+    pages: Vec<catching_up::Page>,
+    endings: Endings,
     replay: Replay,
     /// Messages of plain rooms that were shown.
     plain_seen: Seen,
@@ -91,7 +100,7 @@ pub struct Rooms {
     confirmations: Vec<Confirmation>,
     /// Large values that have had their turns, for the bodies.
     references: Vec<large::Reference>,
-    body_terms: large::Terms,
+
     outlet: Outlet,
     /// Typing marks are sent and shown.
     has_typing: bool,
@@ -110,6 +119,7 @@ pub struct Context<'a> {
 pub enum StreamResult {
     History(Box<StreamEvent<ExchangeResult>>),
     Private(Box<Incoming>),
+    /// Does not occur: the database has a thread of its own.
     Saved(Saved),
     /// Does not occur: the store tells whoever waits for the list of muted peers.
     Muted(io::Result<()>),
@@ -153,12 +163,14 @@ impl Rooms {
             publisher: Publisher::new(settings, key, nick),
             inquiries: Inquiries::new(streams, memory.history.is_on()),
             memory,
+            pages: Vec::new(),
+            endings: Endings::open(settings.runs_file.as_deref()),
             replay: Replay::default(),
             plain_seen: Seen::default(),
             handovers: Vec::new(),
             confirmations: Vec::new(),
             references: Vec::new(),
-            body_terms: large::Terms::new(settings, now),
+
             outlet: Outlet::new(event_bus, settings.logs_problems),
             has_typing: settings.has_typing,
         }
@@ -205,9 +217,9 @@ impl Rooms {
         self.joined.iter().map(|(room, state)| (room, &state.members))
     }
 
-    /// Whether a message waits for a slow peer.
+    /// Whether a message waits for a slow peer or a slow disk.
     pub fn is_blocked(&self) -> bool {
-        self.publisher.sending.is_some()
+        self.publisher.sending.is_some() || self.memory.is_behind()
     }
 
     pub fn set_nick(&mut self, nick: Nick) {
@@ -238,8 +250,7 @@ impl Rooms {
         match result {
             StreamResult::History(event) => self.on_exchange(*event, is_connected, cx),
             StreamResult::Private(event) => self.privacy.keys.on_stream(*event, self.now),
-            StreamResult::Saved(saved) => self.memory.on_saved(saved, self.now),
-            StreamResult::Muted(_) => {}
+            StreamResult::Saved(_) | StreamResult::Muted(_) => {}
         }
     }
 
@@ -318,10 +329,16 @@ impl Rooms {
     pub async fn save(&mut self) {
         self.moderation.file().flush().await;
         self.privacy.flush_names().await;
-        self.memory.end().await;
+        features::run_if(|| features::HISTORY.is_built, self.save_history()).await;
+        self.endings.file.flush().await;
         // What two owners changed at the same time may not be merged yet.
         self.privacy.keys.tidy(self.clock.time());
         self.privacy.keys.save().await;
+    }
+
+    /// Closes the history on disk, so that another node can open it. To be called after the last [`Self::save`].
+    pub(crate) fn close(&mut self) {
+        self.memory.store.with(|store| *store = None);
     }
 
     /// Says goodbye in all rooms.

@@ -18,6 +18,8 @@ pub(crate) struct Settings<'a> {
     pub(crate) disk: crate::base::model::DiskKeep,
     /// The upper bound of the clock.
     pub(crate) clock_file: Option<&'a Path>,
+    /// How this node's runs have ended.
+    pub(crate) runs_file: Option<std::path::PathBuf>,
     pub(crate) muted_file: Option<&'a Path>,
     /// The private rooms of this user. A node reads it even if another node owns it.
     pub(crate) private_file: Option<&'a Path>,
@@ -55,6 +57,7 @@ impl Settings<'_> {
             history_dir: None,
             disk: Default::default(),
             clock_file: None,
+            runs_file: None,
             muted_file: None,
             private_file: None,
             name_notes: NameNotes::default(),

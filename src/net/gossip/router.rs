@@ -54,6 +54,8 @@ pub struct Router {
     actions: VecDeque<Action>,
     /// A peer may have something to send.
     is_dirty: bool,
+    /// See [`Self::set_busy`].
+    is_busy: bool,
     /// A publisher was refused and waits for [`Event::Writable`].
     is_awaited: bool,
     heartbeat: Option<Instant>,
@@ -148,6 +150,7 @@ impl Router {
             left: Vec::new(),
             actions: VecDeque::new(),
             is_dirty: false,
+            is_busy: false,
             is_awaited: false,
             heartbeat: None,
             mesh_sizes: limits::MESH,
@@ -431,6 +434,11 @@ impl Router {
         }
     }
 
+    /// While the node is busy, no peer is read, so senders wait as they do for a slow link.
+    pub(crate) fn set_busy(&mut self, is_busy: bool) {
+        self.is_dirty |= std::mem::replace(&mut self.is_busy, is_busy) != is_busy;
+    }
+
     /// What to do next. `None`: nothing, until something changes or the time of [`Self::next_timeout`].
     pub fn poll(&mut self, now: Instant) -> Option<Action> {
         if self.due.is_some_and(|due| due <= now) {
@@ -520,7 +528,7 @@ impl Router {
         for (id, peer) in self.peers.iter_mut() {
             peer.is_congesting &= slow.contains(&peer.number);
             peer.paused = peer.paused.filter(|until| *until > now);
-            let is_on = !peer.is_congesting && peer.paused.is_none();
+            let is_on = !self.is_busy && !peer.is_congesting && peer.paused.is_none();
             if peer.is_read != is_on {
                 peer.is_read = is_on;
                 let read = |other: &Connection| Action::Read { peer: *id, connection: other.id, is_on };

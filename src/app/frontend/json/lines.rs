@@ -37,6 +37,7 @@ pub(super) fn of(event: &Event, end: Option<&Position>, is_joined: bool) -> Stri
             lines += &line
                 .flag_if("history", matches!(event, Event::History(_)))
                 .maybe("position", end.as_ref())
+                .flag_if("unordered", end.is_some_and(|end| end.is_late))
                 .line();
             lines.push('\n');
         };
@@ -48,7 +49,7 @@ pub(super) fn of(event: &Event, end: Option<&Position>, is_joined: bool) -> Stri
         whole.unpack(&mut |line| {
             // A batch without a valid value is shown whole.
             left = if line.content.batch().is_some() { 0 } else { left - 1 };
-            let behind = |end: Position| Position { next: end.next.before(left), ..end };
+            let behind = |end: Position| end.before(left);
             write(body(head.clone(), line), end.map(behind));
         });
     }

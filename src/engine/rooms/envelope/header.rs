@@ -12,6 +12,8 @@ use crate::{
 pub(crate) struct Header {
     /// Of its first line, or of the author's next line if it has none.
     pub(crate) place: Place,
+    /// Milliseconds since its run began. 0: its timestamp tells that.
+    pub(crate) run_age: u64,
     /// Seconds by which its timestamp is ahead of the time to show.
     pub(crate) lead: u32,
     /// The author has that time from its neighbours, so it confirms nobody's clock.
@@ -45,10 +47,17 @@ impl From<Place> for Header {
 }
 
 impl Unverified {
+    /// The place of its first line. `None`: it has no lines, or its author does not count.
+    pub(crate) fn place_of_lines(&self) -> Option<Place> {
+        Some(Place::decode(&self.content.place))
+            .filter(|place| place.run != 0 && matches!(self.content.kind, 1 | 2 | 5))
+    }
+
     pub(crate) fn header(&self) -> Header {
         let content = &self.content;
         Header {
             place: Place::decode(&content.place),
+            run_age: content.run_age,
             lead: content.lead,
             is_borrowed: content.borrowed,
             echoes: content.echoes.clone(),

@@ -170,6 +170,9 @@ impl Database {
             return Err(Failure::Damaged);
         }
         if !self.file.is_in_transaction() {
+            if !self.file.is_in_place() {
+                return Err(Failure::Gone);
+            }
             self.file.connection.execute_batch("BEGIN")?;
             self.space.on_begun(&self.file, self.books.bytes())?;
         }

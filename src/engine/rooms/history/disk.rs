@@ -115,13 +115,6 @@ impl Disk {
         Ok(Self::new(dir, files, stored_bytes))
     }
 
-    /// For a directory that [`Self::load`] could not use. The history is written there as soon as that works.
-    pub(crate) fn failing(dir: PathBuf, error: io::Error, now: Instant) -> Self {
-        let mut disk = Self::new(dir, Vec::new(), 0);
-        disk.on_saved(Saved { result: Err(error), numbers: Vec::new() }, now);
-        disk
-    }
-
     fn new(dir: PathBuf, files: Vec<(u32, bool)>, stored_bytes: usize) -> Self {
         Disk {
             dir,
@@ -139,15 +132,6 @@ impl Disk {
             saving: None,
             is_replacing: false,
             retry: None,
-        }
-    }
-
-    /// The message that was just added is a retained value.
-    pub(crate) fn hurry(&mut self, now: Instant) {
-        let soon = now + limits::RETAINED_SAVE;
-        let soon = self.written.map_or(soon, |written| soon.max(written + limits::RETAINED_SAVE_EVERY));
-        if self.retry.is_none() {
-            self.due = self.due.min(Some(soon));
         }
     }
 

@@ -4,14 +4,20 @@ use std::sync::Arc;
 
 use libp2p::PeerId;
 
-use super::{runs::RunId, version::Version};
-use crate::base::model::{
-    MessageId, Timestamp,
-    cursor::{Author, Place, author_of},
-    dating::{Dating, Steady},
-    post::Origin,
-    spans::Span,
+use super::version::Version;
+use crate::{
+    base::model::{
+        MessageId, Timestamp,
+        cursor::{Author, Place, Position, author_of},
+        dating::{Dating, Steady},
+        post::Origin,
+        spans::Span,
+    },
+    engine::api::outset::Sighting,
 };
+
+/// An author, and the `run` of its places.
+pub(crate) type RunId = (Author, u64);
 
 /// A message of a room.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,6 +117,17 @@ impl Entry {
     /// The time to show, in milliseconds since 1970.
     pub(crate) fn shown_ms(&self) -> u64 {
         self.time.shown_ms(self.lead)
+    }
+
+    /// Pages of the history are ordered by this.
+    pub(crate) fn page_key(&self) -> (u64, Timestamp, MessageId) {
+        (self.shown_ms(), self.time, self.id)
+    }
+
+    /// Of its last line.
+    pub(crate) fn sighting(&self) -> Sighting {
+        let end = Position::new(self.author(), self.time, self.place.after(self.lines));
+        Sighting { end, shown_ms: self.shown_ms(), said: self.said, turn: self.turn }
     }
 
     /// Bytes of its data.

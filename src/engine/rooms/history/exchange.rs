@@ -1,5 +1,7 @@
 //! One exchange on a stream: both sides of [`sync`](super::sync), and how it has ended.
 
+mod by_numbers;
+
 use std::{io, time::Instant};
 
 use futures::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -7,6 +9,7 @@ use libp2p::PeerId;
 
 use super::{
     limits,
+    link::{Link, Need},
     log::Remembered,
     pass::Pass,
     sweep::Sweep,
@@ -16,7 +19,7 @@ use super::{
 use crate::{
     base::{
         logs,
-        model::{Room, Timestamp},
+        model::{MessageId, Room, Timestamp},
         timeout::io_timeout,
     },
     engine::rooms::limits::HISTORY_SYNC_BYTES,
@@ -52,8 +55,10 @@ pub struct Ended {
     pub(super) is_whole: bool,
     /// This node has begun it, and has sent as much as the peer takes unasked.
     pub(crate) has_pushed: bool,
-    /// This node has begun it, and the peer wants retained values, which a node that only visits the room does not.
+    /// The peer wants retained values, which a node that only visits the room does not.
     pub(crate) wants_last: bool,
+    /// `None`: the sides have compared by time only.
+    pub(crate) by_numbers: Option<by_numbers::ByNumbers>,
 }
 
 impl Ended {
@@ -70,6 +75,7 @@ impl Ended {
             is_whole: false,
             has_pushed: false,
             wants_last: false,
+            by_numbers: None,
         }
     }
 
@@ -83,25 +89,59 @@ impl Ended {
         let most = if self.sweep.is_some() { HISTORY_SYNC_BYTES } else { limits::HISTORY_PUSH_BYTES };
         // Each stands behind its length.
         self.envelopes.iter().map(|envelope| 2 + envelope.len()).sum::<usize>() >= most
+            || self.has_more_lines()
+    }
+
+    /// Whether the peer has said that it has more to compare by numbers.
+    pub(crate) fn has_more_lines(&self) -> bool {
+        self.by_numbers.as_ref().is_some_and(|outcome| outcome.has_more)
     }
 }
 
-/// The initiator's part. What the peer sends goes to `ended`, also if the exchange fails later.
+/// The initiator's part. What the peer sends goes to `ended`, also if the exchange fails later. With a `link`, the offer
+/// only names the window, and its messages are read when they are needed.
 pub(crate) async fn ask(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     Offer { topic, since, mut own, pass }: Offer,
+    link: Option<Link>,
     ended: &mut Ended,
 ) -> io::Result<()> {
-    let hello = &Hello::new(&topic, since, own.has_last, &pass).with(&own);
-    write(&mut stream, hello).await?;
-    let answer: Hello = io_timeout(limits::HISTORY_PATIENCE, read(&mut stream)).await?;
-    if !pass.accepts(&answer.proof) {
-        return Err(io::ErrorKind::PermissionDenied.into());
-    }
-    let sweep = ended.sweep.unwrap_or(Sweep::ALL);
-    (ended.window, ended.wants_last) = (answer.window(), answer.last);
+    let (sweep, window, has_last) = (ended.sweep.unwrap_or(Sweep::ALL), own.window, own.has_last);
+    let mut sent: Option<Vec<MessageId>> = None;
+    let (hello, answer) = loop {
+        let is_rest = sent.is_some();
+        if let Some(link) = link.as_ref().filter(|link| is_rest || !link.is_known) {
+            own = link
+                .get(&ended.room, ended.peer, Need::Window { window, most: link.most, has_last, is_rest })
+                .await?
+                .own;
+        }
+        let (mut hello, link) =
+            (Hello::new(&topic, since, has_last, &pass).with(&own), link.as_ref().filter(|_| !is_rest));
+        hello.request = link.map(|link| link.request.clone()).unwrap_or_default();
+        write(&mut stream, &hello).await?;
+        let answer: Hello = read_soon(&mut stream).await?;
+        if !pass.accepts(&answer.proof) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        (ended.window, ended.wants_last) = (answer.window(), answer.last);
+        match link {
+            Some(link) if !hello.request.is_empty() && !answer.request.is_empty() => {
+                own = Remembered::default();
+                sent = Some(by_numbers::compare(&mut stream, link, (answer.request, window), ended).await?);
+                if ended.has_more_lines() {
+                    return stream.close().await;
+                }
+            }
+            // It runs an older version now. The next exchange has a window.
+            Some(link) if link.is_known => return Err(io::ErrorKind::InvalidInput.into()),
+            _ => break (hello, answer),
+        }
+    };
+    let hello = &hello;
+    own.leave_out_sent(&sent.unwrap_or_default());
     let would_differ = ended.window.terms.map_or(!own.is_whole, |terms| terms.budget < own.cost);
-    if sweep.terms.is_none() && would_differ {
+    if sweep.terms.is_none() && would_differ && ended.by_numbers.is_none() {
         // The next exchange has the same window on the peer's terms.
         ended.until = sweep.from;
         return stream.close().await;
@@ -117,10 +157,10 @@ pub(crate) async fn ask(
         }
         while let Some(step) = side.next_step() {
             write(&mut stream, &step).await?;
-            let response = io_timeout(limits::HISTORY_PATIENCE, read(&mut stream)).await?;
+            let response = read_soon(&mut stream).await?;
             ended.envelopes.extend(side.receive(response)?);
         }
-        ended.has_pushed = side.has_pushed();
+        ended.has_pushed |= side.has_pushed();
     }
     stream.close().await
 }
@@ -130,9 +170,32 @@ pub(crate) async fn respond(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     hello: &Hello,
     Offer { topic, since, mut own, pass }: Offer,
+    link: Option<Link>,
     ended: &mut Ended,
 ) -> io::Result<()> {
-    let mut answer = Hello::new(&topic, since, own.has_last, &pass).with(&own);
+    let (mut hello, has_last) = (hello.clone(), own.has_last);
+    (ended.window, ended.wants_last) = (hello.window(), hello.last);
+    if let Some(link) = link {
+        let (is_rest, mut sent) = (!hello.request.is_empty() && !link.request.is_empty(), Vec::new());
+        if is_rest {
+            let mut answer = Hello::new(&topic, since, has_last, &pass).with(&own);
+            answer.request.clone_from(&link.request);
+            write(&mut stream, &answer).await?;
+            sent = by_numbers::compare(&mut stream, &link, (hello.request, ended.window), ended).await?;
+            hello = match read_soon(&mut stream).await {
+                // The peer comes again for the rest of the lines.
+                Err(_) if ended.has_pushed => return stream.close().await,
+                read => read?,
+            };
+        }
+        let (named, terms) = (hello.window(), own.window.terms);
+        let (window, most) =
+            (Window { until: named.until, terms: named.terms, ..own.window }, named.bytes + named.step());
+        own = link.get(&ended.room, ended.peer, Need::Window { window, most, has_last, is_rest }).await?.own;
+        own.window.terms = terms;
+        own.leave_out_sent(&sent);
+    }
+    let (hello, mut answer) = (&hello, Hello::new(&topic, since, has_last, &pass).with(&own));
     let common = hello.common(&answer);
     ended.window = hello.window();
     let is_complete = ended.window.from == Timestamp::default()
@@ -147,7 +210,7 @@ pub(crate) async fn respond(
     let mut side = Responder::new(&mut answer, hello, entries)?;
     write(&mut stream, &answer).await?;
     // The end of the stream is the end of the exchange.
-    while let Ok(step) = io_timeout(limits::HISTORY_PATIENCE, read(&mut stream)).await {
+    while let Ok(step) = read_soon(&mut stream).await {
         let (response, envelopes) = side.respond(step)?;
         ended.envelopes.extend(envelopes);
         write(&mut stream, &response).await?;
@@ -159,6 +222,10 @@ async fn write(stream: &mut (impl AsyncWrite + Unpin), message: &impl prost::Mes
     // `warren-bench` adds these up.
     logs::trace!("sends {} bytes to compare", message.encoded_len());
     frame::write(stream, message).await
+}
+
+async fn read_soon<M: prost::Message + Default>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<M> {
+    io_timeout(limits::HISTORY_PATIENCE, read(stream)).await
 }
 
 pub(crate) async fn read<M: prost::Message + Default>(

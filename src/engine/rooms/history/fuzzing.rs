@@ -85,12 +85,12 @@ pub(crate) fn stream(input: &[u8]) -> bool {
     let history = history(&room, 4 * MESSAGES);
     let [mut asked, mut answered] = [(); 2].map(|()| Ended::new(peer(2), room.clone(), None, now));
     // An exchange may end with an error.
-    let _ = block_on(exchange::ask(script(input), offer(&history, whole(), usize::MAX), &mut asked));
+    let _ = block_on(exchange::ask(script(input), offer(&history, whole(), usize::MAX), None, &mut asked));
     let mut stream = script(input);
     let Ok(hello) = block_on(exchange::read::<Hello>(&mut stream)) else { return false };
     let window = hello.window();
     let offer = offer(&history, window, window.bytes + window.step());
-    let result = block_on(exchange::respond(&mut stream, &hello, offer, &mut answered));
+    let result = block_on(exchange::respond(&mut stream, &hello, offer, None, &mut answered));
     assert!([asked, answered].iter().all(|ended| ended.envelopes.concat().len() < input.len()));
     result.is_ok() && hello.room().is_some() && window.terms.is_some()
 }

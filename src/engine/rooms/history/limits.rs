@@ -214,3 +214,35 @@ pub(crate) const QUERY_RUNS: usize = 256;
 
 /// Runs of a room that stay in memory although none of their messages does, at 300 bytes each.
 pub(crate) const RUNS: usize = 2 * QUERY_RUNS;
+
+/// Bytes that each further run takes of `--keep-bytes`.
+pub(crate) const RUN_BYTES: usize = 300;
+
+/// Ranges of lines that one exchange asks for, at up to 40 bytes each. They fit into a step.
+pub(crate) const WANTS: usize = HISTORY_STEP_BYTES / 40;
+
+/// Bytes of lines after which a step ends. It passes in time at 64 kbit/s, and is not lost if the exchange fails later.
+pub(crate) const LINES_STEP_BYTES: usize = 32 * 1024;
+
+const _: () = assert!(HISTORY_SYNC_BYTES / LINES_STEP_BYTES < HISTORY_STEPS);
+
+/// The pause before a neighbour is asked for more, if it had nothing new. So none can keep this node busy.
+pub(crate) const FRUITLESS_PAUSE: Duration = Duration::from_millis(500);
+
+/// Neighbours in a room whose checkpoints are kept. With any other one, all runs are compared.
+pub(crate) const CHECKPOINTS: usize = 32;
+
+/// Earlier starts whose cursors and checkpoints hold, at 20 bytes each in every commit.
+pub(crate) const STARTS: usize = 64;
+
+/// Bytes of the latest messages that stay in memory beside a database, for readers that are a moment behind.
+pub(crate) const CACHE_BYTES: usize = 1024 * 1024;
+
+/// Bytes of messages that may wait for the database. Beyond them, the node takes no more from clients or neighbours.
+pub(crate) const UNWRITTEN_BYTES: usize = 1024 * 1024;
+
+/// How long a message for which nobody waits stays uncommitted, so that the next ones share its commit.
+pub(crate) const COMMIT_DELAY: Duration = Duration::from_secs(1);
+
+/// Bytes of the stack of the database's thread. SQLite's parser is recursive, and only pages that are used take memory.
+pub(crate) const DATABASE_STACK_BYTES: usize = 512 * 1024;

@@ -5,6 +5,7 @@
 //!
 //! The last value of a retained subject stays beside them for as long as it is the last one.
 
+mod answering;
 mod comparing;
 mod last;
 mod shares;
@@ -27,16 +28,24 @@ use crate::{
         model::{
             Keep, MessageId, Reach, Room, Timestamp,
             cursor::{Author, author_of},
+            dating::Steady,
             post::Origin,
         },
     },
     engine::api::walk::Bookmark,
 };
 
+/// What an entry takes beyond [`limits::HISTORY_ENTRY_BYTES`], which has to stay as 0.3 has it: both sides of an exchange leave
+/// out the same messages by it. A log has a reserve of an eighth, an `Arc` has two counters, and a turn takes 16 bytes.
+const UNCOUNTED_BYTES: usize =
+    size_of::<Entry>() / 8 * 9 + size_of::<[usize; 2]>() + 16 - limits::HISTORY_ENTRY_BYTES;
+
 /// The messages of all rooms.
 #[derive(Debug)]
 pub struct History {
     keep: Keep,
+    /// Bytes of the budget that are not for messages: the ledgers take them, or a disk has the messages.
+    pub(crate) reserved: usize,
     logs: FlatMap<Room, Log>,
     /// The last values of subjects.
     retained: FlatMap<Room, Log>,
@@ -56,6 +65,10 @@ pub struct History {
 #[derive(Debug, Default)]
 pub struct Log {
     entries: VecDeque<Entry>,
+    /// The turn and the time of each entry that has had one, and of some that are gone, in ascending order.
+    turns: VecDeque<(u64, Timestamp)>,
+    /// The greatest lead of an entry.
+    lead: u32,
     /// Of all data.
     bytes: usize,
     authors: BTreeMap<Author, Share>,
@@ -78,6 +91,7 @@ impl History {
     pub fn new(keep: Keep) -> Self {
         History {
             keep,
+            reserved: 0,
             logs: FlatMap::default(),
             retained: FlatMap::default(),
             serial: 0,
@@ -107,11 +121,7 @@ impl History {
     /// Remembers a message. Returns `false` if it is known, or too old. Its signature must have been checked.
     pub fn insert(&mut self, room: &Room, key: Key<'_>, data: &[u8], now: Timestamp) -> bool {
         self.now = now;
-        self.insert_entry(room, Entry::new(key, Some(data.into())), now)
-    }
-
-    /// The same with what its header says.
-    pub(crate) fn insert_entry(&mut self, room: &Room, entry: Entry, now: Timestamp) -> bool {
+        let entry = Entry::new(key, Some(data.into()));
         let (since, _entered) = (self.since(now), Account::History.enter());
         if !self.is_on() {
             return false;
@@ -132,8 +142,20 @@ impl History {
         if entry.time < since {
             return false;
         }
+        if let Some(log) = self.logs.get_mut(room) {
+            log.expire(since);
+        }
+        self.put(room, entry)
+    }
+
+    /// Adds a message of any time. Returns `false` if it is known.
+    pub(crate) fn put(&mut self, room: &Room, entry: Entry) -> bool {
         let log = self.logs.get_or_insert(room.clone(), Log::default());
-        log.expire(since);
+        // The ledger knows which numbers were dropped, and an author's timestamps can go back.
+        if let Some(share) = log.authors.get_mut(&entry.author).filter(|_| entry.place.run != 0) {
+            share.removed = Timestamp::default();
+        }
+
         let is_new = log.insert(entry);
         while self.logs.values().map(Log::cost).sum::<usize>() > self.message_bytes()
             && let Some(largest) = self.logs.values_mut().max_by_key(|log| log.cost())
@@ -146,11 +168,16 @@ impl History {
 
     /// Bytes that the messages of all rooms may take. With the last values they take a quarter more than the budget at most.
     fn message_bytes(&self) -> usize {
-        self.keep.bytes.saturating_sub(self.retained_cost().saturating_sub(self.keep.bytes / 4))
+        let entries: usize = self.logs.values().map(|log| log.entries.len()).sum();
+        let taken = self.retained_cost().saturating_sub(self.keep.bytes / 4).max(self.reserved);
+        self.keep.bytes.saturating_sub(taken + entries * UNCOUNTED_BYTES)
     }
 
     /// A message has had its turn.
     pub(crate) fn set_turn(&mut self, room: &Room, time: Timestamp, id: &MessageId, turn: (u64, Origin)) {
+        if let Some(log) = self.logs.get_mut(room) {
+            log.note_turn(turn.0, time);
+        }
         for logs in [&mut self.logs, &mut self.retained] {
             if let Some(log) = logs.get_mut(room)
                 && let Ok(at) = log.find(time, id)
@@ -192,11 +219,6 @@ impl History {
         self.logs.get(room).map(|log| log.since(since)).unwrap_or_default()
     }
 
-    /// The messages of a room behind the one with a time and an ID.
-    pub(crate) fn behind(&self, room: &Room, bookmark: &Bookmark) -> Iter<'_, Entry> {
-        self.logs.get(room).map(|log| log.behind(bookmark)).unwrap_or_default()
-    }
-
     /// Whether a message is the last value of its subject.
     pub(crate) fn is_last(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
         self.retained.get(room).is_some_and(|log| log.find(time, id).is_ok())
@@ -208,12 +230,11 @@ impl History {
 
     pub(crate) fn reach(&self, room: &Room) -> Reach {
         self.logs.get(room).map_or_else(Reach::default, |log| Reach {
-            is_on_disk: false,
-            queued: 0,
-            oldest_ms: log.entries.front().map(|entry| entry.time.ms()),
+            oldest_ms: log.entries.front().map(|entry| entry.shown_ms()),
             whole_since_ms: Some(log.evicted.ms()).filter(|ms| *ms > 0),
             messages: log.entries.len(),
-            bytes: log.cost(),
+            bytes: log.cost() + log.entries.len() * UNCOUNTED_BYTES,
+            ..Reach::default()
         })
     }
 
@@ -233,6 +254,16 @@ impl History {
         let since = self.since(now);
         self.logs.values_mut().for_each(|log| log.expire(since));
         self.expire_retained(since, &is_joined);
+    }
+
+    /// Forgets the messages that have arrived before a time.
+    pub(crate) fn expire_arrived(&mut self, since: Steady) {
+        for log in self.logs.values_mut() {
+            if log.remove_if(&mut |entry, _| entry.arrived < since) > 0 {
+                log.evicted = Timestamp::default();
+            }
+        }
+        self.expire_retained(Timestamp::default(), &|_| true);
     }
 
     /// This node has left a room.
@@ -266,7 +297,10 @@ impl Log {
     /// Bytes that it has asked the allocator for. An `Arc` has two counters.
     fn allocated(&self) -> usize {
         let arcs = self.entries.iter().filter(|entry| entry.data.is_some()).count();
-        self.bytes + arcs * size_of::<[usize; 2]>() + self.entries.capacity() * size_of::<Entry>()
+        self.bytes
+            + arcs * size_of::<[usize; 2]>()
+            + self.entries.capacity() * size_of::<Entry>()
+            + self.turns.capacity() * size_of::<(u64, Timestamp)>()
     }
 
     fn insert(&mut self, entry: Entry) -> bool {
@@ -283,8 +317,20 @@ impl Log {
         if self.entries.len() == self.entries.capacity() {
             self.entries.reserve_exact(self.entries.len() / 8 + 1);
         }
+        self.lead = self.lead.max(entry.lead);
         self.entries.insert(at, entry);
         true
+    }
+
+    fn note_turn(&mut self, turn: u64, time: Timestamp) {
+        if self.turns.len() == self.turns.capacity() {
+            let mut turns = std::mem::take(&mut self.turns);
+            turns.retain(|(turn, time)| self.of_turn(*turn, *time).is_some());
+            turns.shrink_to_fit();
+            turns.reserve_exact(turns.len() / 4 + 1);
+            self.turns = turns;
+        }
+        self.turns.push_back((turn, time));
     }
 
     /// Removes messages from before a time.

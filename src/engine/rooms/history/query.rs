@@ -18,7 +18,7 @@ pub(crate) enum Query {
     /// A page of the entries before one with this shown time, timestamp and ID, the latest first. They are of
     /// [`Class::Chat`](super::Class::Chat), or else of any class.
     Page { before: (u64, Timestamp, MessageId), is_chat: bool },
-    /// A page of the runs whose `changed` is above `after` and whose `said` is at least `since`, in the order of `changed`.
+    /// A page of the runs whose `changed` is above `after` and whose `said` is at least `since`: those with the lowest `changed`.
     Changed { after: u64, since: Steady },
     /// These runs, as far as they are known.
     Runs(Vec<RunId>),

@@ -2,16 +2,15 @@
 
 use libp2p::PeerId;
 
+pub(crate) use super::entry::RunId;
 use super::{Entry, limits};
 use crate::base::model::{
     Nick, Timestamp,
-    cursor::{Author, Place, author_of},
-    dating::Steady,
+    cursor::{Place, author_of},
+    dating::{Dating, Steady},
+    post::Post,
     spans::Spans,
 };
-
-/// An author, and the `run` of its places.
-pub(crate) type RunId = (Author, u64);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Run {
@@ -71,6 +70,15 @@ impl Run {
     /// The place whose turn it is.
     pub(crate) fn place(&self) -> Place {
         Place { run: self.had.run(), number: self.next }
+    }
+
+    /// A post without lines at that place.
+    pub(crate) fn head(&self) -> Post {
+        Post {
+            said: Dating { at: self.said, is_exact: true, is_dated: false },
+            run_age: self.said - self.began,
+            ..Post::head(self.author, self.nick.clone(), self.time, self.place())
+        }
     }
 
     /// One of its messages has arrived.

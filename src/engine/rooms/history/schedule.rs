@@ -186,6 +186,7 @@ impl Schedule {
         let next = match &ended.result {
             Ok(()) => {
                 let from = match latest_old {
+                    _ if ended.has_more_lines() => sweep.from,
                     _ if !ended.is_cut() => ended.until,
                     None => sweep.from,
                     // It sends what this node has no room for, and would again.
@@ -194,14 +195,14 @@ impl Schedule {
                 };
                 // Otherwise a neighbour could keep this node at one window.
                 let is_stuck = from <= sweep.from && !has_news && sweep.terms.is_some();
-                if from == Timestamp::END || is_stuck {
+                if from == Timestamp::END || is_stuck && !ended.has_more_lines() {
                     return true;
                 }
                 let (terms, has_pushed) = (Some(ended.window.terms), sweep.has_pushed || ended.has_pushed);
                 let is_quick = now < ended.began + limits::HISTORY_QUICK;
                 let halvings = sweep.halvings.saturating_sub(u8::from(is_quick));
                 (
-                    now,
+                    if is_stuck { now + limits::FRUITLESS_PAUSE } else { now },
                     Sweep { from, terms, has_pushed, halvings, is_fetching: has_news, failures: 0, ..sweep },
                 )
             }
@@ -218,7 +219,8 @@ impl Schedule {
                     pause /= 8;
                 }
                 // It has answered, and its messages take too long: they may yet come, so others should wait for them.
-                let is_slow = now >= ended.began + limits::HISTORY_PATIENCE && ended.until > sweep.from;
+                let is_slow = now >= ended.began + limits::HISTORY_PATIENCE
+                    && (ended.until > sweep.from || ended.by_numbers.is_some());
                 let is_fetching = has_news || is_slow && sweep.is_awaited;
                 let halvings = if is_slow { limits::HISTORY_HALVINGS } else { sweep.halvings };
                 (now + pause, Sweep { failures, is_fetching, halvings, ..sweep })
@@ -231,8 +233,8 @@ impl Schedule {
     /// The same for an exchange that a neighbour has begun.
     fn on_answered(&mut self, ended: &Ended, has_news: bool, now: Instant) -> bool {
         let (key, from) = ((ended.room.clone(), ended.peer), ended.window.from);
-        if ended.is_cut() && has_news {
-            self.request(&key.0, key.1, now, Sweep { is_fetching: true, ..Sweep::since(from) });
+        if ended.is_cut() && has_news || ended.has_more_lines() {
+            self.request(&key.0, key.1, now, Sweep { is_fetching: has_news, ..Sweep::since(from) });
         }
         let is_all = ended.result.is_ok() && ended.is_whole && !ended.is_cut();
         // What is due since it began may be newer.

@@ -18,9 +18,11 @@ pub use super::{
 use super::{
     exchange::{ask, read, respond},
     limits,
+    link::Link,
     schedule::Schedule,
     sweep::Sweep,
     sync::Hello,
+    window::Window,
 };
 use crate::{
     base::{model::Room, timeout::io_timeout},
@@ -108,6 +110,11 @@ impl Exchanges {
         self.schedule.on_left(room);
     }
 
+    /// A peer that has begun an exchange is answered with a window.
+    pub(crate) fn on_served(&mut self, peer: PeerId, window: &Window) {
+        self.paces.on_served(peer, window);
+    }
+
     /// The next neighbour to compare with.
     pub fn next_due(&mut self, now: Instant) -> Option<(Room, PeerId)> {
         self.schedule.next_due(now)
@@ -115,19 +122,26 @@ impl Exchanges {
 
     /// Begins an exchange.
     pub fn begin(&mut self, room: Room, peer: PeerId, offer: Offer) {
-        self.begin_at(room, peer, offer, Instant::now());
+        self.begin_at(room, peer, (offer, None), Instant::now());
     }
 
-    pub(crate) fn begin_at(&mut self, room: Room, peer: PeerId, offer: Offer, now: Instant) {
+    pub(crate) fn begin_at(
+        &mut self,
+        room: Room,
+        peer: PeerId,
+        (offer, link): (Offer, Option<Link>),
+        now: Instant,
+    ) {
         let (mut ended, end) = self.schedule.begin(room, peer, now);
         #[cfg(test)]
         if let Some(held) = &mut self.held {
-            return held.push((ended, offer, end));
+            return held.push((ended, offer, link, end));
         }
         let stream = self.protocol.open(peer);
         self.protocol.spawn(async move {
-            let exchange =
-                async { ask(io_timeout(limits::HISTORY_PATIENCE, stream).await?, offer, &mut ended).await };
+            let exchange = async {
+                ask(io_timeout(limits::HISTORY_PATIENCE, stream).await?, offer, link, &mut ended).await
+            };
             let end = async {
                 // Nothing is ever sent.
                 let _ = end.recv().await;
@@ -144,6 +158,17 @@ impl Exchanges {
         &mut self,
         event: StreamEvent<ExchangeResult>,
         now: Instant,
+        offer: impl FnOnce(&PeerId, &Room, &[u8]) -> Option<(Room, Offer)>,
+    ) -> Option<Ended> {
+        self.handle(event, now, None, offer)
+    }
+
+    /// The same with a link to the history.
+    pub(crate) fn handle(
+        &mut self,
+        event: StreamEvent<ExchangeResult>,
+        now: Instant,
+        link: Option<Link>,
         offer: impl FnOnce(&PeerId, &Room, &[u8]) -> Option<(Room, Offer)>,
     ) -> Option<Ended> {
         match event {
@@ -169,9 +194,11 @@ impl Exchanges {
                 let (room, offer) = offer(&peer, &topic, &hello.proof)?;
                 let displaced = ExchangeResult::Ended(Ended::new(peer, room.clone(), None, now));
                 let mut ended = self.schedule.answer(room, peer, now)?;
-                self.paces.on_served(peer, &offer.own.window);
+                if link.is_none() {
+                    self.on_served(peer, &offer.own.window);
+                }
                 let respond = async move {
-                    let exchange = respond(stream, &hello, offer, &mut ended);
+                    let exchange = respond(stream, &hello, offer, link, &mut ended);
                     ended.result = io_timeout(limits::HISTORY_TIMEOUT, exchange).await;
                     ExchangeResult::Ended(ended)
                 };

@@ -11,7 +11,7 @@
 //!              ...                           until nothing is left
 //!
 //!   message Hello { string room = 1; bytes nonce = 2; fixed64 since = 3; bytes digest = 4; bool last = 5; bytes proof = 6;
-//!                   bytes window = 7; bytes evicted = 8; }
+//!                   bytes window = 7; bytes evicted = 8; bytes request = 9; }
 //!   message Step  { bytes ranges = 1; bytes wanted = 2; bytes envelopes = 3; uint32 handled = 4; }
 //! ```
 //! In `envelopes` each stands behind its length in two bytes.
@@ -59,6 +59,9 @@ pub struct Hello {
     /// See [`Remembered::evicted`].
     #[prost(bytes = "vec", tag = "8")]
     pub(super) evicted: Vec<u8>,
+    /// See [`numbers`](super::numbers). Empty: the side compares by time only.
+    #[prost(bytes = "vec", tag = "9")]
+    pub(crate) request: Vec<u8>,
 }
 
 /// Each later message.
@@ -66,22 +69,22 @@ pub struct Hello {
 pub struct Step {
     /// A message of negentropy. Empty: the sides have compared everything.
     #[prost(bytes = "vec", tag = "1")]
-    ranges: Vec<u8>,
+    pub(super) ranges: Vec<u8>,
     /// IDs with nonces, 32 bytes each.
     #[prost(bytes = "vec", tag = "2")]
-    wanted: Vec<u8>,
+    pub(super) wanted: Vec<u8>,
     /// Messages, each behind its length: as a repeated field, empty ones would take 12 times their bytes.
     #[prost(bytes = "vec", tag = "3")]
-    envelopes: Vec<u8>,
+    pub(super) envelopes: Vec<u8>,
     /// How many of the IDs that were wanted are dealt with: all messages may not fit into one step.
     #[prost(uint32, tag = "4")]
-    handled: u32,
+    pub(super) handled: u32,
 }
 
 /// The exchange does not follow the protocol, or is longer than honest peers need.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the peer does not follow the protocol: {0}")]
-pub struct Violation(&'static str);
+pub struct Violation(pub(super) &'static str);
 
 impl Hello {
     /// `since`: the earliest time of messages that this side remembers. `last`: it wants the last values of subjects, however old.
@@ -97,6 +100,7 @@ impl Hello {
             proof: pass.proof.clone(),
             window: Vec::new(),
             evicted: Vec::new(),
+            request: Vec::new(),
         }
     }
 
@@ -206,12 +210,19 @@ impl Side {
         {
             return Err(Violation("it sends too much"));
         }
-        let mut envelopes = Vec::new();
-        let mut rest = &step.envelopes[..];
+        let envelopes = step.messages(limits::HISTORY_ENTRIES - self.received)?;
+        self.received += envelopes.len();
+        Ok(envelopes)
+    }
+}
+
+impl Step {
+    /// Its messages, of which it may have `most`.
+    pub(super) fn messages(&self, most: usize) -> Result<Vec<Vec<u8>>, Violation> {
+        let (mut envelopes, mut rest) = (Vec::new(), &self.envelopes[..]);
         while let Some((length, behind)) = rest.split_first_chunk() {
             let length = usize::from(u16::from_be_bytes(*length));
-            self.received += 1;
-            if length == 0 || self.received > limits::HISTORY_ENTRIES {
+            if length == 0 || envelopes.len() >= most {
                 return Err(Violation("it sends too many messages"));
             }
             let (envelope, behind) = behind.split_at_checked(length).ok_or(Violation("half a message"))?;
@@ -347,7 +358,7 @@ fn take_bytes(queue: &mut VecDeque<Arc<[u8]>>) -> Vec<u8> {
 }
 
 /// Adds a message to those of a step.
-fn append(envelopes: &mut Vec<u8>, data: &[u8]) {
+pub(super) fn append(envelopes: &mut Vec<u8>, data: &[u8]) {
     // The limit of an envelope is far below 64 KiB.
     envelopes.extend((data.len() as u16).to_be_bytes());
     envelopes.extend(data);

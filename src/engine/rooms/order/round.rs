@@ -5,7 +5,7 @@ use std::time::Instant;
 use libp2p::PeerId;
 
 use super::sequence::{Held, Sequence};
-use crate::{base::model::Timestamp, engine::rooms::limits};
+use crate::engine::rooms::limits;
 
 /// Whom this node can ask.
 pub(crate) struct Neighbours {
@@ -81,26 +81,19 @@ impl Round {
         State { has_ended, ends_beginnings: has_one_answer || is_silent_for(limits::ORDER_SETTLE) }
     }
 
-    /// Whether the first post of a sequence has waited enough. `start`: since when lines before it would be missed.
-    pub(super) fn ends_wait(
-        &self,
-        state: State,
-        sequence: &Sequence,
-        first: &Held,
-        start: Timestamp,
-        now: Instant,
-    ) -> bool {
+    /// Whether the first post of a sequence has waited enough.
+    pub(super) fn ends_wait(&self, state: State, sequence: &Sequence, first: &Held, now: Instant) -> bool {
         let has_waited = |patience| now >= sequence.waits_since + patience;
         // Those that have asked the author must not keep each other waiting.
         let has_hope = self.has_hope || self.is_passed_on && !self.asked.contains(&sequence.author);
         let is_given_up = self.answered.contains(&sequence.author)
-            || match sequence.is_gap(first, start) {
+            || match sequence.is_gap(first) {
                 true if has_hope => has_waited(limits::ORDER_PATIENCE_MOST),
                 // The first answers of a long round are out of date by its end.
                 true => self.began >= sequence.waits_since + limits::ORDER_PATIENCE,
                 false => !self.is_early || has_waited(limits::ORDER_PATIENCE),
             };
         sequence.is_asked_for(self.began)
-            && (state.has_ended && is_given_up || state.ends_beginnings && !sequence.is_hole(first, start))
+            && (state.has_ended && is_given_up || state.ends_beginnings && !sequence.is_hole(first))
     }
 }

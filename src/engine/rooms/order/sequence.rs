@@ -7,18 +7,23 @@ use libp2p::PeerId;
 use super::{Listening, Progress, author_clock::AuthorClock};
 use crate::{
     base::model::{
-        Nick, Timestamp,
+        Timestamp,
         cursor::{Author, Place, author_of},
+        dating::Steady,
         post::{Origin, Post, Turn},
         spans::{Span, Spans},
     },
-    engine::rooms::limits,
+    engine::{
+        api::outset::Sighting,
+        rooms::{history::ledger::Ledger, limits},
+    },
     net::gossip::limits::PUBLISH_PATIENCE,
 };
 
 pub(super) struct Sequence {
     pub(super) author: PeerId,
-    nick: Option<Nick>,
+    /// The timestamp of its latest live post, and when that came.
+    pub(super) live: Option<(Timestamp, Steady)>,
     pub(super) clock: AuthorClock,
     /// The lines of its latest run that have arrived, whether they have had their turns or not.
     pub(super) arrived: Spans,
@@ -33,6 +38,8 @@ pub(super) struct Sequence {
     gap_end: u32,
     /// A post of the current run is from since this node listens, so whatever is missing behind it is a loss.
     is_heard: bool,
+    /// One was even live.
+    was_live: bool,
     has_ended: bool,
     /// In order.
     held: VecDeque<Held>,
@@ -47,12 +54,20 @@ pub(super) struct Held {
     place: Place,
     count: u32,
     arrived: Instant,
+    /// The number whose turn it is in its run, if a post of that has had one. This and the next two hold for the first post only.
+    expected: Option<u32>,
+    /// What is missing before it was said while this node listened.
+    is_heard: bool,
+    /// It would be missed, by this node or by a reader.
+    is_missed: bool,
 }
 
-/// What is true of the whole room.
-#[derive(Clone, Copy)]
-pub(super) struct Setting {
-    pub(super) start: Timestamp,
+/// What the sequences of a room share.
+pub(super) struct Stage<'a> {
+    pub(super) ledger: &'a mut Ledger,
+    pub(super) listening: &'a Listening,
+    pub(super) ready: &'a mut VecDeque<Turn>,
+    pub(super) now: Instant,
     pub(super) is_settled: bool,
     /// An unknown author may only have been evicted.
     pub(super) is_crowded: bool,
@@ -74,11 +89,21 @@ fn series_of(post: &Post) -> Option<Place> {
     Some(Place { run: u64::from(position.series) + 1, number: position.number })
 }
 
+impl Stage<'_> {
+    pub(super) fn give(&mut self, turn: Turn) {
+        self.ready.push_back(self.ledger.on_turn(turn));
+    }
+}
+
 impl Held {
-    /// Posts without lines come before the line that they announce.
+    /// Posts without lines come before the line that they announce, and the news of a crash behind all lines.
     fn rank(&self) -> (u64, u32, bool) {
         let run = if self.place.run == 0 { self.post.time.bits() } else { self.place.run };
-        (run, self.place.number, self.count > 0)
+        (run, if self.post.is_cut { u32::MAX } else { self.place.number }, self.count > 0)
+    }
+
+    fn missing(&self) -> u32 {
+        self.place.number.saturating_sub(self.expected.unwrap_or(0))
     }
 
     fn bytes(&self) -> usize {
@@ -90,7 +115,7 @@ impl Sequence {
     pub(super) fn new(author: PeerId, now: Instant) -> Self {
         Sequence {
             author,
-            nick: None,
+            live: None,
             clock: AuthorClock::default(),
             arrived: Spans::default(),
             is_series: false,
@@ -99,6 +124,7 @@ impl Sequence {
             former: 0,
             gap_end: 0,
             is_heard: false,
+            was_live: false,
             has_ended: false,
             held: VecDeque::new(),
             bytes: 0,
@@ -111,7 +137,10 @@ impl Sequence {
     }
 
     /// Holds a post until [`Self::release`]. Returns it if it has lines, and their turn is over.
-    pub(super) fn hold(&mut self, mut post: Post, arrived: Instant, now: Instant) -> Option<Turn> {
+    pub(super) fn hold(&mut self, mut post: Post, arrived: Instant, stage: &Stage<'_>) -> Option<Turn> {
+        if post.origin == Origin::Gossip {
+            self.live = Some((post.time, post.said.at));
+        }
         if post.message.is_some() && post.place.run != 0 {
             if is_live(&post) || post.place.run > self.arrived.run() {
                 self.arrived.set_run(post.place.run);
@@ -121,24 +150,25 @@ impl Sequence {
         let series = series_of(&post);
         self.is_series = series.is_some();
         let (place, count) = series.map_or((post.place, post.lines), |place| (place, 1));
-        if self.is_late(&post, place) {
+        let expected = self.expected(place, stage.ledger);
+        if self.is_late(&post, place, expected) {
             // Readers were told that it would not come, or take it for the last value of its subject.
             let is_retained = post
                 .message
                 .as_ref()
                 .and_then(|message| message.content.data())
                 .is_some_and(|data| data.is_retained);
-            if self.next.is_some_and(|next| next.shares_run(place)) || is_retained && post.is_of_series() {
+            if expected.is_some() || is_retained && post.is_of_series() {
                 post.origin = Origin::Earlier;
             }
             return (count > 0).then(|| Turn { is_late: true, ..post.into() });
         }
-        let held = Held { post, place, count, arrived };
+        let held = Held { post, place, count, arrived, expected, is_heard: false, is_missed: false };
         let at = self.held.partition_point(|other| other.rank() < held.rank());
         let is_same = self.held.get(at).is_some_and(|other| other.rank() == held.rank());
         // A hole is being filled.
         if at == 0 && !is_same {
-            self.waits_since = now;
+            self.waits_since = stage.now;
         }
         match self.held.get_mut(at).filter(|_| is_same) {
             Some(same) => same.post.is_goodbye |= held.post.is_goodbye,
@@ -154,21 +184,20 @@ impl Sequence {
     pub(super) fn release(
         &mut self,
         is_over: &dyn Fn(&Sequence, &Held) -> bool,
-        setting: Setting,
-        now: Instant,
-        ready: &mut VecDeque<Turn>,
+        stage: &mut Stage<'_>,
     ) -> bool {
-        let Some(held) = self.held.front() else { return false };
-        let follows = self.follows(held, setting);
-        let gap = if self.is_gap(held, setting.start) { self.missing(held) } else { 0 };
-        let is_released = follows || is_over(self, held);
+        self.review_first(stage);
+        let is_released =
+            self.held.front().is_some_and(|held| self.follows(held, stage) || is_over(self, held));
         let Some(held) = self.held.pop_front_if(|_| is_released) else { return false };
         self.bytes -= held.bytes();
         if self.held.is_empty() {
-            self.waits_since = now;
+            self.waits_since = stage.now;
             self.held.shrink_to(1);
         }
-        ready.extend(self.advance(held, gap, setting.start));
+        if let Some(turn) = self.advance(held, stage.listening.start) {
+            stage.give(turn);
+        }
         true
     }
 
@@ -191,32 +220,25 @@ impl Sequence {
     }
 
     /// Whether numbers are missing before the first post.
-    pub(super) fn is_hole(&self, first: &Held, start: Timestamp) -> bool {
-        self.missing(first) > 0 && (self.next.is_some() || first.place.began() >= start)
+    pub(super) fn is_hole(&self, first: &Held) -> bool {
+        first.missing() > 0 && (self.next.is_some() || first.is_missed)
     }
 
-    /// Whether they were said while this node listened.
-    pub(super) fn is_gap(&self, first: &Held, start: Timestamp) -> bool {
-        let is_heard = self.is_heard && self.next.is_some_and(|next| next.shares_run(first.place));
-        self.missing(first) > 0 && (is_heard || first.place.began() >= start)
+    /// Whether they would be missed.
+    pub(super) fn is_gap(&self, first: &Held) -> bool {
+        first.missing() > 0 && first.is_missed
     }
 
     /// Whether the first post has waited enough at a node that has nobody to ask.
-    pub(super) fn is_over_alone(&self, first: &Held, start: Timestamp, now: Instant) -> bool {
-        let patience =
-            if self.is_gap(first, start) { limits::ORDER_PATIENCE_MOST } else { limits::ORDER_SETTLE };
-        !self.is_hole(first, start) || now >= self.waits_since + patience
+    pub(super) fn is_over_alone(&self, first: &Held, now: Instant) -> bool {
+        let patience = if self.is_gap(first) { limits::ORDER_PATIENCE_MOST } else { limits::ORDER_SETTLE };
+        !self.is_hole(first) || now >= self.waits_since + patience
     }
 
     /// If neighbours are to be asked: from which time on, and whether that is for a gap.
-    pub(super) fn question(
-        &self,
-        listening: &Listening,
-        is_settled: bool,
-        now: Instant,
-    ) -> Option<(Timestamp, bool)> {
+    pub(super) fn question(&self, is_settled: bool, now: Instant) -> Option<(Timestamp, bool)> {
         let first = self.held.front().filter(|_| now >= self.waits_since + limits::ORDER_TICK)?;
-        let is_gap = self.is_gap(first, listening.start_for(&first.post));
+        let is_gap = self.is_gap(first);
         // An announcement can wait for the comparison with a new neighbour, which comes anyway.
         let is_urgent = is_gap
             || is_settled
@@ -231,78 +253,99 @@ impl Sequence {
         is_urgent.then_some((from, is_gap))
     }
 
-    /// A post without lines at the place whose turn it is.
-    pub(super) fn head(&self) -> Option<Post> {
-        let place = self.next.filter(|next| next.run != 0 && self.is_heard && !self.is_series)?;
-        let (author, nick, time) = (self.author, self.nick.clone(), self.latest);
-        Some(Post {
-            author,
-            nick,
-            time,
-            place,
-            lines: 0,
-            message: None,
-            origin: Origin::Gossip,
-            is_goodbye: false,
-            standing: Default::default(),
-        })
+    /// Whether this node has heard its author in a run, or in an earlier one.
+    pub(super) fn hears(&self, run: u64) -> bool {
+        self.is_heard
+            && self
+                .next
+                .is_some_and(|next| next.run == run || !self.is_series && (1..run).contains(&next.run))
+    }
+
+    /// Whether the first line that waits was recovered, and is not later than a time.
+    pub(super) fn has_fetched(&self, until: Timestamp) -> bool {
+        self.held
+            .iter()
+            .find(|held| held.count > 0)
+            .is_some_and(|held| !is_live(&held.post) && held.post.time <= until)
     }
 
     pub(super) fn progress(&self) -> Progress {
         Progress { next: self.next.unwrap_or_default(), gap_end: self.gap_end }
     }
 
-    fn is_late(&self, post: &Post, place: Place) -> bool {
-        let Some(next) = self.next else { return false };
-        if next.shares_run(place) {
-            return place.number < next.number;
-        }
-        if place.run == 0 || next.run == 0 || self.is_series {
-            return post.time < self.latest;
-        }
-        // A run that seems older, but goes on now, is that of an author whose clock was set back.
-        let goes_on = is_live(post) && post.lines > 0
-            || self.held.back().is_some_and(|held| held.place.shares_run(place));
-        place.run < next.run && (place.run == self.former || !goes_on)
+    fn expected(&self, place: Place, ledger: &Ledger) -> Option<u32> {
+        let stored = ledger.get((self.key(), place.run)).map(|run| run.next).filter(|next| *next > 0);
+        self.next.filter(|next| next.shares_run(place)).map(|next| next.number).max(stored)
     }
 
-    fn follows(&self, first: &Held, Setting { is_settled, is_crowded, start }: Setting) -> bool {
+    fn review_first(&mut self, Stage { ledger, listening, .. }: &Stage<'_>) {
+        let Some(Held { post, place, .. }) = self.held.front() else { return };
+        let (first, expected) = (Sighting::first_of(post), self.expected(*place, ledger));
+        // The ledger also counts the posts that wait, so it tells only of runs that this sequence does not follow.
+        let run = ledger
+            .get((self.key(), place.run))
+            .filter(|_| !self.next.is_some_and(|next| next.shares_run(*place)));
+        let is_heard = listening.heard_from(&first, run, self.hears(place.run)).is_some();
+        let end = if post.is_cut { u32::MAX } else { post.place.number };
+        let is_missed = is_heard || listening.unread_from(&first) < end;
+        if let Some(held) = self.held.front_mut() {
+            (held.expected, held.is_heard, held.is_missed) = (expected, is_heard, is_missed);
+        }
+    }
+
+    fn is_late(&self, post: &Post, place: Place, expected: Option<u32>) -> bool {
+        match (expected, self.next) {
+            (Some(expected), _) => place.number < expected && !post.is_cut,
+            (None, Some(next)) if place.run == 0 || next.run == 0 || self.is_series => {
+                post.time < self.latest
+            }
+            (None, _) => false,
+        }
+    }
+
+    /// Whether a post is of a run before the current one. One that goes on now is that of an author whose clock was set back.
+    fn is_former(&self, Held { post, place, .. }: &Held) -> bool {
+        let goes_on = is_live(post) && post.lines > 0 && place.run != self.former;
+        !self.is_series && !goes_on && self.next.is_some_and(|next| (1..next.run).contains(&place.run))
+    }
+
+    fn follows(&self, first: &Held, &Stage { is_settled, is_crowded, .. }: &Stage<'_>) -> bool {
+        let (is_next, is_ending) = (first.missing() == 0, first.post.is_goodbye && first.post.is_earlier());
         match self.next {
-            Some(next) if next.shares_run(first.place) => first.place.number <= next.number,
+            _ if is_ending && is_settled && !first.is_missed => true,
+            // Neighbours may have lines that its author has forgotten.
+            _ if first.post.is_cut => false,
+            _ if first.expected.is_some() || self.is_former(first) => is_next,
             _ if first.place.run == 0 => is_settled,
-            Some(next) => is_settled && (self.has_ended || next.number == 0) && first.place.number == 0,
-            None => is_settled && (first.place.number == 0 || is_crowded && !self.is_gap(first, start)),
+            Some(next) => is_settled && (self.has_ended || next.number == 0) && is_next,
+            None => is_settled && (is_next || is_crowded && !self.is_gap(first)),
         }
-    }
-
-    fn missing(&self, first: &Held) -> u32 {
-        let next = self.next.filter(|next| next.shares_run(first.place));
-        first.place.number.saturating_sub(next.map_or(0, |next| next.number))
     }
 
     /// `None`: its author has used its numbers twice.
-    fn advance(
-        &mut self,
-        Held { mut post, place, count, .. }: Held,
-        gap: u32,
-        start: Timestamp,
-    ) -> Option<Turn> {
-        let previous = self.next.unwrap_or_default();
-        if !previous.shares_run(place) {
-            (self.former, self.gap_end, self.is_heard) = (previous.run, 0, false);
-        } else if place.number < previous.number {
-            return None;
+    fn advance(&mut self, held: Held, start: Steady) -> Option<Turn> {
+        let (is_late, gap) = (self.is_former(&held), if held.is_heard { held.missing() } else { 0 });
+        let Held { mut post, mut place, count, expected, is_heard, .. } = held;
+        if place.number < expected.unwrap_or(0) {
+            place.number = expected.filter(|_| post.is_cut)?;
         }
-        // However wrong its author's clock is, it was said since this node listens.
-        if self.is_heard && post.is_earlier() && post.is_of_series() {
-            post.origin = Origin::Recovered;
+        if !is_late {
+            let previous = self.next.unwrap_or_default();
+            if !previous.shares_run(place) {
+                (self.former, self.gap_end, self.was_live) = (previous.run, 0, false);
+            }
+            // However wrong its author's clock is, it was said since this node listens.
+            if self.was_live && post.is_earlier() && post.is_of_series() {
+                post.origin = Origin::Recovered;
+            }
+            if gap > 0 {
+                self.gap_end = place.number;
+            }
+            self.next = Some(if place.run == 0 { place } else { place.after(count) });
+            self.was_live |= !post.is_earlier();
+            self.is_heard = is_heard || post.said.at >= start;
+            (self.latest, self.has_ended) = (post.time, post.is_goodbye);
         }
-        if gap > 0 {
-            self.gap_end = place.number;
-        }
-        self.next = Some(if place.run == 0 { place } else { place.after(count) });
-        self.is_heard |= is_live(&post) || post.time > start;
-        (self.nick, self.latest, self.has_ended) = (post.nick.clone(), post.time, post.is_goodbye);
-        Some(Turn { post, gap, previous, is_late: false })
+        Some(Turn { post, gap, is_continued: expected.is_some(), is_heard, is_late, number: None })
     }
 }

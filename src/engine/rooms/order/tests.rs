@@ -2,10 +2,16 @@ use std::time::Duration;
 
 use super::*;
 use crate::{
-    base::model::{Content, Data, post::Origin},
-    engine::rooms::{
-        envelope::{Body, Envelope},
-        series::Position,
+    base::model::{Content, Data, cursor::Cursor, dating::Dating, post::Origin},
+    engine::{
+        api::{
+            Start,
+            outset::{Outset, Present},
+        },
+        rooms::{
+            envelope::{Body, Envelope},
+            series::Position,
+        },
     },
 };
 
@@ -29,7 +35,7 @@ impl Test {
     fn new() -> Self {
         let (now, author, other) = (Instant::now(), PeerId::random(), PeerId::random());
         Test {
-            order: Order::new(Timestamp::from_ms(START), now),
+            order: Order::new(START.cast_signed(), now),
             now,
             author,
             other,
@@ -49,11 +55,9 @@ impl Test {
         let (room, nick) = ("den".parse().expect("valid"), "ada".parse().expect("valid"));
         let time = Timestamp::from_ms(run_ms + u64::from(number));
         let envelope = Envelope { author: self.author, room, nick, time, body };
-        self.order.push(
-            Post::new(envelope, &Place { run: run_ms << 16, number }.into(), [0; 32], origin),
-            true,
-            self.now,
-        );
+        let post = Post::new(envelope, &Place { run: run_ms << 16, number }.into(), [0; 32], origin);
+        let said = Dating { at: time.ms().cast_signed(), is_exact: true, is_dated: true };
+        self.order.push(Post { said, ..post }, true, self.now);
     }
 
     fn say(&mut self, run_ms: u64, numbers: &[u32]) {
@@ -149,9 +153,8 @@ fn lines_from_before_the_start_are_needed_if_a_reader_would_miss_them() {
     let mut test = Test::settled();
     let (mut cursor, time) = (Cursor::default(), Timestamp::from_ms(START - 9));
     let next = Place { run: time.bits(), number: 1 };
-    cursor
-        .advance(crate::base::model::cursor::Position { author: author_of(&test.author), time, next }, time);
-    test.order.on_resumed(cursor);
+    cursor.advance(crate::base::model::cursor::Position::new(author_of(&test.author), time, next), time);
+    test.order.listening.add_reader(Outset::new(Start::Cursor(cursor), Present::default(), &|_| None));
     test.say(START - 9, &[2]);
     test.now += limits::ORDER_TICK;
     let neighbours = Neighbours { peers: vec![test.author, test.other], is_exchanging: false };

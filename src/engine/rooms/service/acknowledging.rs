@@ -65,8 +65,8 @@ impl Rooms {
 
     /// Repeats an acknowledgement that may have been lost, and learns what a receiver has that sends none.
     pub(super) fn acknowledge_by_exchange(&mut self, ended: &Ended, cx: &mut Context<'_>) {
+        self.acknowledge(&ended.room, &ended.peer, cx.mesh);
         let (Some(state), peer) = (self.joined.get(&ended.room), ended.peer) else { return };
-        state.acknowledge(&peer, cx.mesh);
         let is_keeper = ended.window.terms.is_some_and(|terms| terms.is_keeper);
         if ended.sweep.is_none() || cx.mesh.acknowledges(&peer) && !is_keeper {
             return;
@@ -200,16 +200,6 @@ impl JoinedRoom {
     pub(super) fn note_role(&mut self, peer: PeerId, mesh: &Router) {
         self.senders.retain(|other| *other != peer && self.members.is_neighbour(other));
         self.senders.extend(self.topic.is_some_and(|topic| mesh.is_sender(&peer, topic)).then_some(peer));
-    }
-
-    /// Tells an author that only sends which of its lines this node has.
-    pub(super) fn acknowledge(&self, author: &PeerId, mesh: &mut Router) {
-        if self.senders.contains(author)
-            && !self.is_ending
-            && let Some((topic, spans)) = self.topic.zip(self.order.arrived(author))
-        {
-            mesh.acknowledge(author, topic, spans);
-        }
     }
 
     /// A receiver has these lines of this node.

@@ -73,8 +73,7 @@ impl Rooms {
         if self.privacy.keys.has(room)
             && let Some(time) = self.privacy.keys.time_of(room, data).filter(|time| !self.is_future(*time))
         {
-            let (key, now) = (Key::new(from, time, message_id(data)), self.clock.time());
-            self.memory.history.insert_id(room, key, now);
+            self.store_unread(room, Key::new(from, time, message_id(data)), None);
         }
     }
 
@@ -120,13 +119,14 @@ impl Rooms {
         }
         if is_kept {
             let author = self.local;
-            self.store(room, Key::new(&author, time, id), data);
+            self.store_unread(room, Key::new(&author, time, id), Some(data));
         }
         Ok(None)
     }
 
     /// This machine has slept: owners may have changed keys, and neighbours have left it behind.
     pub fn on_wake(&mut self, now: Instant) {
+        self.memory.steady.on_wake(now);
         self.compare_all();
         self.privacy.keys.on_wake(now);
     }
@@ -135,6 +135,7 @@ impl Rooms {
     /// once more.
     pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let left = self.part(room, cx);
+        self.memory.forget(room, self.now);
         if self.privacy.forget(room, left.is_ok()) { Ok(()) } else { left }
     }
 

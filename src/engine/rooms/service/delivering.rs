@@ -4,19 +4,25 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::{Context, Rooms};
+use super::{Context, Rooms, privacy::recall_post};
 use crate::{
     base::{
-        features, logs,
+        logs,
         model::{
             Content, Message, Room, Timestamp,
-            post::{Post, Turn},
+            post::{Origin, Post, Turn},
         },
     },
     engine::{
-        api::{Event, feed::Delivery},
+        api::{Event, feed::Delivery, outset::Sighting},
         rooms::{
-            history::{limits::RETAINED_SUBJECTS, sweep::Sweep},
+            endings,
+            history::{
+                Entry,
+                limits::{RETAINED_SUBJECTS, RUNS},
+                runs::End,
+                sweep::Sweep,
+            },
             limits,
             order::{Neighbours, Question},
         },
@@ -36,11 +42,12 @@ impl Rooms {
     pub(super) fn post(&mut self, room: &Room, post: Post, is_new: bool, cx: &mut Context<'_>) {
         // Only its number could tell whether it has had its turn, or give a post without lines any meaning.
         let is_void = post.place.run == 0 && !(is_new && post.message.is_some());
+        self.look_up_run(room, &post);
         let Some(state) = self.joined.get_mut(room).filter(|_| !is_void) else { return };
         let author = post.author;
         state.order.push(post, is_new, self.now);
-        state.acknowledge(&author, cx.mesh);
         let is_holding = state.order.bytes() > 0;
+        self.acknowledge(room, &author, cx.mesh);
         self.take_turns(room, cx);
         let most = limits::ORDER_BYTES.max(self.keep().bytes / limits::ORDER_SHARE);
         while is_holding
@@ -50,6 +57,21 @@ impl Rooms {
             state.order.relieve(self.now);
             let room = room.clone();
             self.take_turns(&room, cx);
+        }
+    }
+
+    /// Takes what a post says about the ends of its author's earlier runs.
+    pub(super) fn post_endings(&mut self, room: &Room, post: &Post, endings: &[u8], cx: &mut Context<'_>) {
+        for goodbye in endings::goodbyes(post, endings) {
+            let (Some(state), first) = (self.joined.get(room), Sighting::first_of(&goodbye)) else { return };
+            let is_news = match state.order.ledger.get((first.end.author, goodbye.place.run)) {
+                Some(run) => run.end == End::Open,
+                // In a large room, the runs from before would push out those that matter.
+                None => state.order.ledger.len() < RUNS / 2 || state.order.needed(&first) < u32::MAX,
+            };
+            if is_news && (goodbye.place.number > 0 || goodbye.is_cut) {
+                self.post(room, goodbye, false, cx);
+            }
         }
     }
 
@@ -109,6 +131,7 @@ impl Rooms {
     /// neither, so their cursors stay before the holes.
     pub(super) fn end_order(&mut self, room: &Room, cx: &mut Context<'_>) {
         if let Some(state) = self.joined.get_mut(room) {
+            self.endings.end(state.place);
             state.is_ending = true;
             state.order.end(self.now);
             self.take_turns(room, cx);
@@ -124,16 +147,27 @@ impl Rooms {
 
     pub(super) fn deliver(&mut self, room: &Room, mut turn: Turn, cx: &mut Context<'_>) {
         let (post, is_ending) = (&mut turn.post, self.joined.get(room).is_some_and(|state| state.is_ending));
-        let number = self.memory.on_turn(room, post);
+        if let Some((message, number)) = post.message.as_ref().zip(turn.number) {
+            self.memory.on_turn(room, (post.time, message.id), (number, post.origin), self.now);
+        }
+        let mark = match turn.number {
+            Some(number) => number + u64::from(post.message.as_ref().map_or(0, |_| post.lines)),
+            None => self.joined.get(room).map_or(0, |state| state.order.ledger.counts.turns),
+        };
         self.note_large(room, post);
         self.present(room, post);
         if turn.gap > 0 || post.message.is_some() && !post.is_earlier() {
             self.show_backlog(room);
         }
-        if turn.gap > 0 && post.nick.is_some() {
-            let (peer, count) = (post.author, turn.gap);
+        // A gap of 0 lines is one of an unknown size.
+        let gaps = [(turn.gap > 0).then_some(turn.gap), (post.is_cut && turn.is_heard).then_some(0)];
+        for count in gaps.into_iter().flatten().filter(|_| post.nick.is_some()) {
+            let peer = post.author;
             let why = if is_ending { "this node leaves" } else { "no neighbour has them" };
-            logs::info!("{count} messages of {peer} in '{room}' did not arrive: {why}");
+            match count {
+                0 => logs::info!("{peer} has crashed, and its last messages in '{room}' may be lost"),
+                _ => logs::info!("{count} messages of {peer} in '{room}' did not arrive: {why}"),
+            }
             cx.metrics.lost(room, count);
             self.outlet.faces().emit(Event::Gap {
                 room: room.clone(),
@@ -153,18 +187,19 @@ impl Rooms {
             }
             _ => {}
         }
-        let author_now = self.author_time(room, post);
-        let mut delivery = Delivery { room, turn: &turn, number, now, author_now, event: None };
+        let age = self.age_of(room, post);
+        let mut delivery = Delivery { room, turn: &turn, mark, now, age, event: None };
         self.outlet.faces().deliver(&mut delivery, is_ending);
     }
 
-    /// What the clock of a post's author shows now, or else that of this node. Only the MQTT server asks.
-    pub(super) fn author_time(&self, room: &Room, post: &Post) -> Timestamp {
-        if !features::MQTT.is_built {
-            return post.time;
+    /// People's frontends are to get a stored message.
+    pub(super) fn add_to_backlog(&mut self, room: &Room, entry: &Entry) {
+        let post = recall_post(&self.privacy.keys, room, entry, Origin::Earlier);
+        let Some(mut post) = post.filter(|_| !self.is_expired(room, entry)) else { return };
+        self.present(room, &mut post);
+        if let Some((message, state)) = post.message.zip(self.joined.get_mut(room)) {
+            message.unpack(&mut |line| state.backlog.push(line, self.clock.time()));
         }
-        let reading = self.joined.get(room).and_then(|state| state.order.author_time(post, self.now));
-        reading.unwrap_or_else(|| self.clock.time())
     }
 
     /// Makes a post what frontends show now: a muted peer has neither name nor message.

@@ -7,7 +7,7 @@ use libp2p::PeerId;
 
 use super::{delivering::Backlog, retaining::Writer};
 use crate::{
-    base::model::{Room, Timestamp, cursor::Place, limits::ROOMS},
+    base::model::{Room, Timestamp, cursor::Place, dating::Steady, limits::ROOMS},
     engine::{
         api::Refusal,
         rooms::{
@@ -55,8 +55,15 @@ pub(super) struct JoinedRoom {
     pub(super) has_history: bool,
     /// When all neighbours were last asked for it, because there was something new.
     pub(super) compared: Instant,
+    /// When this node last came to want more of the past.
+    pub(super) rewound: Instant,
     /// Of this node's next line. It has no run before the first envelope.
     pub(super) place: Place,
+    /// When that run began, and its latest timestamp.
+    pub(super) run_began: Instant,
+    pub(super) sealed: Timestamp,
+    /// When this node last took a line that no neighbour got.
+    pub(super) queued: Instant,
     pub(super) order: Order,
     pub(super) backlog: Backlog,
     /// Until when some followers wait for the first comparison with a neighbour.
@@ -225,8 +232,7 @@ impl JoinedRooms {
 }
 
 impl JoinedRoom {
-    /// `time`: by this node's clock.
-    pub(super) fn new(topic: Option<TopicId>, members: Members, time: Timestamp, now: Instant) -> Self {
+    pub(super) fn new(topic: Option<TopicId>, members: Members, steady: Steady, now: Instant) -> Self {
         JoinedRoom {
             topic,
             former: None,
@@ -236,8 +242,12 @@ impl JoinedRoom {
             joined: now,
             has_history: true,
             compared: now,
+            rewound: now,
             place: Place::default(),
-            order: Order::new(time, now),
+            run_began: now,
+            sealed: Timestamp::default(),
+            queued: now,
+            order: Order::new(steady, now),
             backlog: Backlog::default(),
             pause: None,
             has_caught_up: false,

@@ -6,7 +6,7 @@ use super::{Context, RoomEvent, Rooms, joined::JoinedRoom};
 use crate::{
     base::{
         logs,
-        model::{Room, spelling},
+        model::{Room, cursor::author_of, dating::LONGEST, spelling},
     },
     engine::{
         api::{Event, Refusal},
@@ -17,10 +17,16 @@ use crate::{
 impl Rooms {
     pub(crate) fn join_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.joined.stay(&room);
-        if self.joined.contains_key(&room) {
-            self.want_history(&room);
-            return Ok(());
+        match self.joined.contains_key(&room) {
+            true => _ = self.want_history(&room),
+            false => self.open_room(room.clone(), cx)?,
         }
+        self.listen_since_first_stay(&room);
+        Ok(())
+    }
+
+    /// Enters a room that this node is not in, if it may.
+    fn open_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let is_private = self.privacy.check_join(&room)?;
         self.enter(room.clone(), self.privacy.topic(&room), is_private, cx)?;
         if self.is_keyless(&room) {
@@ -59,22 +65,45 @@ impl Rooms {
         for peer in &neighbours {
             members.subscribed(*peer, now);
         }
-        let mut state = JoinedRoom::new(topic, members, self.clock.time(), now);
+        let mut state = JoinedRoom::new(topic, members, self.steady(), now);
+        if let Some(ledger) =
+            self.memory.store_mut().and_then(|store| store.on_joined(&room, is_private, now))
+        {
+            state.order.ledger = ledger;
+        }
+        let (ledger, own) = (&state.order.ledger, author_of(&self.local));
+        self.endings.on_joined(&room, &|run| Some(ledger.get((own, run))?.had.iter().last()?.numbers().end));
         neighbours.iter().for_each(|peer| state.note_role(*peer, cx.mesh));
-        // Clients may have followed the room since before this node left it.
-        self.outlet.faces().each_cursor(&room, &mut |cursor| state.order.on_resumed(cursor.clone()));
         self.joined.insert(room.clone(), state);
+        self.rejoin_readers(&room);
         self.privacy.on_joined(&room, is_private, now);
         self.show_rooms();
         cx.metrics.joined(&room);
         self.outlet.push(RoomEvent::Joined(room.clone()));
-        self.memory.on_joined(&room);
+        self.memory.exchanges.on_alone(&room);
         for peer in neighbours {
             self.memory.on_neighbour(&room, &self.local, peer, false, now);
             self.outlet.push(RoomEvent::Neighbour(room.clone(), peer));
             self.outlet.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
         }
         Ok(())
+    }
+
+    /// With a disk, this node misses all that was said since it first stayed in a room, also while it was off.
+    fn listen_since_first_stay(&mut self, room: &Room) {
+        let (steady, ms) = (self.steady(), self.clock.time().ms());
+        let (Some(store), Some(JoinedRoom { order, .. })) =
+            (self.memory.store_mut(), self.joined.get_mut(room))
+        else {
+            return;
+        };
+        let (first, first_ms) = *order.ledger.joined.get_or_insert((steady, ms));
+        // Only the wall clock has counted the time in between. One that has gone back tells nothing.
+        let by_wall = ms.checked_sub(first_ms).map(|since| steady - since.cast_signed());
+        order.listening.start = first.min(by_wall.unwrap_or(first));
+        order.listening.horizon = order.listening.horizon.min(first).min(by_wall.unwrap_or(-LONGEST));
+        // Cursors name this start.
+        store.archive.touch(room, self.now);
     }
 
     /// Joins a private room of which this node has just got a key or an invitation. `was_keyless`: it may be there already, with
@@ -96,7 +125,7 @@ impl Rooms {
         Ok(())
     }
 
-    /// Leaves a room, but does not forget a private one.
+    /// Leaves a room, but forgets neither a private one nor what the disk has of a stay.
     pub(crate) fn part(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         if !self.joined.contains_key(room) {
             return Err(Refusal::NotInRoom(room.clone()));
@@ -107,10 +136,14 @@ impl Rooms {
             for topic in left.topic.into_iter().chain(left.former.map(|(topic, _)| topic)) {
                 cx.mesh.unsubscribe(topic, self.now);
             }
+            match self.memory.store_mut().filter(|_| left.order.ledger.joined.is_some()) {
+                Some(store) => store.park(room, left.order.ledger),
+                None => self.memory.forget(room, self.now),
+            }
         }
         self.privacy.on_left(room);
         cx.metrics.left(room);
-        self.memory.history.forget(room);
+
         self.memory.exchanges.on_left(room);
         self.show_rooms();
         self.outlet.push(RoomEvent::Left(room.clone()));
@@ -150,7 +183,7 @@ impl Rooms {
     ) -> Result<(), Refusal> {
         let is_joined = self.joined.contains_key(&room);
         if !is_joined {
-            self.join_room(room.clone(), cx)?;
+            self.open_room(room.clone(), cx)?;
             if let Some(state) = self.joined.get_mut(&room) {
                 state.has_history = false;
             }

@@ -1,7 +1,5 @@
 //! What the bodies of large values need of the rooms: the references that are said there, and who may have a body.
 
-use std::time::Instant;
-
 use super::{Rooms, privacy::recall_post};
 use crate::{
     base::{
@@ -13,7 +11,7 @@ use crate::{
             post::{Origin, Post},
         },
     },
-    engine::{limits::HISTORY_YOUNG, rooms::Settings},
+    engine::{limits::HISTORY_YOUNG, rooms::history::Entry},
 };
 
 /// A large value that was said in a room.
@@ -41,23 +39,11 @@ pub(crate) struct Claim {
     pub(crate) is_attachment: bool,
 }
 
-/// What the age and the budget of bodies go by.
-pub(super) struct Terms {
-    started: Instant,
-    disk_bytes: Option<u64>,
-}
-
-impl Terms {
-    pub(super) fn new(settings: &Settings<'_>, started: Instant) -> Self {
-        Terms { started, disk_bytes: settings.disk.bytes }
-    }
-}
-
 impl Rooms {
     /// Notes a post for [`Self::take_references`], if it has a large value.
     pub(super) fn note_large(&mut self, room: &Room, post: &Post) {
         if features::HAS_LARGE {
-            self.references.extend(self.reference(room, post));
+            self.references.extend(self.reference(room, post, self.steady()));
         }
     }
 
@@ -65,8 +51,14 @@ impl Rooms {
     pub(crate) fn note_retained(&mut self, room: &Room) {
         for entry in self.memory.history.retained(room) {
             let post = recall_post(&self.privacy.keys, room, entry, Origin::Earlier);
-            self.references.extend(post.and_then(|post| self.reference(room, &post)));
+            self.references.extend(post.and_then(|post| self.reference(room, &post, entry.arrived)));
         }
+    }
+
+    /// The same for another message from the disk.
+    pub(super) fn note_stored(&mut self, room: &Room, entry: &Entry) {
+        let post = recall_post(&self.privacy.keys, room, entry, Origin::Earlier);
+        self.references.extend(post.and_then(|post| self.reference(room, &post, entry.arrived)));
     }
 
     pub(crate) fn take_references(&mut self) -> Vec<Reference> {
@@ -79,18 +71,13 @@ impl Rooms {
     }
 
     /// Whether a message is older than the room keeps them. Its ID is zero if only its body is known.
-    pub(crate) fn has_expired(&self, _room: &Room, claim: &Claim) -> bool {
-        self.arrival() - claim.arrived > millis(self.keep().age)
-    }
-
-    /// [`Claim::arrived`] of what arrives now.
-    pub(crate) fn arrival(&self) -> Steady {
-        millis(self.now.saturating_duration_since(self.body_terms.started))
+    pub(crate) fn has_expired(&self, room: &Room, claim: &Claim) -> bool {
+        self.steady() - claim.arrived > millis(self.memory.age(room, claim.is_attachment))
     }
 
     /// The `--keep-disk` that is in force. `None`: the default.
     pub(crate) fn disk_bytes(&self) -> Option<u64> {
-        self.body_terms.disk_bytes
+        self.memory.store().and_then(|store| store.bytes)
     }
 
     /// Whether a stamp looks like one of a moment ago. That decides only how patiently a body is sought.
@@ -128,7 +115,7 @@ impl Rooms {
         self.joined.get(room).map_or(0, |state| state.place.number)
     }
 
-    fn reference(&self, room: &Room, post: &Post) -> Option<Reference> {
+    fn reference(&self, room: &Room, post: &Post, arrived: Steady) -> Option<Reference> {
         let message = post.message.as_ref()?;
         let data = message.content.data()?;
         let body = data.large().filter(|_| !self.moderation.is_muted(&post.author))?.id();
@@ -137,7 +124,7 @@ impl Rooms {
             subject,
             time: post.time,
             id: message.id,
-            arrived: self.arrival(),
+            arrived,
             is_attachment: message.content.attachment().is_some(),
         };
         let own = post.is_own().then_some(post.place.number);

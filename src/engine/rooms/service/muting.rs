@@ -12,7 +12,7 @@ use crate::{
         api::{Answer, Refusal},
         rooms::{
             Settings,
-            history::{Class, Key},
+            history::{Class, Entry, Key},
             members::Members,
         },
     },
@@ -47,6 +47,9 @@ impl Rooms {
             message.is_some_and(|message| self.moderation.denies(&message.author))
         };
         self.memory.history.drop_data(is_denied);
+        if let Some(store) = self.memory.store_mut() {
+            store.deny(settings.deny, self.now);
+        }
         let is_member = |members: &Members, peer: &PeerId| members.member(peer).is_some();
         let members = self.iter().flat_map(|(room, members)| {
             settings.deny.iter().filter(|peer| is_member(members, peer)).map(|peer| (room.clone(), *peer))
@@ -60,10 +63,10 @@ impl Rooms {
     pub(super) fn ignore(&mut self, mut post: Post, room: &Room, cx: &mut Context<'_>) {
         cx.stats.ignored = cx.stats.ignored.wrapping_add(post.lines.max(1));
         logs::debug!("a message of {} is ignored", post.author);
-        if let Some(message) = post.message.take().filter(|_| !self.is_future(post.time)) {
+        if let Some(message) = post.message.take() {
             let class = if message.content.is_chat() { Class::Chat } else { Class::Data };
             let key = Key { class, ..Key::new(&post.author, post.time, message.id) };
-            self.memory.history.insert_id(room, key, self.clock.time());
+            self.store_post(room, &post, Entry::new(key, None));
         }
         // Its author's next message need not wait for it.
         if !self.moderation.denies(&post.author) {

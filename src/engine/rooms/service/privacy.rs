@@ -262,19 +262,6 @@ pub(super) fn recall(private: &PrivateRooms, room: &Room, data: &[u8]) -> Option
     read(private, room, data, Source::Memory).ok().map(|(message, _)| message.trust())
 }
 
-/// The same with its entry for the history.
-pub(super) fn recall_entry(
-    private: &PrivateRooms,
-    room: &Room,
-    id: crate::base::model::MessageId,
-    data: &[u8],
-) -> Option<(Envelope, Entry)> {
-    let (message, _) = read(private, room, data, Source::Memory).ok()?;
-    let (header, envelope) = (message.header(), message.trust());
-    let entry = Entry::of(&envelope, &header, id, data);
-    Some((envelope, entry))
-}
-
 /// The same for readers.
 pub(super) fn recall_post(
     private: &PrivateRooms,
@@ -284,5 +271,5 @@ pub(super) fn recall_post(
 ) -> Option<Post> {
     let (message, _) = read(private, room, entry.data.as_ref()?, Source::Memory).ok()?;
     let header = message.header();
-    Some(Post::new(message.trust(), &header, entry.id, origin))
+    Some(Post { said: entry.said, ..Post::new(message.trust(), &header, entry.id, origin) })
 }

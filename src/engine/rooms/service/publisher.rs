@@ -12,7 +12,10 @@ use super::{Context, joined::JoinedRoom, privacy::Privacy};
 use crate::{
     base::{
         logs,
-        model::{Collector, Content, MessageId, Nick, Room, Timestamp, cursor::Place, limits::TEXT_BYTES},
+        model::{
+            Collector, Content, MessageId, Nick, Room, Timestamp, cursor::Place, dating::millis,
+            limits::TEXT_BYTES,
+        },
     },
     engine::{
         api::{Answer, Line, Refusal},
@@ -20,6 +23,7 @@ use crate::{
         rooms::{
             Settings,
             clock::PersistentClock,
+            endings::Endings,
             envelope::{self, Body, Header},
             limits,
             plain::Signer,
@@ -60,6 +64,7 @@ pub(super) struct Target<'a> {
     pub(super) state: &'a mut JoinedRoom,
     pub(super) privacy: &'a Privacy,
     pub(super) clock: &'a mut PersistentClock,
+    pub(super) endings: &'a mut Endings,
     pub(super) now: Instant,
 }
 
@@ -242,20 +247,30 @@ impl Publisher {
         target: &mut Target<'_>,
         body: &Body,
     ) -> Result<Option<SealedMessage>, SendError> {
-        let Target { room, state, privacy, clock, .. } = target;
+        let Target { room, state, privacy, clock, endings, now } = target;
         let Some(topic) = privacy.topic(room) else { return Ok(None) };
         let time = clock.tick();
         // The first line begins a run of its own, so that a reader which began before it knows that it should have all.
         let is_first = state.place.run == 0 || state.place.number == 0 && body.is_said();
+        // Timestamps rise within a run.
+        let is_set_back = time < std::mem::replace(&mut state.sealed, time);
         // No envelope has as many lines as bytes.
-        if is_first || state.place.after(TEXT_BYTES as u32).number == u32::MAX {
-            state.place = Place { run: time.bits(), number: 0 };
+        if is_first || is_set_back || state.place.after(TEXT_BYTES as u32).number == u32::MAX {
+            endings.end(state.place);
+            (state.place, state.run_began) = (Place { run: time.bits(), number: 0 }, *now);
         }
         let mut header = Header { is_broker: self.is_broker(room), place: state.place, ..clock.header(time) };
         if matches!(body, Body::Here(..)) {
-            header.echoes = self.echoes.encode(room, target.now);
+            header.echoes = self.echoes.encode(room, *now);
         } else if body.retained() != 0 {
             header.version = state.writer.seen.next(header.shown(time));
+        }
+        let run_age = now.saturating_duration_since(state.run_began);
+        if !state.place.began().ahead(run_age).is_near(time, limits::RUN_AGE_ERROR) {
+            header.run_age = millis(run_age).max(1).cast_unsigned();
+        }
+        if state.place.number == 0 || !body.is_said() {
+            header.endings = endings.encode(room);
         }
         let data = match body {
             Body::Said(Content::Text(text)) if self.plain.is_some() => text.as_bytes().to_vec(),

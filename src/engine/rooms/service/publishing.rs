@@ -10,10 +10,7 @@ use super::{
     publisher::{Outgoing, Publisher, SealedMessage, SendError, Sending, Target},
 };
 use crate::{
-    base::model::{
-        Content, MessageId, Room,
-        post::{Origin, Post},
-    },
+    base::model::{Content, MessageId, Room, post::Origin},
     engine::{
         api::{Answer, Event, Line, Refusal, SendMode, limits::SEND_LINES_TIME, line_id, reply},
         rooms::{
@@ -101,7 +98,8 @@ impl Rooms {
         }
         if sending.lines.is_empty() {
             let Sending { room, answer, ids, refusal, .. } = *sending;
-            return reply_if_asked(answer, Ok(Answer::SentLines { room, ids, refusal }));
+            let (is_empty, sent) = (ids.is_empty(), Ok(Answer::SentLines { room, ids, refusal }));
+            return if is_empty { reply_if_asked(answer, sent) } else { self.answer_sent(answer, sent) };
         }
         self.publisher.sending = Some(sending);
     }
@@ -138,7 +136,7 @@ impl Rooms {
             // A series or a queue goes on while no peer takes messages: they get it from the history, and put it in order.
             Err(error) if self.is_for_later(room, &outgoing, *is_queued, &error, cx) => {
                 self.compare_room(room, self.now + limits::HISTORY_PACE);
-                message_id(&sealed.data)
+                self.queue(room, &outgoing)
             }
             Err(SendError::Busy | SendError::Away) if self.now < outgoing.give_up => {
                 *kept = Some(outgoing);
@@ -146,7 +144,7 @@ impl Rooms {
             }
             // Members that come later get it, too.
             Err(SendError::NoPeers | SendError::Away) if self.is_wanted_here(*client, room, body) => {
-                message_id(&sealed.data)
+                self.queue(room, &outgoing)
             }
             Err(error) => {
                 let refusal = match error {
@@ -166,10 +164,19 @@ impl Rooms {
         for (index, line) in lines.drain(..outgoing.count).enumerate() {
             match line.1 {
                 None => ids.push(line_id(id, index)),
-                own => reply_if_asked(own, Ok(Answer::Sent { room: room.clone(), id: line_id(id, index) })),
+                own => self.answer_sent(own, Ok(Answer::Sent { room: room.clone(), id: line_id(id, index) })),
             }
         }
         Ok(())
+    }
+
+    /// An envelope is accepted although no neighbour gets it now. Returns its ID.
+    fn queue(&mut self, room: &Room, Outgoing { body, sealed, .. }: &Outgoing) -> MessageId {
+        if let (Some(state), Body::Said(content)) = (self.joined.get_mut(room), body) {
+            state.order.ledger.queued += u64::from(content.lines());
+            state.queued = self.now;
+        }
+        message_id(&sealed.data)
     }
 
     /// Whether a message needs no peer: another client of this node reads it, or the node stays and retains it.
@@ -217,8 +224,13 @@ impl Rooms {
             time: sealed.time,
             body,
         };
-        self.store_entry(room, Entry::of(&envelope, &sealed.header, id, &sealed.data));
-        let post = Post::new(envelope, &sealed.header, id, origin);
+        let entry = Entry::of(&envelope, &sealed.header, id, &sealed.data);
+        let post = self.live_post(envelope, &sealed.header, id, origin);
+        self.store_post(room, &post, entry);
+        // A receiver confirms each line of a node that only sends.
+        if post.place.number == 0 && !self.joined.sends_only(room) {
+            self.endings.begin(room, post.place.run, self.memory.synced_store().is_some());
+        }
         if let Some(state) = self.joined.get_mut(room) {
             state.place = post.place.after(post.lines);
         }
@@ -286,8 +298,8 @@ impl Rooms {
 
     /// The publisher, and what it needs for a room that this node is in.
     fn target<'a>(&'a mut self, room: &'a Room) -> Option<(&'a mut Publisher, Target<'a>)> {
-        let Rooms { publisher, joined, privacy, clock, now, .. } = self;
-        Some((publisher, Target { room, state: joined.get_mut(room)?, privacy, clock, now: *now }))
+        let Rooms { publisher, joined, privacy, clock, endings, now, .. } = self;
+        Some((publisher, Target { room, state: joined.get_mut(room)?, privacy, clock, endings, now: *now }))
     }
 }
 

@@ -5,21 +5,24 @@ use std::time::Instant;
 use super::{Context, Rooms, privacy::recall_post};
 use crate::{
     base::model::{
-        Content, Keep, Reach, Room, Timestamp,
-        cursor::{Cursor, Position, author_of},
+        Content, Keep, Reach, Room,
+        cursor::{Mark, Place, Position, author_of},
+        dating::{Dating, LONGEST, millis},
         post::{Origin, Post},
     },
     engine::{
         api::{
             Answer, Refusal, Start,
-            feed::{Delivery, Feed},
+            feed::Feed,
+            outset::{Outset, Present},
             queue::Queue,
             walk::Walk,
         },
         limits::FEED_BYTES,
         rooms::{
-            history::{Entry, limits::HISTORY_FIRST},
+            history::{Entry, limits::HISTORY_FIRST, runs::End},
             limits,
+            order::Order,
         },
     },
 };
@@ -35,7 +38,20 @@ impl Rooms {
     }
 
     pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
-        self.order().iter().map(|room| (room.clone(), self.memory.history.reach(room))).collect()
+        self.order().iter().map(|room| (room.clone(), self.reach(room))).collect()
+    }
+
+    pub(super) fn reach(&self, room: &Room) -> Reach {
+        let stored = self
+            .memory
+            .store()
+            .and_then(|store| store.archive.reaches.iter().find(|(other, _)| other == room));
+        let queued = self.joined.get(room).map_or(0, |state| state.order.ledger.queued);
+        Reach {
+            queued,
+            is_on_disk: self.memory.store().is_some(),
+            ..stored.map_or_else(|| self.memory.history.reach(room), |(_, reach)| *reach)
+        }
     }
 
     /// A client follows a room from now on.
@@ -46,37 +62,21 @@ impl Rooms {
         has_last: bool,
         client: u32,
     ) -> Result<Answer, Refusal> {
-        let (room, now) = (self.joined.named(room)?, self.clock.time());
-        let (is_behind, is_resumed) = (!matches!(start, Start::Now), matches!(start, Start::Cursor(_)));
+        let (room, is_behind) = (self.joined.named(room)?, !matches!(start, Start::Now));
         let was_visited = (is_behind || has_last) && self.want_history(&room);
-        let state = self.joined.get_mut(&room).ok_or(Refusal::NoRoom)?;
-        let cursor = match start {
-            Start::Now => {
-                let mut cursor = Cursor::new(now.previous());
-                for head in state.order.heads() {
-                    cursor.advance(
-                        Position { author: author_of(&head.author), time: head.time, next: head.place },
-                        now,
-                    );
-                }
-                cursor
-            }
-            Start::Since(ms) => Cursor::new(Timestamp::from_ms(ms.min(Timestamp::END.ms())).previous()),
-            Start::Cursor(cursor) => cursor,
-        };
-        if is_behind {
-            state.order.on_resumed(cursor.clone());
-        }
+        let outset = self.outset(&room, start).ok_or(Refusal::NoRoom)?;
+        let (state, cursor) = (self.joined.get_mut(&room).ok_or(Refusal::NoRoom)?, outset.cursor.clone());
         // What has had its turn must not overtake what this node has yet to fetch: its own lines from before a restart, which
         // wait for nothing, or all from before a visit.
-        let own = cursor.position(author_of(&self.local)).filter(|read| read.next.run != state.place.run);
-        let is_overtaken = own.is_some() || was_visited && state.order.heads().next().is_some();
+        let own = cursor
+            .latest(author_of(&self.local))
+            .filter(|read| read.next.run != state.place.run && !outset.is_native);
+        let is_overtaken = own.is_some() || was_visited && state.order.ledger.len() > 0;
         let mut walk = has_last.then(Walk::default);
         if let Some(walk) = &mut walk {
             walk.begin(self.memory.history.serial);
         }
-        let mut feed = Feed::follow(room.clone(), cursor.clone(), walk, is_behind, self.memory.turns());
-        feed.is_resumed = is_resumed;
+        let mut feed = Feed::follow(room.clone(), outset, walk, state.order.ledger.counts.turns);
         if is_behind && is_overtaken && !state.order.is_settled() && self.memory.history.is_on() {
             feed.is_paused = true;
             state.pause.get_or_insert(self.now + HISTORY_FIRST);
@@ -85,14 +85,52 @@ impl Rooms {
         Ok(Answer::Following(room, cursor))
     }
 
+    /// Clients may have followed a room since before this node left it.
+    pub(super) fn rejoin_readers(&mut self, room: &Room) {
+        self.outlet.faces().clone().each_feed(room, &mut |feed| {
+            let start = if feed.is_follower() { Start::Cursor(feed.cursor().clone()) } else { Start::Now };
+            if let Some(outset) = self.outset(room, start) {
+                feed.rejoin(outset);
+            }
+        });
+    }
+
+    /// Where a reader begins. From now on the room waits for what that reader would miss.
+    fn outset(&mut self, room: &Room, start: Start) -> Option<Outset> {
+        let (time, steady, age) = (self.clock.time(), self.steady(), millis(self.keep().age));
+        let Order { ledger, listening, .. } = &mut self.joined.get_mut(room)?.order;
+        let present = Present { mark: Mark { log: ledger.id, turn: ledger.counts.turns }, time, steady };
+        let mut outset = Outset::new(start, present, &|id| Some(ledger.counts_of(id)?.turns));
+        if outset.is_from_now {
+            for run in ledger
+                .runs()
+                .filter(|run| run.end == End::Open && run.next > 0 && run.said >= listening.start)
+            {
+                outset.cursor.advance(Position::new(run.id().0, run.time, run.place()), time);
+            }
+            return Some(outset);
+        }
+        listening.add_reader(outset.clone());
+        // A cursor from before this node began gets what others have kept for it, however old.
+        let left = outset.left().unwrap_or(-LONGEST);
+        if outset.is_resumed && !outset.is_native && left < listening.horizon - age / 2 {
+            listening.horizon = left;
+            self.compare_anew(room);
+        }
+        Some(outset)
+    }
+
     /// Gives the readers that are behind some more of the history.
-    pub(super) fn poll_readers(&mut self, cx: &Context<'_>) {
+    pub(super) fn poll_readers(&mut self, cx: &mut Context<'_>) {
+        let mut caught_up = Vec::new();
         for (room, state) in self.joined.iter_mut() {
             let schedule = &self.memory.exchanges.schedule;
             let has_receiver = || state.topic.is_some_and(|topic| cx.mesh.receivers(topic).next().is_some());
-            state.has_caught_up = state.has_caught_up
+            let had_caught_up = state.has_caught_up;
+            state.has_caught_up = had_caught_up
                 || state.order.is_settled() && !schedule.has_work(room) && has_receiver()
                 || self.now >= state.joined + limits::ORDER_PATIENCE_MOST && !schedule.is_fetching(room);
+            caught_up.extend((state.has_caught_up && !had_caught_up).then(|| room.clone()));
             let Some(until) = &mut state.pause else { continue };
             if schedule.is_fetching(room) {
                 *until = self.now + limits::ORDER_SETTLE;
@@ -102,7 +140,22 @@ impl Rooms {
                 state.pause = None;
             }
         }
-        self.outlet.faces().catch_up(&mut |feed, queue| self.read_on(feed, queue));
+        for room in caught_up {
+            // The readers here learn of this node's own lines that no member has.
+            let (time, said) =
+                (self.clock.now(), Dating { at: self.steady(), is_exact: true, is_dated: false });
+            let own = Post {
+                said,
+                ..Post::head(
+                    self.local,
+                    Some(self.nick().clone()),
+                    time,
+                    Place { run: time.bits(), number: 0 },
+                )
+            };
+            self.post_endings(&room, &own, &self.endings.encode(&room), cx);
+        }
+        self.feed_readers();
     }
 
     /// When [`Self::poll_readers`] has something to do, unless a reader wakes the node.
@@ -115,24 +168,31 @@ impl Rooms {
 
     /// Whether a cursor has to wait before a post. A node that was stopped while it caught up has stored what came behind the
     /// hole, and that may have had its turn before the reader was back.
-    fn awaits_earlier(&self, feed: &Feed, post: &Post) -> bool {
+    pub(super) fn awaits_earlier(&self, feed: &Feed, post: &Post) -> bool {
         let Some(state) = self.joined.get(&feed.room).filter(|state| !state.has_caught_up) else {
             return false;
         };
-        if !feed.is_resumed || !post.is_earlier() || post.author == self.local {
+        if !feed.outset().is_some_and(|outset| outset.is_resumed)
+            || !post.is_earlier()
+            || post.author == self.local
+        {
             return false;
         }
         let (author, schedule) = (author_of(&post.author), &self.memory.exchanges.schedule);
         // No number tells whether the end of a run is missing, so a node without neighbours does not wait long for that.
-        let leaves_run = feed.cursor().position(author).is_some_and(|read| read.next.run != post.place.run);
+        let leaves_run = feed.cursor().latest(author).is_some_and(|read| {
+            read.next.run != post.place.run
+                && state.order.ledger.get((author, read.next.run)).is_none_or(|run| run.end == End::Open)
+        });
         let is_asking = self.now < state.joined + HISTORY_FIRST && !state.order.is_settled()
             || schedule.is_running(&feed.room)
             || schedule.is_fetching(&feed.room);
-        feed.cursor().missing(author, post.place) > 0 || leaves_run && is_asking
+        feed.missing(post) > 0 || leaves_run && is_asking
     }
 
-    fn read_on(&self, feed: &mut Feed, queue: &mut Queue) {
-        let (room, now) = (&feed.room.clone(), self.clock.time());
+    /// Gives a reader some retained values, if it wants any. Returns whether it has all.
+    pub(super) fn give_retained(&self, feed: &mut Feed, queue: &mut Queue) -> bool {
+        let room = &feed.room.clone();
         let state = self.joined.get(room);
         feed.is_paused &= state.is_some_and(|state| state.pause.is_some());
         feed.is_paused |= feed.is_follower() && state.is_some_and(|state| state.is_ending);
@@ -144,48 +204,22 @@ impl Rooms {
                 if data.is_some_and(|data| !data.bytes.is_empty())
                     || before.had(entry.first_serial, history.serial)
                 {
-                    let is_message = history.is_message(room, entry.time, &entry.id);
-                    feed.give_last(&post, entry.turn.map(|(_, origin)| origin), is_message, queue);
+                    let is_stored = self.memory.store().is_some()
+                        && !self.is_expired(room, entry)
+                        && state.is_some_and(|state| state.order.ledger.has(entry.author(), entry.place));
+                    feed.give_last(
+                        &post,
+                        &entry.sighting(),
+                        is_stored || history.is_message(room, entry.time, &entry.id),
+                        queue,
+                    );
                 }
                 !queue.is_fed()
             });
             feed.on_walked(walk, queue);
-            if walk.bookmark.is_some() {
-                return;
-            }
+            return walk.bookmark.is_none();
         }
-        let Some(bookmark) = feed.bookmark.filter(|_| !feed.is_paused) else { return };
-        let mut work = 0;
-        for entry in self.memory.history.behind(room, &bookmark) {
-            work += 1;
-            if work > limits::FEED_PASSED || queue.is_fed() {
-                return;
-            }
-            if feed.wants(entry.author(), entry.time, entry.turn)
-                && let Some((number, origin)) = entry.turn
-                && let Some(mut post) = recall_post(&self.privacy.keys, room, entry, origin)
-            {
-                if self.awaits_earlier(feed, &post) {
-                    feed.is_paused = true;
-                    return;
-                }
-                work += limits::FEED_DECODED;
-                self.present(room, &mut post);
-                let (author_now, turn) = (self.author_time(room, &post), &post.into());
-                if !feed.catch_up(
-                    &mut Delivery { room, turn, number: number as u32, now, author_now, event: None },
-                    queue,
-                ) {
-                    return;
-                }
-            }
-            feed.bookmark = Some((entry.time, entry.id));
-        }
-        let mut heads = state.into_iter().flat_map(|state| state.order.heads()).map(|mut head| {
-            self.present(room, &mut head);
-            head
-        });
-        feed.on_end(&mut heads, now, queue);
+        true
     }
 
     /// Hands `take` some more retained values and deletions, while it returns `true`. Returns how far the walk has come.

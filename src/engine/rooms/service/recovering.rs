@@ -11,6 +11,7 @@ use crate::{
         metrics::Recall,
         model::{
             Room, Timestamp,
+            dating::{Dating, Steady, millis},
             post::{Origin, Post, Turn},
         },
     },
@@ -21,7 +22,13 @@ use crate::{
             envelope::{self, OpenError},
             history::{
                 Entry, Pass,
-                limits::{BORROWED_TIME_LAG, HISTORY_FIRST, HISTORY_PER_TURN, HISTORY_RECEIVED},
+                ledger::Checkpoint,
+                limits::{
+                    BORROWED_TIME_LAG, HISTORY_FIRST, HISTORY_PER_TURN, HISTORY_RECEIVED, HISTORY_SAVE,
+                },
+                link::Link,
+                log::Remembered,
+                numbers,
                 service::{Ended, ExchangeResult, Offer, delay},
                 sweep::Sweep,
                 sync::Hello,
@@ -39,9 +46,14 @@ pub(super) struct Received {
     ended: Ended,
     /// How many of them are.
     done: usize,
-    /// The latest time among them, while none was new.
-    latest_old: Option<Timestamp>,
+    /// The latest time among them.
+    latest: Timestamp,
+    has_news: bool,
     paces: AuthorRates,
+    /// Of each envelope, if the neighbour has told its age.
+    datings: Vec<Option<Dating>>,
+    /// How long the exchange has taken.
+    lasted: Steady,
     /// Gossip is still spreading all of them.
     is_spreading: bool,
 }
@@ -60,7 +72,8 @@ impl Rooms {
             }
             _ => None,
         };
-        if let Some(ended) = self.memory.exchanges.on_event(event, self.now, |_, _, _| offer) {
+        let (offer, link) = offer.map(|(room, offer, link)| ((room, offer), link)).unzip();
+        if let Some(ended) = self.memory.exchanges.handle(event, self.now, link, |_, _, _| offer) {
             self.on_ended(ended, cx);
         }
     }
@@ -71,7 +84,7 @@ impl Rooms {
         peer: &PeerId,
         hello: &Hello,
         cx: &mut Context<'_>,
-    ) -> Option<(Room, Offer)> {
+    ) -> Option<(Room, Offer, Link)> {
         let topic = hello.room().filter(|_| self.memory.received.len() < HISTORY_RECEIVED)?;
         // A private room without a key has no topic, and must not be taken for the public one of its name.
         let mut open = self.joined.iter().filter(|(_, state)| state.topic.is_some()).map(|(room, _)| room);
@@ -79,13 +92,13 @@ impl Rooms {
         let pass = Some(self.pass(room, peer)).filter(|pass| pass.accepts(&hello.proof))?;
         cx.metrics.recalled(Recall::Answered);
         let window = hello.window();
-        let mut offer = self.offer(room, peer, window, window.bytes + window.step(), pass)?;
+        let mut offer = self.offer(room, peer, window, pass)?;
         offer.own.window.terms = window.terms.map(|_| self.terms(room));
-        Some((room.clone(), offer))
+        Some((room.clone(), offer, self.link(room, peer, usize::MAX)))
     }
 
     /// The next exchange that this node is to begin.
-    pub(super) fn next_exchange(&mut self, cx: &mut Context<'_>) -> Option<(Room, PeerId, Offer)> {
+    pub(super) fn next_exchange(&mut self, cx: &mut Context<'_>) -> Option<(Room, PeerId, Offer, Link)> {
         while self.memory.received.len() < HISTORY_RECEIVED
             && let Some((room, peer)) = self.memory.exchanges.next_due(self.now)
         {
@@ -115,9 +128,10 @@ impl Rooms {
             };
             // The neighbour may have as much again that this node lacks.
             let most = if halvings > 0 { window.step() } else { usize::MAX };
-            if is_there && let Some(offer) = self.offer(&room, &peer, window, most, self.pass(&room, &peer)) {
+            if is_there && let Some(offer) = self.offer(&room, &peer, window, self.pass(&room, &peer)) {
                 cx.metrics.recalled(Recall::Asked);
-                return Some((room, peer, offer));
+                let link = self.link(&room, &peer, most);
+                return Some((room, peer, offer, link));
             }
             self.memory.exchanges.on_gone(&room, &peer);
             self.on_no_answer(&room, &peer);
@@ -125,17 +139,16 @@ impl Rooms {
         None
     }
 
-    /// `most`: bytes of the messages after which the window ends.
-    fn offer(
-        &self,
-        room: &Room,
-        peer: &PeerId,
-        mut window: Window,
-        most: usize,
-        pass: Pass,
-    ) -> Option<Offer> {
+    /// It names a window, whose messages the exchange reads when it needs them.
+    fn offer(&self, room: &Room, peer: &PeerId, mut window: Window, pass: Pass) -> Option<Offer> {
         let (state, history, time) = (self.joined.get(room)?, &self.memory.history, self.clock.time());
-        let since = history.since(time).max(state.since(time, self.now));
+        let mut since = history.since(time).max(state.since(time, self.now));
+        // Members of 0.4 compare what has no numbers without regard to budgets, so a full room leaves out what it has dropped.
+        if let Some(ms) =
+            self.reach(room).whole_since_ms.filter(|_| state.order.ledger.checkpoint(peer).is_some())
+        {
+            since = since.max(Timestamp::from_ms(ms).min(time.back(HISTORY_YOUNG)));
+        }
         let has_last =
             state.has_history && !self.privacy.is_kept(room) && self.memory.has_last(room, &window, self.now);
         window.is_fetching = self.memory.exchanges.schedule.is_fetching(room);
@@ -144,7 +157,7 @@ impl Rooms {
         Some(Offer {
             topic: self.privacy.topic(room)?,
             since,
-            own: history.window(room, window, most, has_last),
+            own: Remembered::naming(window, has_last),
             pass,
         })
     }
@@ -154,7 +167,7 @@ impl Rooms {
     }
 
     fn terms(&self, room: &Room) -> Terms {
-        let (budget, is_keeper) = (self.memory.history.budget(room), self.privacy.is_kept(room));
+        let (budget, is_keeper) = (self.budget(room).min(1 << 30) as usize, self.privacy.is_kept(room));
         Terms { budget, is_keeper, since: Timestamp::default() }
     }
 
@@ -169,13 +182,30 @@ impl Rooms {
             true => self.privacy.keys.time_of(room, data).unwrap_or_default(),
             false => envelope::time_of(data),
         };
-        let mut dated: Vec<_> = ended.envelopes.drain(..).map(|data| (time_of(&data), data)).collect();
+        let (steady, lasted) = (self.steady(), millis(self.now - ended.began));
+        let mut told = ended
+            .by_numbers
+            .iter()
+            .flat_map(|outcome| &outcome.datings)
+            .map(|word| numbers::decode_dating(*word, steady));
+        let mut dated: Vec<_> =
+            ended.envelopes.drain(..).map(|data| (time_of(&data), (data, told.next()))).collect();
         dated.sort_by_key(|(time, _)| *time);
-        let latest_old = Some(dated.last().map_or_else(Timestamp::default, |(time, _)| *time));
+        let latest = dated.last().map_or_else(Timestamp::default, |(time, _)| *time);
         let recent = self.clock.time().back(limits::SPREADING);
         let is_spreading = dated.first().is_some_and(|(time, _)| *time >= recent);
-        ended.envelopes.extend(dated.into_iter().map(|(_, data)| data));
-        let received = Received { ended, done: 0, latest_old, paces: AuthorRates::default(), is_spreading };
+        let datings = dated.iter().map(|(_, (_, said))| *said).collect();
+        ended.envelopes.extend(dated.into_iter().map(|(_, (data, _))| data));
+        let received = Received {
+            ended,
+            done: 0,
+            latest,
+            has_news: false,
+            datings,
+            lasted,
+            paces: AuthorRates::default(),
+            is_spreading,
+        };
         match received.ended.envelopes.len() {
             0 => self.on_validated(received, cx),
             count => {
@@ -196,7 +226,7 @@ impl Rooms {
             }
             match self.accept_old(&mut received, cx) {
                 Ok(is_new) => {
-                    received.latest_old.take_if(|_| is_new);
+                    received.has_news |= is_new;
                     let Ended { room, peer, envelopes, .. } = &received.ended;
                     if let Some(topic) = self.subscription(room).filter(|_| is_new && received.is_spreading) {
                         cx.mesh.on_recovered(peer, topic, &message_id(&envelopes[received.done]));
@@ -218,19 +248,23 @@ impl Rooms {
     /// Goes on with the sweep, and compares with the other neighbours: they may have missed the same.
     fn on_validated(
         &mut self,
-        Received { ended, latest_old, is_spreading, .. }: Received,
+        Received { ended, latest, has_news, is_spreading, .. }: Received,
         cx: &mut Context<'_>,
     ) {
-        let (room, peer, now) = (&ended.room, &ended.peer, self.now);
+        let (room, peer, now, latest_old) =
+            (&ended.room, &ended.peer, self.now, (!has_news).then_some(latest));
+        self.note_compared(&ended, latest_old);
         let Some(state) = self.joined.get_mut(room) else { return };
         let is_last = self.memory.exchanges.schedule.on_ended(&ended, latest_old, now);
         let is_complete = ended.result.is_ok() && !ended.is_cut() && !ended.window.is_fetching;
         // One that a peer begins must not keep a round going unless it brings something.
-        if ended.result.is_ok() && ended.sweep.is_some() || latest_old.is_none() {
-            state.order.on_exchanged(ended.window.is_fetching || latest_old.is_none(), now);
+        if ended.result.is_ok() && ended.sweep.is_some() || has_news {
+            state.order.on_exchanged(ended.window.is_fetching || has_news, now);
         }
         if is_complete {
             state.order.on_compared(ended.until, now);
+        } else if ended.has_more_lines() {
+            state.order.on_fetched(latest, now);
         }
         if is_last && ended.sweep.is_some() {
             if ended.window.is_fetching {
@@ -241,7 +275,7 @@ impl Rooms {
             }
             state.order.on_answer(peer, ended.began, is_complete, now);
         }
-        if latest_old.is_none() {
+        if has_news {
             // However often peers have something new, members do not compare all the time.
             let at = state.compared.max(if is_spreading { now + limits::SPREADING } else { now });
             state.compared = at.max(now + HISTORY_FIRST);
@@ -252,6 +286,47 @@ impl Rooms {
             }
         }
         self.take_turns(room, cx);
+    }
+
+    /// Notes how far this node has come in a neighbour's ledger, and whether that has all lines of this node.
+    fn note_compared(&mut self, ended: &Ended, latest_old: Option<Timestamp>) {
+        let Some(state) = self.joined.get_mut(&ended.room) else { return };
+        let (ledger, outcome) = (&mut state.order.ledger, ended.by_numbers.as_ref());
+        let before = ledger.checkpoint(&ended.peer).unwrap_or_default();
+        match outcome {
+            // This node has come to want more meanwhile.
+            Some(_) if ended.began <= state.rewound => {}
+            Some(outcome) => {
+                // The next exchange goes on behind lines that this node has no use for.
+                let after = latest_old.filter(|_| outcome.has_more).unwrap_or(before.after);
+                ledger
+                    .set_checkpoint(&ended.peer, outcome.checkpoint.or(Some(Checkpoint { after, ..before })));
+            }
+            None if ended.window.until > Timestamp::default() => ledger.set_checkpoint(&ended.peer, None),
+            None => {}
+        }
+        let has_pushed = ended.has_pushed || ended.sweep.is_some_and(|sweep| sweep.has_pushed);
+        let has_served =
+            outcome.map_or(ended.until == Timestamp::END && !has_pushed, |outcome| outcome.has_served);
+        let stays = ended.wants_last || ended.window.terms.is_some_and(|terms| terms.is_keeper);
+        if ended.result.is_ok()
+            && has_served
+            && stays
+            && ended.began >= state.queued
+            && std::mem::take(&mut ledger.queued) > 0
+            && let Some(store) = self.memory.store_mut()
+        {
+            store.archive.touch(&ended.room, self.now + HISTORY_SAVE);
+        }
+    }
+
+    /// This node wants more than it did, and asks all neighbours again.
+    pub(super) fn compare_anew(&mut self, room: &Room) {
+        if let Some(state) = self.joined.get_mut(room) {
+            state.order.ledger.rewind_checkpoints();
+            state.rewound = self.now;
+        }
+        self.compare_room(room, self.now);
     }
 
     /// Compares a room with all neighbours at a time.
@@ -273,7 +348,7 @@ impl Rooms {
         let Some(state) = self.joined.get_mut(room).filter(|state| !state.has_history) else { return false };
         state.has_history = true;
         state.order.unsettle();
-        self.compare_room(room, self.now);
+        self.compare_anew(room);
         true
     }
 
@@ -282,36 +357,41 @@ impl Rooms {
     /// # Errors
     /// Honest peers do not remember it.
     fn accept_old(&mut self, received: &mut Received, cx: &mut Context<'_>) -> Result<bool, OpenError> {
-        let Received { ended: Ended { peer, room, began, envelopes, .. }, paces, done, .. } = received;
-        let data = &envelopes[*done];
+        let Received {
+            ended: Ended { peer, room, began, envelopes, .. }, paces, done, datings, lasted, ..
+        } = received;
+        let (data, told) = (&envelopes[*done], datings[*done]);
         let (id, now) = (message_id(data), self.clock.time());
         let count = |counter: &mut u32| *counter = counter.wrapping_add(1);
         if self.privacy.is_kept(room) {
             // Honest members do not send others, but may have some of an earlier epoch.
             return Ok(self.validate_kept(room, data, (id, Source::Neighbour), cx.stats).is_ok());
         }
-        let here = self.joined.get(room).map_or(Duration::ZERO, |state| self.now - state.joined);
+
         let opened = self.privacy.read(room, data, Source::Neighbour).and_then(|(message, admission)| {
             let (author, time, header) = (message.author(), message.time(), message.header());
-            if self.memory.history.has(room, time, &id) {
+            // A retained value that was dropped may come back.
+            let was_here = self.has_had(room, &message, &id);
+            if was_here && (!message.is_retained() || self.memory.history.is_last(room, time, &id)) {
                 return Ok(None);
             }
-            let is_old = time < self.memory.history.since(now) && !message.is_retained();
-            if is_old || self.is_future(time) {
+            let is_old = told.is_none() && time < self.memory.history.since(now);
+            if is_old && !message.is_retained() || header.place.run == 0 && self.is_future(time) {
                 count(&mut cx.stats.stale);
                 return Ok(None);
             }
             // In a private room a member could wrap another one's message as often as it likes.
-            let is_twin =
-                self.privacy.is_confidential(room) && self.memory.history.has_of(room, time, &author);
+            let is_twin = !was_here
+                && self.privacy.is_confidential(room)
+                && self.memory.history.has_of(room, time, &author);
             if is_twin || !self.privacy.admitted(room, &author, admission.as_ref(), header.written(time)) {
                 return Err(OpenError::Unreadable);
             }
             let verified =
                 message.verify_signature().map_err(|error| self.privacy.signature_error(room, error));
-            Ok(Some((verified?, header)))
+            Ok(Some((verified?, header, is_old || was_here)))
         });
-        let (envelope, header) = match opened {
+        let (envelope, header, is_last_only) = match opened {
             Ok(Some(opened)) if opened.0.body.is_said() => opened,
             Ok(_) => return Ok(false),
             // Other nodes may not know these keys, or may know later versions.
@@ -331,32 +411,64 @@ impl Rooms {
         let (author, time) = (&envelope.author, envelope.time);
         let may_send = *author == self.local
             || self.moderation.take_old(author, (time, envelope.body.lines()), paces, *began);
-        if self.moderation.denies(author) || !may_send {
-            self.ignore(Post::new(envelope, &header, id, Origin::Earlier), room, cx);
+        let (is_ignored, mut entry) =
+            (self.moderation.denies(author) || !may_send, Entry::of(&envelope, &header, id, data));
+        let shown_ms = entry.shown_ms();
+        (entry.said, entry.arrived) = (
+            told.map_or(self.date_by_time(shown_ms), |said| self.date_told(said, shown_ms, *lasted)),
+            self.steady(),
+        );
+        let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
+        if is_ignored {
+            self.ignore(post, room, cx);
             return Ok(false);
         }
+        if is_last_only {
+            // A retained value has outlasted those around it, so it has no place in an order.
+            entry.turn =
+                self.joined.get(room).map(|state| (state.order.ledger.counts.turns, Origin::Earlier));
+            let is_last = self.memory.retain(room, &entry, self.now);
+            if is_last {
+                cx.metrics.recalled(Recall::Recovered);
+                self.deliver(room, Turn { is_late: true, ..post.into() }, cx);
+            }
+            return Ok(is_last);
+        }
+        self.post_endings(room, &post, &header.endings, cx);
+        Ok(self.post_recovered(room, post, entry, *lasted, cx))
+    }
+
+    /// Remembers and posts a valid message from an exchange that has `lasted` so long. Returns whether it is new.
+    fn post_recovered(
+        &mut self,
+        room: &Room,
+        mut post: Post,
+        entry: Entry,
+        lasted: Steady,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let Some(state) = self.joined.get(room) else { return false };
+        let (here, now, bytes) = (self.now - state.joined, self.clock.time(), entry.size());
         // Or was, before this node left the room and came back.
-        let was_shown = time >= now.back(here) && self.replay.has(author, time);
-        let is_stored = self.memory.insert(room, Entry::of(&envelope, &header, id, data), now, self.now);
+        let was_shown =
+            post.place.run == 0 && post.time >= now.back(here) && self.replay.has(&post.author, post.time);
+        let young = if post.is_of_series() { here } else { here.min(HISTORY_YOUNG) };
+        let is_young = |later: Steady| post.said.age(self.steady() + later) <= young;
+        // A neighbour can give any age to a replay, so the author's time has to fit.
+        if is_young(0) && self.is_only_late(&post, here, now)
+            || post.said.is_exact && is_young(lasted) && state.order.vouches_for(&post)
+        {
+            post.origin = Origin::Recovered;
+        }
+        let is_stored = self.store_post(room, &post, entry);
         if is_stored {
-            logs::trace!("missed {} bytes", data.len());
+            logs::trace!("missed {bytes} bytes");
         }
         if is_stored && !was_shown {
             cx.metrics.recalled(Recall::Recovered);
         }
-        let mut post = Post::new(envelope, &header, id, Origin::Earlier);
-        if self.is_only_late(&post, here, now) {
-            post.origin = Origin::Recovered;
-        }
-        if time < self.memory.history.since(now) {
-            // A retained value has outlasted those around it, so it has no place in an order.
-            if is_stored {
-                self.deliver(room, Turn { is_late: true, ..post.into() }, cx);
-            }
-        } else {
-            self.post(room, post, is_stored && !was_shown, cx);
-        }
-        Ok(is_stored)
+        self.post(room, post, is_stored && !was_shown, cx);
+        is_stored
     }
 
     /// What was said a moment ago, and since this node is here, was not missed: it was only late. A series is delivered in
@@ -366,7 +478,7 @@ impl Rooms {
             true => now.back(here),
             false => now.back(HISTORY_YOUNG).max(self.latest_arrival(here)),
         };
-        (since.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&post.time.ms())
+        (since.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&post.time.shown_ms(post.lead))
     }
 
     /// The latest time at which this node may have joined a room that it has been in for so long. An earlier run may have shown

@@ -5,57 +5,65 @@ use std::{
     time::{Duration, Instant},
 };
 
+use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 use smol::future;
 
 use super::{
-    Context, Rooms, StreamResult,
-    privacy::{Privacy, recall_entry, recall_post},
-    recovering::Received,
+    Context, Rooms, StreamResult, aging::SteadyClock, joined::JoinedRoom, privacy::Privacy, querying::Asker,
+    recovering::Received, storing::Store,
 };
 use crate::{
     base::{
+        accounts::Account,
         faults::{Kind, faults},
-        features,
+        features::{self, Optional},
         model::{
-            Keep, Room, Timestamp,
+            Keep, MessageId, Room, Timestamp,
+            cursor::author_of,
+            dating::millis,
             post::{Origin, Post},
         },
     },
     engine::{
-        api::walk::Bookmark,
         limits::HISTORY_YOUNG,
         rooms::{
             Settings,
+            envelope::Unverified,
             history::{
-                Disk, Entry, Exchanges, History, Key,
-                disk::Saved,
+                Entry, Exchanges, History, Key,
                 limits::{
-                    HISTORY_INTERVAL, HISTORY_SECOND, HISTORY_SPARE, RETAINED_REPORT, RETAINED_SUBJECTS,
+                    CACHE_BYTES, HISTORY_INTERVAL, HISTORY_SECOND, HISTORY_SPARE, RETAINED_REPORT,
+                    RETAINED_SUBJECTS, RUN_BYTES, RUNS,
                 },
-                service::delay,
+                link::Errand,
+                query::Query,
+                record::{Tidy, Write},
+                service::{ExchangeResult, delay},
                 sweep::Sweep,
                 window::Window,
             },
             limits,
         },
     },
-    net::{gossip::message_id, protocols::Streams},
+    net::protocols::{StreamEvent, Streams},
 };
 
 /// What this node remembers, and what neighbours have sent it.
 pub(super) struct Memory {
     pub(super) history: History,
     /// `None`: it is in memory only.
-    disk: Option<Disk>,
+    pub(super) store: Optional<Option<Box<Store>>, { features::HISTORY.is_built as usize }>,
+    pub(super) steady: SteadyClock,
     pub(super) exchanges: Exchanges,
     pub(super) received: VecDeque<Received>,
-    /// Joined rooms of which something is remembered that has not had its turn.
-    restored: Vec<Room>,
+    /// From the tasks of the exchanges, each of which has one at most.
+    pub(super) errands: (Sender<Errand>, Receiver<Errand>),
+    /// The one that has woken the node.
+    errand: Option<Errand>,
     /// When to compare with any neighbour.
     due: Instant,
-    /// How many messages have had their turns.
-    turns: u32,
+
     /// When the latest neighbour came.
     met: Instant,
     /// No warning about retained values is logged before.
@@ -71,54 +79,32 @@ impl Memory {
         (now, started): (Timestamp, Instant),
     ) -> Self {
         // Only envelopes prove their authors to others.
-        let history =
+        let mut history =
             History::new(if settings.plain { Keep { bytes: 0, ..settings.keep } } else { settings.keep });
-        let is_on = history.is_on();
-        let exchanges = Exchanges::new(streams, is_on);
-        let due = started + HISTORY_INTERVAL;
-        let mut memory = Memory {
+        let (is_on, mut steady) = (history.is_on(), 0);
+        let store = Optional::new(|| {
+            let store;
+            (store, steady) = Store::open(
+                settings.history_dir.filter(|_| is_on)?,
+                settings,
+                privacy,
+                &mut history,
+                (now, started),
+            );
+            Some(Box::new(store))
+        });
+        Memory {
             history,
-            disk: None,
-            exchanges,
+            store,
+            steady: SteadyClock::new(steady, started),
+            exchanges: Exchanges::new(streams, is_on),
             received: VecDeque::new(),
-            restored: Vec::new(),
-            due,
-            turns: 0,
+            errands: async_channel::unbounded(),
+            errand: None,
+            due: started + HISTORY_INTERVAL,
             met: started,
             quiet: started,
-        };
-        let mut found = |room: Room, data: &[u8]| {
-            let id = message_id(data);
-            if let Some((message, entry)) = recall_entry(&privacy.keys, &room, id, data) {
-                match settings.deny.contains(&message.author) {
-                    true => memory.history.insert_id(&room, message.key(id), now),
-                    false => _ = memory.history.insert_entry(&room, entry, now),
-                }
-            } else if let Some((time, author)) = privacy.keys.kept(&room, data) {
-                memory.history.insert(&room, Key::new(&author, time, id), data, now);
-            } else {
-                return privacy.may_be_lost(&room);
-            }
-            false
-        };
-        let dir = settings.history_dir.filter(|_| is_on && features::HISTORY.is_built);
-        memory.disk = dir.map(|dir| {
-            Disk::load(dir.into(), &mut found).unwrap_or_else(|e| Disk::failing(dir.into(), e, started))
-        });
-        memory
-    }
-
-    /// Remembers a message. Returns `false` if it is known, or too old.
-    pub(super) fn insert(&mut self, room: &Room, entry: Entry, time: Timestamp, now: Instant) -> bool {
-        let (subject, data) = (entry.subject, entry.data.clone().unwrap_or_default());
-        let is_new = self.history.insert_entry(room, entry, time);
-        if let Some(disk) = self.disk().filter(|_| is_new) {
-            disk.add(room, &data, now);
-            if subject != 0 {
-                disk.hurry(now);
-            }
         }
-        is_new
     }
 
     /// Whether last values are compared in a window. 0.2 compares all of its own at once, and keeps a part of many that this
@@ -129,49 +115,83 @@ impl Memory {
             || window.from == Timestamp::default() && (are_few || now < self.met + HISTORY_YOUNG)
     }
 
-    /// The number of the next turn.
-    pub(super) fn turns(&self) -> u32 {
-        self.turns
-    }
-
-    /// A post has its turn. Returns the number of that.
-    pub(super) fn on_turn(&mut self, room: &Room, post: &Post) -> u32 {
-        let number = self.turns;
-        if let Some(message) = &post.message {
-            self.turns = number.wrapping_add(1);
-            self.history.set_turn(room, post.time, &message.id, (number.into(), post.origin));
+    /// A message has its turn.
+    pub(super) fn on_turn(
+        &mut self,
+        room: &Room,
+        (time, id): (Timestamp, MessageId),
+        turn: (u64, Origin),
+        now: Instant,
+    ) {
+        self.history.set_turn(room, time, &id, turn);
+        if let Some(store) = self.store_mut() {
+            store.archive.write(room, Write::Turn(time, id, turn), now);
         }
-        number
     }
 
-    /// The compiler sees where there is none.
-    fn disk(&mut self) -> Option<&mut Disk> {
-        self.disk.as_mut().filter(|_| features::HISTORY.is_built)
-    }
-
-    /// Waits for the next event.
-    pub(super) async fn next(&mut self) -> StreamResult {
-        let Self { exchanges, disk, .. } = self;
-        let saved = async {
-            match disk {
-                Some(disk) if features::HISTORY.is_built => StreamResult::Saved(disk.saved().await),
-                _ => future::pending().await,
+    /// Keeps a message if it is the last value of its subject. Returns whether it is.
+    pub(super) fn retain(&mut self, room: &Room, entry: &Entry, now: Instant) -> bool {
+        let is_last = entry.subject != 0 && self.history.is_on() && self.history.retain(room, entry.clone());
+        if let Some(Some(store)) = self.store.get_mut() {
+            if is_last {
+                store.archive.write(room, Write::Retain(entry.clone()), now);
             }
+            self.history
+                .released
+                .drain(..)
+                .for_each(|(room, subject)| store.archive.write(&room, Write::Release(subject), now));
+        }
+        is_last
+    }
+
+    /// For how long the chat of a room is kept, or its other messages.
+    pub(super) fn age(&self, room: &Room, is_chat: bool) -> Duration {
+        let is_lasting =
+            |store: &Store| store.archive.keep.age.is_none() && store.conversations.contains(room);
+        if is_chat && self.store().is_some_and(is_lasting) { Duration::MAX } else { self.history.keep().age }
+    }
+
+    /// Forgets all of a room.
+    pub(super) fn forget(&mut self, room: &Room, now: Instant) {
+        self.history.forget(room);
+        if let Some(store) = self.store_mut() {
+            store.forget(room, now);
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn store(&self) -> Option<&Store> {
+        self.store.get()?.as_deref()
+    }
+
+    #[inline(always)]
+    pub(super) fn store_mut(&mut self) -> Option<&mut Store> {
+        self.store.get_mut()?.as_deref_mut()
+    }
+
+    /// The store, if messages are acknowledged only when it has them.
+    #[inline(always)]
+    pub(super) fn synced_store(&mut self) -> Option<&mut Store> {
+        self.store_mut().filter(|store| !store.archive.keep.is_lazy)
+    }
+
+    /// Whether the disk is so far behind that the node takes no more messages.
+    pub(super) fn is_behind(&self) -> bool {
+        self.store().is_some_and(|store| store.archive.is_behind())
+    }
+
+    /// Waits for the next event. The next poll takes what an exchange needs, and what the disk has done.
+    pub(super) async fn next(&mut self) -> StreamResult {
+        let Self { exchanges, store, errands, errand, .. } = self;
+        let done = store.next(async |store| match store {
+            Some(store) => store.archive.next(Instant::now).await,
+            None => future::pending().await,
+        });
+        let woken = async {
+            future::or(done, async { *errand = errands.1.recv().await.ok() }).await;
+            StreamEvent::Done(ExchangeResult::Nothing)
         };
-        future::or(async { StreamResult::History(Box::new(exchanges.next().await)) }, saved).await
-    }
-
-    pub(super) fn on_saved(&mut self, saved: Saved, now: Instant) {
-        if let Some(disk) = self.disk() {
-            disk.on_saved(saved, now);
-        }
-    }
-
-    /// Writes what is not written yet.
-    pub(super) async fn end(&mut self) {
-        if let Some(disk) = self.disk.as_mut().filter(|_| features::HISTORY.is_built) {
-            disk.end(&self.history).await;
-        }
+        StreamResult::History(Box::new(future::or(exchanges.next(), woken).await))
     }
 
     /// When [`Rooms::remember`] has something to do.
@@ -179,18 +199,10 @@ impl Memory {
         if !self.history.is_on() {
             return None;
         }
-        let received = (!self.received.is_empty() || !self.restored.is_empty()).then_some(now);
-        let disk = self.disk.as_ref().and_then(Disk::next_timeout);
+        let received = (!self.received.is_empty() && !self.is_behind()).then_some(now);
+        let disk = self.store().and_then(|store| store.next_timeout(now));
         let disk = disk.into_iter().chain((self.history.evicted > 0).then_some(self.quiet)).min();
         received.into_iter().chain(self.exchanges.next_timeout()).chain(disk).chain([self.due]).min()
-    }
-
-    /// This node is in a room now.
-    pub(super) fn on_joined(&mut self, room: &Room) {
-        self.exchanges.on_alone(room);
-        if self.history.entries(room, Timestamp::default()).len() > 0 && !self.restored.contains(room) {
-            self.restored.push(room.clone());
-        }
     }
 
     /// A peer is a new neighbour in a room. The one with the greater peer ID begins to compare. `is_spare`: this node has
@@ -217,14 +229,16 @@ impl Rooms {
     /// Does what is due in the history.
     pub(super) fn remember(&mut self, cx: &mut Context<'_>) {
         let now = self.now;
+        self.prune_ledgers();
         if !self.memory.history.is_on() {
             return;
         }
-        for room in std::mem::take(&mut self.memory.restored) {
-            self.restore(&room, cx);
+        while let Some(errand) = self.memory.errand.take().or_else(|| self.memory.errands.1.try_recv().ok()) {
+            self.run_errand(errand);
         }
-        if let Some(disk) = self.memory.disk.as_mut().filter(|_| features::HISTORY.is_built) {
-            disk.poll(&self.memory.history, now);
+        match self.memory.store() {
+            Some(_) => self.poll_store(cx),
+            None => self.memory.history.released.clear(),
         }
         if now >= self.memory.quiet
             && let count @ 1.. = std::mem::take(&mut self.memory.history.evicted)
@@ -237,8 +251,7 @@ impl Rooms {
         }
         if now >= self.memory.due {
             self.memory.due = now + HISTORY_INTERVAL;
-            let joined = &self.joined;
-            self.memory.history.expire(self.clock.time(), |room| joined.contains_key(room));
+            self.expire();
             for (room, state) in self.joined.iter() {
                 let any = fastrand::usize(..state.members.neighbours().max(1));
                 if let Some(peer) = state.members.iter_neighbours().nth(any) {
@@ -246,37 +259,107 @@ impl Rooms {
                 }
             }
         }
-        self.memory.history.released.clear();
-        self.validate_recovered(cx);
-        while let Some((room, peer, offer)) = self.next_exchange(cx) {
-            self.memory.exchanges.begin_at(room, peer, offer, now);
+        if !self.memory.is_behind() {
+            self.validate_recovered(cx);
+        }
+        while let Some((room, peer, offer, link)) = self.next_exchange(cx) {
+            self.memory.exchanges.begin_at(room, peer, (offer, Some(link)), now);
         }
     }
 
-    /// Posts the messages of a room that were read from disk.
-    fn restore(&mut self, room: &Room, cx: &mut Context<'_>) {
-        let mut bookmark = Bookmark::default();
-        while let Some(entry) = self.memory.history.behind(room, &bookmark).next() {
-            bookmark = (entry.time, entry.id);
-            if entry.turn.is_none()
-                && let Some(post) = recall_post(&self.privacy.keys, room, entry, Origin::Earlier)
-            {
-                self.post(room, post, true, cx);
+    fn expire(&mut self) {
+        let steady = self.steady();
+        self.memory.history.expire_arrived(steady - millis(self.keep().age));
+        if let Some(store) = self.memory.store_mut() {
+            let confirmed_ms = self.clock.is_confirmed().then(|| self.clock.time().ms());
+            store.archive.tidy(Tidy { steady, confirmed_ms, joined: self.joined.order().to_vec() });
+        }
+    }
+
+    /// Keeps the ledgers within their bounds, and tells the history what is left of its budget.
+    fn prune_ledgers(&mut self) {
+        let (Memory { history, store, .. }, mut runs) = (&mut self.memory, 0);
+        let mut archive = store
+            .get_mut()
+            .and_then(Option::as_mut)
+            .map(|store| &mut store.archive)
+            .filter(|archive| !archive.has_failed());
+        for (room, JoinedRoom { order, .. }) in self.joined.iter_mut() {
+            if order.ledger.is_crowded() {
+                archive.iter_mut().for_each(|archive| archive.flush(room, Some(&order.ledger)));
+                let forgotten =
+                    order.ledger.prune(&mut history.entries(room, Timestamp::default()).map(Entry::run));
+                if archive.is_none() {
+                    order.listening.forgotten = order.listening.forgotten.max(forgotten);
+                }
             }
+            runs += order.ledger.len().saturating_sub(RUNS);
+        }
+        let all = history.keep().bytes;
+        history.reserved =
+            if archive.is_some() { all.saturating_sub(CACHE_BYTES) } else { (runs * RUN_BYTES).min(all / 2) };
+    }
+
+    /// Whether the line at a place has been here, or else a message without a number.
+    pub(super) fn has_had(&self, room: &Room, message: &Unverified, id: &MessageId) -> bool {
+        match (message.place_of_lines(), self.joined.get(room)) {
+            (Some(place), Some(state)) => state.order.ledger.has(author_of(&message.author()), place),
+            _ => self.memory.history.has(room, message.time(), id),
         }
     }
 
-    /// Remembers a message that gossip has brought, or that this node sent. Returns `false` if the history refuses it.
-    pub(super) fn store(&mut self, room: &Room, key: Key<'_>, data: &[u8]) -> bool {
-        self.store_entry(room, Entry::new(key, Some(data.into())))
+    /// Remembers the message of a post. Returns `false` if the history refuses it.
+    pub(super) fn store_post(&mut self, room: &Room, post: &Post, mut entry: Entry) -> bool {
+        (entry.said, entry.place, entry.lines) = (post.said, post.place, post.lines);
+        self.look_up_run(room, post);
+        if let Some(state) = self.joined.get_mut(room).filter(|_| post.place.run != 0) {
+            state.order.ledger.add(post, &entry);
+        }
+        self.insert(room, entry, post.message.is_none())
     }
 
-    /// The same with what its header says.
-    pub(super) fn store_entry(&mut self, room: &Room, entry: Entry) -> bool {
-        !self.is_future(entry.time) && self.memory.insert(room, entry, self.clock.time(), self.now)
+    /// The disk may know the run of a post, although the ledger in memory does not.
+    pub(super) fn look_up_run(&mut self, room: &Room, post: &Post) {
+        let run = (author_of(&post.author), post.place.run);
+        let is_forgotten = |state: &JoinedRoom| {
+            state.order.ledger.forgotten_turn > 0 && state.order.ledger.get(run).is_none()
+        };
+        if self.memory.store().is_some()
+            && post.place.number > 0
+            && self.joined.get(room).is_some_and(is_forgotten)
+        {
+            self.query(room, Query::Runs(vec![run]), Asker::Ledger);
+        }
     }
 
-    /// Whether a message is so far ahead that it would be remembered for ever.
+    /// Remembers a message that this node cannot read, or without its data only that there is one.
+    pub(super) fn store_unread(&mut self, room: &Room, key: Key<'_>, data: Option<&[u8]>) {
+        let mut entry = Entry::new(key, data.map(Into::into));
+        entry.said = self.date_by_time(key.time.ms());
+        self.insert(room, entry, true);
+    }
+
+    /// `has_no_post`: the ordering stage will not give it a turn.
+    fn insert(&mut self, room: &Room, mut entry: Entry, has_no_post: bool) -> bool {
+        let (key, now, _entered) = ((entry.time, entry.id), self.now, Account::History.enter());
+        if !self.memory.history.is_on() || entry.place.run == 0 && self.is_future(entry.time) {
+            return false;
+        }
+        entry.arrived = self.steady();
+        let is_last = self.memory.retain(room, &entry, now);
+        // The memory also refuses what it has just dropped, which the disk has room for.
+        let is_known = self.memory.history.is_message(room, entry.time, &entry.id);
+        let (lines, store) = (entry.lines, self.memory.store_mut().filter(|_| !is_known));
+        let is_written =
+            store.map(|store| store.archive.write(room, Write::Add(entry.clone()), now)).is_some();
+        let is_new = self.memory.history.put(room, entry) || is_written;
+        if let Some(state) = self.joined.get_mut(room).filter(|_| is_new && has_no_post) {
+            self.memory.on_turn(room, key, (state.order.ledger.take_turns(lines), Origin::Earlier), now);
+        }
+        is_new || is_last
+    }
+
+    /// Whether a message that goes by its time is so far ahead that neighbours would bring it back for ever.
     pub(super) fn is_future(&self, time: Timestamp) -> bool {
         time > self.clock.now().ahead(limits::CLOCK_AHEAD)
     }

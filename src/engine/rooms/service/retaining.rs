@@ -229,6 +229,7 @@ impl Rooms {
                 self.send_lines(
                     Some(room.clone()),
                     vec![(Content::Data(own.data), None)],
+                    Default::default(),
                     (own.client, None),
                     cx,
                 );

@@ -1,6 +1,6 @@
 //! Whole nodes in virtual time: the rooms and the router of each, with real readers, on links without sockets.
 //!
-//! `WARREN_SEEDS=0..300 cargo test --lib rooms::service::tests::promise` tries more seeds than usual. A seed gives the same run
+//! `WARREN_SEEDS=0..300 cargo test --lib rooms::service::tests` tries more seeds than usual. A seed gives the same run
 //! each time, but for the keys and nonces of a private room, which come from the system.
 //!
 //! A rare seed fails at a limit of the design: a hole shows, and then its lines stay out of reach of all neighbours for longer than
@@ -9,8 +9,11 @@
 #[cfg(feature = "mqtt")]
 mod ages;
 mod clients;
+mod clocks;
 mod examples;
+#[cfg(feature = "history")]
 mod holes;
+mod lasting;
 mod network;
 mod node;
 mod pipe;

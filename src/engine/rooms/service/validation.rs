@@ -12,6 +12,7 @@ use crate::{
         model::{
             Content, Message, MessageId, Room,
             cursor::Place,
+            dating::Dating,
             limits::TEXT_BYTES,
             post::{Origin, Post},
         },
@@ -82,8 +83,7 @@ impl Rooms {
     ) -> Result<Option<PeerId>, Validation> {
         // A copy that arrives late, when gossipsub has forgotten the first one, is not worth a check of the signature.
         let is_known = |message: &Unverified| {
-            self.replay.has(&message.author(), message.time())
-                || self.memory.history.has(room, message.time(), &delivery.id)
+            self.replay.has(&message.author(), message.time()) || self.has_had(room, message, &delivery.id)
         };
         let mut missing = Vec::new();
         let opened = match self.privacy.read(room, data, delivery.source) {
@@ -112,7 +112,7 @@ impl Rooms {
             Err(error) => return Err(reject(&error, cx.stats)),
         };
         if self.moderation.denies(&envelope.author) {
-            self.ignore(Post::new(envelope, &header, delivery.id, Origin::Gossip), room, cx);
+            self.ignore(self.live_post(envelope, &header, delivery.id, Origin::Gossip), room, cx);
             return Err(Validation::Ignored);
         }
         let (place, is_live) = (header.place, delivery.from == envelope.author);
@@ -124,32 +124,52 @@ impl Rooms {
                     return self.on_mark(&envelope, &header, kind, &missing).map(|()| Some(author));
                 }
                 if !self.moderation.take(&author, envelope.body.lines(), self.now) {
-                    self.ignore(Post::new(envelope, &header, id, Origin::Gossip), room, cx);
+                    self.ignore(self.live_post(envelope, &header, id, Origin::Gossip), room, cx);
                     return Err(Validation::Ignored);
                 }
-                let is_stored = envelope.body.is_said()
-                    && self.store_entry(room, Entry::of(&envelope, &header, id, data));
-                // One that a full history refuses may have been recovered, shown and dropped again: its number tells.
-                let is_new = is_stored || place.run == 0 || !self.memory.history.is_on();
-                // A member that was killed and is back at once has never seemed to leave, but knows nobody's name.
-                let run = self.joined.get(room).map(|state| state.order.progress(&author).next.run);
-                if matches!(envelope.body, Body::Here(..))
-                    && run.is_some_and(|run| run != 0 && run != place.run)
-                {
-                    self.joined.answer_newcomer(room, self.now);
-                }
-                if self.note(room, &envelope, from, cx) {
-                    self.note_version(&envelope, &header);
-                    self.note_broker(&envelope, place, header.is_broker);
-                    self.post(room, Post::new(envelope, &header, id, Origin::Gossip), is_new, cx);
-                }
+                self.accept_live(envelope, &header, (id, data), from, cx);
                 return Ok(Some(author));
             }
             Freshness::Duplicate => (&mut cx.stats.duplicate, Validation::Known),
-            Freshness::Stale => (&mut cx.stats.stale, Validation::Stale),
+            Freshness::Stale => {
+                // If it is no replay, the neighbour has it under a number that this node lacks.
+                if place.run != 0 && envelope.body.is_said() {
+                    self.memory.exchanges.request(room, delivery.from, self.now + limits::HISTORY_PACE);
+                }
+                (&mut cx.stats.stale, Validation::Stale)
+            }
         };
         *counter = counter.wrapping_add(1);
         Err(validation)
+    }
+
+    /// Remembers and posts a new envelope. `from`: the address of the peer that delivered it.
+    fn accept_live(
+        &mut self,
+        envelope: Envelope,
+        header: &Header,
+        (id, data): (MessageId, &[u8]),
+        from: IpAddr,
+        cx: &mut Context<'_>,
+    ) {
+        let (room, place) = (&envelope.room.clone(), header.place);
+        // A member that was killed and is back at once has never seemed to leave, but knows nobody's name.
+        let run = self.joined.get(room).map(|state| state.order.progress(&envelope.author).next.run);
+        if matches!(envelope.body, Body::Here(..)) && run.is_some_and(|run| run != 0 && run != place.run) {
+            self.joined.answer_newcomer(room, self.now);
+        }
+        if !self.note(room, &envelope, from, cx) {
+            return;
+        }
+        self.note_version(&envelope, header);
+        self.note_broker(&envelope, place, header.is_broker);
+        let entry = envelope.body.is_said().then(|| Entry::of(&envelope, header, id, data));
+        let post = self.live_post(envelope, header, id, Origin::Gossip);
+        self.post_endings(room, &post, &header.endings, cx);
+        if let Some(entry) = entry {
+            self.store_post(room, &post, entry);
+        }
+        self.post(room, post, true, cx);
     }
 
     /// Whether a message with a valid signature is new. Moves the clock along. `from`: the address of the peer that delivered
@@ -259,21 +279,20 @@ impl Rooms {
         cx: &mut Context<'_>,
     ) {
         let (time, content) = (self.clock.tick(), Content::Text(text));
-        let time_ms = self.clock.header(time).shown(time).ms();
-        let message = Message { room: room.clone(), author: Some(author), nick: None, content, time_ms, id };
-        let (place, message) = (Place::default(), Some(Box::new(message)));
-        let post = Post {
-            author,
+        let message = Message {
+            room: room.clone(),
+            author: Some(author),
             nick: None,
-            time,
-            place,
-            lines: 1,
-            message,
-            origin,
-            is_goodbye: false,
-            standing: Default::default(),
+            content,
+            time_ms: self.clock.header(time).shown(time).ms(),
+            id,
         };
-        self.deliver(room, post.into(), cx);
+        let said = Dating { at: self.steady(), is_exact: true, is_dated: true };
+        let head = Post::head(author, None, time, Place::default());
+        let post = Post { lines: 1, message: Some(Box::new(message)), origin, said, ..head };
+        if let Some(turn) = self.joined.get_mut(room).map(|state| state.order.ledger.on_turn(post.into())) {
+            self.deliver(room, turn, cx);
+        }
     }
 
     /// Validates a message of a plain room. Returns its author, if it has one.

@@ -280,7 +280,13 @@ impl Ledger {
     pub(super) fn reach(&self) -> Reach {
         let [messages, bytes] =
             [self.total.count, self.total.cost].map(|sum| usize::try_from(sum).unwrap_or(usize::MAX));
-        Reach { oldest_ms: self.oldest_ms, whole_since_ms: self.evicted_ms, messages, bytes }
+        Reach {
+            oldest_ms: self.oldest_ms,
+            whole_since_ms: self.evicted_ms,
+            messages,
+            bytes,
+            ..Reach::default()
+        }
     }
 
     pub(super) fn kinds(&self) -> impl Iterator<Item = i64> {

@@ -12,6 +12,8 @@ pub(super) enum Failure {
     Foreign,
     Later,
     InUse,
+    /// Its name no longer leads to the open file.
+    Gone,
     DiskFull,
     /// `--keep-disk` is reached, and no message is left to evict.
     BoundReached,
@@ -43,6 +45,9 @@ impl Failure {
                 ResourceBusy,
                 "is in use by another node or program; stop that, or give --history another directory",
             ),
+            Failure::Gone => {
+                (io::ErrorKind::NotFound, "was removed or replaced while the node ran; restart the node")
+            }
             Failure::DiskFull => (
                 StorageFull,
                 "cannot grow: No space left on its disk, of which a tenth stays free; make room there",

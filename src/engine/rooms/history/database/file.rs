@@ -9,7 +9,7 @@
 use std::{
     fs,
     io::{self, Read},
-    os::unix::fs::OpenOptionsExt,
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
@@ -41,6 +41,8 @@ const FAT_TYPES: [i128; 2] = [0x4d44, 0x2011_bab0];
 pub(super) struct File {
     pub(super) connection: Connection,
     pub(super) path: PathBuf,
+    /// Its device and inode.
+    identity: Option<(u64, u64)>,
     pub(super) is_on_fat: bool,
     /// It has been read, and has shown no damage. Otherwise nothing is written to it.
     pub(super) is_sound: bool,
@@ -57,7 +59,8 @@ impl File {
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
         connection.busy_timeout(limits::LOCK_PATIENCE)?;
         let is_on_fat = rustix::fs::statfs(path).is_ok_and(|disk| FAT_TYPES.contains(&disk.f_type.into()));
-        let file = File { connection, path: path.into(), is_on_fat, is_sound: false };
+        let file =
+            File { connection, path: path.into(), identity: identity(path), is_on_fat, is_sound: false };
         file.set_up()?;
         Ok(file)
     }
@@ -130,6 +133,11 @@ impl File {
         Some((blocks.saturating_mul(disk.f_frsize), disk.f_bavail.saturating_mul(disk.f_frsize)))
     }
 
+    /// Whether the next start would find it. An open file takes writes even if it was removed.
+    pub(super) fn is_in_place(&self) -> bool {
+        identity(&self.path) == self.identity && store::exists(&wal_of(&self.path))
+    }
+
     pub(super) fn is_in_transaction(&self) -> bool {
         !self.connection.is_autocommit()
     }
@@ -174,6 +182,14 @@ fn provide(path: &Path) -> Result<()> {
         durable::settle(&file, path)?;
     }
     let file = fs::metadata(path)?;
+    // SQLite would take the missing end of a page for zeros. After a crash the log has that page.
+    if file.is_file()
+        && file.len() % limits::SMALL_PAGE_BYTES != 0
+        && length(&wal) == 0
+        && !store::exists(&store::with_suffix(path, "-journal"))
+    {
+        return Err(Failure::Foreign);
+    }
     // SQLite overwrites a file of one byte, and removes the log of an empty one.
     if !file.is_file() || file.len() == 1 || file.len() == 0 && length(&wal) > 0 {
         return Err(Failure::Foreign);
@@ -194,6 +210,10 @@ fn wal_of(path: &Path) -> PathBuf {
         }
         _ => path.with_file_name(WAL_NAME),
     }
+}
+
+fn identity(path: &Path) -> Option<(u64, u64)> {
+    fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }
 
 fn length(path: &Path) -> u64 {

@@ -126,27 +126,6 @@ fn only_warrens_own_whole_files_are_removed() {
 }
 
 #[test]
-fn retained_values_are_written_within_seconds_and_no_more_often() {
-    let dir = TestDir::new();
-    let (mut disk, _) = open(&dir);
-    let history = History::new(Keep { age: std::time::Duration::ZERO, bytes: 0 });
-    let (start, mut writes) = (Instant::now(), Vec::new());
-    for second in 0..60 {
-        let (now, (room, data)) = (start + std::time::Duration::from_secs(second), message(second as usize));
-        disk.add(&room, &data, now);
-        disk.hurry(now);
-        disk.poll(&history, now);
-        if disk.saving.is_some() {
-            writes.push(second);
-            smol::block_on(disk.finish());
-        }
-    }
-    assert_eq!(writes, [2, 12, 22, 32, 42, 52]);
-    assert_eq!(open(&dir).1, (0..=52).map(message).collect::<Vec<_>>());
-    assert_eq!(files(&dir).len(), 1);
-}
-
-#[test]
 fn a_file_is_not_added_to_beyond_its_size() {
     let dir = TestDir::new();
     let (mut disk, _) = open(&dir);

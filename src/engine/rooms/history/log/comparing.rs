@@ -2,8 +2,8 @@
 
 use super::{Entry, History, Log, shares::Measure, size};
 use crate::{
-    base::model::{Room, Timestamp},
-    engine::rooms::history::{limits, window::Window},
+    base::model::{MessageId, Room, Timestamp},
+    engine::rooms::history::{limits, query::Found, window::Window},
 };
 
 /// What a member compares with another one.
@@ -32,9 +32,40 @@ impl History {
     }
 
     /// The messages of a window, which ends early if they are too many, or have more than `most` bytes.
-    pub(crate) fn window(&self, room: &Room, mut window: Window, most: usize, has_last: bool) -> Remembered {
+    pub(crate) fn window(&self, room: &Room, window: Window, most: usize, has_last: bool) -> Remembered {
+        self.window_of(room, self.logs.get(room).unwrap_or(&Log::default()), (window, most), has_last)
+    }
+
+    /// The same for the messages that a query has found.
+    pub(crate) fn window_with(
+        &self,
+        room: &Room,
+        found: Found,
+        mut window: Window,
+        most: usize,
+        has_last: bool,
+    ) -> Remembered {
+        if let Some(next) = found.next.filter(|_| window.terms.is_some()) {
+            window.until =
+                window.until.min(next.max(Timestamp::from_bits(window.from.bits().saturating_add(1))));
+        }
+        // Without shares, nothing is left out again.
+        let log = Log { entries: found.entries.into(), ..Log::default() };
+        let remembered = self.window_of(room, &log, (window, most), has_last);
+        Remembered {
+            is_whole: remembered.is_whole && found.next.is_none() && !found.is_thinned,
+            ..remembered
+        }
+    }
+
+    fn window_of(
+        &self,
+        room: &Room,
+        log: &Log,
+        (mut window, most): (Window, usize),
+        has_last: bool,
+    ) -> Remembered {
         let empty = Log::default();
-        let log = self.logs.get(room).unwrap_or(&empty);
         let last = self.retained.get(room).filter(|_| has_last).unwrap_or(&empty);
         let (cutoffs, most_last, last_from, since) = match window.terms {
             None => {
@@ -100,6 +131,11 @@ impl History {
 }
 
 impl Remembered {
+    /// Without the entries of its window.
+    pub(crate) fn naming(window: Window, has_last: bool) -> Self {
+        Remembered { window, has_last, ..Remembered::default() }
+    }
+
     /// What both members compare, if the other one remembers messages since `time`: as one that returns after a month needs the
     /// last values, age does not count for them, if both want them.
     pub fn since(self, time: Timestamp, has_last: bool) -> Vec<Entry> {
@@ -123,6 +159,18 @@ impl Remembered {
                 .get(evicted.partition_point(|other| *other < own))
                 .is_none_or(|next| next[..8] != own[..8])
         });
+    }
+
+    /// Leaves out the last values that the peer has just been sent.
+    pub(crate) fn leave_out_sent(&mut self, sent: &[MessageId]) {
+        self.retained.retain(|entry| !sent.contains(&entry.id));
+    }
+
+    /// Leaves out what is later than a time.
+    pub(crate) fn leave_out_after(&mut self, time: Timestamp) {
+        let until = self.window.until;
+        self.end_at(time);
+        self.window.until = until;
     }
 
     /// The other side ends the window at this time.

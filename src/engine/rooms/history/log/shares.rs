@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Class, Log, size};
+use super::{Class, Log, Share, size};
 use crate::{
     base::model::{Timestamp, cursor::Author},
-    engine::rooms::history::limits,
+    engine::rooms::history::{Entry, limits},
 };
 
 /// What counts against a budget.
@@ -83,19 +83,33 @@ impl Log {
 
     /// Drops messages until the rest takes `most` bytes. They do not come back.
     pub(super) fn evict(&mut self, measure: Measure, most: usize) {
-        let cutoffs = self.cutoffs(measure, most);
-        let Log { entries, authors, bytes, evicted, .. } = self;
-        entries.retain(|entry| {
-            let stays = entry.time > cutoffs.of(entry.author);
-            if let Some(share) = authors.get_mut(&entry.author).filter(|_| !stays) {
-                (share.entries, share.bytes) = (share.entries - 1, share.bytes - size(entry));
-                share.removed = share.removed.max(entry.time);
-                (*bytes, *evicted) = (*bytes - size(entry), entry.time.max(*evicted));
+        let (cutoffs, mut evicted) = (self.cutoffs(measure, most), self.evicted);
+        self.remove_if(&mut |entry, share| {
+            let goes = entry.time <= cutoffs.of(entry.author);
+            if goes {
+                (share.removed, evicted) = (share.removed.max(entry.time), evicted.max(entry.time));
             }
-            stays
+            goes
+        });
+        self.evicted = evicted;
+    }
+
+    /// Returns how many entries go.
+    pub(super) fn remove_if(&mut self, goes: &mut dyn FnMut(&Entry, &mut Share) -> bool) -> usize {
+        let Log { entries, authors, bytes, .. } = self;
+        let before = entries.len();
+        entries.retain(|entry| {
+            let Some(share) = authors.get_mut(&entry.author) else { return true };
+            let goes = goes(entry, share);
+            if goes {
+                (share.entries, share.bytes, *bytes) =
+                    (share.entries - 1, share.bytes - entry.size(), *bytes - entry.size());
+            }
+            !goes
         });
         entries.shrink_to(entries.len() + entries.len() / 8);
         self.forget_authors();
+        before - self.entries.len()
     }
 
     /// Forgets the authors without a message, if they are many. What was removed of theirs may come back once.

@@ -83,9 +83,9 @@ fn what_does_not_fit_is_dropped_for_good_and_a_quiet_author_keeps_all() {
 #[test]
 fn only_bytes_limit_how_many_messages_there_are() {
     let (mut history, ada) = (History::new(Keep { bytes: 4 << 20, ..KEEP }), PeerId::random());
-    (0..20_000).for_each(|n| _ = add(&mut history, &ada, n, 50));
-    assert_eq!(ids(&history).len(), 20_000);
-    (20_000..60_000).for_each(|n| _ = add(&mut history, &ada, n, 50));
+    (0..14_000).for_each(|n| _ = add(&mut history, &ada, n, 50));
+    assert_eq!(ids(&history).len(), 14_000);
+    (14_000..60_000).for_each(|n| _ = add(&mut history, &ada, n, 50));
     assert!(history.bytes() <= 4 << 20, "{}", history.bytes());
 }
 
@@ -321,7 +321,7 @@ proptest! {
     fn members_with_different_budgets_compare_the_same_messages(seed: u64) {
         let authors: Vec<PeerId> = (0..5).map(|_| PeerId::random()).collect();
         let mut random = fastrand::Rng::with_seed(seed);
-        let [mut small, mut large] = [200_000, 4 << 20].map(|bytes| History::new(Keep { bytes, ..KEEP }));
+        let [mut small, mut large] = [250_000, 4 << 20].map(|bytes| History::new(Keep { bytes, ..KEEP }));
         for n in 0..3000_usize {
             // One author has most of them.
             let (author, bytes) = (&authors[if random.u8(..3) == 0 { n % 5 } else { 0 }], random.usize(1..400));

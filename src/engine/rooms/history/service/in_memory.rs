@@ -6,10 +6,10 @@ use async_channel::Receiver;
 use libp2p::PeerId;
 
 use super::{Ended, Exchanges, Offer};
-use crate::{base::model::Room, net::protocols::Caller};
+use crate::{base::model::Room, engine::rooms::history::link::Link, net::protocols::Caller};
 
 /// An exchange that this node begins. It is to end when the channel closes.
-pub(crate) type Begun = (Ended, Offer, Receiver<()>);
+pub(crate) type Begun = (Ended, Offer, Option<Link>, Receiver<()>);
 
 impl Exchanges {
     /// From now on no streams are opened: exchanges wait for [`Self::take_begun`].

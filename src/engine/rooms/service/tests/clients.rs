@@ -1,5 +1,7 @@
 //! The clients of a node: one that speaks, and two that read. Each line names its author and its index.
 
+use std::collections::BTreeMap;
+
 use async_channel::Receiver;
 use libp2p::PeerId;
 
@@ -7,7 +9,7 @@ use super::node::Node;
 use crate::{
     base::model::{Content, Data, Message},
     engine::{
-        api::{Answer, Event, Refusal, Start, event_bus::EventReader, queue::Item},
+        api::{Answer, Earlier, Event, Refusal, Start, event_bus::EventReader, queue::Item},
         limits,
         rooms::series::{Position, Value},
     },
@@ -16,6 +18,8 @@ use crate::{
 pub(super) const SPEAKER: u32 = 1;
 pub(super) const FOLLOWER: u32 = 2;
 pub(super) const LISTENER: u32 = 3;
+
+pub(super) const SUBJECTS: [&str; 2] = ["door", "heater"];
 
 /// Says numbered lines, through all runs of its node.
 #[derive(Default)]
@@ -26,6 +30,10 @@ pub(super) struct Speaker {
     pub(super) backlog: std::collections::VecDeque<usize>,
     /// Bytes that fill up an envelope.
     pub(super) padding: usize,
+    /// Some of its lines are retained values.
+    pub(super) retains: bool,
+    /// For each of them its subject, and the value that the node had then.
+    pub(super) values: BTreeMap<usize, (&'static str, Option<(usize, usize)>)>,
     /// The answer for so many lines.
     pending: Option<(Receiver<Result<Answer, Refusal>>, usize)>,
 }
@@ -56,15 +64,28 @@ pub(super) struct Reader {
     pub(super) log: Vec<Read>,
     /// As a client keeps it in a file: what the node answered, and each position since.
     cursor: String,
+    is_from_now: bool,
 }
 
 impl Speaker {
     /// Takes the answer, and sends what waits until the node lets it wait.
     pub(super) fn speak(&mut self, node: &mut Node, author: usize, run: usize) {
         while self.is_answered(run)
+            && !node.rooms.is_blocked()
             && let Some(lines) = self.backlog.pop_front()
         {
-            let (content, (asker, answer)) = (self.content(author, lines), async_channel::bounded(1));
+            let (mut content, (asker, answer)) = (self.content(author, lines), async_channel::bounded(1));
+            self.values.remove(&self.runs.len());
+            if self.retains
+                && let Some(subject) = SUBJECTS.get(fastrand::usize(..3 * SUBJECTS.len()))
+            {
+                self.values.insert(self.runs.len(), (subject, retained(node, subject)));
+                content = Content::Data(Data::new(
+                    subject.parse().expect("a subject"),
+                    content.text().0.into(),
+                    true,
+                ));
+            }
             node.in_rooms(|rooms, cx| rooms.send_message(None, content, (SPEAKER, asker), cx));
             self.pending = Some((answer, lines));
         }
@@ -102,6 +123,11 @@ impl Speaker {
 }
 
 impl Reader {
+    /// A follower that wants no earlier lines.
+    pub(super) fn from_now() -> Self {
+        Reader { is_from_now: true, ..Reader::default() }
+    }
+
     /// A plain reader that wants all messages, and for which `limit` bytes wait.
     pub(super) fn listen(node: &Node, limit: usize) -> Self {
         let events = node.event_bus.subscribe(limit, LISTENER);
@@ -115,6 +141,7 @@ impl Reader {
         self.events = None;
         self.events = Some(node.event_bus.subscribe(limits::CONTROL_EVENT_BYTES, FOLLOWER));
         let start = match self.cursor.is_empty() {
+            true if self.is_from_now => Start::Now,
             true => Start::Since(super::network::EPOCH_MS - 1000),
             false => Start::Cursor(self.cursor.parse().expect("a cursor")),
         };
@@ -135,7 +162,7 @@ impl Reader {
                 Item::Event(event) => match &*event {
                     Event::At(event, position) => {
                         self.cursor.extend(position.map(|position| format!(" {position}")));
-                        self.note(event, position.is_some());
+                        self.note(event, position.is_some_and(|position| !position.is_late));
                     }
                     event if self.cursor.is_empty() => self.note(event, true),
                     _ => {}
@@ -184,4 +211,14 @@ pub(super) fn lines_in(message: &Message) -> Vec<(usize, usize)> {
         lines.push((number(), number()));
     });
     lines
+}
+
+/// Author and index of the line that a node has as the value of a subject.
+pub(super) fn retained(node: &Node, subject: &str) -> Option<(usize, usize)> {
+    let wanted = Earlier::Last(subject.parse().expect("a pattern"));
+    node.rooms
+        .latest(&super::network::room(), None, 1, (&wanted, Default::default()))
+        .iter()
+        .flat_map(lines_in)
+        .next()
 }

@@ -6,7 +6,10 @@ use super::{
     clients::Read,
     network::{FAST, Network, room},
 };
-use crate::engine::{limits::GOODBYE, rooms::limits};
+use crate::{
+    base::files::TestDir,
+    engine::{limits::GOODBYE, rooms::limits},
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MISSED: usize = 60;
@@ -20,11 +23,15 @@ fn catching_up(read: usize) -> Network {
         network.machines[0].speaker.backlog.extend(std::iter::repeat_n(1, lines));
         network.run(2 * SECOND);
     };
+    network.kill(1, false);
+    network.machines[1].disk = Some(TestDir::new());
+    network.start(1);
+    network.run(8 * SECOND);
     say(&mut network, read);
     network.kill(1, false);
     say(&mut network, MISSED);
     network.links[0].rate = 8000;
-    network.start_with_history(1);
+    network.start_unread(1);
     resume(&mut network);
     network.run(SECOND);
     say(&mut network, 1);
@@ -49,7 +56,7 @@ fn assert_whole(mut network: Network, lines: usize) {
 fn restart_alone(network: &mut Network) {
     network.kill(1, false);
     network.links[0].cuts = 1;
-    network.start_with_history(1);
+    network.start_unread(1);
     network.run(10 * SECOND);
     resume(network);
 }

@@ -13,13 +13,9 @@ use super::{
     pipe::{Shared, Stream},
 };
 use crate::{
-    base::model::{Room, Timestamp},
-    engine::rooms::{envelope, limits},
-    net::{
-        gossip::{limits::DEAD_LINK, message_id},
-        limits::YAMUX_WINDOW,
-        transport::limits::TCP_UNACKED,
-    },
+    base::{files::TestDir, model::Room},
+    engine::rooms::{clock::PersistentClock, limits},
+    net::{gossip::limits::DEAD_LINK, limits::YAMUX_WINDOW, transport::limits::TCP_UNACKED},
 };
 
 /// 2090: a node's clock does not go back behind the real time at which it was made.
@@ -53,8 +49,14 @@ pub(super) struct Machine {
     pub(super) skew: Duration,
     /// Its system clock shows 1970.
     pub(super) has_lost_time: bool,
+    /// Seconds by which it is wrong beyond that.
+    pub(super) error: i64,
+    /// Its next start goes on from the bound that its clock has persisted.
+    pub(super) has_clock_file: bool,
     /// After its end it stays here, for what a state directory would keep.
     pub(super) node: Node,
+    /// For the history of its next start.
+    pub(super) disk: Option<TestDir>,
     pub(super) state: State,
     /// Counts the starts.
     pub(super) run: usize,
@@ -183,6 +185,7 @@ impl Network {
         let machine = &mut self.machines[at];
         machine.speaker.backlog.clear();
         machine.node.in_rooms(|rooms, cx| rooms.end(cx));
+        smol::future::block_on(machine.node.rooms.save_history());
     }
 
     /// `is_silent`: the whole machine is gone, so no peer is told that its connection has ended.
@@ -200,7 +203,7 @@ impl Network {
         }
     }
 
-    /// The node starts again with its key and its private rooms, but without its history.
+    /// The node starts again with its key and its private rooms, and with its history if it has a disk.
     pub(super) fn start(&mut self, at: usize) {
         self.boot(at);
         self.machines[at].join();
@@ -208,10 +211,18 @@ impl Network {
 
     fn boot(&mut self, at: usize) {
         let (elapsed, machine) = (self.elapsed(), &mut self.machines[at]);
-        let node = Node::new(&machine.key, machine.keep_bytes, machine.wall(elapsed), self.now);
+        machine.node.rooms.close();
+        let disk = machine.disk.as_ref().map(|dir| dir.0.as_path());
+        let node = Node::new(&machine.key, (machine.keep_bytes, disk), machine.wall(elapsed), self.now);
         let mut former = std::mem::replace(&mut machine.node, node);
-        let rooms = &mut machine.node.rooms;
-        rooms.clock.follow(former.rooms.clock.time().ahead(limits::CLOCK_LEADS[0]));
+        let (wall, rooms) = (machine.wall(elapsed), &mut machine.node.rooms);
+        if machine.has_clock_file {
+            rooms.clock = PersistentClock::after(Some(&former.rooms.clock), wall, self.now);
+            rooms.begin();
+        } else {
+            rooms.clock.follow(former.rooms.clock.time().ahead(limits::CLOCK_LEADS[0]));
+        }
+        std::mem::swap(&mut rooms.endings, &mut former.rooms.endings);
         former.sockets.iter().for_each(|socket| former.rooms.privacy.keys.on_disconnected(&socket.peer));
         former.rooms.privacy.keys.on_left(&room());
         std::mem::swap(&mut rooms.privacy.keys, &mut former.rooms.privacy.keys);
@@ -221,17 +232,11 @@ impl Network {
         }
     }
 
-    /// The node starts again with its history, as `--history` keeps it. Its follower is not back yet.
-    pub(super) fn start_with_history(&mut self, at: usize) {
-        let entries = self.machines[at].node.rooms.memory.history.entries(&room(), Timestamp::default());
-        let stored: Vec<_> = entries.filter_map(|entry| entry.data.clone()).collect();
+    /// The same, but its follower is not back yet.
+    #[cfg(feature = "history")]
+    pub(super) fn start_unread(&mut self, at: usize) {
         self.boot(at);
-        let machine = &mut self.machines[at];
-        for data in stored {
-            let envelope = envelope::open(&data).expect("a message of a public room");
-            machine.node.rooms.store(&room(), envelope.key(message_id(&data)), &data);
-        }
-        machine.node.in_rooms(|rooms, cx| rooms.join_room(room(), cx)).expect("a room");
+        self.machines[at].node.in_rooms(|rooms, cx| rooms.join_room(room(), cx)).expect("a room");
     }
 
     fn invitation(&mut self) -> crate::base::model::Secret {
@@ -353,11 +358,14 @@ impl Machine {
         let skew = between(Duration::ZERO, Duration::from_millis(300));
         Machine {
             id: key.public().to_peer_id(),
-            node: Node::new(&key, keep_bytes, wall(skew), now),
+            node: Node::new(&key, (keep_bytes, None), wall(skew), now),
             key,
             keep_bytes,
             skew,
             has_lost_time: false,
+            error: 0,
+            has_clock_file: false,
+            disk: None,
             state: State::Running,
             run: 0,
             speaker: Speaker::default(),
@@ -368,7 +376,12 @@ impl Machine {
     }
 
     fn wall(&self, elapsed: Duration) -> SystemTime {
-        if self.has_lost_time { SystemTime::UNIX_EPOCH + elapsed } else { wall(elapsed + self.skew) }
+        let (right, error) = (wall(elapsed + self.skew), Duration::from_secs(self.error.unsigned_abs()));
+        match self.error {
+            _ if self.has_lost_time => SystemTime::UNIX_EPOCH + elapsed,
+            ..0 => right - error,
+            0.. => right + error,
+        }
     }
 
     fn join(&mut self) {

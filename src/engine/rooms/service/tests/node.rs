@@ -3,6 +3,7 @@
 use std::{
     io,
     net::{IpAddr, Ipv4Addr},
+    path::Path,
     pin::Pin,
     sync::Arc,
     task::{Poll, Waker},
@@ -70,7 +71,6 @@ struct Task {
     /// When the answer to the latest write is overdue, and when the whole exchange is.
     deadlines: [Instant; 2],
     end: Option<Receiver<()>>,
-    is_new: bool,
 }
 
 enum Outcome {
@@ -79,8 +79,13 @@ enum Outcome {
 }
 
 impl Node {
-    pub(super) fn new(key: &Keypair, keep_bytes: usize, wall: SystemTime, now: Instant) -> Self {
-        let settings = Settings::in_memory(keep_bytes);
+    pub(super) fn new(
+        key: &Keypair,
+        (keep_bytes, disk): (usize, Option<&Path>),
+        wall: SystemTime,
+        now: Instant,
+    ) -> Self {
+        let settings = Settings { history_dir: disk, ..Settings::in_memory(keep_bytes) };
         let streams = Streams::new(Behaviour::default().control(), Arc::default());
         let (event_bus, nick) = (EventBus::default(), "ada".parse().expect("a nickname"));
         let mut rooms = Rooms::from_settings(&settings, key, nick, &streams, event_bus.clone(), now);
@@ -159,8 +164,7 @@ impl Node {
                 self.due = Some(now);
             }
         }
-        self.run_tasks();
-        let is_due = self.due.is_some_and(|due| due <= now);
+        let is_due = self.run_tasks() || self.due.is_some_and(|due| due <= now);
         if is_due {
             self.poll();
         }
@@ -181,6 +185,12 @@ impl Node {
             let has_reported = self.poll_router();
             while self.rooms.next_event().is_some() {}
             self.begin_exchanges();
+            // The disk takes no time.
+            if let Some(store) = self.rooms.memory.store_mut() {
+                smol::future::block_on(store.archive.finish(now));
+            }
+            self.due = None;
+            let has_reported = self.run_tasks() || self.due.is_some() || has_reported;
             self.due = self.rooms.next_timeout(now).into_iter().chain(self.router.next_timeout()).min();
             if !has_reported && self.due.is_none_or(|due| due > now) {
                 return self.on_read();
@@ -215,7 +225,7 @@ impl Node {
     }
 
     fn begin_exchanges(&mut self) {
-        for (mut ended, offer, end) in self.rooms.memory.exchanges.take_begun() {
+        for (mut ended, offer, link, end) in self.rooms.memory.exchanges.take_begun() {
             let Some(socket) = self.sockets.iter_mut().rfind(|socket| socket.peer == ended.peer) else {
                 self.in_rooms(|rooms, cx| rooms.on_ended(ended, cx));
                 continue;
@@ -223,7 +233,7 @@ impl Node {
             let (id, input, output) = (socket.id, Shared::default(), Shared::default());
             socket.opened.push(Stream { input: output.clone(), output: input.clone() });
             self.spawn(id, Stream { input, output }, Some(end), async move |stream| {
-                ended.result = exchange::ask(stream, offer, &mut ended).await;
+                ended.result = exchange::ask(stream, offer, link, &mut ended).await;
                 Outcome::Ended(ended)
             });
         }
@@ -238,10 +248,11 @@ impl Node {
     ) {
         let (input, output) = (stream.input.clone(), stream.output.clone());
         let (future, deadlines) = (Box::pin(run(stream)), [self.now + limits::HISTORY_TIMEOUT; 2]);
-        self.tasks.push(Task { connection, future, input, output, deadlines, end, is_new: true });
+        self.tasks.push(Task { connection, future, input, output, deadlines, end });
     }
 
-    fn run_tasks(&mut self) {
+    /// Returns whether one needs something of the history.
+    fn run_tasks(&mut self) -> bool {
         for mut task in std::mem::take(&mut self.tasks) {
             match task.poll(self.now) {
                 Poll::Pending => self.tasks.push(task),
@@ -252,15 +263,16 @@ impl Node {
                 Poll::Ready(Outcome::Greeted(..)) => {}
             }
         }
+        !self.rooms.memory.errands.1.is_empty()
     }
 
     fn respond(&mut self, connection: ConnectionId, peer: PeerId, hello: Hello, stream: Stream) {
-        let Some((room, offer)) = self.in_rooms(|rooms, cx| rooms.offer_for(&peer, &hello, cx)) else {
+        let Some((room, offer, link)) = self.in_rooms(|rooms, cx| rooms.offer_for(&peer, &hello, cx)) else {
             return;
         };
         let Some(mut ended) = self.rooms.memory.exchanges.answer(room, peer, self.now) else { return };
         self.spawn(connection, stream, None, async move |stream| {
-            ended.result = exchange::respond(stream, &hello, offer, &mut ended).await;
+            ended.result = exchange::respond(stream, &hello, offer, Some(link), &mut ended).await;
             Outcome::Ended(ended)
         });
     }
@@ -274,9 +286,7 @@ impl Task {
         } else if now >= self.deadlines[0] {
             self.input.borrow_mut().failure.get_or_insert(io::ErrorKind::TimedOut);
         }
-        if !std::mem::take(&mut self.is_new) && !self.input.borrow().has_input() {
-            return Poll::Pending;
-        }
+
         let outcome = poll_once(self.future.as_mut());
         if std::mem::take(&mut self.output.borrow_mut().is_written) {
             self.deadlines[0] = now + limits::HISTORY_PATIENCE;

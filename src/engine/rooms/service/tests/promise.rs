@@ -42,13 +42,16 @@ fn a_private_room_with_a_small_budget_keeps_the_promise() {
     check_seeds(6..7, Setting { is_tight: true, is_private: true, ..Setting::default() });
 }
 
-fn check_seeds(usual: Range<u64>, setting: Setting) {
-    let seeds = std::env::var("WARREN_SEEDS").map_or(usual, |seeds| {
+pub(super) fn seeds(usual: Range<u64>) -> Range<u64> {
+    std::env::var("WARREN_SEEDS").map_or(usual, |seeds| {
         let (first, end) = seeds.split_once("..").expect("WARREN_SEEDS is a range, as 0..100");
         first.parse().expect("a number")..end.parse().expect("a number")
-    });
+    })
+}
+
+fn check_seeds(usual: Range<u64>, setting: Setting) {
     let mut failures = Vec::new();
-    for seed in seeds {
+    for seed in seeds(usual) {
         let story = Story::play(seed, setting);
         if let Err(why) = check(&story, setting) {
             failures.push(format!("seed {seed}: {why}\n  {}", story.notes.join("\n  ")));

@@ -1,0 +1,158 @@
+//! Where a follower has begun, and so which lines are meant for it. Pure.
+//!
+//! Numbers decide within a run of which it has read something. For other lines it counts whether they were said before the
+//! reader began. The node at which it began knows that without a wall clock. Any other node leaves a line out only if the
+//! author's clock and its own both say so.
+
+use super::Start;
+use crate::base::model::{
+    Timestamp,
+    cursor::{Author, Beginning, Cursor, Mark, Place, Position, author_of},
+    dating::{Dating, Steady},
+    limits::{CLOCKS_AGREE, SET_BACK},
+    post::{Origin, Post},
+};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Outset {
+    pub(crate) cursor: Cursor,
+    /// The first turn that it has not read.
+    pub(crate) turn: u64,
+    /// The cursor is one of this node, so the reader has missed nothing unless turns are missing.
+    pub(crate) is_native: bool,
+    /// It goes on from a cursor that its client has kept.
+    pub(crate) is_resumed: bool,
+    /// It wants no earlier messages.
+    pub(crate) is_from_now: bool,
+    beginning: Beginning,
+    /// From this turn on, the node has been off since the reader began, for a time that it does not know.
+    restarted: u64,
+    present: Present,
+}
+
+/// A room's history at a moment.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Present {
+    /// Behind its latest line.
+    pub(crate) mark: Mark,
+    pub(crate) time: Timestamp,
+    pub(crate) steady: Steady,
+}
+
+/// What tells whether a line is meant for a reader.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sighting {
+    /// Behind it.
+    pub(crate) end: Position,
+    pub(crate) shown_ms: u64,
+    pub(crate) said: Dating,
+    pub(crate) turn: Option<(u64, Origin)>,
+}
+
+impl Outset {
+    /// `turns_of`: where the turns of a start of this node are, or have ended.
+    pub(crate) fn new(start: Start, present: Present, turns_of: &dyn Fn(u64) -> Option<u64>) -> Self {
+        let (is_from_now, is_resumed) = (matches!(start, Start::Now), matches!(start, Start::Cursor(_)));
+        let mut cursor = match start {
+            Start::Now => Cursor::new(present.time.previous()),
+            Start::Since(ms) => Cursor::new(Timestamp::from_ms(ms.min(Timestamp::END.ms())).previous()),
+            Start::Cursor(cursor) => cursor,
+        };
+        let (log, now) = (present.mark.log, is_from_now.then_some(present.mark.turn));
+        let read =
+            cursor.marks.iter().filter_map(|mark| Some(turns_of(mark.log)?.min(mark.turn))).max().or(now);
+        let own = cursor.beginning.filter(|beginning| beginning.log >> 32 == log >> 32 && read.is_some());
+        let beginning = own.unwrap_or(Beginning { log, start: cursor.start, steady: present.steady });
+        let restarted = if beginning.log == log { u64::MAX } else { turns_of(beginning.log).unwrap_or(0) };
+        let turn = read.unwrap_or(0);
+        (cursor.beginning, cursor.marks) = (Some(beginning), vec![Mark { log, turn }]);
+        Outset { cursor, turn, is_native: turn > 0, is_resumed, is_from_now, beginning, restarted, present }
+    }
+
+    /// The end of the history when it began.
+    pub(crate) fn mark(&self) -> Mark {
+        self.present.mark
+    }
+
+    /// About when the reader has read last, or wants to begin, by this node's clock. `None`: one of the clocks is wrong.
+    pub(crate) fn left(&self) -> Option<Steady> {
+        let time = self.cursor.latest_time();
+        let is_past = time <= self.present.time.ahead(CLOCKS_AGREE) && self.present.time.is_plausible();
+        is_past.then(|| self.steady_at(time))
+    }
+
+    /// Whether a line was unread when the reader began.
+    pub(crate) fn wants(&self, line: &Sighting) -> bool {
+        let Sighting { end, said, turn, .. } = *line;
+        let is_new = said.at >= self.beginning.steady || turn.is_some_and(|(turn, _)| turn >= self.restarted);
+        let is_live = said.is_exact && said.at >= self.beginning.steady
+            || turn.is_some_and(|(turn, origin)| origin != Origin::Earlier && turn >= self.present.mark.turn);
+        match (self.cursor.position(end.author, end.next.run), self.cursor.latest(end.author)) {
+            (Some(read), _) if end.next.run != 0 => end.next.number > read.next.number,
+            (Some(read), _) if read.time == end.time => end.next.number > read.next.number,
+            _ if is_live && end.next.run != 0 => true,
+            (_, Some(read)) if end.time > read.time => true,
+            (_, Some(read)) => {
+                let is_set_back = self.author_time(end.time, said).ahead(SET_BACK) < read.time;
+                is_set_back && (is_new || (said.is_exact || !said.is_dated) && self.is_since_start(line))
+            }
+            (_, None) => is_live || is_new || self.is_since_start(line),
+        }
+    }
+
+    /// The first number that the reader has not read of a run, given its first line. `None`: it need not have all of the run.
+    pub(crate) fn first_unread(&self, first: &Sighting) -> Option<u32> {
+        let read = self.cursor.position(first.end.author, first.end.next.run);
+        read.map(|read| read.next.number).or(self.wants(first).then_some(0))
+    }
+
+    fn is_since_start(&self, Sighting { shown_ms, said, .. }: &Sighting) -> bool {
+        let (start, shown) = (self.beginning.start, Timestamp::from_ms(*shown_ms));
+        let has_age = said.is_exact || !said.is_dated && (self.is_resumed || !shown.is_plausible());
+        let is_young = match start > self.present.time.ahead(CLOCKS_AGREE) {
+            // A start that has yet to come on both clocks was taken from a wrong one.
+            true => self.is_resumed && start > self.author_time(shown, *said).ahead(CLOCKS_AGREE),
+            false => said.at > self.steady_at(start.max(shown.ahead(CLOCKS_AGREE))),
+        };
+        !self.is_from_now && (shown > start || has_age && is_young)
+    }
+
+    /// What the clock that has dated a line showed when the reader began.
+    fn author_time(&self, time: Timestamp, said: Dating) -> Timestamp {
+        time.ahead(said.age(self.present.steady))
+    }
+
+    fn steady_at(&self, time: Timestamp) -> Steady {
+        self.present.steady - (self.present.time.ms().cast_signed() - time.ms().cast_signed())
+    }
+}
+
+impl Sighting {
+    /// Of the last line of a post.
+    pub(crate) fn of(post: &Post, turn: Option<u64>) -> Self {
+        let end = Position::new(author_of(&post.author), post.time, post.place.after(post.lines));
+        let turn = turn.map(|turn| (turn, post.origin));
+        Sighting { end, shown_ms: post.time.shown_ms(post.lead), said: post.said, turn }
+    }
+
+    /// Of the first line of a post's run.
+    pub(crate) fn first_of(post: &Post) -> Self {
+        let shown_ms = post.time.shown_ms(post.lead).saturating_sub(post.run_age.cast_unsigned());
+        let said = Dating { at: post.began(), ..post.said };
+        Sighting { shown_ms, ..Sighting::first(author_of(&post.author), post.place.run, said) }
+    }
+
+    /// The same for a run of which no post is at hand.
+    pub(crate) fn first(author: Author, run: u64, said: Dating) -> Self {
+        let time = Timestamp::from_bits(run);
+        Sighting {
+            end: Position::new(author, time, Place { run, number: 1 }),
+            shown_ms: time.ms(),
+            said,
+            turn: None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,115 @@
+//! The first part of an exchange between members of 0.4: see [`numbers`].
+
+use std::io;
+
+use futures::{AsyncRead, AsyncWrite};
+
+use super::{Ended, read_soon, write};
+use crate::{
+    base::{
+        model::MessageId,
+        protobuf::{varints, write_varints},
+    },
+    engine::rooms::history::{
+        ledger::Checkpoint,
+        limits,
+        link::{Link, Need, Supply},
+        numbers,
+        sync::{self, Step, Violation},
+        window::Window,
+    },
+};
+
+/// What `handled` says in a step with lines.
+const ANOTHER_STEP: u32 = 1;
+const ANOTHER_EXCHANGE: u32 = 2;
+
+/// How far that part has come.
+#[derive(Default)]
+pub(crate) struct ByNumbers {
+    /// Of the first envelopes of the exchange, as [`numbers::decode_dating`] takes them.
+    pub(crate) datings: Vec<u64>,
+    /// Behind the peer's runs, if it has sent all that is wanted of them.
+    pub(crate) checkpoint: Option<Checkpoint>,
+    /// The peer has more runs or lines.
+    pub(crate) has_more: bool,
+    /// The peer was sent all that it wants.
+    pub(crate) has_served: bool,
+}
+
+/// Exchanges runs, wants and lines. `window`: that of the initiator. Returns the IDs of the retained values that were sent.
+pub(super) async fn compare(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    link: &Link,
+    (request, window): (Vec<u8>, Window),
+    ended: &mut Ended,
+) -> io::Result<Vec<MessageId>> {
+    let (room, peer, is_initiator) = (&ended.room, ended.peer, ended.sweep.is_some());
+    let outcome = ended.by_numbers.insert(ByNumbers::default());
+    let offers = !(is_initiator && window.only_fetches);
+    let runs = if offers { link.get(room, peer, Need::Runs(request)).await? } else { Supply::default() };
+    let offered = swap(stream, runs.bytes).await?;
+    let end = numbers::decode_end(&mut &offered[..]);
+    let wanted = swap(stream, link.get(room, peer, Need::Wants(offered)).await?.bytes).await?;
+    let most = |is_pushed| if is_pushed { limits::HISTORY_PUSH_BYTES } else { window.step() };
+    let lines = link.get(room, peer, Need::Lines(wanted, most(is_initiator))).await?;
+    for sends in [!is_initiator, is_initiator] {
+        if sends {
+            send(stream, &lines).await?;
+            continue;
+        }
+        let is_cut = receive(stream, most(!is_initiator), &mut ended.envelopes, &mut outcome.datings).await?;
+        outcome.has_more = is_cut || end.is_some_and(|(_, has_more)| has_more);
+        outcome.checkpoint = end.filter(|_| !is_cut).map(|(checkpoint, _)| checkpoint);
+    }
+    ended.has_pushed = runs.found.next.or(lines.found.next).is_some();
+    outcome.has_served = offers && !ended.has_pushed;
+    Ok(lines.found.entries.iter().filter(|entry| entry.subject != 0).map(|entry| entry.id).collect())
+}
+
+/// Sends a part, and returns the same part of the peer.
+async fn swap(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), ranges: Vec<u8>) -> io::Result<Vec<u8>> {
+    write(stream, &Step { ranges, ..Step::default() }).await?;
+    Ok(read_soon::<Step>(stream).await?.ranges)
+}
+
+async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &Supply) -> io::Result<()> {
+    let mut entries = lines.found.entries.iter();
+    loop {
+        let mut step = Step::default();
+        while step.envelopes.len() < limits::LINES_STEP_BYTES
+            && let Some(entry) = entries.next()
+        {
+            sync::append(&mut step.envelopes, entry.data.as_deref().unwrap_or_default());
+            write_varints(&mut step.ranges, &[numbers::encode_dating(entry.said, lines.now)]);
+        }
+        step.handled =
+            if entries.len() > 0 { ANOTHER_STEP } else { lines.found.next.map_or(0, |_| ANOTHER_EXCHANGE) };
+        write(stream, &step).await?;
+        if step.handled != ANOTHER_STEP {
+            return Ok(());
+        }
+    }
+}
+
+/// Takes up to `most` bytes of messages. Returns whether the peer has left some for the next exchange.
+async fn receive(
+    stream: &mut (impl AsyncRead + Unpin),
+    mut most: usize,
+    envelopes: &mut Vec<Vec<u8>>,
+    datings: &mut Vec<u64>,
+) -> io::Result<bool> {
+    for _ in 0..limits::HISTORY_STEPS {
+        let step: Step = read_soon(stream).await?;
+        let mut ages = &step.ranges[..];
+        for envelope in step.messages(limits::HISTORY_ENTRIES - envelopes.len())? {
+            most = most.checked_sub(envelope.len()).ok_or(Violation("it sends too much"))?;
+            datings.extend(varints::<1>(&mut ages).ok_or(Violation("half a message"))?);
+            envelopes.push(envelope);
+        }
+        if step.handled != ANOTHER_STEP {
+            return Ok(step.handled == ANOTHER_EXCHANGE);
+        }
+    }
+    Err(Violation("it sends too much").into())
+}

@@ -1,0 +1,203 @@
+//! What this node has had of a room: its [runs](Run), and how far it has come in its neighbours' ledgers. Pure.
+//!
+//! A ledger counts the messages that arrive and the lines that have their turns. Neighbours and readers note those counts,
+//! and go on from there. A crash or a restored backup takes counts back, so each start has an ID, and a ledger knows where the
+//! counts of its earlier starts have ended.
+
+mod stored;
+
+use libp2p::PeerId;
+
+use super::{
+    Entry, limits,
+    query::Found,
+    runs::{End, Run, RunId},
+};
+use crate::base::{
+    flat::FlatMap,
+    model::{
+        Timestamp,
+        cursor::{Author, Place, author_of},
+        dating::Steady,
+        post::{Post, Turn},
+        spans::Span,
+    },
+};
+
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    runs: FlatMap<RunId, Box<Run>>,
+    /// Of this start. Its upper half is the same at all starts, and its lowest two bits are 0.
+    pub(crate) id: u64,
+    pub(crate) counts: Counts,
+    /// The earlier starts, the latest last.
+    starts: Vec<(u64, Counts)>,
+    /// The latest last.
+    checkpoints: Vec<(Author, Checkpoint)>,
+    /// When this node first stayed in the room, and the milliseconds since 1970 that its clock showed then.
+    pub(crate) joined: Option<(Steady, u64)>,
+    /// Lines of this node that no other member has yet.
+    pub(crate) queued: u64,
+    /// The turn of the latest line that came after later ones of its author.
+    pub(crate) late_turn: u64,
+    /// The latest turn of a run that is no longer in memory.
+    pub(crate) forgotten_turn: u64,
+    /// How many runs were left by the latest [`Self::prune`].
+    pruned: usize,
+    /// The node leaves the room. What has its turn now has it again when the node is back.
+    pub(crate) is_ending: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Counts {
+    /// Lines that have had their turns, or were given up.
+    pub(crate) turns: u64,
+    /// Messages with numbers that have arrived.
+    pub(crate) changes: u64,
+}
+
+/// This node has all that it wants of a neighbour's runs, as they were after so many changes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Checkpoint {
+    pub(crate) id: u64,
+    pub(crate) changes: u64,
+    /// Of the next runs, it has no use for the messages up to this timestamp.
+    pub(crate) after: Timestamp,
+}
+
+impl Ledger {
+    pub(crate) fn new() -> Self {
+        Ledger { id: fastrand::u64(1 << 32..) & !0b11, ..Ledger::default() }
+    }
+
+    pub(crate) fn get(&self, id: RunId) -> Option<&Run> {
+        self.runs.get(&id).map(|run| &**run)
+    }
+
+    /// By author and run.
+    pub(crate) fn runs(&self) -> impl Iterator<Item = &Run> {
+        self.runs.values().map(|run| &**run)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.runs.len()
+    }
+
+    /// Whether the line at a place has arrived.
+    pub(crate) fn has(&self, author: Author, first: Place) -> bool {
+        self.get((author, first.run)).is_some_and(|run| run.had.missing(Span { first, lines: 1 }) == 0)
+    }
+
+    /// A message with numbers has arrived.
+    pub(crate) fn add(&mut self, post: &Post, entry: &Entry) {
+        self.counts.changes += 1;
+        let changes = self.counts.changes;
+        self.run_of(post).add(entry, changes);
+    }
+
+    /// Takes what the disk has of a run.
+    pub(crate) fn merge(&mut self, run: Run) {
+        match self.runs.get_mut(&run.id()) {
+            Some(known) => known.merge(&run),
+            None => self.runs.insert(run.id(), Box::new(run)),
+        }
+    }
+
+    /// Counts so many turns, and returns the first.
+    pub(crate) fn take_turns(&mut self, count: u32) -> u64 {
+        let first = self.counts.turns;
+        self.counts.turns += u64::from(count);
+        first
+    }
+
+    /// Numbers a turn.
+    pub(crate) fn on_turn(&mut self, mut turn: Turn) -> Turn {
+        if self.is_ending {
+            return turn;
+        }
+        let post = &turn.post;
+        self.take_turns(turn.gap.saturating_add(post.is_cut.into()));
+        let number = self.take_turns(if post.message.is_some() { post.lines } else { 0 });
+        if turn.is_late && post.lines > 0 {
+            self.late_turn = number;
+        }
+        let (next, turns) = (post.place.after(post.lines), self.counts.turns);
+        if next.run != 0 && (next.number > 0 || post.is_cut) {
+            let run = self.run_of(post);
+            (run.next, run.turn, run.nick) = (run.next.max(next.number), turns, post.nick.clone());
+            (run.time, run.said) = (run.time.max(post.time), run.said.max(post.said.at));
+            if post.is_goodbye {
+                run.end = if post.is_cut { End::Unknown } else { End::Known };
+            }
+        }
+        turn.number = Some(number);
+        turn
+    }
+
+    /// Where the counts of a start are, or have ended.
+    pub(crate) fn counts_of(&self, id: u64) -> Option<Counts> {
+        let earlier = self.starts.iter().find(|(other, _)| *other == id).map(|(_, counts)| *counts);
+        earlier.or((id == self.id).then_some(self.counts))
+    }
+
+    pub(crate) fn checkpoint(&self, peer: &PeerId) -> Option<Checkpoint> {
+        self.checkpoints
+            .iter()
+            .find(|(other, _)| *other == author_of(peer))
+            .map(|(_, checkpoint)| *checkpoint)
+    }
+
+    /// `None`: the peer does not compare by numbers.
+    pub(crate) fn set_checkpoint(&mut self, peer: &PeerId, checkpoint: Option<Checkpoint>) {
+        self.checkpoints.retain(|(other, _)| *other != author_of(peer));
+        self.checkpoints.extend(checkpoint.map(|checkpoint| (author_of(peer), checkpoint)));
+        if self.checkpoints.len() > limits::CHECKPOINTS {
+            self.checkpoints.remove(0);
+        }
+    }
+
+    /// This node wants more than it did, so it looks at all runs of its neighbours again.
+    pub(crate) fn rewind_checkpoints(&mut self) {
+        self.checkpoints.iter_mut().for_each(|(_, checkpoint)| *checkpoint = Checkpoint::default());
+    }
+
+    /// Answers [`Query::Changed`](super::query::Query::Changed).
+    pub(crate) fn changed(&self, after: u64, since: Steady) -> Found {
+        let changed = || self.runs().filter(|run| run.changed > after && run.said >= since);
+        let mut counts: Vec<u64> = changed().map(|run| run.changed).collect();
+        let is_cut = counts.len() > limits::QUERY_RUNS;
+        let end = if is_cut { *counts.select_nth_unstable(limits::QUERY_RUNS).1 } else { u64::MAX };
+        let runs = changed().filter(|run| run.changed < end).cloned().collect();
+        Found { runs, next: is_cut.then(Timestamp::default), ..Found::default() }
+    }
+
+    /// Whether it is time for [`Self::prune`], which looks at each run and each message.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.runs.len() > self.pruned.max(limits::RUNS) / 8 * 9
+    }
+
+    /// Forgets the runs whose turns are longest ago, but none that is `needed`. Returns when the latest of their lines was said.
+    pub(crate) fn prune(&mut self, needed: &mut dyn Iterator<Item = RunId>) -> Steady {
+        let ids: Vec<RunId> = self.runs.keys().copied().collect();
+        let mut is_needed = vec![false; ids.len()];
+        needed.filter_map(|id| ids.binary_search(&id).ok()).for_each(|at| is_needed[at] = true);
+        let mut turns: Vec<u64> = self.runs().map(|run| run.turn).collect();
+        let Some(surplus) = turns.len().checked_sub(limits::RUNS) else { return Steady::MIN };
+        let (last, mut is_needed) = (*turns.select_nth_unstable(surplus).1, is_needed.into_iter());
+        let mut said = Steady::MIN;
+        self.runs.retain(|_, run| {
+            let stays = is_needed.next() == Some(true) || run.turn > last;
+            if !stays {
+                (said, self.forgotten_turn) = (said.max(run.said), self.forgotten_turn.max(run.turn));
+            }
+            stays
+        });
+        self.pruned = self.runs.len();
+        said
+    }
+
+    fn run_of(&mut self, post: &Post) -> &mut Run {
+        let new = Run { began: post.began(), ..Run::new(post.author, post.place.run, post.said.at) };
+        self.runs.get_or_insert(new.id(), Box::new(new))
+    }
+}

@@ -1,0 +1,68 @@
+//! A ledger in the database: its runs are rows, and the rest is the room's `state`. Pure.
+
+use prost::Message as _;
+
+use super::{Checkpoint, Counts, Ledger};
+use crate::engine::rooms::history::{limits, record::Write, runs::Run};
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct State {
+    /// ID, turns and changes of each start, the latest last.
+    #[prost(uint64, repeated, tag = "1")]
+    starts: Vec<u64>,
+    /// Neighbour, ID and changes of each checkpoint.
+    #[prost(uint64, repeated, tag = "2")]
+    checkpoints: Vec<u64>,
+    #[prost(sint64, optional, tag = "3")]
+    joined: Option<i64>,
+    #[prost(uint64, tag = "4")]
+    joined_ms: u64,
+    #[prost(uint64, tag = "5")]
+    queued: u64,
+    #[prost(uint64, tag = "6")]
+    late_turn: u64,
+}
+
+impl Ledger {
+    /// The ledger of the next start. Without a readable state, cursors and checkpoints are taken for those of another node.
+    pub(crate) fn restore(counts: Counts, state: &[u8], runs: Vec<Run>) -> Self {
+        let (state, mut ledger) = (State::decode(state).unwrap_or_default(), Ledger::new());
+        let (starts, _) = state.starts.as_chunks();
+        for [id, turns, changes] in &starts[starts.len().saturating_sub(limits::STARTS)..] {
+            ledger.starts.push((*id, Counts { turns: *turns, changes: *changes }));
+            ledger.id = *id >> 32 << 32 | u64::from(ledger.id as u32);
+        }
+        for [peer, id, changes] in state.checkpoints.as_chunks().0 {
+            ledger
+                .checkpoints
+                .push((*peer, Checkpoint { id: *id, changes: *changes, ..Checkpoint::default() }));
+        }
+        if runs.len() >= limits::RUNS {
+            ledger.forgotten_turn = runs.iter().map(|run| run.turn).min().unwrap_or_default().max(1);
+        }
+        runs.into_iter().for_each(|run| ledger.merge(run));
+        // An import has no state. Its node has listened since its latest message at least.
+        let latest = ledger.runs().map(|run| (run.said, run.time.ms())).max().unwrap_or((0, u64::MAX));
+        let joined =
+            state.joined.map(|steady| (steady, state.joined_ms)).or(starts.is_empty().then_some(latest));
+        Ledger { counts, joined, queued: state.queued, late_turn: state.late_turn, ..ledger }
+    }
+
+    /// What has changed since it had these counts.
+    pub(crate) fn writes(&self, since: Counts) -> impl Iterator<Item = Write> {
+        let starts = self.starts.iter().copied().chain([(self.id, self.counts)]);
+        let state = State {
+            starts: starts.flat_map(|(id, counts)| [id, counts.turns, counts.changes]).collect(),
+            checkpoints: self.checkpoints.iter().flat_map(|(peer, at)| [*peer, at.id, at.changes]).collect(),
+            joined: self.joined.map(|(steady, _)| steady),
+            joined_ms: self.joined.map_or(0, |(_, ms)| ms),
+            queued: self.queued,
+            late_turn: self.late_turn,
+        };
+        let Counts { turns, changes } = self.counts;
+        // A goodbye changes a run without taking a turn.
+        let runs =
+            self.runs.values().filter(move |run| run.changed > since.changes || run.turn >= since.turns);
+        runs.cloned().map(Write::Run).chain([Write::Counts { turns, changes, state: state.encode_to_vec() }])
+    }
+}

@@ -1,0 +1,97 @@
+//! The answers of the log in memory to queries. Pure.
+
+use super::Log;
+use crate::{
+    base::model::{MessageId, Room, Timestamp, dating::Steady},
+    engine::rooms::history::{
+        Entry, History, limits,
+        query::{Found, Query, Want},
+    },
+};
+
+const PAGE: (usize, usize) = (limits::QUERY_ENTRIES, limits::QUERY_BYTES);
+
+impl History {
+    /// As [`Query::Page`], for the last values of subjects.
+    pub(crate) fn retained_page(&self, room: &Room, before: (u64, Timestamp, MessageId)) -> Found {
+        self.retained
+            .get(room)
+            .map(|log| take(&mut log.before(before, false), Steady::MIN, PAGE))
+            .unwrap_or_default()
+    }
+
+    /// Answers a query for entries with those that have arrived since a time. Runs are in the room's ledger. Only
+    /// [`Self::window`] fits a window to a budget.
+    pub(crate) fn answer(&self, room: &Room, query: &Query, since: Steady) -> Found {
+        let Some(log) = self.logs.get(room) else { return Found::default() };
+
+        match query {
+            Query::Turns(from) => {
+                let first = log.turns.partition_point(|(turn, _)| turn <= from).saturating_sub(1);
+                let mut entries = log.turns.range(first..).filter_map(|(turn, time)| {
+                    log.of_turn(*turn, *time).filter(|entry| turn + u64::from(entry.lines) > *from)
+                });
+                take(&mut entries, since, PAGE)
+            }
+            Query::Page { before, is_chat } => take(&mut log.before(*before, *is_chat), since, PAGE),
+            Query::Lines { wants, after, most } => {
+                let earliest = wants.iter().map(|want| Timestamp::from_bits(want.run.1)).min();
+                let mut entries = log
+                    .since(earliest.unwrap_or(Timestamp::END))
+                    .filter(|entry| entry.time > *after && entry.data.is_some() && is_wanted(wants, entry));
+                take(&mut entries, since, (limits::HISTORY_WINDOW, *most))
+            }
+            Query::Window { window, most, is_rest } => {
+                let from = window.from.max(window.terms.map_or(window.from, |terms| terms.since));
+                let mut entries = log.since(from).filter(|entry| entry.place.run == 0 || !is_rest);
+                take(&mut entries, since, (limits::HISTORY_WINDOW, *most))
+            }
+            Query::Changed { .. } | Query::Runs(_) => Found::default(),
+        }
+    }
+}
+
+impl Log {
+    pub(super) fn of_turn(&self, turn: u64, time: Timestamp) -> Option<&Entry> {
+        let mut of_time = self.since(time).take_while(|entry| entry.time == time);
+        of_time.find(|entry| entry.turn.is_some_and(|(other, _)| other == turn))
+    }
+
+    /// At least a page and one more of the entries before a key, by their shown times, the latest first.
+    fn before(&self, before: (u64, Timestamp, MessageId), is_chat: bool) -> impl Iterator<Item = &Entry> {
+        let is_before = |entry: &Entry| entry.time.shown_ms(self.lead) <= before.0;
+        let mut latest: Vec<&Entry> = Vec::new();
+        for entry in self.entries.range(..self.entries.partition_point(is_before)).rev() {
+            // No entry is shown later than its timestamp.
+            if latest.get(limits::QUERY_ENTRIES).is_some_and(|last| entry.time.ms() < last.shown_ms()) {
+                break;
+            }
+            if entry.page_key() < before && (entry.is_chat() || !is_chat) {
+                latest.insert(latest.partition_point(|other| other.page_key() > entry.page_key()), entry);
+                latest.truncate(limits::QUERY_ENTRIES + 1);
+            }
+        }
+        latest.into_iter()
+    }
+}
+
+fn is_wanted(wants: &[Want], entry: &Entry) -> bool {
+    let (run, numbers) = (entry.run(), entry.span().numbers());
+    let later = &wants[wants.partition_point(|want| (want.run, want.numbers.end) <= (run, numbers.start))..];
+    let mut touched = later.iter().take_while(|want| want.run == run && want.numbers.start < numbers.end);
+    touched.any(|want| entry.said.at >= want.since && (entry.is_chat() || !want.is_chat))
+}
+
+/// The first entries that have arrived since a time, up to a count and a number of bytes.
+fn take(entries: &mut dyn Iterator<Item = &Entry>, since: Steady, (count, most): (usize, usize)) -> Found {
+    let (mut found, mut bytes) = (Found::default(), 0);
+    for entry in entries.filter(|entry| entry.arrived >= since) {
+        bytes += entry.size();
+        if found.entries.len() >= count || bytes > most && !found.entries.is_empty() {
+            found.next = Some(entry.time);
+            break;
+        }
+        found.entries.push(entry.clone());
+    }
+    found
+}

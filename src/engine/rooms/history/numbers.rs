@@ -1,0 +1,200 @@
+//! Members of 0.4 compare the numbers of their lines. No clock has a part in that, and it costs what has changed since the two
+//! last compared, however long their histories are. Pure.
+//!
+//! If both greetings have a `request`, each side sends its runs, reads the other's, and sends its wants. Then the responder
+//! sends the wanted lines, and the initiator does. After that they greet again, and compare the rest by time: retained values,
+//! and messages without numbers. Each part is a [`Step`](super::sync::Step), and all its numbers are varints:
+//!
+//! ```text
+//! request = id, changes, age           the checkpoint in the other's ledger; runs whose last line is older are not wanted
+//! runs    = id, changes, more, run*    in `ranges`: the checkpoint behind them, and 1 if more runs follow. Empty: no offer
+//! run     = author, run, age, bytes of chat, other bytes, count, (first number, lines) * count
+//! wants   = after, want*               in `ranges`: nothing up to the timestamp `after` is wanted
+//! want    = author, run, first number, lines, 1 for chat only, age
+//! lines   = (age * 4 + 1 if exact + 2 if dated)*      in `ranges`, one for each of the step's `envelopes`
+//! ```
+//! Ages are milliseconds: see [`Dating`]. In a step with lines, `handled` is 1 if another one follows, and 2 if the rest is left
+//! for the next exchange.
+
+use super::{
+    ledger::{Checkpoint, Ledger},
+    limits,
+    query::{Found, Query, Want},
+    runs::RunId,
+};
+use crate::base::{
+    model::{
+        Timestamp,
+        cursor::Place,
+        dating::{Dating, LONGEST, Steady},
+        spans::{Span, Spans},
+    },
+    protobuf::{varints, write_varints},
+};
+
+/// A run that a neighbour has had.
+pub(crate) struct Offered {
+    pub(crate) id: RunId,
+    pub(crate) began: Steady,
+    bytes: [u64; 2],
+    had: Spans,
+}
+
+/// Which lines of a run this node wants, if it has not had them.
+pub(crate) struct Interest<'a> {
+    pub(crate) had: Option<&'a Spans>,
+    /// From this number on they would be missed, so they are wanted whatever their age and size.
+    pub(crate) needed: u32,
+    /// The others are wanted if they were said since then, and fit into the budget.
+    pub(crate) since: Steady,
+}
+
+pub(crate) fn encode_request(checkpoint: Checkpoint, since: Steady, now: Steady) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write_varints(&mut bytes, &[checkpoint.id, checkpoint.changes, age(since, now)]);
+    bytes
+}
+
+/// The query for the runs that a request asks for.
+pub(crate) fn decode_request(mut bytes: &[u8], ledger: &Ledger, now: Steady) -> Option<Query> {
+    let [id, changes, age] = varints(&mut bytes)?;
+    let after = ledger.counts_of(id).map_or(0, |counts| counts.changes.min(changes));
+    Some(Query::Changed { after, since: time_of(age, now) })
+}
+
+/// `end`: the checkpoint behind all runs, when they were looked up.
+pub(crate) fn encode_runs(found: &Found, end: Checkpoint, now: Steady) -> Vec<u8> {
+    let latest = found.next.and(found.runs.iter().map(|run| run.changed).max());
+    let mut bytes = Vec::new();
+    write_varints(&mut bytes, &[end.id, latest.unwrap_or(end.changes), latest.is_some().into()]);
+    for run in &found.runs {
+        let ((author, id), [chat, data]) = (run.id(), run.bytes);
+        write_varints(
+            &mut bytes,
+            &[author, id, age(run.began, now), chat, data, run.had.iter().count() as u64],
+        );
+        run.had
+            .iter()
+            .for_each(|span| write_varints(&mut bytes, &[span.first.number.into(), span.lines.into()]));
+    }
+    bytes
+}
+
+/// The checkpoint behind the runs, and whether more follow.
+pub(super) fn decode_end(bytes: &mut &[u8]) -> Option<(Checkpoint, bool)> {
+    let [id, changes, more] = varints(bytes)?;
+    Some((Checkpoint { id, changes, ..Checkpoint::default() }, more != 0))
+}
+
+/// By author and run, up to the first malformed one.
+pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
+    let (bytes, mut runs) = (&mut bytes, Vec::<Offered>::new());
+    decode_end(bytes);
+    while let Some([author, run, age, chat, data, count]) =
+        varints(bytes).filter(|_| runs.len() < limits::QUERY_RUNS)
+    {
+        let (id, mut had) = ((author, run), Spans::default());
+        had.set_run(run);
+        for [number, lines] in (0..count).map_while(|_| varints(bytes)) {
+            had.cover(Span { first: Place { run, number: number as u32 }, lines: lines as u32 });
+        }
+        if let Err(at) = runs.binary_search_by_key(&id, |other| other.id) {
+            runs.insert(at, Offered { id, began: time_of(age, now), bytes: [chat, data], had });
+        }
+    }
+    runs
+}
+
+/// What to ask for. Runs share the `budget` as authors share a history: those that have most give their latest lines.
+pub(crate) fn wants<'a>(
+    runs: &[Offered],
+    budget: u64,
+    interest: &dyn Fn(&Offered) -> Interest<'a>,
+) -> Vec<Want> {
+    let mut level = 0;
+    for bit in (0..=budget.max(1).ilog2()).rev() {
+        let shares = runs.iter().flat_map(|run| run.bytes).map(|bytes| bytes.min(level | 1 << bit));
+        if shares.fold(0, u64::saturating_add) <= budget {
+            level |= 1 << bit;
+        }
+    }
+    let mut wants = Vec::new();
+    for run in runs {
+        let Interest { had, needed, since } = interest(run);
+        let [chat, data] = run.bytes.map(|bytes| run.first_fitting(bytes, level).min(needed));
+        let all = chat.max(data);
+        let parts =
+            [(chat..all, true, since), (all..needed, false, since), (needed..u32::MAX, false, Steady::MIN)];
+        for (part, is_chat, since) in parts.into_iter().skip(usize::from(run.bytes[0] == 0)) {
+            for offered in run.had.iter().map(Span::numbers) {
+                let (mut start, end) = (offered.start.max(part.start), offered.end.min(part.end));
+                let own = had.into_iter().flat_map(Spans::iter).map(Span::numbers);
+                for own in own.chain(std::iter::once(end..end)) {
+                    let numbers = start..own.start.min(end);
+                    start = start.max(own.end);
+                    wants.extend((!numbers.is_empty()).then_some(Want {
+                        run: run.id,
+                        numbers,
+                        is_chat,
+                        since,
+                    }));
+                }
+            }
+        }
+    }
+    wants
+}
+
+pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write_varints(&mut bytes, &[after.bits()]);
+    for Want { run, numbers, is_chat, since } in wants.iter().take(limits::WANTS) {
+        let (first, lines) = (numbers.start.into(), numbers.len() as u64);
+        write_varints(&mut bytes, &[run.0, run.1, first, lines, (*is_chat).into(), age(*since, now)]);
+    }
+    bytes
+}
+
+/// The query for wants, up to the first one that is malformed or out of order.
+pub(crate) fn decode_wants(mut bytes: &[u8], most: usize, now: Steady) -> Option<Query> {
+    let ([after], mut wants) = (varints(&mut bytes)?, Vec::<Want>::new());
+    while let Some([author, run, first, lines, is_chat, age]) = varints(&mut bytes)
+        && wants.last().is_none_or(|last| (last.run, last.numbers.end) <= ((author, run), first as u32))
+        && wants.len() < limits::WANTS
+    {
+        let numbers = first as u32..(first as u32).saturating_add(lines as u32);
+        wants.push(Want { run: (author, run), numbers, is_chat: is_chat != 0, since: time_of(age, now) });
+    }
+    Some(Query::Lines { wants, after: Timestamp::from_bits(after), most })
+}
+
+pub(super) fn encode_dating(said: Dating, now: Steady) -> u64 {
+    age(said.at, now) << 2 | u64::from(said.is_exact) | u64::from(said.is_dated) << 1
+}
+
+pub(crate) fn decode_dating(word: u64, now: Steady) -> Dating {
+    Dating { at: time_of(word >> 2, now), is_exact: word & 1 != 0, is_dated: word & 2 != 0 }
+}
+
+impl Offered {
+    /// The number from which on the lines take `level` bytes, if all of them take `bytes`.
+    fn first_fitting(&self, bytes: u64, level: u64) -> u32 {
+        let (lines, end) =
+            self.had.iter().fold((0, 0), |(lines, _), span| (lines + span.lines, span.numbers().end));
+        match bytes > level {
+            true => end.saturating_sub(u64::from(lines).saturating_mul(level).div_ceil(bytes) as u32),
+            false => 0,
+        }
+    }
+}
+
+fn age(time: Steady, now: Steady) -> u64 {
+    now.saturating_sub(time).clamp(0, LONGEST) as u64
+}
+
+fn time_of(age: u64, now: Steady) -> Steady {
+    now - age.min(LONGEST as u64) as Steady
+}
+
+#[cfg(test)]
+mod tests;

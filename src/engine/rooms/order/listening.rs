@@ -1,0 +1,48 @@
+//! Since when this node listens in a room, and so which missing lines are a loss. Pure.
+
+use crate::{
+    base::model::dating::Steady,
+    engine::{
+        api::outset::{Outset, Sighting},
+        rooms::{history::runs::Run, limits},
+    },
+};
+
+pub(crate) struct Listening {
+    /// Since then this node would have noticed what was said. With a disk, that is when it first joined.
+    pub(crate) start: Steady,
+    /// Lines from before then are not fetched, unless they would be missed.
+    pub(crate) horizon: Steady,
+    /// A run that the ledger does not know may have had its lines up to then.
+    pub(crate) forgotten: Steady,
+    /// Where the latest readers have begun: they may have listened for longer than this node.
+    readers: Vec<Outset>,
+}
+
+impl Listening {
+    pub(super) fn new(start: Steady) -> Self {
+        Listening { start, horizon: start, forgotten: Steady::MIN, readers: Vec::new() }
+    }
+
+    /// A reader wants lines from before.
+    pub(crate) fn add_reader(&mut self, outset: Outset) {
+        if self.readers.len() >= limits::ORDER_READERS {
+            self.readers.remove(0);
+        }
+        self.readers.push(outset);
+    }
+
+    /// The number from which on the lines of a run were said while this node listened. `first`: its first line.
+    /// `follows_heard`: this node has heard an earlier run of its author.
+    pub(super) fn heard_from(&self, first: &Sighting, run: Option<&Run>, follows_heard: bool) -> Option<u32> {
+        let passed = run.filter(|run| run.next > 0);
+        let is_new = follows_heard || first.said.at >= self.start && first.said.at > self.forgotten;
+        (is_new || passed.is_some_and(|run| run.said >= self.start)).then_some(run.map_or(0, |run| run.next))
+    }
+
+    /// The lowest number of a run that a reader would miss.
+    pub(super) fn unread_from(&self, first: &Sighting) -> u32 {
+        let readers = self.readers.iter().filter(|_| first.said.at > self.forgotten);
+        readers.filter_map(|reader| reader.first_unread(first)).fold(u32::MAX, u32::min)
+    }
+}

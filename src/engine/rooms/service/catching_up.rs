@@ -1,0 +1,267 @@
+//! A reader that is behind reads on in the history, page by page and in the order of the turns.
+
+use std::{
+    collections::VecDeque,
+    ops::Range,
+    sync::{Arc, Weak},
+};
+
+use super::{Rooms, privacy::recall_post, querying::Asker};
+use crate::{
+    base::model::{
+        Timestamp,
+        dating::{Steady, millis},
+        post::{Post, Turn},
+    },
+    engine::{
+        api::{
+            feed::{Delivery, Feed},
+            outset::Outset,
+            queue::Queue,
+        },
+        rooms::{
+            history::{
+                Entry,
+                ledger::Ledger,
+                limits::QUERY_BYTES,
+                query::{Found, Query, Want},
+                runs::{End, Run},
+            },
+            limits,
+            order::Order,
+        },
+    },
+};
+
+/// A part of the history for one reader.
+pub(super) struct Page {
+    reader: Weak<()>,
+    entries: VecDeque<Entry>,
+    /// The turns of the room when it was asked for.
+    turns: u64,
+    /// More entries follow.
+    has_more: bool,
+    /// The reader wants nothing that has arrived before.
+    pub(super) since: Steady,
+    /// It has lines that had their turns late, and that their author said before the one at the reader's bookmark.
+    is_detour: bool,
+}
+
+/// What a reader reads next.
+enum Next {
+    Page(Page),
+    /// A page that a query has to fill.
+    Query(Query, Page),
+    /// What is at its bookmark then, if it is still behind.
+    Later,
+}
+
+impl Page {
+    pub(super) fn filled(self, found: Found) -> Self {
+        Page { entries: found.entries.into(), has_more: found.next.is_some(), ..self }
+    }
+
+    fn new(feed: &Feed, turns: u64) -> Self {
+        Page {
+            reader: Arc::downgrade(&feed.token),
+            entries: VecDeque::new(),
+            turns,
+            has_more: false,
+            since: Steady::MIN,
+            is_detour: false,
+        }
+    }
+}
+
+impl Rooms {
+    /// Gives each reader that is behind, and has read most of its queue, some more.
+    pub(super) fn feed_readers(&mut self) {
+        let (mut pages, mut queries) = (std::mem::take(&mut self.pages), Vec::new());
+        pages.retain(|page| page.reader.strong_count() > 0);
+        self.outlet.faces().catch_up(&mut |feed, queue| {
+            let own = pages.iter().position(|page| page.reader.as_ptr() == Arc::as_ptr(&feed.token));
+            feed.is_waiting &= own.is_none();
+            let was_paused = feed.is_paused;
+            if !self.give_retained(feed, queue) || feed.is_paused || feed.is_waiting {
+                return;
+            }
+            let Some(state) = self.joined.get(&feed.room) else { return feed.on_end(queue) };
+            // A detour that has waited for earlier lines is looked up again when some have come.
+            let is_current =
+                |page: &Page| !(page.is_detour && was_paused) || page.turns > state.order.ledger.late_turn;
+            let next = own
+                .map(|at| pages.swap_remove(at))
+                .filter(is_current)
+                .map_or_else(|| self.next_page(feed, &state.order), Next::Page);
+            match if let Next::Page(page) = next {
+                self.read_page(feed, queue, page, &state.order)
+            } else {
+                next
+            } {
+                Next::Page(rest) => pages.push(rest),
+                Next::Later => {}
+                Next::Query(query, page) => {
+                    feed.is_waiting = self.memory.store().is_some();
+                    queries.push((feed.room.clone(), query, page));
+                }
+            }
+        });
+        self.pages = pages;
+        queries.into_iter().for_each(|(room, query, page)| self.query(&room, query, Asker::Reader(page)));
+    }
+
+    /// The page at a reader's bookmark, or the query for it if the memory does not have it.
+    fn next_page(&self, feed: &Feed, order: &Order) -> Next {
+        let (from, end) = (feed.bookmark.unwrap_or_default(), order.ledger.counts.turns);
+        let mut found = self.memory.history.answer(&feed.room, &Query::Turns(from), Steady::MIN);
+        if self.memory.store().is_some() && from < end {
+            let mut next = from;
+            let follows =
+                |entry: &&Entry| turns_of(entry).contains(&std::mem::replace(&mut next, turns_of(entry).end));
+            let count = found.entries.iter().take_while(follows).count();
+            if count == 0 {
+                // No line arrives before it is said, and none waits longer than this for its turn.
+                let since =
+                    feed.outset().filter(|outset| !outset.is_resumed && from == 0).and_then(Outset::left);
+                let since =
+                    since.map_or(Steady::MIN, |since| since - millis(2 * limits::ORDER_PATIENCE_MOST));
+                return Next::Query(Query::Turns(from), Page { since, ..Page::new(feed, end) });
+            }
+            found.entries.truncate(count);
+            found.next = found.entries.last().filter(|last| turns_of(last).end < end).map(|last| last.time);
+        }
+        Next::Page(Page::new(feed, end).filled(found))
+    }
+
+    /// Returns what is left of the page, or the query for a detour.
+    fn read_page(&self, feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order) -> Next {
+        let (room, now) = (&feed.room.clone(), self.clock.time());
+        let mut has_moved = false;
+        while let Some(entry) = page.entries.front() {
+            let (line, turns, bookmark) =
+                (entry.sighting(), turns_of(entry), feed.bookmark.unwrap_or_default());
+            if queue.is_fed() {
+                return Next::Page(page);
+            }
+            if turns.start > bookmark && !page.is_detour {
+                self.skip_to(feed, queue, turns.start, order);
+                continue;
+            }
+            let (mark, origin) =
+                (if page.is_detour { bookmark } else { turns.end }, entry.turn.filter(|_| feed.wants(&line)));
+            let origin = origin.filter(|_| turns.end > bookmark).map(|(_, origin)| origin);
+            if let Some(mut post) =
+                origin.and_then(|origin| recall_post(&self.privacy.keys, room, entry, origin))
+            {
+                if let Some(query) = detour(feed, entry, &order.ledger).filter(|_| !page.is_detour) {
+                    return Next::Query(
+                        query,
+                        Page { is_detour: true, ..Page::new(feed, order.ledger.counts.turns) },
+                    );
+                }
+                if self.awaits_earlier(feed, &post) {
+                    feed.is_paused = true;
+                    return Next::Page(page);
+                }
+                self.present(room, &mut post);
+                let (age, turn) =
+                    (self.age_of(room, &post), &Turn { number: Some(turns.start), ..post.into() });
+                if !feed.catch_up(&mut Delivery { room, turn, mark, now, age, event: None }, queue) {
+                    return Next::Page(page);
+                }
+            } else if !feed.wants(&line) {
+                feed.leave_out(line.end, now);
+            }
+            has_moved |= !feed.wants(&line);
+            feed.bookmark = Some(mark);
+            page.entries.pop_front();
+        }
+        if page.is_detour && !has_moved {
+            // The same query would find the same.
+            feed.detoured = feed.bookmark.zip(Some(page.turns));
+        } else if !page.is_detour && !page.has_more {
+            self.read_to(feed, queue, page.turns, order);
+        }
+        Next::Later
+    }
+
+    /// The history has nothing more before a turn.
+    fn read_to(&self, feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order) {
+        if feed.bookmark < Some(end) {
+            self.skip_to(feed, queue, end, order);
+        }
+        if end < order.ledger.counts.turns {
+            return;
+        }
+        for run in order.ledger.runs() {
+            if let Some(head) = self.head_for(feed, run, order) {
+                feed.is_paused = feed.missing(&head) > 0 && self.awaits_earlier(feed, &head);
+                if feed.is_paused {
+                    return;
+                }
+                feed.give_gap(&head, end, self.clock.time(), queue);
+            }
+        }
+        feed.on_end(queue);
+    }
+
+    /// Moves a reader over turns that the history does not have, and tells it of the runs that have ended there.
+    fn skip_to(&self, feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order) {
+        let start = feed.bookmark.unwrap_or_default();
+        feed.skip_to(end, order.ledger.forgotten_turn);
+        for run in order.ledger.runs().filter(|run| run.turn > start && run.turn <= end) {
+            if let Some(head) = self.head_for(feed, run, order) {
+                feed.give_gap(
+                    &Post { is_cut: run.end == End::Unknown, ..head },
+                    start,
+                    self.clock.time(),
+                    queue,
+                );
+            }
+        }
+    }
+
+    /// How far a run has come, if a follower may have missed some of it.
+    fn head_for(&self, feed: &Feed, run: &Run, order: &Order) -> Option<Post> {
+        let is_resumed = feed.outset()?.is_resumed;
+        let is_begun = feed.cursor().position(run.id().0, run.id().1).is_some();
+        let mut head = (is_begun || is_resumed || run.said >= order.listening.start).then(|| run.head())?;
+        self.present(&feed.room, &mut head);
+        Some(head)
+    }
+}
+
+/// The query for the unread lines that the author of an entry has said before it, and that had their turns after it.
+fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
+    let (turns, (author, own)) = (turns_of(entry), entry.run());
+    let next_in = |run| feed.cursor().position(author, run).map(|read| read.next.number);
+    let is_done =
+        feed.detoured.is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_turn);
+    if !feed.is_follower()
+        || ledger.late_turn < turns.end
+        || is_done
+        || next_in(own) >= Some(entry.place.number)
+    {
+        return None;
+    }
+    let mut wants = Vec::new();
+    for (_, run) in ledger
+        .runs()
+        .filter(|run| run.turn > turns.end)
+        .map(Run::id)
+        .filter(|id| id.0 == author && id.1 <= own)
+    {
+        let numbers = next_in(run).unwrap_or(0)..if run == own { entry.place.number } else { u32::MAX };
+        wants.extend((!numbers.is_empty()).then_some(Want {
+            run: (author, run),
+            numbers,
+            is_chat: false,
+            since: Steady::MIN,
+        }));
+    }
+    (!wants.is_empty()).then_some(Query::Lines { wants, after: Timestamp::default(), most: QUERY_BYTES })
+}
+
+fn turns_of(entry: &Entry) -> Range<u64> {
+    entry.turn.map_or(0..0, |(first, _)| first..first + u64::from(entry.lines))
+}

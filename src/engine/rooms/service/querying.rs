@@ -1,0 +1,117 @@
+//! Queries of the history: the memory answers at once, and the disk a moment later.
+
+use async_channel::Sender;
+
+use super::{Rooms, catching_up::Page, pages::Listing, storing::Store};
+use crate::{
+    base::{
+        features,
+        model::{Room, Timestamp, dating::Steady},
+    },
+    engine::{
+        api::{Answer, Refusal, reply},
+        rooms::history::{
+            Entry,
+            ledger::Checkpoint,
+            link::Errand,
+            query::{Found, Query},
+        },
+    },
+};
+
+/// Who gets the answer to a query.
+pub(super) enum Asker {
+    Exchange(Box<Errand>, Checkpoint),
+    Reader(Page),
+    Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
+    /// People's frontends, for the latest messages before a turn.
+    Backlog {
+        is_chat: bool,
+        turns: u64,
+    },
+    /// The ledger alone.
+    Ledger,
+}
+
+impl Rooms {
+    pub(super) fn query(&mut self, room: &Room, query: Query, asker: Asker) {
+        let Some(store) = self.memory.store_mut() else {
+            return self.on_found(room, asker, self.find(room, &query, Steady::MIN));
+        };
+        let since = if let Asker::Reader(page) = &asker { page.since } else { Steady::MIN };
+        store.flush(room, &self.joined);
+        store.archive.ask(room, query.clone(), since, (room.clone(), query, asker));
+    }
+
+    /// `found`: `None` if the disk cannot be read.
+    pub(super) fn on_disk_answer(&mut self, room: &Room, query: &Query, asker: Asker, found: Option<Found>) {
+        let Some(store) = self.memory.store() else { return };
+        if let (Query::Runs(_), Some(found), Some(state)) = (query, &found, self.joined.get_mut(room)) {
+            found.runs.iter().for_each(|run| state.order.ledger.merge(run.clone()));
+        }
+        let found = match found {
+            Some(found) if store.archive.has_failed() => self.add_unstored(room, query, found, store),
+            Some(found) => found,
+            None => self.find(room, query, Steady::MIN),
+        };
+        self.on_found(room, asker, found);
+    }
+
+    /// The answer of the memory, with the messages that have arrived since a time.
+    fn find(&self, room: &Room, query: &Query, since: Steady) -> Found {
+        match (query, self.joined.get(room)) {
+            (Query::Changed { after, since }, Some(state)) => state.order.ledger.changed(*after, *since),
+            _ => self.memory.history.answer(room, query, since),
+        }
+    }
+
+    /// Completes the answer of a disk that cannot be written.
+    fn add_unstored(&self, room: &Room, query: &Query, mut found: Found, store: &Store) -> Found {
+        let (counts, committed) = (store.archive.counts(room), store.archive.committed);
+        let unstored = match *query {
+            Query::Turns(from) => self.find(room, &Query::Turns(from.max(counts.turns)), Steady::MIN),
+            Query::Changed { after, since } => {
+                self.find(room, &Query::Changed { after: after.max(counts.changes), since }, committed)
+            }
+            _ => self.find(room, query, committed),
+        };
+        // A page has the latest messages first.
+        if matches!(query, Query::Page { .. }) && !unstored.entries.is_empty() {
+            return Found { next: Some(Timestamp::default()), ..unstored };
+        }
+        if found.next.is_none() {
+            found.entries.retain(|entry| unstored.entries.iter().all(|other| other.id != entry.id));
+            found.runs.retain(|run| unstored.runs.iter().all(|other| other.id() != run.id()));
+            found.next = unstored
+                .entries
+                .first()
+                .map(|entry| entry.time)
+                .or(unstored.runs.first().map(|run| run.time));
+        }
+        if found.entries.is_empty() && found.runs.is_empty() { unstored } else { found }
+    }
+
+    fn on_found(&mut self, room: &Room, asker: Asker, found: Found) {
+        match asker {
+            Asker::Exchange(errand, end) => self.supply(*errand, Some(found), end),
+            Asker::Reader(page) => self.pages.push(page.filled(found)),
+            _ if !features::HISTORY.is_built => {}
+            Asker::Listing(mut listing, answer) => match self.list_on(room, &mut listing, &found) {
+                Some(messages) => reply(&answer, Ok(Answer::History(room.clone(), messages))),
+                None if answer.is_closed() => {}
+                None => self.query(room, listing.query(), Asker::Listing(listing, answer)),
+            },
+            Asker::Backlog { is_chat, turns } => {
+                let is_meant = |entry: &Entry| {
+                    entry.is_chat() == is_chat && entry.turn.is_some_and(|turn| turn.0 < turns)
+                };
+                for entry in found.entries.into_iter().rev().filter(is_meant) {
+                    self.add_to_backlog(room, &entry);
+                    // The names of the latest authors are looked up in memory.
+                    self.memory.history.put(room, entry);
+                }
+            }
+            Asker::Ledger => {}
+        }
+    }
+}

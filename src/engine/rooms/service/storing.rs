@@ -1,0 +1,291 @@
+//! The history on disk: what a start finds there, and when a message counts as stored.
+
+use std::{path::Path, time::Instant};
+
+use async_channel::Sender;
+use libp2p::PeerId;
+
+use super::{
+    Context, Rooms,
+    joined::JoinedRooms,
+    privacy::{Privacy, recall_post},
+    querying::Asker,
+    remembering::Memory,
+};
+use crate::{
+    base::{
+        flat::FlatMap,
+        model::{Keep, Room, Timestamp, cursor::author_of, dating::Steady, post::Origin, spans::Spans},
+    },
+    engine::{
+        api::{Answer, Refusal, reply},
+        rooms::{
+            Settings,
+            history::{
+                Entry, History, Key,
+                archive::{Archive, News},
+                database::Database,
+                ledger::{Counts, Ledger},
+                limits::HISTORY_SAVE,
+                query::Query,
+                record::{Import, Opened, StoredRoom, Write},
+            },
+            private::Source,
+        },
+    },
+    net::gossip::{Router, TopicId, message_id},
+};
+
+/// What only a node with a history on disk has.
+pub(super) struct Store {
+    pub(super) archive: Archive<(Room, Query, Asker), Waiter>,
+    /// What the database may take. `None`: it could not be opened.
+    pub(super) bytes: Option<u64>,
+    /// The ledgers of the rooms that the disk has, and that this node is not in.
+    parked: FlatMap<Room, Ledger>,
+    /// Of the rooms that it has not been in since its start: the messages without a turn, and those with large values.
+    unopened: FlatMap<Room, [Vec<Entry>; 2]>,
+    /// Joined rooms whose stored messages readers have yet to hear of, each with its turns at that time.
+    restored: Vec<(Room, u64)>,
+    /// The rooms whose chat does not expire.
+    pub(super) conversations: Vec<Room>,
+}
+
+/// What is passed on when the messages so far are stored.
+pub(super) enum Waiter {
+    Answer(Sender<Result<Answer, Refusal>>, Box<Result<Answer, Refusal>>),
+    /// To an author that only sends.
+    Acknowledgement(PeerId, TopicId, Spans),
+}
+
+impl Store {
+    /// Opens the database, and fills the history with the retained values. Returns the steady time, too.
+    pub(super) fn open(
+        dir: &Path,
+        settings: &Settings<'_>,
+        privacy: &Privacy,
+        history: &mut History,
+        (time, now): (Timestamp, Instant),
+    ) -> (Self, Steady) {
+        let (database, opened) =
+            match Database::open(dir, settings.disk, time, &mut |room, data| describe(privacy, room, data)) {
+                Ok((database, opened)) => (Ok(database), opened),
+                Err(e) => (Err(e), Opened { age: settings.keep.age, ..Opened::default() }),
+            };
+        *history = History::new(Keep { age: opened.age, ..settings.keep });
+        let mut store = Store {
+            archive: Archive::new(dir, settings.disk, database, &opened, now),
+            bytes: Some(opened.bytes).filter(|bytes| *bytes > 0),
+            parked: FlatMap::default(),
+            unopened: FlatMap::default(),
+            restored: Vec::new(),
+            conversations: Vec::new(),
+        };
+        for stored in opened.rooms {
+            let StoredRoom { room, turns, changes, .. } = stored;
+            for Entry { data, said, arrived, turn, .. } in stored.retained {
+                if let Some(Import::Message(mut entry, author, _)) =
+                    data.map(|data| describe(privacy, &room, &data))
+                    && !settings.deny.contains(&author)
+                {
+                    (entry.said, entry.arrived, entry.turn) = (said, arrived, turn);
+                    history.retain(&room, entry);
+                }
+            }
+            store
+                .parked
+                .insert(room.clone(), Ledger::restore(Counts { turns, changes }, &stored.state, stored.runs));
+            store.unopened.insert(room.clone(), [stored.waiting, stored.large]);
+            store.conversations.extend(stored.keeps_conversation.then_some(room));
+        }
+        // What a smaller `--keep-bytes` has no room for stays on the disk.
+        history.released.clear();
+        store.deny(settings.deny, now);
+        (store, opened.steady)
+    }
+
+    pub(super) fn deny(&mut self, authors: &[PeerId], now: Instant) {
+        for room in self.archive.rooms() {
+            authors.iter().for_each(|author| self.archive.write(&room, Write::Deny(author_of(author)), now));
+        }
+    }
+
+    /// This node joins a room. Returns its ledger, if the disk has one.
+    pub(super) fn on_joined(&mut self, room: &Room, is_private: bool, now: Instant) -> Option<Ledger> {
+        let ledger = self.parked.remove(room);
+        if ledger.is_none()
+            && is_private
+            && self.archive.keep.keeps_conversations
+            && self.archive.keep.age.is_none()
+        {
+            self.conversations.push(room.clone());
+            self.archive.write(room, Write::KeepConversation, now);
+        }
+        self.restored.extend(ledger.as_ref().map(|ledger| (room.clone(), ledger.counts.turns)));
+        ledger
+    }
+
+    /// This node is no longer in a room, but keeps what it has.
+    pub(super) fn park(&mut self, room: &Room, mut ledger: Ledger) {
+        ledger.is_ending = false;
+        self.parked.insert(room.clone(), ledger);
+    }
+
+    pub(super) fn forget(&mut self, room: &Room, now: Instant) {
+        self.parked.remove(room);
+        self.unopened.remove(room);
+        self.conversations.retain(|other| other != room);
+        self.archive.write(room, Write::Forget, now);
+    }
+
+    pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        if self.restored.is_empty() { self.archive.next_timeout(now) } else { Some(now) }
+    }
+
+    pub(super) fn flush(&mut self, room: &Room, joined: &JoinedRooms) {
+        let ledger = joined.get(room).map(|state| &state.order.ledger).or(self.parked.get(room));
+        self.archive.flush(room, ledger);
+    }
+}
+
+impl Rooms {
+    /// Answers a client when its messages are stored, as far as this node promises that.
+    pub(super) fn answer_sent(
+        &mut self,
+        to: Option<Sender<Result<Answer, Refusal>>>,
+        answer: Result<Answer, Refusal>,
+    ) {
+        match (to, self.memory.synced_store()) {
+            (Some(to), Some(store)) => store.archive.wait(Waiter::Answer(to, Box::new(answer)), self.now),
+            (Some(to), None) => reply(&to, answer),
+            (None, _) => {}
+        }
+    }
+
+    /// The same for an author that only sends: tells it which of its lines this node has.
+    pub(super) fn acknowledge(&mut self, room: &Room, author: &PeerId, mesh: &mut Router) {
+        let state = self.joined.get(room).filter(|state| state.senders.contains(author) && !state.is_ending);
+        let Some((topic, spans)) = state.and_then(|state| state.topic.zip(state.order.arrived(author)))
+        else {
+            return;
+        };
+        match self.memory.synced_store() {
+            Some(store) => {
+                store.archive.wait(Waiter::Acknowledgement(*author, topic, spans.clone()), self.now)
+            }
+            None => mesh.acknowledge(author, topic, spans),
+        }
+    }
+
+    pub(super) fn poll_store(&mut self, cx: &mut Context<'_>) {
+        while let Some((room, turns)) = self.memory.store_mut().and_then(|store| store.restored.pop()) {
+            self.restore(&room, turns, cx);
+        }
+        self.take_news(Some(cx.mesh));
+        self.commit(false);
+        cx.mesh.set_busy(self.memory.is_behind());
+    }
+
+    /// Writes what is not written yet, and waits for that.
+    pub(super) async fn save_history(&mut self) {
+        for is_before in [true, false] {
+            let Some(store) = self.memory.store_mut() else { return };
+            store.archive.finish(self.now).await;
+            if is_before {
+                self.joined.order().iter().for_each(|room| store.archive.touch(room, self.now));
+                self.commit(true);
+            }
+        }
+        self.take_news(None);
+    }
+
+    fn take_news(&mut self, mut mesh: Option<&mut Router>) {
+        while let Some(news) = self.memory.store_mut().and_then(|store| store.archive.next_news()) {
+            match (news, &mut mesh) {
+                (News::Found((room, query, asker), found), _) => {
+                    self.on_disk_answer(&room, &query, asker, found)
+                }
+                (News::Stored(Waiter::Answer(to, answer), failure), _) => {
+                    reply(&to, failure.map_or(*answer, |why| Err(Refusal::NotStored(why))));
+                }
+                (News::Stored(Waiter::Acknowledgement(author, topic, spans), None), Some(mesh)) => {
+                    mesh.acknowledge(&author, topic, &spans);
+                }
+                (News::Stored(Waiter::Acknowledgement(..), _), _) => {}
+            }
+        }
+    }
+
+    /// Commits if that is due. `is_last`: the node ends, so it is.
+    fn commit(&mut self, is_last: bool) {
+        let (steady, now, Memory { store, history, .. }) = (self.steady(), self.now, &mut self.memory);
+        let Some(Some(store)) = store.get_mut() else { return };
+        let archive = &mut store.archive;
+
+        if archive.resume(is_last, now) {
+            for room in archive.rooms() {
+                let (since, turns) = (archive.committed, archive.counts(&room).turns);
+                let is_new =
+                    |entry: &&Entry| entry.arrived >= since || entry.turn.is_some_and(|turn| turn.0 >= turns);
+                let messages =
+                    history.entries(&room, Timestamp::default()).filter(is_new).cloned().map(Write::Add);
+                let values = history.retained(&room).filter(is_new).cloned().map(Write::Retain);
+                let rule = store.conversations.contains(&room).then_some(Write::KeepConversation);
+                messages.chain(values).chain(rule).for_each(|write| archive.write(&room, write, now));
+            }
+        }
+        if archive.is_commit_due(if is_last { now + HISTORY_SAVE } else { now }) {
+            store.archive.rooms().iter().for_each(|room| store.flush(room, &self.joined));
+            store.archive.commit(steady, now);
+        }
+    }
+
+    /// Posts the stored messages that have had no turn. At the first join, readers also get the latest of the others.
+    fn restore(&mut self, room: &Room, turns: u64, cx: &mut Context<'_>) {
+        let mut waiting: Vec<Entry> = self
+            .memory
+            .history
+            .entries(room, Timestamp::default())
+            .filter(|entry| entry.turn.is_none())
+            .cloned()
+            .collect();
+        if let Some([stored, large]) = self.memory.store_mut().and_then(|store| store.unopened.remove(room)) {
+            for entry in large {
+                self.note_stored(room, &entry);
+            }
+            // About as many as a history in memory would have.
+            let share = self.keep().bytes as f64 / self.reach(room).bytes.max(1) as f64;
+            self.outlet.faces().rewind(room, turns.saturating_sub((turns as f64 * share) as u64));
+            for is_chat in [true, false] {
+                let before = (u64::MAX, Timestamp::END, [u8::MAX; _]);
+                self.query(room, Query::Page { before, is_chat }, Asker::Backlog { is_chat, turns });
+            }
+            waiting = stored;
+        }
+        for entry in waiting {
+            if let Some(post) = recall_post(&self.privacy.keys, room, &entry, Origin::Earlier) {
+                self.post(room, post, true, cx);
+            }
+        }
+    }
+}
+
+/// What the history has to know of a stored message.
+fn describe(privacy: &Privacy, room: &Room, data: &[u8]) -> Import {
+    let id = message_id(data);
+    if let Ok((message, _)) = privacy.read(room, data, Source::Memory) {
+        let (header, envelope) = (message.header(), message.trust());
+        return Import::Message(
+            Entry::of(&envelope, &header, id, data),
+            envelope.author,
+            Some(envelope.nick),
+        );
+    }
+    match privacy.keys.kept(room, data) {
+        Some((time, author)) => {
+            Import::Message(Entry::new(Key::new(&author, time, id), Some(data.into())), author, None)
+        }
+        None if privacy.may_be_lost(room) => Import::Later,
+        None => Import::Never,
+    }
+}
