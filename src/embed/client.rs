@@ -32,6 +32,15 @@ impl RoomClient {
         self.ask(Command::Send { room: Some(self.room.clone()), content })
     }
 
+    /// The same in two steps. The first ends when the command is queued, and the next one may follow.
+    pub(crate) fn enqueue(&self, content: Content) -> Boxed<Result<Reply, Refusal>> {
+        let (node, command) = (self.node.clone(), Command::Send { room: Some(self.room.clone()), content });
+        Box::pin(async move {
+            let answer = node.enqueue(command).await?;
+            Ok(Box::pin(async move { answer.recv().await.unwrap_or(Err(Refusal::Ended)) }) as Reply)
+        })
+    }
+
     /// The retained values, as [`Answer::History`].
     pub(crate) fn retained(&self, pattern: Pattern) -> Reply {
         let (room, wanted) = (Some(self.room.clone()), Earlier::Last(pattern));

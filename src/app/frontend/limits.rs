@@ -168,6 +168,29 @@ pub(crate) const MQTT_STORED_BYTES: [usize; 2] = [1024 * 1024, 16 * 1024 * 1024]
 /// Bytes of their file: the messages, all subscriptions, and a will and the unreleased identifiers of each session.
 pub(crate) const MQTT_STORED_FILE_BYTES: u64 = 48 * 1024 * 1024;
 
+/// Bytes up to which the journal of the sessions grows before it is written anew, unless the sessions fill half of it.
+pub(crate) const MQTT_JOURNAL_BYTES: usize = 1024 * 1024;
+
+/// How long a change of a session waits for others if no answer waits for it. A crash repeats the messages with QoS 1 that a
+/// client has acknowledged in this time.
+pub(crate) const MQTT_COMMIT: Duration = Duration::from_millis(250);
+
+/// The same if only the cursor has moved, which spares the next start some reading.
+pub(crate) const MQTT_COMMIT_CURSOR: Duration = Duration::from_secs(10);
+
+/// Changed subscriptions of a session that are noted for a commit: two full packets. With more, it has the whole session.
+pub(crate) const MQTT_CHANGED_FILTERS: usize = 1024;
+
+/// How long the log has to be silent after a crash before the envelopes of the journal count as missing in it.
+pub(crate) const MQTT_RECALL: Duration = Duration::from_secs(3);
+
+/// Envelopes with QoS 2 that are known if they come again: all that four brokers can have in flight when they crash.
+pub(crate) const MQTT_KNOWN_ENVELOPES: usize = 4 * MQTT_ENVELOPES;
+
+/// How long a full disk is left alone, at most. A client before MQTT 5 whose message was not stored is disconnected after it,
+/// since only that makes it send the message again.
+pub(crate) const MQTT_UNSTORED: Duration = Duration::from_secs(30);
+
 /// The age at which a message of another home with QoS 0 that is not retained is dropped: long enough to replace a connection.
 pub(crate) const MQTT_STALE: Duration = Duration::from_secs(15);
 
@@ -273,8 +296,11 @@ pub const MQTT_IMPATIENT: Duration = Duration::from_secs(10);
 /// Bytes that are queued or compared in one turn, before the node and the writes have theirs.
 pub const MQTT_TURN_BYTES: usize = 512 * 1024;
 
-/// Envelopes that wait for the room, of up to 16 kB. Publishers are slowed down while there are more.
+/// Full envelopes of 16 kB that wait for the room. Publishers are slowed down while there are more.
 pub const MQTT_OUTBOX: usize = 8;
+
+/// The same of small ones, which can share a commit: half of the commands that the node queues.
+pub(crate) const MQTT_ENVELOPES: usize = 64;
 
 /// The pause after the room refused an envelope, after a failed accept, and for an address after a wrong password.
 pub const MQTT_RETRY: Duration = Duration::from_secs(1);

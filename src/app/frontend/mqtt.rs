@@ -7,16 +7,20 @@
 //! ```
 //! Clients of this node get each other's messages at once, and not by way of the room.
 
+mod boot;
 mod broker;
 mod connection;
 mod counts;
+mod device;
 mod ending;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod gathering;
+mod journal;
 mod large;
 mod link;
 pub(super) mod losses;
+mod mark;
 mod outbox;
 mod packet;
 mod publication;
@@ -112,6 +116,7 @@ impl MqttServer {
     /// Serves clients until the node ends. `retained_bytes`: what a room has for retained values.
     pub fn serve(self, config: MqttConfig, retained_bytes: usize, node: Handle) -> impl Future<Output = ()> {
         let mut broker = Broker::new(config.users, retained_bytes, fastrand::u32(..));
+        broker.began = boot::BootTime::now();
         broker.bodies.node = Some((node.clone(), config.room.clone()));
         let mut server = Server {
             stored: self.stored,
@@ -144,7 +149,9 @@ impl Future for Server {
         server.follow_files(cx);
         if let Some(stored) = &mut server.stored {
             stored.load(&mut server.broker, &mut server.room);
+            stored.poll_written(&mut server.broker, cx);
         }
+        server.release(cx);
         server.accept(cx);
         // Neither the room nor the clients can use up the other's turn.
         if server.room.poll_events(&mut server.broker, cx).is_ready() {
@@ -155,6 +162,9 @@ impl Future for Server {
         server.broker.poll_uploads();
         server.room.poll_requests(&mut server.broker, cx);
         server.write(cx);
+        if let Some(journal) = server.stored.as_mut().and_then(|stored| stored.journal.as_mut()) {
+            journal.commit(&mut server.broker, &mut server.room);
+        }
         if server.poll_end(cx).is_ready() {
             return Poll::Ready(());
         }
@@ -239,6 +249,19 @@ impl Server {
         }
     }
 
+    /// Writes the outputs whose commit has ended, before anything is added that needs another one.
+    fn release(&mut self, cx: &mut Context<'_>) {
+        let passed = self.broker.commits.passed();
+        for client in &mut self.clients {
+            if client.connection.commit.take_if(|commit| *commit <= passed).is_some() {
+                let before = client.connection.unwritten().len();
+                while client.write(cx) {}
+                let written = before.saturating_sub(client.connection.unwritten().len());
+                self.broker.counts.add(Count::BytesOut, written);
+            }
+        }
+    }
+
     fn write(&mut self, cx: &mut Context<'_>) {
         let mut congested = None;
         for client in &mut self.clients {
@@ -263,10 +286,11 @@ impl Server {
     fn sleep(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let mut due =
             Uptime::first(self.pause, Uptime::first(self.broker.rest(), self.room.due(&self.broker)));
+        due = Uptime::first(due, self.stored.as_ref().and_then(|stored| stored.journal.as_ref()?.due));
         for Client { connection, .. } in &mut self.clients {
             due = Uptime::first(due, Uptime::first(connection.deadline(), connection.congested));
             due = Uptime::first(due, connection.waits_until.filter(|until| *until > self.broker.now));
-            due = Uptime::first(due, connection.gathering.due());
+            due = Uptime::first(due, Uptime::first(connection.gathering.due(), connection.unstored));
             if connection.output.is_empty() {
                 connection.output = Vec::new();
             }
@@ -311,7 +335,7 @@ impl Client {
 
     /// Returns whether the output has become shorter.
     fn write(&mut self, cx: &mut Context<'_>) -> bool {
-        self.link.write(cx, self.connection.unwritten())
+        self.connection.commit.is_none() && self.link.write(cx, self.connection.unwritten())
     }
 }
 

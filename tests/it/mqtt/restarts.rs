@@ -3,7 +3,7 @@
 use std::{fs, net::TcpStream, os::unix::fs::PermissionsExt as _, sync::Arc, time::Duration};
 
 use rustix::process::Signal;
-use warren_lab::mqtt::{Client, RETAIN, packet, text};
+use warren_lab::mqtt::{Client, QOS_1, RETAIN, packet, publish, text};
 
 use crate::net::{Dir, Node, free_port, until};
 
@@ -13,6 +13,7 @@ const CLEAN: u8 = 2;
 const RETAINED_WILL: u8 = 0x2c;
 
 const FILE: &str = "state/warren/mqtt-sessions";
+const JOURNAL: &str = "history/mqtt-journal";
 
 /// A node that comes back with the same files and ports.
 struct Home {
@@ -71,6 +72,18 @@ impl Home {
 
     fn subscriber(&self, filter: &str) -> Client {
         self.client().subscribe(filter).expect("a subscription")
+    }
+
+    /// Leaves the session `away` with a subscription.
+    fn leave_session(&self, filter: &str) {
+        let mut away = self.connect("away", LASTING, &[]).0.subscribe(filter).expect("a subscription");
+        away.send(&[0xe0, 0]).expect("a connection");
+        assert!(away.take(0).is_err(), "the broker closes the connection");
+    }
+
+    fn crash(&mut self) {
+        self.stop(Signal::KILL);
+        self.resume();
     }
 
     /// A subscriber of the states of all other homes, when that of this one is 1.
@@ -151,7 +164,11 @@ fn a_session_gets_all_once_and_in_order(has_history: bool) {
     }
     ada.stop(Signal::KILL);
     ada.resume();
-    assert!(!ada.connect("recorder", LASTING, &[]).1, "the file is not read twice");
+    assert_eq!(
+        ada.connect("recorder", LASTING, &[]).1,
+        has_history,
+        "only the journal is read after a crash"
+    );
 }
 
 #[test]
@@ -162,6 +179,86 @@ fn a_session_outlasts_a_restart_with_history() {
 #[test]
 fn a_session_outlasts_a_restart_with_default_options() {
     a_session_gets_all_once_and_in_order(false);
+}
+
+#[test]
+fn a_session_outlasts_kills_with_all_that_was_acknowledged() {
+    let [mut ada, bob] = homes(true);
+    ada.leave_session("event");
+    ada.crash();
+    let (mut sensor, payload) = (ada.client(), |n: usize| format!("secret {n} {}", "x".repeat(7000)));
+    // More than the journal takes before it is written anew, and more than the file of a clean stop does.
+    let burst = (0..200).flat_map(|n| publish(QOS_1, n, "event", payload(n).as_bytes()));
+    sensor.send(&Vec::from_iter(burst)).expect("a connection");
+    (0..200).for_each(|_| drop(sensor.take(0x40).expect("a receipt")));
+    ada.stop(Signal::KILL);
+    assert!(!String::from_utf8_lossy(&fs::read(ada.dir.path(JOURNAL)).expect("a file")).contains("secret"));
+    bob.client().publish(0, "event", payload(200).as_bytes()).expect("a receipt");
+    ada.resume();
+    ada.stop(Signal::TERM);
+    ada.resume();
+    let mut recorder = ada.connect("away", LASTING, &[]).0;
+    (0..=200).for_each(|n| assert!(next(&mut recorder) == format!("event {}", payload(n)), "{n}"));
+    // Its commit has the acknowledgements, too.
+    let _recorder = recorder.subscribe("other").expect("a subscription");
+    ada.crash();
+    let mut recorder = ada.connect("away", LASTING, &[]).0;
+    bob.client().publish(0, "other", b"last").expect("a receipt");
+    assert_eq!(next(&mut recorder), "other last");
+}
+
+#[test]
+fn a_message_with_qos_2_that_is_repeated_after_a_kill_is_published_once() {
+    let mut ada = Home::start("ada", true, &["--mqtt-public"]);
+    ada.leave_session("coin");
+    for flags in [4, 4 | 8] {
+        let mut meter = ada.connect("meter", LASTING, &[]).0;
+        meter.send(&publish(flags, 0, "coin", b"1")).and_then(|()| meter.take(0x50)).expect("a receipt");
+        ada.crash();
+    }
+    ada.client().publish(0, "coin", b"2").expect("a receipt");
+    let mut recorder = ada.connect("away", LASTING, &[]).0;
+    assert_eq!([next(&mut recorder), next(&mut recorder)], ["coin 1", "coin 2"]);
+}
+
+#[test]
+fn a_journal_is_written_anew_after_a_failure_and_set_aside_if_it_is_damaged() {
+    let mut ada = Home::start("ada", true, &["--mqtt-public"]);
+    let file = ada.dir.path(JOURNAL);
+    ada.client().publish(0, "note", b"for nobody").expect("a receipt");
+    assert!(fs::metadata(&file).is_err(), "clean sessions write nothing");
+    ada.leave_session("note");
+    fs::remove_file(&file).expect("a file");
+    ada.client().publish(0, "note", b"kept").expect("a receipt");
+    ada.node.program.until_logged("cannot be written");
+    let _late = ada.connect("late", LASTING, &[]);
+    ada.stop(Signal::KILL);
+    let mut bytes = fs::read(&file).expect("a file");
+    *bytes.last_mut().expect("a commit") ^= 1;
+    fs::write(&file, &bytes).expect("a file");
+    ada.resume();
+    assert_eq!(next(&mut ada.connect("away", LASTING, &[]).0), "note kept");
+    assert_eq!(fs::read(format!("{file}.damaged")).expect("a copy"), bytes);
+}
+
+#[test]
+fn a_device_that_has_moved_stays_online_when_its_former_home_stops() {
+    let [ada, mut bob] = homes(false);
+    let mut heirs = [&ada, &bob].map(|home| home.subscriber("plug"));
+    let [_former, present] = [&bob, &ada].map(|home| {
+        let mut plug =
+            home.connect("plug", CLEAN | RETAINED_WILL, &[text("plug"), text("offline")].concat()).0;
+        plug.publish(RETAIN, "plug", b"online").expect("a receipt");
+        heirs.iter_mut().for_each(|heir| assert_eq!(next(heir), "plug online"));
+        plug
+    });
+    let mut state = ada.watch("bob");
+    bob.stop(Signal::TERM);
+    next(&mut state);
+    let mut heir = ada.subscriber("plug");
+    assert_eq!(heir.message(RETAIN).expect("a value"), "plug online");
+    drop(present);
+    assert_eq!(next(&mut heir), "plug offline");
 }
 
 #[test]
@@ -220,9 +317,7 @@ fn a_queued_large_payload_outlasts_a_restart_beside_a_history_and_is_a_warning_o
     let payload = "x".repeat(20_000);
     for has_history in [true, false] {
         let mut home = Home::start("ada", has_history, &["--mqtt-public"]);
-        let mut away = home.connect("away", LASTING, &[]).0.subscribe("note").expect("a subscription");
-        away.send(&[0xe0, 0]).expect("a connection");
-        assert!(away.take(0).is_err(), "the broker closes the connection");
+        home.leave_session("note");
         home.client().publish(0, "note", payload.as_bytes()).expect("a receipt");
         home.stop(Signal::TERM);
         if has_history {

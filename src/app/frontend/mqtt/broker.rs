@@ -1,27 +1,30 @@
 //! The broker: sessions, and which of them gets which message. Bytes of clients and messages of the room go in; bytes for clients
 //! and envelopes for the room come out. Pure.
 
+mod commits;
 mod connecting;
 mod lasting;
 mod mirroring;
 mod publishing;
 mod requests;
 mod system;
+mod wills;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
 
 use libp2p::PeerId;
 
 pub(super) use self::mirroring::Mirror;
-use self::{publishing::Uploads, system::System};
+use self::{commits::Commits, publishing::Uploads, system::System};
 use super::{
     Uptime,
+    boot::BootTime,
     connection::Connection,
     counts::{Count, Counts},
     large::Blobs,
     losses::{Loss, Losses},
     outbox::Outbox,
-    packet::{self, CONNECT, PUBLISH, Properties, Reason, SUBSCRIBE},
+    packet::{self, CONNECT, DISCONNECT, PUBLISH, Properties, Reason, SUBSCRIBE},
     publication::Publication,
     retained::{Retained, Version},
     session::{Session, Sources},
@@ -31,7 +34,12 @@ use super::{
 use crate::{
     app::frontend::limits,
     base::{logs, model::Message},
-    engine::{api::WholeEnvelope, limits::BODY_PIECE_BYTES, rooms::series::Value, settings::MqttUser},
+    engine::{
+        api::WholeEnvelope,
+        limits::BODY_PIECE_BYTES,
+        rooms::series::{Position, Value},
+        settings::MqttUser,
+    },
 };
 
 pub(super) struct Broker {
@@ -42,6 +50,9 @@ pub(super) struct Broker {
     pub(super) bodies: Blobs,
     uploads: Uploads,
     pub(super) outbox: Outbox,
+    pub(super) commits: Commits,
+    /// The latest envelopes with QoS 2 of other brokers, which send them again if they cannot tell whether they have.
+    known: VecDeque<(Option<PeerId>, Position)>,
     pub(super) losses: Losses,
     pub(super) room: RoomState,
     /// Publishers wait for a subscriber, at most until then.
@@ -55,6 +66,8 @@ pub(super) struct Broker {
     /// The time of this turn, and the same in milliseconds since 1970.
     pub(super) now: Uptime,
     pub(super) wall_ms: u64,
+    /// When the server started.
+    pub(super) began: BootTime,
     /// No warning is logged before.
     quiet: Uptime,
     system: System,
@@ -101,6 +114,8 @@ impl Broker {
             bodies: Blobs::new(),
             uploads: Uploads::default(),
             outbox: Outbox::new(series),
+            commits: Commits::default(),
+            known: VecDeque::new(),
             losses: Losses::default(),
             room: RoomState::Unknown,
             congested: None,
@@ -109,6 +124,7 @@ impl Broker {
             connections: 0,
             now: Uptime(0),
             wall_ms: 0,
+            began: BootTime::default(),
             quiet: Uptime(0),
             system: System::default(),
             has_gap: false,
@@ -151,6 +167,7 @@ impl Broker {
     /// Whether the room has all envelopes, and connected clients have acknowledged all messages.
     pub(super) fn is_drained(&self) -> bool {
         self.outbox.is_empty()
+            && self.commits.wanted <= self.commits.passed()
             && self.uploads.is_empty()
             && self.sessions.iter().all(|session| session.offline.is_some() || session.queue.bytes == 0)
     }
@@ -169,7 +186,8 @@ impl Broker {
 
     /// Whether to read from a connection. One that waits for its password's turn is read, so that it takes no turn if it has ended.
     pub(super) fn wants_input(&self, from: &Connection) -> bool {
-        !from.is_paused
+        // The end of the stream would discard an output that waits for a commit.
+        !from.is_paused && from.commit.is_none()
             || from.session.is_none()
                 && !self.users.may_try(from.from)
                 && from.input.len() < limits::MQTT_CHUNK_BYTES
@@ -192,6 +210,9 @@ impl Broker {
             }
             let Some((body, length, missing)) = packet::frame(rest)? else { break };
             from.is_paused = from.is_deaf() || self.must_wait(first, from);
+            if let Some(slot) = from.session.filter(|_| !from.is_paused) {
+                self.on_heard(slot);
+            }
             match from.session {
                 _ if from.is_paused => {}
                 Some(slot) if first & 0xf0 == PUBLISH => self.on_publish(first, body, missing, slot, from)?,
@@ -211,13 +232,19 @@ impl Broker {
         if let Some(slot) = from.session {
             let was_behind = self.sessions[slot].is_behind;
             let catches_up = (was_paused || was_behind) && rest.len() < input.len();
-            let is_behind = catches_up || from.is_paused && !from.is_deaf();
+            let is_behind = catches_up || from.commit.is_some() || from.is_paused && !from.is_deaf();
             self.sessions[slot].is_behind = is_behind;
             self.work += usize::from(is_behind != was_behind);
         }
         from.input = if rest.len() == input.len() { input } else { rest.to_vec() };
+        if from.commit.is_some() {
+            // It is not read meanwhile.
+            from.heard = self.now;
+        }
         if from.deadline().is_some_and(|deadline| deadline <= self.now) {
             Err(Reason::Silent)
+        } else if from.unstored.is_some_and(|until| until <= self.now) {
+            Err(Reason::NotStored)
         } else {
             Ok(())
         }
@@ -236,11 +263,20 @@ impl Broker {
                 to.download = None;
             }
         }
+        let (before, is_journaled) = (to.output.len(), self.is_journaled(slot));
         let Broker { retained, bodies, losses, work, .. } = self;
-        let queue = &mut self.sessions[slot].queue;
-        let before = to.output.len();
-        queue.send(to, self.now, &mut self.counts, Sources { retained, bodies, losses, work });
-        to.gathering.on_messages(before, to.output.len(), queue.has_backlog() || to.download.is_some());
+        let sources = Sources { retained, bodies, losses, work };
+        if !self.commits.stalls(to)
+            && self.sessions[slot].queue.send(to, self.now, &mut self.counts, sources, is_journaled)
+        {
+            self.hold_output(slot, to);
+        }
+        let queue = &self.sessions[slot].queue;
+        to.gathering.on_messages(
+            before,
+            to.output.len(),
+            queue.has_backlog() || to.commit.is_some() || to.download.is_some(),
+        );
         let is_long = queue.bytes > limits::MQTT_CONGESTED_BYTES;
         to.is_slow &= is_long || self.now < self.impatient;
         if queue.bytes == 0 {
@@ -263,12 +299,20 @@ impl Broker {
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
         let WholeEnvelope { message, rank, position, age, is_earlier } = envelope;
         let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
-        // What the clients of this node sent before the restart is in the queues already.
-        let is_queued = message.author == self.local && data.position().is_some();
         self.work += 1;
+        if let Some(place) = data.position() {
+            if self.local.is_some() && message.author == self.local {
+                // What the clients of this node have sent is in the queues already, also from before a restart.
+                self.outbox.on_found(place);
+                return self.on_retained(message, *rank, false);
+            }
+            if data.values().any(|value| value.qos == 2) && self.is_repeated(message.author, place) {
+                return self.on_retained(message, *rank, true);
+            }
+        }
         if !is_earlier {
             self.on_message(message, *rank, *age);
-        } else if !is_queued && (position.is_some() || data.is_retained) {
+        } else if position.is_some() || data.is_retained {
             let is_news = self.is_news(message, *rank);
             self.on_retained(message, *rank, false);
             if is_news && self.has_gap {
@@ -295,6 +339,16 @@ impl Broker {
         }
     }
 
+    /// Whether an envelope has come before. It is known from now on.
+    fn is_repeated(&mut self, author: Option<PeerId>, position: Position) -> bool {
+        let is_known = self.known.iter().any(|known| known.1 == position && known.0 == author);
+        if !is_known {
+            self.known.truncate(limits::MQTT_KNOWN_ENVELOPES - 1);
+            self.known.push_front((author, position));
+        }
+        is_known
+    }
+
     /// Logs a warning, or an info if there was a warning a moment ago.
     pub(super) fn report(&mut self, text: fmt::Arguments<'_>) {
         let mut level = log::Level::Info;
@@ -305,7 +359,7 @@ impl Broker {
     }
 
     /// Whether the next report is a warning.
-    fn may_warn(&self) -> bool {
+    pub(super) fn may_warn(&self) -> bool {
         self.quiet <= self.now
     }
 
@@ -319,6 +373,8 @@ impl Broker {
     fn must_wait(&self, first: u8, from: &Connection) -> bool {
         let is_tired = self.work >= limits::MQTT_TURN_BYTES;
         match first {
+            _ if self.commits.stalls(from) => true,
+            DISCONNECT => from.commit.is_some(),
             _ if self.stop.is_some() => matches!(first & 0xf0, CONNECT | PUBLISH),
             // It may bring a will, which cannot wait later.
             CONNECT if self.room == RoomState::Open => {
@@ -370,7 +426,7 @@ impl Broker {
                 }
                 _ => None,
             };
-            if arrival == Provenance::Loaded {
+            if arrival == Provenance::Loaded || !is_own && self.on_mark(&message, age, later.is_some()) {
                 continue;
             }
             let has_gap = self.has_gap;
@@ -447,6 +503,11 @@ impl Broker {
         for (slot, session) in self.sessions.iter_mut().enumerate().filter(|(_, session)| is_for(session)) {
             let before = session.queue.bytes;
             session.offer(message, publisher == Some(slot));
+            // The publisher's receipt says that the session has the message.
+            let is_queued = session.queue.bytes > before && session.queue.is_changed;
+            if is_queued && session.is_lasting() && publisher.is_some() && message.qos > 0 {
+                self.commits.demand();
+            }
             self.work += 1 + session.subscriptions.wildcards() + session.queue.bytes - before;
         }
         self.trim();
@@ -458,27 +519,12 @@ impl Broker {
     }
 
     fn trim_to(&mut self, most: usize) {
-        let mut bytes: usize = self.sessions.iter().map(|session| session.queue.bytes).sum();
+        let mut bytes = self.queued_bytes();
         while bytes > most
             && let Some(longest) = self.sessions.iter_mut().max_by_key(|session| session.queue.bytes)
         {
             bytes -= longest.queue.drop_latest();
         }
-    }
-
-    /// Returns whether the session had one.
-    fn publish_will(&mut self, slot: usize) -> bool {
-        let Some(will) = self.sessions[slot].will.take() else { return false };
-        if !self.may_publish(slot, &will.topic) {
-            return true;
-        }
-        // Its expiry counts from now on.
-        self.publish(
-            Publication::new(&will.value(), will.is_retained, Duration::ZERO, self.now),
-            slot,
-            &mut 0,
-        );
-        true
     }
 
     fn end_session(&mut self, slot: usize) {

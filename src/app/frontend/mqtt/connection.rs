@@ -27,6 +27,10 @@ pub(super) struct Connection {
     pub(super) waits_until: Option<Uptime>,
     /// Not written yet.
     pub(super) output: Vec<u8>,
+    /// The commit of the journal before which nothing is written.
+    pub(super) commit: Option<u64>,
+    /// A message of it was not stored, which it cannot be told. It is disconnected then.
+    pub(super) unstored: Option<Uptime>,
     pub(super) gathering: Gathering,
     /// It comes before `output`.
     pub(super) download: Option<Download>,
@@ -61,10 +65,11 @@ pub(super) struct Incoming {
     pub(super) reserved: usize,
 }
 
-/// A PUBACK or PUBREC that is due when the room has an envelope.
+/// A PUBACK or PUBREC that is due when the room has an envelope, and the journal a commit.
 pub(super) struct Receipt {
     /// The envelope's number. `None`: the node has yet to take its large payload.
     pub(super) envelope: Option<u32>,
+    pub(super) commit: u64,
     pub(super) kind: u8,
     pub(super) id: u16,
     /// The reason code of MQTT 5. 0: success.

@@ -24,7 +24,7 @@ impl Server {
                 while !self.clients.is_empty() {
                     self.close(0, Reason::Stopping, cx);
                 }
-                if let Some(stored) = &self.stored {
+                if let Some(stored) = &mut self.stored {
                     stored.save(&mut self.broker, &self.room);
                 }
                 self.room.events.release();

@@ -59,7 +59,7 @@ pub(crate) fn clients(script: &[u8]) -> bool {
             }
         }
         while !broker.outbox.is_empty() {
-            let Some(data) = broker.outbox.next() else { panic!("the outbox is stuck") };
+            let Some(data) = broker.outbox.next(0) else { panic!("the outbox is stuck") };
             let own = message(data, 1, now);
             assert!(own.content.size() <= TEXT_BYTES);
             broker.outbox.on_stored();

@@ -1,4 +1,7 @@
-//! Messages on their way into the room. Those that arrive while the node signs one envelope share the next one. Pure.
+//! Messages on their way into the room. Those that arrive while the node signs and stores one envelope share the next one.
+//! Envelopes that take no more messages do not wait for each other, so that they share a commit. Pure.
+
+use std::sync::Arc;
 
 use super::publication::Publication;
 use crate::{
@@ -15,9 +18,17 @@ use crate::{
 };
 
 pub(super) struct Outbox {
-    /// That of the first batch. The room has all earlier ones.
+    /// That of the first batch. The node has answered for all earlier ones.
     pub(super) position: Position,
     batches: Vec<Batch>,
+    /// How many of them the node has, and has not answered for.
+    given: usize,
+    /// The sum of their [`Batch::cost`].
+    bytes: usize,
+    /// The numbers of the envelopes that the node has failed to store in this turn.
+    pub(super) unstored: Vec<u32>,
+    /// Envelopes that the journal has, and needs no longer.
+    pub(super) settled: Vec<Position>,
 }
 
 #[derive(Default)]
@@ -28,15 +39,22 @@ struct Batch {
     is_open: bool,
     /// That of its large value, which the node must not drop before it has the reference.
     body: Option<Body>,
+    /// The slot of the session and the packet identifier of each message with QoS 2.
+    exchanges: Vec<(usize, u16)>,
+    /// The commit of the journal that has to have it before the room does.
+    commit: Option<u64>,
+    /// Its position before a crash, by which other brokers know it if they have got it already.
+    former: Option<Position>,
 }
 
 impl Outbox {
     pub(super) fn new(series: u32) -> Self {
-        Outbox { position: Position { series, number: 0 }, batches: Vec::new() }
+        let (position, batches) = (Position { series, number: 0 }, Vec::new());
+        Outbox { position, batches, given: 0, bytes: 0, unstored: Vec::new(), settled: Vec::new() }
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.batches.len() >= limits::MQTT_OUTBOX
+        self.batches.len() >= limits::MQTT_ENVELOPES || self.bytes >= limits::MQTT_OUTBOX * TEXT_BYTES
     }
 
     pub(super) fn push(&mut self, message: &Publication) {
@@ -49,6 +67,7 @@ impl Outbox {
         }
         if let Some(batch) = self.batches.last_mut() {
             value.write(&mut batch.records);
+            self.bytes += value.size();
             // At a response topic that is longer than a subject, 0.2 skips the rest of the envelope.
             batch.is_open &= value.properties.len() <= SUBJECT_BYTES;
         }
@@ -57,7 +76,17 @@ impl Outbox {
     /// The latest message refers to this body.
     pub(super) fn hold(&mut self, body: Body) {
         if let Some(batch) = self.batches.last_mut() {
+            self.bytes -= batch.cost();
             batch.body = Some(body);
+            self.bytes += batch.cost();
+        }
+    }
+
+    /// The latest message has QoS 2. `commit`: the one that stores its packet identifier, if the session outlasts a crash.
+    pub(super) fn note_exchange(&mut self, slot: usize, id: u16, commit: Option<u64>) {
+        if let Some(batch) = self.batches.last_mut() {
+            batch.exchanges.push((slot, id));
+            batch.commit = batch.commit.or(commit);
         }
     }
 
@@ -66,8 +95,8 @@ impl Outbox {
         self.position.number.wrapping_add(self.batches.len() as u32).wrapping_sub(1)
     }
 
-    /// Whether the room has an envelope.
-    pub(super) fn is_stored(&self, number: u32) -> bool {
+    /// Whether the node has answered for an envelope.
+    pub(super) fn is_answered(&self, number: u32) -> bool {
         number.wrapping_sub(self.position.number) as usize >= self.batches.len()
     }
 
@@ -75,16 +104,98 @@ impl Outbox {
         self.batches.is_empty()
     }
 
-    /// The next envelope: the same one until [`Self::on_stored`].
-    pub(super) fn next(&mut self) -> Option<Data> {
-        let batch = self.batches.first_mut()?;
-        batch.is_open = false;
-        Data::of_records(self.position, &batch.records, batch.is_retained)
+    /// The next envelope to give the node. `passed`: the latest commit of the journal that nothing has to wait for.
+    pub(super) fn next(&mut self, passed: u64) -> Option<Data> {
+        let is_gathering = self.given > 0 && self.given + 1 == self.batches.len();
+        let batch = self.batches.get(self.given)?;
+        if batch.is_open && is_gathering || batch.commit > Some(passed) {
+            return None;
+        }
+        let data = self.close(self.given)?;
+        self.given += 1;
+        Some(data)
     }
 
-    /// The room has the envelope of [`Self::next`].
+    /// The room has the first envelope.
     pub(super) fn on_stored(&mut self) {
-        self.batches.remove(0);
+        self.remove(0);
+    }
+
+    /// The room has the first envelope, but the disk has not. Returns its exchanges at QoS 2.
+    pub(super) fn on_unstored(&mut self) -> Vec<(usize, u16)> {
+        self.unstored.push(self.position.number);
+        self.remove(0).exchanges
+    }
+
+    /// The room has refused the first envelope. Those behind it are given again, too, so that the latest value stays the latest.
+    pub(super) fn rewind(&mut self) {
+        self.given = 0;
+    }
+
+    /// The envelopes that belong into this commit of the journal or a later one.
+    pub(super) fn for_journal(&mut self, commit: u64) -> Vec<Data> {
+        (0..self.batches.len())
+            .filter_map(|at| if self.batches[at].commit >= Some(commit) { self.close(at) } else { None })
+            .collect()
+    }
+
+    /// Whether the journal has an envelope for which the node's answer is yet to come.
+    pub(super) fn is_in_doubt(&self, position: Position) -> bool {
+        (0..self.given).any(|at| self.batches[at].commit.is_some() && self.position_of(at) == position)
+    }
+
+    /// Takes an envelope of the journal, before any message of this run.
+    pub(super) fn restore(&mut self, former: Position, messages: &[Arc<Publication>]) {
+        let Some(first) = messages.first() else { return };
+        let mut batch = Batch {
+            is_retained: first.is_retained,
+            commit: Some(0),
+            former: Some(former),
+            ..Batch::default()
+        };
+        messages.iter().for_each(|message| message.value().write(&mut batch.records));
+        self.bytes += batch.cost();
+        self.batches.push(batch);
+        // The series of this run still begins with 0.
+        self.position.number = self.position.number.wrapping_sub(1);
+    }
+
+    /// Whether it has envelopes from before a crash, which the room may have as well.
+    pub(super) fn has_former(&self) -> bool {
+        self.batches.first().is_some_and(|batch| batch.former.is_some())
+    }
+
+    /// The room has an envelope from before a crash.
+    pub(super) fn on_found(&mut self, former: Position) {
+        if let Some(at) = (self.given..self.batches.len()).find(|at| self.batches[*at].former == Some(former))
+        {
+            self.remove(at);
+        }
+    }
+
+    fn position_of(&self, at: usize) -> Position {
+        let number = self.position.number.wrapping_add(at as u32);
+        self.batches[at].former.unwrap_or(Position { number, ..self.position })
+    }
+
+    fn close(&mut self, at: usize) -> Option<Data> {
+        self.batches[at].is_open = false;
+        Data::of_records(self.position_of(at), &self.batches[at].records, self.batches[at].is_retained)
+    }
+
+    fn remove(&mut self, at: usize) -> Batch {
+        let (position, batch) = (self.position_of(at), self.batches.remove(at));
+        self.settled.extend(batch.commit.map(|_| position));
+        self.given -= usize::from(at < self.given);
+        self.bytes -= batch.cost();
         self.position.number = self.position.number.wrapping_add(1);
+        batch
+    }
+}
+
+impl Batch {
+    /// Its bytes. One that holds a body counts as full.
+    fn cost(&self) -> usize {
+        if self.body.is_some() { TEXT_BYTES } else { self.records.len() }
     }
 }

@@ -62,6 +62,7 @@ pub(super) const OF_DISCONNECT: &[u8] = &[SESSION_EXPIRY, REASON_STRING];
 pub(super) enum Reason {
     /// The client has ended it.
     Closed = 0,
+    NotStored = 0x80,
     Malformed = 0x81,
     Protocol = 0x82,
     Version = 0x84,
@@ -87,6 +88,7 @@ impl Reason {
             Reason::Malformed | Reason::Protocol | Reason::Alias => {
                 "is disconnected: it violates the protocol, or speaks TLS without --mqtt-cert"
             }
+            Reason::NotStored => "is disconnected, so that it repeats a message that could not be stored",
             Reason::Version => "is refused: use MQTT 3.1, 3.1.1 or 5",
             Reason::ClientId => "is refused: its identifier is empty or too long",
             Reason::Password | Reason::Method => "is refused: wrong user or password",

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    Uptime,
+    Uptime, mark,
     packet::{self, MESSAGE_EXPIRY, Properties},
 };
 use crate::{app::frontend::limits, base::model::large::Large, engine::rooms::series::Value};
@@ -48,9 +48,9 @@ impl Publication {
         self.expires.is_some_and(|expires| expires <= now)
     }
 
-    /// Appends its properties, with the time that it has left.
+    /// Appends its properties for a client, with the time that it has left.
     pub(super) fn write_properties(&self, out: &mut Vec<u8>, now: Uptime) {
-        Properties(&self.properties).write_without(MESSAGE_EXPIRY, out);
+        Properties(mark::strip(&self.properties)).write_without(MESSAGE_EXPIRY, out);
         if let Some(expires) = self.expires {
             let seconds = expires.0.saturating_sub(now.0).div_ceil(1000);
             packet::write_property(out, MESSAGE_EXPIRY, 4, seconds as u32);

@@ -1,9 +1,13 @@
 //! The server's side of the node: it joins the room, sends the broker's envelopes there, and brings it the room's messages.
 
 use std::{
+    collections::VecDeque,
     pin::pin,
+    sync::Arc,
     task::{Context, Poll},
 };
+
+use futures::future::BoxFuture;
 
 use super::{
     Uptime,
@@ -30,9 +34,20 @@ pub(super) struct RoomLink {
     pub(super) events: EventReader,
     /// How far the broker has read the room. `None`: it begins with the next message.
     pub(super) cursor: Option<Cursor>,
+    /// It has moved since the journal's latest commit.
+    pub(super) has_advanced: bool,
+    /// An envelope of the journal that has come back before the node's answer. If the cursor passed it now, the start after a crash
+    /// would not find it in the log.
+    early: Option<Arc<Event>>,
+    /// Until then the log may still show the envelopes of the journal.
+    recall: Uptime,
     mirror: Mirror,
     step: NextCommand,
     request: Option<Reply>,
+    /// The envelope that waits for a place among the node's commands: one at a time, so that none overtakes another.
+    offer: Option<BoxFuture<'static, Result<Reply, Refusal>>>,
+    /// For the envelopes that the node has, in their order.
+    answers: VecDeque<Reply>,
     /// When to repeat what the node has refused, if an envelope waits.
     retry: Uptime,
     /// A standing fault says that clients are refused.
@@ -57,8 +72,13 @@ impl RoomLink {
             events: client.envelopes(),
             client,
             cursor: None,
+            has_advanced: false,
+            early: None,
+            recall: Uptime(0),
             step: NextCommand::Join,
             request: None,
+            offer: None,
+            answers: VecDeque::new(),
             retry: Uptime(0),
             has_warned: false,
         }
@@ -68,15 +88,26 @@ impl RoomLink {
     pub(super) fn poll_events(&mut self, broker: &mut Broker, cx: &mut Context<'_>) -> Poll<()> {
         // Envelopes must not overtake the cursor that they move.
         while broker.is_ready() && !(self.step == NextCommand::Follow && self.request.is_some()) {
-            let event = match std::task::ready!(pin!(self.events.recv()).poll(cx)) {
+            let item = match self.early.take() {
+                Some(event) => Some(Item::Event(event)),
+                None => std::task::ready!(pin!(self.events.recv()).poll(cx)),
+            };
+            let event = match item {
                 Some(Item::Event(event)) => event,
                 Some(Item::Missed(count)) => {
-                    broker.losses.add(Loss::Gap, count, self.client.room.as_str());
+                    broker.losses.add(Loss::Gap, count.max(1), self.client.room.as_str());
                     (self.mirror.is_stale, broker.has_gap) = (true, true);
                     continue;
                 }
                 None => return Poll::Ready(()),
             };
+            if let Event::Envelope(envelope) = &*event
+                && let Some(position) = envelope.message.content.data().and_then(|data| data.position())
+                && broker.outbox.is_in_doubt(position)
+            {
+                self.early = Some(event);
+                break;
+            }
             self.on_event(&event, broker);
         }
         Poll::Pending
@@ -86,12 +117,16 @@ impl RoomLink {
         let own = &self.client.room;
         match event {
             Event::Envelope(envelope) => {
+                if envelope.is_earlier {
+                    self.recall = broker.now.after(limits::MQTT_RECALL);
+                }
                 broker.on_envelope(envelope);
                 self.advance(envelope.position, broker);
             }
             Event::At(gap, position) => {
                 if let Event::Gap { count, .. } = **gap {
-                    broker.losses.add(Loss::Gap, count as usize, own.as_str());
+                    // A gap of unknown size has the count 0.
+                    broker.losses.add(Loss::Gap, count.max(1) as usize, own.as_str());
                     (self.mirror.is_stale, broker.has_gap) = (true, true);
                 }
                 self.advance(*position, broker);
@@ -110,11 +145,13 @@ impl RoomLink {
     fn advance(&mut self, position: Option<Position>, broker: &Broker) {
         if let (Some(cursor), Some(position)) = (&mut self.cursor, position) {
             cursor.advance(position, Timestamp::from_ms(broker.wall_ms));
+            self.has_advanced = true;
         }
     }
 
     /// Handles the node's answer, and makes the next request.
     pub(super) fn poll_requests(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
+        broker.outbox.unstored.clear();
         self.mirror.is_stale |= self.events.take_earlier();
         if self.step >= NextCommand::LoadRetained && self.may_ask(broker) {
             if let Err(refusal) = self.mirror.poll(broker, cx) {
@@ -124,6 +161,7 @@ impl RoomLink {
                 self.on_open(broker);
             }
         }
+        self.poll_envelopes(broker, cx);
         loop {
             if let Some(request) = &mut self.request {
                 let Poll::Ready(answer) = request.as_mut().poll(cx) else { return };
@@ -135,40 +173,77 @@ impl RoomLink {
         }
     }
 
-    /// When [`Self::poll_requests`] has something to do.
+    /// When [`Self::poll_requests`] has something to do, unless the node or the journal wakes the server.
     pub(super) fn due(&self, broker: &Broker) -> Option<Uptime> {
-        let is_ready = !broker.outbox.is_empty() && self.request.is_none();
-        match broker.room {
-            RoomState::Closed => is_ready.then_some(self.retry),
-            _ => (is_ready && self.step != NextCommand::LoadRetained).then_some(Uptime(0)),
+        let retry = (broker.room == RoomState::Closed && !broker.outbox.is_empty()).then_some(self.retry);
+        retry.max(broker.outbox.has_former().then_some(self.recall)).filter(|due| *due > broker.now)
+    }
+
+    /// A closed room is tried with one command at a time.
+    fn may_ask(&self, broker: &Broker) -> bool {
+        let is_idle = self.request.is_none() && self.offer.is_none() && self.answers.is_empty();
+        broker.room != RoomState::Closed || is_idle && !broker.outbox.is_empty() && self.retry <= broker.now
+    }
+
+    /// Handles the answers for envelopes, and gives the node further ones.
+    fn poll_envelopes(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
+        loop {
+            while let Some(Poll::Ready(answer)) = self.answers.front_mut().map(|next| next.as_mut().poll(cx))
+            {
+                self.answers.pop_front();
+                self.on_sent(answer, broker);
+            }
+            let is_recalling = broker.outbox.has_former() && broker.now < self.recall;
+            if self.offer.is_none() && self.step == NextCommand::Send && !is_recalling && self.may_ask(broker)
+            {
+                let next = broker.outbox.next(broker.commits.passed());
+                self.offer = next.map(|data| self.client.enqueue(Content::Data(data)));
+            }
+            let Some(Poll::Ready(answer)) = self.offer.as_mut().map(|offer| offer.as_mut().poll(cx)) else {
+                return;
+            };
+            self.offer = None;
+            self.answers
+                .push_back(answer.unwrap_or_else(|refusal| Box::pin(std::future::ready(Err(refusal)))));
         }
     }
 
-    fn may_ask(&self, broker: &Broker) -> bool {
-        broker.room != RoomState::Closed || self.due(broker).is_some_and(|due| due <= broker.now)
+    fn on_sent(&mut self, answer: Result<Answer, Refusal>, broker: &mut Broker) {
+        match answer {
+            Ok(_) => broker.outbox.on_stored(),
+            Err(refusal @ Refusal::NotStored(_)) => {
+                if broker.may_warn() {
+                    broker.report(format_args!("messages are delivered, but not acknowledged: {refusal}"));
+                }
+                broker.on_unstored();
+            }
+            Err(_) => {
+                (self.offer, self.answers) = Default::default();
+                broker.outbox.rewind();
+                return self.on_answer(answer, broker);
+            }
+        }
+        broker.work += 1;
+        self.on_open(broker);
     }
 
-    fn next_request(&self, broker: &mut Broker) -> Option<Reply> {
+    fn next_request(&self, broker: &Broker) -> Option<Reply> {
         if !self.may_ask(broker) {
             return None;
         }
         Some(match self.step {
             NextCommand::Join => self.client.join(),
             NextCommand::Follow => self.client.follow(self.cursor.clone().map_or(Start::Now, Start::Cursor)),
-            NextCommand::LoadRetained => return None,
-            NextCommand::Send => self.client.send(Content::Data(broker.outbox.next()?)),
+            NextCommand::LoadRetained | NextCommand::Send => return None,
         })
     }
 
     fn on_answer(&mut self, answer: Result<Answer, Refusal>, broker: &mut Broker) {
         broker.work += 1;
         match &answer {
-            Ok(Answer::Sent { .. }) => {
-                broker.outbox.on_stored();
-                self.on_open(broker);
-            }
             Ok(Answer::Following(_, cursor)) => {
                 (self.cursor, self.step) = (Some(cursor.clone()), NextCommand::LoadRetained);
+                self.recall = broker.now.after(limits::MQTT_RECALL);
                 // It was closed until it could be joined.
                 broker.check_room_again();
                 broker.retained.is_unpadded = self.client.is_public();

@@ -1,18 +1,24 @@
 //! What the server keeps of a client, also between its connections (4.1). Pure.
 
+mod changes;
 mod choosing;
 mod record;
 
 use std::{collections::VecDeque, sync::Arc};
 
-pub(super) use self::{choosing::Sources, record::put};
+pub(super) use self::{
+    changes::Written,
+    choosing::Sources,
+    record::{put, put_value},
+};
 use super::{
     Uptime,
     connection::Connection,
     counts::{Count, Counts},
+    device::Device,
     large::{Download, Request},
     losses::Loss,
-    packet::{self, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL},
+    packet::{self, PUBLISH, PUBREC, PUBREL},
     publication::Publication,
     retained::Replays,
     rights::Rights,
@@ -38,12 +44,14 @@ pub(super) struct Session {
     pub(super) will: Option<Arc<Publication>>,
     /// Seconds.
     pub(super) will_delay: u32,
+    pub(super) device: Device,
     pub(super) subscriptions: Subscriptions,
     /// Packet identifiers of the client's messages at QoS 2 that it has not released.
     pub(super) unreleased: Vec<u16>,
     pub(super) queue: Queue,
     /// It has outlasted a restart, and gets what was said since the stop.
     pub(super) is_restored: bool,
+    pub(super) saved: changes::Saved,
 }
 
 /// Messages for a client, in order.
@@ -60,6 +68,11 @@ pub(super) struct Queue {
     /// Messages that were dropped and are not reported yet.
     pub(super) dropped: usize,
     latest_id: u16,
+    /// It differs from what the journal has, or the session's unreleased identifiers do.
+    pub(super) is_changed: bool,
+    /// The serials of the deliveries that only the journal still has.
+    ended: Vec<u32>,
+    latest_serial: u32,
 }
 
 struct Delivery {
@@ -69,6 +82,10 @@ struct Delivery {
     id: u16,
     /// At QoS 2: the client has the message.
     is_released: bool,
+    /// Its name in the journal. 0: it has none.
+    serial: u32,
+    /// The journal has it as it is.
+    is_saved: bool,
 }
 
 /// How a client gets a message, by all of its subscriptions that match (3.3.4).
@@ -130,7 +147,8 @@ impl Queue {
         if !self.rights.may_read(&message.topic) {
             return;
         }
-        let delivery = Delivery { message: message.clone(), terms, id: 0, is_released: false };
+        self.is_changed |= terms.qos > 0;
+        let delivery = Delivery::new(message.clone(), terms);
         self.bytes += delivery.size();
         self.waiting.push_back(delivery);
         if self.bytes > limits::MQTT_QUEUE_BYTES {
@@ -145,7 +163,7 @@ impl Queue {
     /// Returns the bytes that this frees.
     pub(super) fn drop_latest(&mut self) -> usize {
         let Some(latest) = self.waiting.pop_back().or_else(|| self.in_flight.pop_back()) else { return 0 };
-        self.bytes -= latest.size();
+        self.end(&latest);
         self.dropped += 1;
         latest.size()
     }
@@ -165,22 +183,25 @@ impl Queue {
     /// Handles a PUBACK, PUBREC or PUBCOMP.
     pub(super) fn acknowledge(&mut self, kind: u8, id: u16) {
         let Some(at) = self.in_flight.iter().position(|delivery| delivery.id == id) else { return };
-        match kind {
-            PUBREC => self.in_flight[at].is_released = true,
-            PUBACK | PUBCOMP => self.bytes -= self.in_flight.remove(at).map_or(0, |done| done.size()),
-            _ => {}
+        if kind == PUBREC {
+            (self.in_flight[at].is_released, self.in_flight[at].is_saved) = (true, false);
+        } else if let Some(done) = self.in_flight.remove(at) {
+            self.end(&done);
         }
     }
 
-    /// Writes as many messages as the connection takes.
+    /// Writes as many messages as the connection takes. Returns whether they have to wait for a commit, as those
+    /// with QoS 2 do if the session `is_journaled`. More of them are written then, since they share it.
     pub(super) fn send(
         &mut self,
         to: &mut Connection,
         now: Uptime,
         counts: &mut Counts,
         mut sources: Sources<'_>,
-    ) {
-        while to.output.len() < limits::MQTT_CHUNK_BYTES
+        is_journaled: bool,
+    ) -> bool {
+        let mut is_held = false;
+        while to.output.len() < if is_held { limits::MQTT_CONGESTED_BYTES } else { limits::MQTT_CHUNK_BYTES }
             && to.download.is_none()
             && let Some((at, payload)) = self.choose(to, &mut sources)
             && let Some(next) = self.waiting.get(at)
@@ -195,6 +216,7 @@ impl Queue {
             let is_repeated = next.id != 0;
             if !is_repeated && next.terms.qos > 0 {
                 (next.id, self.latest_id) = (id, id);
+                (next.is_saved, self.is_changed) = (false, true);
             }
             let is_allowed = next.is_released || self.rights.may_read(&next.message.topic);
             let is_sent = is_allowed
@@ -204,14 +226,25 @@ impl Queue {
                     .map_err(|loss| sources.losses.add(loss, 1, &next.message.topic))
                     .is_ok();
             if is_sent {
+                is_held |= is_journaled && next.terms.qos == 2;
                 counts.add(Count::PacketsOut, 1);
                 counts.add(Count::MessagesOut, 1);
                 counts.add(Count::PayloadOut, next.message.payload_bytes());
             }
             match is_sent && next.terms.qos > 0 {
                 true => self.in_flight.push_back(next),
-                false => self.bytes -= next.size(),
+                false => self.end(&next),
             }
+        }
+        is_held
+    }
+
+    /// A delivery has left the queue.
+    fn end(&mut self, delivery: &Delivery) {
+        self.bytes -= delivery.size();
+        if delivery.serial != 0 {
+            self.ended.push(delivery.serial);
+            self.is_changed = true;
         }
     }
 
@@ -224,6 +257,10 @@ impl Queue {
 }
 
 impl Delivery {
+    fn new(message: Arc<Publication>, terms: Terms) -> Self {
+        Delivery { message, terms, id: 0, is_released: false, serial: 0, is_saved: false }
+    }
+
     fn size(&self) -> usize {
         self.message.size() + self.terms.properties.len()
     }

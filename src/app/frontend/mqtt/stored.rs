@@ -2,17 +2,23 @@
 //! node's identity.
 //!
 //! To spare flash, it is written at the stop alone, and only if there is a session. The start empties it: after a crash it would
-//! repeat what clients have acknowledged since.
+//! repeat what clients have acknowledged since. If the node stores before it acknowledges, the [`Journal`] has the sessions
+//! meanwhile. That is beside the history, which may be on a disk that bears more writes. Sessions leave one file only when the other
+//! has them, and this one counts if both do.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, task::Context};
 
 use libp2p::identity::Keypair;
 
-use super::{broker::Broker, room::RoomLink};
+use super::{
+    broker::Broker,
+    journal::{Journal, is_written},
+    room::RoomLink,
+};
 use crate::{
     app::frontend::limits,
     base::{features, files, logs, store::StateFile},
-    engine::{rooms::private::sealed, settings::Config},
+    engine::{node, rooms::private::sealed, settings::Config},
 };
 
 const FIRST_LINE: &[u8] = b"warren mqtt sessions 1\n";
@@ -21,11 +27,16 @@ pub(crate) struct SessionFile {
     /// Until the file is read.
     path: Option<PathBuf>,
     file: StateFile,
+    /// It still has the sessions of the previous run, since the journal could not take them.
+    is_outdated: bool,
+    pub(super) journal: Option<Journal>,
+    /// The journal is only read.
+    is_lazy: bool,
     pub(super) key: Keypair,
     /// Bytes of messages that it may hold.
     budget: usize,
-    /// Large payloads are on disk only beside a history.
-    has_bodies: bool,
+    /// Without it, there is no journal, and large payloads are not on disk.
+    history: Option<PathBuf>,
 }
 
 impl SessionFile {
@@ -42,9 +53,12 @@ impl SessionFile {
         SessionFile {
             path,
             file: StateFile::default(),
+            is_outdated: false,
+            journal: None,
+            is_lazy: node::settings::rooms(config).disk.is_lazy,
             key: key.clone(),
             budget,
-            has_bodies: config.history.is_some(),
+            history: config.history.clone(),
         }
     }
 
@@ -58,23 +72,78 @@ impl SessionFile {
         files::remove_leftovers(&path);
         let bytes;
         (self.file, bytes) = StateFile::open(Some(&path), limits::MQTT_STORED_FILE_BYTES);
-        let Some(bytes) = bytes.filter(|bytes| bytes != FIRST_LINE) else { return };
-        let record = bytes.strip_prefix(FIRST_LINE).and_then(|rest| self.unseal(rest));
-        match record.map(|record| broker.restore(&room.client.room, &record)) {
-            Some(Ok(cursor)) => room.cursor = cursor,
-            _ => self.file.set_damaged(),
+        if let Some(bytes) = bytes.filter(|bytes| bytes != FIRST_LINE) {
+            let record = bytes.strip_prefix(FIRST_LINE).and_then(|rest| self.unseal(rest));
+            match record.map(|record| broker.restore(&room.client.room, &record)) {
+                Some(Ok(cursor)) => room.cursor = cursor,
+                _ => self.file.set_damaged(),
+            }
+            self.is_outdated = true;
         }
-        self.file.write_now(FIRST_LINE.to_vec());
+        if self.load_journal(broker, room) {
+            self.empty();
+        }
     }
 
-    pub(super) fn save(&self, broker: &mut Broker, room: &RoomLink) {
+    /// Tells the broker when the journal has ended a write.
+    pub(super) fn poll_written(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
+        if self.journal.as_mut().is_some_and(|journal| journal.poll_written(broker, cx)) {
+            self.empty();
+        }
+    }
+
+    /// Stores the sessions at the stop. They stay in the journal if this file cannot have all of them.
+    pub(super) fn save(&mut self, broker: &mut Broker, room: &RoomLink) {
+        let Some(mut journal) = self.journal.take().filter(|_| broker.commits.is_on) else {
+            return self.write(broker, room);
+        };
+        let is_journaled =
+            (broker.commits.has_sessions() || broker.has_changes()) && journal.write_now(broker, room);
+        if is_journaled {
+            self.empty();
+        }
+        if !is_journaled || broker.outbox.is_empty() && broker.queued_bytes() <= self.budget {
+            self.write(broker, room);
+            if is_written(&self.file) {
+                journal.clear();
+            }
+        }
+    }
+
+    /// Returns `false` if the journal is to have the sessions, and has not.
+    fn load_journal(&mut self, broker: &mut Broker, room: &mut RoomLink) -> bool {
+        let Some(dir) = &self.history else { return true };
+        let (journal, commits) = Journal::open(&dir.join("mqtt-journal"), &self.key);
+        let journal = self.journal.insert(journal);
+        if room.cursor.is_none() {
+            match broker.recover(&room.client.room, &commits) {
+                Ok(cursor) => room.cursor = cursor,
+                Err(_) => journal.file.set_damaged(),
+            }
+        }
+        drop(commits);
+        broker.commits.is_on = !self.is_lazy && journal.file.is_on_disk();
+        if broker.commits.is_on && room.cursor.is_some() {
+            return journal.write_now(broker, room);
+        }
+        journal.clear();
+        true
+    }
+
+    fn empty(&mut self) {
+        if std::mem::take(&mut self.is_outdated) {
+            self.file.write_now(FIRST_LINE.to_vec());
+        }
+    }
+
+    fn write(&self, broker: &mut Broker, room: &RoomLink) {
         if self.is_on_disk()
             && let Some(cursor) = &room.cursor
             && let Some(record) = broker.sessions_record(&room.client.room, cursor, self.budget)
             && let Some(sealed) = self.seal(&record)
         {
             self.file.write_now([FIRST_LINE, &sealed].concat());
-            if let (false, count @ 1..) = (self.has_bodies, broker.queued_references()) {
+            if let (None, count @ 1..) = (&self.history, broker.queued_references()) {
                 logs::warn!(
                     "MQTT: {count} queued large payloads are lost unless another member has them; give --history"
                 );

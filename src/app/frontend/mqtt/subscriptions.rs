@@ -66,6 +66,11 @@ impl Subscriptions {
         found.is_ok()
     }
 
+    pub(super) fn get(&self, filter: &str) -> Option<&Subscription> {
+        let list = if has_wildcard(filter) { &self.wild } else { &self.exact };
+        find(list, filter).ok().map(|at| &list[at])
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &Subscription> {
         self.exact.iter().chain(&self.wild)
     }

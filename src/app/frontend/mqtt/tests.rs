@@ -1,7 +1,9 @@
 //! The broker without sockets, in virtual time.
 
+mod crashes;
 mod restarts;
 mod retained;
+mod wills;
 
 use std::time::Duration;
 
@@ -69,8 +71,12 @@ fn connect(broker: &mut Broker, packets: &[Vec<u8>]) -> Connection {
 
 /// The room takes the next envelope.
 fn store(broker: &mut Broker, time_ms: u64) -> Message {
-    let content = Content::Data(broker.outbox.next().expect("an envelope"));
+    let content = Content::Data(broker.outbox.next(broker.commits.passed()).expect("an envelope"));
     broker.outbox.on_stored();
+    envelope(content, time_ms)
+}
+
+fn envelope(content: Content, time_ms: u64) -> Message {
     Message { room: "den".parse().expect("a room"), author: None, nick: None, content, time_ms, id: [0; 32] }
 }
 

@@ -6,6 +6,7 @@ use crate::{
         limits,
         mqtt::{
             connection::Connection,
+            device::Device,
             packet::{self, CONNACK, DISCONNECT, Properties, Reader, Reason, write_property},
             session::Session,
         },
@@ -149,6 +150,7 @@ impl Broker {
         let will_delay = Properties(will.properties).number(packet::WILL_DELAY).unwrap_or(0);
         let will = if flags & WILL != 0 { Some(self.check(&will, flags & WILL_RETAIN != 0)?) } else { None };
         self.connections = self.connections.wrapping_add(1).max(1);
+        let device = Device::new(name, will.as_deref(), self.now);
         let assigned =
             name.is_empty().then(|| format!("warren-{}-{}", self.outbox.position.series, self.connections));
         let name = assigned.as_deref().unwrap_or(name);
@@ -168,7 +170,8 @@ impl Broker {
         (session.name, session.user) = (name.into(), user.into());
         session.queue.rights = self.users.rights(user, name);
         (session.connection, session.offline) = (self.connections, None);
-        (session.will, session.will_delay) = (will, will_delay);
+        (session.will, session.will_delay, session.device) = (will, will_delay, device);
+        session.saved.is_head_changed = true;
         session.expiry = expiry.min(limits::MQTT_SESSION_SECONDS);
 
         let most = |id| properties.number(id).unwrap_or(u32::MAX) as usize;
@@ -181,6 +184,7 @@ impl Broker {
         from.is_slow = self.now < self.impatient;
         // One and a half times the keep alive (3.1.2.10).
         from.patience_ms = 1500 * u32::from(keep_alive);
+        self.hold_output(slot, from);
         // Acknowledgements for what is sent again may follow at once.
         self.send(from);
         Ok(())
@@ -236,11 +240,14 @@ impl Broker {
     fn detach(&mut self, slot: usize) {
         let session = &mut self.sessions[slot];
         (session.offline, session.is_behind) = (Some(self.now), false);
+        session.saved.is_head_changed = true;
         session.queue.rewind();
         if session.expiry == 0 {
             self.end_session(slot);
         } else if session.will_delay == 0 {
             self.publish_will(slot);
+        } else {
+            self.review_will(slot);
         }
     }
 }

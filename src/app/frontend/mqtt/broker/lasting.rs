@@ -3,6 +3,8 @@
 //! ```text
 //! sessions = room, cursor, seconds since 1970, session*        fields as in `session/record.rs`
 //! ```
+//! The first session has no name, which 0.3 takes for a free slot. Its expiry and its will delay are the seconds and the boot of
+//! a [`BootTime`]. Only 0.3 reads the seconds since 1970.
 
 use std::time::Duration;
 
@@ -11,12 +13,13 @@ use crate::{
     app::frontend::{
         limits,
         mqtt::{
+            boot::BootTime,
+            device::Device,
             packet::{Reader, Reason},
             session::{Session, put},
         },
     },
     base::model::{Room, cursor::Cursor},
-    net::transport::limits::CLOCK_FLOOR,
 };
 
 impl Broker {
@@ -31,6 +34,8 @@ impl Broker {
         self.trim_to(most);
         let mut out = Vec::new();
         put(&mut out, &[room.as_str().as_bytes(), cursor.to_string().as_bytes()], &[self.wall_seconds()]);
+        let BootTime { boot, seconds } = self.began.at(self.now);
+        Session { expiry: seconds, will_delay: boot, ..Session::default() }.write(&mut out, self.now);
         let head = out.len();
         for slot in 0..self.sessions.len() {
             self.report_dropped(slot);
@@ -39,6 +44,10 @@ impl Broker {
             }
         }
         (out.len() > head).then_some(out)
+    }
+
+    pub(in crate::app::frontend::mqtt) fn queued_bytes(&self) -> usize {
+        self.sessions.iter().map(|session| session.queue.bytes).sum()
     }
 
     /// The queued messages of all sessions that have a large payload.
@@ -53,26 +62,40 @@ impl Broker {
         record: &[u8],
     ) -> Result<Option<Cursor>, Reason> {
         let from = &mut Reader(record);
-        let (former, cursor, stopped) = (from.string()?, from.string()?, from.word()?);
+        let (former, cursor, _) = (from.string()?, from.string()?, from.word()?);
         let cursor = cursor.parse().map_err(|_| Reason::Malformed)?;
-        if former != room.as_str() {
-            self.report(format_args!("the stored sessions are dropped: they belong to the room '{former}'"));
+        if !self.is_for(room, former) {
             return Ok(None);
         }
-        // A clock that was not set tells nothing.
-        let is_dated = u64::from(stopped) >= CLOCK_FLOOR;
-        let age = Duration::from_secs(if is_dated {
-            self.wall_seconds().saturating_sub(stopped).into()
-        } else {
-            0
-        });
+        let mut age = Duration::ZERO;
         while !from.0.is_empty() && self.sessions.len() < limits::MQTT_SESSIONS {
-            let mut session = Session::read(from, age, self.now)?;
-            session.queue.rights = self.users.rights(&session.user, &session.name);
-            self.sessions.push(session);
+            let session = Session::read(from, age, self.now)?;
+            if session.name.is_empty() {
+                age = self
+                    .began
+                    .at(self.now)
+                    .since(BootTime { boot: session.will_delay, seconds: session.expiry });
+            } else {
+                self.adopt(session);
+            }
         }
-        self.work += 1;
         Ok(Some(cursor))
+    }
+
+    /// Whether sessions that were stored for the room `former` go on. If not, that is logged.
+    pub(super) fn is_for(&mut self, room: &Room, former: &str) -> bool {
+        if former != room.as_str() {
+            self.report(format_args!("the stored sessions are dropped: they belong to the room '{former}'"));
+        }
+        former == room.as_str()
+    }
+
+    /// Adds a session that was stored.
+    pub(super) fn adopt(&mut self, mut session: Session) {
+        session.queue.rights = self.users.rights(&session.user, &session.name);
+        session.device = Device::new(&session.name, session.will.as_deref(), self.now);
+        self.sessions.push(session);
+        self.work += 1;
     }
 
     fn wall_seconds(&self) -> u32 {

@@ -1,6 +1,6 @@
 //! A client's PUBLISH (3.3). A large payload is gathered, and becomes a body of the node. Then its message is as small as others.
 
-use std::{task::Poll, time::Duration};
+use std::{sync::Arc, task::Poll, time::Duration};
 
 use super::Broker;
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
             losses::Loss,
             packet::{self, PUBACK, PUBREC, Properties, Reader, Reason},
             publication::Publication,
-            subscriptions::QOS,
+            subscriptions::{QOS, SYSTEM},
         },
     },
     base::model::Data,
@@ -21,6 +21,7 @@ use crate::{
 
 // Reason codes of a receipt (3.4.2.1). None of them means that a packet is too large.
 const SUCCESS: u8 = 0;
+const NOT_STORED: u8 = Reason::NotStored as u8;
 const NOT_AUTHORIZED: u8 = 0x87;
 const QUOTA_EXCEEDED: u8 = 0x97;
 
@@ -46,6 +47,11 @@ struct Upload {
 impl Uploads {
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
+    }
+
+    /// Whether a session's message with this packet identifier is yet to be published.
+    pub(super) fn has(&self, slot: usize, id: u16) -> bool {
+        self.waiting.iter().any(|upload| upload.slot == slot && upload.incoming.id == id)
     }
 
     /// A connection ends.
@@ -130,7 +136,7 @@ impl Broker {
                 Ok((body, bytes)) => {
                     let value = Value { bytes: &bytes, ..message.value() };
                     let message = Publication::new(&value, message.is_retained, Duration::ZERO, self.now);
-                    let is_kept = self.publish(message, slot, &mut 0);
+                    let is_kept = self.take(&message, id, slot, &mut 0);
                     self.outbox.hold(body);
                     if is_kept { SUCCESS } else { QUOTA_EXCEEDED }
                 }
@@ -149,15 +155,45 @@ impl Broker {
         let mut is_due = true;
         for mut receipt in std::mem::take(&mut to.receipts) {
             if let Some((_, envelope, code)) = ended.take_if(|_| receipt.envelope.is_none()) {
-                (receipt.envelope, receipt.code) = (Some(*envelope), *code);
+                (receipt.envelope, receipt.commit, receipt.code) =
+                    (Some(*envelope), self.commits.wanted, *code);
             }
-            is_due &= receipt.envelope.is_some_and(|envelope| self.outbox.is_stored(envelope));
+            if receipt.envelope.is_some_and(|envelope| self.outbox.unstored.contains(&envelope)) {
+                if !to.is_v5 {
+                    to.unstored.get_or_insert(self.now.after(limits::MQTT_UNSTORED));
+                    continue;
+                }
+                (receipt.commit, receipt.code) = (self.commits.wanted, receipt.code.max(NOT_STORED));
+            }
+            // After a refusal the client may use the identifier again, so the journal should no longer have it.
+            is_due &= receipt.commit
+                <= if receipt.code == SUCCESS { self.commits.stored } else { self.commits.passed() };
+            is_due &= receipt.envelope.is_some_and(|envelope| self.outbox.is_answered(envelope));
             let code = &[receipt.code][..usize::from(receipt.code != SUCCESS)];
             match is_due {
                 true => packet::write(&mut to.output, receipt.kind, &[&receipt.id.to_be_bytes(), code]),
                 false => to.receipts.push(receipt),
             }
         }
+    }
+
+    /// The node could not store the first envelope. If a client repeats one of its messages, that is a new one.
+    pub(in crate::app::frontend::mqtt) fn on_unstored(&mut self) {
+        for (slot, id) in self.outbox.on_unstored() {
+            self.sessions[slot].unreleased.retain(|other| *other != id);
+            self.demand_commit(slot);
+        }
+    }
+
+    /// Publishes the message of a PUBLISH with this packet identifier. The rest is as for [`Self::publish`].
+    fn take(&mut self, message: &Arc<Publication>, id: u16, slot: usize, added: &mut usize) -> bool {
+        let announced = self.announce(message, slot);
+        let is_kept = self.publish(announced, slot, added);
+        if message.qos == 2 && !message.topic.starts_with(SYSTEM) {
+            let commit = self.demand_commit(slot);
+            self.outbox.note_exchange(slot, id, commit);
+        }
+        is_kept
     }
 
     /// All of a PUBLISH is read.
@@ -188,13 +224,14 @@ impl Broker {
                 None
             }
             _ if is_large => Some(self.refuse(&message)),
-            _ if self.publish(message.clone(), slot, &mut from.retained_bytes) => Some(SUCCESS),
+            _ if self.take(&message, id, slot, &mut from.retained_bytes) => Some(SUCCESS),
             _ => Some(QUOTA_EXCEEDED),
         };
         if message.qos > 0 {
             let kind = if message.qos == 1 { PUBACK } else { PUBREC };
             let (envelope, code) = (code.map(|_| self.outbox.latest()), code.unwrap_or(SUCCESS));
-            from.receipts.push(Receipt { envelope, kind, id, code: self.conclude(code, id, slot, is_v5) });
+            let (commit, code) = (self.commits.wanted, self.conclude(code, id, slot, is_v5));
+            from.receipts.push(Receipt { envelope, commit, kind, id, code });
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use crate::{
         limits,
         mqtt::{
             connection::Connection,
+            mark,
             packet::{
                 self, DISCONNECT, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, Properties, Reader,
                 Reason, SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE,
@@ -47,12 +48,14 @@ impl Broker {
                 session.queue.acknowledge(kind, id);
                 if kind == PUBREC {
                     from.reply(PUBREL, id);
+                    self.hold_output(slot, from);
                 }
             }
             PUBREL => {
                 let id = body.id()?;
                 session.unreleased.retain(|other| *other != id);
                 from.reply(PUBCOMP, id);
+                self.hold_output(slot, from);
             }
             PINGREQ if body.0.is_empty() => packet::write(&mut from.output, PINGRESP, &[]),
             SUBSCRIBE | UNSUBSCRIBE => self.on_filters(first == SUBSCRIBE, body, slot, from)?,
@@ -69,7 +72,9 @@ impl Broker {
         let has_no_expiry = Properties(value.properties).number(packet::MESSAGE_EXPIRY) == Some(0);
         Properties(value.properties)
             .write_without(if has_no_expiry { packet::MESSAGE_EXPIRY } else { 0 }, &mut properties);
-        let value = &Value { properties: &properties, ..*value };
+        // Without the delay of a will, a mark that was behind it would be the first property.
+        Properties(&std::mem::take(&mut properties)).write_without(packet::WILL_DELAY, &mut properties);
+        let value = &Value { properties: mark::strip(&properties), ..*value };
         match value.qos {
             3.. => Err(Reason::Malformed),
             _ if !packet::is_topic(value.subject) || value.subject == BATCH => Err(Reason::Topic),
@@ -128,6 +133,9 @@ impl Broker {
                 answer.push(if from.is_v5 { code } else { code.min(FAILURE) });
             } else {
                 let existed = self.sessions[slot].subscriptions.set(filter, None);
+                if existed {
+                    self.sessions[slot].saved.on_filter(filter);
+                }
                 self.sessions[slot].queue.replays.cancel(filter);
                 if from.is_v5 {
                     answer.push(if existed { 0 } else { NO_SUBSCRIPTION });
@@ -135,6 +143,7 @@ impl Broker {
             }
             if body.0.is_empty() {
                 packet::write(&mut from.output, if subscribes { SUBACK } else { UNSUBACK }, &[&answer]);
+                self.hold_output(slot, from);
                 return Ok(());
             }
         }
@@ -152,6 +161,7 @@ impl Broker {
             self.update_figures();
         }
         let session = &mut self.sessions[slot];
+        session.saved.on_filter(new.filter.as_str());
         let is_new = !session.subscriptions.set(new.filter.as_str(), Some(new.clone()));
         if is_new
             && (session.subscriptions.bytes > most

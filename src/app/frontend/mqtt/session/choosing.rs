@@ -58,7 +58,7 @@ impl Queue {
                     Some(message) => {
                         let mut terms = Terms { is_ahead: true, ..Terms::default() };
                         terms.add(self.replays.subscription()?, &message);
-                        let delivery = Delivery { message, terms, id: 0, is_released: false };
+                        let delivery = Delivery::new(message, terms);
                         self.bytes += delivery.size();
                         self.waiting.insert(at, delivery);
                     }

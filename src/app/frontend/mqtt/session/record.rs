@@ -45,7 +45,16 @@ impl<'a> Reader<'a> {
         str::from_utf8(self.field()?).map_err(|_| Reason::Malformed)
     }
 
-    fn message(&mut self, age: Duration, now: Uptime) -> Result<Arc<Publication>, Reason> {
+    pub(super) fn terms(&mut self) -> Result<Terms, Reason> {
+        let (properties, qos) = (self.field()?.to_vec(), self.word()?.min(2) as u8);
+        Ok(Terms { properties, qos, is_retained: self.word()? != 0, ..Terms::default() })
+    }
+
+    pub(in crate::app::frontend::mqtt) fn message(
+        &mut self,
+        age: Duration,
+        now: Uptime,
+    ) -> Result<Arc<Publication>, Reason> {
         let (subject, properties, bytes) = (self.string()?, self.field()?, self.field()?);
         let (qos, flags) = (self.word()?.min(2) as u8, self.word()?);
         let large = Large::decode(bytes).filter(|_| flags & 2 != 0).map(|large| large.to_bytes());
@@ -62,28 +71,31 @@ impl Session {
         self.queue.waiting.iter().filter(|next| reference_in(next.message.value().bytes).is_some()).count()
     }
 
+    /// Of its expiry, and of its will's delay.
+    pub(super) fn seconds_left(&self, now: Uptime) -> [u32; 2] {
+        let away = ((now.0 - self.offline.unwrap_or(now).0) / 1000) as u32;
+        [self.expiry, self.will_delay].map(|seconds| seconds.saturating_sub(away))
+    }
+
     /// Appends its record, with the times that are left. It has no connection, so nothing is in flight.
     pub(in crate::app::frontend::mqtt) fn write(&self, out: &mut Vec<u8>, now: Uptime) {
         let Session { name, user, queue, subscriptions, .. } = self;
-        let away = ((now.0 - self.offline.unwrap_or(now).0) / 1000) as u32;
-        let (expiry, delay) = (self.expiry.saturating_sub(away), self.will_delay.saturating_sub(away));
+        let [expiry, delay] = self.seconds_left(now);
         put(out, &[name.as_bytes(), user.as_bytes()], &[expiry, delay, queue.latest_id.into()]);
         put(out, &[], &[self.unreleased.len() as u32]);
         self.unreleased.iter().for_each(|id| put(out, &[], &[(*id).into()]));
         put(out, &[], &[self.will.is_some().into()]);
         if let Some(will) = &self.will {
             // Its expiry has not begun.
-            put_message(out, will, &will.properties);
+            put_value(out, &will.value(), will.is_retained);
         }
         put(out, &[], &[subscriptions.iter().count() as u32]);
         for Subscription { filter, options, id } in subscriptions.iter() {
             put(out, &[filter.as_str().as_bytes()], &[(*options).into(), *id]);
         }
         put(out, &[], &[queue.waiting.len() as u32]);
-        for Delivery { message, terms, id, is_released } in &queue.waiting {
-            let mut properties = Vec::new();
-            message.write_properties(&mut properties, now);
-            put_message(out, message, &properties);
+        for Delivery { message, terms, id, is_released, .. } in &queue.waiting {
+            put_queued(out, message, now);
             let numbers = [terms.qos.into(), terms.is_retained.into(), (*id).into(), (*is_released).into()];
             put(out, &[&terms.properties], &numbers);
         }
@@ -114,15 +126,8 @@ impl Session {
             session.subscriptions.set(text, Some(subscription));
         }
         for _ in 0..from.word()? {
-            let (message, properties) = (from.message(age, now)?, from.field()?.to_vec());
-            let terms = Terms {
-                properties,
-                qos: from.word()?.min(2) as u8,
-                is_retained: from.word()? != 0,
-                ..Terms::default()
-            };
-            let delivery =
-                Delivery { message, terms, id: from.word()? as u16, is_released: from.word()? != 0 };
+            let mut delivery = Delivery::new(from.message(age, now)?, from.terms()?);
+            (delivery.id, delivery.is_released) = (from.word()? as u16, from.word()? != 0);
             session.queue.bytes += delivery.size();
             session.queue.waiting.push_back(delivery);
         }
@@ -130,9 +135,17 @@ impl Session {
     }
 }
 
-fn put_message(out: &mut Vec<u8>, message: &Publication, properties: &[u8]) {
-    let Value { subject, bytes, qos, .. } = message.value();
+/// Appends a message, with the time that it has left.
+pub(super) fn put_queued(out: &mut Vec<u8>, message: &Publication, now: Uptime) {
+    let mut properties = Vec::new();
+    message.write_properties(&mut properties, now);
+    put_value(out, &Value { properties: &properties, ..message.value() }, message.is_retained);
+}
+
+/// Appends a message as it was published.
+pub(in crate::app::frontend::mqtt) fn put_value(out: &mut Vec<u8>, value: &Value<'_>, is_retained: bool) {
+    let Value { subject, properties, bytes, qos } = *value;
     let reference = reference_in(bytes);
-    let flags = u32::from(message.is_retained) | u32::from(reference.is_some()) << 1;
+    let flags = u32::from(is_retained) | u32::from(reference.is_some()) << 1;
     put(out, &[subject.as_bytes(), properties, reference.unwrap_or(bytes)], &[qos.into(), flags]);
 }

@@ -4,7 +4,7 @@ use libp2p::PeerId;
 
 use super::*;
 use crate::{
-    app::frontend::mqtt::losses::Loss,
+    app::frontend::mqtt::{boot::BootTime, losses::Loss},
     base::model::cursor::{Cursor, Position},
     engine::api::WholeEnvelope,
     net::transport::limits::CLOCK_FLOOR,
@@ -12,24 +12,30 @@ use crate::{
 
 /// A time that a clock which has been set may show.
 const WALL_MS: u64 = CLOCK_FLOOR * 1000;
-const PRESENT: [u8; 4] = [0x20, 2, 1, 0];
+pub(super) const PRESENT: [u8; 4] = [0x20, 2, 1, 0];
 
 fn record(broker: &mut Broker, clients: &mut [&mut Connection], most: usize) -> Vec<u8> {
     broker.begin(broker.now, WALL_MS);
+    broker.began = BootTime { boot: 1, seconds: 100 - (broker.now.0 / 1000) as u32 };
     broker.begin_stop((broker.now, 0), true);
     clients.iter_mut().for_each(|client| broker.close(client, Reason::Stopping));
     broker.sessions_record(&"den".parse().expect("a room"), &Cursor::default(), most).expect("sessions")
 }
 
 /// A broker that starts so many seconds after the stop.
-fn restored(record: &[u8], seconds: u64) -> Broker {
+fn restored(record: &[u8], seconds: u32) -> Broker {
+    restored_at(record, BootTime { boot: 1, seconds: 100 + seconds }, WALL_MS)
+}
+
+fn restored_at(record: &[u8], began: BootTime, wall_ms: u64) -> Broker {
     let mut broker = broker(3);
-    broker.begin(broker.now, WALL_MS + 1000 * seconds);
+    broker.began = began;
+    broker.begin(broker.now, wall_ms);
     assert!(matches!(broker.restore(&"den".parse().expect("a room"), record), Ok(Some(_))));
     broker
 }
 
-fn arrive(broker: &mut Broker, message: &Message, age: Duration, is_earlier: bool) {
+pub(super) fn arrive(broker: &mut Broker, message: &Message, age: Duration, is_earlier: bool) {
     let position = Some(Position::default());
     let is_retained = message.content.data().is_some_and(|data| data.is_retained);
     let rank = if is_retained { message.time_ms } else { u64::MAX };
@@ -37,7 +43,7 @@ fn arrive(broker: &mut Broker, message: &Message, age: Duration, is_earlier: boo
 }
 
 /// The CONNECT of MQTT 5 for a session of 60 s.
-fn hello_5() -> Vec<u8> {
+pub(super) fn hello_5() -> Vec<u8> {
     packet(0x10, &[&text("MQTT"), &[5, 0, 0, 0, 5, 0x11, 0, 0, 0, 60], &text("a")])
 }
 
@@ -81,6 +87,22 @@ fn options_outlast_a_restart_and_its_time_counts_for_every_expiry() {
     assert_eq!(talk(after, client, &packet(0x30, &[&text("t"), &[0], b"own"])), Ok(vec![]));
     let late = talk(&mut restored(&record, 50), &mut Connection::default(), &hello_5());
     assert_eq!(late.expect("a new session")[2], 0);
+}
+
+#[test]
+fn no_wall_clock_ends_a_session_or_prolongs_it() {
+    let before = &mut broker(1);
+    let client = &mut connect(before, &[hello_5()]);
+    let record = record(before, &mut [client], usize::MAX);
+    for wall_ms in [0, WALL_MS, 2 * WALL_MS] {
+        for (boot, seconds, is_present) in [(1, 159, 1), (1, 160, 0), (2, 9000, 1), (0, 9000, 1)] {
+            let after = &mut restored_at(&record, BootTime { boot, seconds }, wall_ms);
+            assert_eq!(
+                talk(after, &mut Connection::default(), &hello_5()).expect("a session")[2],
+                is_present
+            );
+        }
+    }
 }
 
 #[test]

@@ -1,0 +1,219 @@
+//! The commits by which sessions outlast a crash, and what waits for them. Pure.
+//!
+//! ```text
+//! commit   = boot, seconds since then, room, cursor, entry*       fields as in `session/record.rs`
+//! entry    = END slot | SESSION slot, changes | ENVELOPE series, number, list(message) | SETTLED series, number
+//! ```
+//! The first commit of a journal has all sessions. In a later cursor, `=` stands for the word that was at that place before.
+//!
+//! A commit has the queues as they are at its cursor, so the room's messages need not wait for one: the log gives them again.
+//! A client's message is acknowledged when the queues that have it are committed. At QoS 2, one commit has its packet identifier
+//! and its envelope before the room gets that. Otherwise a crash between the two would lose the message or double it.
+
+use std::time::Duration;
+
+use super::Broker;
+use crate::{
+    app::frontend::{
+        limits,
+        mqtt::{
+            boot::BootTime,
+            connection::Connection,
+            packet::{Reader, Reason},
+            session::{Session, Written, put, put_value},
+        },
+    },
+    base::model::{Room, cursor::Cursor},
+    engine::rooms::series::Position,
+};
+
+const END: u32 = 0;
+const SESSION: u32 = 1;
+const ENVELOPE: u32 = 2;
+const SETTLED: u32 = 3;
+
+/// Commits count from 1.
+#[derive(Default)]
+pub(in crate::app::frontend::mqtt) struct Commits {
+    /// There is a journal.
+    pub(in crate::app::frontend::mqtt) is_on: bool,
+    /// The latest one that something waits for, that was made, and that is on the disk.
+    pub(super) wanted: u64,
+    made: u64,
+    pub(super) stored: u64,
+    /// The disk has refused the latest one. Only receipts wait for it then, so that messages still reach their subscribers.
+    is_failing: bool,
+    /// For each slot, whether the journal has a session in it.
+    slots: Vec<bool>,
+    /// That of the latest one.
+    cursor: String,
+}
+
+impl Commits {
+    /// Asks for a commit of all changes so far, and returns its number.
+    pub(super) fn demand(&mut self) -> u64 {
+        self.wanted = self.made + u64::from(self.is_on);
+        self.wanted
+    }
+
+    pub(in crate::app::frontend::mqtt) fn is_demanded(&self) -> bool {
+        self.wanted > self.made
+    }
+
+    /// The write of the latest commit has ended.
+    pub(in crate::app::frontend::mqtt) fn on_written(&mut self, is_stored: bool) {
+        self.is_failing = !is_stored;
+        if is_stored {
+            self.stored = self.made;
+        }
+    }
+
+    /// The latest commit for which neither outputs nor envelopes wait.
+    pub(in crate::app::frontend::mqtt) fn passed(&self) -> u64 {
+        if self.is_failing { u64::MAX } else { self.stored }
+    }
+
+    pub(in crate::app::frontend::mqtt) fn has_sessions(&self) -> bool {
+        self.slots.contains(&true)
+    }
+
+    /// Whether a connection waits for a commit that is made already. More output could make it wait for the next, and so for ever.
+    pub(super) fn stalls(&self, connection: &Connection) -> bool {
+        connection.commit.is_some_and(|commit| commit <= self.made)
+    }
+}
+
+impl Broker {
+    /// Whether the journal has the session of a slot, or is to have it.
+    pub(super) fn is_journaled(&self, slot: usize) -> bool {
+        self.commits.is_on
+            && (self.sessions[slot].is_lasting() || self.commits.slots.get(slot) == Some(&true))
+    }
+
+    /// Holds back the output of a connection until the journal has its session as it is now.
+    pub(super) fn hold_output(&mut self, slot: usize, of: &mut Connection) {
+        of.commit = self.demand_commit(slot).filter(|_| !self.commits.is_failing);
+    }
+
+    /// Asks for a commit with a session as it is now, if the journal is to have it.
+    pub(super) fn demand_commit(&mut self, slot: usize) -> Option<u64> {
+        self.sessions[slot].queue.is_changed = true;
+        self.is_journaled(slot).then(|| self.commits.demand())
+    }
+
+    /// Whether a commit would have more than a cursor.
+    pub(in crate::app::frontend::mqtt) fn has_changes(&self) -> bool {
+        let is_changed = |(slot, session): (usize, &Session)| match session.is_lasting() {
+            true => session.has_changes(),
+            false => self.is_journaled(slot),
+        };
+        !self.outbox.settled.is_empty() || self.sessions.iter().enumerate().any(is_changed)
+    }
+
+    /// Makes the next commit. `is_first`: it begins a journal.
+    pub(in crate::app::frontend::mqtt) fn commit(
+        &mut self,
+        room: &Room,
+        cursor: &Cursor,
+        is_first: bool,
+    ) -> Vec<u8> {
+        let commits = &mut self.commits;
+        if is_first {
+            (commits.slots, commits.cursor, self.outbox.settled) = Default::default();
+        }
+        commits.made += 1;
+        commits.slots.resize(self.sessions.len(), false);
+        let (mut out, mut written, time) = (Vec::new(), Written::new(), self.began.at(self.now));
+        let before = std::mem::replace(&mut commits.cursor, cursor.to_string());
+        let cursor =
+            map_words(&commits.cursor, &before, |word, before| if word == before { "=" } else { word });
+        put(&mut out, &[], &[time.boot, time.seconds]);
+        put(&mut out, &[room.as_str().as_bytes(), cursor.as_bytes()], &[]);
+        for (slot, session) in self.sessions.iter_mut().enumerate() {
+            let was_there = std::mem::replace(&mut commits.slots[slot], session.is_lasting());
+            session.saved.is_known &= was_there && session.is_lasting();
+            if was_there && !session.saved.is_known {
+                put(&mut out, &[], &[END, slot as u32]);
+            }
+            if session.is_lasting() && session.has_changes() {
+                let published = session.unreleased.iter().filter(|id| !self.uploads.has(slot, **id));
+                let unreleased: Vec<u32> = published.map(|id| (*id).into()).collect();
+                put(&mut out, &[], &[SESSION, slot as u32]);
+                session.write_changes(&mut out, &unreleased, &mut written, self.now);
+            }
+        }
+        for data in self.outbox.for_journal(if is_first { 0 } else { commits.made }) {
+            let Some(Position { series, number }) = data.position() else { continue };
+            put(&mut out, &[], &[ENVELOPE, series, number, data.values().count() as u32]);
+            data.values().for_each(|value| put_value(&mut out, &value, data.is_retained));
+        }
+        for Position { series, number } in std::mem::take(&mut self.outbox.settled) {
+            put(&mut out, &[], &[SETTLED, series, number]);
+        }
+        out
+    }
+
+    /// Takes the sessions of a journal, and returns their cursor. `None`: there are none for this room.
+    pub(in crate::app::frontend::mqtt) fn recover(
+        &mut self,
+        room: &Room,
+        commits: &[Vec<u8>],
+    ) -> Result<Option<Cursor>, Reason> {
+        let time = |from: &mut Reader<'_>| Ok(BootTime { boot: from.word()?, seconds: from.word()? });
+        let Some(last) = commits.last() else { return Ok(None) };
+        let (last, mut cursor, mut sessions) = (time(&mut Reader(last))?, String::new(), Vec::new());
+        for commit in commits {
+            let from = &mut Reader(commit);
+            let before_last = Duration::from_secs(last.seconds.saturating_sub(time(from)?.seconds).into());
+            if !self.is_for(room, from.string()?) {
+                return Ok(None);
+            }
+            cursor =
+                map_words(from.string()?, &cursor, |word, before| if word == "=" { before } else { word });
+            self.read_entries(from, &mut sessions, before_last + self.began.at(self.now).since(last))?;
+        }
+        self.outbox.settled.clear();
+        for mut session in sessions.into_iter().filter(|session| !session.name.is_empty()) {
+            session.queue.put_in_order();
+            self.adopt(session);
+        }
+        let is_needed = !self.sessions.is_empty() || !self.outbox.is_empty();
+        is_needed.then(|| cursor.parse().map_err(|_| Reason::Malformed)).transpose()
+    }
+
+    fn read_entries(
+        &mut self,
+        from: &mut Reader<'_>,
+        sessions: &mut Vec<Session>,
+        age: Duration,
+    ) -> Result<(), Reason> {
+        let mut messages = Vec::new();
+        while !from.0.is_empty() {
+            match (from.word()?, from.word()?) {
+                (kind @ (END | SESSION), slot) if (slot as usize) < limits::MQTT_SESSIONS => {
+                    let slot = slot as usize;
+                    sessions.resize_with(sessions.len().max(slot + 1), Session::default);
+                    match kind {
+                        END => sessions[slot] = Session::default(),
+                        _ => sessions[slot].read_changes(from, &mut messages, age, self.now)?,
+                    }
+                }
+                (ENVELOPE, series) => {
+                    let position = Position { series, number: from.word()? };
+                    let values: Result<Vec<_>, _> =
+                        (0..from.word()?).map(|_| from.message(age, self.now)).collect();
+                    self.outbox.restore(position, &values?);
+                }
+                (SETTLED, series) => self.outbox.on_found(Position { series, number: from.word()? }),
+                _ => return Err(Reason::Malformed),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Replaces each word of a text, given the word at the same place of an earlier one.
+fn map_words<'a>(text: &'a str, before: &'a str, replace: fn(&'a str, &'a str) -> &'a str) -> String {
+    let mut before = before.split(' ');
+    text.split(' ').map(|word| replace(word, before.next().unwrap_or_default())).collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,124 @@
+//! Wills (3.1.2.5), also those of devices that move to another broker of the room. Pure.
+//!
+//! The former broker drops the will if the device has spoken elsewhere since its last packet. If that broker cannot know, as
+//! when the homes are apart, the present one answers the will with the device's state.
+
+use std::{sync::Arc, time::Duration};
+
+use super::Broker;
+use crate::{
+    app::frontend::{
+        limits,
+        mqtt::{
+            Uptime,
+            device::Device,
+            mark::{self, DeviceId, Sign},
+            publication::Publication,
+        },
+    },
+    engine::rooms::series::Value,
+};
+
+impl Broker {
+    /// Returns whether the session had one.
+    pub(super) fn publish_will(&mut self, slot: usize) -> bool {
+        let has_moved = self.has_moved(slot);
+        let session = &mut self.sessions[slot];
+        let Some(will) = session.will.take() else { return false };
+        session.saved.is_head_changed = true;
+        let Device { id, heard, elsewhere, .. } = std::mem::take(&mut session.device);
+        if !has_moved && self.may_publish(slot, &will.topic) {
+            let id = id.filter(|_| elsewhere.is_none_or(|elsewhere| elsewhere >= heard));
+            // Its expiry counts from now on.
+            let plain = || Publication::new(&will.value(), will.is_retained, Duration::ZERO, self.now);
+            let will = id.and_then(|id| self.marked(&will, Sign::Gone, &id)).unwrap_or_else(plain);
+            self.publish(will, slot, &mut 0);
+        }
+        true
+    }
+
+    /// Drops a will that waits for its delay if the device has moved, since a restart forgets that it has.
+    pub(super) fn review_will(&mut self, slot: usize) {
+        if self.sessions[slot].offline.is_some() && self.has_moved(slot) {
+            self.publish_will(slot);
+        }
+    }
+
+    /// A packet of a client has arrived.
+    pub(super) fn on_heard(&mut self, slot: usize) {
+        self.sessions[slot].device.heard = self.now;
+        self.restate(slot);
+    }
+
+    /// A client's message as the room gets it. The first one has a mark, and so have those on the topic of its will.
+    pub(super) fn announce(&mut self, message: &Arc<Publication>, slot: usize) -> Arc<Publication> {
+        let session = &self.sessions[slot];
+        let (Some(will), Some(id)) = (&session.will, &session.device.id) else { return message.clone() };
+        let is_state = will.topic == message.topic;
+        if !is_state && session.device.is_announced || !session.queue.rights.may_write(&will.topic) {
+            return message.clone();
+        }
+        let marked = self.marked(message, Sign::Alive, id);
+        let device = &mut self.sessions[slot].device;
+        device.is_announced |= marked.is_some();
+        let message = marked.unwrap_or_else(|| message.clone());
+        if is_state {
+            device.state = Some(message.clone());
+        }
+        message
+    }
+
+    /// Heeds the mark of another broker's message. `is_beaten`: a later value is retained. Returns whether the message is the
+    /// will of a device that is here, which subscribers do not get.
+    pub(super) fn on_mark(&mut self, message: &Publication, age: Duration, is_beaten: bool) -> bool {
+        let Some((sign, id, _)) = mark::split(&message.properties) else { return false };
+        let Some(slot) = self.sessions.iter().position(|session| session.device.id == Some(*id)) else {
+            return false;
+        };
+        let session = &mut self.sessions[slot];
+        let device = &mut session.device;
+        if sign == Sign::Alive {
+            let said = self.now.0.checked_sub(age.as_millis() as u64).map(Uptime);
+            device.elsewhere = device.elsewhere.max(said.filter(|said| *said >= device.connected));
+            self.review_will(slot);
+            return false;
+        }
+        if session.offline.is_some() || device.state.as_ref().is_none_or(|state| state.is_expired(self.now)) {
+            return false;
+        }
+        device.is_overwritten |= !is_beaten;
+        // Otherwise the will may be right, and only the device's next packet shows that it is still here.
+        let is_late = device.elsewhere.is_none() && !self.outbox.is_full();
+        if is_late {
+            self.restate(slot);
+        }
+        is_late
+    }
+
+    /// Two brokers whose marks have crossed would both believe it, so the one whose state is retained does not.
+    fn has_moved(&self, slot: usize) -> bool {
+        let Device { heard, elsewhere, state, .. } = &self.sessions[slot].device;
+        let is_retained = |state: &Arc<Publication>| {
+            self.retained.get(&state.topic).is_some_and(|last| Arc::ptr_eq(&last.message, state))
+        };
+        *elsewhere >= Some(*heard) && !state.as_ref().is_some_and(is_retained)
+    }
+
+    /// Publishes a device's state again, if a will has overwritten it.
+    fn restate(&mut self, slot: usize) {
+        let device = &mut self.sessions[slot].device;
+        if std::mem::take(&mut device.is_overwritten)
+            && let Some(state) = device.state.clone().filter(|state| !state.is_expired(self.now))
+            && self.may_publish(slot, &state.topic)
+        {
+            self.publish(state, slot, &mut 0);
+        }
+    }
+
+    /// `None`: an envelope has no room for the mark.
+    fn marked(&self, message: &Publication, sign: Sign, id: &DeviceId) -> Option<Arc<Publication>> {
+        let value = Value { properties: &mark::add(sign, id, &message.properties), ..message.value() };
+        (value.size() <= limits::MQTT_PACKET_BYTES)
+            .then(|| Publication::new(&value, message.is_retained, Duration::ZERO, self.now))
+    }
+}

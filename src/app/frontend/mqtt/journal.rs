@@ -1,0 +1,139 @@
+//! The file in which sessions outlast a crash: the commits of `broker/commits.rs`, which a thread appends and syncs one at a
+//! time. What changes meanwhile shares the next one.
+
+mod frames;
+
+use std::{
+    io,
+    path::Path,
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use async_channel::Receiver;
+use futures::Stream;
+use libp2p::identity::Keypair;
+
+use self::frames::{FIRST_LINE, Frames};
+use super::{Uptime, broker::Broker, room::RoomLink};
+use crate::{
+    app::frontend::limits,
+    base::{backoff::Backoff, files, random, store::StateFile},
+};
+
+const PAUSES: Backoff = Backoff { first: limits::MQTT_RETRY, most: limits::MQTT_UNSTORED };
+
+pub(super) struct Journal {
+    pub(super) file: StateFile,
+    key: Keypair,
+    /// `None`: the next commit begins the file anew.
+    frames: Option<Frames>,
+    /// The bytes beyond which it does.
+    most: usize,
+    /// The file has no commit.
+    is_empty: bool,
+    /// Gets the result of the commit that is being written.
+    write: Option<Pin<Box<Receiver<io::Result<()>>>>>,
+    /// When the next commit is made, if nothing asks for it earlier.
+    pub(super) due: Option<Uptime>,
+    /// Between commits that fail.
+    pause: Duration,
+}
+
+impl Journal {
+    /// With the commits that the file has.
+    pub(super) fn open(path: &Path, key: &Keypair) -> (Self, Vec<Vec<u8>>) {
+        files::remove_leftovers(path);
+        let (file, bytes) = StateFile::open(Some(path), 3 * limits::MQTT_STORED_FILE_BYTES);
+        let (commits, is_damaged) = frames::read(key, bytes.as_deref().unwrap_or(FIRST_LINE));
+        if is_damaged {
+            file.set_damaged();
+        }
+        let (key, is_empty, pause) = (key.clone(), commits.is_empty() && !is_damaged, Duration::ZERO);
+        (Journal { file, key, frames: None, most: 0, is_empty, write: None, due: None, pause }, commits)
+    }
+
+    /// Tells the broker when a write has ended. Returns whether it has just stored a commit.
+    pub(super) fn poll_written(&mut self, broker: &mut Broker, cx: &mut Context<'_>) -> bool {
+        let Some(Poll::Ready(result)) = self.write.as_mut().map(|write| write.as_mut().poll_next(cx)) else {
+            return false;
+        };
+        self.write = None;
+        let is_stored = matches!(result, Some(Ok(())));
+        self.on_written(is_stored, broker);
+        is_stored
+    }
+
+    /// Begins to write a commit, if one is due.
+    pub(super) fn commit(&mut self, broker: &mut Broker, room: &mut RoomLink) {
+        if !broker.commits.is_on || self.write.is_some() || room.cursor.is_none() {
+            return;
+        }
+        let patience = if !self.pause.is_zero() {
+            self.pause
+        } else if broker.commits.is_demanded() {
+            Duration::ZERO
+        } else if broker.has_changes() {
+            limits::MQTT_COMMIT
+        } else if room.has_advanced && broker.commits.has_sessions() {
+            limits::MQTT_COMMIT_CURSOR
+        } else {
+            self.due = None;
+            return;
+        };
+        self.due = Uptime::first(self.due, Some(broker.now.after(patience)));
+        if self.due.take_if(|due| *due <= broker.now).is_some() {
+            room.has_advanced = false;
+            match self.begin(broker, room) {
+                Some(()) => self.write = Some(Box::pin(self.file.written())),
+                None => self.on_written(false, broker),
+            }
+            broker.work += 1;
+        }
+    }
+
+    /// Writes all sessions, and blocks until that has ended. Returns whether they are stored.
+    pub(super) fn write_now(&mut self, broker: &mut Broker, room: &RoomLink) -> bool {
+        (self.frames, self.write) = (None, None);
+        let is_stored = self.begin(broker, room).is_some() && is_written(&self.file);
+        self.on_written(is_stored, broker);
+        is_stored
+    }
+
+    /// Empties the file, and blocks until that has ended.
+    pub(super) fn clear(&mut self) {
+        self.frames = None;
+        if !std::mem::replace(&mut self.is_empty, true) {
+            self.file.write_now(FIRST_LINE.to_vec());
+        }
+    }
+
+    fn begin(&mut self, broker: &mut Broker, room: &RoomLink) -> Option<()> {
+        let frames = self.frames.take().filter(|frames| frames.bytes <= self.most);
+        let mut frames = frames.or_else(|| Frames::new(&self.key, random::bytes().ok()?))?;
+        let is_first = frames.bytes == 0;
+        let bytes = frames.seal(broker.commit(&room.client.room, room.cursor.as_ref()?, is_first))?;
+        if is_first {
+            self.most = limits::MQTT_JOURNAL_BYTES.max(2 * bytes.len());
+            self.file.write(bytes);
+        } else {
+            self.file.append(bytes);
+        }
+        (self.frames, self.is_empty) = (Some(frames), false);
+        Some(())
+    }
+
+    fn on_written(&mut self, is_stored: bool, broker: &mut Broker) {
+        // After a failure the end of the file is in doubt.
+        self.frames.take_if(|_| !is_stored);
+        self.pause = if is_stored { Duration::ZERO } else { PAUSES.after(self.pause) };
+        broker.commits.on_written(is_stored);
+        broker.work += 1;
+    }
+}
+
+/// Blocks until all writes of a file have ended. Returns whether the latest one is stored.
+pub(super) fn is_written(file: &StateFile) -> bool {
+    matches!(file.written().recv_blocking(), Ok(Ok(())))
+}

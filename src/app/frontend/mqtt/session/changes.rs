@@ -1,0 +1,202 @@
+//! What has changed in a session since the journal's previous commit. A message that the client has acknowledged by then is
+//! never written. Pure.
+//!
+//! ```text
+//! changes  = list(head), latest packet identifier, list(unreleased identifier), list(filter, list(options, identifier)),
+//!            list(serial of a delivery that has ended), list(delivery)
+//! head     = name, user, expiry, will delay, whether the client is away, list(will: message)
+//! delivery = serial, packet identifier, whether it is released, and if the serial is new:
+//!            subscription identifiers, QoS, retain flag, index among the commit's messages, and if that is new: message
+//! ```
+//! Fields are as in `record.rs`.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use super::{
+    Delivery, Queue, Session, Terms, put,
+    record::{put_queued, put_value},
+};
+use crate::app::frontend::{
+    limits,
+    mqtt::{
+        Uptime,
+        packet::{Reader, Reason},
+        publication::Publication,
+        subscriptions::Subscription,
+    },
+};
+
+/// How a session differs from what the journal has.
+#[derive(Default)]
+pub(in crate::app::frontend::mqtt) struct Saved {
+    /// If not, the next commit has all of it.
+    pub(in crate::app::frontend::mqtt) is_known: bool,
+    pub(in crate::app::frontend::mqtt) is_head_changed: bool,
+    /// Those that the client has subscribed to, or no longer.
+    filters: Vec<String>,
+}
+
+/// The index of each message that a commit has. Sessions share them.
+pub(in crate::app::frontend::mqtt) type Written = BTreeMap<*const Publication, u32>;
+
+impl Saved {
+    pub(in crate::app::frontend::mqtt) fn on_filter(&mut self, filter: &str) {
+        self.is_known &= self.filters.len() < limits::MQTT_CHANGED_FILTERS;
+        if self.is_known {
+            self.filters.push(filter.into());
+        }
+    }
+}
+
+impl Session {
+    /// Whether it outlasts its connection.
+    pub(in crate::app::frontend::mqtt) fn is_lasting(&self) -> bool {
+        self.expiry > 0
+    }
+
+    pub(in crate::app::frontend::mqtt) fn has_changes(&self) -> bool {
+        let Saved { is_known, is_head_changed, filters } = &self.saved;
+        !is_known || *is_head_changed || !filters.is_empty() || self.queue.is_changed
+    }
+
+    /// Appends its changes. `unreleased`: those of its identifiers whose messages are published.
+    pub(in crate::app::frontend::mqtt) fn write_changes(
+        &mut self,
+        out: &mut Vec<u8>,
+        unreleased: &[u32],
+        written: &mut Written,
+        now: Uptime,
+    ) {
+        let Saved { is_known, is_head_changed, mut filters } = std::mem::take(&mut self.saved);
+        self.saved.is_known = true;
+        put(out, &[], &[(is_head_changed || !is_known).into()]);
+        if is_head_changed || !is_known {
+            // After a crash, the will of a client that was connected would come at any later time.
+            let will = self.will.as_ref().filter(|_| self.offline.is_some());
+            let [expiry, delay] = self.seconds_left(now);
+            let numbers = [expiry, delay, self.offline.is_some().into(), will.is_some().into()];
+            put(out, &[self.name.as_bytes(), self.user.as_bytes()], &numbers);
+            will.iter().for_each(|will| put_value(out, &will.value(), will.is_retained));
+        }
+        put(out, &[], &[self.queue.latest_id.into(), unreleased.len() as u32]);
+        put(out, &[], unreleased);
+        if !is_known {
+            filters = self.subscriptions.iter().map(|each| each.filter.as_str().into()).collect();
+        }
+        put(out, &[], &[filters.len() as u32]);
+        for filter in filters {
+            match self.subscriptions.get(&filter) {
+                Some(each) => put(out, &[filter.as_bytes()], &[1, each.options.into(), each.id]),
+                None => put(out, &[filter.as_bytes()], &[0]),
+            }
+        }
+        self.queue.write_changes(out, is_known, written, now);
+    }
+
+    /// Applies changes that were written `age` ago. `messages`: those of the commit so far.
+    pub(in crate::app::frontend::mqtt) fn read_changes(
+        &mut self,
+        from: &mut Reader<'_>,
+        messages: &mut Vec<Arc<Publication>>,
+        age: Duration,
+        now: Uptime,
+    ) -> Result<(), Reason> {
+        (self.offline, self.is_restored) = (Some(now), true);
+        for _ in 0..from.word()? {
+            (self.name, self.user) = (from.string()?.into(), from.string()?.into());
+            let left = [from.word()?, from.word()?];
+            // A client that was connected may have been so until a moment ago.
+            let away = if from.word()? != 0 { age.as_secs() as u32 } else { 0 };
+            [self.expiry, self.will_delay] = left.map(|seconds| seconds.saturating_sub(away));
+            self.will = if from.word()? != 0 { Some(from.message(age, now)?) } else { None };
+        }
+        self.queue.latest_id = from.word()? as u16;
+        self.unreleased = (0..from.word()?).map(|_| Ok(from.word()? as u16)).collect::<Result<_, _>>()?;
+        for _ in 0..from.word()? {
+            let text = from.string()?;
+            self.subscriptions.set(text, None);
+            for _ in 0..from.word()? {
+                let filter = text.parse().map_err(|_| Reason::Malformed)?;
+                let subscription = Subscription { filter, options: from.word()? as u8, id: from.word()? };
+                self.subscriptions.set(text, Some(subscription));
+            }
+        }
+        self.queue.read_changes(from, messages, age, now)
+    }
+}
+
+impl Queue {
+    /// All changes are read. What was sent is sent again first, and in the same order (4.6).
+    pub(in crate::app::frontend::mqtt) fn put_in_order(&mut self) {
+        let oldest = self.latest_id.wrapping_add(1);
+        let place = |each: &Delivery| (each.id == 0, each.id.wrapping_sub(oldest), each.serial);
+        self.waiting.make_contiguous().sort_unstable_by_key(place);
+        self.waiting.iter_mut().for_each(|each| each.serial = 0);
+    }
+
+    fn write_changes(&mut self, out: &mut Vec<u8>, is_known: bool, written: &mut Written, now: Uptime) {
+        if !is_known {
+            (self.ended, self.latest_serial) = (Vec::new(), 0);
+        }
+        put(out, &[], &[self.ended.len() as u32]);
+        put(out, &[], &std::mem::take(&mut self.ended));
+        let all = self.in_flight.iter_mut().chain(&mut self.waiting);
+        let changed: Vec<_> = all.filter(|each| each.terms.qos > 0 && !(is_known && each.is_saved)).collect();
+        put(out, &[], &[changed.len() as u32]);
+        for Delivery { message, terms, id, is_released, serial, is_saved } in changed {
+            let is_new = !is_known || *serial == 0;
+            if is_new {
+                self.latest_serial += 1;
+                *serial = self.latest_serial;
+            }
+            *is_saved = true;
+            put(out, &[], &[*serial, (*id).into(), (*is_released).into()]);
+            if is_new {
+                let next = written.len() as u32;
+                let index = *written.entry(Arc::as_ptr(message)).or_insert(next);
+                put(out, &[&terms.properties], &[terms.qos.into(), terms.is_retained.into(), index]);
+                if index == next {
+                    put_queued(out, message, now);
+                }
+            }
+        }
+        self.is_changed = false;
+    }
+
+    /// Until [`Self::put_in_order`], all deliveries wait in the order of their serials.
+    fn read_changes(
+        &mut self,
+        from: &mut Reader<'_>,
+        messages: &mut Vec<Arc<Publication>>,
+        age: Duration,
+        now: Uptime,
+    ) -> Result<(), Reason> {
+        for _ in 0..from.word()? {
+            let at = self.find(from.word()?)?;
+            self.bytes -= self.waiting.remove(at).map_or(0, |ended| ended.size());
+        }
+        for _ in 0..from.word()? {
+            let (serial, id, is_released) = (from.word()?, from.word()? as u16, from.word()? != 0);
+            if serial > self.latest_serial {
+                let (terms, index) = (from.terms()?, from.word()? as usize);
+                if index == messages.len() {
+                    messages.push(from.message(age, now)?);
+                }
+                self.restore(messages.get(index).ok_or(Reason::Malformed)?, terms, serial);
+            }
+            let at = self.find(serial)?;
+            (self.waiting[at].id, self.waiting[at].is_released) = (id, is_released);
+        }
+        Ok(())
+    }
+
+    fn restore(&mut self, message: &Arc<Publication>, terms: Terms, serial: u32) {
+        let delivery = Delivery { serial, ..Delivery::new(message.clone(), terms) };
+        (self.bytes, self.latest_serial) = (self.bytes + delivery.size(), serial);
+        self.waiting.push_back(delivery);
+    }
+
+    fn find(&self, serial: u32) -> Result<usize, Reason> {
+        self.waiting.binary_search_by_key(&serial, |each| each.serial).map_err(|_| Reason::Malformed)
+    }
+}
