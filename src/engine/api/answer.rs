@@ -45,8 +45,8 @@ pub(crate) enum Answer {
     History(Room, Vec<Message>),
     /// To `Command::Follow`: the cursor from which the events go on.
     Following(Room, Cursor),
-    /// To `Command::Retained`: the oldest first, each with its rank, and how far the walk has come.
-    Retained(Vec<(Message, u64)>, Box<Walk>),
+    /// To `Command::Retained`: the oldest first, each with its rank and its age, and how far the walk has come.
+    Retained(Vec<(Message, u64, Duration)>, Box<Walk>),
     /// To the same without a walk: the hashes of the subjects, in ascending order.
     Subjects(Vec<u64>),
     /// To `Command::WhoAmI`.

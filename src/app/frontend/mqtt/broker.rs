@@ -304,27 +304,22 @@ impl Broker {
             if self.local.is_some() && message.author == self.local {
                 // What the clients of this node have sent is in the queues already, also from before a restart.
                 self.outbox.on_found(place);
-                return self.on_retained(message, *rank, false);
+                return self.on_retained(message, *rank, *age, false);
             }
             if data.values().any(|value| value.qos == 2) && self.is_repeated(message.author, place) {
-                return self.on_retained(message, *rank, true);
+                return self.on_retained(message, *rank, *age, true);
             }
         }
         if !is_earlier {
             self.on_message(message, *rank, *age);
         } else if position.is_some() || data.is_retained {
             let is_news = self.is_news(message, *rank);
-            self.on_retained(message, *rank, false);
+            self.on_retained(message, *rank, *age, false);
             if is_news && self.has_gap {
                 return;
             }
             self.accept(message, *rank, Provenance::Missed, *age);
         }
-    }
-
-    /// By the clock of this node.
-    fn age_of(&self, message: &Message) -> Duration {
-        Duration::from_millis(self.wall_ms.saturating_sub(message.time_ms))
     }
 
     /// Handles a message that was said since this node is in the room.

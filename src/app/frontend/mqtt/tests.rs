@@ -135,7 +135,7 @@ fn a_silent_client_leaves_its_will_after_the_delay() {
 fn an_old_command_is_not_carried_out_again() {
     let (broker, envelopes) = (&mut broker(1), envelopes::<3>(0));
     let client = &mut connect(broker, &[hello("a"), subscribe("#")]);
-    broker.on_retained(&envelopes[0], 0, false);
+    broker.on_retained(&envelopes[0], 0, Duration::ZERO, false);
     envelopes[1..].iter().for_each(|envelope| broker.on_message(envelope, envelope.time_ms, Duration::ZERO));
     assert_eq!(talk(broker, client, &[]), numbers(&[1, 2]));
 }
@@ -146,7 +146,7 @@ fn the_later_retained_value_counts() {
     let client = &mut connect(broker, &[hello("a"), publish(RETAIN, "t", &[9])]);
     let own = store(broker, 2);
     for (message, last) in [(&envelopes[0], 9), (&own, 9), (&envelopes[1], 9), (&envelopes[3], 3)] {
-        broker.on_retained(message, message.time_ms, false);
+        broker.on_retained(message, message.time_ms, Duration::ZERO, false);
         let got = talk(broker, client, &subscribe("t")).expect("an answer");
         assert!(got.ends_with(&publish(RETAIN, "t", &[last])), "{got:?}");
     }
@@ -196,7 +196,7 @@ fn subscribers_end_on_the_value_that_is_retained() {
 fn a_value_that_was_loaded_early_keeps_its_place_in_its_series() {
     let (broker, envelopes) = (&mut broker(1), envelopes::<3>(RETAIN));
     let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
-    broker.on_retained(&envelopes[2], 2, true);
+    broker.on_retained(&envelopes[2], 2, Duration::ZERO, true);
     envelopes.iter().for_each(|envelope| broker.on_message(envelope, envelope.time_ms, Duration::ZERO));
     assert_eq!(talk(broker, client, &[]), numbers(&[0, 1, 2]));
 }

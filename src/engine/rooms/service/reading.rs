@@ -252,7 +252,10 @@ impl Rooms {
         let Some(walk) = walk else { return Ok(Answer::Subjects(self.memory.history.subjects(&room))) };
         self.want_history(&room);
         let walk = self.walk(&room, walk, &mut |post, _| {
-            messages.extend(post.message.map(|message| (*message, post.standing.rank)));
+            let age = std::time::Duration::from_millis(
+                self.author_time(&room, &post).ms().saturating_sub(post.time.ms()),
+            );
+            messages.extend(post.message.map(|message| (*message, post.standing.rank, age)));
             true
         });
         Ok(Answer::Retained(messages, Box::new(walk)))

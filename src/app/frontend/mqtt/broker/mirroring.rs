@@ -1,6 +1,9 @@
 //! The broker's copy of the room's retained values follows the room, also where no envelope tells of a change.
 
-use std::task::{Context, Poll};
+use std::{
+    task::{Context, Poll},
+    time::Duration,
+};
 
 use super::{Broker, Provenance, version};
 use crate::{
@@ -58,9 +61,9 @@ impl Mirror {
         broker.work += 1;
         match answer.inspect_err(|_| self.walk = Walk::default())? {
             Answer::Retained(messages, walk) => {
-                messages
-                    .iter()
-                    .for_each(|(message, rank)| broker.on_retained(message, *rank, !self.is_loaded()));
+                messages.iter().for_each(|(message, rank, age)| {
+                    broker.on_retained(message, *rank, *age, !self.is_loaded())
+                });
                 self.walk = *walk;
             }
             Answer::Subjects(subjects) => {
@@ -80,6 +83,7 @@ impl Broker {
         &mut self,
         message: &Message,
         rank: u64,
+        age: Duration,
         is_loaded: bool,
     ) {
         let Some(data) = message.content.data() else { return };
@@ -92,7 +96,7 @@ impl Broker {
                 || self.retained.has_lost
                 || self.retained.may_have(data.subject.as_str());
             let arrival = if is_told && !is_loaded { Provenance::Mirrored } else { Provenance::Loaded };
-            self.accept(message, rank, arrival, self.age_of(message));
+            self.accept(message, rank, arrival, age);
         }
     }
 

@@ -148,7 +148,7 @@ fn only_restored_sessions_get_what_was_said_meanwhile_and_a_retained_value_once(
     let own = Message { author: after.local, ..command.clone() };
     for message in [&own, &command, &value] {
         // The room has a value before its envelope has its turn.
-        after.on_retained(&value, value.time_ms, false);
+        after.on_retained(&value, value.time_ms, Duration::ZERO, false);
         arrive(after, message, Duration::from_secs(60), true);
     }
     let second = packet(0x32, &[&text("t"), &[0, 2, 1]]);
@@ -181,6 +181,23 @@ fn an_expiry_counts_the_time_on_the_way() {
     let client = &mut connect(broker, &[hello_5(), packet(0x82, &[&[0, 1, 0], &text("t"), &[0]])]);
     arrive(broker, &store(far, 0), Duration::from_secs(4), false);
     assert_eq!(talk(broker, client, &[]), Ok(expiring(5)));
+}
+
+#[test]
+fn a_retained_value_expires_by_its_age_whatever_the_clocks_show() {
+    let far = &mut broker(2);
+    let expiring = |seconds| packet(0x31, &[&text("t"), &[5, 2, 0, 0, 0, seconds], b"x"]);
+    connect(far, &[hello_5(), expiring(9)]);
+    let value = store(far, WALL_MS);
+    for wall_ms in [0, 2 * WALL_MS] {
+        let broker = &mut broker(1);
+        broker.begin(broker.now, wall_ms);
+        broker.on_retained(&value, 1, Duration::from_secs(4), true);
+        let packets = [hello_5(), packet(0x82, &[&[0, 1, 0], &text("t"), &[0]])].concat();
+        assert!(
+            talk(broker, &mut Connection::default(), &packets).is_ok_and(|got| got.ends_with(&expiring(5)))
+        );
+    }
 }
 
 #[test]
