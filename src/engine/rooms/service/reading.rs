@@ -252,9 +252,7 @@ impl Rooms {
         let Some(walk) = walk else { return Ok(Answer::Subjects(self.memory.history.subjects(&room))) };
         self.want_history(&room);
         let walk = self.walk(&room, walk, &mut |post, _| {
-            let age = std::time::Duration::from_millis(
-                self.author_time(&room, &post).ms().saturating_sub(post.time.ms()),
-            );
+            let age = self.age_of(&room, &post);
             messages.extend(post.message.map(|message| (*message, post.standing.rank, age)));
             true
         });
