@@ -25,7 +25,7 @@ use crate::{
             post::Origin,
         },
     },
-    engine::rooms::history::{Class, Entry, limits::HISTORY_ENTRY_BYTES},
+    engine::rooms::history::{Class, Entry, limits::HISTORY_ENTRY_BYTES, version::Version},
 };
 
 /// The number of a room in the database, from 1.
@@ -156,6 +156,7 @@ impl Work<'_> {
             entry.turn.map(|(turn, _)| signed(turn)),
             entry.turn.map_or(0, |(_, origin)| origin_column(origin)),
             start,
+            entry.version.0 as i64,
             entry.data.as_deref(),
         ];
         self.sql.change(text, values)?;
@@ -170,7 +171,7 @@ impl Work<'_> {
             true => "SELECT * FROM messages WHERE seq = ?",
             false => {
                 "SELECT 0, 0, 0, 0, 0, 0, time, id, share, subject, run, number, lines, lead, large, said, exact, dated, \
-                 arrived, turn, origin, start, NULL FROM messages WHERE seq = ?"
+                 arrived, turn, origin, start, version, NULL FROM messages WHERE seq = ?"
             }
         };
         let entry = self.sql.first(text, &[&seq], |row| Ok(self.entry(room, row)))?;
@@ -199,7 +200,7 @@ fn decode(row: &Row<'_>, start: i64) -> Option<Entry> {
     let number = |field: usize| row.get::<_, i64>(FIELDS + field).ok();
     let small = |field| u32::try_from(number(field)?).ok();
     let id = row.get(FIELDS + 1).ok()?;
-    let data = match row.get_ref(FIELDS + 16).ok()? {
+    let data = match row.get_ref(FIELDS + 17).ok()? {
         ValueRef::Null => None,
         ValueRef::Blob(data) if sha256(data) == id => Some(Arc::from(data)),
         _ => return None,
@@ -210,6 +211,7 @@ fn decode(row: &Row<'_>, start: i64) -> Option<Entry> {
         id,
         author: number(2)? as Author,
         subject: number(3)? as u64,
+        version: Version(number(16)? as u64),
         data,
         place: Place { run: number(4)? as u64, number: small(5)? },
         lines: small(6)?,

@@ -6,7 +6,8 @@ CREATE TABLE books(room INTEGER PRIMARY KEY, record);
 
 -- rows.rs explains the columns.
 CREATE TABLE messages(seq INTEGER PRIMARY KEY, room, kind, shown, wall, size,
-    time, id, share, subject, run, number, lines, lead, large, said, exact, dated, arrived, turn, origin, start, data);
+    time, id, share, subject, run, number, lines, lead, large, said, exact, dated, arrived, turn, origin, start,
+    version, data);
 CREATE INDEX by_time ON messages(room, kind, time, id);
 CREATE INDEX by_share ON messages(room, share, time, size);
 CREATE INDEX by_turn ON messages(room, turn) WHERE turn IS NOT NULL;
@@ -16,7 +17,8 @@ CREATE INDEX waiting ON messages(room, time, id) WHERE turn IS NULL AND size IS 
 CREATE INDEX large ON messages(room, turn) WHERE large AND size IS NOT NULL;
 
 CREATE TABLE retained(imported, room, kind, shown, wall, size,
-    time, id, share, subject, run, number, lines, lead, large, said, exact, dated, arrived, turn, origin, start, data);
+    time, id, share, subject, run, number, lines, lead, large, said, exact, dated, arrived, turn, origin, start,
+    version, data);
 CREATE UNIQUE INDEX by_subject ON retained(room, subject);
 
 -- What each class of each author has in a room. The room's row in `books` overrides the shares that changed last.
