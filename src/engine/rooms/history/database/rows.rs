@@ -220,7 +220,6 @@ fn decode(row: &Row<'_>, start: i64) -> Option<Entry> {
         said: Dating { at: number(9)?, is_exact: number(10)? == start, is_dated: number(11)? != 0 },
         arrived: number(12)?,
         turn: number(13).map(|turn| (turn as u64, origin)),
-        version: Default::default(),
         serial: 0,
         first_serial: 0,
     })
