@@ -126,7 +126,7 @@ impl Database {
     }
 
     pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
-        self.books.named().map(|(_, room, ledger)| (room, ledger.reach())).collect()
+        self.books.named().map(|(_, room, tally)| (room, tally.reach())).collect()
     }
 
     fn work(&mut self) -> Work<'_> {

@@ -19,9 +19,9 @@ pub(super) struct Books {
     pub(super) head: Head,
     /// The head before the open transaction.
     committed: Head,
-    rooms: BTreeMap<RoomId, Ledger>,
-    /// The ledgers that the open transaction has touched, as they were before.
-    before: BTreeMap<RoomId, Option<Ledger>>,
+    rooms: BTreeMap<RoomId, Tally>,
+    /// The tallies that the open transaction has touched, as they were before.
+    before: BTreeMap<RoomId, Option<Tally>>,
     /// The open transaction has changed a row of any table.
     pub(super) is_changed: bool,
     /// The file has other options than the head.
@@ -52,7 +52,7 @@ pub(super) struct Head {
 
 /// What is counted and noted of one room.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Ledger {
+pub(super) struct Tally {
     /// Empty if the room is forgotten, until its rows are removed.
     #[prost(string, tag = "1")]
     pub(super) name: String,
@@ -132,7 +132,7 @@ impl Books {
         let name = path.display();
         let ends_conversations = books.head.age_ms != stored.age_ms
             && books.age() != Duration::MAX
-            && books.rooms.values().any(|ledger| ledger.keeps_conversation);
+            && books.rooms.values().any(|tally| tally.keeps_conversation);
         if !books.rooms.is_empty() && books.age() < age || ends_conversations {
             let seconds = books.age().as_secs();
             logs::warn!("--keep is shorter than before: '{name}' now drops messages after {seconds} seconds");
@@ -165,16 +165,16 @@ impl Books {
     }
 
     /// All rooms, forgotten ones too.
-    pub(super) fn all(&self) -> impl Iterator<Item = (RoomId, &Ledger)> {
-        self.rooms.iter().map(|(id, ledger)| (*id, ledger))
+    pub(super) fn all(&self) -> impl Iterator<Item = (RoomId, &Tally)> {
+        self.rooms.iter().map(|(id, tally)| (*id, tally))
     }
 
-    pub(super) fn named(&self) -> impl Iterator<Item = (RoomId, Room, &Ledger)> {
-        self.all().filter_map(|(id, ledger)| Some((id, ledger.name.parse().ok()?, ledger)))
+    pub(super) fn named(&self) -> impl Iterator<Item = (RoomId, Room, &Tally)> {
+        self.all().filter_map(|(id, tally)| Some((id, tally.name.parse().ok()?, tally)))
     }
 
     pub(super) fn find(&self, name: &str) -> Option<RoomId> {
-        self.all().find(|(_, ledger)| ledger.name == name).map(|(id, _)| id)
+        self.all().find(|(_, tally)| tally.name == name).map(|(id, _)| id)
     }
 
     pub(super) fn find_or_add(&mut self, room: &Room) -> RoomId {
@@ -186,22 +186,22 @@ impl Books {
     }
 
     /// The number has to come from these books.
-    pub(super) fn ledger(&self, room: RoomId) -> &Ledger {
+    pub(super) fn tally(&self, room: RoomId) -> &Tally {
         &self.rooms[&room]
     }
 
-    pub(super) fn edit(&mut self, room: RoomId) -> &mut Ledger {
+    pub(super) fn edit(&mut self, room: RoomId) -> &mut Tally {
         self.before.entry(room).or_insert_with(|| self.rooms.get(&room).cloned());
         self.rooms.entry(room).or_default()
     }
 
     pub(super) fn remove(&mut self, room: RoomId) {
-        let ledger = self.rooms.remove(&room);
-        self.before.entry(room).or_insert(ledger);
+        let tally = self.rooms.remove(&room);
+        self.before.entry(room).or_insert(tally);
     }
 
     pub(super) fn share(&self, sql: &Sql<'_>, room: RoomId, id: ShareId) -> Result<Share> {
-        if let Some(share) = self.ledger(room).hot.iter().find(|share| share.id == id) {
+        if let Some(share) = self.tally(room).hot.iter().find(|share| share.id == id) {
             return Ok(*share);
         }
         let mut row =
@@ -212,7 +212,7 @@ impl Books {
 
     /// The `most` largest shares of a room and perhaps a few others, the largest first.
     pub(super) fn largest_shares(&self, sql: &Sql<'_>, room: RoomId, most: usize) -> Result<Vec<Share>> {
-        let hot = &self.ledger(room).hot;
+        let hot = &self.tally(room).hot;
         let text =
             "SELECT share, count, cost FROM shares INDEXED BY by_cost WHERE room = ? ORDER BY cost DESC";
         let rows = sql.numbers(text, &[&room], most + hot.len())?.into_iter();
@@ -227,17 +227,17 @@ impl Books {
     /// Adds a change, which may be negative, to its share and to the room.
     pub(super) fn count(&mut self, sql: &Sql<'_>, room: RoomId, change: Share) -> Result<()> {
         let old = self.share(sql, room, change.id)?;
-        let (new, ledger) = (old.plus(change), self.edit(room));
-        ledger.total = ledger.total.plus(change);
-        ledger.shares = (ledger.shares + u64::from(new.count > 0)).saturating_sub(u64::from(old.count > 0));
-        ledger.hot.retain(|share| share.id != new.id);
+        let (new, tally) = (old.plus(change), self.edit(room));
+        tally.total = tally.total.plus(change);
+        tally.shares = (tally.shares + u64::from(new.count > 0)).saturating_sub(u64::from(old.count > 0));
+        tally.hot.retain(|share| share.id != new.id);
         if new.count == 0 {
             sql.change("DELETE FROM shares WHERE room = ? AND share = ?", &[&room, &new.id])?;
             return Ok(());
         }
-        ledger.hot.push(new);
-        if ledger.hot.len() > limits::HOT_SHARES {
-            let Share { id, count, cost } = ledger.hot.remove(0);
+        tally.hot.push(new);
+        if tally.hot.len() > limits::HOT_SHARES {
+            let Share { id, count, cost } = tally.hot.remove(0);
             sql.change("REPLACE INTO shares VALUES(?, ?, ?, ?)", &[&room, &id, &count, &cost])?;
         }
         Ok(())
@@ -249,8 +249,8 @@ impl Books {
         self.advance(steady);
         for (room, before) in &self.before {
             match self.rooms.get(room) {
-                ledger if ledger == before.as_ref() => false,
-                Some(ledger) => sql.change(SAVE, &[room, &seal(ledger)])?,
+                tally if tally == before.as_ref() => false,
+                Some(tally) => sql.change(SAVE, &[room, &seal(tally)])?,
                 None => sql.change("DELETE FROM books WHERE room = ?", &[room])?,
             };
         }
@@ -268,7 +268,7 @@ impl Books {
     pub(super) fn roll_back(&mut self) {
         for (room, before) in std::mem::take(&mut self.before) {
             match before {
-                Some(ledger) => self.rooms.insert(room, ledger),
+                Some(tally) => self.rooms.insert(room, tally),
                 None => self.rooms.remove(&room),
             };
         }
@@ -276,7 +276,7 @@ impl Books {
     }
 }
 
-impl Ledger {
+impl Tally {
     pub(super) fn reach(&self) -> Reach {
         let [messages, bytes] =
             [self.total.count, self.total.cost].map(|sum| usize::try_from(sum).unwrap_or(usize::MAX));

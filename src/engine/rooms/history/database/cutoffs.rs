@@ -60,14 +60,13 @@ impl Budget {
 
 impl Work<'_> {
     pub(super) fn cut(&mut self, room: RoomId, terms: Option<Terms>) -> Result<Cut> {
-        let ledger = self.books.ledger(room);
-        let (added, total) = (ledger.added, ledger.total);
+        let tally = self.books.tally(room);
+        let (added, total) = (tally.added, tally.total);
         let mut budget = Budget {
             room,
             most: signed(terms.map_or(HISTORY_ENTRIES, |terms| terms.budget) as u64),
             is_count: terms.is_none(),
-            has_shares: terms.is_none_or(|terms| !terms.is_keeper)
-                && ledger.shares <= limits::COMPARED_SHARES,
+            has_shares: terms.is_none_or(|terms| !terms.is_keeper) && tally.shares <= limits::COMPARED_SHARES,
         };
         if budget.of_share(&total) <= budget.most {
             return Ok(Cut::Common(i64::MIN));

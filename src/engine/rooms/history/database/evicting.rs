@@ -27,19 +27,19 @@ impl Work<'_> {
         if self.remove_unwanted()? || self.prune_runs(Steady::MIN)? {
             return Ok(true);
         }
-        let rooms = self.books.all().filter(|(_, ledger)| ledger.total.count > 0);
-        let Some((room, _)) = rooms.max_by_key(|(_, ledger)| ledger.total.cost) else { return Ok(false) };
+        let rooms = self.books.all().filter(|(_, tally)| tally.total.count > 0);
+        let Some((room, _)) = rooms.max_by_key(|(_, tally)| tally.total.cost) else { return Ok(false) };
         let victims = self.victims(room, most)?;
         self.remove(room, &victims, true)?;
         Ok(!victims.is_empty())
     }
 
     fn victims(&self, room: RoomId, most: usize) -> Result<Vec<[i64; 1]>> {
-        let (ledger, shares) = (self.books.ledger(room), self.books.largest_shares(&self.sql, room, 2)?);
+        let (tally, shares) = (self.books.tally(room), self.books.largest_shares(&self.sql, room, 2)?);
         let (Some(largest), mut victims) = (shares.first(), Vec::new()) else { return Ok(Vec::new()) };
         // In a crowd of authors with a message or two, the largest share is no flooder's. The oldest of the crowd go.
-        if largest.cost < ledger.total.cost / HISTORY_EVICTED as i64 {
-            let (mean, mut seen) = (ledger.total.cost / ledger.shares.max(1) as i64, 0);
+        if largest.cost < tally.total.cost / HISTORY_EVICTED as i64 {
+            let (mean, mut seen) = (tally.total.cost / tally.shares.max(1) as i64, 0);
             self.walk_kinds(room, 0, i64::MIN, Direction::Forward, &mut |mark| {
                 let share = self.sql.number("SELECT share FROM messages WHERE seq = ?", &[&mark.seq])?;
                 if self.books.share(&self.sql, room, share.unwrap_or_default())?.cost >= mean / 2 {

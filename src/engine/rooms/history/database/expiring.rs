@@ -35,10 +35,10 @@ impl Work<'_> {
         let rooms: Vec<_> =
             self.books.named().map(|(id, room, _)| (id, now.joined.contains(&room))).collect();
         for (room, is_joined) in rooms {
-            let ledger = self.books.edit(room);
-            ledger.left = (!is_joined).then(|| ledger.left.unwrap_or(now.steady));
+            let tally = self.books.edit(room);
+            tally.left = (!is_joined).then(|| tally.left.unwrap_or(now.steady));
             // One start without the room must not cost it the values that it has retained for years.
-            let left = ledger.left.unwrap_or(Steady::MAX);
+            let left = tally.left.unwrap_or(Steady::MAX);
             if self.expire_messages(room, horizon)?
                 || left < horizon.steady && self.expire_retained(room, horizon)?
             {
@@ -55,9 +55,9 @@ impl Work<'_> {
     }
 
     fn expire_messages(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
-        let keeps_chat = self.books.ledger(room).keeps_conversation && !self.books.is_age_given;
-        let ledger = self.books.edit(room);
-        ledger.evicted_ms.take_if(|_| !keeps_chat && ledger.evicted < horizon.steady);
+        let keeps_chat = self.books.tally(room).keeps_conversation && !self.books.is_age_given;
+        let tally = self.books.edit(room);
+        tally.evicted_ms.take_if(|_| !keeps_chat && tally.evicted < horizon.steady);
         let (mut old, most) = (Vec::new(), self.space.step_rows());
         for lane in LANES.filter(|lane| !keeps_chat || lane & NOT_CHAT != 0) {
             let text = "SELECT seq, arrived < ? OR ifnull(wall < ?, 0) FROM messages WHERE seq >= ? AND seq < ? ORDER BY seq";
@@ -88,8 +88,8 @@ impl Work<'_> {
     }
 
     fn is_empty(&self, room: RoomId) -> Result<bool> {
-        let ledger = self.books.ledger(room);
-        Ok(ledger.total.count == 0 && !ledger.keeps_conversation && !self.has_values_or_runs(room)?)
+        let tally = self.books.tally(room);
+        Ok(tally.total.count == 0 && !tally.keeps_conversation && !self.has_values_or_runs(room)?)
     }
 
     fn has_values_or_runs(&self, room: RoomId) -> Result<bool> {
@@ -99,7 +99,7 @@ impl Work<'_> {
 
     /// Goes on with a forgotten room or a denied author. Returns `false` if there is none.
     pub(super) fn remove_unwanted(&mut self) -> Result<bool> {
-        let denying = self.books.all().find(|(_, ledger)| !ledger.denials.is_empty()).map(|(room, _)| room);
+        let denying = self.books.all().find(|(_, tally)| !tally.denials.is_empty()).map(|(room, _)| room);
         match (self.books.find(""), denying) {
             (Some(room), _) => self.purge(room).map(|()| true),
             (None, Some(room)) => self.strip(room).map(|()| true),
@@ -107,7 +107,7 @@ impl Work<'_> {
         }
     }
 
-    /// Removes some rows of a room, and with the last ones its ledger.
+    /// Removes some rows of a room, and with the last ones its tally.
     pub(super) fn purge(&mut self, room: RoomId) -> Result<()> {
         let (start, end, most) = (lane_start(room, 0), lane_start(room, LANES.end), self.space.step_rows());
         let text = "SELECT seq FROM messages WHERE seq >= ? AND seq < ?";
@@ -162,9 +162,9 @@ impl Work<'_> {
             self.books.count(&self.sql, room, Share { id, count: -1, cost: -cost_of(size) })?;
             runs.push([room, id & !0b11, run]);
             if is_early {
-                let ledger = self.books.edit(room);
-                ledger.evicted_ms = ledger.evicted_ms.max(Some(shown as u64));
-                ledger.evicted = ledger.evicted.max(arrived);
+                let tally = self.books.edit(room);
+                tally.evicted_ms = tally.evicted_ms.max(Some(shown as u64));
+                tally.evicted = tally.evicted.max(arrived);
                 self.space.has_evicted = true;
             }
             if !self.spend(&mut left, size) {

@@ -139,10 +139,10 @@ impl Work<'_> {
         if self.find(room, entry.time, &entry.id)?.is_some() {
             return Ok(());
         }
-        let ledger = self.books.edit(room);
-        (entry.data, entry.turn) = (data.map(Into::into), Some((ledger.turns, Origin::Earlier)));
-        let (turns, changes) = (ledger.turns + u64::from(entry.lines), ledger.changes + 1);
-        (ledger.turns, ledger.changes) = (turns, changes);
+        let tally = self.books.edit(room);
+        (entry.data, entry.turn) = (data.map(Into::into), Some((tally.turns, Origin::Earlier)));
+        let (turns, changes) = (tally.turns + u64::from(entry.lines), tally.changes + 1);
+        (tally.turns, tally.changes) = (turns, changes);
         self.add(room, &entry)?;
         let text = "SELECT 1 FROM retained WHERE room = ? AND subject = ? AND (NOT imported OR (time, id) >= (?, ?))";
         let (subject, time) = (entry.subject as i64, time_column(entry.time));

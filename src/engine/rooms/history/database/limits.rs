@@ -52,7 +52,7 @@ pub(super) const UNUSED_PART: u64 = 8;
 /// How long a start waits for a node that is still ending.
 pub(super) const LOCK_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Shares that a room's ledger holds itself, at 20 bytes each. Their messages change two pages less.
+/// Shares that a room's tally holds itself, at 20 bytes each. Their messages change two pages less.
 pub(super) const HOT_SHARES: usize = 16;
 
 /// Messages that are evicted before the largest room and share are chosen again.

@@ -21,7 +21,7 @@ impl Work<'_> {
         let (after, mut stretches, mut starts) = (time_column(after), Vec::new(), Vec::new());
         for want in wants.iter().filter(|want| !want.numbers.is_empty()) {
             for share in shares_of(want.run.0).into_iter().take(if want.is_chat { 1 } else { usize::MAX }) {
-                if !self.books.ledger(room).is_denied(share)
+                if !self.books.tally(room).is_denied(share)
                     && let Some(first) = self.first_wanted(room, share, want, after)?
                 {
                     starts.push(Mark {

@@ -32,7 +32,7 @@ impl Work<'_> {
         const LARGE: &str = "SELECT * FROM messages INDEXED BY large \
                              WHERE room = ? AND large AND size IS NOT NULL AND turn >= 0 ORDER BY turn DESC";
         let mut rooms = Vec::new();
-        for (id, room, ledger) in self.books.named() {
+        for (id, room, tally) in self.books.named() {
             let read = |text, entries, bytes| -> Result<Vec<Entry>> {
                 let mut page = Page::new(entries, bytes);
                 self.sql.each(text, &[&id], &mut |row| Ok(page.push(self.entry(id, row))))?;
@@ -44,11 +44,11 @@ impl Work<'_> {
             large.reverse();
             rooms.push(StoredRoom {
                 room,
-                turns: ledger.turns,
-                changes: ledger.changes,
-                state: ledger.state.clone(),
-                keeps_conversation: ledger.keeps_conversation,
-                reach: ledger.reach(),
+                turns: tally.turns,
+                changes: tally.changes,
+                state: tally.state.clone(),
+                keeps_conversation: tally.keeps_conversation,
+                reach: tally.reach(),
                 runs: self.latest_runs(id)?,
                 retained,
                 waiting: read(WAITING, limits::OPENED_ENTRIES, limits::ANSWER_BYTES)?,
@@ -98,7 +98,7 @@ impl Work<'_> {
             first if shown < time.ms() => Mark::behind(first | i64::from(u16::MAX), 0),
             _ => before,
         };
-        let kinds = self.books.ledger(room).kinds().filter(|kind| !is_chat || kind & NOT_CHAT == 0);
+        let kinds = self.books.tally(room).kinds().filter(|kind| !is_chat || kind & NOT_CHAT == 0);
         let starts =
             kinds.map(|kind| Mark { stretch: kind, ..if kind & AHEAD == 0 { by_time } else { before } });
         let step = |mark: &Mark| {
@@ -122,7 +122,7 @@ impl Work<'_> {
     /// The earliest time that a message of the room shows.
     pub(super) fn oldest_ms(&self, room: RoomId) -> Result<Option<u64>> {
         let mut oldest = None;
-        for kind in self.books.ledger(room).kinds() {
+        for kind in self.books.tally(room).kinds() {
             let text = match kind & AHEAD {
                 0 => {
                     "SELECT shown FROM messages INDEXED BY by_time WHERE room = ? AND kind = ? ORDER BY time"

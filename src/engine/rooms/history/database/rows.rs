@@ -181,7 +181,7 @@ impl Work<'_> {
     /// The entry of a whole row. `None`: it is damaged.
     pub(super) fn entry(&self, room: RoomId, row: &Row<'_>) -> Option<Entry> {
         let mut entry = self.unless_damaged(decode(row, self.books.head.start))?;
-        entry.data.take_if(|_| self.books.ledger(room).is_denied(entry.author as ShareId));
+        entry.data.take_if(|_| self.books.tally(room).is_denied(entry.author as ShareId));
         Some(entry)
     }
 

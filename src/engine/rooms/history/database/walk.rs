@@ -89,7 +89,7 @@ impl Work<'_> {
         visit: Visit<'_>,
     ) -> Result<()> {
         let start = if direction == Direction::Forward { Mark::before } else { Mark::behind };
-        let kinds = self.books.ledger(room).kinds().filter(|kind| kind & mask == mask);
+        let kinds = self.books.tally(room).kinds().filter(|kind| kind & mask == mask);
         let starts = kinds.map(|kind| start(from, kind)).collect();
         walk(starts, direction, &|mark| self.next_of_kind(room, mark, direction), visit)
     }

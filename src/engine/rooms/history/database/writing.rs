@@ -48,14 +48,14 @@ impl Work<'_> {
                     self.merge_run(room, *run, stored.as_ref())?;
                 }
                 Write::Counts { turns, changes, state } => {
-                    let ledger = self.books.edit(room);
-                    (ledger.turns, ledger.changes, ledger.state) = (turns, changes, state);
+                    let tally = self.books.edit(room);
+                    (tally.turns, tally.changes, tally.state) = (turns, changes, state);
                 }
                 Write::Deny(author) => self.deny(room, author)?,
                 Write::KeepConversation => self.books.edit(room).keeps_conversation = true,
                 Write::Forget => {
-                    let ledger = self.books.edit(room);
-                    (ledger.name, ledger.state) = Default::default();
+                    let tally = self.books.edit(room);
+                    (tally.name, tally.state) = Default::default();
                     self.purge(room)?;
                 }
             }
@@ -66,7 +66,7 @@ impl Work<'_> {
     /// The `seq` and the subject of a message. Its kind depends on whether the node could read it.
     pub(super) fn find(&self, room: RoomId, time: Timestamp, id: &MessageId) -> Result<Option<[i64; 2]>> {
         let text = "SELECT seq, subject FROM messages INDEXED BY by_time WHERE room = ? AND kind = ? AND time = ? AND id = ?";
-        for kind in self.books.ledger(room).kinds() {
+        for kind in self.books.tally(room).kinds() {
             if let found @ Some(_) =
                 self.sql.first(text, &[&room, &kind, &time_column(time), id], numbers_of)?
             {
@@ -78,13 +78,13 @@ impl Work<'_> {
 
     /// Adds a message that the room does not have.
     pub(super) fn add(&mut self, room: RoomId, entry: &Entry) -> Result<()> {
-        let (ledger, id) = (self.books.edit(room), entry.author as ShareId);
-        ledger.added += 1;
-        ledger.kinds |= 1 << kind_of(entry);
-        ledger.oldest_ms = Some(ledger.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
+        let (tally, id) = (self.books.edit(room), entry.author as ShareId);
+        tally.added += 1;
+        tally.kinds |= 1 << kind_of(entry);
+        tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
         // With data, its author is wanted again.
-        ledger.denials.retain(|denial| denial.share != id || entry.data.is_none());
-        let seq = lane_start(room, lane_of(entry)) + ledger.added;
+        tally.denials.retain(|denial| denial.share != id || entry.data.is_none());
+        let seq = lane_start(room, lane_of(entry)) + tally.added;
         self.insert(
             "INSERT INTO messages VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
             seq,
@@ -130,7 +130,7 @@ impl Work<'_> {
             let text = "UPDATE retained SET data = NULL, size = NULL WHERE room = ? AND share = ? AND size IS NOT NULL";
             self.space.wants_checkpoint |= self.sql.change(text, &[&room, &share])?;
             let Share { count, cost, .. } = self.books.share(&self.sql, room, share)?;
-            if cost > count.saturating_mul(cost_of(0)) && !self.books.ledger(room).is_denied(share) {
+            if cost > count.saturating_mul(cost_of(0)) && !self.books.tally(room).is_denied(share) {
                 self.books.edit(room).denials.push(Denial { share, from: i64::MIN });
                 self.strip(room)?;
             }
