@@ -23,10 +23,20 @@ pub(crate) const LONGEST: Steady = 1 << 50;
 impl Dating {
     /// The least age of the message at a time.
     pub(crate) fn age(self, now: Steady) -> Duration {
-        Duration::from_millis((now - self.at).max(0).cast_unsigned())
+        Duration::from_millis(age(self.at, now))
     }
 }
 
 pub(crate) fn millis(duration: Duration) -> Steady {
     duration.as_millis().min(LONGEST as u128) as Steady
+}
+
+/// Milliseconds from a time until now, as other nodes are told them.
+pub(crate) fn age(time: Steady, now: Steady) -> u64 {
+    now.saturating_sub(time).clamp(0, LONGEST) as u64
+}
+
+/// The inverse, for any number.
+pub(crate) fn time_of(age: u64, now: Steady) -> Steady {
+    now - age.min(LONGEST as u64) as Steady
 }

@@ -180,7 +180,7 @@ impl Feed {
 
     /// How many lines the reader has missed before a post of the history.
     pub(crate) fn missing(&self, post: &Post) -> u32 {
-        let first = Sighting::first_of(post);
+        let first = first_at(post, self.bookmark.unwrap_or_default());
         let unread =
             || self.follower.as_ref().filter(|follower| follower.has_skipped)?.outset.first_unread(&first);
         self.next_in(first.end).or_else(unread).map_or(0, |next| post.place.number.saturating_sub(next))
@@ -197,12 +197,9 @@ impl Feed {
         let is_current = self.follower.as_ref().is_none_or(|follower| follower.is_current);
         if is_current && is_wanted && (post.lines > 0 || *gap > 0) && self.next_in(line.end).is_none() {
             // From here on numbers show what it loses.
-            let unread = || self.outset()?.first_unread(&Sighting::first_of(post));
-            let next = if *is_continued && self.is_follower() {
-                Some(post.place.before(*gap).number)
-            } else {
-                unread()
-            };
+            let unread = || self.outset()?.first_unread(&first_at(post, number));
+            let is_level = self.outset().is_some_and(|outset| *is_continued || *gap == 0 && outset.is_native);
+            let next = if is_level { Some(post.place.before(*gap).number) } else { unread() };
             let next = Place { number: next.unwrap_or(post.place.number), ..post.place };
             self.pass(Position::new(line.end.author, post.place.began(), next), delivery.now);
         }
@@ -244,7 +241,7 @@ impl Feed {
 
     /// Tells a follower what it has missed before a post, and whether the end of its run is unknown. `turn`: for the mark.
     pub(crate) fn give_gap(&mut self, post: &Post, turn: u64, now: Timestamp, queue: &mut Queue) {
-        let (count, first) = (self.missing(post), Sighting::first_of(post));
+        let (count, first) = (self.missing(post), first_at(post, turn));
         let Some(Follower { outset, untold, .. }) =
             self.follower.as_mut().filter(|_| count > 0 || post.is_cut)
         else {
@@ -378,6 +375,11 @@ pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
         Origin::Client(_) | Origin::Configuration => Event::Said(message),
         Origin::Gossip | Origin::Recovered => Event::Message(message),
     }
+}
+
+/// The first line of a post's run, as if a neighbour had brought it at a turn.
+fn first_at(post: &Post, turn: u64) -> Sighting {
+    Sighting { turn: Some((turn, Origin::Earlier)), ..Sighting::first_of(post) }
 }
 
 /// Visits the lines of a post as frontends show them, each with the position behind it.

@@ -3,20 +3,22 @@
 //! Each start begins a new run, so not even a restored backup uses a number twice.
 //!
 //! ```text
-//! Header::endings = (run, lines * 2 + 1 if more may have followed)*       varints, the earliest run first
-//! the file `runs` = "warren runs 1\n", (room, run, lines, state)*         varints; the room is 8 bytes of its name's SHA-256
+//! Header::endings = ending*                          the earliest run first
+//! the file `runs` = "warren runs 1\n", (room, ending)*    the room is 8 bytes of its name's SHA-256
+//! ending          = run, lines, flags, age           varints; milliseconds for which the node has run since the first line
 //! ```
 //! The file is written at the first line of a run, and at its end.
 
 use std::path::Path;
 
-use super::limits;
+use super::{history::runs::Run, limits};
 use crate::base::{
+    features,
     hash::sha256,
     model::{
         Room, Timestamp,
         cursor::Place,
-        dating::{Dating, LONGEST},
+        dating::{Dating, Steady, age, time_of},
         post::Post,
     },
     protobuf::{varints, write_varints},
@@ -25,100 +27,129 @@ use crate::base::{
 
 const FIRST_LINE: &[u8] = b"warren runs 1\n";
 
-/// The run has ended with so many lines.
-const ENDED: u64 = 0;
-/// It had at least so many.
+/// The flag of a run that may have had more lines.
 const CUT: u64 = 1;
+/// Another clock has confirmed the time at which it began.
+const DATED: u64 = 2;
 /// It has not ended, unless the node has crashed.
-const OPEN: u64 = 2;
-/// The same, and the history on disk has each line that was acknowledged.
-const STORED: u64 = 3;
+const OPEN: u64 = 4;
+/// The history on disk has each of its lines that was acknowledged.
+const STORED: u64 = 8;
 
-#[derive(Default)]
 pub(super) struct Endings {
     pub(super) file: StateFile,
-    /// As in the file, the earliest first.
-    runs: Vec<[u64; 4]>,
+    /// The earliest first.
+    runs: Vec<Ending>,
+    /// What the file has.
+    #[cfg(test)]
+    pub(super) saved: Vec<u8>,
+}
+
+struct Ending {
+    room: u64,
+    run: u64,
+    lines: u64,
+    flags: u64,
+    began: Steady,
 }
 
 impl Endings {
-    pub(super) fn open(path: Option<&Path>) -> Self {
+    pub(super) fn open(path: Option<&Path>, now: Steady) -> Self {
         let (file, bytes) = StateFile::open_cache(path, limits::ENDINGS_FILE_BYTES);
-        let bytes = bytes.as_deref().unwrap_or(FIRST_LINE);
-        let mut rest = bytes.strip_prefix(FIRST_LINE).unwrap_or_default();
-        let mut runs = Vec::new();
-        let mut is_whole = bytes.is_empty() || bytes.starts_with(FIRST_LINE);
-        while is_whole && !rest.is_empty() {
-            let run = varints(&mut rest);
-            is_whole = run.is_some();
-            runs.extend(run);
+        Self::decode(file, &bytes.unwrap_or_default(), now)
+    }
+
+    pub(super) fn decode(file: StateFile, bytes: &[u8], now: Steady) -> Self {
+        let (mut rest, mut runs) = (bytes.strip_prefix(FIRST_LINE).unwrap_or_default(), Vec::new());
+        let mut is_whole = bytes.is_empty() || bytes == FIRST_LINE;
+        while let Some([room, run, lines, flags, age]) = varints(&mut rest) {
+            runs.push(Ending { room, run, lines, flags, began: time_of(age, now) });
+            is_whole = rest.is_empty();
         }
         if !is_whole {
             file.set_damaged();
         }
-        Endings { runs, file }
-    }
-
-    /// This node joins a room, so a run that is open there has crashed. `stored`: how many of a run's lines the disk has.
-    pub(super) fn on_joined(&mut self, room: &Room, stored: &dyn Fn(u64) -> Option<u32>) {
-        for [_, run, lines, state] in
-            self.runs.iter_mut().filter(|run| run[0] == key_of(room) && run[3] >= OPEN)
-        {
-            *state = if *state == STORED && stored(*run).is_some() { ENDED } else { CUT };
-            *lines = stored(*run).unwrap_or(0).into();
+        Endings {
+            file,
+            runs,
+            #[cfg(test)]
+            saved: bytes.into(),
         }
     }
 
-    /// A run has got its first line. `is_stored`: its lines are acknowledged only when they are on the disk.
-    pub(super) fn begin(&mut self, room: &Room, run: u64, is_stored: bool) {
-        let key = key_of(room);
-        if let Some(earliest) = self.runs.iter().position(|other| other[0] == key)
-            && self.runs.iter().filter(|other| other[0] == key).count() > limits::ENDINGS
+    /// This node joins a room, so a run that is open there has crashed. `stored`: what the disk has of a run.
+    pub(super) fn on_joined<'a>(&mut self, room: &Room, stored: &dyn Fn(u64) -> Option<&'a Run>) {
+        for ending in self.runs.iter_mut().filter(|ending| ending.room == key_of(room)) {
+            let stored = stored(ending.run).filter(|_| features::HISTORY.is_built);
+            ending.began = stored.map_or(ending.began, |run| run.began.min(ending.began));
+            if ending.flags & OPEN != 0 {
+                let is_known = ending.flags & STORED != 0 && stored.is_some();
+                ending.flags = ending.flags & DATED | if is_known { 0 } else { CUT };
+                ending.lines =
+                    stored.and_then(|run| run.had.iter().last()).map_or(0, |span| span.numbers().end.into());
+            }
+        }
+    }
+
+    /// A post is the first line of a run. `is_stored`: its lines are acknowledged only when they are on the disk.
+    pub(super) fn begin(&mut self, room: &Room, post: &Post, is_stored: bool) {
+        let room = key_of(room);
+        if let Some(earliest) = self.runs.iter().position(|other| other.room == room)
+            && self.runs.iter().filter(|other| other.room == room).count() > limits::ENDINGS
         {
             self.runs.remove(earliest);
         } else if self.runs.len() >= limits::ENDINGS_ALL {
             self.runs.remove(0);
         }
-        self.runs.push([key, run, 0, if is_stored { STORED } else { OPEN }]);
-        self.save();
+        let flags = OPEN + STORED * u64::from(is_stored) + DATED * u64::from(post.said.is_dated);
+        self.runs.push(Ending { room, run: post.place.run, lines: 0, flags, began: post.said.at });
+        self.save(post.said.at);
     }
 
     /// A run ends before a place.
-    pub(super) fn end(&mut self, place: Place) {
-        if let Some([_, _, lines, state]) = self.runs.iter_mut().find(|run| run[1] == place.run) {
-            (*lines, *state) = (place.number.into(), ENDED);
-            self.save();
+    pub(super) fn end(&mut self, place: Place, now: Steady) {
+        if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == place.run) {
+            (ending.lines, ending.flags) = (place.number.into(), ending.flags & DATED);
+            self.save(now);
         }
     }
 
-    pub(super) fn encode(&self, room: &Room) -> Vec<u8> {
-        let (key, mut bytes) = (key_of(room), Vec::new());
-        for [_, run, lines, state] in self.runs.iter().filter(|run| run[0] == key && run[3] < OPEN) {
-            write_varints(&mut bytes, &[*run, lines << 1 | state]);
+    pub(super) fn encode(&self, room: &Room, now: Steady) -> Vec<u8> {
+        let (room, mut bytes) = (key_of(room), Vec::new());
+        for ending in self.runs.iter().filter(|ending| ending.room == room && ending.flags & OPEN == 0) {
+            write_varints(&mut bytes, &ending.words(now)[1..]);
         }
         bytes
     }
 
-    fn save(&self) {
+    fn save(&mut self, now: Steady) {
         let mut bytes = FIRST_LINE.to_vec();
-        write_varints(&mut bytes, self.runs.as_flattened());
+        self.runs.iter().for_each(|ending| write_varints(&mut bytes, &ending.words(now)));
+        #[cfg(test)]
+        self.saved.clone_from(&bytes);
         self.file.write(bytes);
     }
 }
 
-/// A goodbye for each run that a post names as ended.
+impl Ending {
+    fn words(&self, now: Steady) -> [u64; 5] {
+        [self.room, self.run, self.lines, self.flags, age(self.began, now)]
+    }
+}
+
+/// A goodbye for each run that a post names as ended. It is dated as the run's first line.
 pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
     let mut goodbyes = Vec::new();
-    while let Some([run, lines]) = varints(&mut endings).filter(|_| goodbyes.len() <= limits::ENDINGS) {
-        let (began, next) = (Timestamp::from_bits(run), Timestamp::from_bits(post.place.run));
-        // A run whose clock was ahead has no age that anybody could tell.
-        let earlier = next.ms().checked_sub(began.ms()).map_or(LONGEST, u64::cast_signed);
+    while let Some([run, lines, flags, age]) =
+        varints(&mut endings).filter(|_| goodbyes.len() <= limits::ENDINGS)
+    {
+        let (began, is_dated) = (Timestamp::from_bits(run), flags & DATED != 0 && post.said.is_dated);
+        let by_wall = if is_dated { post.time.shown_ms(post.lead).saturating_sub(began.ms()) } else { 0 };
         goodbyes.push(Post {
-            said: Dating { at: post.began() - earlier, ..post.said },
-            lead: post.lead,
+            said: Dating { at: time_of(age.max(by_wall), post.said.at), is_exact: false, is_dated },
             is_goodbye: true,
-            is_cut: lines & 1 == CUT,
-            ..Post::head(post.author, post.nick.clone(), began, Place { run, number: (lines >> 1) as u32 })
+            is_cut: flags & CUT != 0,
+            ..Post::head(post.author, post.nick.clone(), began, Place { run, number: lines as u32 })
         });
     }
     goodbyes

@@ -322,12 +322,12 @@ const _: () = assert!(2 * MISSING_ANSWER.as_secs() < MISSING_WAIT.as_secs());
 
 const _: () = assert!(RELAY_SLOW_BURST as usize * 1024 > ENVELOPE_BYTES);
 
-/// Earlier runs in a room that an announcement names, at some 11 bytes each.
+/// Earlier runs in a room that an announcement names, at some 16 bytes each.
 pub(crate) const ENDINGS: usize = 8;
 
 /// The same in all rooms together, and the bytes of their file.
 pub(crate) const ENDINGS_ALL: usize = 256;
-pub(crate) const ENDINGS_FILE_BYTES: u64 = 32 * ENDINGS_ALL as u64;
+pub(crate) const ENDINGS_FILE_BYTES: u64 = 40 * ENDINGS_ALL as u64;
 
 /// An envelope says how old its run is if its timestamp is wrong about that by more than this.
 pub(crate) const RUN_AGE_ERROR: Duration = Duration::from_secs(1);

@@ -26,14 +26,17 @@ use self::{
     round::Round,
     sequence::{Held, Sequence, Stage},
 };
-use super::{history::ledger::Ledger, limits};
+use super::{
+    history::{ledger::Ledger, window::Progress},
+    limits,
+};
 use crate::{
     base::{
         features,
         flat::FlatMap,
         model::{
             Timestamp,
-            cursor::{Author, Place, author_of},
+            cursor::{Author, author_of},
             dating::Steady,
             post::{Origin, Post, Turn},
             spans::Spans,
@@ -65,14 +68,6 @@ pub(crate) struct Question {
     pub(crate) from: Timestamp,
     /// Readers wait for what was said after this, so it is wanted even if the history has no room for it.
     pub(crate) needed: Timestamp,
-}
-
-/// How far this node has come in an author's current run.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Progress {
-    pub(crate) next: Place,
-    /// The number behind the latest gap.
-    pub(crate) gap_end: u32,
 }
 
 impl Order {

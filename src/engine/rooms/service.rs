@@ -3,6 +3,7 @@
 //! The state is in parts, each with its own fields: `joined`, `privacy`, `moderation`, `publisher`, `outlet`, and the `Memory`
 //! of `remembering`. Each of the other files is a job that takes several parts.
 
+mod accepting;
 mod acknowledging;
 mod aging;
 mod catching_up;
@@ -42,15 +43,18 @@ use std::{
     time::{Instant, SystemTime},
 };
 
+use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 use smol::future;
 
 pub(crate) use self::confidential::Stored;
 use self::{
     acknowledging::{Confirmation, Handover},
+    catching_up::Page,
     joined::JoinedRooms,
     moderation::Moderation,
     outlet::Outlet,
+    pages::Listing,
     privacy::Privacy,
     publisher::Publisher,
     remembering::Memory,
@@ -59,7 +63,7 @@ use super::{
     Settings,
     clock::PersistentClock,
     endings::Endings,
-    history::{disk::Saved, inquiry::Inquiries, service::ExchangeResult},
+    history::{disk::Saved, inquiry::Inquiries, ledger::Checkpoint, link::Errand, service::ExchangeResult},
     members::Members,
     private::Incoming,
     replay::{Replay, Seen},
@@ -70,7 +74,7 @@ use crate::{
         metrics::Metrics,
         model::{Nick, Room},
     },
-    engine::api::{Event, EventBus, Refusal, Stats},
+    engine::api::{Answer, Event, EventBus, Refusal, Stats},
     net::{
         gossip::{self, Router, TopicId},
         protocols::{StreamEvent, Streams},
@@ -90,7 +94,7 @@ pub struct Rooms {
     memory: Memory,
     inquiries: Inquiries,
     /// What readers that are behind read next.
-    pages: Vec<catching_up::Page>,
+    pages: Vec<Page>,
     endings: Endings,
     replay: Replay,
     /// Messages of plain rooms that were shown.
@@ -152,6 +156,7 @@ impl Rooms {
         let clock = PersistentClock::from_settings(settings);
         let privacy = Privacy::new(settings, key, streams);
         let memory = Memory::new(settings, streams, &privacy, (clock.time(), now));
+        let endings = Endings::open(settings.runs_file.as_deref(), memory.steady.at(now));
         let local = key.public().to_peer_id();
         Rooms {
             local,
@@ -164,7 +169,7 @@ impl Rooms {
             inquiries: Inquiries::new(streams, memory.history.is_on()),
             memory,
             pages: Vec::new(),
-            endings: Endings::open(settings.runs_file.as_deref()),
+            endings,
             replay: Replay::default(),
             plain_seen: Seen::default(),
             handovers: Vec::new(),
@@ -349,4 +354,18 @@ impl Rooms {
             self.end_order(&room, cx);
         }
     }
+}
+
+/// Who gets the answer to a query.
+enum Asker {
+    Exchange(Box<Errand>, Checkpoint),
+    Reader(Page),
+    Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
+    /// People's frontends, for the latest messages before a turn.
+    Backlog {
+        is_chat: bool,
+        turns: u64,
+    },
+    /// The ledger alone.
+    Ledger,
 }

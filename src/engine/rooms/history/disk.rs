@@ -1,7 +1,7 @@
-//! History in a directory, so that it outlasts the last member that runs.
+//! The files in which 0.2 and 0.3 keep a history. A node only imports them into its database. [`Disk`] still writes them for
+//! programs that use that released type.
 //!
-//! New messages are written together, and flash is written rarely: [`limits::HISTORY_SAVE`]. A retained value is written within
-//! seconds. A write adds to the latest file of this run while that is small, and otherwise makes a new one, which is complete or
+//! A write adds to the latest file of this run while that is small, and otherwise makes a new one, which is complete or
 //! missing whenever the power goes. When there are many files, or much in them is forgotten (`limits::HISTORY_TIDY`), fewer
 //! with all that is remembered take their place.
 //!

@@ -26,7 +26,7 @@ use crate::base::{
     model::{
         Timestamp,
         cursor::Place,
-        dating::{Dating, LONGEST, Steady},
+        dating::{Dating, Steady, age, time_of},
         spans::{Span, Spans},
     },
     protobuf::{varints, write_varints},
@@ -186,14 +186,6 @@ impl Offered {
             false => 0,
         }
     }
-}
-
-fn age(time: Steady, now: Steady) -> u64 {
-    now.saturating_sub(time).clamp(0, LONGEST) as u64
-}
-
-fn time_of(age: u64, now: Steady) -> Steady {
-    now - age.min(LONGEST as u64) as Steady
 }
 
 #[cfg(test)]

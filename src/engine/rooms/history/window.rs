@@ -10,7 +10,7 @@
 use super::limits;
 use crate::{
     base::model::{Timestamp, cursor::Place},
-    engine::rooms::{limits::HISTORY_SYNC_BYTES, order::Progress},
+    engine::rooms::limits::HISTORY_SYNC_BYTES,
 };
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -99,4 +99,12 @@ impl Window {
             },
         }
     }
+}
+
+/// How far this node has come in an author's current run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Progress {
+    pub(crate) next: Place,
+    /// The number behind the latest gap.
+    pub(crate) gap_end: u32,
 }

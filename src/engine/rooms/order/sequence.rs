@@ -4,7 +4,7 @@ use std::{collections::VecDeque, time::Instant};
 
 use libp2p::PeerId;
 
-use super::{Listening, Progress, author_clock::AuthorClock};
+use super::{Listening, author_clock::AuthorClock};
 use crate::{
     base::model::{
         Timestamp,
@@ -15,7 +15,10 @@ use crate::{
     },
     engine::{
         api::outset::Sighting,
-        rooms::{history::ledger::Ledger, limits},
+        rooms::{
+            history::{ledger::Ledger, window::Progress},
+            limits,
+        },
     },
     net::gossip::limits::PUBLISH_PATIENCE,
 };

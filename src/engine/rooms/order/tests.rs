@@ -2,7 +2,12 @@ use std::time::Duration;
 
 use super::*;
 use crate::{
-    base::model::{Content, Data, cursor::Cursor, dating::Dating, post::Origin},
+    base::model::{
+        Content, Data,
+        cursor::{Cursor, Place},
+        dating::Dating,
+        post::Origin,
+    },
     engine::{
         api::{
             Start,

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use super::{Rooms, privacy::recall_post, querying::Asker};
+use super::{Asker, Rooms, privacy::recall_post};
 use crate::{
     base::model::{
         Timestamp,

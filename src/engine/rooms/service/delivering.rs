@@ -131,7 +131,7 @@ impl Rooms {
     /// neither, so their cursors stay before the holes.
     pub(super) fn end_order(&mut self, room: &Room, cx: &mut Context<'_>) {
         if let Some(state) = self.joined.get_mut(room) {
-            self.endings.end(state.place);
+            self.endings.end(state.place, self.memory.steady.at(self.now));
             state.is_ending = true;
             state.order.end(self.now);
             self.take_turns(room, cx);

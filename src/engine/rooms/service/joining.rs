@@ -72,7 +72,7 @@ impl Rooms {
             state.order.ledger = ledger;
         }
         let (ledger, own) = (&state.order.ledger, author_of(&self.local));
-        self.endings.on_joined(&room, &|run| Some(ledger.get((own, run))?.had.iter().last()?.numbers().end));
+        self.endings.on_joined(&room, &|run| ledger.get((own, run)));
         neighbours.iter().for_each(|peer| state.note_role(*peer, cx.mesh));
         self.joined.insert(room.clone(), state);
         self.rejoin_readers(&room);

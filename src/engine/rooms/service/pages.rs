@@ -3,7 +3,7 @@
 
 use async_channel::Sender;
 
-use super::{Rooms, privacy::recall_post, querying::Asker};
+use super::{Asker, Rooms, privacy::recall_post};
 use crate::{
     base::model::{Data, Message, MessageId, Room, Timestamp, dating::Steady, post::Origin},
     engine::{

@@ -13,7 +13,9 @@ use crate::{
     base::{
         logs,
         model::{
-            Collector, Content, MessageId, Nick, Room, Timestamp, cursor::Place, dating::millis,
+            Collector, Content, MessageId, Nick, Room, Timestamp,
+            cursor::Place,
+            dating::{Steady, millis},
             limits::TEXT_BYTES,
         },
     },
@@ -65,6 +67,7 @@ pub(super) struct Target<'a> {
     pub(super) privacy: &'a Privacy,
     pub(super) clock: &'a mut PersistentClock,
     pub(super) endings: &'a mut Endings,
+    pub(super) steady: Steady,
     pub(super) now: Instant,
 }
 
@@ -247,7 +250,7 @@ impl Publisher {
         target: &mut Target<'_>,
         body: &Body,
     ) -> Result<Option<SealedMessage>, SendError> {
-        let Target { room, state, privacy, clock, endings, now } = target;
+        let Target { room, state, privacy, clock, endings, steady, now } = target;
         let Some(topic) = privacy.topic(room) else { return Ok(None) };
         let time = clock.tick();
         // The first line begins a run of its own, so that a reader which began before it knows that it should have all.
@@ -256,7 +259,7 @@ impl Publisher {
         let is_set_back = time < std::mem::replace(&mut state.sealed, time);
         // No envelope has as many lines as bytes.
         if is_first || is_set_back || state.place.after(TEXT_BYTES as u32).number == u32::MAX {
-            endings.end(state.place);
+            endings.end(state.place, *steady);
             (state.place, state.run_began) = (Place { run: time.bits(), number: 0 }, *now);
         }
         let mut header = Header { is_broker: self.is_broker(room), place: state.place, ..clock.header(time) };
@@ -270,7 +273,7 @@ impl Publisher {
             header.run_age = millis(run_age).max(1).cast_unsigned();
         }
         if state.place.number == 0 || !body.is_said() {
-            header.endings = endings.encode(room);
+            header.endings = endings.encode(room, *steady);
         }
         let data = match body {
             Body::Said(Content::Text(text)) if self.plain.is_some() => text.as_bytes().to_vec(),

@@ -229,7 +229,7 @@ impl Rooms {
         self.store_post(room, &post, entry);
         // A receiver confirms each line of a node that only sends.
         if post.place.number == 0 && !self.joined.sends_only(room) {
-            self.endings.begin(room, post.place.run, self.memory.synced_store().is_some());
+            self.endings.begin(room, &post, self.memory.synced_store().is_some());
         }
         if let Some(state) = self.joined.get_mut(room) {
             state.place = post.place.after(post.lines);
@@ -298,8 +298,11 @@ impl Rooms {
 
     /// The publisher, and what it needs for a room that this node is in.
     fn target<'a>(&'a mut self, room: &'a Room) -> Option<(&'a mut Publisher, Target<'a>)> {
-        let Rooms { publisher, joined, privacy, clock, endings, now, .. } = self;
-        Some((publisher, Target { room, state: joined.get_mut(room)?, privacy, clock, endings, now: *now }))
+        let (steady, Rooms { publisher, joined, privacy, clock, endings, now, .. }) = (self.steady(), self);
+        Some((
+            publisher,
+            Target { room, state: joined.get_mut(room)?, privacy, clock, endings, steady, now: *now },
+        ))
     }
 }
 

@@ -1,37 +1,19 @@
 //! Queries of the history: the memory answers at once, and the disk a moment later.
 
-use async_channel::Sender;
-
-use super::{Rooms, catching_up::Page, pages::Listing, storing::Store};
+use super::{Asker, Rooms, storing::Store};
 use crate::{
     base::{
         features,
         model::{Room, Timestamp, dating::Steady},
     },
     engine::{
-        api::{Answer, Refusal, reply},
+        api::{Answer, reply},
         rooms::history::{
             Entry,
-            ledger::Checkpoint,
-            link::Errand,
             query::{Found, Query},
         },
     },
 };
-
-/// Who gets the answer to a query.
-pub(super) enum Asker {
-    Exchange(Box<Errand>, Checkpoint),
-    Reader(Page),
-    Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
-    /// People's frontends, for the latest messages before a turn.
-    Backlog {
-        is_chat: bool,
-        turns: u64,
-    },
-    /// The ledger alone.
-    Ledger,
-}
 
 impl Rooms {
     pub(super) fn query(&mut self, room: &Room, query: Query, asker: Asker) {

@@ -142,8 +142,10 @@ impl Rooms {
         }
         for room in caught_up {
             // The readers here learn of this node's own lines that no member has.
-            let (time, said) =
-                (self.clock.now(), Dating { at: self.steady(), is_exact: true, is_dated: false });
+            let (time, said) = (
+                self.clock.time(),
+                Dating { at: self.steady(), is_exact: true, is_dated: self.clock.is_confirmed() },
+            );
             let own = Post {
                 said,
                 ..Post::head(
@@ -153,7 +155,7 @@ impl Rooms {
                     Place { run: time.bits(), number: 0 },
                 )
             };
-            self.post_endings(&room, &own, &self.endings.encode(&room), cx);
+            self.post_endings(&room, &own, &self.endings.encode(&room, said.at), cx);
         }
         self.feed_readers();
     }

@@ -10,7 +10,7 @@ use libp2p::PeerId;
 use smol::future;
 
 use super::{
-    Context, Rooms, StreamResult, aging::SteadyClock, joined::JoinedRoom, privacy::Privacy, querying::Asker,
+    Asker, Context, Rooms, StreamResult, aging::SteadyClock, joined::JoinedRoom, privacy::Privacy,
     recovering::Received, storing::Store,
 };
 use crate::{

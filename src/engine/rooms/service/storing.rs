@@ -6,11 +6,9 @@ use async_channel::Sender;
 use libp2p::PeerId;
 
 use super::{
-    Context, Rooms,
+    Asker, Context, Rooms,
     joined::JoinedRooms,
     privacy::{Privacy, recall_post},
-    querying::Asker,
-    remembering::Memory,
 };
 use crate::{
     base::{
@@ -218,8 +216,8 @@ impl Rooms {
 
     /// Commits if that is due. `is_last`: the node ends, so it is.
     fn commit(&mut self, is_last: bool) {
-        let (steady, now, Memory { store, history, .. }) = (self.steady(), self.now, &mut self.memory);
-        let Some(Some(store)) = store.get_mut() else { return };
+        let (steady, now, history) = (self.steady(), self.now, &self.memory.history);
+        let Some(Some(store)) = self.memory.store.get_mut() else { return };
         let archive = &mut store.archive;
 
         if archive.resume(is_last, now) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::{Rooms, querying::Asker};
+use super::{Asker, Rooms};
 use crate::{
     base::model::{
         Room,

@@ -222,7 +222,11 @@ impl Network {
         } else {
             rooms.clock.follow(former.rooms.clock.time().ahead(limits::CLOCK_LEADS[0]));
         }
-        std::mem::swap(&mut rooms.endings, &mut former.rooms.endings);
+        rooms.endings = crate::engine::rooms::endings::Endings::decode(
+            Default::default(),
+            &former.rooms.endings.saved,
+            rooms.steady(),
+        );
         former.sockets.iter().for_each(|socket| former.rooms.privacy.keys.on_disconnected(&socket.peer));
         former.rooms.privacy.keys.on_left(&room());
         std::mem::swap(&mut rooms.privacy.keys, &mut former.rooms.privacy.keys);

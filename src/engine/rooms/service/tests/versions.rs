@@ -51,7 +51,9 @@ fn write(network: &mut Network, at: usize, text: &str) {
         Content::Data(Data::new("heater".parse().expect("a subject"), [NUMBERS, text].concat().into(), true)),
         None,
     );
-    network.machines[at].node.in_rooms(|rooms, cx| rooms.send_lines(None, vec![line], (WRITER, None), cx));
+    network.machines[at]
+        .node
+        .in_rooms(|rooms, cx| rooms.send_lines(None, vec![line], Default::default(), (WRITER, None), cx));
 }
 
 fn text(message: &Message) -> String {
