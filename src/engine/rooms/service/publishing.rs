@@ -43,13 +43,17 @@ impl Rooms {
         (client, answer): (u32, Option<Sender<Result<Answer, Refusal>>>),
         cx: &mut Context<'_>,
     ) {
-        let room = match self.admit_lines(room, mode, client) {
+        let was_whole = self.break_chain(client);
+        let room = match self.admit_lines(room, mode) {
             Ok(room) => room,
-            Err(result) => {
+            Err(refusal) => {
                 let own = lines.into_iter().map(|line| line.1);
-                return own.chain([answer]).for_each(|to| reply_if_asked(to, (*result).clone()));
+                return own.chain([answer]).for_each(|to| reply_if_asked(to, Err(refusal.clone())));
             }
         };
+        if mode.is_chained && !was_whole {
+            return reply_if_asked(answer, Ok(Answer::SentLines { room, ids: Vec::new(), refusal: None }));
+        }
         let (mut checked, mut refusal) = (VecDeque::with_capacity(lines.len()), None);
         let Some((publisher, target)) = self.target(&room) else { return };
         for line in lines {

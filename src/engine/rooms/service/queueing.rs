@@ -4,7 +4,7 @@ use super::Rooms;
 use crate::{
     base::model::Room,
     engine::{
-        api::{Answer, Refusal, SendMode},
+        api::{Refusal, SendMode},
         rooms::limits,
     },
 };
@@ -23,23 +23,19 @@ impl Rooms {
         }
     }
 
-    /// The room for a client's messages, or else the answer to them. Its chain is broken until [`Self::extend_chain`].
-    pub(super) fn admit_lines(
-        &mut self,
-        room: Option<Room>,
-        mode: SendMode,
-        client: u32,
-    ) -> Result<Room, Box<Result<Answer, Refusal>>> {
-        let chains = &mut self.publisher.chains;
-        let chain = chains.iter().position(|other| *other == client).map(|at| chains.remove(at));
-        let room = self.joined.named(room).map_err(Err)?;
+    /// The room for a client's messages.
+    pub(super) fn admit_lines(&self, room: Option<Room>, mode: SendMode) -> Result<Room, Refusal> {
+        let room = self.joined.named(room)?;
         if mode.is_queued {
-            self.check_queue(&room).map_err(|why| Err(Refusal::NoQueue(why)))?;
-        }
-        if mode.is_chained && chain.is_none() {
-            return Err(Box::new(Ok(Answer::SentLines { room, ids: Vec::new(), refusal: None })));
+            self.check_queue(&room).map_err(Refusal::NoQueue)?;
         }
         Ok(room)
+    }
+
+    /// Breaks a client's chain until [`Self::extend_chain`]. Returns whether it was whole.
+    pub(super) fn break_chain(&mut self, client: u32) -> bool {
+        let chains = &mut self.publisher.chains;
+        chains.iter().position(|other| *other == client).map(|at| chains.remove(at)).is_some()
     }
 
     /// All lines of a client's command are sent.
