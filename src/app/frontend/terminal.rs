@@ -174,18 +174,18 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
         shown.push(Shown::Text(match parsed {
             ParsedLine::Nothing => continue,
             ParsedLine::Bad(why) => format!("! {}", Invitation::hide_secrets(&why)),
-            ParsedLine::Order(order) => match handle.request(order.command.clone()).await {
-                Ok(answer) => {
-                    input.is_astray &= !matches!(
-                        order.command,
-                        Command::Join(_) | Command::Accept(_) | Command::Invite { role: Some(_), .. }
-                    );
-                    let text = answered(&order.command, &order.asked, answer, style, &mut current);
-                    done = features::MAINLINE.is_built.then_some(Some(order));
-                    text
+            ParsedLine::Order(Order { command, asked }) => {
+                let (step, copy) = (Move::of(&command), features::MAINLINE.is_built.then(|| command.clone()));
+                match handle.request(command).await {
+                    Ok(answer) => {
+                        input.is_astray &= matches!(step, Move::Stay | Move::Leave(_));
+                        let text = answered(&step, &asked, answer, style, &mut current);
+                        done = copy.map(|command| Some(Order { command, asked }));
+                        text
+                    }
+                    Err(refusal) => refused(&step, &refusal, &mut current),
                 }
-                Err(refusal) => refused(&order.command, &refusal, &mut current),
-            },
+            }
         }));
         if current != before {
             shown.push(Shown::Room(current.clone()));
@@ -194,6 +194,28 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
     // End of input. Nothing waits for the answer.
     let _ = handle.enqueue(Command::Quit).await;
     future::pending().await
+}
+
+/// What a command means for the room that typed lines go to.
+enum Move {
+    Stay,
+    Join(Room),
+    Accept(Room),
+    /// An invitation to a private room, which may be new.
+    Found(Option<Room>),
+    Leave(Room),
+}
+
+impl Move {
+    fn of(command: &Command) -> Self {
+        match command {
+            Command::Join(room) => Move::Join(room.clone()),
+            Command::Accept(invitation) => Move::Accept(invitation.room.clone()),
+            Command::Invite { room, role: Some(_) } => Move::Found(room.clone()),
+            Command::Leave(room) => Move::Leave(room.clone()),
+            _ => Move::Stay,
+        }
+    }
 }
 
 /// Refuses a line that would go to a public room because the room that it is meant for could not be joined.
@@ -263,22 +285,20 @@ async fn advice(handle: &Handle) -> Option<String> {
 
 /// Shows an answer. After a command that enters or leaves a room, typed lines go to another one.
 fn answered(
-    command: &Command,
+    step: &Move,
     asked: &Asked,
     answer: Answer,
     style: Style<'_>,
     current: &mut Option<Room>,
 ) -> String {
-    if let (_, Answer::Joined { room, .. }) | (Command::Invite { room: Some(room), role: Some(_) }, _) =
-        (command, &answer)
-    {
+    if let (_, Answer::Joined { room, .. }) | (Move::Found(Some(room)), _) = (step, &answer) {
         *current = Some(room.clone());
     }
     let text = style.answer(asked, answer);
-    if style.is_calm() && matches!(command, Command::Accept(_)) {
+    if style.is_calm() && matches!(step, Move::Accept(_)) {
         return text + "\n* waiting for a member; /status says what works";
     }
-    let Command::Leave(room) = command else { return text };
+    let Move::Leave(room) = step else { return text };
     if current.as_ref().is_none_or(|current| current == room) {
         *current = style.node.room(None).map(|(first, _)| first);
     }
@@ -290,11 +310,9 @@ fn answered(
 
 /// Shows a refusal. If a room that is or may be private could not be stored or joined, the next lines are still meant for it,
 /// and must not go to the room before.
-fn refused(command: &Command, refusal: &Refusal, current: &mut Option<Room>) -> String {
+fn refused(step: &Move, refusal: &Refusal, current: &mut Option<Room>) -> String {
     if let Refusal::NotStored(_) | Refusal::NotAdmitted(_) = refusal
-        && let Command::Join(room)
-        | Command::Accept(Invitation { room, .. })
-        | Command::Invite { room: Some(room), role: Some(_) } = command
+        && let Move::Join(room) | Move::Accept(room) | Move::Found(Some(room)) = step
     {
         *current = Some(room.clone());
     }
