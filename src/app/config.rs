@@ -147,8 +147,12 @@ fn check_node(
     let state_dir = path("state-dir", options.state_dir.take())?;
     let identity =
         identity_source(options.identity.take(), options.secret_key_seed.take(), state_dir.clone())?;
-    let metrics = service::address("metrics", options.metrics.take(), 9464)?;
-    let web = service::address("web", options.web.take(), 8080)?;
+    let metrics = if features::METRICS.is_built {
+        service::address("metrics", options.metrics.take(), 9464)?
+    } else {
+        None
+    };
+    let web = if features::WEB.is_built { service::address("web", options.web.take(), 8080)? } else { None };
     service::are_apart(metrics, web)?;
     Ok(Config {
         stun_servers: stun_servers(&options.stun_server)?,
@@ -243,8 +247,8 @@ fn identity_source(
 
 fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigError> {
     let mut servers = Vec::new();
-    for value in values {
-        if features::STUN.is_built && spelling::keyword(value) == "public" {
+    for value in if features::STUN.is_built { values } else { &[] } {
+        if spelling::keyword(value) == "public" {
             servers.extend(PUBLIC_STUN.map(|(host, port)| ServerName { host: host.into(), port }));
         } else {
             servers.push(value.parse()?);

@@ -1,7 +1,10 @@
 //! What the `warren` binary and the generator of its man page call. It is no interface for other programs, and may
 //! change in any release.
 
-use std::{io, process::ExitCode};
+use std::{
+    io::{self, ErrorKind::Unsupported},
+    process::ExitCode,
+};
 
 use argh::CommandInfoWithArgs;
 
@@ -35,6 +38,14 @@ struct Process {
 }
 
 impl Process {
+    /// Only the commands for tunnels start other programs.
+    fn new(trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn) -> Self {
+        match features::HAS_TUNNELS {
+            true => Process { trim, ssh, spawn },
+            false => Process { trim, ssh: |_| Unsupported.into(), spawn: |_, _, _| Err(Unsupported.into()) },
+        }
+    }
+
     /// For a command that may start the node that commands share.
     fn sharing<'a>(&self, given: &'a Given) -> &'a Given {
         if features::HAS_TUNNELS {
@@ -108,7 +119,7 @@ pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error
         }
         _ => match WARREN.parse(&words).and_then(|given| cli::reader::check_bytes(WARREN, given)) {
             Ok(_) if words.first().is_some_and(is_version) => version(),
-            Ok(given) => return end(run(&given, &Process { trim, ssh, spawn })),
+            Ok(given) => return end(run(&given, &Process::new(trim, ssh, spawn))),
             Err(Exit::Help(text)) => text,
             Err(Exit::Usage(message)) => return usage(&message),
         },

@@ -38,7 +38,7 @@ use crate::{
         bell::WhenWoken,
         delay::Delay,
         faults::{Kind, faults},
-        features,
+        features::{self, Feature},
         identity::{self, IdentityError},
         logs::{self, LogConfig},
         model::spelling,
@@ -203,6 +203,9 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
 
 /// `warren nat`.
 pub(crate) fn show_nat(args: cli::Nat) -> Result<(), Fault> {
+    if !features::STUN.is_built {
+        return Err(Fault::Nat(format!("this warren was built without {}", features::STUN.noun)));
+    }
     let config = NatConfig::check(args)?;
     logs::set(LogConfig::default());
     on_thread::start_reactor().map_err(Fault::Threads)?;
@@ -254,14 +257,14 @@ fn run_node(
     let control = open_control(&config.control)?;
     let input = config.stdin.then(Lines::stdin).transpose().map_err(Fault::Stdio)?;
     let output = Output::stdout().map_err(Fault::Stdio)?;
-    let metrics = bind("metrics", config.metrics, MetricsServer::bind)?;
+    let metrics = bind(features::METRICS, config.metrics, MetricsServer::bind)?;
     let token = config.kept.as_ref().map(|kept| kept.web_token.clone());
-    let web = bind("web", config.web, move |addr| WebServer::open(addr, token.as_deref()))?;
+    let web = bind(features::WEB, config.web, move |addr| WebServer::open(addr, token.as_deref()))?;
     // Before the node starts, since `--history` may name the former path of this file.
     let history = config.kept.as_ref().map(|kept| terminal::history_file(kept.history.clone()));
     let (node, handle) = host.start(&config)?;
     open_mqtt(&mut config, host, &handle)?;
-    if let Some(metrics) = metrics {
+    if let Some(metrics) = metrics.filter(|_| features::METRICS.is_built) {
         when_open(executor, &handle, metrics, MetricsServer::run).detach();
     }
     if features::FLEET.is_built {
@@ -278,7 +281,9 @@ fn run_node(
     let control = control
         .filter(|_| features::CONTROL.is_built)
         .map(|control| when_open(executor, &handle, control, |control, _, handle| control.serve(handle)));
-    let web = web.map(|web| when_open(executor, &page_handle(&config, &handle), web, WebServer::run));
+    let web = web
+        .filter(|_| features::WEB.is_built)
+        .map(|web| when_open(executor, &page_handle(&config, &handle), web, WebServer::run));
     if let Some(hangups) = hangups {
         task::spawn(executor, keep_reloading(hangups, handle.clone())).detach();
     }
@@ -332,7 +337,7 @@ fn page_handle(config: &Config, handle: &Handle) -> Handle {
 fn open_mqtt(config: &mut Config, host: &Host, handle: &Handle) -> Result<(), Fault> {
     if features::MQTT.is_built
         && let Some(mqtt) = config.mqtt.take()
-        && let Some(server) = bind("mqtt", Some(mqtt.addr), MqttServer::bind)?
+        && let Some(server) = bind(features::MQTT, Some(mqtt.addr), MqttServer::bind)?
     {
         let (bytes, _entered) = (config.keep.retained_bytes(), Account::Mqtt.enter());
         let (stored, files, origins) = (
@@ -371,13 +376,15 @@ fn when_open<T: Send + 'static, F: Future<Output = ()> + Send>(
     })
 }
 
-/// Listens at the address of an option, if it was given.
+/// Listens at the address of the option that has a feature's name, if it was given. Inlined, so that a build without the
+/// feature has none of its server.
+#[inline(always)]
 fn bind<T: Send + 'static>(
-    option: &'static str,
+    Feature { name: option, is_built, .. }: Feature,
     addr: Option<SocketAddr>,
     listen: impl Fn(SocketAddr) -> io::Result<T> + Send + 'static,
 ) -> Result<Option<Named<T>>, Fault> {
-    let Some(addr) = addr else { return Ok(None) };
+    let Some(addr) = addr.filter(|_| is_built) else { return Ok(None) };
     let is_permanent = |e: &io::Error| e.kind() == io::ErrorKind::PermissionDenied;
     Named::open(format!("--{option} {addr}"), move || listen(addr), is_permanent)
         .map(Some)

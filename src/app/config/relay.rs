@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{check_node, number};
 use crate::{
     app::cli,
-    base::model::spelling,
+    base::{features, model::spelling},
     engine::settings::{Config, ConfigError},
     net::relay::{RelayLimits, limits},
 };
@@ -25,7 +25,8 @@ pub(super) fn check_relay(options: cli::NodeOptions) -> Result<Config, ConfigErr
         Some(value) => number("port", value, 1, u16::MAX.into())? as u16,
         None => RELAY_PORT,
     };
-    let relay_limits = relay_limits(&options)?;
+    let relay_limits =
+        if features::RELAY_SERVER.is_built { relay_limits(&options)? } else { RelayLimits::default() };
     let config = check_node(options, &[], Some(port))?;
     Ok(Config { relay_limits, ..config })
 }

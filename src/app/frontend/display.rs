@@ -6,7 +6,7 @@ use tinyjson::JsonValue;
 
 use super::{json::Reading, local_time, mainline, qr, text};
 use crate::{
-    base::features,
+    base::features::{self, Feature},
     net::nat::report::{Reachability, quic_addr},
 };
 
@@ -131,10 +131,10 @@ pub(super) fn status(view: &View<'_>) -> Vec<String> {
             row(name, if name == "browsers" { addr.into() } else { text::with_peer(&addr, &peer) });
         }
     }
-    if status.has("noWebTransport") {
+    if may_show(features::WEBTRANSPORT) && status.has("noWebTransport") {
         row("browsers", status.text("noWebTransport").into());
     }
-    for uplink in status.list("uplinks") {
+    for uplink in if may_show(features::STUN) { status.list("uplinks") } else { &[] } {
         row("uplink", format!("{} {} {}", uplink.text("name"), uplink.text("addr"), uplink.text("state")));
     }
     row("dialled", verdict(status).sentence().into());
@@ -210,7 +210,9 @@ fn reach(room: &JsonValue) -> String {
             let _ = write!(text, "{before}{}{after}", local_time::date(time as u64).trim_end());
         }
     }
-    if let Some(bytes) = room.number("bytes").filter(|_| room.has("onDisk")) {
+    if may_show(features::HISTORY)
+        && let Some(bytes) = room.number("bytes").filter(|_| room.has("onDisk"))
+    {
         text += &format!("; {bytes} bytes on disk (--keep-disk)");
     }
     text
@@ -229,6 +231,12 @@ fn named_host(host: &JsonValue) -> String {
         "" => text,
         error => format!("{text}: {}", text::one_line(error)),
     }
+}
+
+/// Whether an answer can have the fields of a feature. The control socket brings the answers of other builds, too.
+#[inline(always)]
+fn may_show(feature: Feature) -> bool {
+    feature.is_built || features::CONTROL.is_built
 }
 
 fn verdict(answer: &JsonValue) -> Reachability {
@@ -267,7 +275,7 @@ pub(super) fn invitation(view: &View<'_>) -> Vec<String> {
     if features::MAINLINE.is_built && view.answer.has("localOnly") {
         text = text + "\n! " + mainline::LOCAL_ONLY;
     }
-    if view.answer.has("existing") {
+    if may_show(features::PRIVATE) && view.answer.has("existing") {
         text = text + "\n* " + &not_new(view.answer.text("room"));
     }
     vec![text]
@@ -329,7 +337,7 @@ fn date(message: &JsonValue) -> String {
 }
 
 pub(super) fn nat(view: &View<'_>) -> Vec<String> {
-    let mut all = view.each("nats", &|nat| {
+    let line = |nat: &JsonValue| {
         let addrs = nat.texts("external").into_iter().filter_map(|addr| addr.parse().ok());
         let external = or_none(addrs.map(|addr| quic_addr(addr).to_string()).collect::<Vec<_>>().join(" "));
         format!(
@@ -340,7 +348,8 @@ pub(super) fn nat(view: &View<'_>) -> Vec<String> {
             nat.text("ports"),
             nat.text("reach"),
         )
-    });
+    };
+    let mut all = if may_show(features::STUN) { view.each("nats", &line) } else { Vec::new() };
     if all.is_empty() {
         all.push("nat         unknown yet".into());
     }

@@ -97,6 +97,7 @@ pub(crate) fn event_line(event: &Event) -> String {
         Event::Transfer { transfer, is_progress } => {
             transfers::transfer(Object::event(if *is_progress { "file_progress" } else { "file" }), transfer)
         }
+        Event::Nat(_) if !features::STUN.is_built => String::new(),
         Event::Nat(summary) => nat(Object::event("nat"), summary).line(),
         Event::Reachability { verdict, addrs } => Object::event("reachability")
             .text("verdict", verdict.word())
@@ -159,6 +160,9 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Holders(_) | Answer::Pairing { .. } if !features::PAIRING.is_built => ok,
         Answer::Saved(_) | Answer::Bytes(_) if !features::HAS_LARGE => ok,
         Answer::Qr(_) if !features::QR.is_built => ok,
+        Answer::Fleet(_) if !features::FLEET.is_built => ok,
+        Answer::Muted(_) if !features::MODERATION.is_built => ok,
+        Answer::Removed { .. } if !features::PRIVATE.is_built => ok,
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
         Answer::SentLines { room, ids, refusal } => {
             let ids: Vec<String> = ids.iter().map(|id| hex(id)).collect();
@@ -410,8 +414,9 @@ fn reach((room, reach): &(Room, Reach)) -> String {
 }
 
 fn nat_info(object: Object, info: &NatInfo) -> Object {
+    let nats = if features::STUN.is_built { &info.nats[..] } else { &[] };
     object
-        .array("nats", info.nats.iter().map(|summary| nat(Object::new(), summary).line()))
+        .array("nats", nats.iter().map(|summary| nat(Object::new(), summary).line()))
         .text("verdict", info.verdict.word())
         .array("relays", info.relays.iter().map(|relay| string(&relay.to_base58())))
 }

@@ -140,10 +140,10 @@ impl Node {
                 let peer = self.directory().to_remove(&room, &peer)?;
                 self.rooms.expel(&room, &peer)
             }),
-            Command::Mute(peer) => {
+            Command::Mute(peer) if features::MODERATION.is_built => {
                 self.directory().to_mute(&peer).and_then(|peer| self.rooms.mute_peer(peer))
             }
-            Command::Unmute(peer) => {
+            Command::Unmute(peer) if features::MODERATION.is_built => {
                 self.directory().to_unmute(&peer).and_then(|peer| self.rooms.unmute_peer(peer))
             }
             _ => Ok(Answer::Done),

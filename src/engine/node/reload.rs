@@ -145,7 +145,9 @@ impl Node {
             std::mem::swap(files, &mut new.mqtt_files);
         }
         self.reloads.now = new;
-        self.change_access();
+        if features::MODERATION.is_built {
+            self.change_access();
+        }
         self.change_rights();
         // The operator may have set the clock or changed the network: members need a new announcement.
         self.rooms.announce_soon(now);

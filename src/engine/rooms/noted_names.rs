@@ -12,7 +12,7 @@ use super::{
     limits,
 };
 use crate::{
-    base::{base64, files, hash::sha256, logs, model::Room, store, text_input},
+    base::{base64, features, files, hash::sha256, logs, model::Room, store, text_input},
     engine::settings::name_notes::NameNotes,
 };
 
@@ -74,7 +74,7 @@ impl NotedNames {
             };
             result.unwrap_or_else(|e| warn(path, e));
         }
-        if let Some(path) = &self.notes.beside_socket {
+        if let Some(path) = self.notes.beside_socket.as_ref().filter(|_| features::CONTROL.is_built) {
             // A reader takes a note with a line that it does not know for one that lacks names.
             let text = text(names.iter().map(digest)) + if is_complete { "" } else { "incomplete\n" };
             let result = write(path, &text)

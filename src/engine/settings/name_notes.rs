@@ -11,7 +11,7 @@ use super::{
     Config, ControlSocket,
     state::{home_state_dir, usual_state_dir},
 };
-use crate::base::{base64, hash::sha256, store};
+use crate::base::{base64, features, hash::sha256, store};
 
 /// The state directories of the services on Debian and OpenWrt. Commands look there without a note.
 pub(crate) const SERVICE_STATE_DIRS: [&str; 2] = ["/var/lib/warren", "/etc/warren"];
@@ -45,6 +45,7 @@ impl NameNotes {
         let is_temporary = |path: &PathBuf| path.starts_with(env::temp_dir());
         let is_outlasted = is_temporary(&keys) && !in_home.as_ref().is_some_and(is_temporary);
         let beside_socket = match &config.control {
+            _ if !features::CONTROL.is_built => None,
             ControlSocket::At(path) | ControlSocket::Usual(path) => {
                 SERVICE_SOCKETS.iter().any(|socket| path == Path::new(socket)).then(|| Self::beside(path))
             }

@@ -122,7 +122,7 @@ impl Row {
 
     /// Other words for a chat.
     pub(super) const fn tells(self, tells: &'static str) -> Self {
-        Row { tells: Some(tells), ..self }
+        Row { tells: Some(tells), says: if CONTROL.is_built { self.says } else { "" }, ..self }
     }
 
     /// A build without the feature refuses it. This comes last, since it drops what the row has said.

@@ -42,6 +42,8 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
             self::transfer(transfer, &display::transfer(&json::read(&json::event_line(event))?), style)
         }
         Event::Transfer { .. } => return None,
+        Event::Nat(_) if !features::STUN.is_built => return None,
+        Event::RoomFounded(_) | Event::RoomOpened(_) if !features::PRIVATE.is_built => return None,
         Event::Nat(nat) => format!("* {}: {}", nat.family, nat.reach),
         Event::Reachability { verdict, .. } => format!("* {}", verdict.sentence()),
         Event::RoomFounded(room) => {
