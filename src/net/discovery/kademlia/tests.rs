@@ -237,7 +237,7 @@ fn a_new_server_is_asked_for_others_within_the_small_budget() {
         scene.node.poll(&mut scene.outside, scene.now);
         scene.now += limits::DHT_PATIENCE;
     }
-    assert_eq!(scene.outside.dials.len(), usize::from(limits::DHT_UPKEEP_DIALS));
+    assert_eq!(scene.outside.dials.len(), limits::DHT_UPKEEP_DIALS.into());
     assert!(scene.node.events.is_empty());
 }
 
