@@ -28,10 +28,6 @@ impl RoomClient {
         self.ask(Command::Join(self.room.clone()))
     }
 
-    pub(crate) fn send(&self, content: Content) -> Reply {
-        self.ask(Command::Send { room: Some(self.room.clone()), content })
-    }
-
     /// The same in two steps. The first ends when the command is queued, and the next one may follow.
     pub(crate) fn enqueue(&self, content: Content) -> Boxed<Result<Reply, Refusal>> {
         let (node, command) = (self.node.clone(), Command::Send { room: Some(self.room.clone()), content });

@@ -43,8 +43,8 @@ use crate::{
 /// A value of more than 16 KiB comes whole and in its turn, so the later messages of this subscription wait while the node
 /// fetches it. Give what is urgent a subscription of its own. A value that cannot be had is a [`Gap`], too.
 ///
-/// **One loss has no gap.** A node counts its messages anew after a restart. Its last ones from before are lost silently if no
-/// reachable member has them when it publishes again. A [`history_dir`](crate::Builder::history_dir) makes that unlikely.
+/// After a node has crashed without a [`history_dir`](crate::Builder::history_dir), it does not know how many messages it
+/// had published. Then you get a gap of [unknown size](Gap::is_unknown).
 ///
 /// A node that was removed from a private room gets no more messages, but its subscriptions do not end.
 #[must_use = "dropping a subscription ends it"]

@@ -17,7 +17,7 @@ use libp2p::{PeerId, Stream, StreamProtocol};
 
 use super::{limits, version::Version};
 use crate::{
-    base::timeout::io_timeout,
+    base::{mutex::Mutex, timeout::io_timeout},
     net::protocols::{Caller, Protocol, StreamEvent, Streams, frame},
 };
 
@@ -25,8 +25,8 @@ const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/version/1.0.0");
 
 pub(crate) struct Inquiries {
     protocol: Protocol<Option<Step>>,
-    /// What [`Self::wait`] has found.
-    pub(crate) step: Option<Step>,
+    /// What [`Self::wait`] has found. The lock only keeps the rooms `Sync`.
+    pub(crate) step: Mutex<Option<Step>>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -48,14 +48,17 @@ pub(crate) enum Step {
 impl Inquiries {
     /// `is_offered`: this node keeps retained values.
     pub(crate) fn new(streams: &Streams, is_offered: bool) -> Self {
-        Inquiries { protocol: Protocol::new(streams, PROTOCOL, limits::INQUIRIES, is_offered), step: None }
+        Inquiries {
+            protocol: Protocol::new(streams, PROTOCOL, limits::INQUIRIES, is_offered),
+            step: Mutex::default(),
+        }
     }
 
     /// Waits until there is a [`Self::step`].
     pub(crate) async fn wait(&mut self) {
-        while self.step.is_none() {
+        while self.step.get_mut().is_none() {
             match self.protocol.next().await {
-                StreamEvent::Done(step) => self.step = step,
+                StreamEvent::Done(step) => *self.step.get_mut() = step,
                 StreamEvent::Inbound(caller, mut stream) => {
                     let read = async move {
                         let question = frame::read(&mut *stream, limits::INQUIRY_BYTES);

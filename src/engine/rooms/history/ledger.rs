@@ -36,6 +36,8 @@ pub(crate) struct Ledger {
     checkpoints: Vec<(Author, Checkpoint)>,
     /// When this node first stayed in the room, and the milliseconds since 1970 that its clock showed then.
     pub(crate) joined: Option<(Steady, u64)>,
+    /// It was a public room then.
+    pub(crate) is_public: bool,
     /// Lines of this node that no other member has yet.
     pub(crate) queued: u64,
     /// The turn of the latest line that came after later ones of its author.

@@ -246,3 +246,6 @@ pub(crate) const COMMIT_DELAY: Duration = Duration::from_secs(1);
 
 /// Bytes of the stack of the database's thread. SQLite's parser is recursive, and only pages that are used take memory.
 pub(crate) const DATABASE_STACK_BYTES: usize = 512 * 1024;
+
+/// When stored messages first expire after a start. By then a neighbour may have confirmed the clock.
+pub(crate) const FIRST_EXPIRY: Duration = Duration::from_secs(15);

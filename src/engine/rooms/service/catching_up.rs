@@ -11,7 +11,7 @@ use crate::{
     base::model::{
         Timestamp,
         dating::{Steady, millis},
-        post::{Post, Turn},
+        post::{Origin, Post, Turn},
     },
     engine::{
         api::{
@@ -147,9 +147,14 @@ impl Rooms {
                 self.skip_to(feed, queue, turns.start, order);
                 continue;
             }
-            let (mark, origin) =
-                (if page.is_detour { bookmark } else { turns.end }, entry.turn.filter(|_| feed.wants(&line)));
-            let origin = origin.filter(|_| turns.end > bookmark).map(|(_, origin)| origin);
+            // What is about to be removed is only for those that would miss it.
+            let is_resumed = feed.outset().is_some_and(|outset| outset.is_resumed || outset.is_from_now);
+            let is_gone = !is_resumed
+                && matches!(entry.turn, Some((_, Origin::Earlier)))
+                && self.is_expired(room, entry);
+            let (mark, is_wanted) =
+                (if page.is_detour { bookmark } else { turns.end }, feed.wants(&line) && !is_gone);
+            let origin = entry.turn.filter(|_| is_wanted && turns.end > bookmark).map(|(_, origin)| origin);
             if let Some(mut post) =
                 origin.and_then(|origin| recall_post(&self.privacy.keys, room, entry, origin))
             {
@@ -169,7 +174,7 @@ impl Rooms {
                 if !feed.catch_up(&mut Delivery { room, turn, mark, now, age, event: None }, queue) {
                     return Next::Page(page);
                 }
-            } else if !feed.wants(&line) {
+            } else if !is_wanted {
                 feed.leave_out(line.end, now);
             }
             has_moved |= !feed.wants(&line);

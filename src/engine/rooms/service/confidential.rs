@@ -135,8 +135,8 @@ impl Rooms {
     /// once more.
     pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let left = self.part(room, cx);
-        self.memory.forget(room, self.now);
-        if self.privacy.forget(room, left.is_ok()) { Ok(()) } else { left }
+        let left = if self.privacy.forget(room, left.is_ok()) { Ok(()) } else { left };
+        left.inspect(|()| self.memory.forget(room, self.now))
     }
 
     /// A peer speaks the protocol of private rooms.

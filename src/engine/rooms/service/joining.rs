@@ -65,6 +65,10 @@ impl Rooms {
         for peer in &neighbours {
             members.subscribed(*peer, now);
         }
+        // The members of a private room must not be sent what a public one of its name has left.
+        if self.memory.store().is_some_and(|store| store.has_public(&room)) && self.privacy.keys.has(&room) {
+            self.memory.forget(&room, now);
+        }
         let mut state = JoinedRoom::new(topic, members, self.steady(), now);
         if let Some(ledger) =
             self.memory.store_mut().and_then(|store| store.on_joined(&room, is_private, now))
@@ -97,6 +101,7 @@ impl Rooms {
         else {
             return;
         };
+        order.ledger.is_public |= order.ledger.joined.is_none() && !self.privacy.is_private(room);
         let (first, first_ms) = *order.ledger.joined.get_or_insert((steady, ms));
         // Only the wall clock has counted the time in between. One that has gone back tells nothing.
         let by_wall = ms.checked_sub(first_ms).map(|since| steady - since.cast_signed());

@@ -267,7 +267,7 @@ impl Rooms {
         }
     }
 
-    fn expire(&mut self) {
+    pub(super) fn expire(&mut self) {
         let steady = self.steady();
         self.memory.history.expire_arrived(steady - millis(self.keep().age));
         if let Some(store) = self.memory.store_mut() {

@@ -3,17 +3,20 @@
 //! A writer that has not fetched the room's values asks its neighbours for the subject's version first. One that is alone cannot
 //! ask. If its value then loses to one that turns out to be from before, it writes its own once more.
 
-use std::{cell::Cell, io, time::Instant};
+use std::{io, time::Instant};
 
 use libp2p::PeerId;
 
 use super::{Context, Rooms};
 use crate::{
-    base::model::{
-        Content, Data, MessageId, Room,
-        cursor::author_of,
-        dating::Steady,
-        post::{Origin, Post, Standing},
+    base::{
+        model::{
+            Content, Data, MessageId, Room,
+            cursor::author_of,
+            dating::Steady,
+            post::{Origin, Post, Standing},
+        },
+        mutex::Mutex,
     },
     engine::rooms::{
         history::{
@@ -64,7 +67,7 @@ struct LoneValue {
     /// The node had no value of the subject then.
     was_blind: bool,
     /// The value that readers were told to disregard for it. That stands even if the clock is set afterwards.
-    overruled: Cell<MessageId>,
+    overruled: Mutex<MessageId>,
 }
 
 impl Rooms {
@@ -105,7 +108,7 @@ impl Rooms {
 
     /// Handles a neighbour's question or answer, if one has come.
     pub(super) fn on_inquiry(&mut self, cx: &mut Context<'_>) {
-        match self.inquiries.step.take() {
+        match self.inquiries.step.get_mut().take() {
             Some(Step::Asked(caller, Question { room: topic, subject, proof }, stream)) => {
                 let room = self.order().iter().find(|room| {
                     self.wire_name(room).is_some_and(|name| name.as_str() == topic)
@@ -146,7 +149,7 @@ impl Rooms {
                 client,
                 written,
                 was_blind: seen.0 == 0,
-                overruled: Cell::default(),
+                overruled: Mutex::default(),
             });
         }
     }
@@ -184,9 +187,9 @@ impl Rooms {
         };
         // The writer of what gossip brings may have seen this node's value.
         if !matches!(rival.turn, Some((_, Origin::Gossip))) && is_earlier(rival) {
-            own.overruled.set(rival.id);
+            *own.overruled.lock() = rival.id;
         }
-        own.overruled.get() == rival.id
+        *own.overruled.lock() == rival.id
     }
 
     /// Notes where this node has fetched its neighbours' values, repeats what has lost unduly, and ends overdue inquiries.

@@ -24,7 +24,7 @@ use crate::{
                 archive::{Archive, News},
                 database::Database,
                 ledger::{Counts, Ledger},
-                limits::HISTORY_SAVE,
+                limits::{FIRST_EXPIRY, HISTORY_SAVE},
                 query::Query,
                 record::{Import, Opened, StoredRoom, Write},
             },
@@ -47,6 +47,8 @@ pub(super) struct Store {
     restored: Vec<(Room, u64)>,
     /// The rooms whose chat does not expire.
     pub(super) conversations: Vec<Room>,
+    /// When messages first expire in this run of the node, unless they have.
+    first_expiry: Option<Instant>,
 }
 
 /// What is passed on when the messages so far are stored.
@@ -78,6 +80,7 @@ impl Store {
             unopened: FlatMap::default(),
             restored: Vec::new(),
             conversations: Vec::new(),
+            first_expiry: Some(now + FIRST_EXPIRY),
         };
         for stored in opened.rooms {
             let StoredRoom { room, turns, changes, .. } = stored;
@@ -106,6 +109,10 @@ impl Store {
         for room in self.archive.rooms() {
             authors.iter().for_each(|author| self.archive.write(&room, Write::Deny(author_of(author)), now));
         }
+    }
+
+    pub(super) fn has_public(&self, room: &Room) -> bool {
+        self.parked.get(room).is_some_and(|ledger| ledger.is_public)
     }
 
     /// This node joins a room. Returns its ledger, if the disk has one.
@@ -137,7 +144,10 @@ impl Store {
     }
 
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        if self.restored.is_empty() { self.archive.next_timeout(now) } else { Some(now) }
+        [(!self.restored.is_empty()).then_some(now), self.archive.next_timeout(now), self.first_expiry]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     pub(super) fn flush(&mut self, room: &Room, joined: &JoinedRooms) {
@@ -178,6 +188,14 @@ impl Rooms {
     pub(super) fn poll_store(&mut self, cx: &mut Context<'_>) {
         while let Some((room, turns)) = self.memory.store_mut().and_then(|store| store.restored.pop()) {
             self.restore(&room, turns, cx);
+        }
+        if self
+            .memory
+            .store_mut()
+            .and_then(|store| store.first_expiry.take_if(|due| *due <= self.now))
+            .is_some()
+        {
+            self.expire();
         }
         self.take_news(Some(cx.mesh));
         self.commit(false);

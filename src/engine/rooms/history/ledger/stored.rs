@@ -21,6 +21,11 @@ struct State {
     queued: u64,
     #[prost(uint64, tag = "6")]
     late_turn: u64,
+    #[prost(bool, tag = "7")]
+    is_public: bool,
+    /// So a stop is a change, and the database notes for how long the node has run.
+    #[prost(bool, tag = "8")]
+    has_left: bool,
 }
 
 impl Ledger {
@@ -45,7 +50,14 @@ impl Ledger {
         let latest = ledger.runs().map(|run| (run.said, run.time.ms())).max().unwrap_or((0, u64::MAX));
         let joined =
             state.joined.map(|steady| (steady, state.joined_ms)).or(starts.is_empty().then_some(latest));
-        Ledger { counts, joined, queued: state.queued, late_turn: state.late_turn, ..ledger }
+        Ledger {
+            counts,
+            joined,
+            queued: state.queued,
+            late_turn: state.late_turn,
+            is_public: state.is_public,
+            ..ledger
+        }
     }
 
     /// What has changed since it had these counts.
@@ -58,6 +70,8 @@ impl Ledger {
             joined_ms: self.joined.map_or(0, |(_, ms)| ms),
             queued: self.queued,
             late_turn: self.late_turn,
+            is_public: self.is_public,
+            has_left: self.is_ending,
         };
         let Counts { turns, changes } = self.counts;
         // A goodbye changes a run without taking a turn.

@@ -33,7 +33,8 @@ impl Network {
                     && other.state == State::Running
                 {
                     let version = other.node.rooms.memory.history.version(&room(), subject);
-                    writer.node.rooms.inquiries.step = Some(Step::Answered(peer, subject, Ok(version)));
+                    *writer.node.rooms.inquiries.step.get_mut() =
+                        Some(Step::Answered(peer, subject, Ok(version)));
                     writer.node.in_rooms(|rooms, cx| rooms.on_inquiry(cx));
                 }
             }
