@@ -39,7 +39,6 @@ pub use self::{
     tunnels::{Port, Service, TunnelConfig},
 };
 pub(crate) use self::{
-    keep::time,
     mainline::MainlineConfig,
     mqtt::MqttFiles,
     state::{home_state_dir, user_file, usual_state_dir},

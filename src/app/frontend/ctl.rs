@@ -126,7 +126,7 @@ pub enum CtlError {
         _ => "whole number".into(),
     })]
     Number { option: &'static str, value: String },
-    #[error("--since '{0}' is not a time up to 30 days, as 2h, 3d or 30m{more}", more = spelling::ambiguity_of_time(.0))]
+    #[error("--since '{0}' is not a time, as 2h, 3d or 30m{more}", more = spelling::ambiguity_of_time(.0))]
     Since(String),
     #[error("cannot run a node: {0}")]
     Start(String),

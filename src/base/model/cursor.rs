@@ -67,6 +67,8 @@ pub(crate) struct Cursor {
     positions: Vec<Position>,
     pub(crate) marks: Vec<Mark>,
     pub(crate) beginning: Option<Beginning>,
+    /// A position has made way for others .
+    pub(crate) has_forgotten: bool,
 }
 
 /// A word that is no part of a cursor.
@@ -165,6 +167,8 @@ impl Cursor {
                 .filter(|at| positions[*at].author == author)
                 .nth(limits::CURSOR_RUNS - 1)
         });
+        self.has_forgotten |=
+            same.is_none() && (replaced.is_some() || positions.len() >= limits::CURSOR_AUTHORS);
         if let Some(at) = replaced {
             positions.remove(at);
         } else if positions.len() >= limits::CURSOR_AUTHORS {

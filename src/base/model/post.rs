@@ -24,6 +24,8 @@ pub(crate) struct Post {
     pub(crate) is_goodbye: bool,
     /// Its author has crashed, and does not know whether the run had more lines.
     pub(crate) is_cut: bool,
+    /// Of the goodbye of a run whose clock was ahead: the first later run with a lower timestamp. Otherwise 0.
+    pub(crate) precedes: u64,
     pub(crate) said: Dating,
     /// Seconds by which `time` is ahead of the time to show.
     pub(crate) lead: u32,
@@ -91,6 +93,7 @@ impl Post {
             origin: Origin::Earlier,
             is_goodbye: false,
             is_cut: false,
+            precedes: 0,
             said: Dating::default(),
             lead: 0,
             standing: Standing::default(),

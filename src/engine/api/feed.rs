@@ -43,6 +43,8 @@ struct Follower {
     outset: Outset,
     /// Lines may be missing in runs of which it has read nothing.
     has_skipped: bool,
+    /// Turns that it has just skipped, and that no gap has told.
+    skipped: u64,
     /// It has been at the end of the history, and was offered each post since.
     is_current: bool,
     /// Turns that it has skipped, of runs that the node may have forgotten, and that no gap has told.
@@ -89,6 +91,7 @@ impl Feed {
             is_current: outset.is_from_now,
             outset,
             has_skipped,
+            skipped: 0,
             untold: 0,
             walk,
             is_owed_last: false,
@@ -174,15 +177,24 @@ impl Feed {
             let unknown =
                 if follower.outset.is_native { end.min(forgotten).saturating_sub(start) } else { 0 };
             follower.untold = follower.untold.saturating_add(unknown.try_into().unwrap_or(u32::MAX));
-            follower.has_skipped = true;
+            (follower.has_skipped, follower.skipped) = (true, end - start);
         }
+    }
+
+    /// All runs that have had their turns among the skipped ones are dealt with.
+    pub(crate) fn end_skip(&mut self) {
+        self.follower.iter_mut().for_each(|follower| follower.skipped = 0);
     }
 
     /// How many lines the reader has missed before a post of the history.
     pub(crate) fn missing(&self, post: &Post) -> u32 {
         let first = first_at(post, self.bookmark.unwrap_or_default());
-        let unread =
-            || self.follower.as_ref().filter(|follower| follower.has_skipped)?.outset.first_unread(&first);
+        // A run without a position may also be one that the reader has read, and its cursor has forgotten.
+        let may_have_missed = |follower: &&Follower| {
+            follower.has_skipped && !self.cursor.has_forgotten
+                || u64::from(post.place.number) <= follower.skipped
+        };
+        let unread = || self.follower.as_ref().filter(may_have_missed)?.outset.first_unread(&first);
         self.next_in(first.end).or_else(unread).map_or(0, |next| post.place.number.saturating_sub(next))
     }
 
@@ -242,7 +254,7 @@ impl Feed {
     /// Tells a follower what it has missed before a post, and whether the end of its run is unknown. `turn`: for the mark.
     pub(crate) fn give_gap(&mut self, post: &Post, turn: u64, now: Timestamp, queue: &mut Queue) {
         let (count, first) = (self.missing(post), first_at(post, turn));
-        let Some(Follower { outset, untold, .. }) =
+        let Some(Follower { outset, untold, skipped, .. }) =
             self.follower.as_mut().filter(|_| count > 0 || post.is_cut)
         else {
             return;
@@ -252,13 +264,18 @@ impl Feed {
         let mut position =
             Position { mark, ..read.unwrap_or(Position::new(author, post.place.began(), post.place)) };
         position.next.number = position.next.number.max(post.place.number);
-        // A reader that had gone on to a later run was told then.
-        let was_told = outset.cursor.latest(author).is_some_and(|read| read.next.run > post.place.run);
+        // A position just behind the run says that the reader was told of the crash. So does a later run at another node.
+        let behind = Place { run: post.place.run.wrapping_add(1), number: 0 };
+        let was_told = self.cursor.of_author(author).any(|read| read.next == behind)
+            || !outset.is_native
+                && outset.cursor.latest(author).is_some_and(|read| read.next.run > behind.run);
         let is_cut = post.is_cut
             && !was_told
             && (read.is_some_and(|read| read.time > Timestamp::default()) || outset.wants(&first));
-        *untold = untold.saturating_sub(count);
+        (*untold, *skipped) =
+            (untold.saturating_sub(count), skipped.saturating_sub(u64::from(count) + u64::from(post.is_cut)));
         for count in [(count > 0).then_some(count), is_cut.then_some(0)].into_iter().flatten() {
+            let position = if count == 0 { Position { next: behind, ..position } } else { position };
             self.cursor.advance(position, now);
             // A post without a nickname is that of a muted peer.
             if post.nick.is_some() {

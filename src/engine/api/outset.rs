@@ -65,6 +65,7 @@ impl Outset {
         let beginning = own.unwrap_or(Beginning { log, start: cursor.start, steady: present.steady });
         let restarted = if beginning.log == log { u64::MAX } else { turns_of(beginning.log).unwrap_or(0) };
         let turn = read.unwrap_or(0);
+        cursor.has_forgotten = cursor.start > beginning.start;
         (cursor.beginning, cursor.marks) = (Some(beginning), vec![Mark { log, turn }]);
         Outset { cursor, turn, is_native: turn > 0, is_resumed, is_from_now, beginning, restarted, present }
     }

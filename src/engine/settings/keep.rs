@@ -65,11 +65,6 @@ fn default_bytes(read: &dyn Fn(&str) -> String) -> usize {
     share.clamp(limits::HISTORY_BYTES as u64, HISTORY_BYTES_MOST) as usize
 }
 
-/// A time as 72h, 3d or 30m, of 30 days at most.
-pub(crate) fn time(value: &str) -> Option<Duration> {
-    spelling::time(value, 0).filter(|time| *time <= limits::HISTORY_AGE_MOST)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -127,7 +122,6 @@ mod tests {
         for word in ["Forever", "100 years", "281474976710656ms"] {
             let age = keep(Some(word), None).expect(word).age;
             assert!(now.back(age).bits() == 0 && now.ahead(age) > now, "{word}");
-            assert_eq!(time(word), None);
         }
     }
 

@@ -30,14 +30,11 @@ use crate::{
     },
     base::{
         base64, files,
-        model::{Pattern, Room},
+        model::{Pattern, Room, spelling},
         signals::Signals,
         standard_streams::{Waiting, print_error, waiting, write},
     },
-    engine::{
-        api::{Start, limits::HISTORY_SHOWN_MOST},
-        settings,
-    },
+    engine::api::{Start, limits::HISTORY_SHOWN_MOST},
 };
 
 /// Prints the messages of a room.
@@ -62,7 +59,8 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
     let own = OwnNode { is_user: false, bootstrap, identity: args.identity };
     let count = args.count.as_deref().map(|value| pubsub::number("count", value)).transpose()?;
     let deadline = pubsub::seconds("timeout", args.timeout.as_deref())?.map(|time| Instant::now() + time);
-    let since = args.since.map(|value| settings::time(&value).ok_or(CtlError::Since(value))).transpose()?;
+    let since =
+        args.since.map(|value| spelling::time(&value, 0).ok_or(CtlError::Since(value))).transpose()?;
     let (file, cursor) = args.cursor.map(|path| CursorFile::open(path, &room)).transpose()?.unzip();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let (start, has_last) = match (cursor.flatten(), since) {

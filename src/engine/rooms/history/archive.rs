@@ -10,7 +10,7 @@ use std::{
     io, mem,
     path::{Path, PathBuf},
     thread::JoinHandle,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use async_channel::{Receiver, Sender};
@@ -49,7 +49,7 @@ pub(crate) struct Archive<A, W> {
     waiters: Vec<W>,
     /// The time of the commit that is under way, and who waits for it.
     commit: Option<(Steady, Vec<W>)>,
-    /// When the latest commit was asked for.
+    /// When the latest commit was asked for, or has failed.
     latest: Instant,
     /// What has arrived before this time is on the disk.
     pub(crate) committed: Steady,
@@ -169,10 +169,14 @@ impl<A, W> Archive<A, W> {
                 true if is_retained => {
                     (now + limits::RETAINED_SAVE).max(self.latest + limits::RETAINED_SAVE_EVERY)
                 }
-                true => now + limits::HISTORY_SAVE,
-                false => now + limits::COMMIT_DELAY,
+                _ => now + self.delay(),
             });
         }
+    }
+
+    /// How long a change for which nobody waits stays uncommitted.
+    pub(crate) fn delay(&self) -> Duration {
+        if self.keep.is_lazy { limits::HISTORY_SAVE } else { limits::COMMIT_DELAY }
     }
 
     /// A room's ledger has changed in another way than by its counts. It is to be on the disk at a time.
@@ -183,7 +187,9 @@ impl<A, W> Archive<A, W> {
 
     /// [`News::Stored`] tells when all writes so far are on the disk.
     pub(crate) fn wait(&mut self, waiter: W, now: Instant) {
-        match self.failure.as_ref().filter(|_| !self.is_writing) {
+        // The user may just have made room, so a waiter is worth an attempt.
+        let may_try = self.thread.is_some() && now >= self.latest + limits::COMMIT_DELAY;
+        match self.failure.as_ref().filter(|_| !self.is_writing && !may_try) {
             Some((why, _)) => self.news.push_back(News::Stored(waiter, Some(why.clone()))),
             None => self.waiters.push(waiter),
         }
@@ -227,7 +233,8 @@ impl<A, W> Archive<A, W> {
         match &self.failure {
             _ if !self.news.is_empty() => Some(now),
             Some((_, retry)) if !self.is_writing => {
-                Some(retry.next).filter(|_| self.running == 0 && self.thread.is_some())
+                Some(if self.waiters.is_empty() { retry.next } else { now })
+                    .filter(|_| self.running == 0 && self.thread.is_some())
             }
             _ => self.due.filter(|_| self.commit.is_none()),
         }
@@ -251,7 +258,8 @@ impl<A, W> Archive<A, W> {
         let Some((_, retry)) = self.failure.as_mut().filter(|_| !self.is_writing && self.running == 0) else {
             return false;
         };
-        self.is_writing = (is_last || retry.is_due(&self.dir, 0, now)) && self.send(Job::Resume);
+        self.is_writing = (is_last || !self.waiters.is_empty() || retry.is_due(&self.dir, 0, now))
+            && self.send(Job::Resume);
         for writes in self.rooms.values_mut().filter(|_| self.is_writing) {
             writes.pending.extend((writes.forgetting > 0).then_some(Write::Forget));
             (writes.is_touched, self.due) = (true, Some(now));
@@ -337,7 +345,7 @@ impl<A, W> Archive<A, W> {
             self.commit.take().into_iter().flat_map(|(_, waiters)| waiters).chain(self.waiters.drain(..));
         self.news.extend(waiters.map(|waiter| News::Stored(waiter, Some(why.clone()))));
         let retry = Retry::after(self.failure.take().map(|(_, retry)| retry), now);
-        (self.failure, self.is_writing) = (Some((why, retry)), false);
+        (self.failure, self.is_writing, self.latest) = (Some((why, retry)), false, now);
     }
 }
 

@@ -38,6 +38,8 @@ pub(super) struct Sequence {
     pub(super) latest: Timestamp,
     /// The run before the current one.
     former: u64,
+    /// The first and the last run that began while its clock was ahead, and the run that followed them.
+    ahead: [u64; 3],
     gap_end: u32,
     /// A post of the current run is from since this node listens, so whatever is missing behind it is a loss.
     is_heard: bool,
@@ -99,12 +101,6 @@ impl Stage<'_> {
 }
 
 impl Held {
-    /// Posts without lines come before the line that they announce, and the news of a crash behind all lines.
-    fn rank(&self) -> (u64, u32, bool) {
-        let run = if self.place.run == 0 { self.post.time.bits() } else { self.place.run };
-        (run, if self.post.is_cut { u32::MAX } else { self.place.number }, self.count > 0)
-    }
-
     fn missing(&self) -> u32 {
         self.place.number.saturating_sub(self.expected.unwrap_or(0))
     }
@@ -125,6 +121,7 @@ impl Sequence {
             next: None,
             latest: Timestamp::default(),
             former: 0,
+            ahead: [0; 3],
             gap_end: 0,
             is_heard: false,
             was_live: false,
@@ -150,6 +147,9 @@ impl Sequence {
             }
             self.arrived.insert(Span { first: post.place, lines: post.lines });
         }
+        if post.precedes != 0 {
+            self.on_set_back(post.place.run, post.precedes);
+        }
         let series = series_of(&post);
         self.is_series = series.is_some();
         let (place, count) = series.map_or((post.place, post.lines), |place| (place, 1));
@@ -167,8 +167,8 @@ impl Sequence {
             return (count > 0).then(|| Turn { is_late: true, ..post.into() });
         }
         let held = Held { post, place, count, arrived, expected, is_heard: false, is_missed: false };
-        let at = self.held.partition_point(|other| other.rank() < held.rank());
-        let is_same = self.held.get(at).is_some_and(|other| other.rank() == held.rank());
+        let at = self.held.partition_point(|other| self.rank(other) < self.rank(&held));
+        let is_same = self.held.get(at).is_some_and(|other| self.rank(other) == self.rank(&held));
         // A hole is being filled.
         if at == 0 && !is_same {
             self.waits_since = stage.now;
@@ -261,7 +261,7 @@ impl Sequence {
         self.is_heard
             && self
                 .next
-                .is_some_and(|next| next.run == run || !self.is_series && (1..run).contains(&next.run))
+                .is_some_and(|next| next.run == run || !self.is_series && self.precedes(next.run, run))
     }
 
     /// Whether the first line that waits was recovered, and is not later than a time.
@@ -274,6 +274,30 @@ impl Sequence {
 
     pub(super) fn progress(&self) -> Progress {
         Progress { next: self.next.unwrap_or_default(), gap_end: self.gap_end }
+    }
+
+    /// Posts without lines come before the line that they announce, and the news of a crash behind all lines.
+    fn rank(&self, Held { post, place, count, .. }: &Held) -> ((u64, u64), u32, bool) {
+        let run = if place.run == 0 { post.time.bits() } else { place.run };
+        (self.rank_of_run(run), if post.is_cut { u32::MAX } else { place.number }, *count > 0)
+    }
+
+    fn rank_of_run(&self, run: u64) -> (u64, u64) {
+        let [first, last, next] = self.ahead;
+        (if (first..=last).contains(&run) { next.saturating_sub(1) } else { run }, run)
+    }
+
+    fn precedes(&self, run: u64, other: u64) -> bool {
+        run != 0 && self.rank_of_run(run) < self.rank_of_run(other)
+    }
+
+    /// A run came before the run `next`, although its timestamps are later.
+    fn on_set_back(&mut self, run: u64, next: u64) {
+        let [first, last, known] = self.ahead;
+        self.ahead = if next == known { [first.min(run), last.max(run), next] } else { [run, run, next] };
+        for held in std::mem::take(&mut self.held) {
+            self.held.insert(self.held.partition_point(|other| self.rank(other) < self.rank(&held)), held);
+        }
     }
 
     fn expected(&self, place: Place, ledger: &Ledger) -> Option<u32> {
@@ -309,7 +333,7 @@ impl Sequence {
     /// Whether a post is of a run before the current one. One that goes on now is that of an author whose clock was set back.
     fn is_former(&self, Held { post, place, .. }: &Held) -> bool {
         let goes_on = is_live(post) && post.lines > 0 && place.run != self.former;
-        !self.is_series && !goes_on && self.next.is_some_and(|next| (1..next.run).contains(&place.run))
+        !self.is_series && !goes_on && self.next.is_some_and(|next| self.precedes(place.run, next.run))
     }
 
     fn follows(&self, first: &Held, &Stage { is_settled, is_crowded, .. }: &Stage<'_>) -> bool {

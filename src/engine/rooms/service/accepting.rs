@@ -103,7 +103,10 @@ impl Rooms {
             Ok(_) => return Ok(false),
             // Other nodes may not know these keys, or may know later versions.
             Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
-                self.refuse(room, data, peer);
+                // A checkpoint keeps a neighbour that compares numbers from sending it again.
+                if told.is_none() {
+                    self.refuse(room, data, peer);
+                }
                 return Ok(false);
             }
             Err(error) => {
@@ -126,12 +129,12 @@ impl Rooms {
             self.steady(),
         );
         let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
+        if is_last_only {
+            return Ok(!is_ignored && self.accept_last(room, post, entry, cx));
+        }
         if is_ignored {
             self.ignore(post, room, cx);
             return Ok(false);
-        }
-        if is_last_only {
-            return Ok(self.accept_last(room, post, entry, cx));
         }
         self.post_endings(room, &post, &header.endings, cx);
         Ok(self.post_recovered(room, post, entry, *lasted, cx))

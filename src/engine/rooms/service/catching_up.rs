@@ -8,10 +8,13 @@ use std::{
 
 use super::{Asker, Rooms, privacy::recall_post};
 use crate::{
-    base::model::{
-        Timestamp,
-        dating::{Steady, millis},
-        post::{Origin, Post, Turn},
+    base::{
+        features,
+        model::{
+            Timestamp,
+            dating::{Steady, millis},
+            post::{Origin, Post, Turn},
+        },
     },
     engine::{
         api::{
@@ -148,10 +151,11 @@ impl Rooms {
                 continue;
             }
             // What is about to be removed is only for those that would miss it.
-            let is_resumed = feed.outset().is_some_and(|outset| outset.is_resumed || outset.is_from_now);
-            let is_gone = !is_resumed
-                && matches!(entry.turn, Some((_, Origin::Earlier)))
-                && self.is_expired(room, entry);
+            let is_optional = match feed.outset() {
+                Some(outset) => !outset.is_resumed && turns.start < outset.mark().turn,
+                None => matches!(entry.turn, Some((_, Origin::Earlier))),
+            };
+            let is_gone = is_optional && self.is_expired(room, entry);
             let (mark, is_wanted) =
                 (if page.is_detour { bookmark } else { turns.end }, feed.wants(&line) && !is_gone);
             let origin = entry.turn.filter(|_| is_wanted && turns.end > bookmark).map(|(_, origin)| origin);
@@ -198,6 +202,7 @@ impl Rooms {
         if end < order.ledger.counts.turns {
             return;
         }
+        feed.end_skip();
         for run in order.ledger.runs() {
             if let Some(head) = self.head_for(feed, run, order) {
                 feed.is_paused = feed.missing(&head) > 0 && self.awaits_earlier(feed, &head);
@@ -228,9 +233,15 @@ impl Rooms {
 
     /// How far a run has come, if a follower may have missed some of it.
     fn head_for(&self, feed: &Feed, run: &Run, order: &Order) -> Option<Post> {
-        let is_resumed = feed.outset()?.is_resumed;
+        let outset = feed.outset()?;
+        let is_news = (run.turn > outset.turn || !outset.is_native)
+            && (outset.is_resumed || run.said >= order.listening.start);
         let is_begun = feed.cursor().position(run.id().0, run.id().1).is_some();
-        let mut head = (is_begun || is_resumed || run.said >= order.listening.start).then(|| run.head())?;
+        let mut head = (is_begun || is_news).then(|| run.head())?;
+        if features::HISTORY.is_built && head.nick.is_none() {
+            // The disk has no names of a private room's members.
+            head.nick = self.nick_of(&run.author).or_else(|| "a member".parse().ok());
+        }
         self.present(&feed.room, &mut head);
         Some(head)
     }

@@ -150,6 +150,9 @@ impl Rooms {
         if let Some((message, number)) = post.message.as_ref().zip(turn.number) {
             self.memory.on_turn(room, (post.time, message.id), (number, post.origin), self.now);
         }
+        if let Some(store) = self.memory.store_mut().filter(|_| turn.gap > 0 || post.is_cut) {
+            store.archive.touch(room, self.now + store.archive.delay());
+        }
         let mark = match turn.number {
             Some(number) => number + u64::from(post.message.as_ref().map_or(0, |_| post.lines)),
             None => self.joined.get(room).map_or(0, |state| state.order.ledger.counts.turns),

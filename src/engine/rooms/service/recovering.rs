@@ -22,7 +22,7 @@ use crate::{
             history::{
                 Pass,
                 ledger::Checkpoint,
-                limits::{HISTORY_FIRST, HISTORY_RECEIVED, HISTORY_SAVE},
+                limits::{HISTORY_FIRST, HISTORY_RECEIVED},
                 link::Link,
                 log::Remembered,
                 numbers,
@@ -282,7 +282,7 @@ impl Rooms {
             && std::mem::take(&mut ledger.queued) > 0
             && let Some(store) = self.memory.store_mut()
         {
-            store.archive.touch(&ended.room, self.now + HISTORY_SAVE);
+            store.archive.touch(&ended.room, self.now + store.archive.delay());
         }
     }
 

@@ -294,7 +294,7 @@ fn describe(privacy: &Privacy, room: &Room, data: &[u8]) -> Import {
         return Import::Message(
             Entry::of(&envelope, &header, id, data),
             envelope.author,
-            Some(envelope.nick),
+            Some(envelope.nick).filter(|_| !privacy.is_private(room)),
         );
     }
     match privacy.keys.kept(room, data) {

@@ -77,6 +77,11 @@ impl Ledger {
         // A goodbye changes a run without taking a turn.
         let runs =
             self.runs.values().filter(move |run| run.changed > since.changes || run.turn >= since.turns);
-        runs.cloned().map(Write::Run).chain([Write::Counts { turns, changes, state: state.encode_to_vec() }])
+        runs.cloned()
+            .map(|mut run| {
+                run.nick.take_if(|_| !self.is_public);
+                Write::Run(run)
+            })
+            .chain([Write::Counts { turns, changes, state: state.encode_to_vec() }])
     }
 }

@@ -130,7 +130,7 @@ impl Story {
         self.notes.push(format!("{:7.2} s  {text}", self.network.elapsed().as_secs_f64()));
     }
 
-    /// A gap has the number of the lines, unless their author has lost power without a disk.
+    /// Gaps add up to the lines that are missing, unless their author has lost power without a disk.
     fn check_lines(&self) -> Result<(), String> {
         for (at, reader) in self.network.machines.iter().map(|machine| &machine.follower).enumerate() {
             for (author, machine) in self.network.machines.iter().enumerate() {
@@ -152,7 +152,7 @@ impl Story {
                 };
                 let lost: Vec<_> =
                     (0..speaker.runs.len()).filter(|index| !read.contains(index) && !is_cut(index)).collect();
-                if lost.len() > gaps.iter().sum() {
+                if !(lost.len()..=speaker.runs.len() - read.len()).contains(&gaps.iter().sum()) {
                     return Err(format!(
                         "the follower at {at} lacks {lost:?} of {author}, and has the gaps {gaps:?}"
                     ));

@@ -117,3 +117,39 @@ fn the_time_between_two_starts_expires_messages_only_if_another_clock_confirms_i
         assert_eq!(network.machines[0].node.rooms.reach(&room()).messages, kept, "{jumping}");
     }
 }
+
+#[test]
+fn runs_that_a_cursor_has_forgotten_are_no_gaps() {
+    let mut network = apart(false);
+    reunite(&mut network);
+    for _ in 0..12 {
+        restart(&mut network, 0, true);
+        network.run(3 * SECOND);
+        say(&mut network, 1);
+    }
+    let collector = &mut network.machines[1];
+    collector.follower = Default::default();
+    collector.follower.follow(&mut collector.node);
+    assert_eq!(reunite(&mut network), (Vec::from_iter(0..14), vec![]));
+}
+
+#[test]
+fn lines_of_a_clock_that_was_years_ahead_come_before_the_later_ones() {
+    let mut network = apart(false);
+    network.machines[0].error = 3 * 365 * 24 * 3600;
+    restart(&mut network, 0, true);
+    say(&mut network, 3);
+    network.machines[0].error = 0;
+    say(&mut network, 3);
+    assert_eq!(reunite(&mut network), (Vec::from_iter(0..8), vec![]));
+}
+
+#[test]
+fn a_crash_is_told_once_however_often_the_reader_loses_power() {
+    let mut network = apart(false);
+    restart(&mut network, 0, false);
+    for _ in 0..3 {
+        assert_eq!(reunite(&mut network), (vec![0, 1], vec![0]));
+        restart(&mut network, 1, false);
+    }
+}
