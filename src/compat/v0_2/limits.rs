@@ -30,3 +30,6 @@ pub const MQTT_LINGER: Duration = Duration::ZERO;
 
 /// Providers that `discovery::kad::Behaviour` remembers while lookups run. Unit: peers, 39 bytes each.
 pub const DHT_FOUND: usize = DHT_QUERIES * DHT_PROVIDERS_PER_KEY;
+
+/// The longest `--keep` of 0.2 and 0.3.
+pub const HISTORY_AGE_MOST: Duration = Duration::from_secs(30 * 24 * 60 * 60);

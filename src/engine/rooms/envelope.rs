@@ -60,6 +60,7 @@ use super::{
 };
 use crate::{
     base::{
+        accounts::Account,
         identity,
         model::{
             Content as Said, Data, Message, MessageId, Nick, Room, Timestamp,
@@ -119,6 +120,7 @@ impl Envelope {
 impl Entry {
     /// What is remembered of an envelope. `data`: as gossipsub carries it, with the SHA-256 `id`.
     pub(crate) fn of(envelope: &Envelope, header: &Header, id: MessageId, data: &[u8]) -> Self {
+        let _entered = Account::History.enter();
         let mut entry = Entry::new(envelope.key(id), Some(data.into()));
         (entry.place, entry.lead) = (header.place, header.lead);
         entry.version = Version::of(envelope.time, header.version);

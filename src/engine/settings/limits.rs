@@ -20,9 +20,6 @@ pub const HISTORY_AGE_LEAST: Duration = HISTORY_YOUNG;
 /// The least `--keep-disk`: less would not hold a database with its journal.
 pub(crate) const KEEP_DISK_LEAST: u64 = 1024 * 1024;
 
-/// The longest `--keep` of 0.2 and 0.3.
-pub const HISTORY_AGE_MOST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
-
 /// Bytes of the password file, and of the server's other files: 20,000 users with the long salts of mosquitto 2.1.
 pub const MQTT_USERS_BYTES: u64 = 4 * 1024 * 1024;
 

@@ -104,15 +104,16 @@ fn each_file_is_synced_under_its_final_name_and_then_its_directory() {
         bob.join().expect("a trace")
     });
     let names = new_names(&calls);
-    let stored =
-        ["deep", "deep/bob/identity.key", "deep/bob/transfers/0", "rooms/00000000.log", "rooms/bodies"];
+    let stored = ["deep", "deep/bob/identity.key", "deep/bob/transfers/0", "rooms/bodies"];
     for name in stored.into_iter().chain(["in", "in/photo", "in/album", "in/8"]) {
         assert!(names.contains(&&*dir.path(name)), "{name} is not among {names:?}");
     }
     let body =
         fs::read_dir(dir.path("rooms/bodies")).expect("there").flatten().next().expect("a body").path();
     assert!(settles(&calls, body.to_str().expect("text"), false));
-    assert!(settles(&calls, &dir.path("album/photo"), false));
+    for name in ["album/photo", "rooms/history.db", "rooms/history.db-wal"] {
+        assert!(settles(&calls, &dir.path(name), false), "{name}");
+    }
     let calls = traced(&dir, &["sub", "--control", &adas, "--cursor", &cursor, "--timeout", "1", "lobby"]);
     assert_eq!(new_names(&calls), [&cursor]);
 }

@@ -176,6 +176,7 @@ impl History {
     /// A message has had its turn.
     pub(crate) fn set_turn(&mut self, room: &Room, time: Timestamp, id: &MessageId, turn: (u64, Origin)) {
         if let Some(log) = self.logs.get_mut(room) {
+            let _entered = Account::History.enter();
             log.note_turn(turn.0, time);
         }
         for logs in [&mut self.logs, &mut self.retained] {

@@ -131,6 +131,7 @@ impl Memory {
 
     /// Keeps a message if it is the last value of its subject. Returns whether it is.
     pub(super) fn retain(&mut self, room: &Room, entry: &Entry, now: Instant) -> bool {
+        let _entered = Account::History.enter();
         let is_last = entry.subject != 0 && self.history.is_on() && self.history.retain(room, entry.clone());
         if let Some(Some(store)) = self.store.get_mut() {
             if is_last {
@@ -334,6 +335,7 @@ impl Rooms {
 
     /// Remembers a message that this node cannot read, or without its data only that there is one.
     pub(super) fn store_unread(&mut self, room: &Room, key: Key<'_>, data: Option<&[u8]>) {
+        let _entered = Account::History.enter();
         let mut entry = Entry::new(key, data.map(Into::into));
         entry.said = self.date_by_time(key.time.ms());
         self.insert(room, entry, true);
