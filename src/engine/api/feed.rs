@@ -41,8 +41,7 @@ pub(crate) struct Feed {
 
 struct Follower {
     outset: Outset,
-    /// Lines may be missing in runs of which it has read nothing.
-    has_skipped: bool,
+
     /// Turns that it has just skipped, and that no gap has told.
     skipped: u64,
     /// It has been at the end of the history, and was offered each post since.
@@ -86,11 +85,10 @@ impl Feed {
     /// For a follower.
     pub(crate) fn follow(room: Room, outset: Outset, walk: Option<Walk>, next_turn: u64) -> Self {
         let bookmark = (!outset.is_from_now || walk.is_some()).then_some(outset.turn);
-        let (cursor, has_skipped) = (outset.cursor.clone(), !outset.is_native);
+        let cursor = outset.cursor.clone();
         let follower = Some(Follower {
             is_current: outset.is_from_now,
             outset,
-            has_skipped,
             skipped: 0,
             untold: 0,
             walk,
@@ -177,7 +175,7 @@ impl Feed {
             let unknown =
                 if follower.outset.is_native { end.min(forgotten).saturating_sub(start) } else { 0 };
             follower.untold = follower.untold.saturating_add(unknown.try_into().unwrap_or(u32::MAX));
-            (follower.has_skipped, follower.skipped) = (true, end - start);
+            follower.skipped = end - start;
         }
     }
 
@@ -188,13 +186,12 @@ impl Feed {
 
     /// How many lines the reader has missed before a post of the history.
     pub(crate) fn missing(&self, post: &Post) -> u32 {
-        let first = first_at(post, self.bookmark.unwrap_or_default());
+        let is_skipped =
+            self.follower.as_ref().is_some_and(|follower| u64::from(post.place.number) <= follower.skipped);
+        let first = first_at(post, self.bookmark.filter(|_| is_skipped));
         // A run without a position may also be one that the reader has read, and its cursor has forgotten.
-        let may_have_missed = |follower: &&Follower| {
-            follower.has_skipped && !self.cursor.has_forgotten
-                || u64::from(post.place.number) <= follower.skipped
-        };
-        let unread = || self.follower.as_ref().filter(may_have_missed)?.outset.first_unread(&first);
+        let unread =
+            || self.outset().filter(|_| is_skipped || !self.cursor.has_forgotten)?.first_unread(&first);
         self.next_in(first.end).or_else(unread).map_or(0, |next| post.place.number.saturating_sub(next))
     }
 
@@ -209,9 +206,13 @@ impl Feed {
         let is_current = self.follower.as_ref().is_none_or(|follower| follower.is_current);
         if is_current && is_wanted && (post.lines > 0 || *gap > 0) && self.next_in(line.end).is_none() {
             // From here on numbers show what it loses.
-            let unread = || self.outset()?.first_unread(&first_at(post, number));
-            let is_level = self.outset().is_some_and(|outset| *is_continued || *gap == 0 && outset.is_native);
-            let next = if is_level { Some(post.place.before(*gap).number) } else { unread() };
+            let unread = || self.outset()?.first_unread(&first_at(post, Some(number).filter(|_| *gap > 0)));
+
+            let next = if *is_continued && self.is_follower() {
+                Some(post.place.before(*gap).number)
+            } else {
+                unread()
+            };
             let next = Place { number: next.unwrap_or(post.place.number), ..post.place };
             self.pass(Position::new(line.end.author, post.place.began(), next), delivery.now);
         }
@@ -253,7 +254,7 @@ impl Feed {
 
     /// Tells a follower what it has missed before a post, and whether the end of its run is unknown. `turn`: for the mark.
     pub(crate) fn give_gap(&mut self, post: &Post, turn: u64, now: Timestamp, queue: &mut Queue) {
-        let (count, first) = (self.missing(post), first_at(post, turn));
+        let (count, first) = (self.missing(post), first_at(post, Some(turn)));
         let Some(Follower { outset, untold, skipped, .. }) =
             self.follower.as_mut().filter(|_| count > 0 || post.is_cut)
         else {
@@ -271,7 +272,9 @@ impl Feed {
                 && outset.cursor.latest(author).is_some_and(|read| read.next.run > behind.run);
         let is_cut = post.is_cut
             && !was_told
-            && (read.is_some_and(|read| read.time > Timestamp::default()) || outset.wants(&first));
+            && (read.is_some_and(|read| read.time > Timestamp::default())
+                || outset.wants(&first)
+                || outset.is_since_start(&first));
         (*untold, *skipped) =
             (untold.saturating_sub(count), skipped.saturating_sub(u64::from(count) + u64::from(post.is_cut)));
         for count in [(count > 0).then_some(count), is_cut.then_some(0)].into_iter().flatten() {
@@ -394,9 +397,9 @@ pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
     }
 }
 
-/// The first line of a post's run, as if a neighbour had brought it at a turn.
-fn first_at(post: &Post, turn: u64) -> Sighting {
-    Sighting { turn: Some((turn, Origin::Earlier)), ..Sighting::first_of(post) }
+/// The first line of a post's run, with the turn at which the node has missed it, if it has.
+fn first_at(post: &Post, turn: Option<u64>) -> Sighting {
+    Sighting { turn: turn.map(|turn| (turn, Origin::Earlier)), ..Sighting::first_of(post) }
 }
 
 /// Visits the lines of a post as frontends show them, each with the position behind it.

@@ -107,14 +107,13 @@ impl Outset {
         read.map(|read| read.next.number).or(self.wants(first).then_some(0))
     }
 
-    fn is_since_start(&self, Sighting { shown_ms, said, .. }: &Sighting) -> bool {
+    /// Whether one of the clocks dates a line after the start.
+    pub(super) fn is_since_start(&self, Sighting { shown_ms, said, .. }: &Sighting) -> bool {
         let (start, shown) = (self.beginning.start, Timestamp::from_ms(*shown_ms));
         let has_age = said.is_exact || !said.is_dated && (self.is_resumed || !shown.is_plausible());
-        let is_young = match start > self.present.time.ahead(CLOCKS_AGREE) {
-            // A start that has yet to come on both clocks was taken from a wrong one.
-            true => self.is_resumed && start > self.author_time(shown, *said).ahead(CLOCKS_AGREE),
-            false => said.at > self.steady_at(start.max(shown.ahead(CLOCKS_AGREE))),
-        };
+        // A clock on which the start has yet to come cannot tell what was before it.
+        let is_young = self.is_resumed && start > self.author_time(shown, *said).ahead(CLOCKS_AGREE)
+            || said.at > self.steady_at(start.max(shown.ahead(CLOCKS_AGREE)));
         !self.is_from_now && (shown > start || has_age && is_young)
     }
 

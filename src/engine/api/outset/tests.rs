@@ -53,7 +53,7 @@ fn another_node_leaves_out_only_what_both_clocks_date_before_the_start() {
     for (own, authors) in [(0, 0), (0, -8 * HOUR), (-8 * HOUR, 0), (-NOON, -NOON)] {
         let outset = resumed(|_| (), present(9 << 32, HOUR, own));
         assert!(outset.turn == 0 && outset.wants(&line(HOUR / 2, authors)), "{own} {authors}");
-        assert_eq!(outset.wants(&line(-HOUR, authors)), own == -NOON, "{own} {authors}");
+        assert_eq!(outset.wants(&line(-HOUR, authors)), authors < 0, "{own} {authors}");
     }
 }
 

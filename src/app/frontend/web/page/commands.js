@@ -6,7 +6,7 @@ import { talkWith, tell } from "./messages.js";
 import { showPairing } from "./pairing.js";
 import { findInvitation, hasLines, loneInvitation, refusal, watchPastes } from "./privacy.js";
 import { enter, view } from "./rooms.js";
-import { app, ask, can, look, rooms, want } from "./state.js";
+import { app, can, look, rooms, want } from "./state.js";
 
 const NO_ROOM = "you are in no room; /join ROOM enters one";
 
@@ -37,10 +37,7 @@ function send(text, kind = "text") {
     toEnd();
   };
   if (!room) return NO_ROOM;
-  if (!room.peer) {
-    return ask("send", { room: room.name, kind, text }).then(({ why, error }) =>
-      error === "not_stored" ? why + "; members may have the message all the same" : (why ?? sent()));
-  }
+  if (!room.peer) return want("send", { room: room.name, kind, text }, sent);
   return kind === "text" ? want("direct", { peerId: room.peer.peerId, text }, sent) : "/me works in rooms only";
 }
 
