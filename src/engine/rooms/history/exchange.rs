@@ -139,7 +139,9 @@ pub(crate) async fn ask(
         }
     };
     let hello = &hello;
-    own.leave_out_sent(&sent.unwrap_or_default());
+    if let Some((sent, link)) = sent.zip(link) {
+        own.leave_out_sent(&sent, link.began);
+    }
     let would_differ = ended.window.terms.map_or(!own.is_whole, |terms| terms.budget < own.cost);
     if sweep.terms.is_none() && would_differ && ended.by_numbers.is_none() {
         // The next exchange has the same window on the peer's terms.
@@ -152,7 +154,7 @@ pub(crate) async fn ask(
     ended.until = if has_last { own.window.until } else { own.window.until.max(common) };
     let entries = own.since(common, has_last);
     if let Some(mut side) = Initiator::new(hello, &answer, entries)? {
-        if sweep.has_pushed {
+        if sweep.has_pushed || ended.has_pushed {
             side.push_nothing();
         }
         while let Some(step) = side.next_step() {
@@ -193,7 +195,9 @@ pub(crate) async fn respond(
             (Window { until: named.until, terms: named.terms, ..own.window }, named.bytes + named.step());
         own = link.get(&ended.room, ended.peer, Need::Window { window, most, has_last, is_rest }).await?.own;
         own.window.terms = terms;
-        own.leave_out_sent(&sent);
+        if is_rest {
+            own.leave_out_sent(&sent, link.began);
+        }
     }
     let (hello, mut answer) = (&hello, Hello::new(&topic, since, has_last, &pass).with(&own));
     let common = hello.common(&answer);

@@ -44,6 +44,7 @@ pub(crate) struct Link {
     pub(crate) is_known: bool,
     /// The bytes after which a window ends that this node names.
     pub(crate) most: usize,
+    pub(crate) began: Steady,
 }
 
 impl Link {

@@ -39,6 +39,7 @@ impl Rooms {
             errands: self.memory.errands.0.clone(),
             request: request.unwrap_or_default(),
             is_known: checkpoint.is_some(),
+            began: self.steady(),
             most,
         }
     }

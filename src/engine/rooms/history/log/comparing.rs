@@ -2,7 +2,7 @@
 
 use super::{Entry, History, Log, shares::Measure, size};
 use crate::{
-    base::model::{MessageId, Room, Timestamp},
+    base::model::{MessageId, Room, Timestamp, dating::Steady},
     engine::rooms::history::{limits, query::Found, window::Window},
 };
 
@@ -161,9 +161,11 @@ impl Remembered {
         });
     }
 
-    /// Leaves out the last values that the peer has just been sent.
-    pub(crate) fn leave_out_sent(&mut self, sent: &[MessageId]) {
-        self.retained.retain(|entry| !sent.contains(&entry.id));
+    /// Leaves out the last values that the peer gets in the order of their numbers: those that it has just been sent, and those that
+    /// have arrived since the exchange `began`.
+    pub(crate) fn leave_out_sent(&mut self, sent: &[MessageId], began: Steady) {
+        self.retained
+            .retain(|entry| !sent.contains(&entry.id) && (entry.arrived < began || entry.place.run == 0));
     }
 
     /// Leaves out what is later than a time.

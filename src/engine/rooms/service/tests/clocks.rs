@@ -4,10 +4,13 @@ use std::{collections::BTreeSet, time::Duration};
 
 use super::{
     clients::{Read, Reader, SUBJECTS, retained},
-    network::{EPOCH_MS, Network, State, TICK, between},
+    network::{EPOCH_MS, Network, State, TICK, between, wall},
     promise::seeds,
 };
-use crate::base::{features, files::TestDir, logs};
+use crate::{
+    base::{features, files::TestDir, logs},
+    engine::rooms::clock::PersistentClock,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -47,7 +50,11 @@ impl Story {
             story.note(format!("{at} has a disk: {has_disk}"));
             story.network.kill(at, false);
             story.set_clock(at);
+            let (wall, now) = (wall(story.network.elapsed()), story.network.now);
             let machine = &mut story.network.machines[at];
+            // The clock of the first run has read the real date.
+            machine.node.rooms.clock = PersistentClock::after(None, wall, now);
+            machine.node.rooms.begin();
             (machine.disk, machine.has_clock_file) = (has_disk.then(TestDir::new), true);
             (machine.follower, machine.speaker.retains) = (Reader::from_now(), true);
             story.network.start(at);

@@ -409,6 +409,6 @@ pub(super) fn between(least: Duration, most: Duration) -> Duration {
     Duration::from_millis(fastrand::u64(least.as_millis() as u64..=most.as_millis() as u64))
 }
 
-fn wall(elapsed: Duration) -> SystemTime {
+pub(super) fn wall(elapsed: Duration) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(EPOCH_MS) + elapsed
 }
