@@ -233,6 +233,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     }
     let host = Host::open(&mut config, KEY_LOCK_OF_CLIENT)?;
     config.name_notes = NameNotes::of(&config);
+    config.source.is_service = !config.stdin && !config.source.forbids_memory;
     if features::HISTORY.is_built {
         config.settle_memory();
     }

@@ -18,6 +18,7 @@ mod listening;
 #[cfg_attr(not(feature = "mainline"), path = "node/inert/meeting.rs")]
 mod meeting;
 mod membership;
+mod paired_rooms;
 mod pairing;
 mod relaying;
 mod reload;
@@ -41,7 +42,7 @@ use smol::{Executor, future};
 
 use self::{
     behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, dht::Dht, listening::Listening,
-    reload::Reloads, remembered::Remembered, waiting::Task,
+    paired_rooms::PairedRooms, reload::Reloads, remembered::Remembered, waiting::Task,
 };
 use crate::{
     base::{
@@ -97,6 +98,7 @@ pub struct Node {
     tunnels: Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
     reloads: Reloads,
     remembered: Remembered,
+    paired_rooms: Optional<PairedRooms, { features::PAIRING.is_built as usize }>,
     exposure: Exposure,
     api: Api,
     timer: Timer,
@@ -242,6 +244,7 @@ impl Node {
             tunnels,
             reloads: Reloads::new(config),
             remembered,
+            paired_rooms: Optional::new(|| PairedRooms::open(kept)),
             exposure: Exposure::new(config),
             api: Api::new(inbox, event_bus, now),
             timer: Timer::new(now),

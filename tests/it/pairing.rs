@@ -11,7 +11,7 @@ use std::{
 use rustix::process::Signal;
 
 use crate::{
-    net::{Dir, Json, LOOPBACK, Node, PATIENCE, Program, finish, object, warren},
+    net::{Dir, Ended, Json, LOOPBACK, Node, PATIENCE, Program, finish, object, until, warren},
     pty::Pty,
 };
 
@@ -204,4 +204,63 @@ fn the_other_end_cannot_name_a_room_that_has_rights() {
     let paired = pi.event("paired");
     assert!(!paired.has("room") && paired.text("message").contains("have rights"), "{paired:?}");
     assert_eq!(pi.done("whoami", &[]).texts("rooms"), ["pi"]);
+}
+
+/// A node as the packages start it. Commands in its home reach it.
+fn service(dir: &Dir, options: &[&str]) -> Program {
+    let words = ["run", "--no-stdin", "--control", &dir.path("control"), "--state-dir", &dir.path("service")];
+    let service = Program::start("service", dir, &[&words, options].concat());
+    until("the service answers", || (order(dir, "status", &[]).code == Some(0)).then_some(()));
+    service
+}
+
+fn order(dir: &Dir, command: &str, words: &[&str]) -> Ended {
+    finish(dir, &[&[command, "--control", &dir.path("control")], words].concat())
+}
+
+/// Kills a service, starts it again, and returns its rooms.
+fn restart(running: &mut Program, dir: &Dir, options: &[&str]) -> Vec<String> {
+    running.signal(Signal::KILL);
+    running.ends_within(PATIENCE);
+    *running = service(dir, options);
+    let rooms = Json::parse(&order(dir, "ctl", &["--json", "rooms"]).stdout).list("rooms");
+    rooms.iter().map(|room| room.text("room").into()).collect()
+}
+
+#[test]
+fn a_service_that_is_killed_returns_to_its_paired_room_until_it_leaves() {
+    for (is_host, options, first) in [(false, "room den", "den"), (true, "", "lobby")] {
+        let mut ada = Node::start("ada", &[]);
+        let dir = home(&format!("bootstrap {}\n{options}", ada.addr));
+        let mut pi = service(&dir, &[]);
+        if is_host {
+            let words = ["pair", "--control", &dir.path("control"), "--room", "family"];
+            let mut pair = Program::start("pair", &dir, &words);
+            ada.done("pair", &[("code", &pair.next_line().expect("a code"))]);
+            assert_eq!(pair.ends_within(PATIENCE), Some(0));
+        } else {
+            assert_eq!(order(&dir, "pair", &[&code_of(&mut ada, &[("room", "family")])]).code, Some(0));
+        }
+        assert_eq!(restart(&mut pi, &dir, &[]), [first, "family"]);
+        let said = order(&dir, "pub", &["family", "back again"]);
+        assert_eq!(said.code, Some(0), "{said:?}");
+        assert_eq!(ada.hear("back again").text("room"), "family");
+        assert_eq!(restart(&mut pi, &dir, &["--no-remember"]), [first]);
+        assert_eq!(restart(&mut pi, &dir, &[]), [first, "family"]);
+        assert_eq!(order(&dir, "leave", &["family"]).code, Some(0));
+        assert_eq!(restart(&mut pi, &dir, &[]), [first]);
+    }
+}
+
+#[test]
+fn a_service_returns_neither_to_a_room_of_its_former_options_nor_to_a_public_one() {
+    let mut ada = Node::start("ada", &[]);
+    let invitation = ada.done("invite", &[("room", "family"), ("role", "member")]);
+    let dir = home(&format!("bootstrap {}", ada.addr));
+    let mut pi = service(&dir, &["--room", invitation.text("invitation")]);
+    assert_eq!(order(&dir, "pair", &[&code_of(&mut ada, &[("room", "family")])]).code, Some(0));
+    assert_eq!(restart(&mut pi, &dir, &[]), ["lobby"]);
+    dir.file("service/paired-rooms", "warren paired rooms 1\nkeyless\nno name\nfamily\n", 0o600);
+    assert_eq!(restart(&mut pi, &dir, &[]), ["lobby", "family"]);
+    pi.until_logged("paired-rooms' is damaged");
 }

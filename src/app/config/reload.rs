@@ -45,6 +45,8 @@ impl ReadOptions {
                 Vec::new()
             },
             forbids_memory: all.no_remember,
+            // The nodes of commands have these options, too: only the start of a node knows better.
+            is_service: false,
             leaves_state_to_user: *is_users_file && given.identity.is_none() && given.state_dir.is_none(),
             options: Some(Arc::new(self)),
         }

@@ -83,7 +83,7 @@ impl Node {
             | Command::Unmute(_) => return self.change_stored(command, client, answer),
             Command::Found(room) => return self.found(room, answer),
             Command::IsFounded(room) => Ok(Answer::IsFounded(self.rooms.is_founded(&room))),
-            Command::Leave(room) => self.leave(&room).map(|()| Answer::Done),
+            Command::Leave(room) => return self.leave_for_good(&room, answer),
             Command::Visit { room, inviter, sends_only } => {
                 inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
                 self.api.event_bus.visit(client, &room);

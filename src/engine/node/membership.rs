@@ -36,11 +36,14 @@ impl Node {
         let is_forgotten = is_default && self.remembered.is_unattended() && self.rooms.has_private();
         let lack = self.lack_of_rooms(config).or(is_forgotten.then(|| "no room is remembered".into()));
         let rooms = if remembered.is_empty() && lack.is_none() { &config.rooms } else { &remembered };
-        if let Some(lack) = lack.filter(|_| rooms.is_empty()) {
-            self.rooms.report(format!("{lack}, so this node is in no room; join one, or give --room"));
-        }
         for room in rooms {
             self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
+        }
+        if config.source.is_service {
+            self.return_to_paired_rooms();
+        }
+        if let Some(lack) = lack.filter(|_| self.rooms.order().is_empty()) {
+            self.rooms.report(format!("{lack}, so this node is in no room; join one, or give --room"));
         }
         // The first room stays the first: at a terminal, each one goes before the others.
         if remembered.is_empty() {

@@ -111,7 +111,10 @@ impl Node {
                     outcome.is_incomplete = true;
                 }
                 let mut stored = vec![self.paired.file().written()];
-                stored.extend(outcome.room.as_ref().and_then(|_| self.rooms.keys_written()));
+                if outcome.room.is_some() {
+                    stored.extend(self.rooms.keys_written());
+                    stored.extend(self.paired_rooms.get().map(|paired| paired.file.written()));
+                }
                 self.pairing.with(|pairing| pairing.confirm(partner, open.is_host(), stored, outcome));
             }
             pairing::Event::Ended(outcome) => self.tell(outcome),
@@ -197,6 +200,7 @@ impl Node {
         }
         if let Some(room) = &wish.room {
             self.rooms.on_guest_paired(room, *peer);
+            self.note_paired_room(room);
             outcome.message += &format!("\n{name} is admitted to the private room {room}");
             outcome.room = Some(room.clone());
         }
@@ -214,6 +218,7 @@ impl Node {
             }
             let room = self.accept(invitation)?;
             self.rooms.open_when_stored();
+            self.note_paired_room(&room);
             outcome.message += &format!("you are admitted to the private room {room}");
             outcome.room = Some(room);
         }

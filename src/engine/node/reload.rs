@@ -160,6 +160,7 @@ impl Node {
             // It may have been left before. A private room is not forgotten: the file may name it again.
             let _ = self.in_rooms(|rooms, cx| rooms.part(room, cx));
             self.remembered.on_left(room);
+            self.paired_rooms.with(|paired| _ = paired.remove(room));
         }
         for room in join {
             self.join_or_report(&room, new);

@@ -20,6 +20,8 @@ pub struct ConfigSource {
     pub(crate) ipv4_grants: Vec<(Service, Grantee)>,
     /// The node remembers nothing for its next start, even at a terminal.
     pub(crate) forbids_memory: bool,
+    /// The node runs until a signal stops it, and returns to the rooms into which it was paired.
+    pub(crate) is_service: bool,
     /// The user's usual file decides where the state is, since the command line does not.
     pub(crate) leaves_state_to_user: bool,
 }

@@ -77,9 +77,6 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     if outcome.has("incomplete") {
         return Err(CtlError::Failed(message.replace('\n', "; ")));
     }
-    if outcome.has("room") {
-        client.warn_of_restart(outcome.text("room"));
-    }
     let has_chat = outcome.has("room") && super::is_terminal();
     let stays = is_own && (has_chat || !args.allow.is_empty() || args.room.is_some());
     if !stays {
