@@ -26,7 +26,7 @@ LEFT_OUT = {
     "control": "found in the environment", "state-dir": "always /etc/warren", "log-format": "always plain",
     "no-stdin": "always", "room-file": "the file itself is as secret",
     "live": "its output is not read, and a client of the control socket asks for that itself",
-    "remember": "nickname and rooms are in UCI, and flash is spared", "no-remember": "a service does not remember",
+    "remember": "nickname and rooms are in UCI, and flash is spared", "no-remember": "`warren leave` ends a paired room",
     "web-grants": "a router's page is open to the whole home; `warren pair` and `warren allow` work there",
 }
 
@@ -80,6 +80,27 @@ class Rooms(unittest.TestCase):
                 (new := pathlib.Path(folder, "conf.new")).write_text(lines)
                 subprocess.run(["sh", "-c", "extra_command() { :; }\n" + script, "-", WARREN], cwd=folder, check=True)
                 self.assertEqual([line.split()[0] for line in new.read_text().splitlines()], wanted)
+
+
+class Mdns(unittest.TestCase):
+    def test_the_build_router_keeps_to_the_lan_unless_devices_are_named(self) -> None:
+        script = INIT + """
+            warren=$1 lacks=$2 lan=$3 PROG=build CONF=$PWD/conf
+            build() { if echo "$*" | grep -qE -e "--($lacks) "; then return 2; else "$warren" "$@"; fi; }
+            uci() { [ -n "$lan" ] && echo "$lan"; }
+            keep_mdns_at_home
+        """
+        full, router, minimal = "nothing", "dht", "dht|mdns-interface"
+        for lacks, lan, lines, added in [(router, "eth0.1", "", "mdns-interface eth0.1\n"),
+                                         (router, "", "", "mdns-interface br-lan\n"),
+                                         (router, "eth0 eth1", "", "mdns-interface br-lan\n"),
+                                         (router, "eth0", "mdns-interface wan\n", ""),
+                                         (full, "eth0", "", ""), (minimal, "eth0", "", "")]:
+            with self.subTest(lacks=lacks, lan=lan), tempfile.TemporaryDirectory() as folder:
+                (new := pathlib.Path(folder, "conf.new")).write_text(lines)
+                subprocess.run(["sh", "-c", "extra_command() { :; }\n" + script, "-", str(WARREN), lacks, lan],
+                               cwd=folder, check=True)
+                self.assertEqual(new.read_text(), lines + added)
 
 
 if __name__ == "__main__":

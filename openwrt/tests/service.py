@@ -50,6 +50,7 @@ RUN = {
     "dht": ("off", ["dht off"]),
     "discovery": ("0", ["no-discovery"]),
     "mdns": ("off", ["no-mdns"]),
+    "mdns_interface": (["br-lan"], ["mdns-interface br-lan"]),
     "portmap": ("false", ["no-portmap"]),
     "relaying": ("0", ["no-relaying"]),
     "ipv6": ("no", ["no-ipv6"]),

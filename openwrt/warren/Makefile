@@ -70,8 +70,8 @@ endef
 
 define Package/warren-router/description
   Signed gossip rooms over libp2p between machines behind home routers. This build has QUIC, NAT traversal, private
-  rooms, forwarded ports, ssh and remote control, no pairing, DHT, LAN discovery, port mapping, web page, MQTT, files,
-  direct messages, history on disk or relay of its own.
+  rooms, pairing, LAN discovery, the mainline DHT, forwarded ports, ssh and remote control, no Kademlia, port mapping,
+  web page, MQTT, files, direct messages, history on disk or relay of its own.
 endef
 
 # What is no file of the package, as the folder with the node's key, is kept at a sysupgrade (lib/upgrade/keep.d).

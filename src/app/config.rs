@@ -158,6 +158,7 @@ fn check_node(
         stun_servers: stun_servers(&options.stun_server)?,
         web_origins: web_origins(&options.allow_origin)?,
         lan: lan(&options.lan)?,
+        mdns_interfaces: mdns_interfaces(&options.mdns_interface)?,
         dht: dht(options.dht.take())?.filter(|_| !options.no_discovery),
         mainline,
         allow,
@@ -295,6 +296,20 @@ fn author_rate(value: Option<&str>) -> Result<Option<u32>, ConfigError> {
 fn lan(values: &[String]) -> Result<Vec<Prefix>, ConfigError> {
     at_most("lan", values.len(), ADDRESSES)?;
     values.iter().map(|value| Ok(spelling::bare(value).parse()?)).collect()
+}
+
+/// They need not exist yet.
+fn mdns_interfaces(values: &[String]) -> Result<Vec<String>, ConfigError> {
+    let mut names = Vec::new();
+    for value in if features::MDNS.is_built { values } else { &[] } {
+        let name = spelling::bare(value);
+        if !(1..libc::IFNAMSIZ).contains(&name.len()) || name.contains(['/', ':', ',', ' ']) {
+            let why = format!("'{value}' is not the name of an interface; 'ip link' lists them");
+            return Err(ConfigError::Grant { option: "mdns-interface", why });
+        }
+        names.push(name);
+    }
+    Ok(names)
 }
 
 fn dht(value: Option<String>) -> Result<Option<DhtNetwork>, ConfigError> {

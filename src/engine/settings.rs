@@ -181,6 +181,8 @@ pub(crate) struct Config {
     pub(crate) is_sync_named: bool,
     /// Use mDNS, in a build that has it.
     pub(crate) mdns: bool,
+    /// If there are some, mDNS runs only on the interfaces of these names.
+    pub(crate) mdns_interfaces: Vec<String>,
     /// The verbosity and the format of the log.
     pub(crate) log: LogConfig,
     /// Where the control socket is.

@@ -237,8 +237,8 @@ fn each_released_feature_gives_what_it_gave() {
         forward control; history; kad; mail private; mainline dns private quic stun; mdns; metrics; \
         moderation terminal; mqtt history; pairing control private; portmap; private; qr terminal; quic; \
         relay-server; requests control; stun quic; transfers; web; websocket web; webtransport web quic";
-    let others =
-        "fuzzing quic stun; libp2p-log; member-page; minimal; router autonat control dns private quic stun";
+    let others = "fuzzing quic stun; libp2p-log; member-page; minimal; \
+        router autonat control dns mainline mdns pairing private quic stun";
     let features = cargo_features();
     for row in released.split("; ").chain(others.split("; ")) {
         let (mut on, mut rest) = (BTreeSet::new(), Vec::from_iter(row.split(' ').next()));

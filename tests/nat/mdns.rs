@@ -107,6 +107,25 @@ fn nodes_meet_when_a_cable_is_plugged_in() -> Result {
     meet("a cable is plugged in", plugged_in, &mut ada, &mut bob)
 }
 
+/// As on a router, whose other interface leads to its provider.
+#[test]
+#[ignore = "needs root and iproute2"]
+fn only_the_named_interface_is_used() -> Result {
+    let (world, [one, two]) = &switch()?;
+    connect(world, one, 1)?;
+    world.lab.bridge("provider")?;
+    world.lab.plug(two, "wan", "provider", &[([10, 78, 0, 2].into(), 24)])?;
+    let mut ada = start(world, one, "ada")?;
+    let router = warren().launch("bob", &["run", "--room", "x", "--mdns-interface", "eth0"]).with_mdns();
+    let mut bob = started(world.place(two, router))?;
+    listens(&mut bob, [10, 78, 0, 2].into())?;
+    connect(world, two, 2)?;
+    connects(&mut bob, &mut ada)?;
+    world.lab.shell(two, "ip maddr show dev eth0 | grep -qF 224.0.0.251")?;
+    world.lab.shell(two, "! ip maddr show dev wan | grep -qF 224.0.0.251")?;
+    Ok(())
+}
+
 /// A host of containers has more networks than mDNS has sockets. The home's comes last here, and leads to a gateway.
 #[test]
 #[ignore = "needs root and iproute2"]

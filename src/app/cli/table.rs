@@ -226,6 +226,9 @@ options! {
     /// do not use mDNS to find peers on the local network, nor to announce this node there
     no_mdns: bool = switch();
 
+    /// use mDNS only on this interface; may be repeated (default: all)
+    mdns_interface: Vec<String> = value("name").needs(features::MDNS);
+
     /// dial only the peers given with --bootstrap; others can still connect to this node
     no_discovery: bool = switch();
 

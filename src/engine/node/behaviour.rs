@@ -72,7 +72,7 @@ impl Behaviour {
             #[cfg(feature = "relay-server")]
             relay_server: relay_server(key, config).into(),
             #[cfg(feature = "mdns")]
-            mdns: config.mdns.then(|| local_discovery(key)).flatten().into(),
+            mdns: config.mdns.then(|| local_discovery(key, config)).flatten().into(),
         }
     }
 
@@ -189,13 +189,13 @@ fn relay_server(key: &Keypair, config: &Config) -> Option<relay::server::Behavio
 
 /// `None` if the machine does not allow it: the node works without mDNS.
 #[cfg(feature = "mdns")]
-fn local_discovery(key: &Keypair) -> Option<mdns::Behaviour> {
+fn local_discovery(key: &Keypair, config: &Config) -> Option<mdns::Behaviour> {
     use crate::base::faults::{Kind, faults};
 
     let found = mdns::Behaviour::new(key.public().to_peer_id());
     let why = found.as_ref().err().map(|e| format!("peers on the local network cannot be found: {e}"));
     faults!(Kind::Unavailable).set(&"mDNS", why);
-    found.ok()
+    Some(found.ok()?.only_on(config.mdns_interfaces.clone()))
 }
 
 /// How many connections there may be in all: see [`Admission`].

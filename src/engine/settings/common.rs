@@ -88,6 +88,7 @@ impl CommonSettings {
             secrets: Vec::new(),
             inviters: Vec::new(),
             remembers: false,
+            mdns_interfaces: Vec::new(),
             is_interactive: false,
             lan: Vec::new(),
             allow: Vec::new(),

@@ -63,6 +63,8 @@ pub enum Event {
 pub struct Behaviour {
     core: Core,
     interfaces: Interfaces,
+    /// If there are some, only the interfaces of these names are used.
+    names: Vec<String>,
     /// The interfaces have changed since the sockets were updated.
     has_changed: bool,
     /// When segments that wait take the place of others.
@@ -97,6 +99,7 @@ impl Behaviour {
         Ok(Behaviour {
             core: Core::new(peer, fastrand::Rng::new(), Instant::now()),
             interfaces: Interfaces::Watched(Watch::with_links()?),
+            names: Vec::new(),
             has_changed: false,
             turn: None,
             sockets: Vec::new(),
@@ -107,6 +110,17 @@ impl Behaviour {
             receive_rate: RateLimit::new(limits::MDNS_READ_BURST, limits::MDNS_READ_PACE),
             pause: None,
         })
+    }
+
+    /// Keeps to the interfaces of these names, if there are some.
+    pub(crate) fn only_on(mut self, names: Vec<String>) -> Self {
+        self.names = names;
+        self
+    }
+
+    fn may_use(&self, index: u32) -> bool {
+        self.names.is_empty()
+            || index != 0 && self.names.iter().any(|name| netlink::without::index(name) == index)
     }
 
     /// Ready when the interfaces may have changed.
@@ -135,6 +149,7 @@ impl Behaviour {
 
     fn on_interface(&mut self, event: netlink::Event, now: Instant) {
         match event {
+            netlink::Event::Assigned(at) if !self.may_use(at.index) => return,
             netlink::Event::Assigned(at) => {
                 self.core.subnet_up(at.index, Subnet { ip: at.ip, prefix: at.prefix }, now);
             }

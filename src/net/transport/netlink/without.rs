@@ -128,7 +128,7 @@ fn v6_from_hex(digits: &str) -> Option<IpAddr> {
 }
 
 /// The number of an interface; 0 if there is none, or no longer.
-fn index(interface: &str) -> u32 {
+pub(crate) fn index(interface: &str) -> u32 {
     UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))
         .and_then(|socket| Ok(name_to_index(socket, interface)?))
         .unwrap_or(0)

@@ -50,6 +50,8 @@ const PEERS = [
 	[ form.DynamicList, 'mainline_node', _('Nodes of the mainline DHT'), _('They replace the built-in hosts, and turn the DHT on.'),
 		{ validate: isAddress } ],
 	[ form.Flag, 'mdns', _('Local network'), _('Find peers on the local network by mDNS, and be found.'), { 'default': '1' } ],
+	[ form.DynamicList, 'mdns_interface', _('Devices for mDNS'),
+		_('Without one, warren-router uses that of the LAN, and the full build uses all.'), { placeholder: 'br-lan' } ],
 	[ form.DynamicList, 'lan', _('Own networks'), _('Besides those of the interfaces.'), { validate: needs(/[.:]/, '10.42.0.0/16') } ],
 	[ form.DynamicList, 'allow_origin', _('Allowed sites'), _('Their pages may connect by WebSocket.'), { placeholder: 'https://example.org' } ],
 	[ form.DynamicList, 'allow', _('Allowed peers'),
