@@ -28,6 +28,8 @@ pub struct PersistentClock {
     #[cfg(test)]
     written: Option<Bound>,
     ntp: Ntp,
+    /// See [`Bound::passed`].
+    passed: Timestamp,
     /// See [`Self::wait_for_time`].
     waits_until: Option<Instant>,
     /// What the system clock and the monotonic one show in this turn of the node. `None`: they are read each time.
@@ -72,6 +74,7 @@ impl PersistentClock {
             #[cfg(test)]
             written: bound,
             ntp: Ntp::default(),
+            passed: bound.unwrap_or_default().passed,
             waits_until: None,
             clocks: None,
         }
@@ -154,6 +157,16 @@ impl PersistentClock {
         Header { lead, is_borrowed: self.is_borrowed(), ..Header::default() }
     }
 
+    /// The same for a message that people read. It is not shown before those of earlier runs because the clock is not set.
+    pub(crate) fn header_of_message(&self, time: Timestamp) -> Header {
+        let mut header = self.header(time);
+        if !self.time().is_plausible() && self.passed.is_plausible() {
+            header.lead = (time.ms().saturating_sub(self.passed.ms()) / 1000).try_into().unwrap_or(u32::MAX);
+            header.is_borrowed = true;
+        }
+        header
+    }
+
     /// Whether NTP has set the system clock, or the system clock of a neighbour agrees with it.
     pub(crate) fn is_confirmed(&self) -> bool {
         let (wall, now) = self.clocks();
@@ -218,6 +231,8 @@ impl PersistentClock {
 
     /// Flash may take a second for it, so only an urgent one is waited for.
     fn persist(&mut self, Renewal { bound, is_urgent }: Renewal) {
+        self.passed = Some(self.time()).filter(|time| time.is_plausible()).unwrap_or(self.passed);
+        let bound = Bound { passed: self.passed, ..bound };
         #[cfg(test)]
         self.written.replace(bound);
         if is_urgent { self.file.write_now(encode(bound)) } else { self.file.write(encode(bound)) }

@@ -11,8 +11,9 @@
 //! # ...
 //! 1800000000000            milliseconds since 1970: all timestamps of this node are earlier
 //! 1799978400000 1000 ID    optional: a `Lead`, and the boot ID of the kernel
+//! passed 1799978400000     optional: the latest time that the node has known
 //! ```
-//! After a crash or a power cut that bound is hours ahead. The last line lets the next run continue from the real time
+//! After a crash or a power cut that bound is hours ahead. The lead lets the next run continue from the real time
 //! instead, if it learns that time before its first message.
 
 use std::{
@@ -43,6 +44,8 @@ pub struct Bound {
     pub(super) until: Timestamp,
     /// `None`: they do not go by a plausible system clock.
     pub(super) lead: Option<Lead>,
+    /// A time that has passed. Messages show it while the node knows no other.
+    pub(super) passed: Timestamp,
 }
 
 /// A bound to persist.
@@ -91,7 +94,7 @@ impl UpperBound {
     /// The bound to persist before the first timestamp of this run. `latest`: the latest timestamp of the clock. `time`: what
     /// time it is.
     pub(super) fn begin(&mut self, latest: Timestamp, time: Timestamp, lead: Option<Lead>) -> Bound {
-        self.persisted = Bound { until: self.next_bound(latest, time), lead };
+        self.persisted = Bound { until: self.next_bound(latest, time), lead, ..Bound::default() };
         self.persisted
     }
 
@@ -119,7 +122,7 @@ impl UpperBound {
     pub(super) fn end(&mut self, latest: Timestamp) -> Option<Bound> {
         let until = latest.ahead(limits::CLOCK_COUNT);
         (until.ahead(limits::CLOCK_STEP) < self.persisted.until).then(|| {
-            self.persisted = Bound { until, lead: None };
+            self.persisted = Bound { until, ..Bound::default() };
             self.persisted
         })
     }
@@ -171,10 +174,11 @@ fn boot_id() -> String {
     String::from_utf8_lossy(id.unwrap_or_default().trim_ascii()).into()
 }
 
-fn to_text(Bound { until, lead }: Bound, boot_id: &str) -> String {
+fn to_text(Bound { until, lead, passed }: Bound, boot_id: &str) -> String {
     let lead = lead.map(|lead| format!("{} {} {boot_id}\n", lead.since.ms(), lead.most.as_millis() as u64));
     // Rounded up.
-    format!("{HEADER}\n{EXPLANATION}{}\n{}", until.ms().saturating_add(1), lead.unwrap_or_default())
+    let until = until.ms().saturating_add(1);
+    format!("{HEADER}\n{EXPLANATION}{until}\n{}passed {}\n", lead.unwrap_or_default(), passed.ms())
 }
 
 fn from_text(text: &str, boot_id: &str) -> Option<(Bound, bool)> {
@@ -189,7 +193,9 @@ fn from_text(text: &str, boot_id: &str) -> Option<(Bound, bool)> {
     let lead = ms(words.next()).zip(ms(words.next()));
     let lead = lead
         .map(|(since, most)| Lead { since: Timestamp::from_ms(since), most: Duration::from_millis(most) });
-    Some((Bound { until, lead }, words.next() == Some(boot_id)))
+    let passed = ms(text.lines().find_map(|line| line.strip_prefix("passed ")));
+    let passed = passed.map(Timestamp::from_ms).or(lead.map(|lead| lead.since)).unwrap_or(until);
+    Some((Bound { until, lead, passed }, words.next() == Some(boot_id)))
 }
 
 #[cfg(test)]
@@ -203,8 +209,9 @@ mod tests {
     #[test]
     fn a_file_is_read_as_it_was_written_and_an_invalid_one_is_ignored() {
         let time = Timestamp::from_bits((NOON << 16) + 77);
-        let read = from_text(&to_text(Bound { until: time, lead: None }, "a"), "a");
-        assert_eq!(read, Some((Bound { until: Timestamp::from_ms(NOON + 1), lead: None }, false)));
+        let passed = Timestamp::from_ms(NOON - 5);
+        let read = from_text(&to_text(Bound { until: time, lead: None, passed }, "a"), "a");
+        assert_eq!(read, Some((Bound { until: Timestamp::from_ms(NOON + 1), lead: None, passed }, false)));
         for text in ["", "1800000000000", "# warren clock 2\n1800000000000\n", "# warren clock 1\nsoon\n"] {
             assert_eq!(from_text(text, "a"), None, "{text}");
         }
@@ -218,7 +225,7 @@ mod tests {
     #[test]
     fn a_boot_is_the_same_only_if_its_id_is_known() {
         let time = Timestamp::from_ms(NOON);
-        let bound = Bound { until: time, lead: Lead::of(time, time) };
+        let bound = Bound { until: time, lead: Lead::of(time, time), passed: time };
         for (then, now, is_same) in [("a", "a", true), ("a", "b", false), ("", "", false)] {
             let (read, is_same_boot) = from_text(&to_text(bound, then), now).expect("a bound");
             assert_eq!((read.lead, is_same_boot), (bound.lead, is_same));

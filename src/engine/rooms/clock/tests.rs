@@ -110,7 +110,7 @@ fn timestamps_rise_even_when_the_wall_clock_stands_still_or_falls() {
 fn the_last_timestamp_does_not_overflow() {
     let last = Timestamp::from_bits(u64::MAX);
     assert_eq!(
-        Clock::new(Some(Bound { until: last, lead: None }), at(0), Instant::now())
+        Clock::new(Some(Bound { until: last, ..Bound::default() }), at(0), Instant::now())
             .tick(at(0), Instant::now()),
         last
     );
@@ -293,7 +293,7 @@ fn a_clock_that_was_ahead_returns_when_it_is_set() {
 #[test]
 fn a_clock_that_was_ahead_returns_when_a_neighbour_confirms_the_wall_clock() {
     let ahead = Timestamp::from_ms(NOON + 10 * YEAR);
-    let mut machine = Machine::boot(NOON, Some(Bound { until: ahead, lead: None }));
+    let mut machine = Machine::boot(NOON, Some(Bound { until: ahead, ..Bound::default() }));
     assert!(machine.send() > ahead, "no neighbour has confirmed the wall clock");
     machine.on_neighbour(0, NOON - 60_000);
     assert_eq!(machine.send().ms(), NOON);
@@ -303,7 +303,7 @@ fn a_clock_that_was_ahead_returns_when_a_neighbour_confirms_the_wall_clock() {
 #[test]
 fn a_machine_that_starts_years_ahead_continues_where_it_was() {
     let last = Machine::boot(NOON, None).send();
-    let mut machine = Machine::boot(NOON + 10 * YEAR, Some(Bound { until: last, lead: None }));
+    let mut machine = Machine::boot(NOON + 10 * YEAR, Some(Bound { until: last, ..Bound::default() }));
     assert_eq!((machine.time(), machine.send().ms()), (NOON, NOON));
     machine.on_neighbour(0, NOON + HOUR);
     assert_eq!((machine.time(), machine.send().ms()), (NOON + HOUR, NOON + HOUR));
@@ -452,6 +452,18 @@ fn a_timestamp_from_the_reserve_is_shown_and_lent_as_the_time() {
     assert!(twin.is_unsure(), "both clocks may have stood still");
     former.end();
     assert_eq!(started(Some(&former), NOON + MINUTE).1.ms(), NOON + MINUTE);
+}
+
+#[test]
+fn without_the_time_a_message_shows_the_latest_time_that_was_known() {
+    let mut former = started(None, NOON).0;
+    for _ in 0..3 {
+        let (clock, time) = started(Some(&former), 0);
+        let shown = time.shown_ms(clock.header_of_message(time).lead);
+        assert!((NOON..=NOON + 1000).contains(&shown), "{shown}");
+        assert!(time.shown_ms(clock.header(time).lead) < 1000, "announcements do not lend it");
+        former = clock;
+    }
 }
 
 #[test]

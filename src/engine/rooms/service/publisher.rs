@@ -262,7 +262,8 @@ impl Publisher {
             endings.end(state.place, *steady);
             (state.place, state.run_began) = (Place { run: time.bits(), number: 0 }, *now);
         }
-        let mut header = Header { is_broker: self.is_broker(room), place: state.place, ..clock.header(time) };
+        let dated = if body.is_said() { clock.header_of_message(time) } else { clock.header(time) };
+        let mut header = Header { is_broker: self.is_broker(room), place: state.place, ..dated };
         if matches!(body, Body::Here(..)) {
             header.echoes = self.echoes.encode(room, *now);
         } else if body.retained() != 0 {
