@@ -54,6 +54,8 @@ pub(crate) struct Archive<A, W> {
     /// What has arrived before this time is on the disk.
     pub(crate) committed: Steady,
     failure: Option<(String, Retry)>,
+    /// This run of the node has had something of the user to write.
+    pub(crate) has_had_data: bool,
     /// Writes go to the thread. After a failure they do so only during an attempt.
     is_writing: bool,
     /// More is to be removed after the next commit.
@@ -123,6 +125,7 @@ impl<A, W> Archive<A, W> {
             latest: now,
             committed: opened.steady,
             failure: None,
+            has_had_data: false,
             is_writing: true,
             tidy: None,
             askers: VecDeque::new(),
@@ -150,6 +153,7 @@ impl<A, W> Archive<A, W> {
 
     pub(crate) fn write(&mut self, room: &Room, write: Write, now: Instant) {
         let is_retained = matches!(write, Write::Retain(_));
+        self.has_had_data |= is_retained || matches!(write, Write::Add(_) | Write::Forget);
         let writes = self.rooms.get_or_insert(room.clone(), RoomWrites::default());
         if matches!(write, Write::Forget) {
             *writes = RoomWrites {
@@ -281,6 +285,13 @@ impl<A, W> Archive<A, W> {
             && let Ok(done) = self.done.recv().await
         {
             self.on_done(done, now);
+        }
+    }
+
+    /// The node ends. A failure has cost nothing if there was nothing to write.
+    pub(crate) fn end(&self) {
+        if !self.has_had_data {
+            faults!(Kind::NotStored).end(&self.dir.display());
         }
     }
 

@@ -260,7 +260,7 @@ impl Disk {
 }
 
 /// The numbers of warren's files in a directory, in ascending order. Removes what interrupted writes have left.
-pub(super) fn own_files(dir: &Path) -> io::Result<Vec<u32>> {
+pub(crate) fn own_files(dir: &Path) -> io::Result<Vec<u32>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
@@ -294,7 +294,7 @@ pub(super) fn own_files(dir: &Path) -> io::Result<Vec<u32>> {
 }
 
 /// `None`: the file is unreadable, and a fault says so.
-pub(super) fn read(path: &Path) -> Option<Vec<u8>> {
+pub(crate) fn read(path: &Path) -> Option<Vec<u8>> {
     store::read(path, 2 * HISTORY_BYTES_MOST).inspect_err(|e| report_unreadable(path, e)).ok()
 }
 
@@ -352,7 +352,7 @@ fn remove_leftover(path: &Path) {
     }
 }
 
-pub(super) fn path(dir: &Path, number: u32) -> PathBuf {
+pub(crate) fn path(dir: &Path, number: u32) -> PathBuf {
     dir.join(name_of(number))
 }
 
@@ -389,7 +389,7 @@ pub(super) fn framed(rest: &[u8]) -> Vec<u8> {
 }
 
 /// Hands over the messages of a file. Returns the number of damaged bytes.
-pub(super) fn decode<'a>(bytes: &'a [u8], found: &mut dyn FnMut(Room, &'a [u8])) -> usize {
+pub(crate) fn decode<'a>(bytes: &'a [u8], found: &mut dyn FnMut(Room, &'a [u8])) -> usize {
     let Some(mut rest) = bytes.strip_prefix(MAGIC) else { return bytes.len() };
     let mut damaged = 0;
     while let Some((length, behind)) = rest.split_first_chunk::<4>() {

@@ -23,6 +23,7 @@ use crate::{
                 Entry, History, Key,
                 archive::{Archive, News},
                 database::Database,
+                disk,
                 ledger::{Counts, Ledger},
                 limits::{FIRST_EXPIRY, HISTORY_SAVE},
                 query::Query,
@@ -73,6 +74,9 @@ impl Store {
                 Err(e) => (Err(e), Opened { age: settings.keep.age, ..Opened::default() }),
             };
         *history = History::new(Keep { age: opened.age, ..settings.keep });
+        if database.is_err() {
+            read_unimported(dir, privacy, settings.deny, history);
+        }
         let mut store = Store {
             archive: Archive::new(dir, settings.disk, database, &opened, now),
             bytes: Some(opened.bytes).filter(|bytes| *bytes > 0),
@@ -210,6 +214,8 @@ impl Rooms {
             if is_before {
                 self.joined.order().iter().for_each(|room| store.archive.touch(room, self.now));
                 self.commit(true);
+            } else {
+                store.archive.end();
             }
         }
         self.take_news(None);
@@ -239,6 +245,8 @@ impl Rooms {
         let archive = &mut store.archive;
 
         if archive.resume(is_last, now) {
+            // Memory may also have messages from the files of 0.3.
+            let has_had_data = archive.has_had_data;
             for room in archive.rooms() {
                 let (since, turns) = (archive.committed, archive.counts(&room).turns);
                 let is_new =
@@ -249,6 +257,7 @@ impl Rooms {
                 let rule = store.conversations.contains(&room).then_some(Write::KeepConversation);
                 messages.chain(values).chain(rule).for_each(|write| archive.write(&room, write, now));
             }
+            archive.has_had_data = has_had_data;
         }
         if archive.is_commit_due(if is_last { now + HISTORY_SAVE } else { now }) {
             store.archive.rooms().iter().for_each(|room| store.flush(room, &self.joined));
@@ -283,6 +292,23 @@ impl Rooms {
                 self.post(room, post, true, cx);
             }
         }
+    }
+}
+
+/// Without a database, as on a disk that is full or read-only, memory takes the files of 0.2 and 0.3.
+fn read_unimported(dir: &Path, privacy: &Privacy, denied: &[PeerId], history: &mut History) {
+    // The database's fault tells of a directory that cannot be read.
+    for number in disk::own_files(dir).unwrap_or_default() {
+        disk::decode(&disk::read(&disk::path(dir, number)).unwrap_or_default(), &mut |room, data| {
+            if let Import::Message(entry, author, _) = describe(privacy, &room, data)
+                && !denied.contains(&author)
+            {
+                if entry.subject != 0 {
+                    history.retain(&room, entry.clone());
+                }
+                history.put(&room, entry);
+            }
+        });
     }
 }
 

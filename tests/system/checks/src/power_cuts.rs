@@ -26,7 +26,6 @@ use warren_lab::table::{Table, median};
 use warren_lab::verdict::{self, Obstacle};
 use warren_lab::{Launch, Scratch};
 
-use self::history::When;
 use self::watch::Watch;
 
 /// Kills a node while it writes its state, and fails unless it always comes back as who it was.
@@ -112,11 +111,8 @@ pub(crate) fn run(args: Args) -> Result<()> {
             .with_context(|| format!("cutting {}", file.name()))?;
         count(file.name(), tally);
     }
-    for when in [When::End, When::Flood] {
-        let tally = history::cut(&warren, &scratch, when, args.cuts.div_ceil(5))
-            .with_context(|| format!("cutting {}", when.name()))?;
-        count(when.name(), tally);
-    }
+    let tally = history::cut(&warren, &scratch, (args.cuts * 2).div_ceil(5)).context("cutting the import")?;
+    count("history of 0.3", tally);
     table.print();
     ensure!(hits as f64 >= LEAST_HITS * cuts as f64, "only {hits} of {cuts} kills fell into a write");
 

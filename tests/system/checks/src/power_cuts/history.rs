@@ -1,4 +1,4 @@
-//! Kills aimed at the history: a directory of small files, now and then with one that takes the place of all.
+//! Kills aimed at the import of a history of 0.3. `tests/system/crashes` aims at the database's later writes.
 //!
 //! After each kill the node starts alone, so that what it has of the past is what the disk had.
 
@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use libp2p::futures::executor::block_on;
+use rustix::fs::inotify::WatchFlags;
 use serde_json::json;
 use warren::limits;
 use warren::rooms::envelope::Body;
@@ -19,17 +20,8 @@ use super::watch::Watch;
 use super::{SmallDisk, Tally, launch};
 use crate::author::{Author, now, room};
 
-/// When a node writes its history.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum When {
-    /// At a clean end.
-    End,
-    /// As soon as there is much of it.
-    Flood,
-}
-
-/// Files that a node finds. The last number makes it write one in place of all.
-const FILES: [usize; 3] = [0, 3, limits::HISTORY_FILES];
+/// Files that a node finds.
+const FILES: [usize; 2] = [3, limits::HISTORY_FILES];
 
 /// Messages of each.
 const OF_FILE: usize = 2;
@@ -59,25 +51,8 @@ struct Victim<'a> {
     state: PathBuf,
 }
 
-impl When {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            When::End => "history, at the end",
-            When::Flood => "history, 256 KiB",
-        }
-    }
-
-    /// Messages, and the bytes of each.
-    fn messages(self) -> (usize, usize) {
-        match self {
-            When::End => (5, 500),
-            When::Flood => (limits::HISTORY_SAVE_BYTES / 12_000 + 2, 12_000),
-        }
-    }
-}
-
-/// Kills aimed at one kind of write.
-pub(super) fn cut(warren: &Path, scratch: &Scratch, when: When, wanted: usize) -> Result<Tally> {
+/// Kills aimed at the import.
+pub(super) fn cut(warren: &Path, scratch: &Scratch, wanted: usize) -> Result<Tally> {
     let pasts = FILES.map(|files| Past::new(scratch.state_dir("past")?, files, OF_FILE));
     let pasts: Vec<Past> = pasts.into_iter().collect::<Result<_>>()?;
     let victim = Victim { warren, state: scratch.state_dir("history")? };
@@ -88,7 +63,7 @@ pub(super) fn cut(warren: &Path, scratch: &Scratch, when: When, wanted: usize) -
             break;
         }
         ensure!(Instant::now() < deadline, "{} of {wanted} kills in {PROMPTLY:?} each", tally.cuts);
-        victim.one(past, when, &mut tally).with_context(|| format!("after kill {}", tally.cuts))?;
+        victim.one(past, &mut tally).with_context(|| format!("after kill {}", tally.cuts))?;
     }
     Ok(tally)
 }
@@ -125,21 +100,16 @@ impl Past {
     }
 }
 
-/// The names and contents of all files of a directory.
+/// The names and contents of the files of 0.3 in a directory.
 fn files(dir: &Path) -> Result<Vec<(String, Vec<u8>)>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         files.push((entry.file_name().to_string_lossy().into_owned(), fs::read(entry.path())?));
     }
+    files.retain(|(name, _)| name.ends_with(".log"));
     files.sort();
     Ok(files)
-}
-
-/// The bytes of a file that was not written to its end.
-fn leftover(dir: &Path) -> Result<Option<usize>> {
-    let is_one = |(name, bytes): (String, Vec<u8>)| name.ends_with(".tmp").then_some(bytes.len());
-    Ok(files(dir)?.into_iter().find_map(is_one))
 }
 
 impl Victim<'_> {
@@ -164,35 +134,21 @@ impl Victim<'_> {
     }
 
     /// One life up to a kill, and what the next one has of it.
-    fn one(&self, past: &Past, when: When, tally: &mut Tally) -> Result<()> {
+    fn one(&self, past: &Past, tally: &mut Tally) -> Result<()> {
         past.copy(&self.dir())?;
-        let (count, bytes) = when.messages();
-        let watch = Watch::new(&self.dir())?;
-        let (mut node, anchor) = self.start_with_anchor()?;
-        for number in 0..count {
-            let text = format!("new {number:02} {}", "x".repeat(bytes));
-            node.line(&json!({"cmd": "send", "text": text}).to_string())?;
-        }
-        if when == When::End {
-            node.line(r#"{"cmd":"quit"}"#)?;
-        }
-        watch.until(|event| event.ends_with(".tmp"), PROMPTLY)?;
-        if !tally.kill(node, &watch, |event| event.ends_with(".log"))? {
+        let (last, _) = files(&past.dir)?.pop().context("no file was written")?;
+        let watch = Watch::of(&self.dir(), WatchFlags::CREATE | WatchFlags::DELETE)?;
+        let node = self.start(None)?;
+        watch.until(|event| event == "history.db", PROMPTLY)?;
+        if !tally.kill(node, &watch, |event| event == last)? {
             return Ok(());
         }
 
-        drop(anchor);
-        let left = leftover(&self.dir())?;
-        tally.count(left.map(|bytes| bytes as u64));
-        let (texts, log) = self.remembers()?;
-        let (old, new): (Vec<&String>, Vec<&String>) = texts.iter().partition(|text| text.starts_with("old"));
-        ensure!(old.iter().copied().eq(&past.texts), "of {} old messages it has {old:?}", past.texts.len());
-        let is_in_order = new.iter().enumerate().all(|(at, text)| text.starts_with(&format!("new {at:02} ")));
-        ensure!(is_in_order, "it has {} new messages, and not the first ones", new.len());
-        // The file is complete or missing.
-        let is_whole = if when == When::End { new.len() == count } else { !new.is_empty() };
-        ensure!(is_whole != left.is_some(), "{left:?} bytes were left, and it has {} messages", new.len());
-        ensure!(left.is_none_or(|_| log.contains("interrupted")), "it does not say what it has cut: {log}");
+        let written = fs::metadata(self.dir().join("history.db"))?.len();
+        tally.count(self.dir().join(last).exists().then_some(written));
+        let (texts, _) = self.remembers()?;
+        ensure!(texts == past.texts, "of {} messages it has {texts:?}", past.texts.len());
+        ensure!(files(&self.dir())?.is_empty(), "the import did not go on");
         Ok(())
     }
 
@@ -203,13 +159,7 @@ impl Victim<'_> {
         let messages = answer.body["messages"].as_array().context("no messages")?;
         let texts =
             messages.iter().map(|message| message["text"].as_str().unwrap_or_default().to_owned()).collect();
-        let log = node.stop_with_log()?;
-        // A disk that cannot be written keeps it.
-        ensure!(
-            log.contains("cannot") || leftover(&self.dir())?.is_none(),
-            "what a kill left is still there"
-        );
-        Ok((texts, log))
+        Ok((texts, node.stop_with_log()?))
     }
 }
 
@@ -250,20 +200,20 @@ pub(super) fn disks(warren: &Path, scratch: &Scratch, cuts: usize) -> Result<Str
     let disk = SmallDisk::new(scratch.state_dir("disk")?)?;
     let victim = Victim { warren, state: disk.0.clone() };
     let past = Past::new(scratch.state_dir("past")?, 3, OF_FILE)?;
-    past.copy(&victim.dir())?;
     // Its identity has a place.
     victim.remembers()?;
+    past.copy(&victim.dir())?;
     disk.fill()?;
     let old = files(&victim.dir())?;
     for option in ["rw", "ro"] {
         disk.remount(option)?;
         for number in 0..cuts {
             let (mut node, anchor) = victim.start_with_anchor()?;
-            node.send("this has no place")?;
+            node.line(&json!({"cmd": "send", "text": "this has no place"}).to_string())?;
             if number == 0 {
                 node.line(r#"{"cmd":"quit"}"#)?;
                 node.wait_for("stopped")?;
-                node.logs("cannot write the history", PROMPTLY)
+                node.logs(if option == "rw" { "No space left" } else { "cannot use the history" }, PROMPTLY)
                     .with_context(|| format!("with a disk {option}"))?;
             } else {
                 node.line(r#"{"cmd":"quit"}"#)?;
@@ -272,9 +222,7 @@ pub(super) fn disks(warren: &Path, scratch: &Scratch, cuts: usize) -> Result<Str
             drop((node, anchor));
             let (texts, _) = victim.remembers()?;
             ensure!(texts == past.texts, "with a disk {option} it has {texts:?}");
-            let mut files = files(&victim.dir())?;
-            files.retain(|(name, _)| !name.ends_with(".tmp"));
-            ensure!(files == old, "with a disk {option} a file has changed");
+            ensure!(files(&victim.dir())? == old, "with a disk {option} a file has changed");
         }
     }
     Ok(format!("{cuts} kills with a full disk, {cuts} with a read-only one: the same history"))

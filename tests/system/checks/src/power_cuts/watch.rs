@@ -20,9 +20,13 @@ pub(super) struct Watch(OwnedFd, RefCell<VecDeque<String>>);
 
 impl Watch {
     pub(super) fn new(dir: &Path) -> Result<Self> {
+        Self::of(dir, WatchFlags::CREATE | WatchFlags::MOVED_TO)
+    }
+
+    /// Sees these changes instead.
+    pub(super) fn of(dir: &Path, changes: WatchFlags) -> Result<Self> {
         let fd = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).context("no inotify")?;
-        inotify::add_watch(&fd, dir, WatchFlags::CREATE | WatchFlags::MOVED_TO)
-            .with_context(|| format!("cannot watch {}", dir.display()))?;
+        inotify::add_watch(&fd, dir, changes).with_context(|| format!("cannot watch {}", dir.display()))?;
         Ok(Watch(fd, RefCell::default()))
     }
 
