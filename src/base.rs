@@ -15,6 +15,7 @@ pub(crate) mod hash;
 pub(crate) mod identity;
 pub(crate) mod limits;
 pub(crate) mod logs;
+pub(crate) mod memory;
 pub(crate) mod metrics;
 pub(crate) mod model;
 pub(crate) mod mutex;

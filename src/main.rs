@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use warren::entry::{self, EDITOR, PRIVATE};
 
-use crate::app::process::{children, crash, heap, hidden_arguments, os_text, time_zone};
+use crate::app::process::{children, crash, heap, hidden_arguments, os_text, sockets, time_zone};
 
 fn main() -> ExitCode {
     crash::install_handler();
@@ -16,6 +16,7 @@ fn main() -> ExitCode {
         time_zone::adopt_that_of_openwrt();
         entry::set_offset(time_zone::offset);
     }
+    entry::set_socket_meter(sockets::bytes);
     let args: Vec<String> = std::env::args_os().skip(1).map(os_text::encode).collect();
     let args = if PRIVATE.is_built { hidden_arguments::hide(args) } else { args };
     entry::main(&args, heap::TRIM, children::ssh, children::spawn)

@@ -25,7 +25,7 @@ use crate::{
         program::{self, Fault, clients},
     },
     base::{
-        accounts, features,
+        accounts, features, memory,
         standard_streams::{print, print_error},
     },
 };
@@ -131,6 +131,12 @@ pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error
 pub fn usage(message: &str) -> ExitCode {
     print_error(message);
     ExitCode::from(2)
+}
+
+/// Names the function that returns the bytes which the kernel holds for the sockets of the process.
+#[inline]
+pub fn set_socket_meter(bytes: fn() -> usize) {
+    memory::set_socket_meter(bytes);
 }
 
 /// For the allocator: adds `bytes`, wrapping, to the heap's account with a number, or to the one for which this thread works.

@@ -8,4 +8,5 @@ pub(crate) mod hidden_arguments;
 #[allow(dead_code)]
 #[path = "../base/files/os_text.rs"]
 pub(crate) mod os_text;
+pub(crate) mod sockets;
 pub(crate) mod time_zone;

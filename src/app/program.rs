@@ -41,6 +41,7 @@ use crate::{
         features::{self, Feature},
         identity::{self, IdentityError},
         logs::{self, LogConfig},
+        memory,
         model::spelling,
         on_thread,
         signals::Signals,
@@ -226,6 +227,7 @@ pub(crate) fn show_completions(args: cli::Completions) -> Result<(), Fault> {
 type Prelude = Box<dyn FnOnce(Handle) -> future::BoxedLocal<bool>>;
 
 fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Result<(), Fault> {
+    memory::begin(config.keep.bytes, std::time::Instant::now());
     logs::set(config.log);
     on_thread::start_reactor().map_err(Fault::Threads)?;
     if features::HAS_TUNNELS {

@@ -36,6 +36,7 @@ use self::{
 };
 use crate::{
     base::{
+        memory::Share,
         model::{Room, cursor::author_of, dating::Steady, large::BodyId},
         store::Retry,
     },
@@ -56,6 +57,11 @@ pub(crate) struct Blobs {
     cache: Cache,
     /// Bytes of the bodies in memory, also of those that only clients still have.
     memory_budget: usize,
+    /// How many of them the memory of the process has room for now.
+    memory_allowed: usize,
+    /// With a disk, bodies beyond so many bytes go there at once.
+    unwritten_most: usize,
+    share: Share,
     /// `None`: bodies are in memory only.
     folder: Option<Folder>,
     /// No write has failed, or it is time to try again.
@@ -123,7 +129,7 @@ impl Blobs {
         streams: &Streams,
         now: Instant,
     ) -> Self {
-        let mut cache = Cache { entries: Vec::new(), budget };
+        let mut cache = Cache { entries: Vec::new(), budget, withheld: 0 };
         let folder = history.filter(|_| budget > 0).map(|history| Folder::open(history, &mut cache, now));
         Blobs {
             failure: String::new(),
@@ -134,6 +140,9 @@ impl Blobs {
             retry: None,
             cache,
             memory_budget: budget,
+            memory_allowed: budget,
+            unwritten_most: budget / limits::BODY_SHARE,
+            share: Share::default(),
             may_write: folder.is_some(),
             folder,
             is_writing: false,

@@ -20,6 +20,7 @@ mod meeting;
 mod membership;
 mod paired_rooms;
 mod pairing;
+mod pressure;
 mod relaying;
 mod reload;
 mod remembered;
@@ -345,6 +346,7 @@ impl Node {
     /// Has each subsystem do what is due.
     fn poll(&mut self) {
         let (now, _entered) = (Instant::now(), Account::Node.enter());
+        self.poll_memory(now);
         self.poll_listening(now);
         self.poll_contacts(now);
         self.poll_pairing(now);

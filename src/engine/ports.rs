@@ -20,7 +20,7 @@ use socket2::{Domain, Socket, Type};
 
 use self::udp::{Origin, UdpPort};
 use crate::{
-    base::delay::Delay,
+    base::{delay::Delay, memory},
     engine::{
         api::{Answer, OpenChannel, Refusal},
         limits,
@@ -65,6 +65,9 @@ pub(crate) fn bind(port: &mut Port, is_localhost: bool) -> Result<Vec<Socket>, R
         let socket = Socket::new(Domain::for_address(addr), kind, None)?;
         socket.set_reuse_address(!port.is_udp)?;
         socket.bind(&addr.into())?;
+        if !port.is_udp {
+            memory::sockets::bound(&socket);
+        }
         match port.is_udp {
             true => socket.set_recv_buffer_size(limits::PORT_QUEUE_BYTES)?,
             // Its connections inherit this: one that no channel has served is reset.

@@ -15,6 +15,7 @@
 mod driver;
 pub(crate) mod endpoint;
 mod forwards;
+mod gate;
 pub(crate) mod limits;
 mod link;
 mod service;

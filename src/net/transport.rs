@@ -76,7 +76,7 @@ use self::{
     stack::{Making, Stack},
 };
 use crate::{
-    base::{features, rate_limit::Rate},
+    base::{features, memory, rate_limit::Rate},
     net::{
         limits::{UNREAD_BYTES, UNREAD_BYTES_BESIDE},
         relay::client as circuit,
@@ -175,7 +175,8 @@ impl Side {
 #[doc(hidden)]
 pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildError> {
     let (relayed, circuits) = circuit::new(key.public().to_peer_id());
-    let (mut stack, driver, side) = stack(key, transports, Some(relayed), UNREAD_BYTES)?;
+    let unread = UNREAD_BYTES.min(memory::budget() / memory::limits::UNREAD_PART);
+    let (mut stack, driver, side) = stack(key, transports, Some(relayed), unread)?;
     let traffic = stack.traffic.insert(traffic::Traffic::default()).clone();
     let (handshakes, budget) = (stack.handshakes.clone(), Arc::clone(&stack.budget));
     let transport = with_quic::prefer(dns::Transport::system(stack, circuits.resolved_names())).boxed();

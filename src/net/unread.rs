@@ -15,7 +15,7 @@ use std::{
 };
 
 use crate::{
-    base::mutex::Mutex,
+    base::{memory, mutex::Mutex},
     net::{limits, shares},
 };
 
@@ -50,10 +50,10 @@ impl Share {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// The greatest window for bulk data: half of what the other connections have left of the budget.
+    /// The greatest window for bulk data: half of what the other connections have left of the budget, if the memory allows.
     pub(crate) fn bulk_room(&self) -> usize {
         let others = self.budget.sum.load(Ordering::Relaxed).saturating_sub(self.get());
-        self.budget.most.load(Ordering::Relaxed).saturating_sub(others) / 2
+        (self.budget.most.load(Ordering::Relaxed).saturating_sub(others) / 2).min(memory::window())
     }
 
     pub(crate) fn set(&self, bytes: usize) {
@@ -104,6 +104,11 @@ impl Budget {
     /// Whether half of the budget is used: peers are promised less than usual.
     pub(crate) fn is_crowded(&self) -> bool {
         self.sum.load(Ordering::Relaxed) > self.most.load(Ordering::Relaxed) / 2
+    }
+
+    /// The same, or more is used than the memory of the process allows.
+    pub(crate) fn is_tight(&self) -> bool {
+        self.is_crowded() || self.sum.load(Ordering::Relaxed) / 2 > memory::window()
     }
 
     /// Ends streams until the budget suffices. The caller must not hold the lock of a connection.

@@ -6,7 +6,10 @@ use tinyjson::JsonValue;
 
 use super::{json::Reading, local_time, mainline, qr, text};
 use crate::{
-    base::features::{self, Feature},
+    base::{
+        features::{self, Feature},
+        memory,
+    },
     net::nat::report::{Reachability, quic_addr},
 };
 
@@ -160,6 +163,9 @@ pub(super) fn status(view: &View<'_>) -> Vec<String> {
         .map(|(name, count)| format!("{count} {name}"))
         .collect();
     row("not shown", or_none(bad.join(", ")));
+    if memory::IS_BUILT && status.has("memoryBytes") {
+        row("memory", memory_usage(status));
+    }
     if status.has("keepBytes") {
         row("history", format!("{} of {} bytes (--keep-bytes)", count("historyBytes"), count("keepBytes")));
         for room in status.list("histories") {
@@ -197,6 +203,15 @@ fn dht(status: &JsonValue) -> String {
         text = text + "; they see this node at " + &external.join(", ");
     }
     if status.has("mainlineRandomPorts") { text + ", each at another port" } else { text }
+}
+
+fn memory_usage(status: &JsonValue) -> String {
+    let [used, budget, sockets] = ["memoryBytes", "memoryBudgetBytes", "socketBytes"]
+        .map(|name| status.number(name).unwrap_or(0.0) as u64 >> 10);
+    format!(
+        "{used} of {budget} KiB, with {sockets} KiB in sockets; pressure: {}",
+        status.text("memoryPressure")
+    )
 }
 
 /// How far back a room reaches: `den: 12 messages since 12-23 21:57; some up to 09:30 did not fit`.

@@ -31,7 +31,7 @@ use crate::{
     base::{
         accounts, base64,
         faults::StandingFault,
-        features,
+        features, memory,
         model::{Content, Invitation, Message, Nick, Reach, Role, Room},
     },
     engine::api::{
@@ -190,10 +190,13 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Stats { stats, traffic: bytes, .. } => traffic(self::stats(ok, stats), Some(bytes)),
         Answer::Status { me, stats, diagnosis, traffic, keep_bytes, reaches, mainline, faults } => {
             let ok = if features::MAINLINE.is_built { self::mainline(ok, mainline.as_deref()) } else { ok };
-            self::diagnosis(self::traffic(self::stats(who_am_i(ok, me), stats), Some(traffic)), diagnosis)
-                .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))
-                .array("histories", reaches.iter().map(reach))
-                .array("faults", faults.iter().map(fault))
+            self::diagnosis(
+                self::traffic(self::stats(who_am_i(memory_usage(ok), me), stats), Some(traffic)),
+                diagnosis,
+            )
+            .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))
+            .array("histories", reaches.iter().map(reach))
+            .array("faults", faults.iter().map(fault))
         }
         Answer::Nat(info) => nat_info(ok, info),
         Answer::Peer(peer, nick) => ok.show("peerId", peer).maybe("nick", nick.as_ref()),
@@ -431,6 +434,15 @@ fn mainline(object: Object, status: Option<&MainlineStatus>) -> Object {
         .number("mainlineQueries", status.queries)
         .number("mainlineAnswers", status.answers)
         .number("mainlineBytes", status.bytes)
+}
+
+fn memory_usage(object: Object) -> Object {
+    let Some(usage) = memory::measure() else { return object };
+    object
+        .number("memoryBytes", usage.used())
+        .number("socketBytes", usage.sockets)
+        .number("memoryBudgetBytes", usage.budget)
+        .text("memoryPressure", usage.pressure().word())
 }
 
 /// The bytes of the heap, in all and by subsystem.

@@ -49,7 +49,7 @@ use self::{
 };
 use super::limits;
 use crate::{
-    base::delay::Delay,
+    base::{delay::Delay, memory},
     engine::{
         api::Handle,
         settings::{MqttConfig, MqttFiles},
@@ -100,6 +100,7 @@ impl MqttServer {
     /// The system's.
     pub fn bind(addr: SocketAddr) -> io::Result<Self> {
         let listener = PolledSocket::new(Arc::new(TcpListener::bind(addr)?.into()))?;
+        memory::sockets::bound(listener.get_ref());
         Ok(MqttServer { listener, files: MqttFiles::default(), origins: Vec::new(), stored: None })
     }
 
@@ -146,6 +147,10 @@ impl Future for Server {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         server.broker.begin(Uptime(0).after(server.started.elapsed()), wall.as_millis() as u64);
         server.broker.bodies.waker.clone_from(cx.waker());
+        if let Some(usage) = memory::usage(Instant::now()) {
+            server.broker.on_memory(&usage);
+            memory::wake_when_full(cx.waker());
+        }
         server.follow_files(cx);
         if let Some(stored) = &mut server.stored {
             stored.load(&mut server.broker, &mut server.room);

@@ -1,19 +1,44 @@
-//! The budget of a node with a disk. It follows `--keep-disk` and the free space, and a disk that fills up or fails takes
+//! The budgets of bodies. That in memory follows the memory of the process.
+//!
+//! That of a node with a disk follows `--keep-disk` and the free space, and a disk that fills up or fails takes
 //! nothing away that is stored.
+
+use std::time::Instant;
 
 use super::{
     Blobs, View,
     cache::{Entry, Full, Need, Rank},
     limits,
 };
+use crate::base::memory::{Pressure, Usage, limits::LARGE_VALUES};
 
 impl Blobs {
+    pub(crate) fn on_memory(&mut self, usage: &Usage, now: Instant) {
+        let held = || if self.folder.is_some() { self.cache.memory() } else { self.cache.used() as usize };
+        let Some(allowed) = self.share.follow(usage, LARGE_VALUES, &held) else { return };
+        self.memory_allowed = allowed.min(self.memory_budget);
+        self.unwritten_most = match usage.pressure() {
+            Pressure::None => self.memory_budget / limits::BODY_SHARE,
+            _ => 0,
+        };
+        let has_too_much = match self.folder {
+            Some(_) => self.may_write && self.cache.memory() > self.unwritten_most,
+            None => {
+                self.cache.withheld = self.memory_budget - self.memory_allowed;
+                self.cache.is_overfull()
+            }
+        };
+        if has_too_much {
+            self.wake_at(now);
+        }
+    }
+
     pub(super) fn poll_budget(&mut self, view: &View<'_>) {
         let Some(folder) = self.folder.as_ref().filter(|_| view.now >= self.survey) else { return };
         self.survey = view.now + limits::BODY_FRESH;
         let stored = self.cache.stored();
         let space = match self.retry {
-            Some(_) => self.memory_budget as u64,
+            Some(_) => self.memory_allowed as u64,
             // Half of what they could take is left for the messages.
             None => folder.space().saturating_sub(stored) / 2,
         };
@@ -39,10 +64,11 @@ impl Blobs {
                 && (is_retained || entry.rank() < Rank::Current)
         };
         let (mut victims, mut used) = (Vec::new(), self.cache.memory());
-        while used + entries[new].id.size > self.memory_budget {
+        while used + entries[new].id.size > self.memory_allowed {
             let loose = (0..entries.len()).filter(|at| may_go(&entries[*at]) && !victims.contains(at));
             let first = loose.min_by_key(|at| (entries[*at].rank(), entries[*at].recency()));
-            let at = first.ok_or(Full { most: self.memory_budget.saturating_sub(used), will_pass: false })?;
+            let at =
+                first.ok_or(Full { most: self.memory_allowed.saturating_sub(used), will_pass: false })?;
             used -= entries[at].id.size;
             victims.push(at);
         }

@@ -17,6 +17,8 @@ pub(super) struct Cache {
     pub(super) entries: Vec<Entry>,
     /// Bytes of all bodies, in memory or on disk.
     pub(super) budget: usize,
+    /// The part of it for which a node without a disk has no memory now.
+    pub(super) withheld: usize,
 }
 
 /// What a body is worth.
@@ -291,13 +293,13 @@ impl Cache {
             _ => newcomer.rank().max(Rank::Passing),
         };
         let (mut victims, mut in_use) = (Vec::new(), None);
-        while used + self.cost(newcomer) > self.budget {
+        while used + self.cost(newcomer) > self.room() {
             let may_go = |other: &Holder<'_>| match other.rank.cmp(&rank) {
                 std::cmp::Ordering::Less => true,
                 // Retained values of one room do not keep the clients of all others out.
                 std::cmp::Ordering::Greater => {
                     let (room, _) = shares.of(other.share);
-                    need != Need::Keeping && other.share[0] != own[0] && room > self.budget / 2
+                    need != Need::Keeping && other.share[0] != own[0] && room > self.room() / 2
                 }
                 _ if shares.of(other.share) > shares.of(own) || need == Need::Reading => true,
                 _ => {
@@ -309,7 +311,7 @@ impl Cache {
                 let share = std::cmp::Reverse(shares.of(other.share));
                 (other.rank == Rank::Current, other.is_spared, other.rank, share, other.entry.recency())
             };
-            let most = in_use.unwrap_or(self.budget.saturating_sub(used));
+            let most = in_use.unwrap_or(self.room().saturating_sub(used));
             let first = others.iter().enumerate().filter(|(_, other)| may_go(other)).min_by_key(order);
             let victim = others.swap_remove(first.ok_or(Full { most, will_pass: false })?.0);
             in_use = in_use.or(victim.is_spared.then_some(most));
@@ -323,8 +325,16 @@ impl Cache {
 
     /// Whether the bodies take more than the budget, which was greater when they came.
     pub(super) fn is_overfull(&self) -> bool {
-        let held = self.entries.iter().filter(|entry| entry.takes_room());
-        held.map(|entry| self.cost(entry) as u64).sum::<u64>() > self.budget as u64
+        self.used() > self.room() as u64
+    }
+
+    /// What all bodies take of the budget.
+    pub(super) fn used(&self) -> u64 {
+        self.entries.iter().filter(|entry| entry.takes_room()).map(|entry| self.cost(entry) as u64).sum()
+    }
+
+    fn room(&self) -> usize {
+        self.budget - self.withheld
     }
 
     /// What the bodies with a file take of the budget.

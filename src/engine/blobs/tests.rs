@@ -33,7 +33,11 @@ struct Story {
 
 impl Story {
     fn new() -> Self {
-        Story { cache: Cache { entries: Vec::new(), budget: 1000 * KB }, now: Instant::now(), count: 0 }
+        Story {
+            cache: Cache { entries: Vec::new(), budget: 1000 * KB, withheld: 0 },
+            now: Instant::now(),
+            count: 0,
+        }
     }
 
     /// A reference arrives. A current one has the subject `count`.

@@ -8,6 +8,7 @@ use super::{Node, settings};
 use crate::{
     base::{
         features::{self, Optional},
+        memory::Usage,
         model::{Content, Room},
     },
     engine::{
@@ -41,6 +42,10 @@ impl LargeValues {
 
     pub(super) fn storage(&self) -> Storage {
         self.bodies.get().map_or(Storage::Memory, Blobs::storage)
+    }
+
+    pub(super) fn on_memory(&mut self, usage: &Usage, now: Instant) {
+        self.bodies.with(|bodies| bodies.on_memory(usage, now));
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {

@@ -21,6 +21,7 @@ impl Node {
         self.api.reviewed = now;
         self.api.faults.probe(now);
         self.rooms.review_faults();
+        super::pressure::review_fault(now);
         self.warn_of_hidden_relay();
         let is_down =
             |host: &NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;

@@ -7,6 +7,7 @@ use crate::{
     base::{
         files,
         limits::HISTORY_AGE,
+        memory::machine::Machine,
         model::{Keep, spelling},
     },
     engine::limits::HISTORY_BYTES_MOST,
@@ -41,27 +42,8 @@ pub(crate) fn disk_bytes(value: &str) -> Result<u64, ConfigError> {
 /// A share of the machine's memory, or of the lowest limit of this process or its control groups, in whole MiB. `read` returns
 /// a file of the system, or nothing.
 fn default_bytes(read: &dyn Fn(&str) -> String) -> usize {
-    let number = |word: Option<&str>| word?.trim().parse::<u64>().ok();
-    let total = number(files::system_field(&read("/proc/meminfo"), "MemTotal:"));
-    // OpenWrt's service is limited in this way.
-    let data = number(files::system_field(&read("/proc/self/limits"), "Max data size"));
-    let mut memory = total.unwrap_or(0).saturating_mul(1024).min(data.unwrap_or(u64::MAX));
-    for line in read("/proc/self/cgroup").lines() {
-        // Version 2 names no controller.
-        let (root, name, group) = match (line.split_once("::"), line.split_once(":memory:")) {
-            (Some((_, group)), _) => ("", "max", group),
-            (_, Some((_, group))) => ("/memory", "limit_in_bytes", group),
-            _ => continue,
-        };
-        // The limits of the groups above hold, too, and a container may see its own group as the topmost one.
-        let mut group = Some(group);
-        while let Some(path) = group {
-            let limit = read(&format!("/sys/fs/cgroup{root}{path}/memory.{name}"));
-            memory = memory.min(number(Some(&limit)).unwrap_or(memory));
-            group = path.rsplit_once('/').map(|(above, _)| above);
-        }
-    }
-    let share = (memory / limits::HISTORY_MEMORY_SHARE) >> 20 << 20;
+    let Machine { total, limit } = Machine::read(read);
+    let share = (total.min(limit) / limits::HISTORY_MEMORY_SHARE) >> 20 << 20;
     share.clamp(limits::HISTORY_BYTES as u64, HISTORY_BYTES_MOST) as usize
 }
 

@@ -16,12 +16,13 @@ use libp2p::{PeerId, Stream};
 
 use super::{
     endpoint::{TunnelEnd, Way, twin},
+    gate::Gate,
     limits,
     link::{Link, LinkError, Opener},
     session::{Session, Standing},
 };
 use crate::{
-    base::{delay::Delay, features, logs},
+    base::{delay::Delay, features, logs, memory},
     engine::{
         api::{Calls, Reason},
         limits::{TUNNEL_CALLS, TUNNEL_PLACES, TUNNEL_READ_BYTES},
@@ -232,8 +233,11 @@ impl Tunnel {
             carrier,
             ..
         } = self;
-        let free = limits::TUNNEL_BYTES.saturating_sub(memory.0.load(Ordering::Relaxed));
+        let (held, usage) = (memory.0.load(Ordering::Relaxed), memory::usage(now));
+        let free = limits::TUNNEL_BYTES.saturating_sub(held);
         log.set_free(free);
+        log.limit(memory::window(), held);
+        let mut gate = Gate::new(usage, channels);
         let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
         let route =
             carrier.as_mut().zip(tag.filter(|_| has_flows)).and_then(|(carrier, tag)| carrier.route(tag, cx));
@@ -241,6 +245,10 @@ impl Tunnel {
         let (mut used, before, count) = (0, log.len(), channels.len());
         channels.retain_mut(|(channel, endpoint)| {
             if endpoint.is_none() {
+                if channel.reset.is_none() && !gate.admits(&channel.service) {
+                    due = due.into_iter().chain([now + limits::MEMORY_RETRY]).min();
+                    return true;
+                }
                 // Extra channels leave some memory and some files to the first ones of each service.
                 let is_scarce = || free < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
                 let connected = match find(rights, &channel.service).filter(|_| channel.reset.is_none()) {

@@ -23,7 +23,7 @@ use super::{
     session::{Channel, Log},
 };
 use crate::{
-    base::features,
+    base::{features, memory},
     engine::{
         api::{Answer, Call, Calls, Failure, OpenChannel, Reason, Refusal},
         limits::TUNNEL_CALLS,
@@ -344,6 +344,9 @@ pub(super) fn twin(port: &Port) -> Port {
 fn connect(port: &Port) -> io::Result<Socket> {
     let kind = if port.is_udp { Type::DGRAM } else { Type::STREAM };
     let socket = Socket::new(Domain::for_address(port.addr), kind.nonblocking(), None)?;
+    if !port.is_udp {
+        memory::sockets::bound(&socket);
+    }
     match socket.connect(&port.addr.into()) {
         Err(e) if Errno::from_io_error(&e) != Some(Errno::INPROGRESS) => Err(e),
         _ => Ok(socket),

@@ -254,6 +254,14 @@ impl Log {
             .clamp(limits::TUNNEL_WINDOW, limits::TUNNEL_WINDOW_MOST);
     }
 
+    /// The memory of the process allows one `window`, and all tunnels hold `held` bytes. They may have two such windows, and
+    /// beyond those an eighth for each channel.
+    pub(super) fn limit(&mut self, window: usize, held: usize) {
+        let left = window.saturating_mul(2).saturating_sub(held).clamp(window / 8, window);
+        self.share = self.share.min(left.max(limits::TUNNEL_WINDOW));
+        release(&mut self.bytes, window);
+    }
+
     pub(super) fn len(&self) -> usize {
         self.bytes.len()
     }
@@ -391,6 +399,7 @@ impl Channel {
     pub(super) fn consume(&mut self, bytes: usize, log: &mut Log) {
         self.unread.drain(..bytes);
         self.window = (self.window + 2 * bytes).min(self.share(log));
+        release(&mut self.unread, self.window);
         let free = self.window.saturating_sub(self.memory());
         if free >= limits::TUNNEL_STEP_BYTES.min(self.window / 4)
             && !self.has_received_all
@@ -432,6 +441,13 @@ fn append(queue: &mut VecDeque<u8>, bytes: &[u8]) {
         queue.reserve_exact(bytes.len().max(queue.len() / 4));
     }
     queue.extend(bytes);
+}
+
+/// Frees the memory of a ring whose window has become much smaller.
+fn release(queue: &mut VecDeque<u8>, window: usize) {
+    if queue.capacity() / 2 > window.max(queue.len()) {
+        queue.shrink_to(window);
+    }
 }
 
 fn number(bytes: &[u8]) -> u32 {

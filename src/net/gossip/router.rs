@@ -434,6 +434,11 @@ impl Router {
         }
     }
 
+    /// The cache of recent messages is to take no more than so many bytes.
+    pub(crate) fn limit_cache(&mut self, bytes: usize) {
+        self.store.withheld = limits::STORE_BYTES.saturating_sub(bytes);
+    }
+
     /// While the node is busy, no peer is read, so senders wait as they do for a slow link.
     pub(crate) fn set_busy(&mut self, is_busy: bool) {
         self.is_dirty |= std::mem::replace(&mut self.is_busy, is_busy) != is_busy;

@@ -14,6 +14,8 @@ pub(super) struct MessageCache {
     /// The oldest first.
     entries: VecDeque<StoredMessage>,
     bytes: usize,
+    /// Bytes of its limit for which the node has no memory now.
+    pub(super) withheld: usize,
 }
 
 pub(super) struct StoredMessage {
@@ -43,7 +45,7 @@ impl MessageCache {
         let now = entry.at;
         self.bytes += entry.message.size();
         self.entries.push_back(entry);
-        while self.bytes > limits::STORE_BYTES {
+        while self.bytes > limits::STORE_BYTES - self.withheld {
             self.pop();
         }
         self.expire(now);

@@ -89,7 +89,7 @@ impl Shared {
     /// Must not be called within itself, nor while the budget is enforced.
     fn with<R>(&self, act: impl FnOnce(&mut Core) -> R) -> R {
         let mut core = self.core.lock();
-        core.is_crowded = self.unread.budget().is_crowded();
+        core.is_crowded = self.unread.budget().is_tight();
         if bulk::IS_BUILT {
             core.bulk_room = self.unread.bulk_room();
         }
@@ -135,7 +135,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
         let now = Instant::now();
         let mut buf = [0; limits::YAMUX_READ_BYTES];
         let mut frames = 0;
-        for _ in 0..limits::YAMUX_READS {
+        for reads in 1..=limits::YAMUX_READS + limits::YAMUX_MESSAGE_READS {
             let count = match Pin::new(&mut self.io).poll_read(cx, &mut buf) {
                 Poll::Ready(Ok(0)) => return Poll::Ready(Error::Closed),
                 Poll::Ready(Ok(count)) => count,
@@ -149,7 +149,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
                 Err(error) => return Poll::Ready(error),
             }
             self.shared.unread.budget().enforce();
-            if frames > limits::YAMUX_FRAMES_AT_ONCE {
+            if frames > limits::YAMUX_FRAMES_AT_ONCE || reads >= limits::YAMUX_READS && count < buf.len() {
                 break;
             }
         }

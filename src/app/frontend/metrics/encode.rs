@@ -14,7 +14,7 @@ use crate::{
     base::{
         accounts,
         faults::{Kind, StandingFault},
-        features,
+        features, memory,
         model::{Reach, Room},
     },
     engine::api::{MainlineStatus, RoomSnapshot, Snapshot},
@@ -156,6 +156,7 @@ impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>, Option<Box<Mainline
             ["subsystem"],
             heap,
         )?;
+        memory_usage(&mut encoder)?;
         connections(&mut encoder, snapshot)?;
         nat(&mut encoder, snapshot)?;
         named(&mut encoder, &snapshot.named)?;
@@ -164,6 +165,16 @@ impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>, Option<Box<Mainline
         }
         discovery(&mut encoder, snapshot)
     }
+}
+
+fn memory_usage(encoder: &mut Encoder<'_>) -> Result {
+    let usage = memory::measure();
+    let pressure = usage.map_or(0, |usage| usage.pressure() as u64);
+    let memory::Usage { budget, process, sockets, .. } = usage.unwrap_or_default();
+    let parts = [(["process"], process as u64), (["sockets"], sockets as u64)];
+    encoder.gauges("memory_bytes", "Memory that counts against the budget", ["kind"], parts)?;
+    encoder.gauge("memory_budget_bytes", "Memory that the node aims to stay below", budget as u64)?;
+    encoder.gauge("memory_pressure", "0: none; 1: senders wait more; 2: the node may keep less", pressure)
 }
 
 fn build_info(encoder: &mut Encoder<'_>) -> Result {

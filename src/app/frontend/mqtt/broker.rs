@@ -8,6 +8,7 @@ mod mirroring;
 mod publishing;
 mod requests;
 mod system;
+mod trimming;
 mod wills;
 
 use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
@@ -15,7 +16,7 @@ use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
 use libp2p::PeerId;
 
 pub(super) use self::mirroring::Mirror;
-use self::{commits::Commits, publishing::Uploads, system::System};
+use self::{commits::Commits, publishing::Uploads, system::System, trimming::Allowance};
 use super::{
     Uptime,
     boot::BootTime,
@@ -49,6 +50,7 @@ pub(super) struct Broker {
     pub(super) retained: Retained,
     pub(super) bodies: Blobs,
     uploads: Uploads,
+    allowance: Allowance,
     pub(super) outbox: Outbox,
     pub(super) commits: Commits,
     /// The latest envelopes with QoS 2 of other brokers, which send them again if they cannot tell whether they have.
@@ -113,6 +115,7 @@ impl Broker {
             retained: Retained::new(retained_bytes),
             bodies: Blobs::new(),
             uploads: Uploads::default(),
+            allowance: Allowance::default(),
             outbox: Outbox::new(series),
             commits: Commits::default(),
             known: VecDeque::new(),
@@ -506,20 +509,6 @@ impl Broker {
             self.work += 1 + session.subscriptions.wildcards() + session.queue.bytes - before;
         }
         self.trim();
-    }
-
-    /// Keeps all queues together within their limit.
-    fn trim(&mut self) {
-        self.trim_to(limits::MQTT_QUEUE_BYTES_ALL);
-    }
-
-    fn trim_to(&mut self, most: usize) {
-        let mut bytes = self.queued_bytes();
-        while bytes > most
-            && let Some(longest) = self.sessions.iter_mut().max_by_key(|session| session.queue.bytes)
-        {
-            bytes -= longest.queue.drop_latest();
-        }
     }
 
     fn end_session(&mut self, slot: usize) {

@@ -252,6 +252,8 @@ impl Queue {
     pub(super) fn shrink(&mut self) {
         if self.bytes == 0 {
             (self.waiting, self.in_flight) = Default::default();
+        } else if self.waiting.capacity() / 4 > self.waiting.len() {
+            self.waiting.shrink_to_fit();
         }
     }
 }

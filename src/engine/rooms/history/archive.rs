@@ -26,6 +26,7 @@ use super::{
 use crate::base::{
     faults::{Kind, faults},
     flat::FlatMap,
+    memory,
     model::{DiskKeep, Reach, Room, dating::Steady},
     on_thread,
     store::Retry,
@@ -142,7 +143,8 @@ impl<A, W> Archive<A, W> {
 
     /// Whether the disk is so far behind that the node is to take no more messages.
     pub(crate) fn is_behind(&self) -> bool {
-        self.unwritten > limits::UNWRITTEN_BYTES
+        self.unwritten
+            > limits::UNWRITTEN_BYTES.min(limits::HISTORY_SAVE_BYTES.saturating_add(memory::window()))
     }
 
     /// The counts of a room that a query finds.

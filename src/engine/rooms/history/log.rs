@@ -46,6 +46,8 @@ pub struct History {
     keep: Keep,
     /// Bytes of the budget that are not for messages: the ledgers take them, or a disk has the messages.
     pub(crate) reserved: usize,
+    /// What the memory budget allows for [`Self::message_cost`].
+    allowed: usize,
     logs: FlatMap<Room, Log>,
     /// The last values of subjects.
     retained: FlatMap<Room, Log>,
@@ -92,6 +94,7 @@ impl History {
         History {
             keep,
             reserved: 0,
+            allowed: usize::MAX,
             logs: FlatMap::default(),
             retained: FlatMap::default(),
             serial: 0,
@@ -157,20 +160,37 @@ impl History {
         }
 
         let is_new = log.insert(entry);
-        while self.logs.values().map(Log::cost).sum::<usize>() > self.message_bytes()
+        self.make_room();
+        is_new
+    }
+
+    /// Bytes that the messages of all rooms take of the budget.
+    pub(crate) fn message_cost(&self) -> usize {
+        self.logs.values().map(Log::cost).sum()
+    }
+
+    /// Drops messages until they take no more than so many bytes, and keeps it so.
+    pub(crate) fn allow(&mut self, bytes: usize) {
+        self.allowed = bytes;
+        if self.message_cost() > bytes {
+            self.make_room();
+        }
+    }
+
+    fn make_room(&mut self) {
+        while self.message_cost() > self.message_bytes()
             && let Some(largest) = self.logs.values_mut().max_by_key(|log| log.cost())
         {
             // A part at once, because that looks at each entry.
             largest.evict(Measure::Bytes, largest.cost() - largest.cost().div_ceil(limits::HISTORY_EVICTED));
         }
-        is_new
     }
 
     /// Bytes that the messages of all rooms may take. With the last values they take a quarter more than the budget at most.
     fn message_bytes(&self) -> usize {
         let entries: usize = self.logs.values().map(|log| log.entries.len()).sum();
         let taken = self.retained_cost().saturating_sub(self.keep.bytes / 4).max(self.reserved);
-        self.keep.bytes.saturating_sub(taken + entries * UNCOUNTED_BYTES)
+        self.keep.bytes.saturating_sub(taken + entries * UNCOUNTED_BYTES).min(self.allowed)
     }
 
     /// A message has had its turn.

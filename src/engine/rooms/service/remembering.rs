@@ -18,6 +18,7 @@ use crate::{
         accounts::Account,
         faults::{Kind, faults},
         features::{self, Optional},
+        memory::{Share, Usage, limits::MESSAGES},
         model::{
             Keep, MessageId, Room, Timestamp,
             cursor::author_of,
@@ -54,6 +55,7 @@ pub(super) struct Memory {
     pub(super) history: History,
     /// `None`: it is in memory only.
     pub(super) store: Optional<Option<Box<Store>>, { features::HISTORY.is_built as usize }>,
+    share: Share,
     pub(super) steady: SteadyClock,
     pub(super) exchanges: Exchanges,
     pub(super) received: VecDeque<Received>,
@@ -96,6 +98,7 @@ impl Memory {
         Memory {
             history,
             store,
+            share: Share::default(),
             steady: SteadyClock::new(steady, started),
             exchanges: Exchanges::new(streams, is_on),
             received: VecDeque::new(),
@@ -265,6 +268,13 @@ impl Rooms {
         }
         while let Some((room, peer, offer, link)) = self.next_exchange(cx) {
             self.memory.exchanges.begin_at(room, peer, (offer, Some(link)), now);
+        }
+    }
+
+    pub(crate) fn on_memory(&mut self, usage: &Usage) {
+        let Memory { history, share, .. } = &mut self.memory;
+        if let Some(bytes) = share.follow(usage, MESSAGES, &|| history.message_cost()) {
+            history.allow(bytes);
         }
     }
 

@@ -16,7 +16,7 @@ use socket2::{Domain, Protocol, Type};
 
 use super::core::Meta;
 use crate::{
-    base::logs,
+    base::{logs, memory},
     net::transport::{
         egress::{self, Egress},
         limits,
@@ -73,7 +73,9 @@ impl Socket {
             socket.set_only_v6(true)?;
         }
         // The kernel grants at most `net.core.rmem_max`, and with less than this only loses more.
-        let _ = socket.set_recv_buffer_size(limits::QUIC_SOCKET_BYTES);
+        let _ = socket.set_recv_buffer_size(
+            limits::QUIC_SOCKET_BYTES.min(memory::budget() / memory::limits::BUFFER_PART),
+        );
         socket.bind(&addr.into())?;
         Self::from_udp(socket.into())
     }

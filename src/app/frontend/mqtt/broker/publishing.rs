@@ -93,7 +93,8 @@ impl Broker {
             && self.sessions[slot].queue.rights.may_write(subject)
         {
             let mut payload = Vec::new();
-            if self.uploads.bytes + size > largest + limits::MQTT_INPUT_BYTES {
+            let most = if self.allowance.is_tight { size } else { largest + limits::MQTT_INPUT_BYTES };
+            if self.uploads.bytes + size > most {
                 from.is_paused =
                     self.now < *from.waits_until.get_or_insert(self.now.after(limits::MQTT_UPLOAD_WAIT));
             } else if payload.try_reserve_exact(size).is_ok() {

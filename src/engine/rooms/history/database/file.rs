@@ -22,7 +22,7 @@ use super::{
 };
 use crate::base::{
     files::{self, durable},
-    store,
+    memory, store,
 };
 
 pub(super) const NAME: &str = "history.db";
@@ -86,7 +86,8 @@ impl File {
             _ => return Err(Failure::Foreign),
         }
         sql.pragma("journal_mode=WAL")?;
-        sql.pragma(&format!("cache_size=-{}", limits::CACHE_KIB))?;
+        let allowed_kib = memory::budget() / memory::limits::BUFFER_PART / 1024;
+        sql.pragma(&format!("cache_size=-{}", limits::CACHE_KIB.min(allowed_kib as u64)))?;
         // A read creates the log. One that a killed node has left may hold a commit that is not synced yet.
         sql.pragma("schema_version")?;
         let wal = wal_of(&self.path);

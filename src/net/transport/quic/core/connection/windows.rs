@@ -7,7 +7,7 @@ use quinn_proto::{Side, StreamId, VarInt, WriteError};
 
 use super::ConnectionState;
 use crate::{
-    base::flat::FlatSet,
+    base::{flat::FlatSet, memory},
     net::{
         limits::BULK_WINDOW,
         transport::limits,
@@ -84,7 +84,7 @@ impl ConnectionState {
             bulk.repaired_at = sent + 2 * window;
         }
         let wanted = if sent < bulk.repaired_at { 4 * window } else { window + window / 8 };
-        bulk.unacknowledged = wanted.min(BULK_WINDOW as u64);
+        bulk.unacknowledged = wanted.min(BULK_WINDOW.min(memory::window()) as u64);
         self.quic.set_send_window(bulk.unacknowledged);
     }
 

@@ -1,0 +1,51 @@
+//! Which new channels wait for memory before they get a socket. Pure.
+
+use super::{limits, session::Channel};
+use crate::base::{flat::FlatMap, memory::Usage};
+
+/// For one turn of a tunnel. While the memory is exhausted, it has the number of connected channels of each service.
+pub(super) struct Gate(Option<FlatMap<String, usize>>);
+
+impl Gate {
+    pub(super) fn new<E>(usage: Option<Usage>, channels: &[(Channel, Option<E>)]) -> Self {
+        let has_new = || channels.iter().any(|(_, endpoint)| endpoint.is_none());
+        let mut gate =
+            Gate(usage.filter(|usage| usage.is_exhausted() && has_new()).map(|_| FlatMap::default()));
+        if gate.0.is_some() {
+            for (channel, _) in channels.iter().filter(|(_, endpoint)| endpoint.is_some()) {
+                gate.admits(&channel.service);
+            }
+        }
+        gate
+    }
+
+    /// Counts a channel, and returns whether it may have a socket.
+    pub(super) fn admits(&mut self, service: &str) -> bool {
+        let Some(counts) = &mut self.0 else { return true };
+        let count = counts.get_or_insert(service.into(), 0);
+        *count += 1;
+        *count <= limits::SURE_CHANNELS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_memory_further_downloads_wait_and_ssh_does_not() {
+        let channel = |endpoint| {
+            let mut channel = Channel::default();
+            channel.service = "80".into();
+            (channel, endpoint)
+        };
+        let mut channels: Vec<_> = (0..limits::SURE_CHANNELS).map(|_| channel(Some(()))).collect();
+        channels.push(channel(None));
+        for (process, expected) in [(0, [true, true]), (1600, [false, true])] {
+            let mut usage = Usage::default();
+            (usage.budget, usage.process) = (1600, process);
+            let mut gate = Gate::new(Some(usage), &channels);
+            assert_eq!(["80", "22"].map(|service| gate.admits(service)), expected);
+        }
+    }
+}
