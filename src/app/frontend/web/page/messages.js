@@ -205,9 +205,9 @@ on("message said large", async (event) => {
   if (!room.hasMore || event.timeMs >= room.items[0]?.timeMs) add(room, event, readUntil(room));
   remember(room);
 });
-on("gap", ({ room, peerId, nick, count }) => {
-  const from = peerId ? " from " + label({ peerId, nick }) : "";
-  const text = `${count || "Some"} message${count === 1 ? "" : "s"}${from} ${count ? "did" : "may"} not arrive`;
+on("gap", ({ room, count, ...author }) => {
+  const from = author.peerId ? " from " + label(author) : "";
+  const text = `${count || "Perhaps"} message${count === 1 ? "" : "s"}${from} did not arrive`;
   if (rooms.has(room)) tell(text, rooms.get(room));
   else toast(`${room}: ${text}`);
 });
