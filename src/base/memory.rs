@@ -95,8 +95,8 @@ pub(crate) fn window() -> usize {
     if IS_BUILT { WINDOW.load(Ordering::Relaxed) } else { usize::MAX }
 }
 
-/// Wakes a task that has a [`Share`] and may sleep while others fill the memory. The MQTT server is the only one.
-#[cfg_attr(not(feature = "mqtt"), expect(dead_code))]
+/// Wakes a task that has a [`Share`] and may sleep while others fill the memory. There is one such task.
+#[allow(dead_code, reason = "only the MQTT server uses it")]
 pub(crate) fn wake_when_full(waker: &Waker) {
     METER.lock().waker = Some(waker.clone());
 }

@@ -1,6 +1,7 @@
 //! MQTT clients talk through a room, with each other and with other faces.
 
 mod listener;
+mod memory;
 mod restarts;
 #[cfg(feature = "quic")]
 mod tls;

@@ -155,14 +155,7 @@ pub(super) fn status(view: &View<'_>) -> Vec<String> {
     }
     row("connected", format!("{}; in the address book: {}", count("connections"), count("knownPeers")));
     row("messages", format!("{} sent, {} received", count("sent"), count("delivered")));
-    let bad = ["duplicate", "stale", "forged", "malformed", "oversized", "unknown", "ignored", "dropped"];
-    let bad: Vec<String> = bad
-        .iter()
-        .map(|name| (name, count(name)))
-        .filter(|(_, count)| *count > 0.0)
-        .map(|(name, count)| format!("{count} {name}"))
-        .collect();
-    row("not shown", or_none(bad.join(", ")));
+    row("not shown", or_none(not_shown(status)));
     if memory::IS_BUILT && status.has("memoryBytes") {
         row("memory", memory_usage(status));
     }
@@ -203,6 +196,17 @@ fn dht(status: &JsonValue) -> String {
         text = text + "; they see this node at " + &external.join(", ");
     }
     if status.has("mainlineRandomPorts") { text + ", each at another port" } else { text }
+}
+
+fn not_shown(status: &JsonValue) -> String {
+    let bad = ["duplicate", "stale", "forged", "malformed", "oversized", "unknown", "ignored", "dropped"];
+    let bad: Vec<String> = bad
+        .iter()
+        .map(|name| (name, status.number(name).unwrap_or(0.0)))
+        .filter(|(_, count)| *count > 0.0)
+        .map(|(name, count)| format!("{count} {name}"))
+        .collect();
+    bad.join(", ")
 }
 
 fn memory_usage(status: &JsonValue) -> String {

@@ -190,13 +190,11 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Stats { stats, traffic: bytes, .. } => traffic(self::stats(ok, stats), Some(bytes)),
         Answer::Status { me, stats, diagnosis, traffic, keep_bytes, reaches, mainline, faults } => {
             let ok = if features::MAINLINE.is_built { self::mainline(ok, mainline.as_deref()) } else { ok };
-            self::diagnosis(
-                self::traffic(self::stats(who_am_i(memory_usage(ok), me), stats), Some(traffic)),
-                diagnosis,
-            )
-            .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))
-            .array("histories", reaches.iter().map(reach))
-            .array("faults", faults.iter().map(fault))
+            let ok = self::stats(who_am_i(memory_usage(ok), me), stats);
+            self::diagnosis(self::traffic(ok, Some(traffic)), diagnosis)
+                .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))
+                .array("histories", reaches.iter().map(reach))
+                .array("faults", faults.iter().map(fault))
         }
         Answer::Nat(info) => nat_info(ok, info),
         Answer::Peer(peer, nick) => ok.show("peerId", peer).maybe("nick", nick.as_ref()),

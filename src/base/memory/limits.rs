@@ -50,7 +50,7 @@ pub(crate) const MESSAGES: Terms = Terms { stops: FULL_MARK, shrinks: 12, floor_
 pub(crate) const LARGE_VALUES: Terms = Terms { stops: 12, shrinks: 13, floor_part: 12 };
 
 /// What waits for absent MQTT clients goes last, because nobody else has it for them.
-#[cfg_attr(not(any(test, feature = "mqtt")), expect(dead_code))]
+#[allow(dead_code, reason = "only the MQTT server uses it")]
 pub(crate) const SESSIONS: Terms = Terms { stops: 13, shrinks: EXHAUSTED_MARK, floor_part: 24 };
 
 /// A store loses at most this part at one measurement: the others may free enough.

@@ -15,6 +15,9 @@ use crate::{
     },
 };
 
+/// An author, and the number of one of its lines.
+type LineOf = (usize, usize);
+
 pub(super) const SPEAKER: u32 = 1;
 pub(super) const FOLLOWER: u32 = 2;
 pub(super) const LISTENER: u32 = 3;
@@ -33,7 +36,7 @@ pub(super) struct Speaker {
     /// Some of its lines are retained values.
     pub(super) retains: bool,
     /// For each of them its subject, and the value that the node had then.
-    pub(super) values: BTreeMap<usize, (&'static str, Option<(usize, usize)>)>,
+    pub(super) values: BTreeMap<usize, (&'static str, Option<LineOf>)>,
     /// The answer for so many lines.
     pending: Option<(Receiver<Result<Answer, Refusal>>, usize)>,
 }
