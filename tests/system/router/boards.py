@@ -1,0 +1,89 @@
+"""The boards that qemu emulates. Their options name the files that `firmware` makes."""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+STICKS = ("ext4", "vfat")
+FLASH_MB = 8
+# Where Malta has it: above the kernel, and below the initrd.
+MALTA_FLASH_MB = 48
+
+
+class Board(NamedTuple):
+    # Rust's name for it.
+    target: str
+    # Debian's names for the architecture and the kernel.
+    debian: tuple[str, str]
+    qemu: str
+    # qemu's options and the kernel's, for so many MB of memory.
+    options: Callable[[int], tuple[str, str]]
+    # So much leaves programs about 27 MB, as OpenWrt does of 64. Debian's kernels are larger than OpenWrt's.
+    memory_mb: int
+    network_card: str
+    # The modules for firmware and flash, and those for network and sticks.
+    early_drivers: str
+    late_drivers: str
+    # Where the squashfs and the flash begin in their images, and the size of the latter image.
+    firmware_offset: int = 0
+    flash_offset: int = 0
+    flash_image_bytes: int = FLASH_MB << 20
+    device_tree: str = ""
+
+
+def aspeed(memory_mb: int) -> tuple[str, str]:
+    """Two Cortex-A7, SPI NOR flash and USB."""
+    options = "-M ast2600-evb,spi-model=m25p64 -m 256 -dtb dtb"
+    for chip in ("firmware", "flash"):
+        options += f" -drive if=mtd,format=raw,file={chip}.img"
+    for stick in STICKS:
+        options += f" {drive(stick)} -device usb-storage,bus=usb-bus.1,drive={stick}"
+    # qemu puts the initrd at 128 MB, so a part of the memory has to be there.
+    return options, f"console=ttyS4 mem={memory_mb - 4}M@0x80000000 mem=4M@0x88000000 cma=0 usb_storage.delay_use=0"
+
+
+def malta(memory_mb: int) -> tuple[str, str]:
+    """One MIPS 24K and PCI.
+
+    The board's own flash has only 4 MB. Further memory takes its place, which outlasts a power cut in qemu's file.
+    """
+    total = memory_mb + FLASH_MB
+    options = f"-M malta,memory-backend=ram -cpu 24Kf -m {total} -vga none -global virtio-net-pci.romfile="
+    options += f" -object memory-backend-file,id=ram,mem-path=flash.img,size={total}M,share=on"
+    # Only four slots have an interrupt, so the disks share one.
+    for function, disk in enumerate(("firmware", *STICKS)):
+        options += f" {drive(disk)} -device virtio-blk-pci,drive={disk},multifunction=on,addr=0x14.{function}"
+    flash = f"memmap={FLASH_MB}M${MALTA_FLASH_MB}M phram.phram=pnor,{MALTA_FLASH_MB}Mi,{FLASH_MB}Mi,64ki"
+    return options, f"console=ttyS0 nokaslr {flash}"
+
+
+def drive(name: str) -> str:
+    """The host's own power stays on, so it need not sync."""
+    return f"-drive if=none,id={name},format=raw,file={name}.img,cache=unsafe"
+
+
+BOARDS = {
+    "arm": Board(
+        target="armv7-unknown-linux-musleabihf",
+        debian=("armhf", "armmp"),
+        qemu="qemu-system-arm",
+        options=aspeed,
+        memory_mb=64,
+        network_card="ftgmac100",
+        early_drivers="spi-aspeed-smc ofpart spi-nor mtdblock",
+        late_drivers="ehci-platform usb-storage sd_mod mdio-aspeed realtek ftgmac100",
+        firmware_offset=10 << 20,
+        device_tree="aspeed-ast2600-evb.dtb",
+    ),
+    "mipsel": Board(
+        target="mipsel-unknown-linux-musl",
+        debian=("mipsel", "4kc-malta"),
+        qemu="qemu-system-mipsel",
+        options=malta,
+        memory_mb=56,
+        network_card="virtio-net-pci",
+        early_drivers="virtio_pci virtio_blk phram",
+        late_drivers="virtio_net",
+        flash_offset=MALTA_FLASH_MB << 20,
+        flash_image_bytes=256 << 20,
+    ),
+}
