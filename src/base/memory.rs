@@ -78,7 +78,7 @@ pub(crate) fn usage(now: Instant) -> Option<Usage> {
     Some(*usage)
 }
 
-/// The same for a user, who expects the present figures.
+/// The same, but measured now.
 pub(crate) fn measure() -> Option<Usage> {
     let now = IS_BUILT.then(Instant::now)?;
     METER.lock().latest.as_mut()?.due = now;

@@ -23,8 +23,11 @@ pub(super) const TIGHT_MARK: usize = 8;
 /// At this mark, windows and caches have their least size. They come first, because that loses nothing.
 pub(super) const FULL_MARK: usize = 11;
 
-/// From this mark on, further forwarded connections wait.
+/// From this mark on, further forwarded connections wait, and so do the large messages of Noise ...
 pub(super) const EXHAUSTED_MARK: usize = 14;
+
+/// ... which look again after this time.
+pub(crate) const RETRY: Duration = Duration::from_millis(250);
 
 /// One window or cache may take this part of what is left below [`FULL_MARK`], since several of them grow at once.
 pub(super) const WINDOW_PART: usize = 6;

@@ -246,7 +246,7 @@ impl Tunnel {
         channels.retain_mut(|(channel, endpoint)| {
             if endpoint.is_none() {
                 if channel.reset.is_none() && !gate.admits(&channel.service) {
-                    due = due.into_iter().chain([now + limits::MEMORY_RETRY]).min();
+                    due = due.into_iter().chain([now + memory::limits::RETRY]).min();
                     return true;
                 }
                 // Extra channels leave some memory and some files to the first ones of each service.

@@ -52,9 +52,6 @@ pub const TUNNEL_BYTES: usize = 8 * 1024 * 1024;
 /// Channels of one peer to one service that never wait for memory. A browser opens six for a page.
 pub(crate) const SURE_CHANNELS: usize = 6;
 
-/// How often the others look whether there is memory again. Unit: time.
-pub(crate) const MEMORY_RETRY: Duration = Duration::from_millis(250);
-
 /// The first and the smallest window of a channel. Unit: bytes. Part of the protocol: both ends assume it.
 pub const TUNNEL_WINDOW: usize = 16 * 1024;
 

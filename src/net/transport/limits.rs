@@ -202,8 +202,8 @@ pub const STREAM_BURST: u32 = 128;
 /// One more is allowed each time this has passed. Unit: time. Honest peers need a few in a second, for long.
 pub const STREAM_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Further reads by which yamux ends its turn with a message of Noise, which holds all 64 KiB until the last byte is read.
-pub(crate) const YAMUX_MESSAGE_READS: usize = 64 * 1024 / YAMUX_READ_BYTES;
+/// A longer message of Noise may have to wait for memory. Unit: bytes. An envelope or a frame of yamux never does.
+pub(crate) const NOISE_LARGE_BYTES: usize = 2 * YAMUX_FRAME_BYTES;
 
 /// Reads of 8 KiB that Noise makes in a row before other tasks have their turn. Twice as many as yamux makes, so that
 /// honest traffic seldom waits for this bound.

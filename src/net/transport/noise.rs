@@ -1,6 +1,7 @@
 //! Secures a byte stream with libp2p's Noise. Whether the authenticated peer is the one that was dialled is for the swarm
 //! to decide.
 
+mod growth;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,7 @@ use libp2p::{
     noise::Error,
 };
 
+use self::growth::Growth;
 use super::{Unsecured, limits};
 
 pub(super) const PROTOCOL: &str = "/noise";
@@ -31,7 +33,7 @@ pub(super) async fn secure(
     config: &Config,
     is_initiator: bool,
 ) -> io::Result<(PeerId, Unsecured)> {
-    let io = Yielding { io, reads: 0 };
+    let io = Yielding { io, reads: 0, growth: Growth::default() };
     let handshake = match is_initiator {
         true => config.clone().upgrade_outbound(io, PROTOCOL),
         false => config.clone().upgrade_inbound(io, PROTOCOL),
@@ -49,16 +51,21 @@ struct Yielding {
     io: Unsecured,
     /// Reads since the last one that had to wait.
     reads: usize,
+    growth: Growth,
 }
 
 impl AsyncRead for Yielding {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        std::task::ready!(self.growth.poll_allowed(cx));
         let read = if self.reads < limits::NOISE_READS {
             Pin::new(&mut self.io).poll_read(cx, buf)
         } else {
             cx.waker().wake_by_ref();
             Poll::Pending
         };
+        if let Poll::Ready(Ok(count)) = read {
+            self.growth.on_read(&buf[..count]);
+        }
         self.reads = if read.is_ready() { self.reads + 1 } else { 0 };
         read
     }

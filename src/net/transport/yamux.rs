@@ -135,7 +135,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
         let now = Instant::now();
         let mut buf = [0; limits::YAMUX_READ_BYTES];
         let mut frames = 0;
-        for reads in 1..=limits::YAMUX_READS + limits::YAMUX_MESSAGE_READS {
+        for _ in 0..limits::YAMUX_READS {
             let count = match Pin::new(&mut self.io).poll_read(cx, &mut buf) {
                 Poll::Ready(Ok(0)) => return Poll::Ready(Error::Closed),
                 Poll::Ready(Ok(count)) => count,
@@ -149,7 +149,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
                 Err(error) => return Poll::Ready(error),
             }
             self.shared.unread.budget().enforce();
-            if frames > limits::YAMUX_FRAMES_AT_ONCE || reads >= limits::YAMUX_READS && count < buf.len() {
+            if frames > limits::YAMUX_FRAMES_AT_ONCE {
                 break;
             }
         }
