@@ -152,7 +152,10 @@ impl Feed {
     /// Whether the reader has yet to get a line.
     pub(crate) fn wants(&self, line: &Sighting) -> bool {
         let is_unread = self.next_in(line.end).is_none_or(|next| next < line.end.next.number);
-        self.outset().is_none_or(|outset| is_unread && outset.wants(line))
+        // Whatever their times, it wants the lines behind one that it has got.
+        let run = self.cursor.position(line.end.author, line.end.next.run);
+        let is_begun = run.is_some_and(|read| read.next.run != 0 && read.time > Timestamp::default());
+        self.outset().is_none_or(|outset| is_unread && (is_begun || outset.wants(line)))
     }
 
     /// The reader does not want a line, so it misses nothing up to there. A position without a time says that it has read nothing

@@ -17,6 +17,9 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Enough for members that doubt each other's clocks, and for a sweep that fails a few times.
 const QUIET: Duration = Duration::from_secs(120);
 
+/// A clock goes back by years, and forwards again within the same run.
+const RARE_SEEDS: [u64; 1] = [133];
+
 struct Story {
     network: Network,
     notes: Vec<String>,
@@ -27,7 +30,7 @@ struct Story {
 #[test]
 fn wrong_clocks_and_power_cuts_lose_nothing_untold_and_the_retained_values_agree() {
     let mut failures = Vec::new();
-    for seed in seeds(0..8) {
+    for seed in seeds(0..8).chain(RARE_SEEDS) {
         let story = Story::play(seed);
         if let Err(why) = story.check_lines().and_then(|()| story.check_values()) {
             failures.push(format!("seed {seed}: {why}\n  {}", story.notes.join("\n  ")));
