@@ -193,6 +193,9 @@ pub(crate) const BULK_WRITE_BYTES: u64 = 16 * 1024;
 /// A write of no more than this does not wait for those of other bulk streams. Unit: bytes. Keystrokes beside a file.
 pub(crate) const BULK_FEW_BYTES: usize = 1024;
 
+/// For how long a stream that has filled its window no longer goes before bulk streams. Unit: time. Some round trips of a busy router.
+pub(crate) const BULK_FLOOD: Duration = Duration::from_secs(3);
+
 /// Streams that a peer may open at once on one connection. Unit: streams.
 ///
 /// A relay opens one for each circuit, and a DHT or a room that starts opens some tens. A peer that goes beyond this has a

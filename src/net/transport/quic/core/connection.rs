@@ -307,6 +307,10 @@ impl ConnectionState {
         if let Some(error) = &self.lost {
             return Poll::Ready(Err(error.clone().into()));
         }
+        if self.must_yield(stream) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         match self.write(stream, bytes) {
             Ok(count) => {
                 self.is_dirty = true;

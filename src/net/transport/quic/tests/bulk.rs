@@ -65,6 +65,18 @@ fn the_window_grows_only_for_a_peer_with_a_right() {
 }
 
 #[test]
+fn a_stream_that_floods_does_not_starve_a_bulk_stream() {
+    let mut flood = Flood::new(1, true);
+    let gossip = flood.pair.client.open(flood.client);
+    assert!(flood.pair.client.write(flood.client, gossip, b"x").is_ready());
+    flood.pair.until("the stream", |pair| pair.server.accept(flood.server).is_some());
+    flood.streams.insert(0, (gossip, 1, 0));
+    flood.run(20, true);
+    let all: usize = flood.streams.iter().map(|(_, _, read)| read).sum();
+    assert!(flood.streams.iter().all(|(_, _, read)| *read > all / 5), "{:?}", flood.streams);
+}
+
+#[test]
 fn bulk_streams_share_and_another_one_overtakes_them() {
     let mut flood = Flood::new(3, true);
     flood.run(5, true);

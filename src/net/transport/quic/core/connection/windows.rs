@@ -3,11 +3,16 @@
 //! quinn-proto fixes the window of streams at the handshake, before the peer's rights are known. So that one is large, and
 //! the window of the connection is the bound: small, unless bulk data is read.
 
+use std::time::Instant;
+
 use quinn_proto::{Side, StreamId, VarInt, WriteError};
 
 use super::ConnectionState;
 use crate::{
-    base::{flat::FlatSet, memory},
+    base::{
+        flat::{FlatMap, FlatSet},
+        memory,
+    },
     net::{
         limits::BULK_WINDOW,
         transport::limits,
@@ -18,6 +23,11 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Bulk {
     streams: FlatSet<StreamId>,
+    /// Other streams that write faster than the path carries, each with the time at which it last had to wait. They take turns
+    /// with the bulk streams, which would otherwise starve.
+    flooding: FlatMap<StreamId, Instant>,
+    /// One of them has written the latest piece. It lets other tasks run first, or it could take all credit that the peer gives.
+    yielding: Option<StreamId>,
     demand: Demand,
     /// By how much the receiving window is larger than usual. Unit: bytes.
     extra: usize,
@@ -88,19 +98,45 @@ impl ConnectionState {
         self.quic.set_send_window(bulk.unacknowledged);
     }
 
+    pub(super) fn write(&mut self, stream: StreamId, bytes: &[u8]) -> Result<usize, WriteError> {
+        let written = self.write_in_turn(stream, bytes);
+        let (Bulk { streams, flooding, .. }, now) = (&mut self.bulk, self.received);
+        let is_other = !streams.is_empty() && !streams.contains(&stream);
+        if is_other && written == Err(WriteError::Blocked) && bytes.len() > limits::BULK_FEW_BYTES {
+            flooding.insert(stream, now);
+        }
+        flooding.retain(|stream, waited| {
+            let is_bulk = streams.contains(stream);
+            let floods = !is_bulk && now < *waited + limits::BULK_FLOOD;
+            self.quic.send_stream(*stream).set_priority(-i32::from(floods || is_bulk)).is_ok() && floods
+        });
+        if flooding.contains_key(&stream) {
+            self.bulk.yielding = Some(stream);
+        }
+        written
+    }
+
+    /// Whether the writer of a stream is to try again after other tasks have run.
+    pub(super) fn must_yield(&mut self, stream: StreamId) -> bool {
+        self.bulk.yielding.take_if(|yielding| *yielding == stream).is_some()
+            && self.bulk.writer == Some(stream)
+    }
+
     /// Bulk streams write in pieces that are worth a wake-up. They leave room for each other's piece, since the writer that
     /// is woken first would otherwise take all, and much room for other streams and for a few bytes.
-    pub(super) fn write(&mut self, stream: StreamId, mut bytes: &[u8]) -> Result<usize, WriteError> {
-        let Bulk { streams, unacknowledged, writer, .. } = &mut self.bulk;
+    fn write_in_turn(&mut self, stream: StreamId, mut bytes: &[u8]) -> Result<usize, WriteError> {
+        let Bulk { streams, flooding, unacknowledged, writer, .. } = &mut self.bulk;
+        let usual = limits::QUIC_SEND_WINDOW.min(memory::window() as u64);
         if streams.is_empty() {
+            self.quic.set_send_window(usual);
             return self.quic.send_stream(stream).write(bytes);
         }
-        let count = streams.len() as u64;
+        let count = (streams.len() + flooding.len()) as u64;
         let piece = limits::BULK_WRITE_BYTES.max(*unacknowledged / 8 / count);
-        let is_bulk = streams.contains(&stream);
+        let is_bulk = streams.contains(&stream) || flooding.contains_key(&stream);
         let is_much = is_bulk && bytes.len() > limits::BULK_FEW_BYTES;
         let more = match (is_bulk, is_much) {
-            (false, _) => count * piece + limits::QUIC_SEND_WINDOW,
+            (false, _) => count * piece + usual,
             (true, false) => (count + 2) * piece,
             (true, true) if *writer == Some(stream) => piece,
             (true, true) => count * piece,
