@@ -59,8 +59,6 @@ pub(crate) struct Blobs {
     memory_budget: usize,
     /// How many of them the memory of the process has room for now.
     memory_allowed: usize,
-    /// With a disk, bodies beyond so many bytes go there at once.
-    unwritten_most: usize,
     share: Share,
     /// `None`: bodies are in memory only.
     folder: Option<Folder>,
@@ -141,7 +139,6 @@ impl Blobs {
             cache,
             memory_budget: budget,
             memory_allowed: budget,
-            unwritten_most: budget / limits::BODY_SHARE,
             share: Share::default(),
             may_write: folder.is_some(),
             folder,

@@ -10,19 +10,16 @@ use super::{
     cache::{Entry, Full, Need, Rank},
     limits,
 };
-use crate::base::memory::{Pressure, Usage, limits::LARGE_VALUES};
+use crate::base::memory::{Usage, limits::LARGE_VALUES};
 
 impl Blobs {
     pub(crate) fn on_memory(&mut self, usage: &Usage, now: Instant) {
         let held = || if self.folder.is_some() { self.cache.memory() } else { self.cache.used() as usize };
         let Some(allowed) = self.share.follow(usage, LARGE_VALUES, &held) else { return };
         self.memory_allowed = allowed.min(self.memory_budget);
-        self.unwritten_most = match usage.pressure() {
-            Pressure::None => self.memory_budget / limits::BODY_SHARE,
-            _ => 0,
-        };
+
         let has_too_much = match self.folder {
-            Some(_) => self.may_write && self.cache.memory() > self.unwritten_most,
+            Some(_) => self.may_write && self.cache.memory() > self.memory_allowed / limits::BODY_SHARE,
             None => {
                 self.cache.withheld = self.memory_budget - self.memory_allowed;
                 self.cache.is_overfull()

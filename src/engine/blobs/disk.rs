@@ -29,6 +29,7 @@ use crate::{
             cursor::Author,
             large::{read_short, write_short},
         },
+        on_thread::on_thread,
         store,
     },
     engine::{
@@ -127,7 +128,7 @@ impl Draft {
     pub(super) async fn add(&mut self, piece: &[u8]) -> io::Result<()> {
         match &self.pieces.file {
             Some((file, offset)) => {
-                file.write_all_at(piece, offset + (self.count * BODY_PIECE_BYTES) as u64)?;
+                write_on_thread(file, piece, offset + (self.count * BODY_PIECE_BYTES) as u64).await?;
                 let is_last = (self.count + 1) * BODY_PIECE_BYTES >= self.pieces.id.size;
                 if let Some(path) = self.path.as_ref().filter(|_| is_last) {
                     files::durable::settle_on_thread(file, path).await?;
@@ -137,6 +138,15 @@ impl Draft {
         }
         self.count += 1;
         Ok(())
+    }
+}
+
+/// jffs2 has no cache for writes, so a piece would stop the node for as long as the flash takes.
+async fn write_on_thread(file: &File, piece: &[u8], offset: u64) -> io::Result<()> {
+    let (clone, bytes) = (file.try_clone()?, piece.to_vec());
+    match on_thread(move || clone.write_all_at(&bytes, offset)) {
+        Ok(result) => result.recv().await.map_err(io::Error::other)?,
+        Err(_) => file.write_all_at(piece, offset),
     }
 }
 

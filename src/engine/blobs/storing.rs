@@ -127,7 +127,7 @@ impl Blobs {
 
     /// Where the pieces of a body go, for which there is room: in a file, or at a lazy node in memory while enough is left.
     pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces, now: Instant) -> Option<Box<Draft>> {
-        let is_tight = self.cache.memory() + pieces.id.size > self.unwritten_most;
+        let is_tight = self.cache.memory() + pieces.id.size > self.memory_allowed / limits::BODY_SHARE;
         let entry = &mut self.cache.entries[at];
         if let Some(folder) = self.folder.as_ref().filter(|_| (is_tight || !self.is_lazy) && self.may_write) {
             let file = folder.create(entry, &pieces.hashes);
@@ -241,7 +241,8 @@ impl Blobs {
 
     /// Begins to write a body whose time has come, and frees the memory of those that are written.
     pub(super) fn poll_disk(&mut self, now: Instant) {
-        let is_tight = !self.held.is_empty() || self.cache.memory() > self.unwritten_most;
+        let is_tight =
+            !self.held.is_empty() || self.cache.memory() > self.memory_allowed / limits::BODY_SHARE;
         for at in 0..self.cache.entries.len() {
             let entry = &mut self.cache.entries[at];
             if entry.memory.is_none() || self.folder.is_none() {
