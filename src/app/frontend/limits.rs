@@ -241,6 +241,12 @@ pub(crate) const MQTT_REPLAY_BYTES: usize = MQTT_CONGESTED_BYTES / 2;
 /// Retained values that are compared with a client's filters in one turn, without a match.
 pub(crate) const MQTT_REPLAY_PASSED: usize = 256;
 
+/// Bytes of a retained payload that stays in the broker even when memory is short. States and references are below it.
+pub(crate) const MQTT_SHED_BYTES: usize = 2 * MQTT_REFERENCE_BYTES;
+
+/// Larger ones that are fetched from the room at once: 256 KiB at most.
+pub(crate) const MQTT_RESTORED: usize = 16;
+
 /// Bytes of a SUBSCRIBE or UNSUBSCRIBE: 500 filters of 128 bytes.
 pub const MQTT_FILTERS_BYTES: usize = 64 * 1024;
 

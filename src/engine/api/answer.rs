@@ -49,6 +49,8 @@ pub(crate) enum Answer {
     Retained(Vec<(Message, u64, Duration)>, Box<Walk>),
     /// To the same without a walk: the hashes of the subjects, in ascending order.
     Subjects(Vec<u64>),
+    /// To `Command::Payloads`, in its order. A subject without a value has no bytes.
+    Payloads(Vec<Vec<u8>>),
     /// To `Command::WhoAmI`.
     WhoAmI(WhoAmI),
     /// To `Command::File`: the transfer that was meant, or all, the oldest first.

@@ -145,6 +145,8 @@ pub(crate) enum Command {
     Follow { room: Option<Room>, start: Start, has_last: bool, is_joined: bool },
     /// Return the next retained values and deletions of a walk, or without one the subjects of all.
     Retained(Room, Option<Box<Walk>>),
+    /// Return the bytes of the retained values of the subjects with these hashes.
+    Payloads(Room, Vec<u64>),
     /// Wait until the neighbours in a room have the latest `lines` that this node has sent there.
     Confirm { room: Option<Room>, lines: u32 },
     /// Return the node's peer ID, nickname, addresses and rooms.

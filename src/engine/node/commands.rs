@@ -45,7 +45,9 @@ impl Node {
             Command::Tunnel(_) | Command::OpenStream(..) | Command::IsNewcomer if !features::HAS_TUNNELS => {
                 Err(Refusal::NotBuilt(features::REQUESTS.noun))
             }
-            Command::Retained(..) if !features::MQTT.is_built => Err(Refusal::NotBuilt(features::MQTT.noun)),
+            Command::Retained(..) | Command::Payloads(..) if !features::MQTT.is_built => {
+                Err(Refusal::NotBuilt(features::MQTT.noun))
+            }
             Command::Mainline(is_on) => return self.choose_mainline(is_on, answer),
             Command::MainlineChoice => Ok(self.mainline_answer()),
             Command::Send { room, content } => {
@@ -144,6 +146,7 @@ impl Node {
             }
             Command::Follow { room, start, has_last, .. } => self.rooms.follow(room, start, has_last, client),
             Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),
+            Command::Payloads(room, subjects) => Ok(self.rooms.payloads(&room, &subjects)),
             Command::Confirm { room, lines } => return self.confirm(room, lines, answer),
             Command::Rooms => Ok(Answer::Rooms {
                 rooms: self.rooms.infos(&self.swarm.behaviour().mesh),

@@ -22,6 +22,7 @@ use crate::{
         flat::FlatMap,
         limits::FILE_PATH_BYTES,
         logs,
+        memory::{self, Pressure},
         on_thread::on_thread,
         rate_limit::{self, Bucket, Rate},
         store,
@@ -430,7 +431,9 @@ impl Transfers {
     /// Starts the next job of a slot, if its lane has room.
     fn start(&mut self, index: usize, lane: Lane) -> io::Result<()> {
         let is_in_lane = |slot: &&Slot| slot.worker.as_ref().is_some_and(|(other, _)| *other == lane);
-        if self.slots.iter().filter(is_in_lane).count() >= limits::TRANSFER_THREADS {
+        let is_full = memory::usage(Instant::now()).is_some_and(|usage| usage.pressure() == Pressure::Full);
+        let most = if is_full { limits::TRANSFER_THREADS_LEAST } else { limits::TRANSFER_THREADS };
+        if self.slots.iter().filter(is_in_lane).count() >= most {
             return Ok(());
         }
         let slot = &mut self.slots[index];

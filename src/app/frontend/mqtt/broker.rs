@@ -7,6 +7,7 @@ mod lasting;
 mod mirroring;
 mod publishing;
 mod requests;
+pub(super) mod restoring;
 mod system;
 mod trimming;
 mod wills;
@@ -438,7 +439,7 @@ impl Broker {
             match later.filter(|later| !(is_ordered && later.version.has_author_of(version))) {
                 None => self.distribute_to(is_for, &message, None),
                 // A restored session may not have got that yet.
-                Some(later) if arrival == Provenance::Missed => {
+                Some(later) if arrival == Provenance::Missed && !self.retained.owe(value.subject) => {
                     self.distribute_to(is_for, &later.message, None)
                 }
                 Some(_) => {}

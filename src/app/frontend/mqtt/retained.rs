@@ -1,7 +1,10 @@
 //! The room's retained values by topic. The room has them encrypted: it would decrypt all for each subscription. Pure.
 
+mod shedding;
+
 use std::{collections::VecDeque, sync::Arc};
 
+use self::shedding::Shed;
 use super::{Uptime, publication::Publication, rights::Rights, subscriptions::Subscription};
 use crate::{
     app::frontend::limits,
@@ -32,6 +35,8 @@ pub(super) struct Retained {
     pub(super) has_lost: bool,
     /// So may other members.
     has_evicted: bool,
+    /// Topics whose shed payloads are to be fetched for restored sessions.
+    pub(super) owed: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -40,6 +45,7 @@ pub(super) struct RetainedEntry {
     pub(super) version: Version,
     serial: u64,
     kind: Kind,
+    shed: Option<Shed>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,6 +73,8 @@ pub(super) struct Replays {
     waiting: VecDeque<(Subscription, u64)>,
     /// The first one goes on behind this.
     passed: Option<Arc<Publication>>,
+    /// It waits for the shed payload of this topic.
+    pub(super) lacking: Option<String>,
 }
 
 impl Version {
@@ -103,10 +111,12 @@ impl Retained {
     /// Whether the room can retain a message without forgetting another one, unless a member has far more than this node.
     /// `added`: the bytes that its connection has added.
     pub(super) fn admits(&self, message: &Publication, added: &mut usize) -> bool {
-        let cost = |message: &Publication| if message.payload.is_empty() { 0 } else { self.cost(message) };
+        let cost = |message: &Publication, shed| {
+            if message.payload.is_empty() { 0 } else { self.cost(message, shed) }
+        };
         let known = self.get(&message.topic);
-        let before = known.map_or(0, |entry| cost(&entry.message));
-        let after = cost(message);
+        let before = known.map_or(0, |entry| cost(&entry.message, entry.shed));
+        let after = cost(message, None);
         let total = (*added + after).saturating_sub(before);
         // A room that is full of deletions drops one such part, and must not need a value for that.
         let part = self.budget / HISTORY_EVICTED;
@@ -155,18 +165,18 @@ impl Retained {
             true => Kind::Own,
             false => Kind::Foreign,
         };
-        let new = RetainedEntry { message: message.clone(), version, serial: self.serial, kind };
+        let new = RetainedEntry { message: message.clone(), version, serial: self.serial, kind, shed: None };
         match self.find(&message.topic) {
             Ok(at) if version.rank() < self.entries[at].version.rank() => {
                 return Some(self.entries[at].clone());
             }
             Ok(at) => {
                 let old = std::mem::replace(&mut self.entries[at], new);
-                self.bytes[old.kind as usize] -= self.cost(&old.message);
+                self.bytes[old.kind as usize] -= self.cost(&old.message, old.shed);
             }
             Err(at) => self.entries.insert(at, new),
         }
-        self.bytes[kind as usize] += self.cost(message);
+        self.bytes[kind as usize] += self.cost(message, None);
         self.expiry = Uptime::first(self.expiry, message.expires.filter(|_| !message.payload.is_empty()));
         self.serial += 1;
         None
@@ -191,13 +201,13 @@ impl Retained {
     /// those that it had, in ascending order.
     pub(super) fn keep_only(&mut self, subjects: &[u64], serial: u64, evicted: &mut dyn FnMut(&str)) {
         let mut entries = std::mem::take(&mut self.entries);
-        entries.retain(|RetainedEntry { message, version, serial: own, kind }| {
+        entries.retain(|RetainedEntry { message, version, serial: own, kind, shed }| {
             let is_there = |subject: Subject| subjects.binary_search(&subject.hash()).is_ok();
             let stays = *own >= serial
                 || matches!(version, Version::Pending(_))
                 || message.topic.parse().is_ok_and(is_there);
             if !stays {
-                self.bytes[*kind as usize] -= self.cost(message);
+                self.bytes[*kind as usize] -= self.cost(message, *shed);
                 if !message.payload.is_empty() {
                     (self.has_lost, self.has_evicted) = (true, true);
                     evicted(&message.topic);
@@ -213,9 +223,9 @@ impl Retained {
     }
 
     /// Bytes of the room's budget, at most.
-    fn cost(&self, message: &Publication) -> usize {
+    fn cost(&self, message: &Publication, shed: Option<Shed>) -> usize {
         let [inside, outside] = limits::MQTT_RETAINED_EXTRA_BYTES;
-        let size = message.value().size() + inside;
+        let size = message.value().size() + shed.map_or(0, |shed| shed.bytes) + inside;
         let padded = FRAME_SIZES.into_iter().find(|padded| !self.is_unpadded && size <= *padded);
         padded.map_or(size, |padded| padded + outside) + HISTORY_ENTRY_BYTES
     }
@@ -264,8 +274,8 @@ impl Replays {
             };
             let is_near = |topic: &str| prefix.map_or(topic == filter, |prefix| topic.starts_with(prefix));
             let entry = retained.entries.get(at).filter(|entry| is_near(&entry.message.topic));
-            self.passed = entry.map(|entry| entry.message.clone());
-            let Some(RetainedEntry { message, serial: own, .. }) = entry else {
+            let before = std::mem::replace(&mut self.passed, entry.map(|entry| entry.message.clone()));
+            let Some(RetainedEntry { message, serial: own, shed, .. }) = entry else {
                 self.waiting.pop_front();
                 if self.waiting.is_empty() {
                     self.waiting = VecDeque::new();
@@ -276,8 +286,17 @@ impl Replays {
                 && !message.payload.is_empty()
                 && subscription.matches(&message.topic)
                 && rights.may_read(&message.topic)
+                && shed.is_none_or(|shed| !shed.is_gone)
             {
-                return Some(message.clone());
+                if shed.is_none() {
+                    return Some(message.clone());
+                }
+                self.passed = before;
+                // To look again while the room is being asked is no work.
+                if self.lacking.replace(message.topic.clone()).is_some() {
+                    *work -= limits::MQTT_ITEM_BYTES;
+                }
+                return None;
             }
         }
         None

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 
 use super::{
     Uptime,
-    broker::{Broker, Mirror, RoomState},
+    broker::{Broker, Mirror, RoomState, restoring::Restorer},
     losses::Loss,
 };
 use crate::{
@@ -42,6 +42,7 @@ pub(super) struct RoomLink {
     /// Until then the log may still show the envelopes of the journal.
     recall: Uptime,
     mirror: Mirror,
+    restorer: Restorer,
     step: NextCommand,
     request: Option<Reply>,
     /// The envelope that waits for a place among the node's commands: one at a time, so that none overtakes another.
@@ -66,9 +67,11 @@ enum NextCommand {
 impl RoomLink {
     pub(super) fn new(node: Handle, room: Room) -> Self {
         let mirror = Mirror::new(node.clone(), room.clone());
+        let restorer = Restorer::new(node.clone(), room.clone());
         let client = RoomClient::new(node, room);
         RoomLink {
             mirror,
+            restorer,
             events: client.envelopes(),
             client,
             cursor: None,
@@ -152,6 +155,7 @@ impl RoomLink {
     /// Handles the node's answer, and makes the next request.
     pub(super) fn poll_requests(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
         broker.outbox.unstored.clear();
+        self.restorer.poll(broker, cx);
         self.mirror.is_stale |= self.events.take_earlier();
         if self.step >= NextCommand::LoadRetained && self.may_ask(broker) {
             if let Err(refusal) = self.mirror.poll(broker, cx) {

@@ -65,6 +65,16 @@ impl Rooms {
         Ok(Answer::History(room, messages))
     }
 
+    /// The bytes of the retained values of some subjects.
+    pub(crate) fn payloads(&self, room: &Room, subjects: &[u64]) -> Answer {
+        let payload = |subject: &u64| {
+            let entry = self.memory.history.last(room, *subject)?;
+            let post = recall_post(&self.privacy.keys, room, entry, Origin::Earlier)?;
+            Some(post.message?.content.data()?.bytes.clone())
+        };
+        Answer::Payloads(subjects.iter().map(|subject| payload(subject).unwrap_or_default()).collect())
+    }
+
     pub(super) fn latest(
         &self,
         room: &Room,

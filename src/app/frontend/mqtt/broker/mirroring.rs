@@ -104,7 +104,7 @@ impl Broker {
     pub(super) fn is_news(&self, message: &Message, rank: u64) -> bool {
         let Some(data) = message.content.data().filter(|data| data.is_retained) else { return false };
         self.retained.get(data.subject.as_str()).is_none_or(|known| {
-            known.version.rank() < rank || known.version.rank() == rank && known.message.payload != data.bytes
+            known.version.rank() < rank || known.version.rank() == rank && !known.has_payload(&data.bytes)
         })
     }
 }

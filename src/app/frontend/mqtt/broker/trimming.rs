@@ -22,6 +22,9 @@ impl Broker {
         if let Some(bytes) = self.allowance.share.follow(usage, SESSIONS, &held) {
             self.allowance.backlog_bytes = Some(bytes).filter(|bytes| *bytes < limits::MQTT_QUEUE_BYTES_ALL);
             self.allowance.is_tight = usage.pressure() != Pressure::None;
+            if self.allowance.is_tight {
+                self.retained.shed();
+            }
             self.trim();
         }
     }

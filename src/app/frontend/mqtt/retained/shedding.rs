@@ -1,0 +1,131 @@
+//! When memory is short, the broker's copy keeps only the hash of a payload. The room has the payload, and is asked for it. Pure.
+
+use std::sync::Arc;
+
+use super::{Retained, RetainedEntry, Version};
+use crate::{
+    app::frontend::{limits, mqtt::publication::Publication},
+    base::hash::sha256,
+};
+
+/// Of a value whose message has a hash in the place of its payload.
+#[derive(Clone, Copy)]
+pub(super) struct Shed {
+    /// Bytes that this saves.
+    pub(super) bytes: usize,
+    /// The room has replaced or dropped the value, and the broker has yet to follow.
+    pub(super) is_gone: bool,
+    /// Restored sessions are to get it.
+    is_owed: bool,
+}
+
+impl RetainedEntry {
+    pub(in crate::app::frontend::mqtt) fn has_payload(&self, payload: &[u8]) -> bool {
+        match self.shed {
+            Some(_) => self.message.payload == sha256(payload),
+            None => self.message.payload == payload,
+        }
+    }
+
+    fn is_fetchable(&self) -> bool {
+        self.shed.is_some_and(|shed| !shed.is_gone)
+    }
+
+    fn set_payload(&mut self, payload: &[u8]) {
+        let (topic, properties) = (self.message.topic.clone(), self.message.properties.clone());
+        self.message = Arc::new(Publication { topic, properties, payload: payload.into(), ..*self.message });
+    }
+}
+
+impl Retained {
+    /// Frees the payloads that the room has, unless a queue holds them anyway.
+    pub(in crate::app::frontend::mqtt) fn shed(&mut self) {
+        for entry in &mut self.entries {
+            let payload = &entry.message.payload;
+            if payload.len() > limits::MQTT_SHED_BYTES
+                && matches!(entry.version, Version::Stored(..))
+                && Arc::strong_count(&entry.message) == 1
+            {
+                let hash = sha256(payload);
+                entry.shed = Some(Shed { bytes: payload.len() - hash.len(), is_gone: false, is_owed: false });
+                entry.set_payload(&hash);
+            }
+        }
+    }
+
+    /// Returns `false` if the payload of a topic is at hand. Otherwise [`Self::restore`] will return its message.
+    pub(in crate::app::frontend::mqtt) fn owe(&mut self, topic: &str) -> bool {
+        let Some(shed) = self.find(topic).ok().and_then(|at| self.entries[at].shed.as_mut()) else {
+            return false;
+        };
+        if !std::mem::replace(&mut shed.is_owed, true) {
+            self.owed.push(topic.into());
+        }
+        true
+    }
+
+    /// What to ask the room for: the payload of a topic if it is still shed, and those that a replay needs next.
+    pub(in crate::app::frontend::mqtt) fn wanted(&self, topic: &str) -> Option<Vec<Arc<Publication>>> {
+        let first = self.find(topic).ok().filter(|at| self.entries[*at].is_fetchable())?;
+        let shed = self.entries[first..].iter().filter(|entry| entry.is_fetchable());
+        Some(shed.take(limits::MQTT_RESTORED).map(|entry| entry.message.clone()).collect())
+    }
+
+    /// The room has this payload for a [wanted](Self::wanted) message. Returns the whole message, and whether it was owed.
+    pub(in crate::app::frontend::mqtt) fn restore(
+        &mut self,
+        wanted: &Arc<Publication>,
+        payload: &[u8],
+    ) -> Option<(Arc<Publication>, bool)> {
+        let at = self.find(&wanted.topic).ok()?;
+        let entry = Some(&mut self.entries[at]).filter(|entry| Arc::ptr_eq(&entry.message, wanted))?;
+        if !entry.has_payload(payload) {
+            entry.shed.as_mut()?.is_gone = true;
+            return None;
+        }
+        entry.set_payload(payload);
+        Some((entry.message.clone(), entry.shed.take()?.is_owed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::{app::frontend::mqtt::Uptime, engine::rooms::series::Value};
+
+    fn put(retained: &mut Retained, subject: &str, byte: u8, version: Version) {
+        let value = Value { subject, bytes: &[byte; 1000], ..Value::default() };
+        retained.insert(&Publication::new(&value, true, Duration::ZERO, Uptime(0)), version, false);
+    }
+
+    #[test]
+    fn only_the_payload_that_was_shed_comes_back() {
+        let mut retained = Retained::new(1 << 20);
+        for topic in ["a", "b", "c"] {
+            put(&mut retained, topic, 1, Version::Stored(1, 0));
+        }
+        put(&mut retained, "unsent", 1, Version::Pending(0));
+        let bytes = retained.bytes;
+        retained.shed();
+        assert!(retained.owe("a") && !retained.owe("unsent"));
+        let Some([a, b, c]) = retained.wanted("a").and_then(|all| <[_; 3]>::try_from(all).ok()) else {
+            panic!("three are wanted");
+        };
+
+        let (message, is_owed) = retained.restore(&a, &[1; 1000]).expect("the same payload");
+        assert!(message.payload == [1; 1000] && is_owed);
+        assert!(
+            retained.restore(&b, &[2; 1000]).is_none() && retained.wanted("b").is_none(),
+            "the room is ahead"
+        );
+        put(&mut retained, "c", 2, Version::Stored(3, 0));
+        retained.shed();
+        assert!(
+            retained.restore(&c, &[1; 1000]).is_none() && retained.wanted("c").is_some(),
+            "the broker is"
+        );
+        assert_eq!(retained.bytes, bytes, "the room's budget counts whole values");
+    }
+}
