@@ -65,12 +65,8 @@ pub struct Config {
 
 impl Default for Config {
     fn default() -> Self {
-        Config {
-            resolv_conf: "/etc/resolv.conf".into(),
-            hosts: "/etc/hosts".into(),
-            port: 53,
-            try_timeout: limits::DNS_TRY_TIMEOUT,
-        }
+        let [resolv_conf, hosts] = system::files(std::env::var_os("PREFIX").unwrap_or_default().as_ref());
+        Config { resolv_conf, hosts, port: 53, try_timeout: limits::DNS_TRY_TIMEOUT }
     }
 }
 

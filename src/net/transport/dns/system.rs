@@ -1,11 +1,11 @@
 //! The machine's settings: `resolv.conf` and the hosts file. Text in, values out; the only I/O is in
-//! [`Settings::load`].
+//! [`files`] and [`Settings::load`].
 
 use std::{
     fs::File,
     io::{self, BufRead, BufReader, Read},
     net::{IpAddr, Ipv4Addr},
-    path::Path,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -38,6 +38,16 @@ impl Settings {
         });
         Settings { resolv_conf: ResolvConf::parse(&String::from_utf8_lossy(&text)), addresses }
     }
+}
+
+/// Where `resolv.conf` and the hosts file are. Android has no `/etc/resolv.conf`, so Termux has both below its `$PREFIX`.
+/// Build scripts set that variable, too, but their prefix has no `resolv.conf`.
+pub(super) fn files(prefix: &Path) -> [PathBuf; 2] {
+    let is_termux = prefix.is_absolute() && prefix.join("etc/resolv.conf").exists();
+    ["etc/resolv.conf", "etc/hosts"].map(|name| match prefix.join(name) {
+        own if is_termux && own.exists() => own,
+        _ => Path::new("/").join(name),
+    })
 }
 
 fn read<T: Default>(path: &Path, reader: impl FnOnce(File) -> io::Result<T>) -> T {
@@ -225,6 +235,20 @@ mod tests {
         ] {
             assert_eq!(ResolvConf::parse(text).names(name).join(" "), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn a_prefix_counts_only_if_it_has_a_resolv_conf() {
+        let dir = crate::base::files::TestDir::new();
+        let usual = ["/etc/resolv.conf", "/etc/hosts"].map(PathBuf::from);
+        let own = ["etc/resolv.conf", "etc/hosts"].map(|name| dir.0.join(name));
+        let write = |path| crate::base::files::write_atomically(path, b"").expect("a file");
+        write(&own[1]);
+        assert_eq!([files(&dir.0), files(Path::new(""))], [usual.clone(), usual.clone()]);
+        write(&own[0]);
+        assert_eq!(files(&dir.0), own);
+        std::fs::remove_file(&own[1]).expect("a file");
+        assert_eq!(files(&dir.0), [own[0].clone(), usual[1].clone()]);
     }
 
     #[test]
