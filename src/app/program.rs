@@ -1,5 +1,6 @@
 //! The subcommands: each runs with a valid configuration until it ends.
 
+mod check;
 pub(crate) mod clients;
 mod named;
 pub(crate) mod pairing;
@@ -93,7 +94,7 @@ pub(crate) enum Fault {
         "there is no home directory for a key, so no node would have this peer ID; give --identity or --state-dir"
     )]
     NoHome,
-    /// `warren ctl` failed.
+    /// `warren ctl` or `--check` failed.
     #[error("{why}")]
     Ctl { code: u8, why: String },
 }
@@ -130,7 +131,8 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
         spelling::doubt("nickname", nick.as_str()).inspect(|doubt| print_error(doubt));
     }
     if is_check {
-        return Ok(());
+        // The smallest build has no room for this.
+        return if features::CONTROL.is_built { check::paths(&config) } else { Ok(()) };
     }
     // A node that has nothing to say still starts: it may be the only way into its machine.
     let has_input = config.stdin && (config.rooms.is_empty() || !config.json && !io::stdin().is_terminal());

@@ -4,6 +4,7 @@
 pub(crate) mod archive;
 pub(crate) mod durable;
 pub(crate) mod exceptions;
+pub(crate) mod mounts;
 pub(crate) mod name;
 pub(crate) mod os_text;
 pub(crate) mod packer;

@@ -18,7 +18,9 @@ use zeroize::{Zeroize, Zeroizing};
 
 use crate::base::{
     faults::{Kind, faults},
-    files, limits, logs,
+    features,
+    files::{self, mounts::Mount},
+    limits, logs,
     mutex::Mutex,
     store,
 };
@@ -42,10 +44,16 @@ pub enum IdentityError {
     Corrupt(PathBuf, String),
     #[error("the identity file '{0}' holds a {1} key; warren supports secp256k1 and ed25519")]
     Kind(PathBuf, &'static str),
-    #[error("other users can {0} the identity file '{1}' (mode {2:03o}); run: chmod 600 '{1}'")]
+    #[error("other users can {0} the identity file '{1}' (mode {2:03o}); {remedy}", remedy = how_to_protect(.1))]
     Exposed(&'static str, PathBuf, u32),
     #[error("cannot save a key of the type {0}; warren supports secp256k1 and ed25519")]
     Encode(&'static str),
+}
+
+/// What makes a file its owner's alone. The smallest build has no room to look at the file system.
+fn how_to_protect(path: &Path) -> String {
+    let by_mount = if features::CONTROL.is_built { Mount::of(path).and_then(Mount::advice) } else { None };
+    by_mount.unwrap_or_else(|| format!("run: chmod 600 '{}'", path.display()))
 }
 
 /// Generates a key pair of the default type, secp256k1.

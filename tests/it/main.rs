@@ -18,6 +18,8 @@ mod browsers;
 mod calm;
 mod chat;
 #[cfg(feature = "default")]
+mod checking;
+#[cfg(feature = "default")]
 mod choosing;
 #[cfg(feature = "default")]
 mod clocks;

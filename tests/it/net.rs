@@ -41,9 +41,14 @@ pub(crate) struct Dir(PathBuf);
 
 impl Dir {
     pub(crate) fn new() -> Self {
+        Self::with_prefix(concat!(env!("CARGO_TARGET_TMPDIR"), "/"))
+    }
+
+    /// Its path is this text and a number.
+    pub(crate) fn with_prefix(prefix: &str) -> Self {
         static NUMBER: AtomicUsize = AtomicUsize::new(0);
         let name = format!("{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
-        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+        let dir = Path::new(&format!("{prefix}{name}")).to_owned();
         fs::create_dir_all(&dir).expect("a temporary directory");
         Self(dir)
     }

@@ -44,7 +44,7 @@ options! {
     /// ~/.config/warren/warren.conf, if it exists)
     config: Option<String> = value("file");
 
-    /// check the options and the configuration file, report what is wrong, and exit
+    /// check the options, the configuration file and the paths in them, report what is wrong, and exit
     check: bool = switch();
 
     ["Limits of the relay"]

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::ConfigError;
-use crate::base::{files, model::spelling};
+use crate::base::{files::mounts::Mount, model::spelling};
 
 /// From `--sync`.
 pub(crate) fn is_lazy(value: &str) -> Result<bool, ConfigError> {
@@ -19,21 +19,13 @@ pub(crate) fn is_lazy(value: &str) -> Result<bool, ConfigError> {
 
 /// Whether a directory, which need not exist yet, is on raw flash or on a router's overlay.
 pub(crate) fn wears_flash(dir: &Path) -> bool {
-    let real = Path::new(".").join(dir).ancestors().find_map(|dir| dir.canonicalize().ok());
-    real.is_some_and(|dir| is_flash(&dir, &files::system_text("/proc/self/mounts")))
+    Mount::of(dir).is_some_and(is_flash)
 }
 
-fn is_flash(dir: &Path, mounts: &str) -> bool {
-    let above = mounts.lines().filter_map(|line| {
-        let mut fields = line.split(' ').skip(1);
-        let (point, kind, options) = (fields.next()?.replace("\\040", " "), fields.next()?, fields.next()?);
-        // Containers have overlays, too, but only OpenWrt writes its own to /overlay.
-        let is_overlay = point == "/overlay" || options.contains("upperdir=/overlay/");
-        let is_raw = matches!(kind, "jffs2" | "ubifs" | "yaffs" | "yaffs2");
-        dir.starts_with(&point).then_some((point.len(), is_overlay || is_raw))
-    });
-    // Of two mounts at one point, this takes the later one, which hides the other.
-    above.max_by_key(|(length, _)| *length).is_some_and(|(_, is_flash)| is_flash)
+fn is_flash(Mount { point, kind, options }: Mount) -> bool {
+    // Containers have overlays, too, but only OpenWrt writes its own to /overlay.
+    let is_overlay = point == "/overlay" || options.contains("upperdir=/overlay/");
+    is_overlay || matches!(kind.as_str(), "jffs2" | "ubifs" | "yaffs" | "yaffs2")
 }
 
 #[cfg(test)]
@@ -55,7 +47,7 @@ mod tests {
             (container, "/data/warren", true),
             ("", "/etc/warren", false),
         ] {
-            assert_eq!(is_flash(Path::new(dir), mounts), expected, "{dir}");
+            assert_eq!(Mount::find(Path::new(dir), mounts).is_some_and(is_flash), expected, "{dir}");
         }
     }
 }

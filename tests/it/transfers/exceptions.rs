@@ -10,7 +10,7 @@ use super::{
     folders::{entry, pair, send_archive},
     named, noise, reaches,
 };
-use crate::net::{Dir, Node, PATIENCE, Program, until};
+use crate::net::{Dir, Node, PATIENCE, Program, finish, until};
 
 /// The verdict on the wire.
 const PARTIAL: u8 = 7;
@@ -155,4 +155,22 @@ fn two_names_that_are_one_on_the_disk_stay_two_files_through_a_cut_and_a_crash()
     let mut sent: Vec<_> = files.into_iter().map(|(_, bytes)| bytes).collect();
     sent.sort();
     assert!(contents(&dir.path("in")) == sent);
+}
+
+#[test]
+#[ignore = "needs root, exfat-fuse and exfatprogs"]
+fn the_advice_for_a_key_on_exfat_works() {
+    let dir = Dir::new();
+    let disk = Exfat::mount(&dir);
+    let id = || finish(&dir, &["id", "--state-dir", &disk.0]);
+    let (made, refused) = (id(), id());
+    assert!(refused.code == Some(1) && !refused.stderr.contains("chmod"), "{refused:?}");
+    let options = refused.stderr.split_once("mount it with -o ").expect("advice").1.trim();
+    let script =
+        format!("sync in/identity.key && umount in && mount -t exfat-fuse -o loop,{options} disk in");
+    let output =
+        Command::new("sh").args(["-c", &script]).current_dir(dir.path("")).output().expect("a shell");
+    assert!(output.status.success(), "{output:?}");
+    let read = id();
+    assert_eq!((read.stdout, read.stderr), (made.stdout, String::new()));
 }

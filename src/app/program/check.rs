@@ -1,0 +1,168 @@
+//! `--check`: whether this user can use the files and directories that a start needs. Nothing is created or changed.
+
+use std::{
+    fs, io,
+    os::unix::{fs::FileTypeExt, net::SocketAddr},
+    path::Path,
+};
+
+use rustix::{fs::Access, io::Errno};
+
+use super::Fault;
+use crate::{
+    app::config::reload::ReadOptions,
+    base::{
+        features,
+        files::{durable::dir_of, mounts::Mount, os_text},
+        identity::{self, IdentityError},
+        standard_streams::print_error,
+        store,
+    },
+    engine::settings::{Config, ControlSocket, IdentitySource, Kept},
+};
+
+/// What is wrong with the paths that the node needs.
+#[derive(Default)]
+struct Findings(Vec<String>);
+
+/// Reports all that is wrong. A place that no option names, and without which a node runs, is only a warning.
+pub(super) fn paths(config: &Config) -> Result<(), Fault> {
+    let mut findings = Findings::default();
+    findings.key(config);
+    if let Some(kept) = &config.kept {
+        let is_named = ReadOptions::of(&config.source).all.state_dir.is_some();
+        findings.state(kept, is_named || config.remembers);
+    }
+    if features::HISTORY.is_built {
+        findings.history(config);
+    }
+    if let Some(path) = &config.identity_out {
+        findings.note("--identity-out", path, replaceable(path, fs::FileType::is_file), true);
+    }
+    if let ControlSocket::At(path) | ControlSocket::Usual(path) = &config.control {
+        let usable = SocketAddr::from_pathname(path).and_then(|_| replaceable(path, fs::FileType::is_socket));
+        findings.note("--control", path, usable, matches!(config.control, ControlSocket::At(_)));
+    }
+    for dir in config.file_rules.iter().filter_map(|rule| rule.dir.as_ref()).map(os_text::decode) {
+        let usable = directory(&dir);
+        // Root may still make it before a file arrives, as Debian's service does.
+        let may_come = !store::exists(&dir) && usable.as_ref().is_err_and(is_denied);
+        findings.note("the directory for received files", &dir, usable, !may_come);
+    }
+    let Some(why) = findings.0.pop() else { return Ok(()) };
+    findings.0.iter().for_each(|why| print_error(why));
+    // Not 2: the options are valid, and scripts drop those that are not, although a disk may be mounted later.
+    Err(Fault::Ctl { code: 1, why })
+}
+
+impl Findings {
+    fn key(&mut self, config: &Config) {
+        let (path, is_needed) = match &config.identity {
+            IdentitySource::File(path) => (path, true),
+            IdentitySource::State(path) => (path, config.needs_key_file),
+            IdentitySource::Seed(_) | IdentitySource::Temporary => return,
+        };
+        let usable = match identity::load(path) {
+            Ok(_) => return,
+            Err(IdentityError::Read(_, e)) if e.kind() == io::ErrorKind::NotFound => directory(dir_of(path)),
+            Err(IdentityError::Read(_, e)) => Err(e),
+            Err(e) => return self.0.push(e.to_string()),
+        };
+        self.note("the identity file", path, usable, is_needed);
+    }
+
+    fn state(&mut self, kept: &Kept, is_needed: bool) {
+        let dir = dir_of(&kept.peers);
+        if !self.note("the state directory", dir, directory(dir), is_needed) {
+            return;
+        }
+        let names =
+            ["contacts", "paired-rooms", "private-rooms.names", "remembered", "runs", "mqtt-sessions"];
+        let later = names.map(|name| kept.named(name));
+        // They are written by replacing them. `history` may be the directory of `--history`.
+        for path in kept.all().into_iter().chain(&later).filter(|path| **path != kept.history) {
+            self.note("the state file", path, file(path, Access::READ_OK), is_needed);
+        }
+        for dir in [&kept.transfers, &kept.files].into_iter().filter(|_| features::TRANSFERS.is_built) {
+            self.note("the directory", dir, directory(dir), is_needed);
+        }
+    }
+
+    fn history(&mut self, config: &Config) {
+        let kept = config.kept.as_ref();
+        let conversation = kept.filter(|_| config.remembers).map(|kept| kept.named("conversation"));
+        let Some(dir) = config.history.as_ref().or(conversation.as_ref()) else { return };
+        // An earlier release has left its typed lines under this name, and a start moves them away.
+        let is_typed = kept.is_some_and(|kept| kept.history == *dir) && dir.is_file();
+        if is_typed || !self.note("--history", dir, directory(dir), true) {
+            return;
+        }
+        let journal = config.mqtt.as_ref().map(|_| "mqtt-journal");
+        for path in ["history.db", "history.db-wal"].into_iter().chain(journal).map(|name| dir.join(name)) {
+            self.note("the history's file", &path, file(&path, Access::READ_OK | Access::WRITE_OK), true);
+        }
+        let bodies = dir.join("bodies");
+        self.note("the history's directory", &bodies, directory(&bodies), true);
+    }
+
+    /// Returns whether the path is usable.
+    fn note(&mut self, what: &str, path: &Path, usable: io::Result<()>, is_needed: bool) -> bool {
+        let Err(e) = usable else { return true };
+        let remedy = match is_denied(&e) {
+            true => Mount::of(path).and_then(Mount::advice).unwrap_or_else(|| {
+                format!("give user {} access, or name another path", rustix::process::getuid().as_raw())
+            }),
+            false => "correct that, or name another path".into(),
+        };
+        let finding = format!("{what} '{}' cannot be used: {e}; {remedy}", path.display());
+        match is_needed {
+            true => self.0.push(finding),
+            false => print_error(&format!("{finding}. The node starts without it")),
+        }
+        false
+    }
+}
+
+fn is_denied(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::PermissionDenied
+}
+
+/// Whether files can be made in a directory, after it has been made if it is missing.
+fn directory(dir: &Path) -> io::Result<()> {
+    let is_missing =
+        |path: &Path| fs::symlink_metadata(path).is_err_and(|e| e.kind() == io::ErrorKind::NotFound);
+    let nearest = dir.ancestors().find(|path| !is_missing(path)).unwrap_or(Path::new("."));
+    if !fs::metadata(nearest)?.is_dir() {
+        return Err(Errno::NOTDIR.into());
+    }
+    rustix::fs::access(nearest, Access::WRITE_OK | Access::EXEC_OK)?;
+    // There root has access, and still can make nothing.
+    if Mount::of(nearest).is_some_and(|mount| matches!(mount.kind.as_str(), "proc" | "sysfs" | "devpts")) {
+        return Err(Errno::ROFS.into());
+    }
+    Ok(())
+}
+
+/// Whether a file is missing, or allows this access.
+fn file(path: &Path, access: Access) -> io::Result<()> {
+    if store::exists(path) {
+        rustix::fs::access(path, access)?;
+    }
+    missing_or(path, fs::FileType::is_file)
+}
+
+/// Whether a new file of a kind can take this name.
+fn replaceable(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::Result<()> {
+    missing_or(path, is_of_kind)?;
+    directory(dir_of(path))
+}
+
+fn missing_or(path: &Path, is_of_kind: fn(&fs::FileType) -> bool) -> io::Result<()> {
+    match fs::metadata(path) {
+        Ok(there) if !is_of_kind(&there.file_type()) => {
+            Err(io::Error::other("another kind of file has that name"))
+        }
+        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
+        _ => Ok(()),
+    }
+}
