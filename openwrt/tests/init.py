@@ -82,6 +82,16 @@ class Rooms(unittest.TestCase):
                 self.assertEqual([line.split()[0] for line in new.read_text().splitlines()], wanted)
 
 
+class Paths(unittest.TestCase):
+    def test_a_disk_or_a_certificate_that_is_missing_costs_no_line(self) -> None:
+        script = INIT + "\nlogger() { :; }; PROG=$1 CONF=$PWD/conf mode=run; settle"
+        lines = "history /dev/null/disk\nmqtt-room den\nmqtt-cert missing\nmqtt-key missing\nmqtt 8883\n"
+        with tempfile.TemporaryDirectory() as folder:
+            (new := pathlib.Path(folder, "conf.new")).write_text(f"{lines}udp-port 70000\n")
+            subprocess.run(["sh", "-c", "extra_command() { :; }\n" + script, "-", str(WARREN)], cwd=folder, check=True)
+            self.assertEqual(new.read_text(), lines)
+
+
 class Mdns(unittest.TestCase):
     def test_the_build_router_keeps_to_the_lan_unless_devices_are_named(self) -> None:
         script = INIT + """

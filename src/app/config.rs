@@ -97,6 +97,9 @@ impl Config {
             false => options,
         };
         let mut config = check(options).map_err(|e| file.blame(e, &given))?;
+        if let Some(why) = config.mqtt_files.obstacle().filter(|_| given.check) {
+            return Err(file.blame(ConfigError::Mqtt(why), &given));
+        }
         let is_in_default =
             !config.rooms.is_empty() && (has_no_room || all.room.is_empty() && all.room_file.is_none());
         let empty_file = all.room_file.clone().or(given.config.clone().filter(|_| file.is_blank()));

@@ -9,6 +9,7 @@
 
 mod boot;
 mod broker;
+mod certificate;
 mod connection;
 mod counts;
 mod device;
@@ -71,7 +72,10 @@ struct Uptime(u64);
 
 /// The running server. It ends with the node.
 struct Server {
-    listener: PolledSocket,
+    addr: SocketAddr,
+    /// `None` while it is `reopening`.
+    listener: Option<PolledSocket>,
+    reopening: Option<certificate::Reopening>,
     files: MqttFiles,
     /// With it, clients connect by TLS only.
     tls: Option<Arc<ServerConfig>>,
@@ -121,7 +125,9 @@ impl MqttServer {
         broker.bodies.node = Some((node.clone(), config.room.clone()));
         let mut server = Server {
             stored: self.stored,
-            listener: self.listener,
+            addr: config.addr,
+            listener: Some(self.listener),
+            reopening: None,
             files: self.files,
             tls: None,
             origins: self.origins,
@@ -152,6 +158,7 @@ impl Future for Server {
             memory::wake_when_full(cx.waker());
         }
         server.follow_files(cx);
+        server.poll_certificate(cx);
         if let Some(stored) = &mut server.stored {
             stored.load(&mut server.broker, &mut server.room);
             stored.poll_written(&mut server.broker, cx);
@@ -185,6 +192,9 @@ impl Server {
     fn follow_files(&mut self, cx: &mut Context<'_>) {
         let Some(access) = self.files.take(cx) else { return };
         self.tls = access.tls;
+        if let Some(files) = access.certificate.filter(|_| self.tls.is_none() || self.listener.is_none()) {
+            self.await_certificate(files);
+        }
         let before = self.broker.set_access(access.users, access.acl);
         for at in (0..self.clients.len()).rev() {
             if self.broker.is_revoked(&self.clients[at].connection, &before) {
@@ -196,10 +206,8 @@ impl Server {
     fn accept(&mut self, cx: &mut Context<'_>) {
         let now = self.broker.now;
         self.pause.take_if(|until| *until <= now);
-        if self.pause.is_some() {
-            return;
-        }
-        let accepted = self.listener.poll_read(cx, |listener| {
+        let (Some(listener), None) = (&mut self.listener, self.pause) else { return };
+        let accepted = listener.poll_read(cx, |listener| {
             let (socket, from) = listener.accept()?;
             let connection = Connection::new(from.as_socket().map(|from| from.ip()), now);
             let link = Link::new(socket)?.secured(self.tls.as_ref())?;

@@ -114,7 +114,12 @@ pub struct Config {
 impl Config {
     /// Checks the options of a command line, and those of the configuration file that it names.
     pub fn new(given: NodeOptions) -> Result<Self, ConfigError> {
-        live::Config::new(given.into()).map(Self::from)
+        let config = live::Config::new(given.into())?;
+        // This type cannot say that the server has to wait for its certificate.
+        match config.mqtt_files.obstacle() {
+            Some(why) => Err(ConfigError::Mqtt(why)),
+            None => Ok(config.into()),
+        }
     }
 
     pub(super) fn to_live(&self) -> live::Config {

@@ -104,6 +104,10 @@ impl Node {
     }
 
     fn apply(&mut self, mut new: Config) -> Result<OptionChanges, Refusal> {
+        // A certificate that works is not given up. One that is awaited does not hold up other changes.
+        if let (None, Some(why)) = (self.reloads.now.mqtt_files.obstacle(), new.mqtt_files.obstacle()) {
+            return Err(Refusal::Reload(why));
+        }
         if let Some(lack) = self.lack_of_rooms(&new) {
             self.rooms.report(format!("{lack}; put a room or an invitation into it, and reload"));
             new.rooms.clear();

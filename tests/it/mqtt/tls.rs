@@ -94,6 +94,7 @@ fn an_unusable_certificate_or_key_is_refused_with_a_remedy() {
         (&["--mqtt-cert", &rsa_cert, "--mqtt-key", &rsa_key][..], "openssl req -x509 -newkey ec"),
         (&["--mqtt-cert", &key, "--mqtt-key", &cert], "no certificate"),
         (&["--mqtt-cert", &cert, "--mqtt-key", &rsa_key], "the key of --mqtt-cert"),
+        (&["--mqtt-cert", &cert, "--mqtt-key", &dir.path("missing")], "No such file"),
         (&["--mqtt-cert", &cert], "give both"),
         (&["--mqtt-key", &key], "give both"),
     ] {
@@ -103,4 +104,39 @@ fn an_unusable_certificate_or_key_is_refused_with_a_remedy() {
         );
         assert!(ended.code == Some(2) && ended.stderr.contains(why), "{ended:?}");
     }
+}
+
+#[test]
+#[cfg(feature = "default")]
+#[ignore = "needs openssl"]
+fn without_its_certificate_the_node_runs_and_the_port_is_closed() {
+    use crate::faults::{fault, until_sound};
+
+    let dir = Dir::new();
+    let (cert, key, users) = (dir.path("live.crt"), dir.path("live.key"), dir.file("users", ADA, 0o600));
+    let options = format!("mqtt-public\nmqtt-users {users}\n");
+    let with_tls = format!("{options}mqtt-cert {cert}\nmqtt-key {key}\n");
+    let mut site = Site::start("ada", &["--config", &dir.file("conf", &with_tls, 0o600)]);
+    assert!(fault(&mut site.node, "not_listening", "--mqtt-cert").contains(&cert));
+    until("the room", || (site.node.done("whoami", &[]).texts("rooms") == ["den"]).then_some(()));
+    for (text, nick) in [(&options, "plain"), (&with_tls, "countess")] {
+        dir.file("conf", format!("{text}nick {nick}"), 0o600);
+        site.node.done("reload", &[]);
+        assert_eq!(site.node.done("whoami", &[]).text("nick"), nick);
+        assert!(TcpStream::connect(&site.addr).is_err());
+    }
+
+    let [new_cert, new_key] = certificate(&dir, "new", P256);
+    dir.file("live.key", "", 0o600);
+    fs::rename(new_cert, &cert).expect("a file");
+    until("the key", || fault(&mut site.node, "not_listening", "--mqtt-cert").contains(&key).then_some(()));
+    assert!(TcpStream::connect(&site.addr).is_err());
+    fs::rename(new_key, &key).expect("a file");
+    connect(&site, &cert).expect("a session");
+    assert!(site.login(Some(["ada", "secret"])).is_err());
+    until_sound(&mut site.node);
+
+    fs::remove_file(&key).expect("a file");
+    assert_eq!(site.node.ask("reload", &[]).text("event"), "error");
+    connect(&site, &cert).expect("a session");
 }

@@ -25,11 +25,21 @@ pub(crate) struct MqttAccess {
     pub(crate) users: Vec<MqttUser>,
     /// `None`: each client may read and write each topic.
     pub(crate) acl: Option<Vec<AclLine>>,
-    /// The certificates, until their key is read.
-    chain: Chain,
     /// `None`: clients connect without TLS.
+    pub(crate) certificate: Option<CertificateFiles>,
+    /// What those files have, if they can be used.
     pub(crate) tls: Option<Arc<ServerConfig>>,
 }
+
+/// The paths of `--mqtt-cert` and `--mqtt-key`.
+#[derive(Clone)]
+pub(crate) struct CertificateFiles {
+    cert: String,
+    key: String,
+}
+
+/// Of each file its option and its hash, to tell which ones a reload changes.
+type Hashes = Vec<(&'static str, [u8; 32])>;
 
 /// A line `topic` or `pattern` of the ACL file.
 pub(crate) struct AclLine {
@@ -48,8 +58,9 @@ impl AclLine {
 /// The files as they were read. The server has a clone, by which it gets them and those of each reload.
 #[derive(Clone, Default)]
 pub(crate) struct MqttFiles {
-    /// Of each file its option and its hash, to tell which ones a reload changes.
-    hashes: Vec<(&'static str, [u8; 32])>,
+    hashes: Hashes,
+    /// Why the certificate could not be used, until the server has one.
+    obstacle: Arc<Mutex<Option<String>>>,
     /// What the server has not taken yet, and its task.
     unread: Arc<(Mutex<Option<MqttAccess>>, AtomicWaker)>,
 }
@@ -60,32 +71,36 @@ impl std::fmt::Debug for MqttFiles {
     }
 }
 
-/// Takes the path and the text of a file, or says what is wrong with the text.
-type Parser = fn(&mut MqttAccess, &str, &str) -> Result<(), String>;
-
 impl MqttFiles {
-    /// Reads the files. Also returns the users.
+    /// Reads the files. Also returns the users. A certificate that cannot be used is only an [obstacle](Self::obstacle):
+    /// other programs replace it, and the node may be the only way into its machine.
     pub(crate) fn read(paths: &MqttPaths<'_>) -> Result<(Self, Vec<MqttUser>), String> {
         let (mut all, mut access) = (MqttFiles::default(), MqttAccess::default());
-        let kinds: &[(_, _, Parser)] = &[
-            ("mqtt-users", paths.users, users),
-            ("mqtt-acl", paths.acl, acl),
-            ("mqtt-cert", paths.cert, certificates),
-            ("mqtt-key", paths.key, key),
-        ];
-        for (option, path, parse) in kinds {
-            let Some(path) = path else { continue };
-            let mut read = || {
-                let text =
-                    text_input::read(&crate::base::files::os_text::decode(path), limits::MQTT_USERS_BYTES)?;
-                all.hashes.push((option, sha256(&text)));
-                parse(&mut access, path, &text)
-            };
-            read().map_err(|why| format!("--{option} '{path}' cannot be used: {why}"))?;
+        if let Some(path) = paths.users {
+            read_file("mqtt-users", path, &mut all.hashes, |text| users(&mut access, path, text))?;
+        }
+        if let Some(path) = paths.acl {
+            read_file("mqtt-acl", path, &mut all.hashes, |text| acl(&mut access, text))?;
+        }
+        if let Some((cert, key)) = paths.cert.zip(paths.key) {
+            let files = access.certificate.insert(CertificateFiles { cert: cert.into(), key: key.into() });
+            match files.read(&mut all.hashes) {
+                Ok(tls) => access.tls = Some(tls),
+                Err(why) => *all.obstacle.lock() = Some(why),
+            }
         }
         let users = access.users.clone();
         all.replace(Some(access));
         Ok((all, users))
+    }
+
+    /// Why the server cannot speak TLS, although it has to.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        self.obstacle.lock().clone()
+    }
+
+    pub(crate) fn end_obstacle(&self) {
+        *self.obstacle.lock() = None;
     }
 
     /// Passes the files of a reload on to the server, and adds the options of those that differ to `changed`.
@@ -109,6 +124,26 @@ impl MqttFiles {
     fn replace(&self, access: Option<MqttAccess>) -> Option<MqttAccess> {
         std::mem::replace(&mut *self.unread.0.lock(), access)
     }
+}
+
+impl CertificateFiles {
+    pub(crate) fn read(&self, hashes: &mut Hashes) -> Result<Arc<ServerConfig>, String> {
+        let chain = read_file("mqtt-cert", &self.cert, hashes, certificates)?;
+        let mismatch = "it is not the key of --mqtt-cert, in PEM and without a passphrase";
+        read_file("mqtt-key", &self.key, hashes, |text| chain.with_key(text).ok_or(mismatch.into()))
+    }
+}
+
+fn read_file<T>(
+    option: &'static str,
+    path: &str,
+    hashes: &mut Hashes,
+    parse: impl FnOnce(&str) -> Result<T, String>,
+) -> Result<T, String> {
+    text_input::read(&crate::base::files::os_text::decode(path), limits::MQTT_USERS_BYTES)
+        .inspect(|text| hashes.push((option, sha256(text))))
+        .and_then(|text| parse(&text))
+        .map_err(|why| format!("--{option} '{path}' cannot be used: {why}"))
 }
 
 fn users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), String> {
@@ -150,7 +185,7 @@ fn user(name: &str, hash: &str) -> Option<MqttUser> {
     Some(MqttUser { name: name.into(), iterations, salt: base64::decode(salt)?, hash })
 }
 
-fn acl(access: &mut MqttAccess, _: &str, text: &str) -> Result<(), String> {
+fn acl(access: &mut MqttAccess, text: &str) -> Result<(), String> {
     let (lines, mut user) = (access.acl.insert(Vec::new()), "");
     for (number, line) in entries(text) {
         let (word, rest) = first_word(line);
@@ -188,19 +223,12 @@ fn acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
     Some(AclLine { user, rights, filter: without_comment(filter).parse().ok()? })
 }
 
-fn certificates(access: &mut MqttAccess, _: &str, text: &str) -> Result<(), String> {
-    access.chain = Chain::read(text).ok_or(
+fn certificates(text: &str) -> Result<Chain, String> {
+    Ok(Chain::read(text).ok_or(
         "it has no certificate in PEM whose key is on P-256; get one with certbot --key-type ecdsa, or make one: \
          openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650 -subj /CN=HOST \
          -addext subjectAltName=DNS:HOST -keyout mqtt.key -out mqtt.crt",
-    )?;
-    Ok(())
-}
-
-fn key(access: &mut MqttAccess, _: &str, text: &str) -> Result<(), String> {
-    let tls = std::mem::take(&mut access.chain).with_key(text);
-    access.tls = Some(tls.ok_or("it is not the key of --mqtt-cert, in PEM and without a passphrase")?);
-    Ok(())
+    )?)
 }
 
 /// The first word and the rest.

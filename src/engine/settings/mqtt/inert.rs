@@ -10,5 +10,9 @@ impl MqttFiles {
         Ok(Default::default())
     }
 
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        None
+    }
+
     pub(crate) fn follow(&mut self, _: &MqttFiles, _: &mut Vec<String>) {}
 }

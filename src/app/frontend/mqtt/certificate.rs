@@ -1,0 +1,72 @@
+//! Keeps the port closed while the certificate or its key cannot be used. The rest of the server runs, so the node is in the
+//! room.
+
+use std::{
+    net::SocketAddr,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use smol::future;
+
+use super::{MqttServer, Server};
+use crate::{
+    base::{
+        delay::Delay,
+        faults::{Kind, faults},
+        logs,
+        on_thread::on_thread,
+    },
+    engine::{limits::NAMED_RETRY_MOST, settings::mqtt::CertificateFiles},
+    net::transport::{ServerConfig, readiness::PolledSocket},
+};
+
+/// The subject of the fault.
+const SUBJECT: &str = "--mqtt-cert";
+
+type Opened = (Arc<ServerConfig>, PolledSocket);
+
+/// Ends when the files can be used, and the port is open.
+pub(super) type Reopening = future::Boxed<Opened>;
+
+impl Server {
+    pub(super) fn await_certificate(&mut self, files: CertificateFiles) {
+        self.listener = None;
+        self.files.obstacle().inspect(|why| report(why));
+        self.reopening = Some(Box::pin(reopen(files, self.addr)));
+    }
+
+    pub(super) fn poll_certificate(&mut self, cx: &mut Context<'_>) {
+        if let Some(reopening) = &mut self.reopening
+            && let Poll::Ready((tls, listener)) = reopening.as_mut().poll(cx)
+        {
+            (self.tls, self.listener, self.reopening) = (Some(tls), Some(listener), None);
+            self.files.end_obstacle();
+            faults!(Kind::NotListening).end(&SUBJECT);
+            logs::info!("{SUBJECT} works now");
+        }
+    }
+}
+
+async fn reopen(files: CertificateFiles, addr: SocketAddr) -> Opened {
+    loop {
+        match open(files.clone(), addr).await {
+            Ok(opened) => return opened,
+            Err(why) => report(&why),
+        }
+        Delay::new(NAMED_RETRY_MOST).await;
+    }
+}
+
+async fn open(files: CertificateFiles, addr: SocketAddr) -> Result<Opened, String> {
+    // They may be on a slow disk.
+    let reading = on_thread(move || files.read(&mut Vec::new())).map_err(|e| e.to_string())?;
+    let tls = reading.recv().await.map_err(|e| e.to_string())??;
+    let bound = MqttServer::bind(addr).map_err(|e| format!("--mqtt '{addr}' cannot be used: {e}"))?;
+    Ok((tls, bound.listener))
+}
+
+fn report(why: &str) {
+    faults!(Kind::NotListening)
+        .begin(&SUBJECT, format!("MQTT's port is closed until you correct this: {why}"));
+}
