@@ -12,13 +12,21 @@ PKG_MAINTAINER:=The warren authors
 PKG_LICENSE:=MIT OR Apache-2.0
 PKG_LICENSE_FILES:=LICENSE-MIT LICENSE-APACHE
 
-PKG_BUILD_DEPENDS:=rust/host PACKAGE_warren:node/host
+# It needs Rust 1.93 or later: the SDK of OpenWrt 24.10 or 25.12, with the feed `packages` at the head of its branch. 23.05
+# has Rust 1.85. In the feed of packages Rust is at ../../lang/rust; a feed beside that one finds it there.
+WARREN_RUST_DIR:=$(firstword $(wildcard ../../lang/rust) $(TOPDIR)/feeds/packages/lang/rust)
+WARREN_RUST_FOUND:=$(shell sed -n 's/^PKG_VERSION:=//p' $(WARREN_RUST_DIR)/Makefile)
+WARREN_RUST_NEEDED:=$(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' $(CURDIR)/../../Cargo.toml)
+WARREN_RUST_IS_OLD:=$(shell printf '%s\n' $(WARREN_RUST_NEEDED) $(WARREN_RUST_FOUND) | sort -C -t. -k1,1n -k2,2n -k3,3n || echo 1)
+SCAN_DEPS=$(TOPDIR)/feeds/packages/lang/rust/Makefile
+
+# A Rust that is too old is not compiled first, which takes hours: Build/Prepare refuses it.
+PKG_BUILD_DEPENDS:=$(if $(WARREN_RUST_IS_OLD),,rust/host)
 PKG_BUILD_PARALLEL:=1
 PKG_BUILD_FLAGS:=no-mips16
 
 include $(INCLUDE_DIR)/package.mk
-# In the feed of packages it is at ../../lang/rust/rust-package.mk; a feed beside that one finds it there.
-include $(firstword $(wildcard ../../lang/rust/rust-package.mk) $(TOPDIR)/feeds/packages/lang/rust/rust-package.mk)
+include $(WARREN_RUST_DIR)/rust-package.mk
 
 # Without it, rustix hands 64-bit times to functions of musl that take 32 bits.
 ifneq ($(filter mips mipsel powerpc,$(ARCH)),)
@@ -84,15 +92,23 @@ Package/warren-minimal/conffiles = $(Package/warren/conffiles)
 Package/warren-router/conffiles = $(Package/warren/conffiles)
 
 define Build/Prepare
+	[ -z "$(WARREN_RUST_IS_OLD)" ] || { echo "warren needs Rust $(WARREN_RUST_NEEDED), and this SDK has $(WARREN_RUST_FOUND)." \
+		"Use OpenWrt 24.10 or later with a current feed 'packages', or openwrt/pack, which needs no SDK." >&2; exit 1; }
 	mkdir -p $(PKG_BUILD_DIR)
 	$(CP) $(CURDIR)/../../Cargo.toml $(CURDIR)/../../Cargo.lock $(CURDIR)/../../src $(CURDIR)/../../tests \
 		$(CURDIR)/../../bench $(CURDIR)/../../cross $(CURDIR)/../../browser $(CURDIR)/../../build.rs \
 		$(CURDIR)/../../examples $(CURDIR)/../../LICENSE-MIT $(CURDIR)/../../LICENSE-APACHE $(PKG_BUILD_DIR)/
 endef
 
+# Making the member page takes npm and the network, so it is packed only if the source folder has it.
+define Build/Compile/Page
+	python3 $(PKG_BUILD_DIR)/browser/build --check || { rm -f $(PKG_BUILD_DIR)/browser/peer.html; \
+		echo "warren: this package has no member page; to add it, run browser/build in the source folder first" >&2; }
+endef
+
 define Build/Compile
 	$(call Build/Compile/Cargo,,$(if $(filter-out full,$(BUILD_VARIANT)),--no-default-features --features $(BUILD_VARIANT)))
-	$(if $(filter full,$(BUILD_VARIANT)),python3 $(PKG_BUILD_DIR)/browser/build $(PKG_BUILD_DIR))
+	$(if $(filter full,$(BUILD_VARIANT)),$(Build/Compile/Page))
 	$(CARGO_PKG_VARS) python3 $(PKG_BUILD_DIR)/cross/bill.py notices $(RUSTC_TARGET_ARCH) $(BUILD_VARIANT) \
 		>$(PKG_BUILD_DIR)/licences.txt
 endef
@@ -112,7 +128,8 @@ endef
 
 define Package/warren/install
 	$(call Package/warren-minimal/install,$(1))
-	$(INSTALL_DATA) $(PKG_BUILD_DIR)/peer.html $(1)/usr/share/warren/peer.html
+	[ ! -e $(PKG_BUILD_DIR)/browser/peer.html ] || \
+	$(INSTALL_DATA) $(PKG_BUILD_DIR)/browser/peer.html $(1)/usr/share/warren/peer.html
 endef
 
 $(eval $(call BuildPackage,warren))

@@ -1,0 +1,75 @@
+"""What the recipe asks of an SDK: sdk.py
+
+Quick, and without OpenWrt: make runs the recipe's own steps in a stand-in for the SDK, which compiles nothing.
+`recipe` has the real one make the packages.
+"""
+
+import pathlib
+import runpy
+import subprocess
+import tempfile
+import tomllib
+import unittest
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+NEEDED = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["rust-version"]
+RULES = """
+INCLUDE_DIR := $(TOPDIR)
+PKG_BUILD_DIR := $(TOPDIR)/build
+PKG_INSTALL_DIR := $(TOPDIR)/built
+CP := cp -fpR
+INSTALL_DIR := install -d
+INSTALL_BIN := install
+INSTALL_CONF := install
+INSTALL_DATA := install
+Build/Compile/Cargo = install -D /dev/null $(PKG_INSTALL_DIR)/bin/warren
+export PATH := $(TOPDIR)/bin:$(PATH)
+depends: ; @echo $(PKG_BUILD_DEPENDS)
+prepare: ; $(Build/Prepare)
+compile: ; $(Build/Compile)
+install: ; $(call Package/warren/install,$(TOPDIR)/root)
+"""
+
+
+class Sdk(unittest.TestCase):
+    def setUp(self) -> None:
+        self.top = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        files = {"rules.mk": RULES, "package.mk": "", "feeds/packages/lang/rust/rust-package.mk": "",
+                 "bin/npm": f"#!/bin/sh\ntouch '{self.top}/npm-ran'; exit 1\n"}
+        for name, text in files.items():
+            (self.top / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.top / name).write_text(text)
+        (self.top / "bin/npm").chmod(0o755)
+
+    def make(self, rust: str, *steps: str) -> subprocess.CompletedProcess[str]:
+        (self.top / "feeds/packages/lang/rust/Makefile").write_text(f"PKG_VERSION:={rust}\n")
+        words = ["make", "-sC", str(ROOT / "openwrt/warren"), f"TOPDIR={self.top}", "BUILD_VARIANT=full",
+                 "RUSTC_TARGET_ARCH=x86_64-unknown-linux-musl", *steps]
+        return subprocess.run(words, capture_output=True, text=True, check=False)
+
+    def test_a_rust_that_is_too_old_is_named_before_anything_is_built(self) -> None:
+        made = self.make("1.85.0", "depends", "prepare")
+        self.assertEqual((made.returncode, made.stdout.split(), (self.top / "build").exists()), (2, [], False))
+        self.assertRegex(made.stderr, rf"needs Rust {NEEDED}.* has 1\.85\.0")
+        for rust in f"{NEEDED}.0", "1.200.0":
+            self.assertEqual(self.make(rust, "depends").stdout.split(), ["rust/host"])
+        for page in "openwrt/warren/Makefile", "docs/openwrt.md":
+            self.assertIn(f"Rust {NEEDED} ", (ROOT / page).read_text())
+
+    def test_it_builds_without_npm_and_packs_only_a_current_page(self) -> None:
+        self.assertEqual(self.make(NEEDED, "prepare").returncode, 0)
+        browser = self.top / "build/browser"
+        current = runpy.run_path(str(browser / "build"))["origin_line"]()
+        for text in None, "of other sources", current:
+            (browser / "peer.html").unlink(missing_ok=True)
+            if text:
+                (browser / "peer.html").write_text(text)
+            made = self.make(NEEDED, "compile", "install")
+            self.assertEqual(made.returncode, 0, made.stderr)
+            self.assertEqual((self.top / "root/usr/share/warren/peer.html").exists(), text == current)
+            self.assertEqual("no member page" in made.stderr, text != current)
+        self.assertFalse((self.top / "npm-ran").exists())
+
+
+if __name__ == "__main__":
+    unittest.main()
