@@ -289,7 +289,7 @@ place() {
     case $1 in
         warren-*) write /usr/local/bin/warren 755 <"$work/$1" ;;
         peer.html) write $PAGE <"$work/$1" ;;
-        */make-inbox) write "${1#systemd}" 755 <"$work/$1" ;;
+        */make-inbox | */take-certificate) write "${1#systemd}" 755 <"$work/$1" ;;
         # Settings are the administrator's.
         systemd/etc/*) [ -e "${1#systemd}" ] || write "${1#systemd}" <"$work/$1" ;;
         *) write "${1#systemd}" <"$work/$1" ;;
