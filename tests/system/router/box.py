@@ -76,6 +76,9 @@ class Box:
         words = f"{hardware} -display none -monitor none -serial stdio -no-reboot -kernel kernel -initrd initrd".split()
         for fd in self.taps:
             words += ["-nic", f"tap,fd={fd},model={self.board.network_card}"]
+        if self.board.device_tree:
+            # As qemu does for Malta. The kernel would otherwise spin for entropy.
+            self.host.run("fdtput", "--type=bx", "dtb", "/chosen", "rng-seed", *os.urandom(32).hex(" ").split())
         boots = self.console().count("The router is up.")
         self.qemu = self.host.spawn("console", self.board.qemu, *words, *options, "-append", kernel, pass_fds=self.taps)
         until("the router boots", lambda: self.is_on() and self.console().count("The router is up.") > boots, pause=0.2)
@@ -154,7 +157,7 @@ class Box:
         node = max(sizes["Anonymous"], sizes["Private_Dirty"] + sizes["Shared_Dirty"])
         queues = re.findall(r":\w{4} \w\w (\w{8}):(\w{8}) ", text)
         queued = sum(int(size, 16) for pair in queues for size in pair) // 1024
-        # Each CPU adds to this count in steps of 1 MB, so it can be less than what the queues hold.
+        # The kernel adds to this count in steps of 1 MB, so it can be less than what the queues hold.
         pages = sum(map(int, re.findall(r" mem (\d+)", text)))
         return Memory(node, sizes["Rss"], max(4 * pages, queued), queued, sizes["MemAvailable"])
 

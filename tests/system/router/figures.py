@@ -28,7 +28,6 @@ BLOCKS_PER_MB = 16
 READING_SECONDS = 10
 # The machine's clock counts 2 ns for an instruction, and skips the time in which the machine is idle.
 SKIPPING_CLOCK = ["-icount", "shift=1,sleep=off"]
-SECTOR_BYTES = 4096
 
 
 def play(arguments: argparse.Namespace) -> bool:
@@ -141,7 +140,7 @@ def written(box: Box, end: str, seconds: float) -> int:
     def sectors() -> list[bytes]:
         with (box.host.folder / "flash.img").open("rb") as image:
             image.seek(box.board.flash_offset)
-            return [image.read(SECTOR_BYTES) for _ in range(FLASH_MB * MB // SECTOR_BYTES)]
+            return [image.read(box.board.sector_bytes) for _ in range(FLASH_MB * MB // box.board.sector_bytes)]
 
     size, before = 0, sectors()
 

@@ -3,9 +3,10 @@
 Debian's programs are in /lab, where they replace nothing of an OpenWrt root.
 """
 
-import os
+import lzma
 import re
 import shutil
+import struct
 from pathlib import Path
 
 from boards import FLASH_MB, STICKS, Board
@@ -18,8 +19,10 @@ HERE = Path(__file__).resolve().parent
 PACKAGE = ROOT / "openwrt/warren"
 TOOLS = "apt-get cpio depmod fdtput mkfs.ext4 mkfs.vfat mksquashfs readelf ssh-keygen".split()
 
-# The size of the ARM board's first chip.
-FIRMWARE_BYTES = 64 << 20
+# What jffs2 writes to a sector that it has erased. Without it, the first boot would erase them all.
+CLEAN_MARKER = bytes.fromhex("8519 0320 0c000000 b1b01ee4")
+# The start of the board's memory, plus the TEXT_OFFSET of Debian's kernel.
+ARM_ENTRY = 0x80208000
 # More than the files of an hour's load. The images are sparse.
 STICK_BYTES = 1 << 30
 EARLY_MODULES = "squashfs jffs2 overlay"
@@ -29,13 +32,14 @@ LATE_MODULES = "crc32c_generic ext4 vfat nls_cp437 nls_ascii nls_utf8 nft_chain_
 def make(host: Machine[Network], board: Board, tree: Path, warren: str, openwrt: str | None) -> None:
     """In the host's folder. `tree` is from `fetch`."""
     folder, early, root = host.folder, host.folder / "early", host.folder / "root"
-    (folder / "kernel").symlink_to(next(tree.glob("boot/vmlinuz-*")))
+    kernel = next(tree.glob("boot/vmlinuz-*")).read_bytes()
+    (folder / "kernel").write_bytes(kernel if kernel.startswith(b"\x7fELF") else unpacked(kernel))
     if board.device_tree:
         shutil.copy(next(tree.glob(f"usr/lib/linux-image-*/{board.device_tree}")), folder / "dtb")
         # That is 80 MB for video.
         host.run("fdtput", "--remove", "dtb", "/reserved-memory")
 
-    add_base(host, tree, early, f"{board.early_drivers} {EARLY_MODULES}")
+    add_base(host, tree, early, f"{board.drivers} {EARLY_MODULES}")
     install(HERE / "guest/preinit", early / "init")
     host.run("sh", "-c", "cd early && find . | cpio --quiet -oH newc | gzip -1 >../initrd")
 
@@ -44,7 +48,7 @@ def make(host: Machine[Network], board: Board, tree: Path, warren: str, openwrt:
         shutil.copytree(openwrt, root, symlinks=True)
     else:
         add_stand_in(root)
-    add_base(host, tree, root, f"{board.late_drivers} {LATE_MODULES}")
+    add_base(host, tree, root, LATE_MODULES)
     for name in ("init", "days"):
         install(HERE / "guest" / name, root / "lab" / name)
     for program in ("nft", "dropbear"):
@@ -55,6 +59,14 @@ def make(host: Machine[Network], board: Board, tree: Path, warren: str, openwrt:
     make_images(host, board)
     shutil.rmtree(early)
     shutil.rmtree(root)
+
+
+def unpacked(zimage: bytes) -> bytes:
+    """An ARM kernel as an uncompressed image of U-Boot. To unpack itself would take it half of each boot."""
+    image = lzma.LZMADecompressor().decompress(zimage[zimage.rindex(b"\xfd7zXZ\0") :])
+    magic, linux, arm, kernel = 0x27051956, 5, 2, 2
+    # qemu does not read the checksums.
+    return struct.pack(">I8x3I4x3B33x", magic, len(image), ARM_ENTRY, ARM_ENTRY, linux, arm, kernel) + image
 
 
 def install(source: Path | str, to: Path) -> None:
@@ -111,11 +123,10 @@ def add_package(root: Path, warren: str) -> None:
 def make_images(host: Machine[Network], board: Board) -> None:
     # warren and busybox are packed as on OpenWrt, which decides what it costs to read a page of them again.
     packing = ["-comp", "xz", "-b", "256k", "-noF", "-action", "uncompressed@!name(warren) && !name(busybox)"]
-    host.run("mksquashfs", "root", "firmware.img", "-all-root", "-offset", str(board.firmware_offset), *packing)
-    os.truncate(host.folder / "firmware.img", FIRMWARE_BYTES)
+    host.run("mksquashfs", "root", "firmware.img", "-all-root", *packing)
     with (host.folder / "flash.img").open("wb") as flash:
         flash.seek(board.flash_offset)
-        flash.write(b"\xff" * (FLASH_MB << 20))
+        flash.write(CLEAN_MARKER.ljust(board.sector_bytes, b"\xff") * ((FLASH_MB << 20) // board.sector_bytes))
         flash.truncate(board.flash_image_bytes)
     host.run("truncate", f"--size={STICK_BYTES}", *(f"{stick}.img" for stick in STICKS))
     host.run("mkfs.ext4", "-E", "lazy_itable_init=0", "ext4.img")

@@ -15,6 +15,8 @@ from traffic import FORWARDED_PORT, KINDS, READ_BYTES, ROOM, ROUND_SECONDS, SESS
 
 GROWTH_KB = 12 * 1024
 SHELL_SECONDS = 2
+# After the load, the node may still refuse users for so long.
+RECOVERY_SECONDS = 30
 # Between two samples, and between two lines.
 SAMPLE_SECONDS, LINE_SECONDS = 2, 15
 # Root writes so much to /etc for each line: more than a configuration file has.
@@ -44,6 +46,7 @@ def play(arguments: argparse.Namespace) -> bool:
             stuck = [kind for kind in KINDS if traffic.done[kind] == before[kind]]
             verdicts.append(report(not stuck, f"loads without progress in the second half: {stuck or 'none'}"))
             traffic.over.set()
+            watch.keep(RECOVERY_SECONDS)
             use_afterwards(box, traffic)
             watch.keep(SAMPLE_SECONDS)
         except Failed as failure:
@@ -89,8 +92,9 @@ class Watch:
         done: dict[str, list[str]] = {}
         for kind in KINDS:
             done.setdefault(kind.split("/")[0], []).append(str(self.traffic.done[kind]))
+        times = 0 if self.traffic.over.is_set() else self.traffic.times
         print(
-            f"{time.monotonic() - self.began:4.0f} s x{self.traffic.times}: idle{growth:+}, node {worst.node},",
+            f"{time.monotonic() - self.began:4.0f} s x{times}: idle{growth:+}, node {worst.node},",
             f"sockets {worst.sockets} (queued {worst.queued}), rss {worst.resident}, available {worst.available},",
             f"free flash {self.write()}, shell {max(self.delays[-len(samples) :]):.1f} s,",
             f"host's load {os.getloadavg()[0]:.1f}\n       heap {self.heap}\n       done:",

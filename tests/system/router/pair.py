@@ -85,6 +85,7 @@ def use(box: Box, laptop: Node, router: str, when: str, began: float) -> None:
     # Unlike `warren pub`, these commands do not visit a room that the node is not in.
     laptop.insist("send", room=ROOM, text=f"question after {when}")
     until("the router hears the room", lambda: when in box.sh(f"warren ctl history {ROOM}"), pause=2)
-    box.sh(f"warren ctl send --room {ROOM} answer after {when}")
+    # It refuses until it has seen the laptop in the room.
+    box.sh(f"for _ in $(seq 30); do sleep 1; warren ctl send --room {ROOM} answer after {when} && exit; done")
     laptop.event("message", room=ROOM, private=True, peerId=router, text=f"answer after {when}")
     check(f"the router reads and writes in its room after {when}")

@@ -70,7 +70,9 @@ class Store:
         run += f" --state-dir {folder}/node --history {folder}/history --sync always --keep forever {self.control}"
         self.box.sh(f"""[ -d {folder} ] || {{ mkdir {folder} && chown warren: {folder}; }}
             su -s /lab/sh warren -c 'exec {run}' >/dev/null 2>/dev/console &
-            until [ -S /tmp/{self.disk}/control ]; do kill -0 $! || exit; usleep 200000; done""")
+            until [ -S /tmp/{self.disk}/control ] && warren status {self.control}; do
+                kill -0 $! || exit; usleep 200000
+            done""")
 
     def examine(self, mark: str) -> tuple[bool, str]:
         """Starts the node, and reads its whole history up to a new line."""
