@@ -12,7 +12,7 @@ pub(super) const MACHINE_PART: u64 = 6;
 pub(super) const LIMIT_PART: u64 = 2;
 
 /// The budget holds `--keep-bytes` so many times: messages, retained values and large values may each take that much.
-pub(super) const KEEP_TIMES: usize = 3;
+pub(crate) const KEEP_TIMES: usize = 3;
 
 /// The marks below are so many parts of the budget. The parts above the last mark are for what is under way.
 pub(super) const PARTS: usize = 16;

@@ -12,12 +12,12 @@ use crate::net::{Dir, Json, LOOPBACK, Program, free_port, quiet, until, warren};
 
 const ABSENT: [&str; 4] = ["a", "b", "c", "d"];
 
-fn router(dir: &Dir, mqtt: &str) -> Program {
+fn router(dir: &Dir, mqtt: &str, options: &[&str]) -> Program {
     let (usual, mut limited) = (warren(dir), Command::new("sh"));
     limited.env_clear().envs(usual.get_envs().filter_map(|(name, value)| Some((name, value?))));
     limited.args(["-c", r#"ulimit -d 24576 && exec "$0" "$@""#]).arg(usual.get_program());
     limited.args(quiet(&["run", "--json", "--no-discovery", "--listen", LOOPBACK]));
-    limited.args(["--mqtt", mqtt, "--mqtt-room", "den", "--mqtt-public"]).stdin(Stdio::piped());
+    limited.args(["--mqtt", mqtt, "--mqtt-room", "den", "--mqtt-public"]).args(options).stdin(Stdio::piped());
     Program::spawn("router", limited, dir)
 }
 
@@ -44,7 +44,7 @@ fn lasting(addr: &str, name: &str) -> Client {
 #[test]
 fn full_queues_make_way_for_retained_values_and_the_node_says_so() {
     let (dir, addr) = (Dir::new(), format!("127.0.0.1:{}", free_port()));
-    let mut router = router(&dir, &addr);
+    let mut router = router(&dir, &addr, &[]);
     assert_eq!(status(&mut router).number("memoryBudgetBytes"), f64::from(12 << 20));
     let (idle, payload) = (anonymous_kb(&router), "x".repeat(10_000));
     let mut sensor = lasting(&addr, "sensor");
@@ -71,4 +71,19 @@ fn full_queues_make_way_for_retained_values_and_the_node_says_so() {
     for number in 0..200 {
         assert_eq!(reader.message(RETAIN).expect("a value"), format!("state/{number:03} {payload}"));
     }
+}
+
+#[test]
+fn a_history_in_a_tmpfs_does_not_fill_the_memory() {
+    let (dir, addr) = (Dir::new(), format!("127.0.0.1:{}", free_port()));
+    let history = format!("/dev/shm/warren-test-{}", std::process::id());
+    let router = router(&dir, &addr, &["--history", &history]);
+    let mut sensor = lasting(&addr, "sensor");
+    for _ in 0..600 {
+        sensor.publish(0, "reading", &[b'x'; 10_000]).expect("a receipt");
+    }
+    drop(router);
+    let bytes = fs::metadata(format!("{history}/history.db")).expect("a database").len();
+    fs::remove_dir_all(&history).expect("removed");
+    assert!((2 << 20..=4 << 20).contains(&bytes), "{bytes}");
 }

@@ -28,6 +28,8 @@ pub(super) struct Books {
     pub(super) are_options_new: bool,
     /// This start has `--keep`.
     pub(super) is_age_given: bool,
+    /// What the files may take if `--keep-disk` was never given.
+    default_bytes: u64,
 }
 
 /// What holds for all rooms.
@@ -117,7 +119,8 @@ pub(super) struct Denial {
 
 impl Books {
     pub(super) fn load(sql: &Sql<'_>, keep: DiskKeep, path: &Path) -> Result<Self> {
-        let mut books = Books { is_age_given: keep.age.is_some(), ..Books::default() };
+        let default_bytes = super::file::default_bytes(path);
+        let mut books = Books { is_age_given: keep.age.is_some(), default_bytes, ..Books::default() };
         sql.each("SELECT room, record FROM books", &[], &mut |row| {
             match row.get(0)? {
                 0 => books.head = unseal(row, 1).ok_or(Failure::Damaged)?,
@@ -157,7 +160,7 @@ impl Books {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        self.head.bytes.unwrap_or(limits::DISK_BYTES).max(limits::DISK_BYTES_LEAST)
+        self.head.bytes.unwrap_or(self.default_bytes).max(limits::DISK_BYTES_LEAST)
     }
 
     pub(super) fn advance(&mut self, steady: Steady) {

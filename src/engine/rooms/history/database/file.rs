@@ -38,6 +38,9 @@ const VERSION: u64 = 1;
 /// What statfs(2) calls vfat and exFAT.
 const FAT_TYPES: [i128; 2] = [0x4d44, 0x2011_bab0];
 
+/// The same for tmpfs.
+const TMPFS_TYPE: i128 = 0x0102_1994;
+
 pub(super) struct File {
     pub(super) connection: Connection,
     pub(super) path: PathBuf,
@@ -167,6 +170,14 @@ impl Drop for File {
         let keeps_wal = !self.is_sound || self.is_on_fat;
         // A log that stays is read by the next start.
         let _ = self.connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, keeps_wal);
+    }
+}
+
+/// The bound without `--keep-disk`. Files in a tmpfs, such as OpenWrt's `/tmp`, take memory.
+pub(super) fn default_bytes(path: &Path) -> u64 {
+    match rustix::fs::statfs(path).is_ok_and(|disk| i128::from(disk.f_type) == TMPFS_TYPE) {
+        true => limits::DISK_BYTES.min((memory::budget() / memory::limits::KEEP_TIMES) as u64),
+        false => limits::DISK_BYTES,
     }
 }
 

@@ -8,7 +8,7 @@ use std::{fs, io, path::Path};
 
 use libp2p::PeerId;
 
-use super::{Database, Work, failure::Result, limits, rows::time_column};
+use super::{Database, Work, failure::Result, rows::time_column};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -129,7 +129,7 @@ impl Work<'_> {
         }
         // 0.3 can have stored more than the default holds, but not twice as much.
         if self.books.head.bytes.is_none() && self.space.measure(&self.sql)?.1 > self.space.bound {
-            self.books.head.bytes = Some(2 * limits::DISK_BYTES);
+            self.books.head.bytes = Some(2 * self.books.bytes());
         }
         Ok(())
     }
