@@ -41,9 +41,6 @@ pub const FILE_OFFER_INTERVAL: Duration = Duration::from_secs(30);
 /// systemd allow 32 in all.
 pub const TRANSFER_THREADS: usize = 4;
 
-/// The same when memory is short, since each holds a piece. With two, a long transfer does not hold up all others.
-pub(crate) const TRANSFER_THREADS_LEAST: usize = 2;
-
 /// How long a stream may carry no byte before it counts as cut, and how long a client may pause in an upload.
 pub const TRANSFER_STALL: Duration = Duration::from_secs(60);
 

@@ -428,11 +428,13 @@ impl Transfers {
         }
     }
 
-    /// Starts the next job of a slot, if its lane has room.
+    /// Starts the next job of a slot, if its lane has room. Each running transfer holds a piece in memory.
     fn start(&mut self, index: usize, lane: Lane) -> io::Result<()> {
         let is_in_lane = |slot: &&Slot| slot.worker.as_ref().is_some_and(|(other, _)| *other == lane);
-        let is_full = memory::usage(Instant::now()).is_some_and(|usage| usage.pressure() == Pressure::Full);
-        let most = if is_full { limits::TRANSFER_THREADS_LEAST } else { limits::TRANSFER_THREADS };
+        let most = match memory::usage(Instant::now()).map(|usage| usage.pressure()) {
+            Some(Pressure::Full) if lane != Lane::Disk => 1,
+            _ => limits::TRANSFER_THREADS,
+        };
         if self.slots.iter().filter(is_in_lane).count() >= most {
             return Ok(());
         }
