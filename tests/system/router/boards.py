@@ -6,7 +6,7 @@ from typing import NamedTuple
 STICKS = ("ext4", "vfat")
 # The firmware is no part of the flash, which qemu reads much more slowly than a real chip is read.
 DISKS = ("firmware", *STICKS)
-FLASH_MB = 8
+FLASH_MB, SECTOR_BYTES = 8, 65536
 # Where Malta has it: above the kernel, and below the initrd.
 MALTA_FLASH_MB = 48
 
@@ -24,7 +24,6 @@ class Board(NamedTuple):
     network_card: str
     # The modules for flash, disks and network.
     drivers: str
-    sector_bytes: int
     # Where the flash begins in its image, and the size of that.
     flash_offset: int = 0
     flash_image_bytes: int = FLASH_MB << 20
@@ -75,7 +74,6 @@ BOARDS = {
         memory_mb=63,
         network_card="ftgmac100",
         drivers="ehci-platform usb-storage sd_mod spi-aspeed-smc spi-nor mdio-aspeed realtek ftgmac100",
-        sector_bytes=4096,
         device_tree="aspeed-ast2600-evb.dtb",
     ),
     "mipsel": Board(
@@ -86,7 +84,6 @@ BOARDS = {
         memory_mb=56,
         network_card="virtio-net-pci",
         drivers="virtio_pci virtio_blk phram virtio_net",
-        sector_bytes=65536,
         flash_offset=MALTA_FLASH_MB << 20,
         flash_image_bytes=256 << 20,
     ),

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import firmware
-from boards import BOARDS
+from boards import BOARDS, SECTOR_BYTES
 from pylab import checks
 from pylab.checks import Failed, expect, until
 from pylab.internet import TUNSETIFF
@@ -27,6 +27,9 @@ from pylab.spaces import Lan, Socket, Space
 LAN = "192.168.77"
 ADDRESS = f"{LAN}.1"
 SHELL_PORT = 23
+UP = "The router is up."
+# A boot takes a quarter of a minute of CPU, of which a busy host may give it little.
+BOOT_SECONDS = 600
 IFF_TAP_NO_PI = 0x1002
 # Self-tests and tracing would take a third of the boot.
 KERNEL_OPTIONS = "loglevel=4 panic=-1 cryptomgr.notests initcall_blacklist=tracer_init_tracefs,trace_eval_init"
@@ -79,14 +82,15 @@ class Box:
         if self.board.device_tree:
             # As qemu does for Malta. The kernel would otherwise spin for entropy.
             self.host.run("fdtput", "--type=bx", "dtb", "/chosen", "rng-seed", *os.urandom(32).hex(" ").split())
-        boots = self.console().count("The router is up.")
+        boots = self.console().count(UP)
         self.qemu = self.host.spawn("console", self.board.qemu, *words, *options, "-append", kernel, pass_fds=self.taps)
-        until("the router boots", lambda: self.is_on() and self.console().count("The router is up.") > boots, pause=0.2)
+        until("the router boots", lambda: self.is_on() and self.console().count(UP) > boots, BOOT_SECONDS, pause=0.2)
 
     def boot(self, more_mb: int = 0) -> None:
         self.power_on(more_mb=more_mb)
         until("the router has a shell", lambda: self.pc.space.listens(SHELL_PORT, ADDRESS))
         expect(self.sh("date +%Y") == "1970", "the router knows the time when it boots")
+        expect(f'{SECTOR_BYTES:08x} "pnor"' in self.sh("cat /proc/mtd"), "the flash is formatted for other sectors")
 
     def pull_plug(self) -> None:
         """The kernel gets no notice. Unlike SIGKILL, this lets qemu store what the flash has already confirmed."""

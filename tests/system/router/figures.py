@@ -9,7 +9,7 @@ import statistics
 import time
 from pathlib import Path
 
-from boards import FLASH_MB
+from boards import FLASH_MB, SECTOR_BYTES
 from box import Box
 from pylab import checks, script
 from pylab.checks import expect, until
@@ -27,7 +27,7 @@ ENDS = {
 BLOCKS_PER_MB = 16
 READING_SECONDS = 10
 # The machine's clock counts 2 ns for an instruction, and skips the time in which the machine is idle.
-SKIPPING_CLOCK = ["-icount", "shift=1,sleep=off"]
+SKIPPING_CLOCK = ["-icount", "shift=1,sleep=off", "-rtc", "clock=vm"]
 
 
 def play(arguments: argparse.Namespace) -> bool:
@@ -119,8 +119,9 @@ def cpu_seconds(box: Box) -> float:
 def flash(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
     """The other member runs on the router too, with its state in RAM, since it has to share the skipping clock."""
     address = f"/ip4/127.0.0.1/{CARRIERS['tcp']}"
-    box.serve(room=["home"], listen=[address, f"/ip4/0.0.0.0/{CARRIERS['quic']}"])
+    box.serve(listen=[address, f"/ip4/0.0.0.0/{CARRIERS['quic']}"])
     invitation = re.findall(r"warren:home\S+", box.sh("warren invite --private home"))[0]
+    box.sh("echo list room home >>/etc/config/warren")
     settings = {"NOW": int(time.time()), "INVITATION": invitation, "ADDRESS": address}
     settings |= {"PAUSE": READING_SECONDS, "READINGS": (readings := round(arguments.hours * 3600 / READING_SECONDS))}
     box.write("/etc/lab-script", " ".join(f"{name}='{value}'" for name, value in settings.items()) + " /lab/days")
@@ -140,7 +141,7 @@ def written(box: Box, end: str, seconds: float) -> int:
     def sectors() -> list[bytes]:
         with (box.host.folder / "flash.img").open("rb") as image:
             image.seek(box.board.flash_offset)
-            return [image.read(box.board.sector_bytes) for _ in range(FLASH_MB * MB // box.board.sector_bytes)]
+            return [image.read(SECTOR_BYTES) for _ in range(FLASH_MB * MB // SECTOR_BYTES)]
 
     size, before = 0, sectors()
 

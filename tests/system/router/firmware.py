@@ -9,7 +9,7 @@ import shutil
 import struct
 from pathlib import Path
 
-from boards import FLASH_MB, STICKS, Board
+from boards import FLASH_MB, SECTOR_BYTES, STICKS, Board
 from pylab.checks import expect
 from pylab.machines import Machine
 from pylab.script import ROOT
@@ -126,7 +126,7 @@ def make_images(host: Machine[Network], board: Board) -> None:
     host.run("mksquashfs", "root", "firmware.img", "-all-root", *packing)
     with (host.folder / "flash.img").open("wb") as flash:
         flash.seek(board.flash_offset)
-        flash.write(CLEAN_MARKER.ljust(board.sector_bytes, b"\xff") * ((FLASH_MB << 20) // board.sector_bytes))
+        flash.write(CLEAN_MARKER.ljust(SECTOR_BYTES, b"\xff") * ((FLASH_MB << 20) // SECTOR_BYTES))
         flash.truncate(board.flash_image_bytes)
     host.run("truncate", f"--size={STICK_BYTES}", *(f"{stick}.img" for stick in STICKS))
     host.run("mkfs.ext4", "-E", "lazy_itable_init=0", "ext4.img")

@@ -12,14 +12,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 from box import Box
 from pylab import checks, script
-from pylab.checks import beside, expect, until
+from pylab.checks import beside, expect, soon
 
 FOLDERS = {"ext4": "/mnt/ext4", "vfat": "/mnt/vfat", "jffs2": "/etc/warren"}
 SUBJECT = "den/lines"
 # For three nodes in place of one.
 MORE_MB = 64
-# The cut comes within this time after each node has acknowledged a line.
-WRITING_SECONDS = 2
+# The cut comes within this time after each node has acknowledged so many lines.
+WRITING_SECONDS, FIRST_LINES = 2, 5
 
 
 def play(arguments: argparse.Namespace) -> bool:
@@ -30,11 +30,7 @@ def play(arguments: argparse.Namespace) -> bool:
         for cut in range(arguments.cuts + 1):
             began = time.monotonic()
             if cut:
-                with contextlib.ExitStack() as writers:
-                    answers = [writers.enter_context(store.writing(cut)) for store in stores]
-                    until("each node acknowledges a line", functools.partial(all, answers))
-                    time.sleep(chance.uniform(0, WRITING_SECONDS))
-                    box.pull_plug()
+                write_and_cut(box, stores, cut, chance.uniform(0, WRITING_SECONDS))
             box.boot(MORE_MB)
             box.set_clock()
             results = list(threads.map(functools.partial(Store.examine, mark=f"line-{cut}-mark"), stores))
@@ -90,3 +86,12 @@ class Store:
         others = sorted(set(output) - set(found) - set(gaps))
         text = f"{self.disk} {len(lost)} lost and {doubled} doubled of {len(self.acknowledged)}, {len(gaps)} gaps"
         return not (lost or doubled or gaps), f"{text} {others[:3]}" if others else text
+
+
+def write_and_cut(box: Box, stores: list[Store], cut: int, seconds: float) -> None:
+    with contextlib.ExitStack() as writers:
+        answers = [writers.enter_context(store.writing(cut)) for store in stores]
+        is_writing = soon(lambda: min(map(len, answers)) >= FIRST_LINES)
+        expect(is_writing, f"a node acknowledges too few lines; the last answers: {[own[-1:] for own in answers]}")
+        time.sleep(seconds)
+        box.pull_plug()
