@@ -13,7 +13,7 @@ from pylab.checks import Failed, beside, expect, until
 from pylab.script import report
 from traffic import FORWARDED_PORT, KINDS, READ_BYTES, ROOM, ROUND_SECONDS, SESSIONS, Traffic
 
-GROWTH_KB = 12 * 1024
+GROWTH_KB = 12_000
 SHELL_SECONDS = 2
 # After the load, the node may still refuse users for so long.
 RECOVERY_SECONDS = 30

@@ -50,7 +50,7 @@ class Traffic:
         self.box, self.times, self.over = box, 0, threading.Event()
         self.done: collections.Counter[str] = collections.Counter()
         self.errors: dict[str, str] = {}
-        # The latest large value that each member has heard of, until it fetches that.
+        # The latest large value that each member has heard of, until a client of the router reads that.
         self.announced: dict[str, Json] = {}
         self.members = {carrier: self.member(lab, carrier) for carrier in INBOXES}
         invitation = self.members["tcp"].invite(ROOM)
@@ -140,9 +140,12 @@ class Traffic:
                 node.ok("append", bytes=noise(min(PART_BYTES, VALUE_BYTES - offset)))
 
     def fetch_values(self, carrier: str) -> None:
+        """Once retained values fill its budget, a router fetches a further one only for a client of its own."""
         while not self.over.wait(1):
             if large := self.announced.pop(carrier, None):
-                self.members[carrier].ok("read", room=ROOM, reference=large["reference"], offset=VALUE_BYTES - 1)
+                with self.client(f"reader-{carrier}") as reader:
+                    reader.subscribe(large["subject"])
+                    reader.gets(large["subject"])
                 self.done[f"values/{carrier}"] += 1
 
     def send_files(self, carrier: str) -> None:
