@@ -1,0 +1,179 @@
+//! Keeps the latest freed buffers for the next allocations.
+//!
+//! musl unmaps a group of blocks as soon as all of them are free. Packets come and go in batches, so each page of a transfer
+//! would be mapped, faulted in and unmapped again. On a router that takes longer than to encrypt the page.
+
+use std::{
+    alloc::{GlobalAlloc, Layout},
+    ops::RangeInclusive,
+    sync::{Mutex, MutexGuard},
+};
+
+/// The sizes that are kept, from a packet to a buffer of Noise that has doubled. Unit: bytes.
+const SIZES: RangeInclusive<usize> = 1024..=KEPT_BYTES / 2;
+
+/// The most that is kept: the packets of two turns of a socket, and what a stream frees at once.
+const KEPT_BLOCKS: usize = 96;
+const KEPT_BYTES: usize = 256 * 1024;
+
+/// An allocator that gives blocks back to another one late. Unless it `IS_ON`, it only passes calls on.
+pub(super) struct Reusing<A, const IS_ON: bool> {
+    heap: A,
+    kept: Mutex<Kept>,
+}
+
+struct Kept {
+    /// The oldest first.
+    blocks: heapless::Vec<(*mut u8, Layout), KEPT_BLOCKS>,
+    bytes: usize,
+}
+
+// SAFETY: nothing else points to the blocks.
+unsafe impl Send for Kept {}
+
+impl<A: GlobalAlloc, const IS_ON: bool> Reusing<A, IS_ON> {
+    pub(super) const fn new(heap: A) -> Self {
+        Reusing { heap, kept: Mutex::new(Kept { blocks: heapless::Vec::new(), bytes: 0 }) }
+    }
+
+    /// Gives all kept blocks back.
+    pub(super) fn release(&self) {
+        if IS_ON && let Ok(mut kept) = self.kept.try_lock() {
+            self.shrink(&mut kept, 0);
+        }
+    }
+
+    /// Never waits, since the holder of the lock does not exist in the child of a fork.
+    fn kept_for(&self, layout: Layout) -> Option<MutexGuard<'_, Kept>> {
+        if IS_ON && SIZES.contains(&layout.size()) { self.kept.try_lock().ok() } else { None }
+    }
+
+    /// Gives the oldest blocks back, until a place is free and at most `bytes` are left.
+    fn shrink(&self, kept: &mut Kept, bytes: usize) {
+        while kept.bytes > bytes || kept.blocks.is_full() {
+            let (block, layout) = kept.remove(0);
+            // SAFETY: it is a block of `heap` with that layout.
+            unsafe { self.heap.dealloc(block, layout) };
+        }
+    }
+
+    /// The newest block whose size is within an eighth of the wanted one. musl mostly resizes such a block in its place.
+    fn reuse(&self, wanted: Layout) -> Option<*mut u8> {
+        let (mut kept, size) = (self.kept_for(wanted)?, wanted.size());
+        let fits =
+            |layout: &Layout| layout.size().abs_diff(size) <= size / 8 && layout.align() == wanted.align();
+        let at = kept.blocks.iter().rposition(|(_, layout)| fits(layout))?;
+        let (mut block, layout) = kept.blocks[at];
+        if layout != wanted {
+            // SAFETY: it is a block of `heap` with that layout, and stays one if this fails.
+            block = unsafe { self.heap.realloc(block, layout, size) };
+        }
+        (!block.is_null()).then(|| {
+            kept.remove(at);
+            block
+        })
+    }
+}
+
+impl Kept {
+    fn remove(&mut self, at: usize) -> (*mut u8, Layout) {
+        let (block, layout) = self.blocks.remove(at);
+        self.bytes -= layout.size();
+        (block, layout)
+    }
+}
+
+// SAFETY: each block is one of `A` with the same layout, and belongs either to one caller or to `kept`.
+unsafe impl<A: GlobalAlloc, const IS_ON: bool> GlobalAlloc for Reusing<A, IS_ON> {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        self.reuse(layout).unwrap_or_else(|| unsafe { self.heap.alloc(layout) })
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        let reused = self.reuse(layout).inspect(|block| unsafe { block.write_bytes(0, layout.size()) });
+        reused.unwrap_or_else(|| unsafe { self.heap.alloc_zeroed(layout) })
+    }
+
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        let Some(mut kept) = self.kept_for(layout) else {
+            return unsafe { self.heap.dealloc(block, layout) };
+        };
+        self.shrink(&mut kept, KEPT_BYTES - layout.size());
+        kept.bytes += layout.size();
+        // A place has just been made.
+        let _ = kept.blocks.push((block, layout));
+    }
+
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        unsafe { self.heap.realloc(block, layout, size) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        alloc::System,
+        cell::{Cell, RefCell},
+        collections::HashMap,
+        slice,
+    };
+
+    use super::*;
+
+    /// Knows its blocks, and counts its allocations.
+    #[derive(Default)]
+    struct Checking(RefCell<HashMap<*mut u8, Layout>>, Cell<usize>);
+
+    // SAFETY: each block is one of `System`.
+    unsafe impl GlobalAlloc for Checking {
+        unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+            let block = unsafe { System.alloc(layout) };
+            self.0.borrow_mut().insert(block, layout);
+            self.1.set(self.1.get() + 1);
+            block
+        }
+
+        unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+            assert_eq!(self.0.borrow_mut().remove(&block), Some(layout));
+            unsafe { System.dealloc(block, layout) };
+        }
+    }
+
+    #[test]
+    fn only_the_first_batch_of_packets_is_allocated() {
+        let (reusing, packet) = (Reusing::<_, true>::new(Checking::default()), Layout::new::<[u8; 1452]>());
+        for _ in 0..10 {
+            // SAFETY: each block is freed once, with its layout.
+            for block in [packet; 64].map(|packet| unsafe { reusing.alloc(packet) }) {
+                unsafe { reusing.dealloc(block, packet) };
+            }
+        }
+        assert_eq!(reusing.heap.1.get(), 64);
+    }
+
+    #[test]
+    fn blocks_are_as_asked_for_and_few_are_kept_until_the_release() {
+        let (reusing, mut random) =
+            (Reusing::<_, true>::new(Checking::default()), fastrand::Rng::with_seed(1));
+        for largest in [2000, 2000, 20_000, KEPT_BYTES + 1000, 2000] {
+            let mut held = Vec::new();
+            for _ in 0..2 * KEPT_BLOCKS {
+                let size = random.usize(900..largest);
+                let layout = Layout::from_size_align(size, 1 << random.u8(..7)).expect("a layout");
+                // SAFETY: the block is initialised, and has that size.
+                let block = unsafe { slice::from_raw_parts_mut(reusing.alloc_zeroed(layout), size) };
+                assert!(*block == vec![0; size]);
+                block.fill(7);
+                assert_eq!(reusing.heap.0.borrow()[&block.as_mut_ptr()], layout);
+                held.push((block.as_mut_ptr(), layout));
+            }
+            for (block, layout) in held {
+                // SAFETY: each block is freed once, with its layout.
+                unsafe { reusing.dealloc(block, layout) };
+            }
+            assert!((1..=KEPT_BYTES).contains(&reusing.heap.0.borrow().values().map(Layout::size).sum()));
+        }
+        reusing.release();
+        assert!(reusing.heap.0.borrow().is_empty());
+    }
+}
