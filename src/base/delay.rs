@@ -64,15 +64,17 @@ impl Future for Delay {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let Some(due) = self.due else { return Poll::Pending };
         loop {
+            // The timer reads the clock itself, which is a system call on many routers.
+            if let Some((_, timer)) = self.timer.as_mut().filter(|(fires, _)| *fires <= due) {
+                ready!(Pin::new(timer).poll(cx));
+                self.timer = None;
+            }
             let now = Instant::now();
             if due <= now {
                 return Poll::Ready(());
             }
             let at = due.min(now + LONGEST_WAIT);
-            self.timer.take_if(|(fires, _)| at < *fires);
-            let (_, timer) = self.timer.get_or_insert_with(|| (at, Timer::at(at)));
-            ready!(Pin::new(timer).poll(cx));
-            self.timer = None;
+            self.timer = Some((at, Timer::at(at)));
         }
     }
 }
