@@ -423,6 +423,18 @@ pub const QUIC_RECEIVE_CALLS: usize = 4;
 /// Sending system calls before other work. Unit: calls, of [`QUIC_SEGMENTS`] datagrams.
 pub const QUIC_SEND_CALLS: usize = 16;
 
+/// A system call that moves this much is part of a transfer. Unit: bytes. More than a handshake or a usual message.
+pub(crate) const QUIC_BUSY_BYTES: usize = 4096;
+
+/// The transfer is over after so many turns without such a call. Unit: turns. Some have only an acknowledgement.
+pub(crate) const QUIC_BUSY_TURNS: u8 = 8;
+
+/// A slow machine asks for one acknowledgement for so many packets, instead of two. Unit: packets. The least burst of pacing.
+pub(crate) const QUIC_ACK_PACKETS: u32 = 10;
+
+/// Fewer packets are then acknowledged after this. Unit: time. Half of the shortest queue that congestion control aims at.
+pub(crate) const QUIC_ACK_DELAY: Duration = Duration::from_millis(2);
+
 /// Datagrams of one connection in one sending system call. Unit: datagrams.
 ///
 /// As many as fit the 64 KiB that the kernel takes. Pacing allows so many only above 200 Mbit/s.

@@ -9,8 +9,8 @@ use std::{
 
 use libp2p::{PeerId, identity::Keypair};
 use quinn_proto::{
-    ClientConfig, ConnectionIdGenerator, EndpointConfig, HashedConnectionIdGenerator, IdleTimeout,
-    ServerConfig, TimeSource, TransportConfig, VarInt,
+    AckFrequencyConfig, ClientConfig, ConnectionIdGenerator, EndpointConfig, HashedConnectionIdGenerator,
+    IdleTimeout, ServerConfig, TimeSource, TransportConfig, VarInt,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use ring::{hkdf, hmac};
@@ -46,7 +46,7 @@ impl Setup {
     pub(super) fn with_keys(key: &Keypair, keys: Keys) -> Result<Self, Error> {
         let credentials = tls::Credentials::new(key).map_err(Error::tls)?;
         let congestion = Arc::default();
-        let transport = Arc::new(transport_config(limits::QUIC_KEEP_ALIVE, &congestion));
+        let transport = Arc::new(transport_config(limits::QUIC_KEEP_ALIVE, &congestion, tls::has_aes()));
         let server = Arc::new(server_config(
             credentials.server_config().map_err(Error::tls)?,
             &keys,
@@ -86,7 +86,12 @@ impl fmt::Debug for Setup {
     }
 }
 
-fn transport_config(keep_alive: Duration, congestion: &Arc<Factory>) -> TransportConfig {
+/// `is_fast`: the processor has instructions for AES, which those of small routers lack.
+pub(super) fn transport_config(
+    keep_alive: Duration,
+    congestion: &Arc<Factory>,
+    is_fast: bool,
+) -> TransportConfig {
     let mut config = TransportConfig::default();
     config
         .max_concurrent_bidi_streams(limits::QUIC_STREAMS.into())
@@ -100,9 +105,20 @@ fn transport_config(keep_alive: Duration, congestion: &Arc<Factory>) -> Transpor
         .congestion_controller_factory(congestion.clone())
         .crypto_buffer_size(limits::QUIC_CRYPTO_BUFFER)
         .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(millis(limits::QUIC_IDLE)))))
-        .keep_alive_interval(Some(keep_alive));
+        .keep_alive_interval(Some(keep_alive))
+        .ack_frequency_config((!is_fast).then(few_acknowledgements));
     // Defaults that are kept: an initial round-trip time of 333 ms (RFC 9002, section 6.2.2), MTU discovery up
-    // to 1452 bytes, no ACK frequency extension (gossip is small messages, which should be acknowledged soon).
+    // to 1452 bytes.
+    config
+}
+
+/// What a slow machine asks of peers that have draft-ietf-quic-ack-frequency. To
+/// receive an acknowledgement costs a router more than to send the two packets that it is for.
+fn few_acknowledgements() -> AckFrequencyConfig {
+    let mut config = AckFrequencyConfig::default();
+    config
+        .ack_eliciting_threshold((limits::QUIC_ACK_PACKETS - 1).into())
+        .max_ack_delay(Some(limits::QUIC_ACK_DELAY));
     config
 }
 
@@ -115,7 +131,7 @@ fn server_config(
     let crypto = Arc::new(QuicServerConfig::try_from(tls).map_err(Error::tls)?);
     let token_key = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(&keys.token);
     let mut config = ServerConfig::new(crypto, Arc::new(token_key));
-    let mut transport = transport_config(limits::QUIC_KEEP_ALIVE_ACCEPTED, congestion);
+    let mut transport = transport_config(limits::QUIC_KEEP_ALIVE_ACCEPTED, congestion, tls::has_aes());
     transport.receive_window(limits::QUIC_WINDOW_ACCEPTED.into());
     if has_http3 {
         // The parameters are chosen before the ALPN is known.

@@ -52,6 +52,9 @@ impl Future for Driver {
 }
 
 /// Drives one socket. Each poll is one turn: receive, timers, send, each of them limited.
+///
+/// To wait for the socket or the timer costs ten system calls and two switches between threads. So during a transfer, the
+/// driver does all other work before the call that may find the socket empty: by then the next datagram has often come.
 struct EndpointDriver {
     endpoint: Arc<Endpoint>,
     receiver: Receiver,
@@ -64,6 +67,8 @@ struct EndpointDriver {
     errors: usize,
     /// No datagrams are received until then.
     pause: Option<Instant>,
+    /// For how many more turns a transfer is assumed.
+    busy_turns: u8,
 }
 
 impl EndpointDriver {
@@ -76,6 +81,7 @@ impl EndpointDriver {
             timer: Delay::never(),
             errors: 0,
             pause: None,
+            busy_turns: 0,
         }
     }
 
@@ -87,14 +93,27 @@ impl EndpointDriver {
         self.pause = None;
         let Endpoint { socket, sockets, .. } = &*self.endpoint;
         for _ in 0..limits::QUIC_RECEIVE_CALLS {
-            let polled = self.receiver.poll(socket, cx, |meta, bytes| match DatagramKind::of(bytes) {
-                Some(kind) => sockets.deliver(kind, meta, socket.local, bytes),
-                None if features::MAINLINE.is_built && sockets.deliver_krpc(meta, socket.local, bytes) => {}
-                None => state.core.handle_datagram(now, meta, bytes),
+            let (mut count, mut size) = (0, 0);
+            let polled = self.receiver.poll(socket, cx, |meta, bytes| {
+                (count, size) = (count + 1, size + bytes.len());
+                match DatagramKind::of(bytes) {
+                    Some(kind) => sockets.deliver(kind, meta, socket.local, bytes),
+                    None if features::MAINLINE.is_built
+                        && sockets.deliver_krpc(meta, socket.local, bytes) => {}
+                    None => state.core.handle_datagram(now, meta, bytes),
+                }
             });
+            if size >= limits::QUIC_BUSY_BYTES {
+                self.busy_turns = limits::QUIC_BUSY_TURNS;
+            }
             match polled {
                 Poll::Pending => return false,
-                Poll::Ready(Ok(())) => self.errors = 0,
+                Poll::Ready(Ok(())) => {
+                    self.errors = 0;
+                    if self.busy_turns > 0 && count < limits::QUIC_RECEIVE_BUFFERS {
+                        break;
+                    }
+                }
                 Poll::Ready(Err(error)) => {
                     logs::debug!("receiving on UDP {}: {error}", socket.local);
                     self.errors += 1;
@@ -119,6 +138,9 @@ impl EndpointDriver {
             let Some(transmit) = &self.unsent else { return false };
             if socket.poll_send(cx, transmit, &self.sending).is_pending() {
                 return false;
+            }
+            if transmit.size >= limits::QUIC_BUSY_BYTES {
+                self.busy_turns = limits::QUIC_BUSY_TURNS;
             }
             self.unsent = None;
         }
@@ -148,6 +170,11 @@ impl Future for EndpointDriver {
         let endpoint = Arc::clone(&this.endpoint);
         let mut state = endpoint.lock();
         state.park_driver(cx);
+        this.busy_turns = this.busy_turns.saturating_sub(1);
+        if this.busy_turns > 0 && state.core.wants_transmit() {
+            // The later call of `send` tells whether there is more.
+            this.send(&mut state, Instant::now(), cx);
+        }
         let now = Instant::now();
         let mut again = this.receive(&mut state, now, cx);
         state.core.handle_timeout(now);
@@ -157,7 +184,7 @@ impl Future for EndpointDriver {
             state.end();
             return Poll::Ready(());
         }
-        again |= this.arm(state.core.poll_timeout(), cx);
+        again = again || this.arm(state.core.poll_timeout(), cx);
         drop(state);
         endpoint.budget.enforce();
         if again {

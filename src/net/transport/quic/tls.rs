@@ -64,6 +64,7 @@ use rustls::{
 };
 
 pub use self::error::{CertificateError, Error};
+pub(super) use self::provider::has_aes;
 use self::{certificate::Certificate, verifier::Verifier};
 
 /// The only application protocol.
@@ -138,7 +139,7 @@ impl Credentials {
             .with_client_cert_verifier(Arc::new(Verifier { expected: None, is_optional }))
             .with_cert_resolver(self.certificate.clone());
         config.alpn_protocols = vec![ALPN.to_vec()];
-        config.ignore_client_order = !provider::has_aes();
+        config.ignore_client_order = !has_aes();
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
         Ok(config)

@@ -4,7 +4,10 @@ use std::{sync::Arc, task::Poll};
 
 use quinn_proto::StreamId;
 
-use super::{super::core::Id, pair::*};
+use super::{
+    super::{config::transport_config, core::Id},
+    pair::*,
+};
 use crate::net::{limits::BULK_WINDOW, transport::limits, unread::Share};
 
 /// A client that writes bulk streams as fast as it may, and a server that reads them.
@@ -88,4 +91,22 @@ fn bulk_streams_share_and_another_one_overtakes_them() {
     assert!(matches!(pair.client.write(client, chat, &[0; 2000]), Poll::Ready(Ok(2000))));
     pair.until("the chat", |pair| pair.server.accept(server).is_some());
     assert!(pair.now - began < 3 * DELAY);
+}
+
+#[test]
+fn a_slow_machine_gets_few_acknowledgements_and_sends_as_fast() {
+    let send = |is_fast| {
+        let mut pair = Pair::new(CLEAN, 1);
+        pair.is_prompt = true;
+        let mut config = pair.client.setup.client(None).expect("TLS");
+        config.transport_config(transport_config(limits::QUIC_KEEP_ALIVE, &Arc::default(), is_fast).into());
+        let client = pair.client.core.connect(pair.now, config, pair.server.addr).expect("a connection");
+        let server = pair.arrival();
+        pair.until("the handshake", |pair| pair.server.is_connected(server));
+        pair.recorded = Some(Vec::new());
+        assert_eq!(transfer(&mut pair, End::Client, (client, server), &vec![0; 2 << 20]).len(), 2 << 20);
+        (pair.recorded.iter().flatten().filter(|datagram| datagram.len() < 100).count(), pair.elapsed())
+    };
+    let (fast, slow) = (send(true), send(false));
+    assert!(slow.0 < fast.0 / 2 && slow.1 < fast.1 * 11 / 10, "{fast:?} {slow:?}");
 }

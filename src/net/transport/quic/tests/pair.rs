@@ -154,6 +154,8 @@ pub(super) struct Pair {
     pub(super) filter: fn(&Datagram) -> bool,
     /// All sent datagrams, if they are recorded.
     pub(super) recorded: Option<Vec<Vec<u8>>>,
+    /// A core answers each datagram before it sees the next one of the same instant.
+    pub(super) is_prompt: bool,
     random: fastrand::Rng,
     /// Datagrams in flight, by the time of their arrival.
     flying: BTreeMap<(Instant, u64), Datagram>,
@@ -171,6 +173,7 @@ impl Pair {
             wire,
             filter: |_| true,
             recorded: None,
+            is_prompt: false,
             random: fastrand::Rng::with_seed(seed),
             flying: BTreeMap::new(),
             sent: 0,
@@ -234,6 +237,9 @@ impl Pair {
         while let Some(entry) = self.flying.first_entry().filter(|entry| entry.key().0 <= self.now) {
             let datagram = entry.remove();
             self.deliver(&datagram);
+            if self.is_prompt {
+                self.transmit();
+            }
         }
         self.client.core.handle_timeout(self.now);
         self.server.core.handle_timeout(self.now);

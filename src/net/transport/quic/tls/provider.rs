@@ -64,19 +64,19 @@ pub(super) fn provider() -> CryptoProvider {
 
 /// Whether AES costs this machine less than ChaCha20.
 #[cfg(target_arch = "x86_64")]
-pub(super) fn has_aes() -> bool {
+pub(crate) fn has_aes() -> bool {
     std::arch::is_x86_feature_detected!("aes") && std::arch::is_x86_feature_detected!("pclmulqdq")
 }
 
 /// Whether AES costs this machine less than ChaCha20. True on a Raspberry Pi 5, false on a Pi 4.
 #[cfg(target_arch = "aarch64")]
-pub(super) fn has_aes() -> bool {
+pub(crate) fn has_aes() -> bool {
     std::arch::is_aarch64_feature_detected!("aes") && std::arch::is_aarch64_feature_detected!("pmull")
 }
 
 /// Whether AES costs this machine less than ChaCha20. In software it never does.
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
-pub(super) fn has_aes() -> bool {
+pub(crate) fn has_aes() -> bool {
     false
 }
 
