@@ -72,8 +72,7 @@ class Box:
         lan.switch.ip("link set router master lan up")
         return fd
 
-    def power_on(self, *options: str, more_mb: int = 0) -> None:
-        """With further options for qemu."""
+    def boot(self, more_mb: int = 0) -> None:
         hardware, kernel = self.board.options(self.board.memory_mb + more_mb)
         kernel += f" {KERNEL_OPTIONS} LAN={LAN} WAN={self.wan.network}"
         words = f"{hardware} -display none -monitor none -serial stdio -no-reboot -kernel kernel -initrd initrd".split()
@@ -83,11 +82,8 @@ class Box:
             # As qemu does for Malta. The kernel would otherwise spin for entropy.
             self.host.run("fdtput", "--type=bx", "dtb", "/chosen", "rng-seed", *os.urandom(32).hex(" ").split())
         boots = self.console().count(UP)
-        self.qemu = self.host.spawn("console", self.board.qemu, *words, *options, "-append", kernel, pass_fds=self.taps)
+        self.qemu = self.host.spawn("console", self.board.qemu, *words, "-append", kernel, pass_fds=self.taps)
         until("the router boots", lambda: self.is_on() and self.console().count(UP) > boots, BOOT_SECONDS, pause=0.2)
-
-    def boot(self, more_mb: int = 0) -> None:
-        self.power_on(more_mb=more_mb)
         until("the router has a shell", lambda: self.pc.space.listens(SHELL_PORT, ADDRESS))
         expect(self.sh("date +%Y") == "1970", "the router knows the time when it boots")
         expect(f'{SECTOR_BYTES:08x} "pnor"' in self.sh("cat /proc/mtd"), "the flash is formatted for other sectors")
@@ -132,6 +128,9 @@ class Box:
             kind, items = ("option", [value]) if isinstance(value, str) else ("list", value)
             lines += [f"{kind} {name} {shlex.quote(item)}" for item in items]
         self.write("/etc/config/warren", "\n".join(lines))
+        return self.start()
+
+    def start(self) -> str:
         self.sh("/etc/init.d/warren start")
         refused = re.findall(r".* is left out: .*", self.console())
         expect(not refused, f"the service refuses options: {refused}")

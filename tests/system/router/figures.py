@@ -2,21 +2,23 @@
 
 import argparse
 import functools
+import math
 import os
-import re
 import socket
 import statistics
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from boards import FLASH_MB, SECTOR_BYTES
 from box import Box
-from pylab import checks, script
+from pylab import script
 from pylab.checks import expect, until
 from pylab.machines import CARRIERS, Lab
 from pylab.nodes import QUIET, Node
 from pylab.spaces import Network
 
+ROOM = "home"
 MB = 1 << 20
 SETTLING_SECONDS = 30
 # The router's ends of the tunnel, by the direction of the data: a port of loopback, and what it runs.
@@ -26,19 +28,17 @@ ENDS = {
 }
 BLOCKS_PER_MB = 16
 READING_SECONDS = 10
-# The machine's clock counts 2 ns for an instruction, and skips the time in which the machine is idle.
-SKIPPING_CLOCK = ["-icount", "shift=1,sleep=off", "-rtc", "clock=vm"]
 
 
 def play(arguments: argparse.Namespace) -> bool:
-    parts = {"memory": (memory, ["router", "full"]), "tunnel": (tunnel, ["router"]), "flash": (flash, ["full"])}
-    for measure, bundles in [parts[name] for name in arguments.only or parts]:
+    for part in arguments.only or PARTS:
+        measure, bundles = PARTS[part]
         for bundle in bundles:
             with script.lab(arguments) as lab:
                 box = Box(lab, arguments, bundle)
                 box.boot()
                 box.set_clock()
-                print(f"{measure.__name__}, bundle {bundle} on {arguments.machine}:", flush=True)
+                print(f"{part}, bundle {bundle} on {arguments.machine}:", flush=True)
                 measure(lab, box, arguments)
     return True
 
@@ -48,11 +48,18 @@ def outsider(lab: Lab, box: Box, carrier: str) -> Node:
     return Node.start(lab.machine(carrier, box.wan.host()), *options)
 
 
-def memory(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
-    before, member = box.available(), outsider(lab, box, "quic")
-    router = box.serve(room=[member.invite("home")], bootstrap=[member.at("quic")])
-    member.event("member_joined", room="home", peerId=router)
+def settle(lab: Lab, box: Box, **options: str) -> Node:
+    """Starts the service in a private room. Returns the other member."""
+    member = outsider(lab, box, "quic")
+    router = box.serve(room=[member.invite(ROOM)], bootstrap=[member.at("quic")], **options)
+    member.event("member_joined", room=ROOM, peerId=router)
     time.sleep(SETTLING_SECONDS)
+    return member
+
+
+def memory(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
+    before = box.available()
+    settle(lab, box)
     idle = box.memory()
     print(f"  idle in a private room of two: {idle.node} kB anonymous or dirty, {idle.resident} kB resident")
     print(f"  programs had {before} kB before it started, and have {idle.available} kB", flush=True)
@@ -116,45 +123,61 @@ def cpu_seconds(box: Box) -> float:
     return sum(map(int, Path(f"/proc/{box.qemu.pid}/stat").read_text().split()[13:15])) / os.sysconf("SC_CLK_TCK")
 
 
-def flash(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
-    """The other member runs on the router too, with its state in RAM, since it has to share the skipping clock."""
-    address = f"/ip4/127.0.0.1/{CARRIERS['tcp']}"
-    box.serve(listen=[address, f"/ip4/0.0.0.0/{CARRIERS['quic']}"])
-    invitation = re.findall(r"warren:home\S+", box.sh("warren invite --private home"))[0]
-    box.sh("echo list room home >>/etc/config/warren")
-    settings = {"NOW": int(time.time()), "INVITATION": invitation, "ADDRESS": address}
-    settings |= {"PAUSE": READING_SECONDS, "READINGS": (readings := round(arguments.hours * 3600 / READING_SECONDS))}
-    box.write("/etc/lab-script", " ".join(f"{name}='{value}'" for name, value in settings.items()) + " /lab/days")
-    box.pull_plug()
-    box.power_on(*SKIPPING_CLOCK)
-    for part, text in (("idle", "idle"), ("history", f"a history of a reading every {READING_SECONDS} s")):
-        written(box, f"{part} begins", checks.patience)
-        size = written(box, f"{part} ends", checks.patience + 3600 * arguments.hours)
-        print(f"  {text}: {size} bytes in {arguments.hours:g} h, {size * 24 / arguments.hours / 1000:.0f} kB a day")
-    written(box, "readings are stored", checks.patience)
-    expect(f"\n{readings} readings are stored" in box.console(), f"of {readings}, only {box.console()[-100:]}")
+def idle_writes(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
+    settle(lab, box)
+    count_writes(box, arguments.minutes, lambda _: None)
 
 
-def written(box: Box, end: str, seconds: float) -> int:
-    """The bytes that change in the chip, other than by erasing, until the console shows a text."""
+def history_writes(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
+    member = settle(lab, box, history="/etc/warren/history")
 
-    def sectors() -> list[bytes]:
-        with (box.host.folder / "flash.img").open("rb") as image:
-            image.seek(box.board.flash_offset)
-            return [image.read(SECTOR_BYTES) for _ in range(FLASH_MB * MB // SECTOR_BYTES)]
+    def publish(number: int) -> None:
+        member.ok("send", room=ROOM, subject="kitchen", text=f'{{"temperature":21.{number}}}')
 
-    size, before = 0, sectors()
+    readings = count_writes(box, arguments.minutes, publish)
+    member.stop()
+    before = sectors(box)
+    box.sh("/etc/init.d/warren stop")
+    print(f"  {programmed(before, sectors(box))} bytes more at the stop")
+    box.start()
+    stored = box.sh(f"warren sub {ROOM}/kitchen --since 30d -n {readings} --timeout 60").count("temperature")
+    expect(stored == readings, f"the flash has {stored} of {readings} readings")
 
-    def is_over() -> bool:
-        nonlocal size, before
-        has_ended, now = box.is_on() and end in box.console(), sectors()
-        for old, new in zip(before, now, strict=True):
-            if old != new:
-                # jffs2 writes whole words.
-                words = zip(memoryview(old).cast("i"), memoryview(new).cast("i"), strict=True)
-                size += 4 * sum(word not in (former, -1) for former, word in words)
+
+def count_writes(box: Box, minutes: float, act: Callable[[int], None]) -> int:
+    """Acts every READING_SECONDS, and returns how often."""
+    size, before, began = 0, sectors(box), time.monotonic()
+    for turn in range(turns := math.ceil(60 * minutes / READING_SECONDS)):
+        act(turn)
+        time.sleep(max(0, began + (turn + 1) * READING_SECONDS - time.monotonic()))
+        size += programmed(before, now := sectors(box))
         before = now
-        return has_ended
+    seconds = turns * READING_SECONDS
+    box.sh(f"kill -0 {box.pid}")
+    print(f"  {size} bytes in {seconds} s, which makes {size * 86_400 / seconds / 1000:.0f} kB a day", flush=True)
+    return turns
 
-    until(f"the router says '{end}'", is_over, seconds, pause=0.2)
+
+def sectors(box: Box) -> list[bytes]:
+    with (box.host.folder / "flash.img").open("rb") as image:
+        image.seek(box.board.flash_offset)
+        return [image.read(SECTOR_BYTES) for _ in range(FLASH_MB * MB // SECTOR_BYTES)]
+
+
+def programmed(before: list[bytes], after: list[bytes]) -> int:
+    """The bytes that have changed other than by erasing. jffs2 writes whole words."""
+    size = 0
+    for old, new in zip(before, after, strict=True):
+        if old != new:
+            words = zip(memoryview(old).cast("i"), memoryview(new).cast("i"), strict=True)
+            size += 4 * sum(word not in (former, -1) for former, word in words)
     return size
+
+
+# Each gets a new machine for each of its bundles.
+PARTS = {
+    "memory": (memory, ["router", "full"]),
+    "tunnel": (tunnel, ["router"]),
+    "idle-writes": (idle_writes, ["router"]),
+    "history-writes": (history_writes, ["full"]),
+}

@@ -49,8 +49,7 @@ def make(host: Machine[Network], board: Board, tree: Path, warren: str, openwrt:
     else:
         add_stand_in(root)
     add_base(host, tree, root, LATE_MODULES)
-    for name in ("init", "days"):
-        install(HERE / "guest" / name, root / "lab" / name)
+    install(HERE / "guest/init", root / "lab/init")
     for program in ("nft", "dropbear"):
         add_linked(host, tree, root, tree / "usr/sbin" / program, f"lab/{program}")
     host.run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "ssh-key")
