@@ -12,6 +12,7 @@ pub(crate) mod sockets;
 mod usage;
 
 use std::{
+    fs::File,
     sync::atomic::{AtomicUsize, Ordering},
     task::Waker,
     time::Instant,
@@ -93,6 +94,15 @@ pub(crate) fn budget() -> usize {
 /// See [`Usage::window`].
 pub(crate) fn window() -> usize {
     if IS_BUILT { WINDOW.load(Ordering::Relaxed) } else { usize::MAX }
+}
+
+/// On a small machine, has the kernel drop a synced file from its cache. It would otherwise drop code, which a router
+/// has to decompress again.
+pub(crate) fn drop_cached(file: &File) {
+    if budget() < limits::AMPLE_BYTES {
+        // It is only advice.
+        let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    }
 }
 
 /// Wakes a task that has a [`Share`] and may sleep while others fill the memory. There is one such task.

@@ -68,7 +68,7 @@ pub(super) const GROWTH_RATE: usize = 100_000;
 /// Sockets are measured one by one, so the pause is so many times as long as that took.
 pub(super) const SOCKETS_PAUSE: u32 = 200;
 
-/// From this budget on, the kernel chooses the buffers of sockets. Unit: bytes. It gives each a 128th of the machine.
+/// From this budget on, buffers and cached files are left to the kernel. Unit: bytes. It gives a socket a 128th of the machine.
 pub(super) const AMPLE_BYTES: usize = 48 * 1024 * 1024;
 
 /// What the kernel is asked to queue for a local client's socket otherwise. Unit: bytes. 250 Mbit/s at 1 ms ...

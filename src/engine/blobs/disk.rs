@@ -24,6 +24,7 @@ use crate::{
     base::{
         base64, files,
         hash::sha256,
+        memory,
         model::{
             Room,
             cursor::Author,
@@ -132,6 +133,7 @@ impl Draft {
                 let is_last = (self.count + 1) * BODY_PIECE_BYTES >= self.pieces.id.size;
                 if let Some(path) = self.path.as_ref().filter(|_| is_last) {
                     files::durable::settle_on_thread(file, path).await?;
+                    memory::drop_cached(file);
                 }
             }
             None => self.pieces.bytes.extend_from_slice(piece),

@@ -35,7 +35,7 @@ use crate::{
             traits::Kind,
         },
         hash::sha256,
-        store,
+        memory, store,
     },
     engine::{api::TransferState, limits::FILE_NAME_TRIES},
 };
@@ -153,7 +153,9 @@ impl PartialFile {
     pub(super) fn sync(&self, begun: &[u8]) -> io::Result<()> {
         match &self.contents {
             Contents::File(_) => {
-                durable::sync(&self.data).and_then(|()| self.data.write_all_at(begun, self.offset))
+                durable::sync(&self.data)?;
+                memory::drop_cached(&self.data);
+                self.data.write_all_at(begun, self.offset)
             }
             Contents::Archive(unpacker, path) => {
                 durable::sync_file_system(&self.data)?;

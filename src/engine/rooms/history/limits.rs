@@ -135,6 +135,9 @@ pub const HISTORY_PATIENCE: Duration = Duration::from_secs(15);
 /// After an exchange that took longer, the next window has 32 kB: twice that passes in time at 64 kbit/s.
 pub(crate) const HISTORY_HALVINGS: u8 = 5;
 
+/// While memory is short, a window has 128 kB.
+pub(crate) const SHORT_HALVINGS: u8 = 3;
+
 const _: () = assert!((HISTORY_SYNC_BYTES - 2 * HISTORY_ENTRIES) >> HISTORY_HALVINGS > ENVELOPE_BYTES);
 
 /// After an exchange that took less than this, the next window is twice as large.

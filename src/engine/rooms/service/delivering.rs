@@ -50,6 +50,7 @@ impl Rooms {
         self.acknowledge(room, &author, cx.mesh);
         self.take_turns(room, cx);
         let most = limits::ORDER_BYTES.max(self.keep().bytes / limits::ORDER_SHARE);
+        let most = if self.memory.is_short { most / 2 } else { most };
         while is_holding
             && self.joined.values().map(|state| state.order.bytes()).sum::<usize>() > most
             && let Some((room, state)) = self.joined.iter_mut().max_by_key(|(_, state)| state.order.bytes())

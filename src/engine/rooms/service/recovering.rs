@@ -22,7 +22,7 @@ use crate::{
             history::{
                 Pass,
                 ledger::Checkpoint,
-                limits::{HISTORY_FIRST, HISTORY_RECEIVED},
+                limits::{HISTORY_FIRST, HISTORY_RECEIVED, SHORT_HALVINGS},
                 link::Link,
                 log::Remembered,
                 numbers,
@@ -105,6 +105,7 @@ impl Rooms {
             });
             let Sweep { from, needed, terms, halvings, has_pushed: only_fetches, is_optional, .. } =
                 self.memory.exchanges.schedule.sweep(&room, peer);
+            let halvings = halvings.max(if self.memory.is_short { SHORT_HALVINGS } else { 0 });
             if is_optional
                 && self.subscription(&room).is_some_and(|topic| !cx.mesh.take_unconfirmed(&peer, topic))
             {

@@ -18,7 +18,7 @@ use crate::{
         accounts::Account,
         faults::{Kind, faults},
         features::{self, Optional},
-        memory::{Share, Usage, limits::MESSAGES},
+        memory::{Pressure, Share, Usage, limits::MESSAGES},
         model::{
             Keep, MessageId, Room, Timestamp,
             cursor::author_of,
@@ -56,6 +56,8 @@ pub(super) struct Memory {
     /// `None`: it is in memory only.
     pub(super) store: Optional<Option<Box<Store>>, { features::HISTORY.is_built as usize }>,
     share: Share,
+    /// The memory of the process is full, so what was missed is fetched in small parts.
+    pub(super) is_short: bool,
     pub(super) steady: SteadyClock,
     pub(super) exchanges: Exchanges,
     pub(super) received: VecDeque<Received>,
@@ -99,6 +101,7 @@ impl Memory {
             history,
             store,
             share: Share::default(),
+            is_short: false,
             steady: SteadyClock::new(steady, started),
             exchanges: Exchanges::new(streams, is_on),
             received: VecDeque::new(),
@@ -272,6 +275,7 @@ impl Rooms {
     }
 
     pub(crate) fn on_memory(&mut self, usage: &Usage) {
+        self.memory.is_short = usage.pressure() == Pressure::Full;
         let Memory { history, share, .. } = &mut self.memory;
         if let Some(bytes) = share.follow(usage, MESSAGES, &|| history.message_cost()) {
             history.allow(bytes);
