@@ -136,16 +136,13 @@ def history_writes(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
 
     readings = count_writes(box, arguments.minutes, publish)
     member.stop()
-    before = sectors(box)
-    box.sh("/etc/init.d/warren stop")
-    print(f"  {programmed(before, sectors(box))} bytes more at the stop")
     box.start()
     stored = box.sh(f"warren sub {ROOM}/kitchen --since 30d -n {readings} --timeout 60").count("temperature")
     expect(stored == readings, f"the flash has {stored} of {readings} readings")
 
 
 def count_writes(box: Box, minutes: float, act: Callable[[int], None]) -> int:
-    """Acts every READING_SECONDS, and returns how often."""
+    """Acts every READING_SECONDS, and returns how often. It ends with a stop, which writes what is still unsaved."""
     size, before, began = 0, sectors(box), time.monotonic()
     for turn in range(turns := math.ceil(60 * minutes / READING_SECONDS)):
         act(turn)
@@ -153,8 +150,10 @@ def count_writes(box: Box, minutes: float, act: Callable[[int], None]) -> int:
         size += programmed(before, now := sectors(box))
         before = now
     seconds = turns * READING_SECONDS
-    box.sh(f"kill -0 {box.pid}")
-    print(f"  {size} bytes in {seconds} s, which makes {size * 86_400 / seconds / 1000:.0f} kB a day", flush=True)
+    box.sh(f"kill -0 {box.pid} && /etc/init.d/warren stop")
+    rest = programmed(before, sectors(box))
+    least, most = (round(count * 86_400 / seconds / 1000) for count in (size, size + rest))
+    print(f"  {size} bytes in {seconds} s and {rest} at the stop: between {least} and {most} kB a day", flush=True)
     return turns
 
 
