@@ -37,7 +37,7 @@ fn a_pairing_admits_to_a_room_whatever_the_clocks_say() {
         let code = host.done("pair", &[("room", "den")]).text("code").to_owned();
         let mut guest = start(&Arc::new(Dir::new()), of_guest, &["--bootstrap", &host.addr]);
         // A host without a clock knows the time from now on.
-        host.event_of("member_renamed", &guest.peer);
+        host.learn_nick_of(&guest.peer);
         guest.done("pair", &[("code", &code)]);
         let outcome = guest.event_of("paired", &host.peer);
         assert!(outcome.text("message").contains("you are admitted"), "{outcome:?}");
@@ -78,7 +78,7 @@ fn a_clock_that_is_not_set_is_a_fault_until_it_is_and_a_pairing_names_the_step()
 fn a_direct_message_shows_the_time_after_the_clock_was_set_back() {
     let (mut ada, dir) = (Node::start("ada", &["--tcp-only"]), Arc::new(Dir::new()));
     let mut bob = start(&dir, "+6h", &["--bootstrap", &ada.addr]);
-    ada.event_of("member_renamed", &bob.peer);
+    ada.learn_nick_of(&bob.peer);
     set_clock(&dir, "+0");
     let before = now_ms() as f64;
     bob.done("direct", &[("peerId", &ada.peer), ("text", "psst")]);

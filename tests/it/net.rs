@@ -439,6 +439,13 @@ impl Node {
         self.wait(name, |event| event.text("event") == name)
     }
 
+    /// Waits for a member's first announcement, which can come before or after its subscription.
+    pub(crate) fn learn_nick_of(&mut self, peer: &str) {
+        self.wait(&format!("the nickname of {peer}"), |event| {
+            event.text("peerId") == peer && !event.text("nick").is_empty()
+        });
+    }
+
     /// Waits for an event of this name about this peer.
     pub(crate) fn event_of(&mut self, name: &str, peer: &str) -> Json {
         self.event_within(PATIENCE, name, peer)

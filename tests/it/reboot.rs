@@ -93,7 +93,7 @@ fn on_the_first_boot_messages_are_forwarded_whatever_the_clock_says() {
     for clock in ["1970-01-01 00:00:20", "@2025-06-01 00:00:00"] {
         let mut router = start(&Arc::new(Dir::new()), library, clock, &words);
         // It knows the hub's name from the hub's first word, which says what time it is, too.
-        router.event_of("member_renamed", &hub.peer);
+        router.learn_nick_of(&hub.peer);
         let text = format!("here since {clock}");
         router.say(&text);
         let shown = far.hear(&text).number("timeMs");
