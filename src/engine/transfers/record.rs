@@ -8,8 +8,6 @@ use std::{
     sync::Arc,
 };
 
-use libp2p::Stream;
-
 use super::wire::OfferStatus;
 use crate::{
     base::{
@@ -214,13 +212,13 @@ impl Record {
         self.transfer.state == State::Done || self.transfer.exceptions().is_some()
     }
 
-    /// Tells the sender how the transfer has ended.
-    pub(super) fn give_verdict(&self, stream: Stream) {
+    /// The reply that tells the sender how the transfer has ended.
+    pub(super) fn verdict(&self) -> Vec<u8> {
         match (self.transfer.state, self.transfer.exceptions()) {
-            (_, Some(exceptions)) => OfferStatus::Partial.end_with(exceptions, stream),
-            (State::Done, _) => OfferStatus::Done.end(stream),
-            (State::Cancelled, _) => OfferStatus::Cancelled.end(stream),
-            _ => OfferStatus::Failed.end(stream),
+            (_, Some(exceptions)) => OfferStatus::Partial.with_text(exceptions),
+            (State::Done, _) => OfferStatus::Done.with_text(""),
+            (State::Cancelled, _) => OfferStatus::Cancelled.with_text(""),
+            _ => OfferStatus::Failed.with_text(""),
         }
     }
 

@@ -58,7 +58,7 @@ pub(crate) struct Transfers {
     slots: Vec<Slot>,
     /// The numbers of files that this node could neither read nor set aside. No slot gets one of them.
     spared: Vec<usize>,
-    /// Streams of named peers whose offers are being read.
+    /// Streams of named peers whose offers are being read or refused.
     callers: Vec<(PeerId, Wait)>,
     /// For new offers that need acceptance.
     paces: FlatMap<PeerId, Bucket>,
@@ -206,7 +206,7 @@ impl Transfers {
                     slot.cut();
                     slot.job = Some(Job::Carry(read.0, version));
                 }
-                Err(verdict) => verdict.end(read.0),
+                Err(verdict) => self.callers.push((peer, slot::end_with(read.0, verdict.with_text("")))),
             },
             Event::Report(report) => {
                 let slot = &mut self.slots[report.slot];
@@ -428,9 +428,13 @@ impl Transfers {
         }
     }
 
-    /// Starts the next job of a slot, if its lane has room. Each running transfer holds a piece in memory.
+    /// Starts the next job of a slot, if its lane has room beside earlier transfers. Each running transfer holds a piece in memory.
     fn start(&mut self, index: usize, lane: Lane) -> io::Result<()> {
-        let is_in_lane = |slot: &&Slot| slot.worker.as_ref().is_some_and(|(other, _)| *other == lane);
+        let number = self.slots[index].record.transfer.number;
+        let is_in_lane = |slot: &&Slot| match &slot.worker {
+            Some((other, _)) => *other == lane,
+            None => slot.record.transfer.number < number && slot.next_lane() == Some(lane),
+        };
         let most = match memory::usage(Instant::now()).map(|usage| usage.pressure()) {
             Some(Pressure::Full) if lane != Lane::Disk => 1,
             _ => limits::TRANSFER_THREADS,

@@ -143,14 +143,14 @@ impl OfferStatus {
     }
 
     /// Ends a stream with this verdict, and waits for nothing: a sender that misses it offers again.
-    pub(super) fn end(self, stream: Stream) {
-        self.end_with("", stream);
+    pub(super) fn end(self, mut stream: Stream) {
+        stream.write_all(&self.encode(0)).now_or_never();
+        stream.close().now_or_never();
     }
 
-    /// The same with the text of [`Self::Partial`].
-    pub(super) fn end_with(self, text: &str, mut stream: Stream) {
-        stream.write_all(&[&self.encode(text.len() as u64), text.as_bytes()].concat()).now_or_never();
-        stream.close().now_or_never();
+    /// The reply with this verdict. Only [`Self::Partial`] has a text.
+    pub(super) fn with_text(self, text: &str) -> Vec<u8> {
+        [&self.encode(text.len() as u64), text.as_bytes()].concat()
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use async_channel::{Receiver, Sender};
-use futures::{AsyncRead, AsyncWrite, io::AllowStdIo};
+use futures::{AsyncRead, AsyncWrite, AsyncWriteExt, FutureExt, io::AllowStdIo};
 use libp2p::Stream;
 use rustix::io::Errno;
 use smol::future;
@@ -94,8 +94,11 @@ impl Worker {
                 let mut stream = Blocking { stream, stop: self.stop.clone() };
                 let buffer = &mut vec![0; HASH_BYTES + limits::PIECE_BYTES];
                 if self.record.transfer.is_inbound {
-                    self.receive(&mut stream, buffer, version)
-                        .map(|()| self.record.give_verdict(stream.stream))
+                    self.receive(&mut stream, buffer, version).map(|()| {
+                        // A sender that misses the verdict offers again.
+                        let _ = stream.write_all(&self.record.verdict());
+                        stream.stream.close().now_or_never();
+                    })
                 } else {
                     self.send(&mut stream, buffer, version)
                 }

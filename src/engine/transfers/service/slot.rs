@@ -69,6 +69,7 @@ pub(crate) enum StreamProgress {
     OfferRead(Stream, Version, Offer),
     OfferWritten(Stream, Version),
     ReplyRead(Stream, Version, Reply),
+    Ended,
 }
 
 pub(super) fn wait(
@@ -76,6 +77,15 @@ pub(super) fn wait(
     step: Pin<Box<dyn Future<Output = io::Result<StreamProgress>> + Send>>,
 ) -> Wait {
     Box::pin(timeout(time, step))
+}
+
+/// Ends a stream with a reply. On a busy connection even a few bytes have to wait.
+pub(super) fn end_with(mut stream: Stream, reply: Vec<u8>) -> Wait {
+    let write = async move {
+        stream.write_all(&reply).await?;
+        stream.close().await.map(|()| StreamProgress::Ended)
+    };
+    wait(limits::TRANSFER_STALL, Box::pin(write))
 }
 
 impl Slot {
@@ -237,19 +247,14 @@ impl Slot {
         }
         if state.has_ended() {
             if let (Some(Job::Carry(stream, _)), true) = (self.job.take(), is_inbound) {
-                self.record.give_verdict(stream);
+                self.wait = Some(end_with(stream, self.record.verdict()));
             }
             return None;
         }
         // The sender dials; the receiver only keeps the connection from being pruned.
         let lease = || Arc::new(if is_inbound { streams.keep(peer) } else { streams.lease(peer) });
         let lease = (state != State::Preparing).then(|| self.lease.get_or_insert_with(lease).clone());
-        let lane = match &self.job {
-            Some(Job::Carry(..)) if is_inbound => (state != State::Offered).then_some(Lane::Inbound),
-            Some(Job::Carry(..)) => Some(Lane::Outbound),
-            Some(_) => Some(Lane::Disk),
-            None => None,
-        };
+        let lane = self.next_lane();
         if lane.is_some() {
             self.wait = None;
         } else if self.wait.is_none() {
@@ -262,6 +267,16 @@ impl Slot {
             });
         }
         lane
+    }
+
+    /// The lane in which its job waits.
+    pub(super) fn next_lane(&self) -> Option<Lane> {
+        let Transfer { state, is_inbound, .. } = self.record.transfer;
+        match self.job.as_ref().filter(|_| !state.has_ended())? {
+            Job::Carry(..) if is_inbound => (state != State::Offered).then_some(Lane::Inbound),
+            Job::Carry(..) => Some(Lane::Outbound),
+            _ => Some(Lane::Disk),
+        }
     }
 
     /// Offers the file after the pause.
