@@ -31,6 +31,8 @@ pub(super) struct Bulk {
     demand: Demand,
     /// By how much the receiving window is larger than usual. Unit: bytes.
     extra: usize,
+    /// Memory has been short, so a dialled connection has the small window of an accepted one.
+    is_frugal: bool,
     /// A writer is woken when fewer bytes than these are unacknowledged.
     unacknowledged: u64,
     /// The stream that wrote the latest piece.
@@ -59,11 +61,15 @@ impl ConnectionState {
 
     /// The most that the peer can make this connection hold. Unit: bytes.
     pub(super) fn window(&self) -> usize {
-        let is_dialled = self.quic.side() == Side::Client;
-        self.bulk.extra + if is_dialled { limits::QUIC_WINDOW } else { limits::QUIC_WINDOW_ACCEPTED } as usize
+        let is_ample = self.quic.side() == Side::Client && !self.bulk.is_frugal;
+        self.bulk.extra + if is_ample { limits::QUIC_WINDOW } else { limits::QUIC_WINDOW_ACCEPTED } as usize
     }
 
     pub(super) fn on_read(&mut self, stream: StreamId, count: usize) {
+        if !self.bulk.is_frugal && memory::window() < limits::QUIC_WINDOW_ACCEPTED as usize {
+            self.bulk.is_frugal = true;
+            self.set_extra(self.bulk.extra);
+        }
         if count > 0 && self.bulk.streams.contains(&stream) {
             self.bulk.demand.on_read(count, self.quic.rtt(), self.received);
             let room = self.share.as_ref().map_or(0, Share::bulk_room);
