@@ -8,6 +8,7 @@
 //! A format names its version in its first line, as `warren private rooms 1` or `# warren clock 1`. The formats without such a
 //! line are of version 1, and gain the line with version 2.
 
+mod disk;
 mod file;
 mod retry;
 
@@ -22,7 +23,7 @@ use std::{
 
 use rustix::{fs::FlockOperation, io::Errno};
 
-pub(crate) use self::{file::StateFile, retry::Retry};
+pub(crate) use self::{disk::Disk, file::StateFile, retry::Retry};
 use crate::base::{
     faults::{Kind, Reporter, faults},
     files, limits, text_input,

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use super::Disk;
 use crate::base::{backoff::Backoff, limits};
 
 const PAUSES: Backoff = Backoff { first: limits::STORE_RETRY, most: limits::STORE_RETRY_MOST };
@@ -35,8 +36,6 @@ impl Retry {
     }
 }
 
-/// Some file systems report no size at all.
 fn lacks_room(path: &Path, bytes: usize) -> bool {
-    let disk = path.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
-    disk.is_some_and(|disk| disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) <= bytes as u64)
+    Disk::of(path).is_some_and(|disk| disk.free <= bytes as u64)
 }

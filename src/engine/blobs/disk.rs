@@ -72,14 +72,9 @@ impl Folder {
         folder
     }
 
-    /// Bytes that may still be written. Some file systems report no size at all.
+    /// Bytes that may still be written.
     pub(super) fn space(&self) -> u64 {
-        let disk = self.0.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
-        disk.filter(|disk| disk.f_blocks > 0).map_or(u64::MAX, |disk| {
-            // As in `df`, the blocks that are reserved for root are no part of the disk.
-            let blocks = disk.f_blocks.saturating_sub(disk.f_bfree).saturating_add(disk.f_bavail);
-            disk.f_bavail.saturating_sub(blocks / limits::BODY_DISK_SPARED).saturating_mul(disk.f_frsize)
-        })
+        store::Disk::of(&self.0).map_or(u64::MAX, |disk| disk.allows(0))
     }
 
     /// Opens the file of a whole body. Its pieces are verified when they are read.

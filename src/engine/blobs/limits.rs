@@ -12,9 +12,6 @@ pub(crate) const BODY_DISK_BYTES: usize = 1024 * 1024 * 1024;
 /// The most with it, so that no sum of sizes overflows.
 pub(crate) const BODY_DISK_BYTES_MOST: usize = usize::MAX / 4;
 
-/// Bodies leave this part of a disk free.
-pub(crate) const BODY_DISK_SPARED: u64 = 10;
-
 /// How long a body stays whose reference has not had its turn: longer than a message waits for earlier ones.
 pub(crate) const BODY_AWAITED: Duration = Duration::from_secs(15 * 60);
 

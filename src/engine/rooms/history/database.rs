@@ -182,7 +182,7 @@ impl Database {
     fn roll_back(&mut self) {
         self.file.roll_back();
         self.books.roll_back();
-        self.space.on_rolled_back();
+        self.space.on_rolled_back(&self.file);
         self.cutoffs = None;
     }
 }

@@ -98,7 +98,7 @@ impl File {
     }
 
     fn create(&self, sql: &Sql<'_>) -> Result<()> {
-        let is_small = self.disk().is_some_and(|(size, _)| size < limits::SMALL_DISK_BYTES);
+        let is_small = store::Disk::of(&self.path).is_some_and(|disk| disk.size < limits::SMALL_DISK_BYTES);
         let page = if is_small { limits::SMALL_PAGE_BYTES } else { limits::PAGE_BYTES };
         sql.pragma(&format!("page_size={page}"))?;
         sql.pragma("auto_vacuum=INCREMENTAL")?;
@@ -128,13 +128,6 @@ impl File {
     /// Bytes of both files.
     pub(super) fn bytes(&self) -> u64 {
         length(&self.path) + self.wal_bytes()
-    }
-
-    /// The size of the file system and its free bytes, if it tells them. As for df(1), blocks that are reserved are no part of it.
-    pub(super) fn disk(&self) -> Option<(u64, u64)> {
-        let disk = rustix::fs::statvfs(&self.path).ok().filter(|disk| disk.f_blocks > 0)?;
-        let blocks = disk.f_blocks.saturating_sub(disk.f_bfree).saturating_add(disk.f_bavail);
-        Some((blocks.saturating_mul(disk.f_frsize), disk.f_bavail.saturating_mul(disk.f_frsize)))
     }
 
     /// Whether the next start would find it. An open file takes writes even if it was removed.

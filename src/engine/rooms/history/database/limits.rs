@@ -8,10 +8,11 @@ pub(super) const DISK_BYTES: u64 = 1 << 30;
 /// The least bound, in bytes: the empty tables, the write-ahead log and a few of the largest messages fit.
 pub(super) const DISK_BYTES_LEAST: u64 = 512 * 1024;
 
-/// The database does not grow into the last tenth of its file system ...
-pub(super) const FREE_PART: u64 = 10;
+/// Beyond that least bound, the database leaves as many bytes free as it takes, up to these. A tenth of a router's flash is less
+/// than one large transaction, and jffs2 gets very slow when it is nearly full.
+pub(super) const HEADROOM_BYTES: u64 = 4 * 1024 * 1024;
 
-/// ... but it may always have a thousandth, since a large disk that others have filled so far still has gigabytes.
+/// The database may always have a thousandth of its file system, since a large one that is nearly full still has gigabytes.
 pub(super) const GRANTED_PART: u64 = 1000;
 
 /// Bytes of a page. Smaller ones cost more system calls for each large message.

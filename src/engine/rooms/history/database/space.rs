@@ -3,7 +3,10 @@
 //! A disk that others fill stops the database from growing, and does not shrink it: one large download would erase the history.
 
 use super::{failure::Result, file::File, limits, sql::Sql};
-use crate::base::faults::{Kind, faults};
+use crate::base::{
+    faults::{Kind, faults},
+    store::Disk,
+};
 
 /// All sizes are bytes.
 #[derive(Default)]
@@ -58,17 +61,25 @@ impl Space {
         if self.has_evicted {
             let name = file.path.display();
             let remedy = match self.is_disk_short {
-                true => "make room on its disk, of which a tenth stays free",
+                true => "make room on its disk, of which at least a tenth stays free",
                 false => "raise --keep-disk",
             };
             let message =
                 format!("the history '{name}' is full, and drops old messages before their age; {remedy}");
             faults!(Kind::OverBudget).occur(&name, message);
         }
-        self.on_rolled_back();
+        self.on_ended();
     }
 
-    pub(super) fn on_rolled_back(&mut self) {
+    /// A transaction that was too large for the disk must not keep it full.
+    pub(super) fn on_rolled_back(&mut self, file: &File) {
+        if file.wal_bytes() > self.wal {
+            file.checkpoint(true);
+        }
+        self.on_ended();
+    }
+
+    fn on_ended(&mut self) {
         (self.touched, self.has_evicted, self.wants_checkpoint) = (0, false, false);
     }
 
@@ -122,11 +133,12 @@ impl Space {
 
 /// What the disk allows for both files.
 fn allowed(file: &File) -> u64 {
-    file.disk().map_or(u64::MAX, |(size, free)| allowed_of(size, free.saturating_add(file.bytes())))
+    Disk::of(&file.path).map_or(u64::MAX, |disk| allowed_of(disk, file.bytes()))
 }
 
-/// `usable`: what is free, or taken by the database.
-pub(super) fn allowed_of(size: u64, usable: u64) -> u64 {
-    let granted = (size / limits::GRANTED_PART).min(usable / 2);
-    usable.saturating_sub(size.div_ceil(limits::FREE_PART)).max(granted)
+pub(super) fn allowed_of(disk: Disk, taken: u64) -> u64 {
+    let usable = disk.free.saturating_add(taken);
+    let granted = (disk.size / limits::GRANTED_PART).min(usable / 2);
+    let headroom = limits::HEADROOM_BYTES.min(usable.saturating_sub(limits::DISK_BYTES_LEAST) / 2);
+    disk.allows(taken).min(usable - headroom).max(granted)
 }

@@ -1,6 +1,7 @@
 //! Size and age.
 
 use super::*;
+use crate::base::store::Disk;
 
 fn has_text(dir: &TestDir, text: &str) -> bool {
     contents(dir).iter().any(|(_, bytes)| String::from_utf8_lossy(bytes).contains(text))
@@ -88,9 +89,10 @@ fn options_hold_until_others_are_given_and_a_smaller_bound_shrinks_the_file() {
 
 #[test]
 fn a_tenth_of_a_disk_stays_free_but_a_large_one_grants_a_little() {
-    assert_eq!(space::allowed_of(10 * MB, 6 * MB), 5 * MB);
-    assert!(space::allowed_of(10 * MB, MB) < limits::LEAST_DATA_BYTES);
-    assert_eq!(space::allowed_of(1_000_000 * MB, 50_000 * MB), 1000 * MB);
+    let allowed = |size, free| space::allowed_of(Disk { size, free }, 0);
+    assert_eq!(allowed(100 * MB, 60 * MB), 50 * MB);
+    assert!(allowed(10 * MB, MB) < limits::LEAST_DATA_BYTES);
+    assert_eq!(allowed(1_000_000 * MB, 50_000 * MB), 1000 * MB);
 }
 
 #[test]
@@ -146,4 +148,11 @@ fn what_is_denied_or_forgotten_is_gone_at_once_and_leaves_the_files_in_steps() {
     assert_eq!((database.numbers(), opened.rooms.len(), opened.rooms[0].runs.len()), (vec![7], 1, 0));
     database.tidy_all(0, None);
     assert!(!has_text(&dir, "secret 0") && database.file.bytes() < MB / 2);
+}
+
+#[test]
+fn about_half_of_a_routers_flash_stays_free() {
+    for taken in [0, MB, 4 * MB] {
+        assert_eq!(space::allowed_of(Disk { size: 8 * MB, free: 8 * MB - taken }, taken), 4 * MB + MB / 4);
+    }
 }

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use super::*;
+use crate::base::store::Disk;
 
 struct Tmpfs(TestDir);
 
@@ -35,7 +36,7 @@ fn a_flood_leaves_a_tenth_of_a_small_disk_free() {
         let mut database = open(&disk.0).0;
         for number in 0..1200 {
             database.put(&den(), with_run(0, line(0, number, [100, 16_000][number as usize % 2])));
-            assert!(database.file.disk().expect("its size").1 >= bytes / 10, "at {number} of {bytes}");
+            assert!(Disk::of(&disk.0.0).expect("its size").free >= bytes / 10, "at {number} of {bytes}");
         }
         assert!(database.reaches()[0].1.bytes as u64 > bytes / 3 && fault_kinds() == [Kind::OverBudget]);
     }
