@@ -22,7 +22,7 @@ mod core;
 mod driver;
 mod natpmp;
 mod pcp;
-pub(crate) mod probe;
+mod probe;
 mod route;
 mod service;
 mod spacing;
