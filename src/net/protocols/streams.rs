@@ -48,6 +48,29 @@ pub(crate) struct OpenStream {
     reply: Reply,
 }
 
+/// A request whose protocol is being negotiated.
+pub(crate) struct Opening {
+    reply: Reply,
+    deadline: Instant,
+}
+
+impl Opening {
+    /// A peer that could not answer in time closes the stream, which libp2p reports as a refusal.
+    fn fail(self, error: StreamUpgradeError<Infallible>, now: Instant) {
+        let error = match error {
+            StreamUpgradeError::NegotiationFailed if now < self.deadline => {
+                io::Error::new(io::ErrorKind::Unsupported, "the peer does not support this protocol")
+            }
+            StreamUpgradeError::Timeout | StreamUpgradeError::NegotiationFailed => {
+                io::ErrorKind::TimedOut.into()
+            }
+            StreamUpgradeError::Io(e) => e,
+        };
+        // The caller may not wait any more.
+        let _ = self.reply.send(Err(error));
+    }
+}
+
 /// The connection that a stream is for.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum StreamTarget {
@@ -242,7 +265,7 @@ impl ConnectionHandler for Handler {
     type InboundProtocol = OfferedNames;
     type OutboundProtocol = ReadyUpgrade<StreamProtocol>;
     type InboundOpenInfo = ();
-    type OutboundOpenInfo = Reply;
+    type OutboundOpenInfo = Opening;
 
     fn listen_protocol(&self) -> SubstreamProtocol<OfferedNames> {
         let names = self.offers.lock().protocols.iter().map(|offer| offer.name.clone()).collect();
@@ -252,9 +275,11 @@ impl ConnectionHandler for Handler {
     fn poll(
         &mut self,
         _: &mut Context<'_>,
-    ) -> Poll<ConnectionHandlerEvent<ReadyUpgrade<StreamProtocol>, Reply, Infallible>> {
+    ) -> Poll<ConnectionHandlerEvent<ReadyUpgrade<StreamProtocol>, Opening, Infallible>> {
         if let Some(OpenStream { name, reply }) = self.requests.pop_front() {
             let protocol = SubstreamProtocol::new(ReadyUpgrade::new(name), reply);
+            let deadline = Instant::now() + *protocol.timeout();
+            let protocol = protocol.map_info(|reply| Opening { reply, deadline });
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
         }
         Poll::Pending
@@ -268,27 +293,19 @@ impl ConnectionHandler for Handler {
 
     fn on_connection_event(
         &mut self,
-        event: ConnectionEvent<OfferedNames, ReadyUpgrade<StreamProtocol>, (), Reply>,
+        event: ConnectionEvent<OfferedNames, ReadyUpgrade<StreamProtocol>, (), Opening>,
     ) {
         match event {
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
                 protocol: (stream, name),
                 ..
             }) => self.on_inbound(stream, &name),
-            // The caller may not wait any more, here and below.
+            // The caller may not wait any more.
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound { protocol, info }) => {
-                let _ = info.send(Ok(protocol));
+                let _ = info.reply.send(Ok(protocol));
             }
             ConnectionEvent::DialUpgradeError(DialUpgradeError { info, error }) => {
-                let error = match error {
-                    StreamUpgradeError::Timeout => io::ErrorKind::TimedOut.into(),
-                    StreamUpgradeError::NegotiationFailed => {
-                        io::Error::new(io::ErrorKind::Unsupported, "the peer does not support this protocol")
-                    }
-                    StreamUpgradeError::Io(e) => e,
-                    StreamUpgradeError::Apply(e) => match e {},
-                };
-                let _ = info.send(Err(error));
+                info.fail(error, Instant::now());
             }
             _ => {}
         }
@@ -314,5 +331,24 @@ impl InboundUpgrade<Stream> for OfferedNames {
 
     fn upgrade_inbound(self, stream: Stream, name: StreamProtocol) -> Self::Future {
         ready(Ok((stream, name)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_negotiation_that_fails_after_its_time_is_no_refusal() {
+        let began = Instant::now();
+        let deadline = began + Duration::from_secs(10);
+        for (now, kind) in [(began, io::ErrorKind::Unsupported), (deadline, io::ErrorKind::TimedOut)] {
+            let (reply, result) = oneshot::channel();
+            Opening { reply, deadline }.fail(StreamUpgradeError::NegotiationFailed, now);
+            let result = smol::future::block_on(result).expect("a reply");
+            assert_eq!(result.err().map(|e| e.kind()), Some(kind));
+        }
     }
 }
