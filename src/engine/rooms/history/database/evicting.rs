@@ -15,7 +15,8 @@ impl Work<'_> {
         while !self.space.reserve(&self.sql, data)? {
             // With so little space, each message would push out one that was just acknowledged.
             let is_cramped = self.space.ceiling < self.space.least;
-            if is_cramped || !self.evict(limits::EVICTED_ROWS.min(self.space.step_rows()))? {
+            let has_evicted = !is_cramped && self.evict(limits::EVICTED_ROWS.min(self.space.step_rows()))?;
+            if !has_evicted && !self.space.stretch() {
                 return Err(if self.space.is_disk_short { Failure::DiskFull } else { Failure::BoundReached });
             }
         }

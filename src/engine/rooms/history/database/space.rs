@@ -22,6 +22,8 @@ pub(super) struct Space {
     /// What its pages in use may take during this transaction. After the bound was lowered it is above that, so that no single
     /// write has to evict all the difference.
     pub(super) ceiling: u64,
+    /// The ceiling for retained values, which cannot be evicted. They may take half of the headroom.
+    utmost: u64,
     /// The disk sets the ceiling.
     pub(super) is_disk_short: bool,
     /// At least so much is left below the ceiling.
@@ -39,19 +41,24 @@ impl Space {
         let page = Sql::new(&file.connection).pragma("page_size")?;
         let least = limits::LEAST_PAGES * page + limits::LEAST_DATA_BYTES;
         let most = if file.is_on_fat { limits::FAT_WAL_BYTES } else { limits::WAL_BYTES };
-        let wal = (bytes.min(allowed(file)) / limits::WAL_PART).min(most).max(least);
+        let wal = (bytes.min(allowed(file)[0]) / limits::WAL_PART).min(most).max(least);
         file.limit_wal(wal, page)?;
         Ok(Space { page, least, wal, is_on_fat: file.is_on_fat, ..Space::default() })
     }
 
     pub(super) fn on_begun(&mut self, file: &File, bytes: u64) -> Result<()> {
         let (size, used) = self.measure(&Sql::new(&file.connection))?;
-        let by_disk = allowed(file).saturating_sub(self.wal).max(size);
+        let [by_disk, utmost] = allowed(file).map(|bytes| bytes.saturating_sub(self.wal).max(size));
         self.bound = bytes.saturating_sub(self.wal);
         self.is_disk_short = by_disk < self.bound;
         self.ceiling = self.bound.min(by_disk).max(used);
-        self.spare = self.ceiling - used;
+        (self.spare, self.utmost) = (self.ceiling - used, self.bound.min(utmost).max(used));
         Ok(())
+    }
+
+    /// Nothing can be evicted. Returns whether the ceiling has risen.
+    pub(super) fn stretch(&mut self) -> bool {
+        std::mem::replace(&mut self.ceiling, self.utmost) < self.utmost
     }
 
     pub(super) fn on_committed(&mut self, file: &File) {
@@ -131,14 +138,14 @@ impl Space {
     }
 }
 
-/// What the disk allows for both files.
-fn allowed(file: &File) -> u64 {
-    Disk::of(&file.path).map_or(u64::MAX, |disk| allowed_of(disk, file.bytes()))
+/// What the disk allows for both files, as a rule and at the utmost.
+fn allowed(file: &File) -> [u64; 2] {
+    Disk::of(&file.path).map_or([u64::MAX; 2], |disk| allowed_of(disk, file.bytes()))
 }
 
-pub(super) fn allowed_of(disk: Disk, taken: u64) -> u64 {
+pub(super) fn allowed_of(disk: Disk, taken: u64) -> [u64; 2] {
     let usable = disk.free.saturating_add(taken);
     let granted = (disk.size / limits::GRANTED_PART).min(usable / 2);
     let headroom = limits::HEADROOM_BYTES.min(usable.saturating_sub(limits::DISK_BYTES_LEAST) / 2);
-    disk.allows(taken).min(usable - headroom).max(granted)
+    [headroom, headroom / 2].map(|free| disk.allows(taken).min(usable - free).max(granted))
 }
