@@ -24,7 +24,7 @@ pub(super) enum Loss {
 const KINDS: &[(&str, &str)] = &[
     ("not_retained", "sent, but not retained; raise --keep-bytes"),
     ("evicted", "no longer retained, to make room for later ones; raise --keep-bytes"),
-    ("queue_full", "dropped, because a client is away or too slow"),
+    ("queue_full", "dropped, because a client is away or too slow, and its queue or the memory is full"),
     ("too_large", "dropped as too large for this node, or for a client's Maximum Packet Size"),
     ("no_body", "dropped, because no member has sent the large payload"),
     ("gap", "missed, because no history has them; raise --keep or --keep-bytes"),
