@@ -39,11 +39,13 @@ impl Blobs {
             // Half of what they could take is left for the messages.
             None => folder.space().saturating_sub(stored) / 2,
         };
-        // Without any space, values still pass through memory.
-        let least = (limits::BODY_SHARE * self.largest()) as u64;
-        let room = stored.saturating_add(space).max(least);
+        // Without any space, the largest value still passes through memory.
+        let largest = self.largest() as u64;
+        let room = stored.saturating_add(space).max(largest);
         let wanted = view.rooms.disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
-        self.cache.budget = room.min(wanted).min(limits::BODY_DISK_BYTES_MOST as u64) as usize;
+        let budget = room.max(limits::BODY_SHARE as u64 * largest).min(wanted);
+        self.cache.budget = budget.min(limits::BODY_DISK_BYTES_MOST as u64) as usize;
+        self.cache.withheld = (self.cache.budget as u64).saturating_sub(room) as usize;
     }
 
     /// While the disk fails, the budget does not bound the memory. Returns the places of the bodies that have to go for

@@ -17,7 +17,7 @@ pub(super) struct Cache {
     pub(super) entries: Vec<Entry>,
     /// Bytes of all bodies, in memory or on disk.
     pub(super) budget: usize,
-    /// The part of it for which a node without a disk has no memory now.
+    /// Bytes of the budget for which the memory or the disk has no room.
     pub(super) withheld: usize,
 }
 
