@@ -45,6 +45,8 @@ pub(crate) struct Archive<A, W> {
     /// Bytes of messages that the thread has yet to write, and that no commit has been asked for.
     unwritten: usize,
     uncommitted: usize,
+    /// The bound of `unwritten`. On a small flash, more would outgrow the log, and stop the room for so long that peers give up.
+    backlog: usize,
     due: Option<Instant>,
     /// For the next commit.
     waiters: Vec<W>,
@@ -98,6 +100,7 @@ impl<A, W> Archive<A, W> {
     ) -> Self {
         let ((jobs, to_do), (sender, done)) = (async_channel::unbounded(), async_channel::unbounded());
         let failure = database.as_ref().err().map(io::Error::to_string);
+        let transaction = database.as_ref().map_or(usize::MAX, Database::transaction_bytes);
         let worker = Worker { dir: dir.into(), keep, database: database.ok(), failure: failure.clone() };
         let thread =
             on_thread::start(Box::new(move || worker.run(&to_do, &sender)), limits::DATABASE_STACK_BYTES);
@@ -120,6 +123,7 @@ impl<A, W> Archive<A, W> {
             rooms,
             unwritten: 0,
             uncommitted: 0,
+            backlog: transaction.min(limits::UNWRITTEN_BYTES),
             due: None,
             waiters: Vec::new(),
             commit: None,
@@ -143,8 +147,7 @@ impl<A, W> Archive<A, W> {
 
     /// Whether the disk is so far behind that the node is to take no more messages.
     pub(crate) fn is_behind(&self) -> bool {
-        self.unwritten
-            > limits::UNWRITTEN_BYTES.min(limits::HISTORY_SAVE_BYTES.saturating_add(memory::window()))
+        self.unwritten > self.backlog.min(limits::HISTORY_SAVE_BYTES.saturating_add(memory::window()))
     }
 
     /// The counts of a room that a query finds.

@@ -100,6 +100,11 @@ impl Database {
         self.space.is_due()
     }
 
+    /// Bytes of messages that make such a transaction.
+    pub(crate) fn transaction_bytes(&self) -> usize {
+        self.space.step_bytes() as usize
+    }
+
     /// Has the disk store the open transaction. An error discards the transaction.
     pub(crate) fn commit(&mut self, steady: Steady) -> io::Result<()> {
         if !self.file.is_in_transaction() && !self.books.are_options_new && self.lost.is_none() {

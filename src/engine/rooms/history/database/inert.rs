@@ -24,6 +24,10 @@ impl Database {
         match *self {}
     }
 
+    pub(crate) fn transaction_bytes(&self) -> usize {
+        match *self {}
+    }
+
     pub(crate) fn is_due(&self) -> bool {
         match *self {}
     }
