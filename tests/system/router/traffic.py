@@ -90,6 +90,12 @@ class Traffic:
         until("all three are in the room", lambda: all(len(node.members(ROOM)) >= 2 for node in nodes), pause=1)
         self.box.sh(f"head -c {FILE_BYTES} /dev/urandom >/mnt/ext4/download")
         beside(self.serve_downloads, self.box.pc.enter_context(self.box.pc.space.listen(SERVER_PORT, "0.0.0.0")))
+        until("the owner has listed the newcomer, which gives it rights", lambda: self.may_download("quic"), pause=1)
+
+    def may_download(self, carrier: str) -> bool:
+        with contextlib.suppress(OSError), self.members[carrier].machine.space.connect(FORWARDED_PORT) as reader:
+            return bool(reader.recv(1))
+        return False
 
     def offer(self, times: int) -> None:
         """Starts the loads, or raises them."""
