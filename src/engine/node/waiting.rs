@@ -74,7 +74,6 @@ impl Node {
         };
         let request = async { inbox.requests.recv(is_blocked).await.map(Task::Request) };
         let mut others: [(Account, Pin<&mut dyn Future<Output = Task>>); _] = [
-            (Account::Node, pin!((&mut timer.delay).map(|()| Task::Timer))),
             (Account::Connections, pin!(self.connections.next().map(Task::Connection))),
             (Account::Node, pin!(self.reloads.read().map(Task::Reread))),
             (Account::Nat, pin!(self.traversal.next().map(Task::Traversal))),
@@ -98,8 +97,10 @@ impl Node {
             (Account::Node, pin!(self.pairing.next(Pairing::next).map(Task::Pairing))),
             (Account::Discovery, pin!(self.meeting.next().map(Task::Meeting))),
             (Account::Node, pin!(api.event_bus.hungry().map(|()| Task::Timer))),
-            // Last, since strangers can keep it busy.
+            // Late, since strangers can keep it busy.
             (Account::Discovery, pin!(self.dht.next().map(Task::Dht))),
+            // Last: any event is followed by a poll, and work that is overdue may wait for one.
+            (Account::Node, pin!((&mut timer.delay).map(|()| Task::Timer))),
         ];
         let rest = future::poll_fn(|cx| {
             let _entered = Account::Node.enter();

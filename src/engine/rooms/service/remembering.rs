@@ -34,8 +34,8 @@ use crate::{
             history::{
                 Entry, Exchanges, History, Key,
                 limits::{
-                    CACHE_BYTES, HISTORY_INTERVAL, HISTORY_SECOND, HISTORY_SPARE, RETAINED_REPORT,
-                    RETAINED_SUBJECTS, RUN_BYTES, RUNS,
+                    CACHE_BYTES, HISTORY_INTERVAL, HISTORY_RECEIVED, HISTORY_SECOND, HISTORY_SPARE,
+                    RETAINED_REPORT, RETAINED_SUBJECTS, RUN_BYTES, RUNS,
                 },
                 link::Errand,
                 query::Query,
@@ -209,7 +209,8 @@ impl Memory {
         let received = (!self.received.is_empty() && !self.is_behind()).then_some(now);
         let disk = self.store().and_then(|store| store.next_timeout(now));
         let disk = disk.into_iter().chain((self.history.evicted > 0).then_some(self.quiet)).min();
-        received.into_iter().chain(self.exchanges.next_timeout()).chain(disk).chain([self.due]).min()
+        let exchanges = self.exchanges.next_timeout().filter(|_| self.received.len() < HISTORY_RECEIVED);
+        received.into_iter().chain(exchanges).chain(disk).chain([self.due]).min()
     }
 
     /// A peer is a new neighbour in a room. The one with the greater peer ID begins to compare. `is_spare`: this node has
