@@ -29,6 +29,9 @@ pub(super) const EXHAUSTED_MARK: usize = 14;
 /// ... which look again after this time.
 pub(crate) const RETRY: Duration = Duration::from_millis(250);
 
+/// Above this mark, the floors of the stores are halved. Full retained values and heavy traffic leave no room for more.
+pub(super) const LAST_MARK: usize = 15;
+
 /// One window or cache may take this part of what is left below [`FULL_MARK`], since several of them grow at once.
 pub(super) const WINDOW_PART: usize = 6;
 
@@ -42,7 +45,7 @@ pub(crate) struct Terms {
     pub(super) stops: usize,
     /// It shrinks above this one. A burst of traffic between the two costs nothing that is stored.
     pub(super) shrinks: usize,
-    /// It may always have this part of the budget.
+    /// Up to [`LAST_MARK`], it may have this part of the budget.
     pub(super) floor_part: usize,
 }
 

@@ -88,7 +88,9 @@ impl Share {
         (std::mem::replace(&mut self.serial, usage.serial) != usage.serial).then(|| {
             let (held, excess) = (held(), usage.used().saturating_sub(usage.mark(terms.shrinks)));
             let kept = held - excess.min(held / limits::SHRINK_PART);
-            kept.saturating_add(usage.left(terms.stops)).max(usage.budget / terms.floor_part)
+            let floor = usage.budget / terms.floor_part;
+            let floor = if usage.left(limits::LAST_MARK) == 0 { floor / 2 } else { floor };
+            kept.saturating_add(usage.left(terms.stops)).max(floor)
         })
     }
 }
@@ -143,7 +145,8 @@ mod tests {
 
     #[test]
     fn nothing_starves_over_the_budget() {
-        assert_eq!(settled([4 * MIB; 3], [4 * MIB; 3], 20 * MIB), [MIB / 2, MIB, MIB / 2]);
+        assert_eq!(settled([4 * MIB; 3], [4 * MIB; 3], 20 * MIB), [MIB / 4, MIB / 2, MIB / 4]);
+        assert_eq!(settled([4 * MIB; 3], [4 * MIB; 3], 9 * MIB), [MIB / 2, MIB, MIB / 2]);
         assert_eq!(router(20 * MIB, 1).window(), MIB / 8);
     }
 
