@@ -121,7 +121,7 @@ fn dnsaddr(value: &[u8]) -> Option<(PeerId, Multiaddr)> {
 pub(super) fn peer_query() -> Vec<u8> {
     let mut packet = Packet::new_query(0);
     packet.questions.push(question(SERVICE));
-    packet.build_bytes_vec().unwrap_or_default()
+    packet.build_bytes_vec_compressed().unwrap_or_default()
 }
 
 fn question(name: &str) -> Question<'_> {

@@ -101,10 +101,10 @@ impl Query {
             CLASS::IN.into(),
             false,
         ));
-        let bytes = packet.build_bytes_vec().ok()?;
+        let bytes = packet.build_bytes_vec_compressed().ok()?;
         *packet.opt_mut() =
             Some(OPT { opt_codes: Vec::new(), udp_packet_size: limits::DNS_UDP_BYTES as u16, version: 0 });
-        Some(Query { kind, bytes, with_edns: packet.build_bytes_vec().ok()? })
+        Some(Query { kind, bytes, with_edns: packet.build_bytes_vec_compressed().ok()? })
     }
 
     pub(super) fn as_bytes(&self) -> &[u8] {
