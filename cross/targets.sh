@@ -30,6 +30,9 @@ BUNDLES='minimal router full'
 # code is no larger, packs 6 % better, and is as fast within the noise.
 LLVM_ARGS='disable-machine-licm disable-machine-cse disable-lsr disable-post-ra grow-region-complexity-budget=0
 split-spill-mode=size disable-constant-hoisting'
+# A function with more than so many bytes of variables is not inlined. Frames would grow to tens of kilobytes, and the
+# instructions that reach far into a frame are long, and all differ.
+LLVM_ARGS+=' inline-max-stacksize=64'
 
 ROOT=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")/.." && pwd)
 # Tools, compiler caches and the like live outside the checkout, so that a fresh one builds quickly.
