@@ -51,6 +51,7 @@ pub(crate) struct Database {
 /// The database during one call.
 struct Work<'a> {
     sql: Sql<'a>,
+    file: &'a File,
     path: &'a Path,
     books: &'a mut Books,
     space: &'a mut Space,
@@ -112,7 +113,7 @@ impl Database {
         }
         self.change(|work| {
             work.books.save(&work.sql, steady)?;
-            work.sql.batch("COMMIT")
+            work.file.commit()
         })?;
         self.books.on_committed();
         self.space.on_committed(&self.file);
@@ -136,7 +137,7 @@ impl Database {
 
     fn work(&mut self) -> Work<'_> {
         let Database { file, books, space, cutoffs, .. } = self;
-        Work { sql: Sql::new(&file.connection), path: &file.path, books, space, cutoffs }
+        Work { sql: Sql::new(&file.connection), file, path: &file.path, books, space, cutoffs }
     }
 
     fn read<T>(&mut self, read: impl FnOnce(&mut Work<'_>) -> Result<T>) -> io::Result<T> {

@@ -5,12 +5,17 @@
 //!
 //! FAT stores the size of a file apart from the list of its clusters, and a power cut between the two breaks the file. So there
 //! the write-ahead log gets its whole size once and keeps it, and a commit changes nothing but its contents.
+//!
+//! `warren backup` holds a shared flock(2) on the log while it copies both files. The main file is written only under an exclusive
+//! one, unless the log has no more space. The backup notices that, and fails.
 
 use std::{
+    cell::Cell,
     fs,
     io::{self, Read},
     os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use rusqlite::{Connection, OpenFlags, config::DbConfig};
@@ -49,6 +54,12 @@ pub(super) struct File {
     pub(super) is_on_fat: bool,
     /// It has been read, and has shown no damage. Otherwise nothing is written to it.
     pub(super) is_sound: bool,
+    /// The bound of the log in bytes, and the number of its pages at which a commit moves it into the main file.
+    wal_limits: Cell<(u64, u64)>,
+    /// Commits do not do that, because of a backup.
+    is_held: Cell<bool>,
+    /// A backup has kept the log from being emptied.
+    owes_checkpoint: Cell<bool>,
 }
 
 impl File {
@@ -62,8 +73,16 @@ impl File {
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
         connection.busy_timeout(limits::LOCK_PATIENCE)?;
         let is_on_fat = rustix::fs::statfs(path).is_ok_and(|disk| FAT_TYPES.contains(&disk.f_type.into()));
-        let file =
-            File { connection, path: path.into(), identity: identity(path), is_on_fat, is_sound: false };
+        let file = File {
+            connection,
+            path: path.into(),
+            identity: identity(path),
+            is_on_fat,
+            is_sound: false,
+            wal_limits: Cell::default(),
+            is_held: Cell::default(),
+            owes_checkpoint: Cell::default(),
+        };
         file.set_up()?;
         Ok(file)
     }
@@ -111,7 +130,8 @@ impl File {
     /// Keeps the write-ahead log within so many bytes, if no transaction has more than three quarters of them.
     pub(super) fn limit_wal(&self, bytes: u64, page_bytes: u64) -> Result<()> {
         let sql = Sql::new(&self.connection);
-        sql.pragma(&format!("wal_autocheckpoint={}", bytes / 4 / page_bytes))?;
+        self.wal_limits.set((bytes, bytes / 4 / page_bytes));
+        self.set_held(false)?;
         if self.is_on_fat {
             let mut wal = fs::OpenOptions::new().append(true).open(wal_of(&self.path))?;
             // A full disk can still be read.
@@ -139,11 +159,27 @@ impl File {
         !self.connection.is_autocommit()
     }
 
-    /// Moves the write-ahead log into the main file.
+    pub(super) fn commit(&self) -> Result<()> {
+        let lock = self.lock_main_file();
+        if lock.is_err() != self.is_held.get() {
+            self.set_held(lock.is_err())?;
+        }
+        Sql::new(&self.connection).batch("COMMIT")
+    }
+
+    pub(super) fn owes_checkpoint(&self) -> bool {
+        self.owes_checkpoint.get()
+    }
+
+    /// Moves the write-ahead log into the main file, unless a backup is under way.
     pub(super) fn checkpoint(&self, empties_wal: bool) {
         let pragma =
             if empties_wal && !self.is_on_fat { "wal_checkpoint(TRUNCATE)" } else { "wal_checkpoint" };
-        if self.is_sound {
+        let lock = self.lock_main_file();
+        if empties_wal {
+            self.owes_checkpoint.set(lock.is_err());
+        }
+        if self.is_sound && lock.is_ok() {
             // After a failure the log still has everything.
             let _ = Sql::new(&self.connection).pragma(pragma);
         }
@@ -155,12 +191,28 @@ impl File {
         // On a full disk, the next transaction can then use the space that the log has.
         self.checkpoint(false);
     }
+
+    /// Fails if the main file has to stay as it is for a backup.
+    fn lock_main_file(&self) -> std::result::Result<Option<fs::File>, store::InUse> {
+        store::lock(&wal_of(&self.path), Duration::ZERO).or_else(|in_use| {
+            let (bytes, (bound, _)) = (self.wal_bytes(), self.wal_limits.get());
+            let has_space = store::Disk::of(&self.path).is_none_or(|disk| disk.free > bytes.max(bound));
+            if has_space && bytes < bound * limits::BACKUP_WAL_TIMES { Err(in_use) } else { Ok(None) }
+        })
+    }
+
+    fn set_held(&self, is_held: bool) -> Result<()> {
+        let pages = if is_held { 0 } else { self.wal_limits.get().1 };
+        Sql::new(&self.connection).pragma(&format!("wal_autocheckpoint={pages}"))?;
+        self.is_held.set(is_held);
+        Ok(())
+    }
 }
 
 impl Drop for File {
     fn drop(&mut self) {
         self.roll_back();
-        let keeps_wal = !self.is_sound || self.is_on_fat;
+        let keeps_wal = !self.is_sound || self.is_on_fat || self.lock_main_file().is_err();
         // A log that stays is read by the next start.
         let _ = self.connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, keeps_wal);
     }

@@ -36,6 +36,9 @@ pub(super) const WAL_PART: u64 = 8;
 /// ... up to so many bytes. A start after a crash reads it all.
 pub(super) const WAL_BYTES: u64 = 16 * 1024 * 1024;
 
+/// While a backup copies the main file, the log may grow to so many times its size. Its index then takes 512 KiB of memory.
+pub(super) const BACKUP_WAL_TIMES: u64 = 16;
+
 /// The most on FAT, where the first start fills it with zeros.
 pub(super) const FAT_WAL_BYTES: u64 = 2 * 1024 * 1024;
 

@@ -62,7 +62,7 @@ impl Space {
     }
 
     pub(super) fn on_committed(&mut self, file: &File) {
-        if self.wants_checkpoint || self.is_due() && file.wal_bytes() > self.wal {
+        if self.wants_checkpoint || file.owes_checkpoint() || self.is_due() && file.wal_bytes() > self.wal {
             file.checkpoint(true);
         }
         if self.has_evicted {
