@@ -4,6 +4,7 @@
 //! It may use `base` and `net`. It gets typed [`settings`], never options, and clients reach a running node through [`api`].
 
 pub(crate) mod api;
+pub(crate) mod backup;
 pub(crate) mod blobs;
 pub(crate) mod direct;
 pub(crate) mod directory;

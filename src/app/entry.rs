@@ -98,6 +98,14 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (Ask::GRAMMAR, |given, process| clients::ask(Ask::new(&process.sharing(given).own))),
     (CTL, |given, process| clients::ctl(process.sharing(given))),
     (Id::GRAMMAR, |given, _| program::show_id(Id::new(&given.own))),
+    (cli::Backup::GRAMMAR, |given, _| match features::HAS_BACKUPS {
+        true => program::backup::take(cli::Backup::new(&given.own)),
+        false => Ok(()),
+    }),
+    (cli::Restore::GRAMMAR, |given, _| match features::HAS_BACKUPS {
+        true => program::backup::restore(cli::Restore::new(&given.own)),
+        false => Ok(()),
+    }),
     (Nat::GRAMMAR, |given, _| program::show_nat(Nat::new(&given.own))),
     (Completions::GRAMMAR, |given, _| program::show_completions(Completions::new(&given.own))),
 ];

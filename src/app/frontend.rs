@@ -1,6 +1,7 @@
 //! Frontends: the interfaces of a node for humans and programs. They convert between their formats and the commands and
 //! events of [`api`](crate::engine::api).
 
+pub(crate) mod backup;
 pub(crate) mod commands;
 pub(crate) mod control;
 pub(crate) mod ctl;

@@ -1,4 +1,4 @@
-//! What `tests/fuzz` calls: the protocols between two peers, lookups and MQTT.
+//! What `tests/fuzz` calls: the protocols between two peers, lookups, MQTT and backups.
 
 pub use crate::engine::blobs::fuzzing::peer as bodies;
 pub use crate::engine::direct::fuzzing::mail;
@@ -6,7 +6,7 @@ pub use crate::engine::transfers::fuzzing::{archive, file};
 pub use crate::engine::tunnels::session::fuzzing::tunnel;
 use crate::{
     base::model::large,
-    engine::rooms,
+    engine::{backup, rooms},
     net::{self, connections::upkeep, gossip},
 };
 
@@ -15,6 +15,9 @@ pub struct Target(&'static [Parser]);
 
 /// What reads an input, and what makes valid inputs. The first says whether the input has got through to its result.
 type Parser = (fn(&[u8]) -> bool, fn() -> Vec<Vec<u8>>);
+
+/// The file that `warren restore` reads.
+pub const BACKUP: Target = Target(&[(backup::fuzzing::read, backup::fuzzing::samples)]);
 
 /// Streams of gossipsub, with receipts and notes.
 pub const GOSSIP: Target = Target(&[(gossip::fuzzing::streams, gossip::fuzzing::samples)]);
@@ -88,6 +91,7 @@ mod tests {
     fn valid_inputs_get_through_and_damaged_ones_do_no_harm() {
         let mut random = fastrand::Rng::with_seed(1);
         for target in [
+            BACKUP,
             GOSSIP,
             LOOKUPS,
             #[cfg(feature = "mqtt")]

@@ -1,5 +1,6 @@
 //! The subcommands: each runs with a valid configuration until it ends.
 
+pub(crate) mod backup;
 mod check;
 pub(crate) mod clients;
 mod named;
@@ -53,6 +54,7 @@ use crate::{
     embed::Host,
     engine::{
         api::{Command, Handle},
+        backup::places,
         limits::{DELIVERY_LOOK, GOODBYE, KEY_LOCK_OF_CLIENT},
         node::{Node, StartFault},
         ports,
@@ -94,7 +96,7 @@ pub(crate) enum Fault {
         "there is no home directory for a key, so no node would have this peer ID; give --identity or --state-dir"
     )]
     NoHome,
-    /// `warren ctl` or `--check` failed.
+    /// `warren ctl`, `--check`, a backup or a restore failed.
     #[error("{why}")]
     Ctl { code: u8, why: String },
 }
@@ -241,6 +243,8 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     if features::HISTORY.is_built {
         config.settle_memory();
     }
+    let kept = config.kept.as_ref().filter(|_| features::HAS_BACKUPS);
+    let _places = kept.and_then(|kept| places::note(kept, &config.identity, config.history.as_deref()));
     if let Some(path) = &config.identity_out {
         identity::save(&host.key, path)?;
     }

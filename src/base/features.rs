@@ -66,6 +66,9 @@ pub const HAS_BROWSERS: bool = WEB.is_built;
 /// Whether this build has large values. They are a part of what members keep for each other.
 pub(crate) const HAS_LARGE: bool = HISTORY.is_built;
 
+/// Whether this build has `warren backup` and `warren restore`.
+pub(crate) const HAS_BACKUPS: bool = CONTROL.is_built;
+
 /// Whether a part of this build needs tunnels.
 pub const HAS_TUNNELS: bool = CONTROL.is_built;
 

@@ -108,6 +108,15 @@ pub(crate) fn replace(
     bytes: &[u8],
     make_way: Option<fn(&Path) -> io::Result<()>>,
 ) -> io::Result<()> {
+    replace_with(path, &mut |file| file.write_all(bytes), make_way)
+}
+
+/// The same for contents that `fill` writes.
+pub(crate) fn replace_with(
+    path: &Path,
+    fill: &mut dyn FnMut(&mut fs::File) -> io::Result<()>,
+    make_way: Option<fn(&Path) -> io::Result<()>>,
+) -> io::Result<()> {
     if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
         return Err(irregular());
     }
@@ -120,11 +129,11 @@ pub(crate) fn replace(
     let mut temporary = name.to_os_string();
     temporary.push(format!(".{}.tmp", std::process::id()));
     let temporary = dir.join(temporary);
-    let write = || {
+    let mut write = || {
         // An earlier process with the same process ID may have left one.
         let _ = fs::remove_file(&temporary);
         let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-        file.write_all(bytes)?;
+        fill(&mut file)?;
         durable::sync(&file)?;
         make_way.map_or(Ok(()), |make_way| make_way(path))?;
         durable::rename(&temporary, path)

@@ -25,6 +25,9 @@ use crate::base::{
     store,
 };
 
+/// The folder beside the key in which `warren restore` collects files. It is locked while that runs.
+pub(crate) const RESTORE_STAGE: &str = "restore.part";
+
 /// Why a key cannot be loaded or saved.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
@@ -153,7 +156,7 @@ const ED25519: i32 = 1;
 const SECP256K1: i32 = 2;
 const ECDSA: i32 = 3;
 
-fn decode(bytes: &[u8], path: &Path) -> Result<Keypair, IdentityError> {
+pub(crate) fn decode(bytes: &[u8], path: &Path) -> Result<Keypair, IdentityError> {
     let corrupt = |why: &dyn Display| IdentityError::Corrupt(path.into(), why.to_string());
     let PrivateKey { kind, data } = &mut PrivateKey::decode(bytes).map_err(|e| corrupt(&e))?;
     let key = match *kind {
@@ -180,6 +183,10 @@ pub(crate) fn encode(key: &Keypair) -> Option<Zeroizing<Vec<u8>>> {
 
 /// Reads the identity in `path`. If there is no file, generates an identity and writes it there.
 pub fn load_or_create(path: &Path, generate: fn() -> Keypair) -> Result<Keypair, IdentityError> {
+    if features::HAS_BACKUPS && is_being_restored(path) {
+        let why = "a restore is under way there, or was interrupted; let it end, or repeat it with --replace";
+        return Err(IdentityError::Read(path.into(), io::Error::new(io::ErrorKind::ResourceBusy, why)));
+    }
     match load(path) {
         Err(IdentityError::Read(_, e)) if e.kind() == io::ErrorKind::NotFound => {
             let key = generate();
@@ -189,6 +196,12 @@ pub fn load_or_create(path: &Path, generate: fn() -> Keypair) -> Result<Keypair,
         }
         result => result,
     }
+}
+
+/// A restore that has ended early has changed either nothing or everything if there is a key.
+fn is_being_restored(key: &Path) -> bool {
+    let stage = key.with_file_name(RESTORE_STAGE);
+    store::exists(&stage) && (!store::exists(key) || store::lock(&stage, limits::CONTROL_LOCK).is_err())
 }
 
 /// Writes an identity to `path`, atomically and for its owner only.

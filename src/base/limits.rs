@@ -83,3 +83,6 @@ pub(crate) const FOLDER_DEPTH: usize = 100;
 
 /// Bytes of the path of a file to send: Linux's `PATH_MAX`.
 pub const FILE_PATH_BYTES: usize = 4096;
+
+/// How long a backup waits for a write to the end of a file. The sync is no part of that write.
+pub(crate) const APPEND_PATIENCE: Duration = Duration::from_secs(2);

@@ -38,15 +38,23 @@ pub(crate) struct InUse;
 /// Locks a file or a directory until the result is dropped. A file system without locks is not an error.
 pub(crate) fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> {
     let Ok(file) = fs::File::open(path) else { return Ok(None) };
+    if try_lock(&file, FlockOperation::NonBlockingLockExclusive, patience) {
+        Ok(Some(file))
+    } else {
+        Err(InUse)
+    }
+}
+
+/// Returns `false` if another process has held the lock for all that time.
+fn try_lock(file: &fs::File, operation: FlockOperation, patience: Duration) -> bool {
     let began = Instant::now();
-    while rustix::fs::flock(file.as_fd(), FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK)
-    {
+    while rustix::fs::flock(file.as_fd(), operation) == Err(Errno::WOULDBLOCK) {
         if began.elapsed() >= patience {
-            return Err(InUse);
+            return false;
         }
         thread::sleep(limits::CONTROL_LOCK);
     }
-    Ok(Some(file))
+    true
 }
 
 /// Reads at most `most` bytes of a regular file.
@@ -59,8 +67,25 @@ pub(crate) fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
 /// Adds bytes to a file. After a failure, its end is in doubt.
 pub(crate) fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = fs::OpenOptions::new().append(true).open(path)?;
-    file.write_all(bytes)?;
-    files::durable::sync(&file)
+    wait_for_lock(&file, FlockOperation::LockExclusive);
+    let written = file.write_all(bytes);
+    wait_for_lock(&file, FlockOperation::Unlock);
+    written.and_then(|()| files::durable::sync(&file))
+}
+
+/// Examines a file while no [`append`] is under way, so that its length is not in the middle of a record.
+pub(crate) fn between_appends(file: &fs::File) -> io::Result<fs::Metadata> {
+    // A lock that lasts is of another kind, as that of a key or of a cursor's file.
+    try_lock(file, FlockOperation::NonBlockingLockShared, limits::APPEND_PATIENCE);
+    let about = file.metadata();
+    wait_for_lock(file, FlockOperation::Unlock);
+    about
+}
+
+/// Changes the lock of an open file.
+pub(crate) fn wait_for_lock(file: &fs::File, operation: FlockOperation) {
+    // A file system without locks is not an error.
+    let _ = rustix::io::retry_on_intr(|| rustix::fs::flock(file, operation));
 }
 
 /// Whether anything has this name, even a broken link.

@@ -2,7 +2,7 @@
 
 pub(crate) mod token_rights;
 
-use std::{fs, time::Duration};
+use std::{fs, io, time::Duration};
 
 use libp2p::identity::Keypair;
 
@@ -64,6 +64,10 @@ pub(crate) fn open_directory(
              your contacts and rooms (start it again when the other has ended, or give it its own --state-dir)",
             path.display()
         )),
+        // In the middle of a restore, nothing tells which rooms are private.
+        Err(IdentityError::Read(path, why)) if why.kind() == io::ErrorKind::ResourceBusy => {
+            return Err(NoKey::File(IdentityError::Read(path, why)));
+        }
         // A machine whose disk is full or read-only can still take part in rooms.
         Err(e @ (IdentityError::Read(..) | IdentityError::Write(..)))
             if !is_named && !config.needs_key_file =>

@@ -9,6 +9,8 @@ mod attachments;
 #[cfg(feature = "autonat")]
 mod autonat;
 #[cfg(feature = "default")]
+mod backup;
+#[cfg(feature = "default")]
 mod batches;
 #[cfg(feature = "default")]
 mod bodies;

@@ -80,6 +80,59 @@ arguments! {
     short: bool = switch();
 }
 
+const BACKUPS: features::Feature =
+    features::Feature { is_built: features::HAS_BACKUPS, noun: "backups", ..features::CONTROL };
+
+arguments! {
+    /// Write a backup of a node. The node may be running. The backup has its key, rooms, contacts, messages and received files,
+    /// and is not encrypted: 'warren backup | age -p > FILE' does that.
+    struct Backup = subcommand("backup").with_help_word().needs(BACKUPS);
+
+    /// the node's state directory (default: as for `warren run`)
+    state_dir: Option<String> = value("dir");
+
+    /// the node's key file, if it runs with --identity alone
+    identity: Option<String> = value("path");
+
+    /// directory of the node's history (default: the one that it used last)
+    history: Option<String> = value("dir");
+
+    /// leave out the history of rooms
+    no_history: bool = switch();
+
+    /// leave out received files
+    no_files: bool = switch();
+
+    /// where to write it (default: standard output)
+    file: Option<String> = operand();
+}
+
+arguments! {
+    /// Restore a node from a backup. Nothing changes unless the whole backup is intact and the node is stopped.
+    struct Restore = subcommand("restore").with_help_word().needs(BACKUPS);
+
+    /// only verify the backup, and show what it holds
+    show: bool = switch();
+
+    /// move the present files into a folder before-restore-N, instead of refusing
+    replace: bool = switch();
+
+    /// state directory to restore into (default: as for `warren run`)
+    state_dir: Option<String> = value("dir");
+
+    /// directory for a history that was outside the state directory
+    history: Option<String> = value("dir");
+
+    /// leave out a history that was outside the state directory
+    no_history: bool = switch();
+
+    /// print JSON
+    json: bool = switch();
+
+    /// the backup (default: standard input)
+    file: Option<String> = operand();
+}
+
 arguments! {
     /// Query or control a running node. Its control socket takes the commands.
     struct Ctl = subcommand("ctl").with_help_word().needs(features::CONTROL);

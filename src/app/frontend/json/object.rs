@@ -7,7 +7,7 @@ use super::value::push_string;
 pub(crate) struct Object(pub(super) String);
 
 impl Object {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self("{".into())
     }
 
@@ -62,7 +62,7 @@ impl Object {
         }
     }
 
-    pub(super) fn array(self, name: &str, values: impl Iterator<Item = String>) -> Self {
+    pub(crate) fn array(self, name: &str, values: impl Iterator<Item = String>) -> Self {
         let values: Vec<String> = values.collect();
         self.raw(name, &format!("[{}]", values.join(",")))
     }

@@ -1,0 +1,56 @@
+//! What a backup holds, for people and for programs. `dir` is where it was restored, and `replaced` has the folders with the
+//! earlier files.
+
+use std::path::{Path, PathBuf};
+
+use super::json::Object;
+use crate::{base::logs, engine::backup::Contents};
+
+pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]) -> String {
+    let minutes = contents.time_ms / 60_000;
+    let ((year, month, day), hour, minute) = (logs::date(minutes / 1440), minutes / 60 % 24, minutes % 60);
+    let list = |names: Vec<String>| if names.is_empty() { "none".into() } else { names.join(", ") };
+    let rooms = rooms(contents)
+        .map(|(room, is_private)| format!("{room}{}", if is_private { " (private)" } else { "" }));
+    let mut text = format!(
+        "peer ID   {}\nmade      {year}-{month:02}-{day:02} {hour:02}:{minute:02} UTC\nrooms     {}\ncontacts  {}\nsize      {} bytes, {} a history\n",
+        contents.peer.map(|peer| peer.to_base58()).unwrap_or_default(),
+        list(rooms.collect()),
+        list(contents.contacts.iter().map(ToString::to_string).collect()),
+        contents.bytes,
+        if contents.has_history { "with" } else { "without" },
+    );
+    if let Some(dir) = dir {
+        text += &format!("restored into '{}'\n", dir.display());
+    }
+    for folder in replaced {
+        text += &format!("the earlier files are in '{}'\n", folder.display());
+    }
+    text
+}
+
+pub(crate) fn json(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]) -> String {
+    let room = |(room, is_private)| Object::new().text("room", room).flag("private", is_private).line();
+    let object = Object::new()
+        .maybe("peerId", contents.peer.as_ref())
+        .number("timeMs", contents.time_ms)
+        .array("rooms", rooms(contents).map(room))
+        .array(
+            "contacts",
+            contents.contacts.iter().map(|name| Object::new().text("name", name.as_str()).line()),
+        )
+        .number("size", contents.bytes)
+        .flag("history", contents.has_history)
+        .maybe("path", dir.map(Path::display).as_ref())
+        .array(
+            "replaced",
+            replaced.iter().map(|folder| Object::new().show("path", &folder.display()).line()),
+        );
+    object.line() + "\n"
+}
+
+/// Each with whether it is private.
+fn rooms(contents: &Contents) -> impl Iterator<Item = (&str, bool)> {
+    let private = contents.private_rooms.iter().map(|room| (room.as_str(), true));
+    private.chain(contents.public_rooms.iter().map(|room| (room.as_str(), false)))
+}

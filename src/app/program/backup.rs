@@ -1,0 +1,175 @@
+//! `warren backup` and `warren restore`.
+
+use std::{
+    fs::{self, File},
+    io::{self, BufReader, IsTerminal},
+    os::fd::AsFd,
+    path::{Path, PathBuf},
+};
+
+use rustix::fs::Mode;
+
+use super::Fault;
+use crate::{
+    app::{
+        cli::{self, NodeOptions},
+        config::reload::ReadOptions,
+        frontend::{
+            backup::{json, text},
+            ctl,
+        },
+    },
+    base::{
+        files::{self, durable, os_text},
+        logs::{self, LogConfig},
+        standard_streams::{print, print_error},
+        store,
+    },
+    engine::{
+        backup::{self, Contents, Destination, Source, cannot},
+        settings::{self, Config, ConfigError, IdentitySource, Kept, path},
+    },
+};
+
+/// Bytes by which a file is recognised as a backup.
+const START_BYTES: u64 = 16;
+
+pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
+    check_history(args.history.is_some(), args.no_history)?;
+    let is_usual = args.identity.is_none() && args.state_dir.is_none();
+    if is_usual {
+        let [identity, state_dir, history] = configured()?;
+        (args.identity, args.state_dir, args.history) = (identity, state_dir, args.history.or(history));
+    }
+    logs::set(LogConfig::default());
+    let key = path("identity", args.identity)?;
+    let beside_key = key.clone().filter(|_| args.state_dir.is_none());
+    let source = Source {
+        kept: match beside_key.and_then(|key| Kept::new(&IdentitySource::File(key), None)) {
+            Some(kept) => kept,
+            None => Kept::in_dir(&state_dir(args.state_dir)?),
+        },
+        key,
+        history: path("history", args.history)?,
+        with_history: !args.no_history,
+        with_received: !args.no_files,
+    };
+    let file = named(args.file.filter(|file| file != "/dev/stdout"));
+    let contents = match &file {
+        None => to_stream(&source, io::stdout().as_fd().try_clone_to_owned().map_err(Fault::Stdio)?.into())?,
+        Some(path) if path.metadata().is_ok_and(|there| !there.is_file()) => {
+            let stream = fs::OpenOptions::new().write(true).open(path);
+            to_stream(&source, stream.map_err(|e| failure(cannot("write", path, e)))?)?
+        }
+        Some(path) => to_file(&source, path).map_err(failure)?,
+    };
+    if is_usual
+        && let Some(running) = ctl::of_running_node("peerId")
+        && running.parse().ok() != contents.peer
+    {
+        print_error(&format!(
+            "the node that runs here, {running}, is not the one in this backup; give its --state-dir"
+        ));
+    }
+    file.map_or(Ok(()), |_| print(&text(&contents, None, &[])).map_err(Fault::Stdio))
+}
+
+pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
+    check_history(args.history.is_some(), args.no_history)?;
+    let input: File = match named(args.file) {
+        Some(path) => File::open(&path).map_err(|e| failure(cannot("read", &path, e)))?,
+        None => io::stdin().as_fd().try_clone_to_owned().map_err(Fault::Stdio)?.into(),
+    };
+    if input.is_terminal() {
+        return Err(usage("a backup cannot be read from a terminal; name its file, or use a pipe"));
+    }
+    let (mut input, summary) = (BufReader::new(input), if args.json { json } else { text });
+    if args.show {
+        return print(&summary(&backup::examine(&mut input).map_err(failure)?, None, &[]))
+            .map_err(Fault::Stdio);
+    }
+    if args.state_dir.is_none() {
+        let [None, state_dir, history] = configured()? else {
+            return Err(usage(
+                "the configuration file has 'identity', but a restore puts the key into a state directory; remove that line, or give --state-dir",
+            ));
+        };
+        (args.state_dir, args.history) = (state_dir, args.history.or(history));
+    }
+    let to = Destination {
+        dir: state_dir(args.state_dir)?,
+        history: path("history", args.history)?,
+        with_history: !args.no_history,
+        may_replace: args.replace,
+    };
+    let (contents, replaced) = backup::restore(&mut input, &to).map_err(failure)?;
+    print(&summary(&contents, Some(&to.dir), &replaced)).map_err(Fault::Stdio)
+}
+
+fn to_stream(source: &Source, mut output: File) -> Result<Contents, Fault> {
+    if output.is_terminal() {
+        return Err(usage(
+            "a backup has secret keys, and is not written to a terminal; name a file, or use a pipe",
+        ));
+    }
+    if output.metadata().is_ok_and(|about| about.is_file()) {
+        // The shell has made it. Some file systems keep no modes.
+        let _ = rustix::fs::fchmod(&output, Mode::RUSR | Mode::WUSR);
+    }
+    let contents = backup::take(source, &mut output).map_err(failure)?;
+    durable::sync(&output).map_err(Fault::Stdio)?;
+    Ok(contents)
+}
+
+/// An earlier backup stays until the new one is complete.
+fn to_file(source: &Source, path: &Path) -> Result<Contents, String> {
+    let is_replaceable = |start: Vec<u8>| start.is_empty() || backup::is_backup(&start);
+    if store::exists(path) && !store::read(path, START_BYTES).is_ok_and(is_replaceable) {
+        return Err(format!(
+            "'{}' exists and is no backup; remove it, or choose another name",
+            path.display()
+        ));
+    }
+    // A missing directory may be a disk that is not mounted.
+    let dir = durable::dir_of(path).canonicalize().map_err(|e| cannot("write", path, e))?;
+    let target = path.canonicalize().unwrap_or_else(|_| dir.join(path.file_name().unwrap_or_default()));
+    // Another backup to the same file, if one is under way, then fails at its end.
+    files::remove_leftovers(&target);
+    let mut taken = Ok(Contents::default());
+    let mut write = |file: &mut File| {
+        taken = backup::take(source, file);
+        if taken.is_ok() { Ok(()) } else { Err(io::ErrorKind::Other.into()) }
+    };
+    let written = files::replace_with(&target, &mut write, None).map_err(|e| cannot("write", path, e));
+    taken.and_then(|contents| written.map(|()| contents))
+}
+
+/// `None` stands for standard input or output.
+fn named(file: Option<String>) -> Option<PathBuf> {
+    file.filter(|file| file != "-").map(os_text::decode)
+}
+
+/// The options `identity`, `state-dir` and `history` of the user's configuration file.
+fn configured() -> Result<[Option<String>; 3], Fault> {
+    let config @ Some(_) = settings::user_file() else { return Ok(Default::default()) };
+    let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
+    let options = &ReadOptions::of(&of_file.source).all;
+    Ok([options.identity.clone(), options.state_dir.clone(), options.history.clone()])
+}
+
+fn state_dir(given: Option<String>) -> Result<PathBuf, Fault> {
+    let dir = path("state-dir", given)?.or_else(settings::usual_state_dir);
+    dir.ok_or_else(|| usage("there is no home directory; give --state-dir"))
+}
+
+fn check_history(is_named: bool, is_left_out: bool) -> Result<(), ConfigError> {
+    if is_named && is_left_out { Err(ConfigError::Conflict("history", "no-history")) } else { Ok(()) }
+}
+
+fn failure(why: String) -> Fault {
+    Fault::Ctl { code: 1, why }
+}
+
+fn usage(why: &str) -> Fault {
+    Fault::Ctl { code: 2, why: why.into() }
+}

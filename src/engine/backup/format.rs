@@ -1,0 +1,241 @@
+//! The bytes of a backup. Neither side seeks, so both work on a pipe.
+//!
+//! ```text
+//! backup = "warren backup 1\n", time, entry*, end, the SHA-256 of all before it
+//! time   = milliseconds since 1970, in 8 bytes, big-endian
+//! ```
+//! An entry is a file or a folder as in an [archive](crate::base::files::archive), and the end is one with an empty path. Paths
+//! begin with `state/` or `history/`. Only a write-ahead log may occur twice, and then the later one counts.
+
+use std::io::{self, BufRead, Read, Write};
+
+use sha2::{Digest, Sha256};
+
+use super::{Contents, Result, limits, names};
+use crate::base::{
+    files::{
+        archive::{Entry, Head},
+        exceptions::printable,
+        traits::{Kind, Traits},
+    },
+    limits::{FILE_PATH_BYTES, FOLDER_DEPTH},
+};
+
+const FIRST_LINE: &[u8; 16] = b"warren backup 1\n";
+
+/// Whether these are the first bytes of a backup of any version.
+pub(crate) fn is_backup(start: &[u8]) -> bool {
+    start.starts_with(b"warren backup ")
+}
+
+pub(super) struct Writer<'a> {
+    output: &'a mut dyn Write,
+    sum: Sum,
+}
+
+pub(super) struct Reader<'a> {
+    input: &'a mut dyn BufRead,
+    sum: Sum,
+}
+
+/// An entry with a valid path.
+pub(super) struct Item {
+    pub(super) traits: Traits,
+    head: Head,
+}
+
+/// What is known of the bytes so far.
+#[derive(Default)]
+struct Sum {
+    hash: Sha256,
+    contents: Contents,
+}
+
+impl<'a> Writer<'a> {
+    pub(super) fn new(output: &'a mut dyn Write, time_ms: u64) -> Result<Self> {
+        let mut writer = Writer { output, sum: Sum::default() };
+        writer.sum.contents.time_ms = time_ms;
+        writer.write(FIRST_LINE)?;
+        writer.write(&time_ms.to_be_bytes())?;
+        Ok(writer)
+    }
+
+    /// Adds an entry with `size` bytes of `source`.
+    pub(super) fn add(
+        &mut self,
+        path: &[u8],
+        traits: Traits,
+        size: u64,
+        source: &mut dyn Read,
+    ) -> Result<()> {
+        if !is_valid(path) {
+            return Err(format!(
+                "the path '{}' is too long or too deep for a backup; move it elsewhere",
+                printable(path)
+            ));
+        }
+        self.write(&Head { entry: Entry::Present(traits), size, path: path.into() }.encode())?;
+        in_pieces(size, &mut |piece| {
+            source.read_exact(piece).map_err(|e| match e.kind() {
+                io::ErrorKind::UnexpectedEof => {
+                    format!("'{}' has shrunk during the backup; try again", printable(path))
+                }
+                _ => format!("cannot read '{}': {e}", printable(path)),
+            })?;
+            self.sum.contents.on_piece(piece);
+            self.write(piece)
+        })?;
+        self.sum.contents.on_file(path);
+        Ok(())
+    }
+
+    pub(super) fn finish(mut self) -> Result<Contents> {
+        self.write(&Head { entry: Entry::Present(Traits::default()), size: 0, path: Vec::new() }.encode())?;
+        self.write(&self.sum.hash.clone().finalize())?;
+        Ok(self.sum.contents)
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<()> {
+        self.sum.add(bytes);
+        self.output.write_all(bytes).map_err(|e| format!("cannot write the backup: {e}"))
+    }
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(input: &'a mut dyn BufRead) -> Result<Self> {
+        let (mut reader, mut line, mut time) =
+            (Reader { input, sum: Sum::default() }, [0; FIRST_LINE.len()], [0; 8]);
+        reader.read(&mut line)?;
+        if line != *FIRST_LINE {
+            return Err(match is_backup(&line) {
+                true => "the backup is of a later warren; upgrade this one".into(),
+                false => format!(
+                    "this is no backup of warren, for it begins with '{}'; if it is encrypted or compressed, undo that first",
+                    printable(&line)
+                ),
+            });
+        }
+        reader.read(&mut time)?;
+        reader.sum.contents.time_ms = u64::from_be_bytes(time);
+        Ok(reader)
+    }
+
+    /// Returns `None` at the end. [`Self::copy`] has to follow each item.
+    pub(super) fn next_item(&mut self) -> Result<Option<Item>> {
+        let head = Head::read(self.input)
+            .and_then(|head| head.ok_or(io::ErrorKind::UnexpectedEof.into()))
+            .map_err(unreadable)?;
+        self.sum.add(&head.encode());
+        match head.entry {
+            _ if head.path.is_empty() => Ok(None),
+            Entry::Present(traits)
+                if is_valid(&head.path)
+                    && (!traits.kind.is_archive() || traits.kind == Kind::Folder && head.size == 0) =>
+            {
+                Ok(Some(Item { traits, head }))
+            }
+            _ => Err(unreadable(io::ErrorKind::InvalidData.into())),
+        }
+    }
+
+    /// Passes on the bytes of the latest item.
+    pub(super) fn copy(&mut self, item: &Item, take: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
+        in_pieces(item.head.size, &mut |piece| {
+            self.read(piece)?;
+            self.sum.contents.on_piece(piece);
+            take(piece)
+        })?;
+        self.sum.contents.on_file(&item.head.path);
+        Ok(())
+    }
+
+    /// Nothing that was read can be trusted until this has succeeded.
+    pub(super) fn finish(mut self) -> Result<Contents> {
+        let (expected, mut hash): ([u8; 32], _) = (self.sum.hash.clone().finalize().into(), [0; 32]);
+        self.read(&mut hash)?;
+        let has_ended = self.input.fill_buf().map_err(unreadable)?.is_empty();
+        match hash == expected && has_ended && self.sum.contents.peer.is_some() {
+            true => Ok(self.sum.contents),
+            false => Err(unreadable(io::ErrorKind::InvalidData.into())),
+        }
+    }
+
+    fn read(&mut self, bytes: &mut [u8]) -> Result<()> {
+        self.input.read_exact(bytes).map_err(unreadable)?;
+        self.sum.add(bytes);
+        Ok(())
+    }
+}
+
+impl Item {
+    /// Whether it belongs to a history that was outside the state directory.
+    pub(super) fn is_outside(&self) -> bool {
+        self.head.path.starts_with(names::HISTORY.as_bytes())
+    }
+
+    /// Its path within its directory.
+    pub(super) fn path(&self) -> &[u8] {
+        self.head.path.splitn(2, |byte| *byte == b'/').last().unwrap_or_default()
+    }
+}
+
+impl Sum {
+    fn add(&mut self, bytes: &[u8]) {
+        self.hash.update(bytes);
+        self.contents.bytes += bytes.len() as u64;
+    }
+}
+
+fn is_valid(path: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(path);
+    let mut parts = text.split('/');
+    let is_known = match (parts.next(), parts.next()) {
+        (Some(names::STATE), Some(name)) => !names::is_foreign(name) && !names::is_transient(name),
+        (Some(names::HISTORY), Some(name)) => names::is_of_history(name),
+        _ => false,
+    };
+    // The deepest folder that a node receives has a name of its own, too.
+    is_known
+        && parts.count() <= FOLDER_DEPTH + 1
+        && path.len() <= FILE_PATH_BYTES
+        && names::is_contained(path)
+}
+
+/// Calls `step` with buffers of `size` bytes in all.
+fn in_pieces(mut size: u64, step: &mut dyn FnMut(&mut [u8]) -> Result<()>) -> Result<()> {
+    let mut piece = Vec::new();
+    while size > 0 {
+        piece.resize(size.min(limits::PIECE_BYTES as u64) as usize, 0);
+        step(&mut piece)?;
+        size -= piece.len() as u64;
+    }
+    Ok(())
+}
+
+fn unreadable(error: io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::UnexpectedEof => "the backup is empty or cut short; use another copy".into(),
+        io::ErrorKind::InvalidData => "the backup is damaged; use another copy".into(),
+        _ => format!("cannot read the backup: {error}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::engine::backup::{examine, fuzzing};
+
+    #[test]
+    fn every_cut_every_changed_bit_and_an_added_byte_are_noticed() {
+        let whole = fuzzing::backup();
+        assert_eq!(examine(&mut &whole[..]).expect("whole").bytes, whole.len() as u64);
+        assert!(examine(&mut &[&whole[..], b"\n"].concat()[..]).is_err());
+        for at in 0..whole.len() {
+            assert!(examine(&mut &whole[..at]).is_err_and(|why| why.contains("cut short")), "{at}");
+            for bit in 0..8 {
+                let mut changed = whole.clone();
+                changed[at] ^= 1 << bit;
+                assert!(examine(&mut &changed[..]).is_err(), "{at}");
+            }
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! The folder in which restored files wait, inside the directory that they are for. Root may restore into the directory of a
+//! service, so files are made and moved by descriptors, without following links, and get the directory's owner.
+
+use std::{
+    ffi::OsStr,
+    fs::{self, File},
+    io::{self, Write},
+    os::unix::{
+        ffi::OsStrExt,
+        fs::{MetadataExt, fchown},
+    },
+    path::{Path, PathBuf},
+    time::{Duration, UNIX_EPOCH},
+};
+
+use rustix::{
+    fs::{AtFlags, Dir, FlockOperation, Mode, OFlags},
+    io::Errno,
+};
+
+use super::{
+    Result, cannot,
+    format::{Item, Reader},
+    limits, names, shown,
+    taking::each_entry,
+};
+use crate::base::{
+    files::{self, archive::open_in, durable, traits::Kind},
+    identity::RESTORE_STAGE,
+    store,
+};
+
+/// Whether an entry with this name and path has to go even if the backup has none of its name.
+type IsObsolete = fn(&str, &Path) -> bool;
+
+pub(super) struct Stage {
+    path: PathBuf,
+    dir: File,
+    /// It is locked.
+    folder: File,
+    is_obsolete: IsObsolete,
+    /// The directory was made for this restore.
+    is_new: bool,
+    /// This restore or an interrupted one may have moved files, so the folder has to stay as a sign.
+    is_unfinished: bool,
+}
+
+impl Stage {
+    pub(super) fn new(path: &Path, is_obsolete: IsObsolete) -> Result<Self> {
+        let (is_new, is_unfinished) = (!store::exists(path), store::exists(&path.join(RESTORE_STAGE)));
+        let open = || {
+            files::make_private_dir(path)?;
+            let dir = File::open(path)?;
+            let folder = enter(&dir, RESTORE_STAGE.as_bytes())?;
+            if rustix::fs::flock(&folder, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK)
+            {
+                return Err(io::Error::other("another restore is under way there"));
+            }
+            clear(&folder)?;
+            Ok(Stage { path: path.into(), dir, folder, is_obsolete, is_new, is_unfinished })
+        };
+        open().map_err(|e| cannot("restore into", path, e))
+    }
+
+    /// Writes the reader's latest item below a folder of the stage, whose path may be empty.
+    pub(super) fn add(&self, folder: &[u8], item: &Item, reader: &mut Reader<'_>) -> Result<()> {
+        let path = Path::new(OsStr::from_bytes(folder)).join(OsStr::from_bytes(item.path()));
+        let failed = |e| cannot("write", &self.path.join(&path), e);
+        let mut file = self.create(&path, item.traits.kind).map_err(failed)?;
+        reader.copy(item, &mut |piece| file.write_all(piece).map_err(failed))?;
+        if let Some(Ok(nanoseconds)) = item.traits.modified.map(u64::try_from) {
+            // Some file systems keep no times.
+            let _ = file.set_modified(UNIX_EPOCH + Duration::from_nanos(nanoseconds));
+        }
+        Ok(())
+    }
+
+    /// Fails if something is in the way that the user has not given up, or if the stage has too many entries.
+    pub(super) fn check(&self, may_replace: bool) -> Result<()> {
+        match self.in_the_way()?.first() {
+            Some(name) if !may_replace => Err(format!(
+                "'{}' exists already; choose another directory, or give --replace, which moves the present files aside",
+                shown(&self.path.join(OsStr::from_bytes(name)))
+            )),
+            _ => list(&self.path.join(RESTORE_STAGE), &|_, _| true).map(drop),
+        }
+    }
+
+    pub(super) fn sync(&self) -> Result<()> {
+        let synced = durable::sync_file_system(&self.folder).and_then(|()| durable::sync(&self.dir));
+        synced.map_err(|e| cannot("write", &self.path, e))
+    }
+
+    /// Moves what is in the way into a new folder, and returns that. It goes on with the folder of an interrupted restore.
+    pub(super) fn make_way(&mut self) -> Result<Option<PathBuf>> {
+        let (old, part) = (self.in_the_way()?, format!("{}.part", names::REPLACED));
+        self.is_unfinished = true;
+        if old.is_empty() && !store::exists(&self.path.join(&part)) {
+            return Ok(None);
+        }
+        let mut numbered =
+            (1..u32::MAX).map(|number| self.path.join(format!("{}-{number}", names::REPLACED)));
+        let aside = numbered.find(|path| !store::exists(path)).unwrap_or_default();
+        let moved = enter(&self.dir, part.as_bytes()).and_then(|folder| {
+            durable::sync(&self.dir)?;
+            old.iter().try_for_each(|name| transfer(name, &self.dir, &folder))?;
+            durable::rename(&self.path.join(&part), &aside)
+        });
+        moved.map_err(|e| cannot("move files to", &aside, e))?;
+        Ok(Some(aside))
+    }
+
+    pub(super) fn install(mut self) -> Result<()> {
+        for name in list(&self.path.join(RESTORE_STAGE), &|_, _| true)?.iter().rev() {
+            transfer(name, &self.folder, &self.dir).map_err(|e| cannot("move files to", &self.path, e))?;
+        }
+        (self.is_unfinished, self.is_new) = (false, false);
+        Ok(())
+    }
+
+    fn create(&self, path: &Path, kind: Kind) -> io::Result<File> {
+        let (mut parents, mut folder) = (path.iter().map(OsStr::as_bytes), self.folder.try_clone()?);
+        let name = parents.next_back().unwrap_or_default();
+        for parent in parents {
+            folder = enter(&folder, parent)?;
+        }
+        if kind == Kind::Folder {
+            return enter(&folder, name);
+        }
+        if name == names::WAL.as_bytes() {
+            // As a rule this is its first copy.
+            let _ = rustix::fs::unlinkat(&folder, name, AtFlags::empty());
+        }
+        let file = open_in(&folder, name, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL)?;
+        if kind == Kind::Executable {
+            // Some file systems keep no modes.
+            let _ = rustix::fs::fchmod(&file, Mode::RWXU);
+        }
+        adopt(&folder, file)
+    }
+
+    fn in_the_way(&self) -> Result<Vec<Vec<u8>>> {
+        let stage = self.path.join(RESTORE_STAGE);
+        list(&self.path, &|name, path| {
+            let is_restored = path.file_name().is_some_and(|name| store::exists(&stage.join(name)));
+            !names::is_foreign(name) && (is_restored || (self.is_obsolete)(name, path))
+        })
+    }
+}
+
+impl Drop for Stage {
+    fn drop(&mut self) {
+        // The next restore removes what stays.
+        if clear(&self.folder).is_ok() && !self.is_unfinished {
+            let _ = fs::remove_dir(self.path.join(RESTORE_STAGE));
+            if self.is_new {
+                let _ = fs::remove_dir(&self.path);
+            }
+        }
+    }
+}
+
+/// Some names of a directory, with that of the key first.
+fn list(dir: &Path, is_wanted: &dyn Fn(&str, &Path) -> bool) -> Result<Vec<Vec<u8>>> {
+    let mut all = Vec::new();
+    each_entry(dir, &mut |path, name| {
+        if is_wanted(&String::from_utf8_lossy(name), path) {
+            all.insert(if name == names::KEY.as_bytes() { 0 } else { all.len() }, name.to_vec());
+        }
+        match all.len() > limits::MOVED_ENTRIES {
+            true => Err(format!("'{}' has too many files for a directory of warren", shown(dir))),
+            false => Ok(()),
+        }
+    })?;
+    Ok(all)
+}
+
+/// Removes all that is in a folder.
+fn clear(folder: &File) -> io::Result<()> {
+    for entry in Dir::read_from(folder)? {
+        let entry = entry?;
+        let name = entry.file_name().to_bytes();
+        if names::is_contained(name) && rustix::fs::unlinkat(folder, name, AtFlags::empty()).is_err() {
+            clear(&open_in(folder, name, OFlags::DIRECTORY)?)?;
+            rustix::fs::unlinkat(folder, name, AtFlags::REMOVEDIR)?;
+        }
+    }
+    Ok(())
+}
+
+/// Opens a folder, which is made if it is missing.
+fn enter(parent: &File, name: &[u8]) -> io::Result<File> {
+    match rustix::fs::mkdirat(parent, name, Mode::RWXU) {
+        Ok(()) => adopt(parent, open_in(parent, name, OFlags::DIRECTORY)?),
+        Err(Errno::EXIST) => Ok(open_in(parent, name, OFlags::DIRECTORY)?),
+        Err(e) => Err(e.into()),
+    }
+}
+
+/// Gives a new file the owner of its folder.
+fn adopt(folder: &File, file: File) -> io::Result<File> {
+    let owner = folder.metadata()?;
+    // Only root may, and not on every file system.
+    let _ = fchown(&file, Some(owner.uid()), Some(owner.gid()));
+    Ok(file)
+}
+
+/// Moves an entry, with the syncs that [`durable`] explains.
+fn transfer(name: &[u8], from: &File, to: &File) -> io::Result<()> {
+    rustix::fs::renameat(from, name, to, name)?;
+    // A link cannot be opened.
+    open_in(to, name, OFlags::RDONLY).iter().chain([to, from]).try_for_each(durable::sync)
+}

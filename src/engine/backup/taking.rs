@@ -1,0 +1,284 @@
+//! Reads the files of a node that may be writing them.
+//!
+//! What refers to something is taken before it: MQTT's sessions, the messages, their large values, and last the state files with
+//! the keys. A state file is only ever replaced or appended to, so an open one with its length is a snapshot.
+
+use std::{
+    fs::{self, File, Metadata},
+    io::{self, Read, Seek, Write},
+    os::unix::{
+        ffi::OsStrExt,
+        fs::{FileExt, MetadataExt},
+    },
+    path::{Path, PathBuf},
+    thread,
+    time::SystemTime,
+};
+
+use rustix::fs::FlockOperation;
+
+use super::{
+    Contents, Result, cannot,
+    format::Writer,
+    limits, names,
+    places::{self, Places},
+    shown,
+};
+use crate::{
+    base::{
+        files::{self, traits::Traits},
+        identity, logs,
+        model::Timestamp,
+        store,
+    },
+    engine::settings::{Kept, name_notes::SERVICE_STATE_DIRS},
+};
+
+/// Bytes of the header of SQLite's write-ahead log. It changes before the log is overwritten from its start.
+const WAL_HEADER_BYTES: usize = 32;
+
+/// Where a node's files are. What is `None` is where the node had it last.
+pub(crate) struct Source {
+    pub(crate) kept: Kept,
+    pub(crate) key: Option<PathBuf>,
+    pub(crate) history: Option<PathBuf>,
+    pub(crate) with_history: bool,
+    pub(crate) with_received: bool,
+}
+
+/// Writes a backup. After a failure the output has no valid end.
+pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> {
+    let noted = Places::read(&source.kept);
+    let key = source.key.clone().or(noted.key).unwrap_or_else(|| source.kept.named(names::KEY));
+    if matches!(key.try_exists(), Ok(false)) {
+        let [debian, openwrt] = SERVICE_STATE_DIRS;
+        return Err(format!(
+            "there is no key '{}'; give the node's --state-dir, which for a service is {debian} or {openwrt}",
+            shown(&key)
+        ));
+    }
+    let encoded = identity::encode(&identity::load(&key).map_err(|e| e.to_string())?).unwrap_or_default();
+    let mut taking =
+        Taking { source, key, writer: Writer::new(output, Timestamp::from_wall(SystemTime::now()).ms())? };
+    if let Some(dir) = source.history.clone().or(noted.history)
+        && source.with_history
+        && !places::is_among(&source.kept, &dir)
+    {
+        fs::read_dir(&dir)
+            .map_err(|e| cannot("read the history", &dir, e) + "; give --history or --no-history")?;
+        taking.history(&dir, names::HISTORY.as_bytes())?;
+    }
+    taking.state()?;
+    let path = join(names::STATE.as_bytes(), names::KEY.as_bytes());
+    taking.writer.add(&path, Traits::default(), encoded.len() as u64, &mut &encoded[..])?;
+    taking.writer.finish()
+}
+
+struct Taking<'a> {
+    source: &'a Source,
+    key: PathBuf,
+    writer: Writer<'a>,
+}
+
+/// A file or a folder at one moment. A folder is not open.
+struct Snapshot {
+    path: PathBuf,
+    file: Option<File>,
+    about: Metadata,
+}
+
+impl Taking<'_> {
+    fn state(&mut self) -> Result<()> {
+        let (dir, prefix) = places::directory(&self.source.kept);
+        if prefix.is_empty() {
+            self.history(dir, names::STATE.as_bytes())?;
+        }
+        for is_folder in [true, false] {
+            for (to, snapshot) in self.open_state(is_folder)? {
+                self.add(&snapshot, &to)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Opens the folders or the files of the state directory as they all were at one moment.
+    fn open_state(&self, is_folder: bool) -> Result<Vec<(Vec<u8>, Snapshot)>> {
+        let (dir, prefix) = places::directory(&self.source.kept);
+        let list = |visit: &mut dyn FnMut(&Path, &[u8]) -> Result<()>| {
+            each_entry(dir, &mut |path, name| match name.strip_prefix(prefix) {
+                Some(name)
+                    if path != self.key
+                        && self.is_state(&String::from_utf8_lossy(name))
+                        && path.is_dir() == is_folder =>
+                {
+                    visit(path, name)
+                }
+                _ => Ok(()),
+            })
+        };
+        for _ in 0..limits::LISTINGS {
+            let (mut all, mut is_same) = (Vec::new(), true);
+            list(&mut |path, name| {
+                all.extend(
+                    Snapshot::of(path, true)?.map(|snapshot| (join(names::STATE.as_bytes(), name), snapshot)),
+                );
+                match all.len() > limits::STATE_ENTRIES {
+                    true => Err(format!(
+                        "'{}' has too many files for a state directory; move the others elsewhere",
+                        shown(dir)
+                    )),
+                    false => Ok(()),
+                }
+            })?;
+            list(&mut |path, _| {
+                if let Ok(now) = path.symlink_metadata()
+                    && now.is_file()
+                {
+                    let mut taken = all.iter().filter(|(_, then)| then.path == path);
+                    is_same &= taken.next().is_some_and(|(_, then)| then.about.ino() == now.ino())
+                        && taken.next().is_none();
+                }
+                Ok(())
+            })?;
+            if is_same {
+                return Ok(all);
+            }
+        }
+        Err(too_busy(dir))
+    }
+
+    fn is_state(&self, name: &str) -> bool {
+        match name {
+            "" | names::KEY => false,
+            names::RECEIVED => self.source.with_received,
+            _ => !names::is_foreign(name) && !names::is_transient(name) && !names::is_of_history(name),
+        }
+    }
+
+    /// Adds a file, or a folder with all that is in it. The writer bounds the depth.
+    fn add(&mut self, Snapshot { path, file, about }: &Snapshot, to: &[u8]) -> Result<()> {
+        if let Some(mut file) = file.as_ref() {
+            return self.writer.add(to, Traits::of(about), about.len(), &mut file);
+        }
+        let is_received = to.split(|byte| *byte == b'/').nth(1) == Some(names::RECEIVED.as_bytes());
+        let is_history = !is_received && store::exists(&path.join(names::DATABASE));
+        if is_history && !self.source.with_history {
+            return Ok(());
+        }
+        self.writer.add(to, Traits::of(about), 0, &mut io::empty())?;
+        if is_history {
+            self.history(path, to)?;
+        }
+        // Unfinished transfers have such names.
+        self.add_entries(path, to, &|name| {
+            !(name.starts_with(".warren-") || is_history && names::is_of_history(name))
+        })
+    }
+
+    fn add_entries(&mut self, dir: &Path, to: &[u8], is_wanted: &dyn Fn(&str) -> bool) -> Result<()> {
+        each_entry(dir, &mut |path, name| {
+            if is_wanted(&String::from_utf8_lossy(name))
+                && let Some(snapshot) = Snapshot::of(path, false)?
+            {
+                self.add(&snapshot, &join(to, name))?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Adds those entries of a directory that belong to a history.
+    fn history(&mut self, dir: &Path, to: &[u8]) -> Result<()> {
+        if !self.source.with_history {
+            return Ok(());
+        }
+        if let Some(journal) = Snapshot::of(&dir.join(names::MQTT_JOURNAL), true)? {
+            self.add(&journal, &join(to, names::MQTT_JOURNAL.as_bytes()))?;
+        }
+        self.database(&dir.join(names::DATABASE), to)?;
+        let taken = [names::MQTT_JOURNAL, names::DATABASE, names::WAL];
+        self.add_entries(dir, to, &|name| names::is_of_history(name) && !taken.contains(&name))
+    }
+
+    /// A node keeps other processes out of SQLite, so its two files are copied. While the log is locked, the node writes only to
+    /// the log, of which each beginning is a state of the database. It ignores the lock when the log gets too large.
+    fn database(&mut self, path: &Path, to: &[u8]) -> Result<()> {
+        // SQLite keeps the log beside the target of a link.
+        let wal_path = store::with_suffix(&path.canonicalize().unwrap_or_else(|_| path.into()), "-wal");
+        let wal = Snapshot::of(&wal_path, false)?.and_then(|wal| wal.file);
+        wal.iter().for_each(|wal| store::wait_for_lock(wal, FlockOperation::LockShared));
+        let Some(main) = Snapshot::of(path, true)? else { return Ok(()) };
+        thread::sleep(if main.about.mtime_nsec() == 0 { limits::COARSE_TICK } else { limits::FINE_TICK });
+        self.add(&main, &join(to, names::DATABASE.as_bytes()))?;
+        let to = join(to, names::WAL.as_bytes());
+        // A log that is wholly in the main file begins anew with the next write. That happens at most once under the lock.
+        let has_wal = match &wal {
+            Some(wal) => self.wal(wal, &wal_path, &to)? || self.wal(wal, &wal_path, &to)?,
+            None => true,
+        };
+        let stamp = |about: &Metadata| (about.ino(), about.len(), Traits::of(about));
+        match has_wal && path.metadata().is_ok_and(|now| stamp(&now) == stamp(&main.about)) {
+            true => Ok(()),
+            false => Err(too_busy(path)),
+        }
+    }
+
+    /// Returns `false` if the log has begun anew meanwhile.
+    fn wal(&mut self, mut wal: &File, path: &Path, to: &[u8]) -> Result<bool> {
+        let header = |wal: &File| {
+            let mut header = [0; WAL_HEADER_BYTES];
+            wal.read_at(&mut header, 0).map(|_| header).map_err(|e| cannot("read", path, e))
+        };
+        let before = header(wal)?;
+        let about = wal.rewind().and_then(|()| wal.metadata()).map_err(|e| cannot("read", path, e))?;
+        // The node may cut off the log's unused end.
+        self.writer.add(to, Traits::of(&about), about.len(), &mut wal.chain(io::repeat(0)))?;
+        Ok(header(wal)? == before)
+    }
+}
+
+impl Snapshot {
+    /// `None`: it has vanished, or is neither a file nor a folder. `is_state`: the node may append to it, and it may be a link to
+    /// another disk. A link that a service has made does not lead root to the files of others.
+    fn of(path: &Path, is_state: bool) -> Result<Option<Self>> {
+        let open = || {
+            let mut about = path.symlink_metadata()?;
+            if about.is_symlink() {
+                let is_trusted = |target: &Metadata| is_state && [0, target.uid()].contains(&about.uid());
+                match path.metadata().ok().filter(is_trusted) {
+                    Some(target) => about = target,
+                    None => logs::warn!("the link '{}' is not in the backup", shown(path)),
+                }
+            }
+            if !about.is_file() {
+                return Ok(about.is_dir().then(|| Snapshot { path: path.into(), file: None, about }));
+            }
+            let file = files::open(path)?;
+            let about = if is_state { store::between_appends(&file) } else { file.metadata() }?;
+            io::Result::Ok(Some(Snapshot { path: path.into(), file: Some(file), about }))
+        };
+        match open() {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+            result => result.map_err(|e| cannot("read", path, e)),
+        }
+    }
+}
+
+/// Calls `visit` with the path and the name of each entry.
+pub(super) fn each_entry(dir: &Path, visit: &mut dyn FnMut(&Path, &[u8]) -> Result<()>) -> Result<()> {
+    for entry in fs::read_dir(dir).map_err(|e| cannot("read", dir, e))? {
+        let entry = entry.map_err(|e| cannot("read", dir, e))?;
+        visit(&entry.path(), entry.file_name().as_bytes())?;
+    }
+    Ok(())
+}
+
+fn join(folder: &[u8], name: &[u8]) -> Vec<u8> {
+    [folder, b"/", name].concat()
+}
+
+fn too_busy(path: &Path) -> String {
+    format!(
+        "the node has changed '{}' too much during the backup; try again, or stop the node first",
+        shown(path)
+    )
+}

@@ -1,0 +1,292 @@
+//! `warren backup` and `warren restore`: what they take, and what they refuse.
+
+mod running;
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::Write,
+    os::unix::fs::{MetadataExt, chown, symlink},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    sync::Arc,
+};
+
+use sha2::{Digest, Sha256};
+
+use crate::{
+    home::stop,
+    net::{Dir, Ended, Json, Node, finish_command, until, warren},
+    pty::terminal,
+};
+
+/// A command line whose paths are relative to the home.
+fn command(dir: &Dir, line: &str) -> Command {
+    let mut command = warren(dir);
+    command.current_dir(dir.path("")).args(line.split(' '));
+    command
+}
+
+fn run(dir: &Dir, line: &str) -> Ended {
+    finish_command(dir, command(dir, line))
+}
+
+#[track_caller]
+fn done(dir: &Dir, line: &str) -> String {
+    let ended = run(dir, line);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    ended.stdout
+}
+
+#[track_caller]
+fn refused(dir: &Dir, line: &str, why: &str) {
+    let ended = run(dir, line);
+    assert!(ended.code == Some(1) && ended.stderr.contains(why), "{ended:?}");
+}
+
+/// Everything below a folder, but for what restores have put aside. A folder has no bytes.
+fn tree(dir: &Dir, top: &str) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
+    let (mut all, mut open) = (BTreeMap::new(), vec![PathBuf::from(dir.path(top))]);
+    while let Some(folder) = open.pop() {
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            if !entry.file_name().to_string_lossy().contains("restore") {
+                let path = entry.path();
+                all.insert(path.strip_prefix(dir.path(top)).expect("below").into(), fs::read(&path).ok());
+                open.push(path);
+            }
+        }
+    }
+    all
+}
+
+fn exists(dir: &Dir, name: &str) -> bool {
+    Path::new(&dir.path(name)).exists()
+}
+
+/// The state directories `ada` and `bob`, and a backup of the first.
+fn homes() -> Dir {
+    let dir = Dir::new();
+    for name in ["ada", "bob"] {
+        done(&dir, &format!("id --state-dir {name}"));
+        fs::create_dir_all(dir.path(&format!("{name}/files/empty"))).expect("made");
+        dir.file(&format!("{name}/files/script"), name.repeat(50_000), 0o700);
+        dir.file(&format!("{name}/only-{name}"), name, 0o600);
+        dir.file(&format!("{name}/private-rooms"), name, 0o600);
+    }
+    done(&dir, "backup --state-dir ada ada.backup");
+    dir
+}
+
+#[test]
+fn all_files_pass_a_pipe_and_are_for_their_owner_alone() {
+    let dir = homes();
+    let whole = tree(&dir, "ada");
+    for transient in ["runs", "peers.17.tmp", "commands-lock", "files/.warren-1-2.part"] {
+        dir.file(&format!("ada/{transient}"), "x", 0o600);
+    }
+    let mut backup =
+        command(&dir, "backup --state-dir ada -").stdout(Stdio::piped()).spawn().expect("starts");
+    let restored =
+        command(&dir, "restore").stdin(backup.stdout.take().expect("a pipe")).output().expect("ends");
+    assert!(backup.wait().expect("ends").success() && restored.status.success(), "{restored:?}");
+    assert!(tree(&dir, "state/warren") == whole && !exists(&dir, "state/warren/restore.part"));
+
+    let output = File::create(dir.file("redirected", "", 0o644)).expect("opens");
+    assert!(command(&dir, "backup --no-files").stdout(output).status().expect("ends").success());
+    let about = |name| fs::metadata(dir.path(name)).expect("there");
+    let names =
+        ["ada.backup", "redirected", "state/warren/only-ada", "state/warren", "state/warren/files/script"];
+    assert_eq!(names.map(|name| about(name).mode() & 0o777), [0o600, 0o600, 0o600, 0o700, 0o700]);
+    assert_eq!(about(names[4]).modified().ok(), about("ada/files/script").modified().ok());
+    done(&dir, "restore --state-dir small redirected");
+    assert!(exists(&dir, "small/only-ada") && !exists(&dir, "small/files"));
+}
+
+#[test]
+fn a_terminal_is_refused() {
+    let dir = homes();
+    let state = dir.path("ada");
+    terminal(&dir, &["backup", "--state-dir", &state]).shows("not written to a terminal");
+    terminal(&dir, &["backup", "--state-dir", &state, "/dev/stderr"]).shows("not written to a terminal");
+    terminal(&dir, &["restore"]).shows("cannot be read from a terminal");
+}
+
+#[test]
+fn a_failed_backup_destroys_nothing() {
+    let dir = homes();
+    let before = (tree(&dir, "ada"), fs::read(dir.path("ada.backup")).expect("there"));
+    refused(&dir, "backup ada.backup", "there is no key");
+    refused(&dir, "backup --state-dir ada --history unplugged ada.backup", "--no-history");
+    refused(&dir, "backup --state-dir ada ada/identity.key", "is no backup");
+    refused(&dir, "backup --state-dir ada unplugged/ada.backup", "cannot write");
+    refused(&dir, "backup --state-dir ada /dev/full", "No space");
+    assert!((tree(&dir, "ada"), fs::read(dir.path("ada.backup")).expect("there")) == before);
+    let (_, closed) = std::io::pipe().expect("a pipe");
+    assert_eq!(
+        command(&dir, "backup --state-dir ada").stdout(closed).output().expect("ends").status.code(),
+        Some(1)
+    );
+}
+
+#[test]
+fn files_are_replaced_only_on_request_and_then_kept() {
+    let dir = homes();
+    let before = tree(&dir, "bob");
+    refused(&dir, "restore --state-dir bob ada.backup", "--replace");
+    assert!(tree(&dir, "bob") == before);
+    for folder in ["before-restore-1", "before-restore-2"] {
+        assert!(done(&dir, "restore --state-dir bob --replace ada.backup").contains(folder));
+        assert!(tree(&dir, "bob") == tree(&dir, "ada") && tree(&dir, "bob/before-restore-1") == before);
+    }
+    fs::create_dir_all(dir.path("new/files")).expect("made");
+    refused(&dir, "restore --state-dir new ada.backup", "'new/files' exists");
+}
+
+#[test]
+fn a_bad_backup_changes_nothing() {
+    let dir = homes();
+    let (before, whole) = (tree(&dir, "bob"), fs::read(dir.path("ada.backup")).expect("there"));
+    let changed = |at: usize, byte| [&whole[..at], &[byte], &whole[at + 1..]].concat();
+    let with_entry = |path: &str| {
+        let length = (path.len() as u16).to_be_bytes();
+        let bytes = [&whole[..24], &[0; 17], &length, path.as_bytes(), &whole[24..whole.len() - 32]].concat();
+        [&bytes[..], &Sha256::digest(&bytes)].concat()
+    };
+    dir.file("good", with_entry("state/inside"), 0o600);
+    done(&dir, "restore --show good");
+    for (bytes, why) in [
+        (Vec::new(), "empty"),
+        (whole[..whole.len() - 1].into(), "cut short"),
+        (changed(100_000, 0), "damaged"),
+        (changed(14, b'2'), "later warren"),
+        (b"age-encryption.org/v1\n".into(), "encrypted"),
+        (with_entry("state/../../outside"), "damaged"),
+        (with_entry(&format!("state/{}", dir.path("outside"))), "damaged"),
+        (with_entry(&dir.path("outside")), "damaged"),
+        (with_entry("state/restore.part"), "damaged"),
+        (with_entry("history/.profile"), "damaged"),
+    ] {
+        dir.file("bad", bytes, 0o600);
+        for options in ["--show", "--state-dir bob --replace", "--state-dir new"] {
+            refused(&dir, &format!("restore {options} bad"), why);
+        }
+        assert!(tree(&dir, "bob") == before);
+        assert!(["outside", "new", "bob/restore.part"].iter().all(|name| !exists(&dir, name)));
+    }
+}
+
+#[test]
+fn no_link_leads_a_restore_out_of_its_directory() {
+    let dir = homes();
+    let before = tree(&dir, "bob");
+    fs::create_dir(dir.path("new")).expect("made");
+    symlink("../bob", dir.path("new/restore.part")).expect("a link");
+    refused(&dir, "restore --state-dir new --replace ada.backup", "cannot restore");
+    fs::rename(dir.path("new/restore.part"), dir.path("new/files")).expect("moved");
+    done(&dir, "restore --state-dir new --replace ada.backup");
+    assert!(tree(&dir, "bob") == before && tree(&dir, "new") == tree(&dir, "ada"));
+}
+
+#[test]
+fn a_restore_under_way_keeps_out_nodes_and_other_restores() {
+    let dir = homes();
+    let whole = fs::read(dir.path("ada.backup")).expect("there");
+    let mut restore = command(&dir, "restore").stdin(Stdio::piped()).spawn().expect("starts");
+    restore.stdin.as_ref().expect("a pipe").write_all(&whole[..100_000]).expect("written");
+    until("the first files", || exists(&dir, "state/warren/restore.part/files").then_some(()));
+    refused(&dir, "restore ada.backup", "another restore");
+    refused(&dir, "run --listen /ip4/127.0.0.1/tcp/0 --no-discovery --no-mdns --no-portmap", "under way");
+    restore.kill().and_then(|()| restore.wait()).expect("ends");
+    done(&dir, "restore ada.backup");
+    assert!(tree(&dir, "state/warren") == tree(&dir, "ada"));
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn a_restore_that_dies_at_any_step_leaves_no_mixture_in_use() {
+    let mut outcomes = Vec::new();
+    for step in 1..100 {
+        let dir = homes();
+        let (old, new) = (tree(&dir, "bob"), tree(&dir, "ada"));
+        let (line, mut strace) = ("restore --state-dir bob --replace ada.backup", Command::new("strace"));
+        strace.args([
+            "-e",
+            "trace=fsync,syncfs,/^rename",
+            "-e",
+            &format!("inject=fsync:signal=KILL:when={step}"),
+        ]);
+        let ended = strace
+            .arg(warren(&dir).get_program())
+            .args(line.split(' '))
+            .current_dir(dir.path(""))
+            .output()
+            .expect("ends");
+        assert!(ended.stderr.starts_with(b"syncfs("), "{ended:?}");
+        if ended.status.success() {
+            break;
+        }
+        outcomes.push(match (run(&dir, "id --state-dir bob"), tree(&dir, "bob")) {
+            (ended, _) if ended.stderr.contains("interrupted") => "refused",
+            (_, now) if now == old => "old",
+            (_, now) if now == new => "new",
+            _ => "mixed",
+        });
+        done(&dir, line);
+        assert!(tree(&dir, "bob") == new && tree(&dir, "bob/before-restore-1") == old, "{step}");
+    }
+    outcomes.dedup();
+    assert_eq!(outcomes, ["old", "refused", "new"]);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn restored_files_belong_to_the_owner_of_the_directory() {
+    let dir = homes();
+    chown(dir.path("bob"), Some(4321), Some(4321)).expect("root");
+    done(&dir, "restore --state-dir bob --replace ada.backup");
+    for name in ["bob/identity.key", "bob/files", "bob/files/script"] {
+        assert_eq!(fs::metadata(dir.path(name)).expect("there").uid(), 4321);
+    }
+}
+
+#[test]
+fn a_key_and_a_history_elsewhere_are_found_and_guarded() {
+    let dir = Arc::new(Dir::new());
+    let ada = Node::lasting(&dir, "ada", &["--identity", &dir.path("key"), "--history", &dir.path("usb")]);
+    until("the history", || exists(&dir, "usb/history.db-wal").then_some(()));
+    dir.file("usb/photo", "not warren's", 0o600);
+    assert!(done(&dir, "backup --state-dir ada --no-history all").contains("without a history"));
+    assert!(done(&dir, "backup --state-dir ada all").contains(&ada.peer));
+    refused(&dir, "restore --replace --state-dir ada --no-history all", "a running node uses 'ada'");
+    refused(&dir, "restore --replace --state-dir new --history usb all", "a running node uses 'usb'");
+    stop(ada);
+    refused(&dir, "restore --state-dir new all", "--history DIR");
+    refused(&dir, "restore --state-dir new --history usb all", "--replace");
+    done(&dir, "restore --replace --state-dir new --history usb all");
+    assert!(
+        ["usb/photo", "usb/history.db", "usb/before-restore-1/history.db"]
+            .iter()
+            .all(|name| exists(&dir, name))
+    );
+    done(&dir, "restore --state-dir one --history one/rooms/ all");
+    assert!(exists(&dir, "one/rooms/history.db") && !exists(&dir, "one/rooms/photo"));
+}
+
+#[test]
+fn files_beside_a_configured_key_become_a_state_directory() {
+    let dir = Arc::new(Dir::new());
+    dir.configure(format!("identity {}\n", dir.path("my.key")));
+    let mut ada = Node::at_home(&dir, "ada", &["--remember"]);
+    ada.invitation("family");
+    stop(ada);
+    done(&dir, "backup all");
+    assert_eq!(run(&dir, "restore all").code, Some(2));
+    let summary = Json::parse(&done(&dir, "restore --json --state-dir new all"));
+    assert_eq!(summary.text("peerId"), done(&dir, "id --short").trim());
+    assert_eq!(summary.list("rooms")[0].text("room"), "family");
+    assert!(
+        exists(&dir, "new/conversation/history.db")
+            && exists(&dir, "new/private-rooms")
+            && !exists(&dir, "new/.config")
+    );
+}
