@@ -7,7 +7,7 @@
 //! cursor    = start (position | mark | beginning)*     separated by white space; all numbers are hexadecimal
 //! position  = author.time.run.next                     of two positions in one run the later one counts
 //! mark      = log+1.0.turn.0                           0.3 takes these two for positions of authors that never speak
-//! beginning = log+2.start.steady.0
+//! beginning = log+2.start.steady.partial               1 if runs that were read may have no position, or else 0
 //! ```
 
 use std::{fmt, str::FromStr};
@@ -67,8 +67,10 @@ pub(crate) struct Cursor {
     positions: Vec<Position>,
     pub(crate) marks: Vec<Mark>,
     pub(crate) beginning: Option<Beginning>,
-    /// A position has made way for others .
+    /// A position has made way for others.
     pub(crate) has_forgotten: bool,
+    /// Its client has kept only the last position of each author, as 0.3 does.
+    pub(crate) is_partial: bool,
 }
 
 /// A word that is no part of a cursor.
@@ -135,6 +137,24 @@ impl Cursor {
         Cursor { start, ..Cursor::default() }
     }
 
+    /// The cursor of a JSON client, which may append only the last position of each author to the node's answer. If that
+    /// position begins a run, the client may have read the author's other runs further than the answer says.
+    pub(crate) fn of_client(text: &str) -> Result<Self, CursorError> {
+        let mut cursor: Cursor = text.parse()?;
+        let words: Vec<Position> = text.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+        // Only the position of an event has a mark behind it.
+        let appended = || words.windows(2).filter(|pair| pair[1].author & 0b11 == 1).map(|pair| pair[0]);
+        for last in cursor.positions.clone() {
+            let is_alone = appended().filter(|word| word.author == last.author).eq([last]);
+            let mut before = words.iter().rev().filter(|word| word.author == last.author);
+            if is_alone && before.nth(1).is_none_or(|word| word.next.run < last.next.run) {
+                cursor.positions.retain(|read| read.author != last.author || *read == last);
+                cursor.is_partial = true;
+            }
+        }
+        Ok(cursor)
+    }
+
     pub(crate) fn position(&self, author: Author, run: u64) -> Option<&Position> {
         self.of_author(author).find(|read| read.next.run == run)
     }
@@ -142,6 +162,12 @@ impl Cursor {
     /// Where the reader has last read of an author.
     pub(crate) fn latest(&self, author: Author) -> Option<&Position> {
         self.of_author(author).next()
+    }
+
+    /// The earliest position of an author, if the reader may have read runs before it that have no position.
+    pub(crate) fn horizon(&self, author: Author) -> Option<&Position> {
+        let earliest = self.of_author(author).filter(|read| read.time > Timestamp::default()).last();
+        earliest.filter(|_| self.is_partial || self.of_author(author).count() >= limits::CURSOR_RUNS)
     }
 
     /// The latest first.
@@ -207,7 +233,8 @@ impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}", self.start.bits())?;
         if let Some(Beginning { log, start, steady }) = self.beginning {
-            write!(f, " {:x}.{:x}.{:x}.0", log | 2, start.bits(), steady.cast_unsigned())?;
+            let next = Place { run: steady.cast_unsigned(), number: self.is_partial.into() };
+            write!(f, " {}", Position::new(log | 2, start, next))?;
         }
         self.marks.iter().rev().try_for_each(|mark| mark.fmt(f))?;
         self.positions.iter().try_for_each(|position| write!(f, " {position}"))
@@ -243,7 +270,10 @@ impl FromStr for Cursor {
             let log = author & !0b11;
             match author - log {
                 1 => cursor.reach(Mark { log, turn: next.run }),
-                2 => cursor.beginning = Some(Beginning { log, start: time, steady: next.run.cast_signed() }),
+                2 => {
+                    cursor.beginning = Some(Beginning { log, start: time, steady: next.run.cast_signed() });
+                    cursor.is_partial = next.number != 0;
+                }
                 _ => cursor.advance(position, now),
             }
         }

@@ -268,10 +268,12 @@ impl Feed {
         let mut position =
             Position { mark, ..read.unwrap_or(Position::new(author, post.place.began(), post.place)) };
         position.next.number = position.next.number.max(post.place.number);
-        // A position just behind the run says that the reader was told of the crash. So does a later run at another node.
+        // A position just behind the run says that the reader was told of the crash. So does a later run at another node,
+        // if the cursor may have lost that position.
         let behind = Place { run: post.place.run.wrapping_add(1), number: 0 };
         let was_told = self.cursor.of_author(author).any(|read| read.next == behind)
             || !outset.is_native
+                && (outset.cursor.is_partial || read.is_none() && outset.cursor.horizon(author).is_some())
                 && outset.cursor.latest(author).is_some_and(|read| read.next.run > behind.run);
         let is_cut = post.is_cut
             && !was_told

@@ -65,6 +65,7 @@ impl Outset {
         let beginning = own.unwrap_or(Beginning { log, start: cursor.start, steady: present.steady });
         let restarted = if beginning.log == log { u64::MAX } else { turns_of(beginning.log).unwrap_or(0) };
         let turn = read.unwrap_or(0);
+        cursor.is_partial |= is_resumed && cursor.beginning.is_none();
         cursor.has_forgotten = cursor.start > beginning.start;
         (cursor.beginning, cursor.marks) = (Some(beginning), vec![Mark { log, turn }]);
         Outset { cursor, turn, is_native: turn > 0, is_resumed, is_from_now, beginning, restarted, present }
@@ -88,16 +89,28 @@ impl Outset {
         let is_new = said.at >= self.beginning.steady || turn.is_some_and(|(turn, _)| turn >= self.restarted);
         let is_live = said.is_exact && said.at >= self.beginning.steady
             || turn.is_some_and(|(turn, origin)| origin != Origin::Earlier && turn >= self.present.mark.turn);
-        match (self.cursor.position(end.author, end.next.run), self.cursor.latest(end.author)) {
+        let is_after_mark = is_new && self.is_native && turn.is_some_and(|(turn, _)| turn >= self.turn);
+        // Timestamps decide only for an author that does not count, and for runs that the cursor may have forgotten.
+        let passed = match end.next.run {
+            0 => self.cursor.latest(end.author),
+            _ => self.cursor.horizon(end.author),
+        };
+        let is_later = |read: &Position| read.time > Timestamp::default() && end.time > read.time;
+        match (self.cursor.position(end.author, end.next.run), passed) {
             (Some(read), _) if end.next.run != 0 => end.next.number > read.next.number,
             (Some(read), _) if read.time == end.time => end.next.number > read.next.number,
-            _ if is_live && end.next.run != 0 => true,
+            _ if (is_live || is_after_mark) && end.next.run != 0 => true,
             (_, Some(read)) if end.time > read.time => true,
             (_, Some(read)) => {
                 let is_set_back = self.author_time(end.time, said).ahead(SET_BACK) < read.time;
                 is_set_back && (is_new || (said.is_exact || !said.is_dated) && self.is_since_start(line))
             }
-            (_, None) => is_live || is_new || self.is_since_start(line),
+            (_, None) => {
+                is_live
+                    || is_new
+                    || self.cursor.of_author(end.author).any(is_later)
+                    || self.is_since_start(line)
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use libp2p::PeerId;
 
 use super::node::Node;
 use crate::{
-    base::model::{Content, Data, Message},
+    base::model::{Content, Data, Message, cursor::Cursor},
     engine::{
         api::{Answer, Earlier, Event, Refusal, Start, event_bus::EventReader, queue::Item},
         limits,
@@ -67,6 +67,7 @@ pub(super) struct Reader {
     pub(super) log: Vec<Read>,
     /// As a client keeps it in a file: what the node answered, and each position since.
     cursor: String,
+    answer_bytes: usize,
     is_from_now: bool,
 }
 
@@ -151,6 +152,14 @@ impl Reader {
         let answer = node.in_rooms(|rooms, _| rooms.follow(None, start, false, FOLLOWER));
         let Ok(Answer::Following(_, cursor)) = answer else { panic!("it cannot follow: {answer:?}") };
         self.cursor = cursor.to_string();
+        self.answer_bytes = self.cursor.len();
+    }
+
+    /// Keeps what a JSON client has to: the node's answer, and the last position of the only author.
+    pub(super) fn keep_last_position(&mut self) {
+        let events: Vec<_> = self.cursor[self.answer_bytes..].split(' ').collect();
+        let kept = format!("{} {}", &self.cursor[..self.answer_bytes], events[events.len() - 2..].join(" "));
+        self.cursor = Cursor::of_client(&kept).expect("a cursor").to_string();
     }
 
     /// Reads until it has got `most` more. Returns whether there was any event.

@@ -17,8 +17,9 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Enough for members that doubt each other's clocks, and for a sweep that fails a few times.
 const QUIET: Duration = Duration::from_secs(120);
 
-/// A clock goes back by years, and forwards again within the same run.
-const RARE_SEEDS: [u64; 1] = [133];
+/// A clock goes back by years, and forwards again within the same run (133). A follower's node restarts, and then gets a run
+/// whose timestamps lie before those of a run that the follower has read (the others).
+const RARE_SEEDS: [u64; 6] = [133, 266, 315, 550, 602, 932];
 
 struct Story {
     network: Network,

@@ -134,6 +134,32 @@ fn runs_that_a_cursor_has_forgotten_are_no_gaps() {
 }
 
 #[test]
+fn a_client_that_keeps_only_an_authors_last_position_gets_no_line_twice_and_no_gap() {
+    let follow = |network: &mut Network| {
+        let collector = &mut network.machines[1];
+        collector.follower.follow(&mut collector.node);
+    };
+    for resumes_before_restart in [false, true] {
+        let mut network = apart(false);
+        reunite(&mut network);
+        follow(&mut network);
+        for _ in 0..3 {
+            say(&mut network, 2);
+            restart(&mut network, 0, true);
+            network.run(10 * SECOND);
+        }
+        network.machines[1].follower.keep_last_position();
+        if resumes_before_restart {
+            follow(&mut network);
+            network.run(SECOND);
+        }
+        restart(&mut network, 1, true);
+        say(&mut network, 1);
+        assert_eq!(reunite(&mut network), (Vec::from_iter(0..9), vec![]), "{resumes_before_restart}");
+    }
+}
+
+#[test]
 fn lines_of_a_clock_that_was_years_ahead_come_before_the_later_ones() {
     let mut network = apart(false);
     network.machines[0].error = 3 * 365 * 24 * 3600;
