@@ -22,6 +22,7 @@ mod part;
 pub(super) mod queue;
 mod refusal;
 mod requests;
+pub(crate) mod roster;
 #[cfg_attr(not(feature = "metrics"), path = "api/inert/snapshot.rs")]
 pub(crate) mod snapshot;
 mod status;

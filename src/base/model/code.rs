@@ -8,9 +8,9 @@ use std::{fmt, str::FromStr};
 use super::Room;
 use crate::base::base64;
 
-const ALPHABET: &str = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
+pub(super) const ALPHABET: &str = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 const LENGTH: usize = 16;
-const GROUP: usize = 4;
+pub(super) const GROUP: usize = 4;
 
 /// Not 0, so that a row of zeros is no code.
 const SUM: u8 = 26;

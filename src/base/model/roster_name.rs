@@ -1,0 +1,84 @@
+//! The names that owners give in a private room. Pure.
+
+use std::{fmt, str::FromStr};
+
+use super::{Nick, limits, names::look};
+
+/// A person, as `ada`, or one of a person's devices, as `ada/phone`. It is a valid nickname.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RosterName {
+    whole: Nick,
+    person: Nick,
+}
+
+/// Bytes of a person's name, which leaves room for a slash and the end of a peer ID.
+const PERSON_BYTES: usize = limits::NICK_BYTES - 1 - limits::PEER_ID_END;
+
+/// A word that is no such name.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "'{0}' is no name for a member; give a person of up to {PERSON_BYTES} bytes, as 'ada', or a device of up to {most}, as \
+     'ada/phone', without spaces, '@' or ':'",
+    most = limits::NICK_BYTES
+)]
+pub(crate) struct RosterNameError(String);
+
+impl RosterName {
+    pub(crate) fn whole(&self) -> &Nick {
+        &self.whole
+    }
+
+    pub(crate) fn person(&self) -> &Nick {
+        &self.person
+    }
+
+    pub(crate) fn device(&self) -> Option<&str> {
+        self.whole.as_str().split_once('/').map(|(_, device)| device)
+    }
+
+    /// Whether a reader would take a word for this name.
+    pub(crate) fn looks_like(&self, word: &str) -> bool {
+        look(self.whole.as_str()) == look(word)
+    }
+
+    /// Whether a reader would take a word for its person.
+    pub(crate) fn is_of(&self, person: &str) -> bool {
+        look(self.person.as_str()) == look(person)
+    }
+}
+
+impl FromStr for RosterName {
+    type Err = RosterNameError;
+
+    fn from_str(word: &str) -> Result<Self, RosterNameError> {
+        let (word, is_separator) = (word.trim(), |c: char| c.is_whitespace() || matches!(c, '/' | '@' | ':'));
+        let person = word.split_once('/').map_or(word, |(person, _)| person);
+        let is_valid = person.len() <= PERSON_BYTES
+            && word.splitn(2, '/').all(|part| !part.is_empty() && !part.contains(is_separator));
+        match (word.parse(), person.parse()) {
+            (Ok(whole), Ok(person)) if is_valid => Ok(RosterName { whole, person }),
+            _ => Err(RosterNameError(word.escape_debug().take(limits::PEER_ID_CHARS).collect())),
+        }
+    }
+}
+
+impl fmt::Display for RosterName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.whole.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_a_person_or_a_device_and_can_stand_in_the_target_of_ssh() {
+        let name: RosterName = " Ada/phone".parse().expect("a device");
+        assert_eq!((name.person().as_str(), name.device()), ("Ada", Some("phone")));
+        assert!(name.is_of("ada") && !name.looks_like("ada"));
+        for word in ["", "/phone", "ada/", "a/b/c", "ada l", "me@pi", "pi:22", &"a".repeat(PERSON_BYTES + 1)] {
+            assert_eq!(word.parse::<RosterName>(), Err(RosterNameError(word.into())));
+        }
+    }
+}
