@@ -71,10 +71,12 @@ impl FromStr for RecoveryCode {
             Some(char::from_digit(value as u32, 32)?.to_ascii_uppercase())
         };
         let parse = || {
-            let digits: String = text.chars().filter(char::is_ascii_alphanumeric).map(digit).collect::<Option<_>>()?;
+            let digits: String =
+                text.chars().filter(char::is_ascii_alphanumeric).map(digit).collect::<Option<_>>()?;
             let bytes = Zeroizing::new(BASE32HEX_NOPAD.decode(digits.as_bytes()).ok()?);
             let (room, rest) = bytes.split_first_chunk()?;
-            Some(RecoveryCode { room: *room, seed: Zeroizing::new(*rest.first_chunk()?) }).filter(|code| code.bytes() == bytes)
+            Some(RecoveryCode { room: *room, seed: Zeroizing::new(*rest.first_chunk()?) })
+                .filter(|code| code.bytes() == bytes)
         };
         parse().ok_or(RecoveryCodeError)
     }
@@ -89,7 +91,10 @@ mod tests {
         let code = RecoveryCode { room: [1; 16], seed: [200; 16].into() };
         let text = code.to_string();
         assert_eq!(text.split('-').map(str::len).collect::<Vec<_>>(), [4; 14]);
-        let copied = format!("\u{feff}{}\r\n", text.to_lowercase().replace('-', " ").replace('0', "o").replace('1', "l"));
+        let copied = format!(
+            "\u{feff}{}\r\n",
+            text.to_lowercase().replace('-', " ").replace('0', "o").replace('1', "l")
+        );
         assert_eq!(copied.parse(), Ok(code));
         for wrong in [&text[1..], &text.replacen('0', "2", 1), &format!("{text}-0000-0000"), ""] {
             assert_eq!(wrong.parse::<RecoveryCode>(), Err(RecoveryCodeError));

@@ -77,7 +77,8 @@ mod tests {
         let name: RosterName = " Ada/phone".parse().expect("a device");
         assert_eq!((name.person().as_str(), name.device()), ("Ada", Some("phone")));
         assert!(name.is_of("ada") && !name.looks_like("ada"));
-        for word in ["", "/phone", "ada/", "a/b/c", "ada l", "me@pi", "pi:22", &"a".repeat(PERSON_BYTES + 1)] {
+        for word in ["", "/phone", "ada/", "a/b/c", "ada l", "me@pi", "pi:22", &"a".repeat(PERSON_BYTES + 1)]
+        {
             assert_eq!(word.parse::<RosterName>(), Err(RosterNameError(word.into())));
         }
     }

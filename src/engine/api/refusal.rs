@@ -85,7 +85,7 @@ pub(crate) enum Refusal {
     #[error("{0} is no member of the room, or this node itself")]
     NotAMember(PeerId),
     #[error(
-        "{0} is an owner, whom nobody can remove; found a room under another name, and invite the others"
+        "{0} is an owner, and too many owners were removed from this room; use 'warren recover', or found a new room"
     )]
     IsOwner(PeerId),
     #[error("this warren was built without {0}")]

@@ -6,6 +6,7 @@
 //! - Owners sign a `notice`: it has the key of the epoch, sealed to each member and to each open invitation, and the list of
 //!   both, which only members read.
 //! - An invitation has keys of its own. With them a newcomer opens the notice, and proves that it was invited.
+//! - The `lineage` says which key the owners have, since that changes when one of them is removed.
 //! - [`Access`] is what one node knows of one room, and [`PrivateRooms`] all of them.
 
 mod access;
@@ -16,11 +17,14 @@ mod frame;
 pub(crate) mod keys;
 mod known;
 pub(crate) mod limits;
+mod lineage;
 mod notice;
 pub(crate) mod sealed;
 mod service;
+mod sightings;
 mod stored;
 
+pub(crate) use self::access::{Amendment, Hold};
 pub use self::{
     access::{Access, Change, Denied, Opened, Source, Update},
     admission::Admission,

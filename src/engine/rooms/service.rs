@@ -31,6 +31,7 @@ mod reading;
 mod recovering;
 mod remembering;
 mod retaining;
+mod roster;
 mod storing;
 mod supplying;
 #[cfg(test)]

@@ -1,9 +1,12 @@
 //! What a node knows of one private room: it reads and writes there, changes the room as an owner, or keeps it unread. Pure,
 //! but for random keys.
 
+mod amendment;
+mod forks;
 mod lasting;
 mod membership;
 pub(super) mod relations;
+mod roster;
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,6 +14,9 @@ use libp2p::{PeerId, identity::Keypair};
 use prost::Message as _;
 use zeroize::Zeroizing;
 
+use self::forks::Fork;
+pub(super) use self::forks::News;
+pub(crate) use self::{amendment::Amendment, forks::Hold};
 use super::{
     Admission, FrameError,
     boxes::BoxContent,
@@ -18,6 +24,7 @@ use super::{
     frame::{Frame, public_key, verifier},
     keys::{self, Identity, Party, public, random, signer},
     limits,
+    lineage::Lineage,
     notice::{Draft, Invited, Member, Notice, Revision, State},
 };
 use crate::{
@@ -26,6 +33,7 @@ use crate::{
         model::{
             Role, Room, Secret, Timestamp,
             invitation::secret::{RoomId, Ticket},
+            roster_name::RosterName,
         },
     },
     engine::{limits::PRIVATE_INVITATIONS, rooms::history::Pass},
@@ -35,13 +43,14 @@ use crate::{
 pub struct Access {
     id: RoomId,
     owner: Vec<u8>,
+    pub(super) lineage: Lineage,
     revision: Revision,
     /// As owners signed it, to hand it on.
     notice: Arc<[u8]>,
     /// Of the invitation that this node came by, until the room's state lists this node; a keeper's for ever.
     ticket: Option<Ticket>,
     /// Of a further invitation, which a later notice may know.
-    spare: Option<Ticket>,
+    pub(super) spare: Option<Ticket>,
     keys: Keys,
 }
 
@@ -68,10 +77,12 @@ struct MemberKeys {
     admission: Option<Admission>,
     /// Peers that were invited, and are not listed yet.
     newcomers: FlatMap<PeerId, Member>,
-    /// What this owner knew before the present notice, which may lack some of it.
-    before: Option<State>,
-    /// A notice that lost against a later one which lacks some of it: for owners, which merge them.
-    lost: Option<(Arc<[u8]>, State)>,
+    /// This node's own former notices first, the latest of them in front.
+    forks: Vec<Fork>,
+    /// The state with the forks, if there are any. [`Access::review`] sets this and the next two.
+    merged: Option<State>,
+    hold: Option<Hold>,
+    names: FlatMap<PeerId, RosterName>,
 }
 
 /// What a frame has.
@@ -148,10 +159,9 @@ impl Access {
         let member = Member {
             peer: own.peer.to_bytes(),
             seal: Party::of_member(own, &room)?.seal_key().to_vec(),
-            via: 0,
             is_owner: true,
             changed: time.bits(),
-            is_removed: false,
+            ..Member::default()
         };
         let state = State { name: name.as_str().into(), members: vec![member], ..State::default() };
         let draft = Draft { room: &room, epoch: 1, time, secret: &random()?, owner: &random()?, state };
@@ -160,7 +170,9 @@ impl Access {
 
     /// Opens the room of a notice. `ticket`: of the invitation, if there is one. The caller checks that the owner is the right one.
     pub fn open(data: &[u8], own: &Identity, ticket: Option<Ticket>) -> Result<Self, Denied> {
-        Access::enter(&Notice::read(data).ok_or(Denied::Forged)?, data.into(), own, ticket)
+        let mut access = Access::enter(&Notice::read(data).ok_or(Denied::Forged)?, data.into(), own, ticket)?;
+        access.review();
+        Ok(access)
     }
 
     /// The same with a notice whose signature is checked. `data`: the notice, encoded.
@@ -171,13 +183,23 @@ impl Access {
         ticket: Option<Ticket>,
     ) -> Result<Self, Denied> {
         let id = notice.room().ok_or(Denied::Forged)?;
-        let (owner_key, revision) = (notice.owner.clone(), notice.revision());
+        let (owner_key, revision, lineage) =
+            (notice.owner.clone(), notice.revision(), Lineage::new(&notice.owner));
         let invited = ticket.as_ref().map(|ticket| Party::new(&ticket.seed)).transpose()?;
         if let Some(keeper) = invited.as_ref().filter(|_| ticket.is_some_and(|ticket| ticket.is_keeper())) {
             let topic = notice.open(BoxContent::Topic, &keeper.seal).ok_or(Denied::NotInvited)?;
             let (topic, signer) = (topic_of(&topic)?, keeper.signer.clone());
             let keys = Keys::Keeper(Box::new(KeeperKeys { topic, past: Vec::new(), signer }));
-            return Ok(Access { id, owner: owner_key, revision, notice: data, ticket, spare: None, keys });
+            return Ok(Access {
+                id,
+                lineage,
+                owner: owner_key,
+                revision,
+                notice: data,
+                ticket,
+                spare: None,
+                keys,
+            });
         }
         let member = Party::of_member(own, &id)?;
         let by_invitation = || notice.open(BoxContent::Epoch, &invited.as_ref()?.seal);
@@ -198,10 +220,10 @@ impl Access {
             admission = Some(proof);
         }
         let ticket = ticket.filter(|_| admission.is_some());
-        let (past, before, lost) = (state.past(), None, None);
-        let keys = MemberKeys { epoch, past, state, owner, admission, newcomers, before, lost };
+        let (past, (forks, merged, hold, names)) = (state.past(), Default::default());
+        let keys = MemberKeys { epoch, past, state, owner, admission, newcomers, forks, merged, hold, names };
         let keys = Keys::Member(Box::new(keys));
-        Ok(Access { id, owner: owner_key, revision, notice: data, ticket, spare: None, keys })
+        Ok(Access { id, lineage, owner: owner_key, revision, notice: data, ticket, spare: None, keys })
     }
 
     /// The topic of the room now.
@@ -293,33 +315,19 @@ impl Access {
     /// [`Denied::NotInvited`]: this node is no longer a member. [`Denied::Forged`]: it is not of this room.
     pub fn update(&mut self, data: &[u8], own: &Identity) -> Result<Update, Denied> {
         let notice = Notice::read(data).ok_or(Denied::Forged)?;
-        if notice.room() != Some(self.id) || notice.owner != self.owner {
+        let (heads, is_successor) = (self.lineage.heads(), notice.owner != self.owner);
+        // In a dispute, this node stays with the head that it has.
+        let is_followed = heads.contains(&&*notice.owner) && !(is_successor && heads.contains(&&*self.owner));
+        if notice.room() != Some(self.id) || !is_followed {
             return Err(Denied::Forged);
         }
-        if notice.revision() <= self.revision {
+        if !is_successor && notice.revision() <= self.revision {
             return Ok(Update::Nothing);
         }
         let new = self.open_next(&notice, &data.into(), own)?;
         let is_same = new.topic() == self.topic();
         self.replace(new);
         Ok(if is_same { Update::State } else { Update::Key })
-    }
-
-    /// A notice that lost against the present one, for an owner.
-    pub fn lost(&self) -> Option<&Arc<[u8]>> {
-        self.member()?.lost.as_ref().map(|(notice, _)| notice)
-    }
-
-    /// Takes over what a notice says that lost against the present one.
-    pub fn merge_lost(&mut self, data: &[u8], own: &Identity) {
-        let is_ours = |lost: &Access| lost.id == self.id && lost.owner == self.owner;
-        let lost = Access::open(data, own, self.ticket).ok().filter(is_ours);
-        if let (Some(Access { keys: Keys::Member(lost), .. }), Keys::Member(keys)) = (lost, &mut self.keys)
-            && keys.owner.is_some()
-        {
-            let before = keys.before.get_or_insert_with(|| keys.state.clone());
-            before.merge(&lost.state);
-        }
     }
 
     /// Keeps what the new notice may lack.
@@ -335,15 +343,16 @@ impl Access {
                     }
                 }
                 // A notice has only the latest epochs, and perhaps only one of two that owners began at once.
-                new.keep_epochs(Epoch::new(old.epoch.secret()).into_iter().chain(old.past.drain(..)));
-                let is_lost = |(_, lost): &(Arc<[u8]>, State)| !new.state.with(lost).is_like(&new.state);
-                if new.owner.is_none() {
-                    let replaced = (self.notice.clone(), old.state.clone());
-                    new.lost = Some(replaced).filter(is_lost).or(old.lost.take().filter(is_lost));
-                } else {
-                    let before = old.before.as_ref().map(|earlier| old.state.with(earlier));
-                    new.before = Some(before.unwrap_or_else(|| old.state.clone()));
-                }
+                new.keep_epochs(Epoch::new(old.epoch.secret()).into_iter().collect());
+                new.keep_epochs(std::mem::take(&mut old.past));
+                new.forks.push(Fork {
+                    notice: self.notice.clone(),
+                    signer: self.owner.clone(),
+                    owner: old.owner.take(),
+                    secret: Zeroizing::new(*old.epoch.secret()),
+                    state: std::mem::take(&mut old.state),
+                });
+                new.forks.append(&mut old.forks);
             }
             (Keys::Keeper(new), Keys::Keeper(old)) => {
                 new.past = std::mem::take(&mut old.past);
@@ -354,7 +363,11 @@ impl Access {
             }
             _ => {}
         }
-        *self = new;
+        *self = Access { lineage: std::mem::take(&mut self.lineage), ..new };
+        self.review();
+        if let Keys::Member(keys) = &mut self.keys {
+            keys.forks.truncate(limits::FORKS);
+        }
     }
 
     /// Encrypts an envelope for the present topic. `keep`: it is worth keeping.
@@ -399,42 +412,11 @@ impl Access {
         frame.verify(topic)
     }
 
-    /// Whether a peer is an owner, which cannot be removed: it has the owners' key.
+    /// Whether a peer is an owner: it has the owners' key.
     pub fn is_other_owner(&self, peer: &PeerId) -> bool {
         let Some(keys) = self.member() else { return false };
-        let known = keys.state.member(peer).into_iter().chain(keys.newcomers.get(peer));
+        let known = keys.roster().member(peer).into_iter().chain(keys.newcomers.get(peer));
         known.into_iter().any(|member| member.is_owner && !member.is_removed)
-    }
-
-    /// Changes the room as an owner. `None`: there is nothing to change.
-    pub fn change(
-        &self,
-        change: &Change,
-        own: &Identity,
-        time: Timestamp,
-    ) -> Result<Option<Vec<u8>>, Denied> {
-        let keys = self.member().ok_or(FrameError::Keeper)?;
-        let owner = keys.owner.as_ref().ok_or(Denied::NotInvited)?;
-        let (now, time) = (time, self.after_revision(time));
-        let mut state = keys.merged();
-        for newcomer in keys.newcomers.values() {
-            state.set_member(Member { changed: time.bits(), ..newcomer.clone() });
-        }
-        let time = next(time);
-        apply(change, &mut state, own, time)?;
-        state.expire(seconds(now), time.bits());
-        state.forget(now.back(limits::REMOVED_AGE).bits());
-        if state.is_like(&keys.state) {
-            return Ok(None);
-        }
-        // A peer that has lost the right to read knows the present key.
-        let needs_key = !keys.state.is_within(&state);
-        let secret = if needs_key { random()? } else { *keys.epoch.secret() };
-        let present = needs_key.then_some(&keys.epoch);
-        let past = present.into_iter().chain(&keys.past).take(limits::PRIVATE_EPOCHS);
-        state.past = past.map(|epoch| epoch.secret().to_vec()).collect();
-        let epoch = self.revision.epoch.checked_add(u32::from(needs_key)).ok_or(FrameError::Key)?;
-        Ok(Some(Draft { room: &self.id, epoch, time, secret: &secret, owner, state }.issue()?))
     }
 
     /// Later than all that a change can change, whatever this clock says.
@@ -454,10 +436,7 @@ impl Access {
 
     /// How this node and a peer show each other that they may have the room's messages.
     pub fn pass(&self, own: &PeerId, peer: &PeerId) -> Pass {
-        let signed = |from: &PeerId, to: &PeerId| {
-            [b"warren-pass:", self.topic().as_str().as_bytes(), &from.to_bytes(), &to.to_bytes()].concat()
-        };
-        let (to_peer, from_peer) = (signed(own, peer), signed(peer, own));
+        let (to_peer, from_peer) = (self.passed(own, peer), self.passed(peer, own));
         let proof = match &self.keys {
             Keys::Member(keys) => keys.epoch.sign(&to_peer),
             Keys::Keeper(keys) => keys.signer.sign(&to_peer).map_err(FrameError::from),
@@ -467,47 +446,11 @@ impl Access {
         let accepts = move |proof: &[u8]| keys.iter().any(|key| key.verify(&from_peer, proof));
         Pass::new(proof.unwrap_or_default(), accepts)
     }
-}
 
-impl MemberKeys {
-    /// The present state, and what other owners changed at the same time.
-    fn merged(&self) -> State {
-        self.before.as_ref().map_or_else(|| self.state.clone(), |before| self.state.with(before))
+    /// What the proof of a pass signs.
+    fn passed(&self, from: &PeerId, to: &PeerId) -> Vec<u8> {
+        [b"warren-pass:", self.topic().as_str().as_bytes(), &from.to_bytes(), &to.to_bytes()].concat()
     }
-}
-
-fn apply(change: &Change, state: &mut State, own: &Identity, time: Timestamp) -> Result<(), Denied> {
-    let close = |invited: &mut Invited| (invited.is_closed, invited.changed) = (true, time.bits());
-    match change {
-        Change::Invite(secret) => {
-            let party = Party::new(&secret.seed)?;
-            state.set_invitation(Invited {
-                sign: public(&party.signer)?.to_vec(),
-                seal: party.seal_key().to_vec(),
-                expires: secret.expires(),
-                role: secret.role as u32,
-                changed: time.bits(),
-                is_closed: false,
-            });
-        }
-        Change::Remove(peer) if *peer != own.peer => {
-            let bytes = peer.to_bytes();
-            let Some(member) = state.members.iter_mut().find(|member| member.peer == bytes) else {
-                return Ok(());
-            };
-            (member.is_removed, member.changed) = (true, time.bits());
-            let via = member.via;
-            state.invitations.iter_mut().filter(|invited| invited.number() == via).for_each(close);
-        }
-        Change::Remove(_) => {}
-        Change::Revoke { keepers } => {
-            let is_meant =
-                |invited: &&mut Invited| !invited.is_closed && invited.is(Role::Keeper) == *keepers;
-            state.invitations.iter_mut().filter(is_meant).for_each(close);
-        }
-        Change::Tidy => {}
-    }
-    Ok(())
 }
 
 fn next(time: Timestamp) -> Timestamp {

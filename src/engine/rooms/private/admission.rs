@@ -39,7 +39,7 @@ impl Admission {
 
     pub(super) fn member(&self, peer: &PeerId, is_owner: bool, changed: u64) -> Member {
         let (peer, seal, via) = (peer.to_bytes(), self.seal.clone(), self.invitation);
-        Member { peer, seal, via, is_owner, changed, is_removed: false }
+        Member { peer, seal, via, is_owner, changed, ..Member::default() }
     }
 
     /// The invitation that this proof is of, if it is valid.

@@ -8,7 +8,13 @@ use x25519_dalek::{PublicKey, StaticSecret};
 use zeroize::Zeroizing;
 
 use super::FrameError;
-use crate::base::{identity::public_ed25519, model::invitation::secret::RoomId};
+use crate::base::{
+    identity::public_ed25519,
+    model::{
+        invitation::secret::{RoomId, Seed},
+        recovery_code::RecoveryCode,
+    },
+};
 
 const KEY_BYTES: usize = 32;
 
@@ -117,6 +123,25 @@ impl Party {
 
     pub(super) fn seal_key(&self) -> [u8; 32] {
         public_x25519(&self.seal)
+    }
+}
+
+/// The keys of a recovery code.
+pub(super) struct CodeKeys {
+    pub(super) signer: Keypair,
+    /// The public half of that.
+    pub(super) key: [u8; 32],
+    /// Opens notices, as the seed of an invitation does. The signer does not follow from it, so a node may store it.
+    pub(super) reader: Seed,
+    /// The key to which others seal for that.
+    pub(super) seal: [u8; 32],
+}
+
+impl CodeKeys {
+    pub(super) fn new(code: &RecoveryCode) -> Result<Self, FrameError> {
+        let keys = Derivation::new(b"warren-recovery", &Zeroizing::new([code.room, *code.seed].concat()));
+        let (signer, reader): (_, Seed) = (keys.signer()?, *keys.bytes(&[b"read"])?);
+        Ok(CodeKeys { key: public(&signer)?, signer, reader, seal: Party::new(&reader)?.seal_key() })
     }
 }
 

@@ -4,8 +4,16 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::{Access, notice::Revision};
+use super::{
+    Access,
+    keys::CodeKeys,
+    notice::Revision,
+    sightings::{Sighting, Sightings},
+};
 use crate::base::model::{Role, Room, Secret, invitation::secret::RoomId};
+
+/// In place of the date of an invitation: the secret is that of a recovery code.
+const BY_CODE: u32 = 1;
 
 /// A private room under its local name.
 pub(super) struct Known {
@@ -19,6 +27,7 @@ pub(super) struct Known {
     pub(super) is_confirmed: bool,
     /// The same, but others that were asked may know a later one: until then.
     pub(super) settled: Option<Instant>,
+    pub(super) sightings: Sightings,
 }
 
 pub(super) enum Entrance {
@@ -35,17 +44,33 @@ pub(super) struct Lock {
     /// What the file has for a room that this identity cannot open. Another identity may, so it is written back
     /// unchanged until the user leaves the room or takes a new invitation under its name.
     pub(super) unread: Option<Box<StoredRoom>>,
+    /// The room as this node could last read it. A merge or a recovery may take the node back in.
+    pub(super) former: Option<Box<Access>>,
 }
 
 impl Lock {
     pub(super) fn new(secret: Secret, refused: Revision) -> Self {
-        Lock { secret, refused, unread: None }
+        Lock { secret, refused, unread: None, former: None }
+    }
+
+    /// Of a room that a recovery code is to open.
+    pub(super) fn of_code(room: RoomId, code: &CodeKeys) -> Self {
+        Lock::new(Secret::new(Role::Member, BY_CODE, room, code.reader, &code.key), Revision::default())
+    }
+
+    pub(super) fn is_of_code(&self) -> bool {
+        self.secret.issued == BY_CODE
     }
 
     /// Of a room of which nothing is known but its name.
     pub(super) fn lost(stored: StoredRoom) -> Self {
         let secret = Secret::new(Role::Member, 0, [0; 16], [0; 16], &[]);
-        Lock { secret, refused: Revision { time: 1, ..Revision::default() }, unread: Some(Box::new(stored)) }
+        Lock {
+            secret,
+            refused: Revision { time: 1, ..Revision::default() },
+            unread: Some(Box::new(stored)),
+            former: None,
+        }
     }
 
     pub(super) fn is_lost(&self) -> bool {
@@ -66,6 +91,11 @@ impl Lock {
         }
         let why = match self.secret.issued {
             0 => format!("this node is not a member of the private room '{name}' any more"),
+            BY_CODE => {
+                return format!(
+                    "the recovery code does not open '{name}'; give the latest code, or use it on the machine of a member"
+                );
+            }
             _ => format!("the invitation to '{name}' was revoked or has expired"),
         };
         why + "; ask for a new invitation, or leave the room to forget it"
@@ -74,7 +104,14 @@ impl Lock {
 
 impl Known {
     pub(super) fn new(entrance: Entrance) -> Self {
-        Known { entrance, is_joined: false, is_given_up: false, is_confirmed: false, settled: None }
+        Known {
+            entrance,
+            is_joined: false,
+            is_given_up: false,
+            is_confirmed: false,
+            settled: None,
+            sightings: Sightings::default(),
+        }
     }
 
     pub(super) fn into_access(self) -> Option<Access> {
@@ -89,6 +126,19 @@ impl Known {
             Entrance::Open(access) => Some(access),
             Entrance::Closed(_) => None,
         }
+    }
+
+    /// The same, or else the room as this node could last read it.
+    pub(super) fn last_access(&self) -> Option<&Access> {
+        match &self.entrance {
+            Entrance::Open(access) => Some(access),
+            Entrance::Closed(lock) => lock.former.as_deref(),
+        }
+    }
+
+    /// Whether only its name is left.
+    pub(super) fn is_lost(&self) -> bool {
+        matches!(&self.entrance, Entrance::Closed(lock) if lock.is_lost())
     }
 
     /// Whether this node knows that a peer is a member.
@@ -136,4 +186,11 @@ pub(super) struct StoredRoom {
     /// See [`Access::old_secrets`].
     #[prost(bytes = "vec", tag = "10")]
     pub(super) old_secrets: Vec<u8>,
+    #[prost(bytes = "vec", tag = "11")]
+    pub(super) lineage: Vec<u8>,
+    /// For each, the secret of its epoch and then its notice.
+    #[prost(bytes = "vec", repeated, tag = "12")]
+    pub(super) forks: Vec<Vec<u8>>,
+    #[prost(message, repeated, tag = "13")]
+    pub(super) sightings: Vec<Sighting>,
 }

@@ -64,8 +64,38 @@ pub const NOTICE_RETRY: Duration = Duration::from_secs(10);
 /// The longest time between two such questions.
 pub const NOTICE_RETRY_MOST: Duration = Duration::from_secs(5 * 60);
 
-/// How long a room remembers a removed member.
+/// How long a room remembers a closed invitation. 0.2 and 0.3 forget a removed member after that time, too.
 pub const REMOVED_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
+
+/// Forks that a member keeps: one for each owner that has acted apart from the others.
+pub(crate) const FORKS: usize = 8;
+
+/// Keys of one fork that a merged notice takes over. Half of its earlier keys stay those of the winner.
+pub(crate) const FORK_EPOCHS: usize = PRIVATE_EPOCHS / 2;
+
+/// Successions in a lineage. A newcomer checks a signature for each.
+pub(crate) const SUCCESSIONS: usize = 64;
+
+/// Successions that owners leave free, so that they can still end a dispute.
+pub(crate) const SPARE_SUCCESSIONS: usize = 4;
+
+/// Recoveries in a lineage, and as many codes: one of each a year for a generation.
+pub(crate) const RECOVERIES: usize = 32;
+
+/// Links of all kinds in a lineage.
+pub(crate) const LINKS: usize = SUCCESSIONS + 2 * RECOVERIES;
+
+/// Bytes of a lineage. A link has at most 180.
+pub(crate) const LINEAGE_BYTES: usize = (LINKS + 1) * 180;
+
+/// Bytes of the digest by which two nodes notice that they have news for each other. It is in every question.
+pub(crate) const DIGEST_BYTES: usize = 16;
+
+/// Devices of a room of which a node notes when it saw them, at up to 100 bytes each: all that a roster can have.
+pub(crate) const SIGHTINGS: usize = PRIVATE_MEMBERS + PRIVATE_REMOVED + PRIVATE_INVITATIONS;
+
+/// How often those times alone are worth a write to flash. A clean stop writes them, too.
+pub(crate) const SIGHTINGS_PACE: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Bytes of a question for a notice.
 pub const NOTICE_ASK_BYTES: usize = 512;

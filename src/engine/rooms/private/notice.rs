@@ -13,15 +13,18 @@
 //! }
 //! message State {
 //!   string  name        = 1;
-//!   repeated Member     members     = 2;  // also removed ones, for 90 days
+//!   repeated Member     members     = 2;  // also removed ones
 //!   repeated Invitation invitations = 3;  // also closed ones
 //!   repeated bytes      past        = 4;  // the secrets of earlier epochs, the latest first
 //!   bytes   sender      = 5;  // as above, for the boxes of owners, which have the secret of the owners' key
 //!   bytes   boxes       = 6;
 //!   fixed64 forgotten   = 7;  // the latest change among removed and closed entries that are no longer listed
+//!   bytes   code        = 8;  // the X25519 key of the recovery code, which may read
 //! }
 //! ```
 //! Pure.
+
+mod merging;
 
 use libp2p::PeerId;
 use prost::Message as _;
@@ -68,7 +71,7 @@ pub(super) struct Notice {
     signature: Vec<u8>,
 }
 
-/// Of two states, the entries that were changed later count: owners merge what they did at the same time.
+/// Who may read a room, and its earlier keys.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct State {
     #[prost(string, tag = "1")]
@@ -85,6 +88,8 @@ pub(super) struct State {
     pub(super) boxes: Vec<u8>,
     #[prost(fixed64, tag = "7")]
     pub(super) forgotten: u64,
+    #[prost(bytes = "vec", tag = "8")]
+    pub(super) code: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -104,6 +109,15 @@ pub(super) struct Member {
     pub(super) changed: u64,
     #[prost(bool, tag = "6")]
     pub(super) is_removed: bool,
+    /// `person/device`, or empty.
+    #[prost(string, tag = "7")]
+    pub(super) name: String,
+    /// When an owner gave that name.
+    #[prost(fixed64, tag = "8")]
+    pub(super) named: u64,
+    /// The number of the latest recovery that has pardoned it.
+    #[prost(uint32, tag = "9")]
+    pub(super) pardoned: u32,
 }
 
 /// An invitation that admits, or a keeper.
@@ -126,6 +140,9 @@ pub(super) struct Invited {
     /// It admits no more peers.
     #[prost(bool, tag = "6")]
     pub(super) is_closed: bool,
+    /// The person or the one device that it is for, or empty.
+    #[prost(string, tag = "7")]
+    pub(super) name: String,
 }
 
 /// Which notice is the newest.
@@ -223,8 +240,16 @@ impl State {
     }
 
     pub(super) fn member(&self, peer: &PeerId) -> Option<&Member> {
-        let bytes = peer.to_bytes();
-        self.members.iter().find(|member| member.peer == bytes)
+        self.entry(&peer.to_bytes())
+    }
+
+    /// The same for the bytes of a peer ID.
+    pub(super) fn entry(&self, peer: &[u8]) -> Option<&Member> {
+        self.members.iter().find(|member| member.peer == peer)
+    }
+
+    pub(super) fn entry_mut(&mut self, peer: &[u8]) -> Option<&mut Member> {
+        self.members.iter_mut().find(|member| member.peer == peer)
     }
 
     /// All members but those that were removed.
@@ -245,7 +270,9 @@ impl State {
     pub(super) fn readers(&self) -> impl Iterator<Item = &Vec<u8>> {
         let members = self.all_present().map(|member| &member.seal);
         let invited = self.open_invitations().filter(|invited| !invited.is(Role::Keeper));
-        members.chain(invited.map(|invited| &invited.seal))
+        members
+            .chain(invited.map(|invited| &invited.seal))
+            .chain(Some(&self.code).filter(|code| !code.is_empty()))
     }
 
     fn keepers(&self) -> impl Iterator<Item = &Vec<u8>> {
@@ -264,62 +291,30 @@ impl State {
             && self.keepers().all(|key| later.keepers().any(|other| other == key))
     }
 
-    /// Whether both say the same of members and invitations.
+    /// Whether both say the same, but for times.
     pub(super) fn is_like(&self, other: &State) -> bool {
-        let members = |state: &State| -> Vec<(Vec<u8>, Vec<u8>, bool, bool)> {
-            let entry = |member: &Member| {
-                (member.peer.clone(), member.seal.clone(), member.is_owner, member.is_removed)
-            };
-            state.members.iter().map(entry).collect()
-        };
-        let invitations = |state: &State| -> Vec<(Vec<u8>, bool)> {
-            state.invitations.iter().map(|invited| (invited.sign.clone(), invited.is_closed)).collect()
-        };
-        members(self) == members(other) && invitations(self) == invitations(other)
-    }
-
-    /// The same with the entries of another state that were changed later.
-    pub(super) fn with(&self, other: &State) -> State {
-        let mut merged = self.clone();
-        merged.merge(other);
-        merged
-    }
-
-    /// Takes over the entries that were changed later.
-    pub(super) fn merge(&mut self, other: &State) {
-        // Where an old entry is missing, its removal is forgotten.
-        let forgotten = self.forgotten;
-        for member in other.members.iter().filter(|member| member.changed > forgotten) {
-            self.set_member(member.clone());
+        fn member(entry: &Member) -> impl PartialEq {
+            (&entry.peer, &entry.seal, &entry.name, entry.is_owner, entry.is_removed)
         }
-        for invited in other.invitations.iter().filter(|invited| invited.changed > forgotten) {
-            self.set_invitation(invited.clone());
+        fn invited(entry: &Invited) -> impl PartialEq {
+            (&entry.sign, &entry.name, entry.is_closed)
         }
-        // One owner listed a peer by an invitation that another one had closed before.
-        let closed: Vec<(u32, u64)> = self
-            .invitations
-            .iter()
-            .filter(|invited| invited.is_closed)
-            .map(|invited| (invited.number(), invited.changed))
-            .collect();
-        self.members.retain(|member| {
-            let is_late = |(via, changed): &(u32, u64)| *via == member.via && *changed < member.changed;
-            member.is_removed || !closed.iter().any(is_late)
-        });
+        self.members.iter().map(member).eq(other.members.iter().map(member))
+            && self.invitations.iter().map(invited).eq(other.invitations.iter().map(invited))
+            && (&self.past, &self.code) == (&other.past, &other.code)
     }
 
     /// Closes what has expired. `now`: in seconds since 1970. `changed`: the time of the change.
     pub(super) fn expire(&mut self, now: u32, changed: u64) {
         let has_expired = |invited: &&mut Invited| !invited.is_closed && invited.has_expired(now);
         for invited in self.invitations.iter_mut().filter(has_expired) {
-            (invited.is_closed, invited.changed) = (true, changed);
+            invited.close(changed);
         }
     }
 
     pub(super) fn set_member(&mut self, new: Member) {
         match self.members.binary_search_by(|member| member.peer.cmp(&new.peer)) {
-            Ok(at) if self.members[at].changed < new.changed => self.members[at] = new,
-            Ok(_) => {}
+            Ok(at) => self.members[at] = new,
             Err(at) => self.members.insert(at, new),
         }
     }
@@ -332,27 +327,22 @@ impl State {
         }
     }
 
-    /// Forgets removed members and closed invitations, when they are old or too many.
+    /// Forgets closed invitations when they are old or too many, and removed members when they are too many.
     pub(super) fn forget(&mut self, before: u64) {
-        let removed = |state: &State| -> Vec<u64> {
-            state.members.iter().filter(|member| member.is_removed).map(|member| member.changed).collect()
-        };
-        let closed = |state: &State| -> Vec<u64> {
-            let closed = state.invitations.iter().filter(|invited| invited.is_closed);
-            closed.map(|invited| invited.changed).collect()
-        };
         loop {
-            let (removed, closed) = (removed(self), closed(self));
-            let has_many_members = removed.len() > limits::PRIVATE_REMOVED;
-            let has_many_invitations = self.invitations.len() > PRIVATE_INVITATIONS;
-            let oldest = match (has_many_members, has_many_invitations) {
-                (true, _) => removed.iter().min(),
-                (_, true) => closed.iter().min(),
-                _ => removed.iter().chain(&closed).min().filter(|oldest| **oldest <= before),
+            let removed = self.members.iter().filter(|member| member.is_removed).map(|member| member.changed);
+            let closed =
+                self.invitations.iter().filter(|invited| invited.is_closed).map(|invited| invited.changed);
+            let has_many_members = removed.clone().count() > limits::PRIVATE_REMOVED;
+            let oldest = match has_many_members {
+                true => removed.min(),
+                false => closed
+                    .min()
+                    .filter(|oldest| *oldest <= before || self.invitations.len() > PRIVATE_INVITATIONS),
             };
-            let Some(oldest) = oldest.copied() else { return };
+            let Some(oldest) = oldest else { return };
             self.forgotten = self.forgotten.max(oldest);
-            self.members.retain(|member| !member.is_removed || member.changed > oldest);
+            self.members.retain(|member| !has_many_members || !member.is_removed || member.changed > oldest);
             self.invitations.retain(|invited| !invited.is_closed || invited.changed > oldest);
         }
     }
@@ -365,6 +355,10 @@ impl State {
 }
 
 impl Invited {
+    pub(super) fn close(&mut self, time: u64) {
+        (self.is_closed, self.changed) = (true, time.max(self.changed.saturating_add(1)));
+    }
+
     pub(super) fn is(&self, role: Role) -> bool {
         self.role == role as u32
     }

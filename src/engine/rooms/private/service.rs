@@ -8,14 +8,18 @@
 //!                                   A peer that does not know the room ends the stream
 //!           ── Message ──▶          the caller's notice, if that one is newer
 //! ```
+//! Both also send a digest of their lineage and forks. If the two differ, each sends these with its notice.
+//!
 //! A peer that does not know the room learns nothing. Any other gets the notice, which only its recipients can open.
 
 mod exchange;
 #[cfg(test)]
 mod in_memory;
 mod leaving;
+mod owning;
 mod questions;
 mod relations;
+mod roster;
 mod storing;
 mod updating;
 
@@ -35,8 +39,8 @@ use self::{
     questions::{Outcome, Questions},
 };
 use super::{
-    Access, Admission, Change, Frame, FrameError, Identity, Opened, Source,
-    access::seconds,
+    Access, Admission, Change, Frame, FrameError, Hold, Identity, Opened, Source,
+    access::{News, seconds},
     known::{Entrance, Known, Lock},
     limits,
     notice::Revision,
@@ -47,7 +51,7 @@ use crate::{
         base64, features,
         flat::FlatMap,
         logs,
-        model::{InvitationError, Role, Room, Secret, Timestamp, invitation::secret::RoomId},
+        model::{InvitationError, Room, Secret, Timestamp, invitation::secret::RoomId},
         rate_limit::Bucket,
         store::StateFile,
     },
@@ -86,6 +90,12 @@ pub struct PrivateRooms {
     events: VecDeque<(Room, PrivateEvent)>,
     file: StateFile,
     is_unsaved: bool,
+    /// Devices were seen since the file was written.
+    has_sightings: bool,
+    /// From then on, that is a reason to write it.
+    sightings_due: Option<Instant>,
+    /// What the clock showed at the latest [`Self::poll`], in seconds since 1970.
+    seconds: u32,
     /// See [`Self::open_when_stored`].
     storing: Option<Receiver<io::Result<()>>>,
     damage: storing::Damage,
@@ -130,6 +140,9 @@ impl PrivateRooms {
             events: VecDeque::new(),
             file,
             is_unsaved: false,
+            has_sightings: false,
+            sightings_due: None,
+            seconds: 0,
             storing: None,
             damage,
         }
@@ -198,7 +211,18 @@ impl PrivateRooms {
 
     /// Whether this node may send there: a peer has confirmed the key.
     pub fn is_confirmed(&self, room: &Room) -> bool {
-        self.known(room).is_none_or(|known| known.is_confirmed)
+        self.known(room).is_none_or(|known| known.is_confirmed) && self.hold(room).is_none()
+    }
+
+    /// Why this node must not write in a room.
+    pub(crate) fn hold(&self, room: &Room) -> Option<Hold> {
+        self.get(room)?.hold()
+    }
+
+    /// Whether a room has a new key of which [`Self::next_event`] has yet to tell.
+    pub(crate) fn is_changing_key(&self, room: &Room) -> bool {
+        features::PRIVATE.is_built
+            && self.events.iter().any(|(name, event)| name == room && *event == PrivateEvent::NewKey)
     }
 
     /// Whether a peer may speak in a private room. If it was invited a moment ago, owners list it.
@@ -231,25 +255,29 @@ impl PrivateRooms {
                 Entrance::Open(access) => access.add_ticket(secret.ticket(), &self.own),
                 Entrance::Closed(lock) if lock.secret == *secret => return Ok(name),
                 Entrance::Closed(_) if is_expired => return Err(Refusal::Expired(name)),
-                Entrance::Closed(lock) => *lock = Lock::new(secret.clone(), Revision::default()),
+                Entrance::Closed(lock) => (lock.secret, lock.refused) = (secret.clone(), Revision::default()),
             }
             self.is_unsaved = true;
             self.ask_all(&name, None);
             return Ok(name);
         }
         // One of which only the name is left may be replaced.
-        let is_lost = |known: &Known| matches!(&known.entrance, Entrance::Closed(lock) if lock.is_lost());
-        if self.rooms.get(name).is_some_and(|known| !is_lost(known)) {
+        if self.rooms.get(name).is_some_and(|known| !known.is_lost()) {
             return Err(Refusal::NameTaken(name.clone()));
         }
         if is_expired {
             return Err(Refusal::Expired(name.clone()));
         }
+        self.lock(name, Lock::new(secret.clone(), Revision::default()))?;
+        Ok(name.clone())
+    }
+
+    /// Adds a room that is closed until a peer sends its notice.
+    fn lock(&mut self, name: &Room, lock: Lock) -> Result<(), Refusal> {
         let is_joined = self.rooms.get(name).is_some_and(|known| known.is_joined);
-        let lock = Lock::new(secret.clone(), Revision::default());
         self.insert(name, Known { is_joined, ..Known::new(Entrance::Closed(lock)) })?;
         self.ask_all(name, None);
-        Ok(name.clone())
+        Ok(())
     }
 
     /// Founds a room.
@@ -273,42 +301,6 @@ impl PrivateRooms {
         }
         self.rooms.insert(name.clone(), known);
         self.is_unsaved = true;
-        Ok(())
-    }
-
-    /// Makes an invitation.
-    pub(crate) fn invite_to(&mut self, name: &Room, role: Role, time: Timestamp) -> Result<Secret, Refusal> {
-        if !features::PRIVATE.is_built {
-            return Err(Refusal::NotPrivate(name.clone()));
-        }
-        let access = self.owned(name)?;
-        if !access.may_invite() {
-            return Err(Refusal::TooManyInvitations);
-        }
-        let secret = match features::MAINLINE.is_built {
-            true => access.lasting_invitation(&self.own, role, time),
-            false => access.invitation(role, time),
-        };
-        let secret = secret.map_err(|e| Refusal::Private(e.to_string()))?;
-        self.amend(name, &Change::Invite(secret.clone()), time)?;
-        Ok(secret)
-    }
-
-    fn owned(&self, name: &Room) -> Result<&Access, Refusal> {
-        self.get(name).filter(|access| access.is_owner()).ok_or_else(|| Refusal::NotOwner(name.clone()))
-    }
-
-    /// Changes a room as an owner, unless there is nothing to change.
-    pub(crate) fn amend(&mut self, name: &Room, change: &Change, time: Timestamp) -> Result<(), Refusal> {
-        if !features::PRIVATE.is_built {
-            return Err(Refusal::NotPrivate(name.clone()));
-        }
-        let changed = self.owned(name)?.change(change, &self.own, time);
-        if let Some(notice) = changed.map_err(|e| Refusal::Private(e.to_string()))?
-            && let Some(event) = self.update(name, &notice)
-        {
-            self.on_update(name, event, None);
-        }
         Ok(())
     }
 
@@ -423,6 +415,9 @@ impl PrivateRooms {
         if !features::PRIVATE.is_built {
             return;
         }
+        self.seconds = seconds(time);
+        self.is_unsaved |=
+            self.has_sightings && *self.sightings_due.get_or_insert(now + limits::SIGHTINGS_PACE) <= now;
         if self.retry.take_if(|retry| *retry <= now).is_some() {
             self.ask_again(now);
         }
@@ -466,10 +461,14 @@ impl PrivateRooms {
     }
 
     fn amend_untidy(&mut self, time: Timestamp) {
-        let is_untidy = |access: &Access| access.is_untidy(seconds(time));
-        // Another owner may have done it already.
-        let is_due =
-            |known: &Known| known.is_joined && known.is_confirmed && known.access().is_some_and(is_untidy);
+        let is_untidy = |access: &Access| access.is_untidy(seconds(time)) && access.may_amend(&self.own.peer);
+        // Another owner may have done it already, unless a peer has just brought a fork.
+        let is_due = |known: &Known| {
+            known.is_joined
+                && known
+                    .access()
+                    .is_some_and(|access| (known.is_confirmed || access.has_forks()) && is_untidy(access))
+        };
         for name in self.names_of(&is_due) {
             if let Err(refusal) = self.amend(&name, &Change::Tidy, time) {
                 logs::warn!("the members of '{name}' cannot be listed: {refusal}");
@@ -478,9 +477,11 @@ impl PrivateRooms {
     }
 
     /// A peer has handed on a notice.
-    fn on_push(&mut self, peer: &PeerId, id: &RoomId, notice: &[u8], now: Instant) {
-        if let Some(name) = self.names_of(&|known| known.id() == id).first() {
-            self.on_notice(peer, name, notice, now);
+    fn on_push(&mut self, peer: &PeerId, id: &RoomId, push: &Message, now: Instant) {
+        if let Some(name) = self.names_of(&|known| known.id() == id).first()
+            && let Some(news) = push.news(peer)
+        {
+            self.on_notice(peer, name, news, now);
         }
     }
 
@@ -503,9 +504,10 @@ impl PrivateRooms {
         // Before a new notice has all peers asked once more.
         let is_last = !self.questions.is_open(name);
         if let Ok(answer) = answer {
-            if !answer.notice.is_empty() {
-                self.on_notice(peer, name, &answer.notice, now);
+            if let Some(news) = answer.news(peer) {
+                self.on_notice(peer, name, news, now);
             }
+            self.on_seen(name, peer, &answer);
             if let Some(Known { entrance: Entrance::Open(access), .. }) = self.rooms.get_mut(name)
                 && !answer.lost.is_empty()
             {
@@ -535,13 +537,14 @@ impl PrivateRooms {
     fn confirm(&mut self, name: &Room) {
         if let Some(known) = self.rooms.get_mut(name) {
             (known.is_confirmed, known.settled) = (true, None);
+            self.is_untidy |= known.access().is_some_and(|access| access.is_untidy(0));
             self.events.push_back((name.clone(), PrivateEvent::Confirmed));
         }
     }
 
     /// A peer has sent a notice.
-    fn on_notice(&mut self, peer: &PeerId, name: &Room, notice: &[u8], now: Instant) {
-        let Some(event) = self.update(name, notice) else { return };
+    fn on_notice(&mut self, peer: &PeerId, name: &Room, news: News<'_>, now: Instant) {
+        let Some(event) = self.update(name, news) else { return };
         let Some(known) = self.rooms.get_mut(name) else { return };
         match event {
             // The invitation is young, but another peer may know a later notice.
@@ -550,7 +553,7 @@ impl PrivateRooms {
             _ => {}
         }
         // That peer has the notice, but may need a proof of the new key, or the notice that lost.
-        if event != PrivateEvent::Changed || known.access().is_some_and(|access| access.lost().is_some()) {
+        if event != PrivateEvent::Changed || known.access().is_some_and(Access::has_forks) {
             self.questions.ask(peer, name);
         }
         self.on_update(name, event, Some(peer));
@@ -575,3 +578,6 @@ impl From<FrameError> for OpenError {
         }
     }
 }
+
+#[cfg(all(test, feature = "private"))]
+mod tests;

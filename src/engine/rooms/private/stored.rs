@@ -6,7 +6,9 @@ use super::{
     Access, Identity,
     known::{Entrance, Known, Lock, StoredRoom},
     limits,
+    lineage::Lineage,
     notice::Revision,
+    sightings::Sightings,
 };
 use crate::base::{
     flat::FlatMap,
@@ -20,8 +22,12 @@ use crate::base::{
 const MAGIC: &[u8] = b"warren private rooms 1\n";
 
 /// Bytes of the largest file.
-pub(super) const FILE_BYTES: u64 =
-    (limits::PRIVATE_ROOMS * (limits::NOTICE_BYTES + 32 * limits::KEPT_EPOCHS + 512)) as u64;
+pub(super) const FILE_BYTES: u64 = (limits::PRIVATE_ROOMS
+    * ((1 + limits::FORKS) * (limits::NOTICE_BYTES + 64)
+        + limits::LINEAGE_BYTES
+        + 100 * limits::SIGHTINGS
+        + 32 * limits::KEPT_EPOCHS
+        + 512)) as u64;
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Stored {
@@ -40,12 +46,12 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (FlatMap<Room, Known>, boo
             is_whole = false;
             continue;
         };
-        let is_given_up = room.is_given_up;
+        let (is_given_up, sightings) = (room.is_given_up, Sightings::decode(&room.sightings));
         let entrance = entrance(&room, own).unwrap_or_else(|| {
             logs::info!("the file of private rooms has no key of this node for the room '{name}'");
             Entrance::Closed(Lock::lost(room))
         });
-        rooms.insert(name, Known { is_given_up, ..Known::new(entrance) });
+        rooms.insert(name, Known { is_given_up, sightings, ..Known::new(entrance) });
     }
     (rooms, is_whole, cut)
 }
@@ -60,39 +66,47 @@ fn name_at(bytes: &[u8]) -> Option<Room> {
 }
 
 fn entrance(room: &StoredRoom, own: &Identity) -> Option<Entrance> {
-    if !room.secret.is_empty() {
-        let revision = Revision { epoch: room.epoch, time: room.time, sender: room.sender.clone() };
-        return Some(Entrance::Closed(Lock::new(room.secret.parse().ok()?, revision)));
+    if room.secret.is_empty() {
+        return access(room, own).map(Entrance::Open);
     }
+    let revision = Revision { epoch: room.epoch, time: room.time, sender: room.sender.clone() };
+    Some(Entrance::Closed(Lock {
+        former: access(room, own),
+        ..Lock::new(room.secret.parse().ok()?, revision)
+    }))
+}
+
+fn access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
     let seed = Seed::try_from(room.seed.as_slice()).ok();
     let role = Role::ALL.into_iter().find(|role| *role as u32 == room.role);
     let ticket = seed.zip(role).map(|(seed, role)| Ticket { role, seed });
     let mut access = Access::open(&room.notice, own, ticket).ok()?;
     access.restore_secrets(&room.old_secrets);
-    Some(Entrance::Open(Box::new(access)))
+    access.restore(Lineage::read(&room.lineage), &room.forks, own);
+    Some(Box::new(access))
 }
 
 /// What the file has for these rooms.
 pub(super) fn encode(rooms: &FlatMap<Room, Known>) -> Vec<u8> {
     let stored = |(name, known): (&Room, &Known)| {
-        let name = name.as_str().to_owned();
-        match &known.entrance {
-            Entrance::Closed(Lock { unread: Some(room), .. }) => StoredRoom::clone(room),
-            Entrance::Closed(lock) => {
-                let Revision { epoch, time, sender } = lock.refused.clone();
-                let secret = lock.secret.to_string();
-                StoredRoom { name, secret, epoch, time, sender, ..StoredRoom::default() }
+        let (name, sightings) = (name.as_str().to_owned(), known.sightings.encode());
+        let mut room = StoredRoom { name, sightings, ..StoredRoom::default() };
+        if let Some(access) = known.last_access() {
+            (room.notice, room.old_secrets) = (access.notice().to_vec(), access.old_secrets());
+            (room.lineage, room.forks) = (access.encode_lineage(), access.encode_forks());
+            if let Some(ticket) = access.ticket() {
+                (room.role, room.seed) = (ticket.role as u32, ticket.seed.to_vec());
             }
-            Entrance::Open(access) => StoredRoom {
-                name,
-                is_given_up: known.is_given_up,
-                notice: access.notice().to_vec(),
-                old_secrets: access.old_secrets(),
-                role: access.ticket().map_or(0, |ticket| ticket.role as u32),
-                seed: access.ticket().map_or_else(Vec::new, |ticket| ticket.seed.to_vec()),
-                ..StoredRoom::default()
-            },
         }
+        match &known.entrance {
+            Entrance::Closed(Lock { unread: Some(unread), .. }) => room = StoredRoom::clone(unread),
+            Entrance::Closed(lock) => {
+                Revision { epoch: room.epoch, time: room.time, sender: room.sender } = lock.refused.clone();
+                room.secret = lock.secret.to_string();
+            }
+            Entrance::Open(_) => room.is_given_up = known.is_given_up,
+        }
+        room
     };
     let mut bytes = MAGIC.to_vec();
     bytes.extend(Stored { rooms: rooms.iter().map(stored).collect() }.encode_to_vec());

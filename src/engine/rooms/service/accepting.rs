@@ -103,6 +103,7 @@ impl Rooms {
             Ok(_) => return Ok(false),
             // Other nodes may not know these keys, or may know later versions.
             Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
+                self.joined.get_mut(room).into_iter().for_each(|state| state.has_unread = true);
                 // A checkpoint keeps a neighbour that compares numbers from sending it again.
                 if told.is_none() {
                     self.refuse(room, data, peer);

@@ -14,7 +14,7 @@ use crate::{
     base::{
         logs,
         metrics::Validation,
-        model::{MessageId, Role, Room, Secret},
+        model::{MessageId, Role, Room, Secret, roster_name::RosterName},
         store::StateFile,
     },
     engine::{
@@ -172,12 +172,29 @@ impl Rooms {
         role: Option<Role>,
         cx: &mut Context<'_>,
     ) -> Result<Option<Secret>, Refusal> {
+        self.invite_as(name, role, None, cx)
+    }
+
+    /// The same for a person or a device.
+    pub(crate) fn invite_as(
+        &mut self,
+        name: &Room,
+        role: Option<Role>,
+        guest: Option<&RosterName>,
+        cx: &mut Context<'_>,
+    ) -> Result<Option<Secret>, Refusal> {
         if role.is_none() && !self.privacy.keys.has(name) {
-            return if self.is_keyless(name) { Err(self.privacy.why_closed(name)) } else { Ok(None) };
+            return match guest {
+                _ if self.is_keyless(name) => Err(self.privacy.why_closed(name)),
+                Some(_) => Err(Refusal::NotPrivate(name.clone())),
+                None => Ok(None),
+            };
         }
         self.found(name, cx)?;
+        guest.map_or(Ok(()), |guest| self.check_name(name, guest, None))?;
+        self.privacy.keys.on_heard(name, &self.local, &self.nick().clone());
         let time = self.clock.tick();
-        self.privacy.keys.invite_to(name, role.unwrap_or(Role::Member), time).map(Some)
+        self.privacy.keys.invite_as(name, role.unwrap_or(Role::Member), guest, time).map(Some)
     }
 
     /// Joins a private room, and founds it first if this node has none of that name.
@@ -210,19 +227,6 @@ impl Rooms {
         })
     }
 
-    /// Removes a member of a private room.
-    pub(crate) fn expel(&mut self, name: &Room, peer: &PeerId) -> Result<Answer, Refusal> {
-        let access = self.privacy.keys.get(name).ok_or_else(|| Refusal::NotPrivate(name.clone()))?;
-        let companions = access.companions(peer).filter(|_| *peer != self.local);
-        let companions = companions.ok_or(Refusal::NotAMember(*peer))?;
-        if access.is_other_owner(peer) {
-            return Err(Refusal::IsOwner(*peer));
-        }
-        let time = self.clock.tick();
-        self.privacy.keys.amend(name, &Change::Remove(*peer), time)?;
-        Ok(Answer::Removed { peer: *peer, companions })
-    }
-
     /// Ends all open invitations to a private room, or has no keeper keep it any more.
     pub(crate) fn revoke_invitations(&mut self, name: &Room, keepers: bool) -> Result<(), Refusal> {
         if !self.privacy.keys.has(name) {
@@ -233,7 +237,7 @@ impl Rooms {
     }
 
     /// A private room cannot have the name of a public one that this node is in.
-    fn check_private(&self, name: &Room) -> Result<(), Refusal> {
+    pub(super) fn check_private(&self, name: &Room) -> Result<(), Refusal> {
         match (self.publisher.is_plain(), self.joined.contains_key(name)) {
             (true, _) => Err(Refusal::PlainOnly),
             (_, true) if !self.privacy.was_private(name) => Err(Refusal::NameTaken(name.clone())),
@@ -246,6 +250,8 @@ impl Rooms {
         self.privacy.keys.poll(self.clock.time(), now);
         while let Some((room, event)) = self.privacy.keys.next_event() {
             (self.privacy.has_changed, self.privacy.is_unreviewed) = (true, true);
+            self.privacy.keys.on_heard(&room, &self.local, &self.nick().clone());
+            self.fetch_unlocked(&room);
             match event {
                 PrivateEvent::Opened => {
                     self.outlet.faces().emit(Event::RoomOpened(room.clone()));
@@ -254,6 +260,7 @@ impl Rooms {
                 PrivateEvent::NewKey => self.on_key(&room, now, cx),
                 // Messages may have waited until an owner lists this node.
                 PrivateEvent::Changed => {
+                    self.drop_removed(&room);
                     self.publish_first(&room, cx);
                     self.retry(cx);
                 }
@@ -310,18 +317,33 @@ impl Rooms {
         state.topic = topic;
         state.announcer = Announcer::new(now);
         logs::info!("the private room '{room}' has a new key");
-        let members: Vec<PeerId> = state.members.iter().map(|(peer, _)| *peer).collect();
-        for peer in members {
-            if !self.privacy.is_kept(room) && !self.admits(room, &peer, None) {
-                self.remove_member(room.clone(), peer);
-            }
-        }
+        self.drop_removed(room);
         // Members have no need to prove anything to a keeper.
         let subscribers = topic.filter(|_| self.privacy.is_kept(room)).into_iter();
         let subscribers: Vec<PeerId> =
             subscribers.flat_map(|topic| cx.mesh.subscribers(topic).copied()).collect();
         subscribers.into_iter().for_each(|peer| self.on_neighbour(room.clone(), peer, cx));
         self.reseal(room);
+    }
+
+    fn drop_removed(&mut self, room: &Room) {
+        let members = self.members(room).filter(|_| !self.privacy.is_kept(room)).into_iter();
+        let members: Vec<PeerId> =
+            members.flat_map(|members| members.iter()).map(|(peer, _)| *peer).collect();
+        for peer in members {
+            if !self.admits(room, &peer, None) {
+                self.remove_member(room.clone(), peer);
+            }
+        }
+    }
+
+    /// Asks neighbours again for the messages that this node could not read, if a merge may have unlocked them.
+    fn fetch_unlocked(&mut self, room: &Room) {
+        if let Some(state) = self.joined.get_mut(room)
+            && std::mem::take(&mut state.has_unread)
+        {
+            self.compare_anew(room);
+        }
     }
 
     /// Logs if the key of a room that the configuration has just brought does not reach the disk.

@@ -6,22 +6,40 @@ use crate::{
         faults::{Kind, faults},
         model::Room,
     },
-    engine::rooms::private::limits,
+    engine::rooms::private::{Hold, limits},
 };
 
-/// Why members drop what a newcomer says, although its invitation has opened the room.
+/// Why this node does not write in a room that it can read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Exclusion {
     Expired,
     Full,
     /// Only the places of removed members are free. Members that run 0.2 or 0.3 count those as taken.
     AwaitsOwner,
+    Held(Hold),
 }
 
 impl Exclusion {
+    /// Whether an owner that is online may end it in a moment.
+    pub(super) fn may_pass(self) -> bool {
+        matches!(self, Exclusion::AwaitsOwner | Exclusion::Held(_))
+    }
+
     /// The sentence for people.
     pub(super) fn why(self, room: &Room) -> String {
         match self {
+            Exclusion::Held(Hold::Removal) => format!(
+                "nothing is sent in '{room}', since a removed device has the room's present key; an owner has to be online \
+                 to change it"
+            ),
+            Exclusion::Held(Hold::Succession) => format!(
+                "nothing is sent in '{room}', since an owner was removed and this node has yet to get the new key; connect to \
+                 another member, or use 'warren recover'"
+            ),
+            Exclusion::Held(Hold::Dispute) => format!(
+                "nothing is sent in '{room}', and its members have no rights here, since two owners claim the room and one \
+                 may be a thief; use 'warren recover' with the recovery code, or move to a new room"
+            ),
             Exclusion::Expired => format!(
                 "the invitation to '{room}' expired before an owner admitted this node; ask for a new one, or set \
                  the clock if it is wrong"
@@ -42,6 +60,9 @@ impl Exclusion {
 impl Rooms {
     /// `None`: the room admits this node, is public, or is closed.
     pub(super) fn exclusion(&self, room: &Room) -> Option<Exclusion> {
+        if let Some(hold) = self.privacy.keys.hold(room) {
+            return Some(Exclusion::Held(hold));
+        }
         let access = self.privacy.keys.get(room).filter(|access| access.awaits_listing())?;
         let (present, removed) = access.entries();
         if access.has_invitation_expired(self.time_as_guest(access.id())) {
@@ -65,7 +86,11 @@ impl Rooms {
             if self.is_keyless(room) || self.privacy.keys.why_refused(room).is_some() {
                 closed.push((room.to_string(), self.privacy.why_closed(room).to_string()));
             } else if let Some(exclusion) = self.exclusion(room) {
-                let list = if exclusion == Exclusion::Expired { &mut closed } else { &mut full };
+                let list = if matches!(exclusion, Exclusion::Expired | Exclusion::Held(_)) {
+                    &mut closed
+                } else {
+                    &mut full
+                };
                 list.push((room.to_string(), exclusion.why(room)));
             } else if self.privacy.keys.get(room).is_some_and(|access| access.invites_in_vain()) {
                 let why = format!(

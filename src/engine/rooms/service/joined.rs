@@ -57,6 +57,8 @@ pub(super) struct JoinedRoom {
     pub(super) compared: Instant,
     /// When this node last came to want more of the past.
     pub(super) rewound: Instant,
+    /// A neighbour has brought a message that this node could not take, since the room last changed.
+    pub(super) has_unread: bool,
     /// Of this node's next line. It has no run before the first envelope.
     pub(super) place: Place,
     /// When that run began, and its latest timestamp.
@@ -243,6 +245,7 @@ impl JoinedRoom {
             has_history: true,
             compared: now,
             rewound: now,
+            has_unread: false,
             place: Place::default(),
             run_began: now,
             sealed: Timestamp::default(),

@@ -65,7 +65,9 @@ impl Rooms {
     pub fn peers_of(&self, grantee: &Grantee) -> Vec<PeerId> {
         match grantee {
             Grantee::Peer(peer) => vec![*peer],
-            Grantee::Room(room) => self.members(room).and_then(|_| self.listed(room)).unwrap_or_default(),
+            Grantee::Room(room) => {
+                self.listed(room).into_iter().flatten().filter(|peer| self.includes(grantee, peer)).collect()
+            }
         }
     }
 

@@ -127,7 +127,9 @@ impl Rooms {
                 }
             }
         };
-        if (is_asking || matches!(exclusion, Some(Exclusion::AwaitsOwner))) && target.now < outgoing.give_up {
+        let may_pass = is_asking || exclusion.is_some_and(Exclusion::may_pass);
+        // An envelope that has waited is sealed again before it leaves: a removed device may have its key.
+        if may_pass && target.now < outgoing.give_up || target.privacy.keys.is_changing_key(room) {
             *kept = Some(outgoing);
             return Ok(());
         }

@@ -233,6 +233,7 @@ impl Rooms {
         match body {
             Body::Said(_) | Body::Here(..) => {
                 self.on_member(room, *author, Sign { nick, is_chat: body.is_said(), from });
+                self.privacy.keys.on_heard(room, author, nick);
                 self.meet(room, *author, cx);
             }
             Body::Gone => {

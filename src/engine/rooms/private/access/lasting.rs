@@ -17,14 +17,16 @@ impl Access {
     /// Takes back what [`Self::old_secrets`] gave.
     pub(in crate::engine::rooms::private) fn restore_secrets(&mut self, secrets: &[u8]) {
         if let Keys::Member(keys) = &mut self.keys {
-            keys.keep_epochs(secrets.as_chunks().0.iter().filter_map(|secret| Epoch::new(secret).ok()));
+            keys.keep_epochs(
+                secrets.as_chunks().0.iter().filter_map(|secret| Epoch::new(secret).ok()).collect(),
+            );
         }
     }
 
     /// A notice in which invitations that are dated in the future expire as if they were made at `time`. `None`: there are none,
     /// or this node is no owner.
     pub(in crate::engine::rooms::private) fn shorten_invitations(&self, time: Timestamp) -> Option<Vec<u8>> {
-        let keys = self.member()?;
+        let keys = self.member().filter(|keys| keys.hold.is_none())?;
         let (owner, end) = (keys.owner.as_ref()?, time.ahead(INVITATION_AGE));
         let far = seconds(end.ahead(CLOCK_AHEAD));
         keys.state.open_invitations().find(|invited| invited.expires > far)?;
@@ -39,9 +41,10 @@ impl Access {
 
 impl MemberKeys {
     /// Adds those of some distinct epochs that are not known, as the oldest ones.
-    pub(super) fn keep_epochs(&mut self, epochs: impl Iterator<Item = Epoch>) {
+    pub(super) fn keep_epochs(&mut self, epochs: Vec<Epoch>) {
         let known = || self.past.iter().chain([&self.epoch]);
-        let unknown = epochs.filter(|epoch| known().all(|other| other.secret() != epoch.secret()));
+        let unknown =
+            epochs.into_iter().filter(|epoch| known().all(|other| other.secret() != epoch.secret()));
         let unknown: Vec<Epoch> = unknown.take(limits::KEPT_EPOCHS.saturating_sub(self.past.len())).collect();
         self.past.extend(unknown);
     }

@@ -15,14 +15,14 @@ impl Access {
     /// Whether a peer may speak now: the state lists it, or it was invited.
     pub fn admits(&mut self, peer: &PeerId, admission: Option<&Admission>, now: Timestamp) -> bool {
         let Keys::Member(keys) = &mut self.keys else { return false };
-        let listed = keys.state.present(peer);
+        let listed = keys.roster().present(peer);
         let is_owner = listed.is_some_and(|listed| listed.is_owner);
         let Some(admission) = admission.filter(|_| !is_owner && !keys.newcomers.contains_key(peer)) else {
             return listed.is_some() || keys.newcomers.contains_key(peer);
         };
         let is_full = listed.is_none() && keys.is_full();
         let is_open = |invited: &&Invited| !invited.is_closed && !invited.has_expired(seconds(now));
-        let invited = admission.invitation(&self.id, peer, &keys.state).filter(is_open);
+        let invited = admission.invitation(&self.id, peer, keys.roster()).filter(is_open);
         if let Some(invited) = invited.filter(|_| !is_full) {
             // A listed member needs an invitation only to become an owner.
             if listed.is_none() || invited.is(Role::Owner) {
@@ -38,7 +38,7 @@ impl Access {
 
     /// Whether a proof names an invitation that makes an owner.
     pub(crate) fn is_for_owner(&self, admission: &Admission) -> bool {
-        let mut invitations = self.member().into_iter().flat_map(|keys| &keys.state.invitations);
+        let mut invitations = self.member().into_iter().flat_map(|keys| &keys.roster().invitations);
         invitations.any(|invited| invited.number() == admission.invitation && invited.is(Role::Owner))
     }
 
@@ -64,18 +64,19 @@ impl Access {
     /// Whether this node owns a room that has open invitations, and no place for their holders.
     pub(crate) fn invites_in_vain(&self) -> bool {
         self.member().filter(|keys| keys.owner.is_some()).is_some_and(|keys| {
-            keys.is_full() && keys.state.open_invitations().any(|invited| !invited.is(Role::Keeper))
+            keys.is_full() && keys.roster().open_invitations().any(|invited| !invited.is(Role::Keeper))
         })
     }
 
     /// Whether a peer could speak at a time.
     pub fn admitted(&self, peer: &PeerId, admission: Option<&Admission>, time: Timestamp) -> bool {
         let Some(keys) = self.member() else { return false };
-        match keys.state.member(peer) {
+        match keys.roster().member(peer) {
             Some(listed) => !listed.is_removed || time.bits() < listed.changed,
             None => {
                 keys.newcomers.contains_key(peer)
-                    || admission.is_some_and(|proof| proof.invitation(&self.id, peer, &keys.state).is_some())
+                    || admission
+                        .is_some_and(|proof| proof.invitation(&self.id, peer, keys.roster()).is_some())
             }
         }
     }
@@ -84,33 +85,35 @@ impl Access {
     pub fn is_untidy(&self, time: u32) -> bool {
         self.member().filter(|keys| keys.owner.is_some()).is_some_and(|keys| {
             !keys.newcomers.is_empty()
-                || keys.state.open_invitations().any(|invited| invited.has_expired(time))
-                || !keys.merged().is_like(&keys.state)
+                || keys.roster().open_invitations().any(|invited| invited.has_expired(time))
+                || !keys.forks.is_empty()
+                || keys.state.code.is_empty() && self.lineage.code().is_some_and(|code| !code.seal.is_empty())
         })
     }
 
     /// All members that owners have listed.
     pub fn listed(&self) -> Vec<PeerId> {
-        let listed = self.member().into_iter().flat_map(|keys| keys.state.all_present());
+        let listed = self.member().into_iter().flat_map(|keys| keys.roster().all_present());
         listed.filter_map(|member| PeerId::from_bytes(&member.peer).ok()).collect()
     }
 
     /// Whether a peer is listed.
     pub fn lists(&self, peer: &PeerId) -> bool {
-        self.member().is_some_and(|keys| keys.state.present(peer).is_some())
+        self.member().is_some_and(|keys| keys.roster().present(peer).is_some())
     }
 
     /// Whether a peer has the rights of a member. An owner gives them to a newcomer at once, since it is about to list it.
     /// Other members wait for that: only an owner's node decides that an invitation has expired.
     pub(crate) fn grants(&self, peer: &PeerId) -> bool {
-        self.lists(peer)
-            || self.member().is_some_and(|keys| keys.owner.is_some() && keys.newcomers.contains_key(peer))
+        self.member()
+            .filter(|keys| keys.is_undisputed())
+            .is_some_and(|keys| self.lists(peer) || keys.owner.is_some() && keys.newcomers.contains_key(peer))
     }
 
     /// The peers that may speak and came by the same invitation as another one. `None`: that one may not.
     pub fn companions(&self, peer: &PeerId) -> Option<Vec<PeerId>> {
         let keys = self.member()?;
-        let all: Vec<&Member> = keys.state.all_present().chain(keys.newcomers.values()).collect();
+        let all: Vec<&Member> = keys.roster().all_present().chain(keys.newcomers.values()).collect();
         let bytes = peer.to_bytes();
         let via = all.iter().find(|member| member.peer == bytes)?.via;
         let came = all.iter().filter(|member| member.via == via && via != 0 && member.peer != bytes);

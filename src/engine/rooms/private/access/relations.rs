@@ -3,10 +3,10 @@
 
 use libp2p::PeerId;
 
-use super::{Access, Denied, next};
+use super::Access;
 use crate::{
     base::model::{
-        Role, Secret, Timestamp,
+        Timestamp,
         invitation::secret::{RoomId, Seed},
         relation::{Relation, With},
     },
@@ -17,7 +17,11 @@ use crate::{
 };
 
 /// The seed of the invitation that a member adds to a room at a time. The member can derive it again, so it needs no file.
-fn seed(own: &Identity, room: &RoomId, changed: Timestamp) -> Option<Seed> {
+pub(in crate::engine::rooms::private) fn seed(
+    own: &Identity,
+    room: &RoomId,
+    changed: Timestamp,
+) -> Option<Seed> {
     let keys = keys::Derivation::new(b"warren-seed", &*Party::of_member(own, room).ok()?.seal);
     keys.secret(b"invitation", &changed.bits().to_be_bytes()).ok()?.first_chunk().copied()
 }
@@ -31,18 +35,6 @@ pub(in crate::engine::rooms::private) fn of_invitation(seed: &Seed, with: With) 
 }
 
 impl Access {
-    /// As [`Self::invitation`], with a seed that this node can derive again. The change has to have the same `time`.
-    pub(in crate::engine::rooms::private) fn lasting_invitation(
-        &self,
-        own: &Identity,
-        role: Role,
-        time: Timestamp,
-    ) -> Result<Secret, Denied> {
-        let mut secret = self.invitation(role, time)?;
-        secret.seed = seed(own, &self.id, next(self.after_revision(time))).unwrap_or(secret.seed);
-        Ok(secret)
-    }
-
     /// Adds the relations with this node's inviter, with its latest guests, and with some members: owners first, then
     /// those with the nearest keys, since nearness is mutual.
     pub(in crate::engine::rooms::private) fn relations(&self, own: &Identity, all: &mut Vec<Relation>) {
@@ -56,7 +48,7 @@ impl Access {
         });
         all.extend(seeds.take(limits::RELATIONS).filter_map(|seed| of_invitation(&seed, With::Guests)));
         let (own_key, own_id) = (party.seal_key(), own.peer.to_bytes());
-        let mut others: Vec<_> = member.state.all_present().filter(|other| other.peer != own_id).collect();
+        let mut others: Vec<_> = member.roster().all_present().filter(|other| other.peer != own_id).collect();
         others.sort_by_key(|other| {
             let distance =
                 other.seal.iter().zip(own_key).take(4).fold(0, |sum, (a, b)| sum << 8 | u64::from(a ^ b));

@@ -326,9 +326,15 @@ fn relations_outlast_a_restart_and_a_new_key_but_no_removal() {
         all.iter().find(|relation| relation.with == with).map(|relation| relation.secret)
     };
     let (owner, mut access) = found();
-    let invitation = access.lasting_invitation(&owner, Role::Member, TIME).expect("an owner");
+    let lasting_invitation = |access: &Access| {
+        let mut secret = access.invitation(Role::Member, TIME).expect("an owner");
+        let changed = access.amend(&owner, TIME, &|_| None).expect("an owner").time();
+        secret.seed = relations::seed(&owner, access.id(), changed).expect("a key");
+        secret
+    };
+    let invitation = lasting_invitation(&access);
     let notice = change(&owner, &mut access, &Change::Invite(invitation.clone()));
-    let again = access.lasting_invitation(&owner, Role::Member, TIME).expect("an owner");
+    let again = lasting_invitation(&access);
     assert_ne!(again.seed, invitation.seed);
     let guest = identity();
     let mut opened = Access::open(&notice, &guest, Some(invitation.ticket())).expect("invited");

@@ -14,7 +14,7 @@ use crate::{
         rate_limit::Rate,
         timeout::io_timeout,
     },
-    engine::rooms::private::{Access, keys::random, known::Known, limits, notice::Revision},
+    engine::rooms::private::{Access, access::News, keys::random, known::Known, limits, notice::Revision},
     net::{
         protocols::{Caller, StreamEvent, frame},
         relay::limits::CONNECTIONS,
@@ -23,8 +23,8 @@ use crate::{
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/notice/1.0.0");
 
-/// Bytes of a message with two notices.
-const ANSWER_BYTES: usize = 2 * limits::NOTICE_BYTES + 512;
+/// Bytes of a message with two notices and a lineage.
+const ANSWER_BYTES: usize = 2 * limits::NOTICE_BYTES + limits::LINEAGE_BYTES + 512;
 
 /// Questions of one peer.
 const PACE: Rate = Rate { burst: limits::NOTICE_BURST, interval: limits::NOTICE_PACE };
@@ -58,6 +58,8 @@ pub(super) struct Question {
     expected: Vec<u8>,
     /// `None`: the room is closed.
     notice: Option<Arc<[u8]>>,
+    lineage: Vec<u8>,
+    forks: Vec<Vec<u8>>,
 }
 
 /// The other side.
@@ -87,11 +89,35 @@ pub struct Message {
     has_lost: bool,
     #[prost(bytes = "vec", tag = "9")]
     pub(super) lost: Vec<u8>,
+    /// Of the sender's lineage and forks. Nodes with 0.2 or 0.3 send none, and use the two fields above for one fork.
+    #[prost(bytes = "vec", tag = "10")]
+    pub(super) digest: Vec<u8>,
+    #[prost(bytes = "vec", tag = "11")]
+    lineage: Vec<u8>,
+    /// Only to members.
+    #[prost(bytes = "vec", repeated, tag = "12")]
+    forks: Vec<Vec<u8>>,
 }
 
 impl Message {
     fn new(Revision { epoch, time, sender }: Revision, room: Vec<u8>, proof: Vec<u8>) -> Self {
         Message { room, epoch, time, sender, proof, ..Message::default() }
+    }
+
+    /// `None`: it has none.
+    pub(super) fn news<'a>(&'a self, from: &'a PeerId) -> Option<News<'a>> {
+        let Message { notice, lineage, forks, .. } = self;
+        (!notice.is_empty()).then_some(News { notice, lineage, forks, from: Some(from) })
+    }
+
+    /// Whether both senders know of lineages, and differ in theirs or in their forks.
+    fn differs_from(&self, other: &Message) -> bool {
+        !self.digest.is_empty() && !other.digest.is_empty() && self.digest != other.digest
+    }
+
+    /// Whether its sender is to get the notice of another one.
+    fn lacks(&self, other: &Message) -> bool {
+        self.revision() < other.revision() || self.differs_from(other)
     }
 
     fn revision(&self) -> Revision {
@@ -104,6 +130,17 @@ fn hash(role: &[u8], salt: &[u8], room: &RoomId) -> Vec<u8> {
     Sha256::new_with_prefix(role).chain_update(salt).chain_update(room).finalize().to_vec()
 }
 
+/// As many forks as have the size of one notice. The others get their turn in later exchanges.
+fn forks_for(access: &Access, peer: &PeerId) -> Vec<Vec<u8>> {
+    let (mut forks, mut bytes) = (if access.lists(peer) { access.encode_forks() } else { Vec::new() }, 0);
+    fastrand::shuffle(&mut forks);
+    forks.retain(|fork| {
+        bytes += fork.len();
+        bytes == fork.len() || bytes <= limits::NOTICE_BYTES
+    });
+    forks
+}
+
 impl PrivateRooms {
     /// `None`: this node has left the room.
     pub(super) fn question(&self, peer: PeerId, name: &Room) -> Option<Question> {
@@ -114,10 +151,13 @@ impl PrivateRooms {
         let ask = Message {
             salt: salt.to_vec(),
             has_lost: access.is_some_and(|access| access.lost().is_some()),
+            digest: known.last_access().map_or(vec![0], Access::digest),
             ..Message::new(known.revision().clone(), room, proof.unwrap_or_default())
         };
         let (expected, notice) = (hash(b"answer", &salt, known.id()), access.map(Access::notice).cloned());
-        Some(Question { peer, room: name.clone(), ask, expected, notice })
+        let (lineage, forks) =
+            access.map(|access| (access.encode_lineage(), forks_for(access, &peer))).unwrap_or_default();
+        Some(Question { peer, room: name.clone(), ask, expected, notice, lineage, forks })
     }
 
     /// Asks a peer for a newer notice, and hands on a newer one.
@@ -155,9 +195,7 @@ impl PrivateRooms {
             StreamEvent::Done(Exchanged::Asked(caller, ask, stream)) => {
                 self.answer(caller, &ask, stream, now)
             }
-            StreamEvent::Done(Exchanged::Pushed(peer, id, push)) => {
-                self.on_push(&peer, &id, &push.notice, now)
-            }
+            StreamEvent::Done(Exchanged::Pushed(peer, id, push)) => self.on_push(&peer, &id, &push, now),
             StreamEvent::Done(Exchanged::Answered(NoticeAnswer { peer, room, result })) => {
                 self.on_answer(&peer, &room, result, now);
             }
@@ -172,7 +210,7 @@ impl PrivateRooms {
 
     fn answer(&mut self, caller: Caller, ask: &Message, mut stream: Stream, now: Instant) {
         let Some(Reply { room, answer }) = self.reply(&caller.peer, ask, now) else { return };
-        let is_behind = answer.revision() < ask.revision();
+        let is_behind = answer.lacks(ask);
         let respond = async move {
             let exchange = async {
                 frame::write(&mut stream, &answer).await?;
@@ -197,13 +235,18 @@ impl PrivateRooms {
         let (name, access, room) = (name.clone(), known.access()?, *known.id());
         let proof = access.pass(&self.own.peer, peer).proof().to_vec();
         let mut answer = Message::new(access.revision().clone(), hash(b"answer", &ask.salt, &room), proof);
-        if ask.revision() < *access.revision() {
+        answer.digest = access.digest();
+        if ask.lacks(&answer) {
             answer.notice = access.notice().to_vec();
         }
-        let lost = access.lost().filter(|_| access.is_other_owner(peer));
+        if ask.differs_from(&answer) {
+            (answer.lineage, answer.forks) = (access.encode_lineage(), forks_for(access, peer));
+        }
+        let lost = access.lost().filter(|_| ask.digest.is_empty() && access.is_other_owner(peer));
         answer.lost = lost.map(|lost| lost.to_vec()).unwrap_or_default();
-        let asks_back = ask.has_lost && access.is_owner();
+        let asks_back = ask.has_lost && ask.digest.is_empty() && access.is_owner();
         self.on_proof(peer, &name, &ask.proof, now);
+        self.on_seen(&name, peer, ask);
         if asks_back {
             self.questions.ask(peer, &name);
         }
@@ -212,7 +255,7 @@ impl PrivateRooms {
 }
 
 impl Question {
-    /// What the peer gets after its answer: this node's notice, if that is newer.
+    /// What the peer gets after its answer: this node's notice, if the peer lacks something.
     ///
     /// # Errors
     /// [`io::ErrorKind::UnexpectedEof`], as without an answer: the peer does not know the room.
@@ -220,8 +263,13 @@ impl Question {
         if answer.room != self.expected {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let notice = self.notice.as_ref().filter(|_| answer.revision() < self.ask.revision());
-        Ok(notice.map(|notice| Message { notice: notice.to_vec(), ..Message::default() }))
+        let notice = self.notice.as_ref().filter(|_| answer.lacks(&self.ask));
+        let (lineage, forks) = if answer.differs_from(&self.ask) {
+            (self.lineage.clone(), self.forks.clone())
+        } else {
+            Default::default()
+        };
+        Ok(notice.map(|notice| Message { notice: notice.to_vec(), lineage, forks, ..Message::default() }))
     }
 
     async fn exchange(&self, stream: impl Future<Output = io::Result<Stream>>) -> io::Result<Message> {

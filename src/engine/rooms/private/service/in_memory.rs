@@ -27,7 +27,7 @@ impl PrivateRooms {
             let reply = other.may_ask(caller, now).then(|| other.reply(&caller, &question.ask, now));
             let answer = reply.flatten().ok_or(io::ErrorKind::UnexpectedEof.into()).and_then(|reply| {
                 if let Some(push) = question.push_after(&reply.answer)? {
-                    other.on_push(&caller, &reply.room, &push.notice, now);
+                    other.on_push(&caller, &reply.room, &push, now);
                 }
                 Ok(reply.answer)
             });

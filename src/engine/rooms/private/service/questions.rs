@@ -63,6 +63,10 @@ impl Questions {
         is_new
     }
 
+    pub(super) fn has(&self, peer: &PeerId) -> bool {
+        self.0.contains_key(peer)
+    }
+
     pub(super) fn on_disconnected(&mut self, peer: &PeerId) {
         self.0.remove(peer);
     }

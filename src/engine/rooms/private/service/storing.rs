@@ -71,6 +71,7 @@ impl PrivateRooms {
             return None;
         }
         if std::mem::take(&mut self.is_unsaved) {
+            (self.has_sightings, self.sightings_due) = (false, None);
             self.file.write(stored::encode(&self.rooms));
         }
         Some(&self.file)
@@ -86,6 +87,7 @@ impl PrivateRooms {
 
     /// Writes the file, if that is not done.
     pub async fn save(&mut self) {
+        self.is_unsaved |= self.has_sightings;
         self.store();
         self.file.flush().await;
     }

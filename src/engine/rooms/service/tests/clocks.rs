@@ -5,10 +5,9 @@ use std::{collections::BTreeSet, time::Duration};
 use super::{
     clients::{Read, Reader, SUBJECTS, retained},
     network::{EPOCH_MS, Network, State, TICK, between, wall},
-    promise::seeds,
 };
 use crate::{
-    base::{features, files::TestDir, logs},
+    base::{features, files::TestDir, logs, random::seeds},
     engine::rooms::clock::PersistentClock,
 };
 

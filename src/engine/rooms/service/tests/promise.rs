@@ -7,6 +7,7 @@ use super::{
     network::{Network, room},
     story::{Setting, Story},
 };
+use crate::base::random::seeds;
 use crate::{
     base::model::{Timestamp, post::Origin},
     engine::rooms::service::privacy::recall_post,
@@ -40,13 +41,6 @@ fn a_private_room_with_a_large_budget_keeps_the_promise() {
 #[test]
 fn a_private_room_with_a_small_budget_keeps_the_promise() {
     check_seeds(6..7, Setting { is_tight: true, is_private: true, ..Setting::default() });
-}
-
-pub(super) fn seeds(usual: Range<u64>) -> Range<u64> {
-    std::env::var("WARREN_SEEDS").map_or(usual, |seeds| {
-        let (first, end) = seeds.split_once("..").expect("WARREN_SEEDS is a range, as 0..100");
-        first.parse().expect("a number")..end.parse().expect("a number")
-    })
 }
 
 fn check_seeds(usual: Range<u64>, setting: Setting) {

@@ -1,0 +1,279 @@
+//! The next notice of a room, while an owner or the holder of the recovery code prepares it.
+
+use libp2p::PeerId;
+use prost::Message as _;
+use zeroize::Zeroizing;
+
+use super::{Access, Change, Denied, MemberKeys, next, seconds};
+use crate::{
+    base::model::{Nick, Role, Timestamp, limits::PEER_ID_END, roster_name::RosterName},
+    engine::rooms::private::{
+        FrameError,
+        keys::{CodeKeys, Derivation, Identity, KeyBytes, Party, public, random, signer},
+        limits,
+        lineage::Lineage,
+        notice::{Draft, Invited, Member, State},
+    },
+};
+
+/// Times from here on are some 4,000 years ahead. Only a thief writes them, so that no later change can follow.
+const FAR: u64 = 1 << 63;
+
+pub(crate) struct Amendment<'a> {
+    access: &'a Access,
+    keys: &'a MemberKeys,
+    own: &'a Identity,
+    state: State,
+    lineage: Lineage,
+    /// The secret of the new owners' key, if the room gets one.
+    successor: Option<Zeroizing<KeyBytes>>,
+    /// What the clock shows.
+    now: Timestamp,
+    /// Of the changes: later than all before.
+    time: Timestamp,
+}
+
+/// An amendment, signed and encoded.
+pub(in crate::engine::rooms::private) struct Issued {
+    pub(in crate::engine::rooms::private) notice: Vec<u8>,
+    pub(in crate::engine::rooms::private) lineage: Vec<u8>,
+}
+
+impl Access {
+    /// Changes the room as an owner. `None`: there is nothing to change.
+    pub fn change(
+        &self,
+        change: &Change,
+        own: &Identity,
+        time: Timestamp,
+    ) -> Result<Option<Vec<u8>>, Denied> {
+        let mut amendment = self.amend(own, time, &|_| None)?;
+        amendment.apply(change, None)?;
+        Ok(amendment.sign()?.map(|issued| issued.notice))
+    }
+
+    /// Begins a notice that merges the forks and lists the newcomers.
+    pub(in crate::engine::rooms::private) fn amend<'a>(
+        &'a self,
+        own: &'a Identity,
+        now: Timestamp,
+        nick_of: &dyn Fn(&PeerId) -> Option<Nick>,
+    ) -> Result<Amendment<'a>, Denied> {
+        let keys = self.member().ok_or(FrameError::Keeper)?;
+        let (state, lineage) = (keys.roster().clone(), self.lineage.clone());
+        let latest = state
+            .members
+            .iter()
+            .flat_map(|member| [member.changed, member.named])
+            .filter(|time| *time < FAR)
+            .max();
+        let listed = self.after_revision(now).max(next(Timestamp::from_bits(latest.unwrap_or(0))));
+        let mut amendment =
+            Amendment { access: self, keys, own, state, lineage, successor: None, now, time: next(listed) };
+        for (peer, newcomer) in keys.newcomers.iter() {
+            amendment.list(peer, Member { changed: listed.bits(), ..newcomer.clone() }, nick_of(peer));
+        }
+        Ok(amendment)
+    }
+
+    /// The secrets of all heads, if this node is an owner under each.
+    pub(super) fn head_secrets(&self) -> Option<Vec<&KeyBytes>> {
+        let keys = self.member()?;
+        let secret_of = |head: &[u8]| match head == self.owner {
+            true => keys.owner.as_deref(),
+            false => keys.forks.iter().find(|fork| fork.signer == head)?.owner.as_deref(),
+        };
+        let mut heads = self.lineage.heads();
+        heads.sort_unstable();
+        heads.contains(&&*self.owner).then(|| heads.into_iter().map(secret_of).collect())?
+    }
+
+    /// Whether other members would take a notice of this node.
+    pub(crate) fn may_amend(&self, own: &PeerId) -> bool {
+        self.head_secrets().is_some()
+            && self.member().is_some_and(|keys| self.lists(own) || keys.newcomers.contains_key(own))
+    }
+}
+
+impl Amendment<'_> {
+    pub(in crate::engine::rooms::private) fn time(&self) -> Timestamp {
+        self.time
+    }
+
+    /// `name`: for the holders of an invitation.
+    pub(crate) fn apply(&mut self, change: &Change, name: Option<&RosterName>) -> Result<(), Denied> {
+        match change {
+            Change::Invite(secret) => {
+                let party = Party::new(&secret.seed)?;
+                self.state.set_invitation(Invited {
+                    sign: public(&party.signer)?.to_vec(),
+                    seal: party.seal_key().to_vec(),
+                    expires: secret.expires(),
+                    role: secret.role as u32,
+                    changed: self.time.bits(),
+                    is_closed: false,
+                    name: name.map(RosterName::to_string).unwrap_or_default(),
+                });
+            }
+            Change::Remove(peer) => self.remove(peer),
+            Change::Revoke { keepers } => self.close(&|invited| invited.is(Role::Keeper) == *keepers),
+            Change::Tidy => {}
+        }
+        Ok(())
+    }
+
+    /// Closes the invitation that the device came by, too, and those for its person, which it may have seen.
+    pub(crate) fn remove(&mut self, peer: &PeerId) {
+        let Some(member) = self.state.entry_mut(&peer.to_bytes()).filter(|_| *peer != self.own.peer) else {
+            return;
+        };
+        member.remove(self.time.bits());
+        let (via, name) = (member.via, member.name.parse::<RosterName>());
+        self.close(&|invited| {
+            let person = invited.name.split('/').next().unwrap_or_default();
+            invited.number() == via || name.as_ref().is_ok_and(|name| name.is_of(person))
+        });
+    }
+
+    /// Names a device. If the name is only a person's, or is taken, the nickname or the end of the peer ID tells the device apart.
+    pub(crate) fn name(&mut self, peer: &PeerId, name: &RosterName, nick: Option<Nick>) {
+        let (bytes, id) = (peer.to_bytes(), peer.to_base58());
+        let nick = nick.as_ref().map(Nick::as_str).filter(|nick| !name.is_of(nick));
+        let devices = [name.device(), nick, id.get(id.len().saturating_sub(PEER_ID_END)..)];
+        let others = || self.state.all_present().filter(|other| other.peer != bytes);
+        let free = devices.into_iter().flatten().find_map(|device| {
+            let name: RosterName = format!("{}/{device}", name.person()).parse().ok()?;
+            others().all(|other| !name.looks_like(&other.name)).then_some(name)
+        });
+        if let (Some(name), Some(member)) = (free, self.state.entry_mut(&bytes)) {
+            (member.name, member.named) = (name.to_string(), self.time.bits());
+        }
+    }
+
+    /// Gives the room its first recovery code, or replaces the `present` one.
+    pub(in crate::engine::rooms::private) fn set_code(
+        &mut self,
+        code: &CodeKeys,
+        present: Option<&CodeKeys>,
+    ) -> Result<(), Denied> {
+        let from = match present {
+            Some(present) => present.signer.clone(),
+            None => signer(**self.keys.owner.as_ref().ok_or(Denied::NotInvited)?)?,
+        };
+        Ok(self.lineage.set_code(&self.access.id, &from, code)?)
+    }
+
+    /// Makes this node an owner under a new key, and pardons it and some other devices.
+    pub(in crate::engine::rooms::private) fn recover(
+        &mut self,
+        code: &CodeKeys,
+        pardoned: &[PeerId],
+    ) -> Result<(), Denied> {
+        let key = self.change_owners_key(Zeroizing::new(random()?))?;
+        self.lineage.recover(&self.access.id, code, &key)?;
+        let (peer, seal) =
+            (self.own.peer.to_bytes(), Party::of_member(self.own, &self.access.id)?.seal_key().into());
+        let listed = self.state.entry(&peer).cloned().unwrap_or_default();
+        self.state.set_member(Member { peer, seal, is_owner: true, ..listed });
+        for peer in pardoned.iter().chain([&self.own.peer]) {
+            if let Some(member) = self.state.entry_mut(&peer.to_bytes()) {
+                (member.is_removed, member.via, member.changed) = (false, 0, self.time.bits());
+                member.pardoned = self.lineage.recovery_number();
+            }
+        }
+        Ok(())
+    }
+
+    /// Signs, with a succession if an owner is removed or a dispute ends. `None`: there is nothing to change.
+    pub(in crate::engine::rooms::private) fn issue(mut self) -> Result<Option<Issued>, Denied> {
+        if self.successor.is_none() {
+            let heads = self.access.head_secrets().ok_or(Denied::NotInvited)?;
+            let removes_owner = self.state.members.iter().any(|member| self.needs_succession(member));
+            if removes_owner || heads.len() > 1 {
+                let secrets = Zeroizing::new(heads.iter().map(|head| &head[..]).collect::<Vec<_>>().concat());
+                // Owners that end a dispute at the same time must not begin the next one.
+                let joint = Derivation::new(b"warren-heads", &secrets).secret(b"owner", &[])?;
+                let key =
+                    self.change_owners_key(if removes_owner { Zeroizing::new(random()?) } else { joint })?;
+                for head in heads {
+                    self.lineage.succeed(&self.access.id, &signer(*head)?, &key)?;
+                }
+            }
+        }
+        self.sign()
+    }
+
+    /// Whether a removed member has the secrets of all heads, since no succession has shut it out.
+    fn needs_succession(&self, member: &Member) -> bool {
+        let is_former_owner = |member: &Member| member.is_removed && member.is_owner;
+        let is_shut_out = |state: &State| state.entry(&member.peer).is_some_and(is_former_owner);
+        let is_rival = |signer: &[u8]| signer != self.access.owner && self.lineage.heads().contains(&signer);
+        is_former_owner(member)
+            && !is_shut_out(&self.keys.state)
+            && !self.keys.forks.iter().any(|fork| is_rival(&fork.signer) && is_shut_out(&fork.state))
+    }
+
+    /// Ends what the holders of the former key may have prepared. Returns the new public key.
+    fn change_owners_key(&mut self, secret: Zeroizing<KeyBytes>) -> Result<[u8; 32], FrameError> {
+        let reset = |time: &mut u64| *time = if *time < FAR { *time } else { 0 };
+        for member in &mut self.state.members {
+            [&mut member.changed, &mut member.named].into_iter().for_each(reset);
+            member.pardoned = member.pardoned.min(self.lineage.recovery_number());
+        }
+        reset(&mut self.state.forgotten);
+        if self.time.bits() >= FAR {
+            self.time = self.now;
+        }
+        self.close(&|invited| !invited.is(Role::Keeper));
+        public(&signer(**self.successor.insert(secret))?)
+    }
+
+    fn sign(self) -> Result<Option<Issued>, Denied> {
+        let Amendment { access, keys, mut state, lineage, successor, now, time, .. } = self;
+        let owner = successor.as_ref().or(keys.owner.as_ref()).ok_or(Denied::NotInvited)?;
+        state.expire(seconds(now), time.bits());
+        state.forget(now.back(limits::REMOVED_AGE).bits());
+        if let Some(code) = lineage.code() {
+            state.code.clone_from(&code.seal);
+        }
+        if successor.is_none() && keys.forks.is_empty() && state.is_like(&keys.state) {
+            return Ok(None);
+        }
+        // A peer that has lost the right to read knows the present key.
+        let needs_key =
+            successor.is_some() || !keys.state.is_within(&state) || !keys.roster().is_within(&state);
+        let secret = Zeroizing::new(if needs_key { random()? } else { *keys.epoch.secret() });
+        if needs_key {
+            state.past.insert(0, keys.epoch.secret().to_vec());
+        }
+        state.past.truncate(limits::PRIVATE_EPOCHS);
+        // Each owners' key counts anew, so that nobody can use up the numbers of its successor.
+        let epoch = if successor.is_some() { 0 } else { access.revision.epoch };
+        let epoch = epoch.checked_add(needs_key.into()).ok_or(FrameError::Key)?;
+        let notice = Draft { room: &access.id, epoch, time, secret: &secret, owner, state }.issue()?;
+        Ok(Some(Issued { notice, lineage: lineage.encode_to_vec() }))
+    }
+
+    /// Lists a newcomer under the name that its invitation gives. An invitation for one device ends with that.
+    fn list(&mut self, peer: &PeerId, newcomer: Member, nick: Option<Nick>) {
+        let via = newcomer.via;
+        let Some(invited) = self.state.open_invitations().find(|invited| invited.number() == via) else {
+            return;
+        };
+        let given = invited.name.parse::<RosterName>();
+        let Member { name, named, pardoned, .. } = self.state.member(peer).cloned().unwrap_or_default();
+        self.state.set_member(Member { name, named, pardoned, ..newcomer });
+        if let Ok(name) = given {
+            self.name(peer, &name, nick);
+            self.close(&|invited| invited.number() == via && name.device().is_some());
+        }
+    }
+
+    fn close(&mut self, is_meant: &dyn Fn(&Invited) -> bool) {
+        for invited in
+            self.state.invitations.iter_mut().filter(|invited| !invited.is_closed && is_meant(invited))
+        {
+            invited.close(self.time.bits());
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! Notices that have lost against the present one, and what this node must not do until an owner has merged them.
+
+use std::sync::Arc;
+
+use libp2p::PeerId;
+use prost::Message as _;
+use zeroize::Zeroizing;
+
+use super::{Access, Denied, Keys, MemberKeys, Update, is_key};
+use crate::{
+    base::hash::sha256,
+    engine::rooms::private::{
+        boxes::BoxContent,
+        epoch::Epoch,
+        keys::{Identity, KeyBytes, Party, signer},
+        limits,
+        lineage::Lineage,
+        notice::{Member, Notice, State},
+    },
+};
+
+/// A notice with something that the present one lacks.
+pub(super) struct Fork {
+    pub(super) notice: Arc<[u8]>,
+    /// The owners' key that has signed it.
+    pub(super) signer: Vec<u8>,
+    /// The secret of that key, if this node is an owner there.
+    pub(super) owner: Option<Zeroizing<KeyBytes>>,
+    /// The secret of its epoch.
+    pub(super) secret: Zeroizing<KeyBytes>,
+    pub(super) state: State,
+}
+
+/// What a node knows of a room, encoded, as it is passed on and stored. Each part may be empty.
+#[derive(Clone, Copy, Default)]
+pub(in crate::engine::rooms::private) struct News<'a> {
+    pub(in crate::engine::rooms::private) notice: &'a [u8],
+    pub(in crate::engine::rooms::private) lineage: &'a [u8],
+    /// For each, the secret of its epoch and then its notice.
+    pub(in crate::engine::rooms::private) forks: &'a [Vec<u8>],
+    /// `None`: this node.
+    pub(in crate::engine::rooms::private) from: Option<&'a PeerId>,
+}
+
+/// Why a member does not write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hold {
+    /// A device that a fork has removed can read.
+    Removal,
+    /// The owners' key has a successor, whose notice this node has yet to get.
+    Succession,
+    /// It has two.
+    Dispute,
+}
+
+impl Access {
+    pub(crate) fn hold(&self) -> Option<Hold> {
+        self.member()?.hold
+    }
+
+    pub(crate) fn has_forks(&self) -> bool {
+        !self.forks().is_empty()
+    }
+
+    /// A notice that lost against the present one, for an owner.
+    pub fn lost(&self) -> Option<&Arc<[u8]>> {
+        let forks = &self.member().filter(|keys| keys.owner.is_none())?.forks;
+        forks.iter().find(|fork| fork.signer == self.owner).map(|fork| &fork.notice)
+    }
+
+    /// Takes over what a notice says that lost against the present one.
+    pub fn merge_lost(&mut self, data: &[u8], own: &Identity) {
+        if let Some(fork) = self.open_fork(data, None, own).filter(|fork| fork.signer == self.owner) {
+            self.add_fork(fork);
+        }
+    }
+
+    /// Takes over what is new.
+    ///
+    /// # Errors
+    /// [`Denied::NotInvited`]: this node is no longer a member.
+    pub(in crate::engine::rooms::private) fn receive(
+        &mut self,
+        news: News<'_>,
+        own: &Identity,
+    ) -> Result<Update, Denied> {
+        let digest = self.digest();
+        self.lineage.absorb(&self.id, &Lineage::read(news.lineage));
+        let updated = self.update(news.notice, own);
+        if self.digest() != digest {
+            self.review();
+        }
+        if updated == Err(Denied::NotInvited) && self.lineage.heads().len() == 1 {
+            return updated;
+        }
+        if news.from.is_none_or(|peer| self.lists(peer)) {
+            let rival = updated.is_err().then(|| self.open_fork(news.notice, None, own)).flatten();
+            if let Some(rival) = rival.filter(|rival| self.lineage.heads().contains(&&*rival.signer)) {
+                self.add_fork(rival);
+            }
+            self.take_forks(news.forks, own);
+        }
+        Ok(match updated.unwrap_or(Update::Nothing) {
+            Update::Nothing if self.digest() != digest => Update::State,
+            update => update,
+        })
+    }
+
+    /// Gives a room that was just opened its checked lineage, and its stored forks.
+    pub(in crate::engine::rooms::private) fn restore(
+        &mut self,
+        lineage: Lineage,
+        forks: &[Vec<u8>],
+        own: &Identity,
+    ) {
+        if !lineage.root.is_empty() {
+            self.lineage = lineage;
+        }
+        self.review();
+        self.take_forks(forks, own);
+    }
+
+    /// For [`News::lineage`].
+    pub(in crate::engine::rooms::private) fn encode_lineage(&self) -> Vec<u8> {
+        if self.lineage == Lineage::new(&self.owner) { Vec::new() } else { self.lineage.encode_to_vec() }
+    }
+
+    /// For [`News::forks`].
+    pub(in crate::engine::rooms::private) fn encode_forks(&self) -> Vec<Vec<u8>> {
+        self.forks().iter().map(|fork| [&fork.secret[..], &fork.notice].concat()).collect()
+    }
+
+    /// Two nodes with the same digest have no lineage and no fork to tell each other.
+    pub(in crate::engine::rooms::private) fn digest(&self) -> Vec<u8> {
+        let forks = self.forks().iter().map(|fork| &fork.state.sender);
+        let mut digest = vec![0; limits::DIGEST_BYTES];
+        // Their order depends on the node.
+        for part in self.lineage.signatures().chain(forks).chain([&self.owner]) {
+            digest.iter_mut().zip(sha256(part)).for_each(|(sum, byte)| *sum ^= byte);
+        }
+        digest
+    }
+
+    /// Merges the forks into the roster, and drops those that add nothing.
+    pub(super) fn review(&mut self) {
+        let Keys::Member(keys) = &mut self.keys else { return };
+        let (heads, mut merged) = (self.lineage.heads(), keys.state.clone());
+        let mut unseen_heads = heads.clone();
+        keys.forks.retain(|fork| {
+            let before = merged.clone();
+            let is_rival = fork.signer != self.owner && unseen_heads.contains(&&*fork.signer);
+            unseen_heads.retain(|head| *head != fork.signer);
+            match fork.signer == self.owner {
+                true => merged.merge(&fork.state),
+                false => merged
+                    .merge_removals(&fork.state, self.lineage.recovery_before(&fork.signer).unwrap_or(0)),
+            }
+            if is_rival {
+                merged.intersect(&fork.state);
+            }
+            merged.merge_keys(keys.epoch.secret(), &fork.state, &*fork.secret);
+            is_rival || !merged.is_like(&before)
+        });
+        keys.hold = match heads[..] {
+            [head] if head == self.owner => {
+                merged.members.iter().any(|member| is_exposed(member, &keys.state)).then_some(Hold::Removal)
+            }
+            [_] => Some(Hold::Succession),
+            _ => Some(Hold::Dispute),
+        };
+        keys.newcomers.retain(|_, new| merged.open_invitations().any(|invited| invited.number() == new.via));
+        keys.names = Default::default();
+        for member in &merged.members {
+            if let (Ok(peer), Ok(name)) = (PeerId::from_bytes(&member.peer), member.name.parse()) {
+                keys.names.insert(peer, name);
+            }
+        }
+        keys.merged = (!keys.forks.is_empty()).then_some(merged);
+        if let Some(Ok(head)) =
+            keys.owner.as_ref().filter(|_| keys.is_undisputed()).map(|owner| signer(**owner))
+        {
+            self.lineage.endorse(&self.id, &head);
+        }
+    }
+
+    fn forks(&self) -> &[Fork] {
+        self.member().map_or(&[], |keys| &keys.forks)
+    }
+
+    fn take_forks(&mut self, forks: &[Vec<u8>], own: &Identity) {
+        for (secret, notice) in forks.iter().take(limits::FORKS).filter_map(|fork| fork.split_first_chunk()) {
+            if let Some(fork) = self.open_fork(notice, Some(*secret), own) {
+                self.add_fork(fork);
+            }
+        }
+    }
+
+    /// `None`: no owner of this room has made it, this node cannot read it, or has it already.
+    fn open_fork(&self, data: &[u8], secret: Option<KeyBytes>, own: &Identity) -> Option<Fork> {
+        if self.forks().iter().any(|fork| *fork.notice == *data) {
+            return None;
+        }
+        let notice = Notice::read(data).filter(|notice| notice.room() == Some(self.id))?;
+        self.lineage.recovery_before(&notice.owner)?;
+        let party = Party::of_member(own, &self.id).ok()?;
+        let by_ticket = || notice.open(BoxContent::Epoch, &Party::new(&self.ticket?.seed).ok()?.seal);
+        let secret = Zeroizing::new(
+            secret.or_else(|| notice.open(BoxContent::Epoch, &party.seal)).or_else(by_ticket)?,
+        );
+        let state = notice.state(&Epoch::new(&secret).ok()?)?;
+        let owner = state.owner_secret(&party.seal).filter(|owner| is_key(owner, &notice.owner));
+        Some(Fork {
+            notice: data.into(),
+            signer: notice.owner,
+            owner: owner.map(Zeroizing::new),
+            secret,
+            state,
+        })
+    }
+
+    fn add_fork(&mut self, fork: Fork) {
+        if let Keys::Member(keys) = &mut self.keys
+            && keys.forks.len() < limits::FORKS
+        {
+            let mut epochs = fork.state.past();
+            epochs.extend(Epoch::new(&fork.secret));
+            keys.keep_epochs(epochs);
+            keys.forks.push(fork);
+            self.review();
+        }
+    }
+}
+
+impl MemberKeys {
+    /// The present state, and what other owners changed at the same time.
+    pub(super) fn roster(&self) -> &State {
+        self.merged.as_ref().unwrap_or(&self.state)
+    }
+
+    /// Whether the present notice is of the only head.
+    pub(super) fn is_undisputed(&self) -> bool {
+        matches!(self.hold, None | Some(Hold::Removal))
+    }
+}
+
+/// Whether a member is removed, and can open the notice of a state all the same.
+fn is_exposed(member: &Member, state: &State) -> bool {
+    member.is_removed
+        && (state.entry(&member.peer).is_some_and(|listed| !listed.is_removed)
+            || state.open_invitations().any(|invited| invited.number() == member.via))
+}

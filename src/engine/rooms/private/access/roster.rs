@@ -1,0 +1,68 @@
+//! The roster of a room, as people see it.
+
+use libp2p::PeerId;
+
+use super::Access;
+use crate::{
+    base::model::{Role, Room, roster_name::RosterName},
+    engine::{
+        api::roster::{Device, OpenInvitation, Roster},
+        rooms::private::{frame::verifier, sightings::Sightings},
+    },
+};
+
+impl Access {
+    pub(crate) fn name_of(&self, peer: &PeerId) -> Option<&RosterName> {
+        self.member()?.names.get(peer)
+    }
+
+    /// Without who is online. `None`: this node is a keeper.
+    pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, seen: &Sightings) -> Option<Roster> {
+        let (keys, mut devices) = (self.member()?, Vec::new());
+        for member in keys.newcomers.values().chain(&keys.roster().members) {
+            if let Ok(peer) = PeerId::from_bytes(&member.peer)
+                && devices.iter().all(|device: &Device| device.peer != peer)
+            {
+                let role = if member.is_owner { Role::Owner } else { Role::Member };
+                devices.push(Device {
+                    name: self.name_of(&peer).cloned(),
+                    is_removed: member.is_removed,
+                    ..seen.device(peer, role)
+                });
+            }
+        }
+        let keepers = self.keepers().flat_map(|invited| seen.keepers(invited.number()));
+        devices.extend(keepers.map(|peer| seen.device(peer, Role::Keeper)));
+        let invitations = keys.roster().open_invitations().map(|invited| OpenInvitation {
+            role: Role::ALL.into_iter().find(|role| invited.is(*role)).unwrap_or(Role::Member),
+            name: invited.name.parse().ok(),
+            expires: Some(invited.expires).filter(|expires| *expires != 0),
+        });
+        let has_recovery_code = self.lineage.code().is_some();
+        Some(Roster {
+            room: room.clone(),
+            devices,
+            invitations: invitations.collect(),
+            has_recovery_code,
+            trouble: None,
+        })
+    }
+
+    /// Whether the roster has a peer, also as a newcomer or as removed.
+    pub(crate) fn knows(&self, peer: &PeerId) -> bool {
+        self.member()
+            .is_some_and(|keys| keys.newcomers.contains_key(peer) || keys.roster().member(peer).is_some())
+    }
+
+    /// The number of the keeper's invitation by which a peer has made the proof of a [pass](Self::pass).
+    pub(in crate::engine::rooms::private) fn keeper_by(
+        &self,
+        own: &PeerId,
+        peer: &PeerId,
+        proof: &[u8],
+    ) -> Option<u32> {
+        let is_signer =
+            |key: &[u8]| verifier(key).is_some_and(|key| key.verify(&self.passed(peer, own), proof));
+        self.keepers().find(|invited| is_signer(&invited.sign)).map(|invited| invited.number())
+    }
+}

@@ -1,0 +1,126 @@
+//! How the states of owners that were apart become one. Pure.
+
+use super::{Member, State};
+use crate::engine::rooms::private::limits;
+
+impl State {
+    /// Takes over what a fork under the same owners' key has changed.
+    pub(in crate::engine::rooms::private) fn merge(&mut self, fork: &State) {
+        // Where an old entry is missing, its removal is forgotten.
+        let forgotten = self.forgotten;
+        for other in &fork.members {
+            match self.entry_mut(&other.peer) {
+                Some(member) => member.merge(other),
+                None if other.changed > forgotten => self.set_member(other.clone()),
+                None => {}
+            }
+        }
+        for other in fork.invitations.iter().filter(|other| other.changed > forgotten) {
+            if self.invitations.iter().all(|invited| invited.sign != other.sign) {
+                self.set_invitation(other.clone());
+            }
+        }
+        self.merge_invitations(fork);
+        // One owner listed a peer by an invitation that another one had closed before.
+        let closed = || self.invitations.iter().filter(|invited| invited.is_closed);
+        self.members.retain(|member| {
+            member.is_removed
+                || !closed().any(|invited| invited.number() == member.via && invited.changed < member.changed)
+        });
+    }
+
+    /// Takes over only the removals of a fork, which a thief may have made. `recovery`: the number of the last one before it.
+    pub(in crate::engine::rooms::private) fn merge_removals(&mut self, fork: &State, recovery: u32) {
+        let removed = || fork.members.iter().filter(|member| member.is_removed);
+        let is_pardoned_owner = |removed: &&Member| {
+            removed.is_owner && self.entry(&removed.peer).is_some_and(|member| member.pardoned > recovery)
+        };
+        let theft = removed().filter(is_pardoned_owner).map(|owner| owner.changed).min();
+        let forgotten = self.forgotten;
+        for removed in removed().filter(|removed| theft.is_none_or(|theft| removed.changed < theft)) {
+            match self.entry_mut(&removed.peer) {
+                Some(member) if member.pardoned <= recovery && removed.removes(member) => {
+                    member.remove(removed.changed)
+                }
+                // It never had the present owners' key.
+                None if removed.changed > forgotten => {
+                    self.set_member(Member { is_owner: false, ..removed.clone() })
+                }
+                _ => {}
+            }
+        }
+        if theft.is_none() {
+            self.merge_invitations(fork);
+        }
+    }
+
+    /// Removes the members that a rival does not list, and the owners that are none there.
+    pub(in crate::engine::rooms::private) fn intersect(&mut self, rival: &State) {
+        for member in &mut self.members {
+            if rival.entry(&member.peer).is_none_or(|other| member.is_owner && !other.is_owner) {
+                member.remove(0);
+            }
+        }
+    }
+
+    /// Adds the keys of a fork to the earlier ones. `present`: the key of this state.
+    pub(in crate::engine::rooms::private) fn merge_keys(&mut self, present: &[u8], fork: &State, key: &[u8]) {
+        let is_known = |key: &[u8]| key == present || self.past.iter().any(|known| known == key);
+        let keys = [key].into_iter().chain(fork.past.iter().map(Vec::as_slice)).take(limits::FORK_EPOCHS);
+        // A full list has dropped the oldest keys, which are those behind a common one.
+        let count = match self.past.len() < limits::PRIVATE_EPOCHS {
+            true => limits::FORK_EPOCHS,
+            false => keys.clone().position(is_known).unwrap_or(0),
+        };
+        let mut past: Vec<_> =
+            keys.take(count).filter(|key| key.len() == 32 && !is_known(key)).map(Vec::from).collect();
+        past.append(&mut self.past);
+        self.past = past;
+    }
+
+    fn merge_invitations(&mut self, fork: &State) {
+        for invited in self.invitations.iter_mut().filter(|invited| !invited.is_closed) {
+            let Some(other) = fork.invitations.iter().find(|other| other.sign == invited.sign) else {
+                continue;
+            };
+            if other.is_closed {
+                invited.close(other.changed);
+            }
+            if invited.name.is_empty() {
+                invited.name.clone_from(&other.name);
+            }
+        }
+    }
+}
+
+impl Member {
+    /// The removal is dated behind the entry, since owners with 0.2 or 0.3 take the later of the two.
+    pub(in crate::engine::rooms::private) fn remove(&mut self, time: u64) {
+        if !self.is_removed {
+            (self.is_removed, self.changed) = (true, time.max(self.changed.saturating_add(1)));
+        }
+    }
+
+    /// Whether this entry is a removal, and the other one is no later return by another invitation.
+    fn removes(&self, other: &Member) -> bool {
+        self.is_removed && !other.is_removed && (self.via == other.via || self.changed >= other.changed)
+    }
+
+    fn merge(&mut self, other: &Member) {
+        if other.removes(self) {
+            self.remove(other.changed);
+            self.is_owner |= other.is_owner;
+        } else if self.removes(other) {
+            self.is_owner |= other.is_owner;
+        } else if !self.is_removed && self.via == other.via {
+            // Two owners have listed it, and its invitation may have closed between the two.
+            self.changed = self.changed.min(other.changed);
+        } else if self.changed < other.changed {
+            let is_owner = other.is_owner || self.is_owner && self.is_removed == other.is_removed;
+            *self = Member { name: self.name.clone(), named: self.named, is_owner, ..other.clone() };
+        }
+        if (self.named, &self.name) < (other.named, &other.name) {
+            (self.named, self.name) = (other.named, other.name.clone());
+        }
+    }
+}

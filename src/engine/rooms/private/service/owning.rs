@@ -1,0 +1,180 @@
+//! What owners do to a room, and the holder of its recovery code.
+
+use libp2p::PeerId;
+
+use super::PrivateRooms;
+use crate::{
+    base::{
+        features,
+        model::{Role, Room, Secret, Timestamp, recovery_code::RecoveryCode, roster_name::RosterName},
+    },
+    engine::{
+        api::Refusal,
+        rooms::private::{
+            Access, Amendment, Change, Denied,
+            access::{News, relations::seed},
+            keys::{CodeKeys, random},
+            known::{Known, Lock},
+            limits,
+        },
+    },
+};
+
+type Edit<'a> = &'a mut dyn FnMut(&mut Amendment<'_>) -> Result<(), Denied>;
+
+impl PrivateRooms {
+    /// Makes an invitation.
+    pub(crate) fn invite_to(&mut self, name: &Room, role: Role, time: Timestamp) -> Result<Secret, Refusal> {
+        self.invite_as(name, role, None, time)
+    }
+
+    /// The same for a person or a device. A node without a name that calls itself like that person is one of its devices.
+    pub(crate) fn invite_as(
+        &mut self,
+        name: &Room,
+        role: Role,
+        guest: Option<&RosterName>,
+        time: Timestamp,
+    ) -> Result<Secret, Refusal> {
+        let (access, own) = (self.owned(name)?, self.own.peer);
+        if !access.may_invite() {
+            return Err(Refusal::TooManyInvitations);
+        }
+        let mut secret = access.invitation(role, time).map_err(refusal)?;
+        if features::MAINLINE.is_built {
+            let changed = access.amend(&self.own, time, &|_| None).map_err(refusal)?.time();
+            secret.seed = seed(&self.own, access.id(), changed).unwrap_or(secret.seed);
+        }
+        let nick = self.known(name).and_then(|known| known.sightings.nick(&own));
+        let is_own = |guest: &&RosterName| {
+            nick.is_some_and(|nick| guest.is_of(nick.as_str())) && access.name_of(&own).is_none()
+        };
+        let own_name = guest.filter(is_own).and_then(|guest| guest.person().as_str().parse().ok());
+        self.edit(name, time, &mut |amendment| {
+            own_name.iter().for_each(|name| amendment.name(&own, name, None));
+            amendment.apply(&Change::Invite(secret.clone()), guest)
+        })?;
+        Ok(secret)
+    }
+
+    /// Changes a room as an owner, unless there is nothing to change.
+    pub(crate) fn amend(&mut self, name: &Room, change: &Change, time: Timestamp) -> Result<(), Refusal> {
+        self.edit(name, time, &mut |amendment| amendment.apply(change, None))
+    }
+
+    /// The same for several changes in one notice.
+    pub(crate) fn edit(&mut self, name: &Room, time: Timestamp, edit: Edit<'_>) -> Result<(), Refusal> {
+        self.owned(name)?;
+        self.issue(name, time, edit)
+    }
+
+    pub(crate) fn make_code(&mut self, name: &Room, time: Timestamp) -> Result<RecoveryCode, Refusal> {
+        let access = self.owned(name)?;
+        if access.lineage.code().is_some() {
+            return Err(Refusal::Private(format!(
+                "'{name}' has a recovery code already, and only that code can replace itself, with 'warren recover --new-code'"
+            )));
+        }
+        let code = new_code(access)?;
+        self.issue(name, time, &mut |amendment| amendment.set_code(&CodeKeys::new(&code)?, None))?;
+        Ok(code)
+    }
+
+    /// Checks a code, or asks peers for its room if this node never could read that. Returns the room's name here.
+    pub(crate) fn open_by_code(&mut self, name: &Room, code: &RecoveryCode) -> Result<Room, Refusal> {
+        let name = self.names_of(&|known| *known.id() == code.room).pop().unwrap_or_else(|| name.clone());
+        let known = self.known(&name);
+        if known.and_then(Known::last_access).is_some_and(|access| !access.is_keeper()) {
+            return self.check_code(&name, code).map(|_| name);
+        }
+        if known.is_some_and(|known| *known.id() != code.room && !known.is_lost()) {
+            return Err(Refusal::NameTaken(name));
+        }
+        self.lock(&name, Lock::of_code(code.room, &CodeKeys::new(code).map_err(|e| refusal(e.into()))?))?;
+        Ok(name)
+    }
+
+    /// Makes this node an owner. Returns the next code, if it `renews_code`.
+    pub(crate) fn recover(
+        &mut self,
+        name: &Room,
+        code: &RecoveryCode,
+        [removed, pardoned]: [&[PeerId]; 2],
+        renews_code: bool,
+        time: Timestamp,
+    ) -> Result<Option<RecoveryCode>, Refusal> {
+        let (access, present) = self.check_code(name, code)?;
+        let next = if renews_code { Some(new_code(access)?) } else { None };
+        self.issue(name, time, &mut |amendment| {
+            let keys = CodeKeys::new(next.as_ref().unwrap_or(code))?;
+            if renews_code {
+                amendment.set_code(&keys, Some(&present))?;
+            }
+            amendment.recover(&keys, pardoned)?;
+            removed.iter().for_each(|peer| amendment.remove(peer));
+            Ok(())
+        })?;
+        Ok(next)
+    }
+
+    /// A room that this node can change.
+    pub(crate) fn owned(&self, name: &Room) -> Result<&Access, Refusal> {
+        if !features::PRIVATE.is_built {
+            return Err(Refusal::NotPrivate(name.clone()));
+        }
+        match self.get(name).filter(|access| access.is_owner()) {
+            Some(access) if access.may_amend(&self.own.peer) => Ok(access),
+            Some(_) => Err(Refusal::NotAdmitted(format!(
+                "another owner has taken '{name}' from this node; 'warren recover' with the recovery code takes it back"
+            ))),
+            None => Err(Refusal::NotOwner(name.clone())),
+        }
+    }
+
+    /// Whether an owner can be removed without the recovery code.
+    pub(crate) fn may_succeed(&self, name: &Room) -> bool {
+        self.get(name).is_some_and(|access| access.lineage.free_successions() > limits::SPARE_SUCCESSIONS)
+    }
+
+    fn check_code(&self, name: &Room, code: &RecoveryCode) -> Result<(&Access, CodeKeys), Refusal> {
+        let access =
+            self.known(name).and_then(Known::last_access).ok_or_else(|| Refusal::Closed(name.clone()))?;
+        let is_present =
+            |keys: &CodeKeys| access.lineage.code().is_some_and(|present| present.to == keys.key);
+        let keys = CodeKeys::new(code).ok().filter(is_present).ok_or_else(|| {
+            Refusal::NotAdmitted(format!(
+                "that is not the recovery code that this node knows for '{name}'; give the room's latest code, or connect to a \
+                 member that has heard of it"
+            ))
+        })?;
+        Ok((access, keys))
+    }
+
+    fn issue(&mut self, name: &Room, time: Timestamp, edit: Edit<'_>) -> Result<(), Refusal> {
+        let known = self.known(name).ok_or_else(|| Refusal::NotPrivate(name.clone()))?;
+        let access = known.last_access().ok_or_else(|| Refusal::Closed(name.clone()))?;
+        let mut amendment =
+            access.amend(&self.own, time, &|peer| known.sightings.nick(peer)).map_err(refusal)?;
+        edit(&mut amendment).map_err(refusal)?;
+        let Some(issued) = amendment.issue().map_err(refusal)? else { return Ok(()) };
+        if issued.notice.len() > limits::NOTICE_BYTES {
+            return Err(Refusal::Private(format!(
+                "the roster of '{name}' is too large; revoke its invitations"
+            )));
+        }
+        if let Some(event) =
+            self.update(name, News { notice: &issued.notice, lineage: &issued.lineage, ..News::default() })
+        {
+            self.on_update(name, event, None);
+        }
+        Ok(())
+    }
+}
+
+fn new_code(access: &Access) -> Result<RecoveryCode, Refusal> {
+    Ok(RecoveryCode { room: *access.id(), seed: random::<16>().map_err(|e| refusal(e.into()))?.into() })
+}
+
+fn refusal(denied: Denied) -> Refusal {
+    Refusal::Private(denied.to_string())
+}

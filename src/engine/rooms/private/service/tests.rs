@@ -1,0 +1,161 @@
+//! Owners that are apart, thieves and recoveries, among the services of several nodes in virtual time.
+
+mod family;
+mod stories;
+
+use self::family::{Family, room};
+use super::*;
+use crate::base::model::Role;
+
+const LAPTOP: usize = 0;
+const PI: usize = 1;
+const BOB: usize = 2;
+const EVE: usize = 3;
+const KEEPER: usize = 4;
+
+fn family() -> Family {
+    Family::new(&[Role::Owner, Role::Member, Role::Member, Role::Keeper])
+}
+
+#[test]
+fn one_owner_removes_another_and_members_keepers_and_newcomers_follow() {
+    let mut family = family();
+    family.part(&[LAPTOP]);
+    family.remove(PI, LAPTOP);
+    family.settle();
+    let guest = family.invite(PI, Role::Member, None).expect("an owner");
+    // The laptop has not heard of it, and goes on under the former key.
+    family.remove(LAPTOP, BOB);
+    family.part(&[]);
+    family.assert_together(&[PI, BOB, EVE, KEEPER, guest]);
+    family.recover(guest, &[PI], &[]);
+    family.settle();
+    family.assert_together(&[BOB, EVE, KEEPER, guest]);
+}
+
+#[test]
+fn a_member_that_knows_of_a_removal_holds_the_room_over_a_restart_until_an_owner_merges() {
+    let mut family = family();
+    let guest = family.invite(LAPTOP, Role::Member, None).expect("an owner");
+    family.settle();
+    family.part(&[LAPTOP, guest]);
+    family.remove(PI, EVE);
+    family.settle();
+    family.revoke(LAPTOP);
+    family.settle();
+    family.part(&[LAPTOP, PI]);
+    family.restore(BOB, &family.backup(BOB));
+    for member in [BOB, guest] {
+        let access = family.access(member).expect("a member");
+        assert!(access.hold() == Some(Hold::Removal) && !access.grants(&family.peer(EVE)));
+    }
+    family.part(&[]);
+    family.assert_together(&[LAPTOP, PI, BOB, KEEPER, guest]);
+}
+
+#[test]
+fn two_successions_suspend_all_rights_until_the_code_decides() {
+    let mut family = family();
+    family.part(&[LAPTOP]);
+    family.remove(LAPTOP, PI);
+    family.remove(PI, LAPTOP);
+    family.part(&[]);
+    let access = family.access(BOB).expect("a member");
+    assert!(access.hold() == Some(Hold::Dispute) && !access.grants(&family.peer(EVE)));
+    family.recover(PI, &[LAPTOP], &[]);
+    family.settle();
+    family.assert_together(&[PI, BOB, EVE, KEEPER]);
+}
+
+#[test]
+fn the_code_undoes_what_a_thief_did_after_it_removed_the_other_owner() {
+    let mut family = family();
+    family.remove(LAPTOP, PI);
+    family.settle();
+    family.invite(LAPTOP, Role::Owner, None);
+    family.remove(LAPTOP, BOB);
+    family.settle();
+    for at in [PI, BOB] {
+        family.restore(at, &family.backup(at));
+    }
+    family.recover(PI, &[LAPTOP], &[]);
+    family.settle();
+    family.assert_together(&[PI, BOB, EVE, KEEPER]);
+}
+
+#[test]
+fn the_code_makes_a_new_machine_the_owner_and_pardons_whom_it_is_told_to() {
+    let mut family = family();
+    family.remove(LAPTOP, BOB);
+    family.remove(LAPTOP, PI);
+    let (new, code) = (family.add_node(), family.code.clone());
+    family.nodes[new].open_by_code(&room(), &code).expect("a free name");
+    family.join(new);
+    family.settle();
+    family.recover(new, &[LAPTOP], &[PI, BOB]);
+    family.settle();
+    family.assert_together(&[PI, BOB, EVE, KEEPER, new]);
+    assert!(!family.backup(new).windows(16).any(|bytes| bytes == *code.seed));
+}
+
+#[test]
+fn a_renewed_code_takes_the_place_of_the_old_one_at_every_member() {
+    let mut family = family();
+    let (old, time) = (family.code.clone(), family.time(PI));
+    assert!(family.nodes[PI].make_code(&room(), time).is_err());
+    family.code = family.nodes[PI]
+        .recover(&room(), &old, [&[], &[]], true, time)
+        .expect("the code")
+        .expect("a new one");
+    family.settle();
+    assert!(family.nodes[EVE].recover(&room(), &old, [&[], &[]], false, time).is_err());
+    family.recover(BOB, &[EVE], &[]);
+    family.settle();
+    family.assert_together(&[LAPTOP, PI, BOB, KEEPER]);
+}
+
+#[test]
+fn two_owners_that_remove_the_same_laptop_need_no_code() {
+    let mut family = Family::new(&[Role::Owner, Role::Owner, Role::Member]);
+    family.part(&[PI]);
+    family.remove(PI, LAPTOP);
+    family.remove(BOB, LAPTOP);
+    family.part(&[]);
+    family.assert_together(&[PI, BOB, EVE]);
+}
+
+#[test]
+fn a_removed_owner_returns_as_a_member_by_a_new_invitation() {
+    let mut family = family();
+    family.remove(PI, LAPTOP);
+    family.settle();
+    let time = family.time(PI);
+    let secret = family.nodes[PI].invite_to(&room(), Role::Member, time).expect("an owner");
+    family.nodes[LAPTOP].redeem(&room(), &secret, time).expect("a new invitation");
+    family.settle();
+    family.assert_together(&[LAPTOP, PI, BOB, EVE, KEEPER]);
+    assert!(family.access(LAPTOP).is_some_and(|access| !access.is_owner()));
+}
+
+#[test]
+fn the_roster_names_devices_and_remembers_the_absent_over_a_restart() {
+    let mut family = family();
+    family.revoke(LAPTOP);
+    for name in ["ada", "ada/phone"] {
+        family.invite(LAPTOP, Role::Member, Some(name));
+    }
+    family.settle();
+    family.part(&[BOB]);
+    family.restore(BOB, &family.backup(BOB));
+    let roster = family.nodes[BOB].roster(&room()).expect("a member");
+    let device = |at| roster.devices.iter().find(|device| device.peer == family.peer(at)).expect("listed");
+    assert_eq!(
+        [5, 6].map(|at| device(at).name.as_ref().expect("named").to_string()),
+        ["ada/n5", "ada/phone"]
+    );
+    assert_eq!([PI, EVE, KEEPER].map(|at| device(at).role), [Role::Owner, Role::Member, Role::Keeper]);
+    assert!(device(EVE).last_seen.is_some() && device(EVE).nick == "n3".parse().ok());
+    let open: Vec<_> =
+        roster.invitations.iter().filter_map(|open| Some(open.name.as_ref()?.to_string())).collect();
+    assert_eq!(open, ["ada"], "an invitation for one device works once");
+}

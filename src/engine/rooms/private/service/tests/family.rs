@@ -1,0 +1,188 @@
+//! The nodes of one room. Node 0 has founded it. Nodes on the same side are connected.
+
+use std::sync::Arc;
+
+use super::*;
+use crate::{
+    base::model::recovery_code::RecoveryCode, engine::rooms::private::stored,
+    net::protocols::streams::Behaviour,
+};
+
+const STEP: Duration = Duration::from_secs(1);
+
+pub(super) struct Family {
+    pub(super) nodes: Vec<PrivateRooms>,
+    /// The invitation that each has come by.
+    pub(super) secrets: Vec<Option<Secret>>,
+    pub(super) sides: Vec<u8>,
+    pub(super) code: RecoveryCode,
+    /// What the clock of each showed at the start.
+    pub(super) clocks: Vec<Timestamp>,
+    began: Instant,
+    now: Instant,
+}
+
+pub(super) fn room() -> Room {
+    "family".parse().expect("a name")
+}
+
+fn node(key: &Keypair) -> PrivateRooms {
+    let streams = Streams::new(Behaviour::default().control(), Arc::default());
+    let mut node = PrivateRooms::from_settings(&Settings::in_memory(0), key, &streams);
+    node.stay_in_memory();
+    node
+}
+
+impl Family {
+    pub(super) fn new(guests: &[Role]) -> Self {
+        let ((nodes, secrets, sides, clocks), now) = (Default::default(), Instant::now());
+        let code = RecoveryCode { room: [0; 16], seed: [0; 16].into() };
+        let mut family = Family { nodes, secrets, sides, clocks, code, began: now, now };
+        family.add_node();
+        let time = family.time(0);
+        family.nodes[0].found_room(&room(), time).expect("a new room");
+        family.code = family.nodes[0].make_code(&room(), time).expect("the first code");
+        family.join(0);
+        for role in guests {
+            family.invite(0, *role, None);
+        }
+        family.settle();
+        family
+    }
+
+    pub(super) fn add_node(&mut self) -> usize {
+        let secret: [u8; 32] = std::array::from_fn(|_| fastrand::u8(..));
+        self.nodes.push(node(&Keypair::ed25519_from_bytes(secret).expect("32 bytes")));
+        self.secrets.push(None);
+        self.sides.push(0);
+        self.clocks.push(Timestamp::from_ms(1_800_000_000_000));
+        self.nodes.len() - 1
+    }
+
+    pub(super) fn join(&mut self, at: usize) {
+        self.nodes[at].on_joined(&room(), self.now);
+    }
+
+    pub(super) fn peer(&self, at: usize) -> PeerId {
+        self.nodes[at].own.peer
+    }
+
+    pub(super) fn access(&self, at: usize) -> Option<&Access> {
+        self.nodes[at].get(&room())
+    }
+
+    pub(super) fn time(&self, at: usize) -> Timestamp {
+        self.clocks[at].ahead(self.now - self.began)
+    }
+
+    /// A new node on the side of its host. `None`: the host cannot invite.
+    pub(super) fn invite(&mut self, host: usize, role: Role, name: Option<&str>) -> Option<usize> {
+        let (time, name) = (self.time(host), name.map(|name| name.parse().expect("a name")));
+        let secret = self.nodes[host].invite_as(&room(), role, name.as_ref(), time).ok()?;
+        let at = self.add_node();
+        self.nodes[at].redeem(&room(), &secret, time).expect("a new invitation");
+        (self.secrets[at], self.sides[at]) = (Some(secret), self.sides[host]);
+        self.join(at);
+        Some(at)
+    }
+
+    pub(super) fn remove(&mut self, owner: usize, removed: usize) {
+        self.change(owner, &Change::Remove(self.peer(removed)));
+    }
+
+    pub(super) fn revoke(&mut self, owner: usize) {
+        self.change(owner, &Change::Revoke { keepers: false });
+    }
+
+    pub(super) fn recover(&mut self, at: usize, removed: &[usize], kept: &[usize]) {
+        let [removed, kept] =
+            [removed, kept].map(|all| all.iter().map(|at| self.peer(*at)).collect::<Vec<_>>());
+        let time = self.time(at);
+        self.nodes[at].recover(&room(), &self.code, [&removed, &kept], false, time).expect("the code");
+    }
+
+    pub(super) fn backup(&self, at: usize) -> Vec<u8> {
+        stored::encode(&self.nodes[at].rooms)
+    }
+
+    /// The node starts again with this file.
+    pub(super) fn restore(&mut self, at: usize, file: &[u8]) {
+        let mut new = node(&self.nodes[at].own.key);
+        new.rooms = stored::decode(file, &new.own).0;
+        self.nodes.iter_mut().for_each(|node| node.on_disconnected(&new.own.peer));
+        self.nodes[at] = new;
+        self.join(at);
+    }
+
+    /// Some nodes are apart from all others, and time passes.
+    pub(super) fn part(&mut self, apart: &[usize]) {
+        self.sides = (0..self.nodes.len()).map(|at| apart.contains(&at).into()).collect();
+        self.settle();
+    }
+
+    pub(super) fn settle(&mut self) {
+        (0..30).for_each(|_| self.step());
+    }
+
+    pub(super) fn step(&mut self) {
+        self.now += STEP;
+        for at in 0..self.nodes.len() {
+            let time = self.time(at);
+            self.nodes[at].poll(time, self.now);
+            if std::iter::from_fn(|| self.nodes[at].next_event()).count() > 0 {
+                self.announce(at);
+            }
+            for other in 0..at {
+                let [one, two] = self.nodes.get_disjoint_mut([at, other]).expect("two nodes");
+                if self.sides[at] == self.sides[other] {
+                    one.on_peer(two.own.peer);
+                    two.on_peer(one.own.peer);
+                    one.exchange_with(two, self.now);
+                } else {
+                    one.on_disconnected(&two.own.peer);
+                    two.on_disconnected(&one.own.peer);
+                }
+            }
+        }
+    }
+
+    /// What a node would publish now. `None`: it does not write.
+    pub(super) fn frame(&self, at: usize) -> Option<Vec<u8>> {
+        self.access(at).filter(|access| access.hold().is_none())?.seal(self.time(at), true, Vec::new()).ok()
+    }
+
+    /// These nodes and no others have the room, under one key, and list each other.
+    #[track_caller]
+    pub(super) fn assert_together(&self, expected: &[usize]) {
+        let open: Vec<_> = (0..self.nodes.len()).filter(|at| self.access(*at).is_some()).collect();
+        assert_eq!(open, expected);
+        let first = self.access(open[0]).expect("open");
+        for at in open {
+            let access = self.access(at).expect("open");
+            assert_eq!(
+                (access.topic(), access.hold(), access.has_forks()),
+                (first.topic(), None, false),
+                "{at}"
+            );
+            assert!(access.is_keeper() || first.grants(&self.peer(at)), "{at}");
+        }
+    }
+
+    fn change(&mut self, owner: usize, change: &Change) {
+        let time = self.time(owner);
+        self.nodes[owner].amend(&room(), change, time).expect("an owner");
+    }
+
+    fn announce(&mut self, author: usize) {
+        let Some(frame) = self.frame(author) else { return };
+        let (peer, nick) = (self.peer(author), format!("n{author}").parse().expect("a nickname"));
+        for at in (0..self.nodes.len()).filter(|at| *at != author && self.sides[*at] == self.sides[author]) {
+            let (time, node) = (self.time(at), &mut self.nodes[at]);
+            if let Ok(opened) = node.read(&room(), &frame, Source::Topic)
+                && node.admits(&room(), &peer, opened.admission.as_ref(), time)
+            {
+                node.on_heard(&room(), &peer, &nick);
+            }
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! What this node has itself seen of the devices of a private room. Pure.
+
+use libp2p::PeerId;
+
+use super::limits;
+use crate::{
+    base::{
+        flat::FlatMap,
+        model::{Nick, Role},
+    },
+    engine::api::roster::Device,
+};
+
+#[derive(Default)]
+pub(super) struct Sightings(FlatMap<PeerId, Sighting>);
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Sighting {
+    #[prost(bytes = "vec", tag = "1")]
+    peer: Vec<u8>,
+    #[prost(string, tag = "2")]
+    pub(super) nick: String,
+    /// In seconds since 1970, or 0.
+    #[prost(fixed32, tag = "3")]
+    pub(super) seen: u32,
+    /// See [`Device::is_old`].
+    #[prost(bool, tag = "4")]
+    pub(super) is_old: bool,
+    /// The number of the invitation by which it keeps the room, or 0.
+    #[prost(fixed32, tag = "5")]
+    pub(super) keeper: u32,
+}
+
+impl Sightings {
+    pub(super) fn decode(stored: &[Sighting]) -> Self {
+        let mut sightings = Sightings::default();
+        for sighting in stored {
+            if let Ok(peer) = PeerId::from_bytes(&sighting.peer) {
+                sightings.of(&peer).clone_from(sighting);
+            }
+        }
+        sightings
+    }
+
+    pub(super) fn encode(&self) -> Vec<Sighting> {
+        self.0.iter().map(|(peer, sighting)| Sighting { peer: peer.to_bytes(), ..sighting.clone() }).collect()
+    }
+
+    /// The entry of a peer. For a new one, the peer that is away longest may make way.
+    pub(super) fn of(&mut self, peer: &PeerId) -> &mut Sighting {
+        if self.0.len() >= limits::SIGHTINGS
+            && !self.0.contains_key(peer)
+            && let Some((&oldest, _)) = self.0.iter().min_by_key(|(_, sighting)| sighting.seen)
+        {
+            self.0.remove(&oldest);
+        }
+        self.0.get_or_insert(*peer, Sighting::default())
+    }
+
+    pub(super) fn nick(&self, peer: &PeerId) -> Option<Nick> {
+        self.0.get(peer)?.nick.parse().ok()
+    }
+
+    /// The peers that keep the room by an invitation.
+    pub(super) fn keepers(&self, invitation: u32) -> impl Iterator<Item = PeerId> {
+        self.0.iter().filter(move |(_, sighting)| sighting.keeper == invitation).map(|(peer, _)| *peer)
+    }
+
+    /// A device with what was seen of it.
+    pub(super) fn device(&self, peer: PeerId, role: Role) -> Device {
+        let sighting = self.0.get(&peer);
+        Device {
+            peer,
+            name: None,
+            nick: self.nick(&peer),
+            role,
+            is_removed: false,
+            is_local: false,
+            is_online: false,
+            last_seen: sighting.map(|sighting| sighting.seen).filter(|seen| *seen != 0),
+            is_old: sighting.is_some_and(|sighting| sighting.is_old),
+        }
+    }
+}
