@@ -209,7 +209,11 @@ impl Rooms {
                 if feed.is_paused {
                     return;
                 }
-                feed.give_gap(&head, end, self.clock.time(), queue);
+                // A late line has moved the run's turn away from that of its crash.
+                let is_cut = run.end == End::Unknown
+                    && feed.cursor().position(run.id().0, run.id().1).is_some()
+                    && feed.outset().is_some_and(|outset| run.turn > outset.turn);
+                feed.give_gap(&Post { is_cut, ..head }, end, self.clock.time(), queue);
             }
         }
         feed.on_end(queue);
