@@ -41,14 +41,15 @@ impl Space {
         let page = Sql::new(&file.connection).pragma("page_size")?;
         let least = limits::LEAST_PAGES * page + limits::LEAST_DATA_BYTES;
         let most = if file.is_on_fat { limits::FAT_WAL_BYTES } else { limits::WAL_BYTES };
-        let wal = (bytes.min(allowed(file)[0]) / limits::WAL_PART).min(most).max(least);
+        let wal = (bytes.min(allowed(file).usual) / limits::WAL_PART).min(most).max(least);
         file.limit_wal(wal, page)?;
         Ok(Space { page, least, wal, is_on_fat: file.is_on_fat, ..Space::default() })
     }
 
     pub(super) fn on_begun(&mut self, file: &File, bytes: u64) -> Result<()> {
         let (size, used) = self.measure(&Sql::new(&file.connection))?;
-        let [by_disk, utmost] = allowed(file).map(|bytes| bytes.saturating_sub(self.wal).max(size));
+        let Allowed { usual, utmost } = allowed(file);
+        let [by_disk, utmost] = [usual, utmost].map(|bytes| bytes.saturating_sub(self.wal).max(size));
         self.bound = bytes.saturating_sub(self.wal);
         self.is_disk_short = by_disk < self.bound;
         self.ceiling = self.bound.min(by_disk).max(used);
@@ -138,14 +139,35 @@ impl Space {
     }
 }
 
-/// What the disk allows for both files, as a rule and at the utmost.
-fn allowed(file: &File) -> [u64; 2] {
-    Disk::of(&file.path).map_or([u64::MAX; 2], |disk| allowed_of(disk, file.bytes()))
+/// What the disk allows for both files.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Allowed {
+    pub(super) usual: u64,
+    /// When only retained values are left.
+    pub(super) utmost: u64,
 }
 
-pub(super) fn allowed_of(disk: Disk, taken: u64) -> [u64; 2] {
+fn allowed(file: &File) -> Allowed {
+    Disk::of(&file.path)
+        .map_or(Allowed { usual: u64::MAX, utmost: u64::MAX }, |disk| allowed_of(disk, file.bytes()))
+}
+
+pub(super) fn allowed_of(disk: Disk, taken: u64) -> Allowed {
     let usable = disk.free.saturating_add(taken);
     let granted = (disk.size / limits::GRANTED_PART).min(usable / 2);
     let headroom = limits::HEADROOM_BYTES.min(usable.saturating_sub(limits::DISK_BYTES_LEAST) / 2);
-    [headroom, headroom / 2].map(|free| disk.allows(taken).min(usable - free).max(granted))
+    let leaving = |free: u64| disk.allows(taken).min(usable - free).max(granted);
+    Allowed { usual: leaving(headroom), utmost: leaving(headroom / 2) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ceiling_stretches_once_in_a_transaction() {
+        let mut space = Space { ceiling: 100, utmost: 150, ..Space::default() };
+        assert_eq!([space.stretch(), space.stretch()], [true, false]);
+        assert_eq!(space.ceiling, 150);
+    }
 }

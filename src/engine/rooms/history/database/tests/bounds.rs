@@ -89,7 +89,7 @@ fn options_hold_until_others_are_given_and_a_smaller_bound_shrinks_the_file() {
 
 #[test]
 fn a_tenth_of_a_disk_stays_free_but_a_large_one_grants_a_little() {
-    let allowed = |size, free| space::allowed_of(Disk { size, free }, 0)[0];
+    let allowed = |size, free| space::allowed_of(Disk { size, free }, 0).usual;
     assert_eq!(allowed(100 * MB, 60 * MB), 50 * MB);
     assert!(allowed(10 * MB, MB) < limits::LEAST_DATA_BYTES);
     assert_eq!(allowed(1_000_000 * MB, 50_000 * MB), 1000 * MB);
@@ -155,7 +155,7 @@ fn about_half_of_a_routers_flash_stays_free() {
     for taken in [0, MB, 4 * MB] {
         assert_eq!(
             space::allowed_of(Disk { size: 8 * MB, free: 8 * MB - taken }, taken),
-            [4 * MB + MB / 4, 6 * MB + MB / 8]
+            space::Allowed { usual: 4 * MB + MB / 4, utmost: 6 * MB + MB / 8 }
         );
     }
 }
