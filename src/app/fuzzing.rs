@@ -54,10 +54,12 @@ pub const PEERS: Target = Target(&[
     (crate::engine::tunnels::endpoint::fuzzing::stream, crate::engine::tunnels::endpoint::fuzzing::samples),
 ]);
 
-/// Envelopes behind their signatures, and the comparison of histories.
+/// Envelopes behind their signatures, the comparison of histories, and the rosters of private rooms.
 pub const ROOMS: Target = Target(&[
     (rooms::fuzzing::envelopes, rooms::fuzzing::samples),
     (rooms::history::fuzzing::stream, rooms::history::fuzzing::samples),
+    (rooms::private::fuzzing::theft, rooms::private::fuzzing::thefts),
+    (rooms::private::fuzzing::word, rooms::private::fuzzing::words),
 ]);
 
 impl Target {

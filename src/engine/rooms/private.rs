@@ -14,6 +14,8 @@ mod admission;
 mod boxes;
 mod epoch;
 mod frame;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 pub(crate) mod keys;
 mod known;
 pub(crate) mod limits;

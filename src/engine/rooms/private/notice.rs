@@ -40,7 +40,7 @@ use super::{
 use crate::{
     base::{
         base64,
-        model::{Role, Timestamp, invitation::secret::RoomId},
+        model::{Role, Timestamp, invitation::secret::RoomId, limits::NICK_BYTES},
     },
     engine::limits::PRIVATE_INVITATIONS,
 };
@@ -187,8 +187,21 @@ impl Notice {
         open(content, &self.boxes, &self.sender, party)
     }
 
+    /// Without entries that a roster would not show, behind which a thief could hide a reader.
     pub(super) fn state(&self, epoch: &Epoch) -> Option<State> {
-        State::decode(&*epoch.open_state(&self.sender, &self.sealed).ok()?).ok()
+        let mut state = State::decode(&*epoch.open_state(&self.sender, &self.sealed).ok()?).ok()?;
+        let is_valid = |seal: &[u8], name: &str| seal.len() == 32 && name.len() <= NICK_BYTES;
+        for member in std::mem::take(&mut state.members) {
+            let is_peer = PeerId::from_bytes(&member.peer).is_ok_and(|peer| peer.to_bytes() == member.peer);
+            if is_peer && is_valid(&member.seal, &member.name) {
+                state.set_member(member);
+            }
+        }
+        state
+            .invitations
+            .retain(|invited| invited.sign.len() == 32 && is_valid(&invited.seal, &invited.name));
+        state.past.retain(|secret| secret.len() == 32);
+        Some(state)
     }
 }
 

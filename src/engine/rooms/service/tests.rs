@@ -11,6 +11,8 @@ mod ages;
 mod clients;
 mod clocks;
 mod examples;
+#[cfg(feature = "private")]
+mod forks;
 #[cfg(feature = "history")]
 mod holes;
 mod lasting;

@@ -221,6 +221,7 @@ impl Amendment<'_> {
             member.pardoned = member.pardoned.min(self.lineage.recovery_number());
         }
         reset(&mut self.state.forgotten);
+        self.state.code.clear();
         if self.time.bits() >= FAR {
             self.time = self.now;
         }

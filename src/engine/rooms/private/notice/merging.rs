@@ -72,8 +72,7 @@ impl State {
             true => limits::FORK_EPOCHS,
             false => keys.clone().position(is_known).unwrap_or(0),
         };
-        let mut past: Vec<_> =
-            keys.take(count).filter(|key| key.len() == 32 && !is_known(key)).map(Vec::from).collect();
+        let mut past: Vec<_> = keys.take(count).filter(|key| !is_known(key)).map(Vec::from).collect();
         past.append(&mut self.past);
         self.past = past;
     }

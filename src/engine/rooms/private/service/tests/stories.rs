@@ -29,6 +29,8 @@ struct Story {
     backups: BTreeMap<usize, (Vec<u8>, Memory)>,
     /// The nodes that any owner has removed.
     removed: BTreeSet<usize>,
+    /// The nodes that have removed another one.
+    removers: BTreeSet<usize>,
     /// All that ever were, since a removed node may get any of them.
     notices: BTreeSet<Arc<[u8]>>,
     /// For each topic a frame, and the nodes that a writer knew as removed.
@@ -50,9 +52,17 @@ fn no_removed_key_reads_a_member_that_knew_and_all_end_with_one_roster() {
 impl Story {
     fn play(seed: u64) -> Self {
         fastrand::seed(seed);
-        let (notes, memories, backups, removed, notices, frames) = Default::default();
-        let mut story =
-            Story { family: Family::new(&GUESTS), notes, memories, backups, removed, notices, frames };
+        let (notes, memories, backups, removed, removers, notices, frames) = Default::default();
+        let mut story = Story {
+            family: Family::new(&GUESTS),
+            notes,
+            memories,
+            backups,
+            removed,
+            removers,
+            notices,
+            frames,
+        };
         for at in 0..story.family.nodes.len() {
             story.backups.insert(at, (story.family.backup(at), Memory::default()));
             story.family.clocks[at] =
@@ -65,8 +75,9 @@ impl Story {
         }
         story.family.sides.fill(0);
         story.run(40);
-        // The code is due only if the owners have removed each other.
-        if (0..TRUSTEE).all(|owner| story.removed.contains(&owner)) {
+        // The code is due only if a device that is removed has made removals of its own, as a thief would.
+        let has_owner = story.family.nodes.iter().any(|node| node.owned(&room()).is_ok());
+        if !has_owner && !story.removers.is_disjoint(&story.removed) {
             story.recover();
             story.run(40);
         }
@@ -85,6 +96,7 @@ impl Story {
             (0..7, Some(owner)) if may_remove(owner) => {
                 self.notes.push(format!("{owner} removes {at}"));
                 self.removed.insert(at);
+                self.removers.insert(owner);
                 self.family.remove(owner, at);
             }
             (7..10, Some(owner)) => {
