@@ -14,12 +14,3 @@ pub(crate) fn bytes<const BYTES: usize>() -> io::Result<[u8; BYTES]> {
 pub(crate) fn fill(bytes: &mut [u8]) -> io::Result<()> {
     SystemRandom::new().fill(bytes).map_err(|_| io::Error::other("the system has no random numbers"))
 }
-
-/// The seeds of a test's stories: the usual ones, or those of `WARREN_SEEDS`.
-#[cfg(test)]
-pub(crate) fn seeds(usual: std::ops::Range<u64>) -> std::ops::Range<u64> {
-    std::env::var("WARREN_SEEDS").map_or(usual, |seeds| {
-        let (first, end) = seeds.split_once("..").expect("WARREN_SEEDS is a range, as 0..100");
-        first.parse().expect("a number")..end.parse().expect("a number")
-    })
-}

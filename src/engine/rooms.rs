@@ -27,3 +27,6 @@ mod weak_key;
 pub(crate) use self::service::large::{Claim, Reference};
 pub use self::service::{Context, RoomEvent, Rooms, StreamResult};
 pub(crate) use self::{service::Stored, settings::Settings};
+
+#[cfg(test)]
+mod tests;

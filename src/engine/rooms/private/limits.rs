@@ -73,6 +73,9 @@ pub(crate) const FORKS: usize = 8;
 /// Keys of one fork that a merged notice takes over. Half of its earlier keys stay those of the winner.
 pub(crate) const FORK_EPOCHS: usize = PRIVATE_EPOCHS / 2;
 
+/// How long a message with an unknown key is asked for again, since owners may have been apart: a long holiday.
+pub(crate) const FORK_AGE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+
 /// Successions in a lineage. A newcomer checks a signature for each.
 pub(crate) const SUCCESSIONS: usize = 64;
 

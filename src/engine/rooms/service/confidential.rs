@@ -70,7 +70,7 @@ impl Rooms {
 
     /// Remembers the ID of a message that members do not want, so that the neighbour does not send it again.
     pub(super) fn refuse(&mut self, room: &Room, data: &[u8], from: &PeerId) {
-        if self.privacy.keys.has(room)
+        if self.privacy.keys.get(room).is_some_and(|access| !access.may_be_of_fork(data, self.clock.time()))
             && let Some(time) = self.privacy.keys.time_of(room, data).filter(|time| !self.is_future(*time))
         {
             self.store_unread(room, Key::new(from, time, message_id(data)), None);

@@ -8,8 +8,9 @@ use zeroize::Zeroizing;
 
 use super::{Access, Denied, Keys, MemberKeys, Update, is_key};
 use crate::{
-    base::hash::sha256,
+    base::{hash::sha256, model::Timestamp},
     engine::rooms::private::{
+        Frame,
         boxes::BoxContent,
         epoch::Epoch,
         keys::{Identity, KeyBytes, Party, signer},
@@ -60,6 +61,13 @@ impl Access {
 
     pub(crate) fn has_forks(&self) -> bool {
         !self.forks().is_empty()
+    }
+
+    /// Whether a merge may yet bring the key of a frame. An old one may also have a key that notices no longer list.
+    pub(crate) fn may_be_of_fork(&self, data: &[u8], now: Timestamp) -> bool {
+        let (Some(keys), Ok(frame)) = (self.member(), Frame::read(data)) else { return false };
+        keys.past.iter().chain([&keys.epoch]).all(|epoch| !frame.is_for(epoch.topic()))
+            && (keys.past.len() < limits::PRIVATE_EPOCHS || frame.time() > now.back(limits::FORK_AGE))
     }
 
     /// A notice that lost against the present one, for an owner.

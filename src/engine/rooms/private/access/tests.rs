@@ -419,3 +419,10 @@ fn a_line_from_before_a_removal_counts_although_its_timestamp_is_hours_ahead() {
     };
     assert_eq!([0, 19_999, 20_001, seconds(removal)].map(admitted), [false, false, true, false]);
 }
+
+#[test]
+fn only_a_frame_with_an_unknown_key_may_be_of_a_fork() {
+    let (own, other) = (found().1, found().1);
+    let [known, unknown] = [&own, &other].map(|access| access.seal(TIME, true, Vec::new()).expect("seals"));
+    assert_eq!([known, unknown, vec![1]].map(|data| own.may_be_of_fork(&data, TIME)), [false, true, false]);
+}

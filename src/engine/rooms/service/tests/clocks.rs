@@ -7,8 +7,8 @@ use super::{
     network::{EPOCH_MS, Network, State, TICK, between, wall},
 };
 use crate::{
-    base::{features, files::TestDir, logs, random::seeds},
-    engine::rooms::clock::PersistentClock,
+    base::{features, files::TestDir, logs},
+    engine::rooms::{clock::PersistentClock, tests::seeds},
 };
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use super::{
     network::{Network, room},
     story::{Setting, Story},
 };
-use crate::base::random::seeds;
+use crate::engine::rooms::tests::seeds;
 use crate::{
     base::model::{Timestamp, post::Origin},
     engine::rooms::service::privacy::recall_post,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::*;
-use crate::base::random::seeds;
+use crate::engine::rooms::tests::seeds;
 
 /// It has the recovery code, and nobody removes it.
 const TRUSTEE: usize = 3;
