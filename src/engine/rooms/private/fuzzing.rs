@@ -29,27 +29,41 @@ struct Input {
 }
 
 pub(crate) fn theft(input: &[u8]) -> bool {
-    let Ok(Input { state, lineage: offered, epoch, time }) = Input::decode(input) else { return false };
-    let (own, thief, code) = (identity(3), identity(4), CodeKeys::new(&code()).expect("keys"));
-    let mut access = Access::open(&notice(first_state(), 1, TIME), &own, None).expect("a member");
-    access.restore(lineage(), &[], &own);
-    let stolen = notice(state, epoch, Timestamp::from_bits(time));
+    let Ok(input) = Input::decode(input) else { return false };
+    let is_taken = recover_from(input);
+    assert!(is_taken.is_some(), "the code does not regain the room");
+    is_taken == Some(true)
+}
+
+/// Returns whether the member has taken the thief's notice. `None`: the recovery fails.
+fn recover_from(Input { state, lineage: offered, epoch, time }: Input) -> Option<bool> {
+    let (own, thief, code) = (identity(3)?, identity(4)?, CodeKeys::new(&code()).ok()?);
+    let mut access = Access::open(&notice(first_state()?, 1, TIME)?, &own, None).ok()?;
+    access.restore(lineage()?, &[], &own);
+    let stolen = notice(state, epoch, Timestamp::from_bits(time))?;
     let is_taken =
         access.receive(News { notice: &stolen, lineage: &offered, ..News::default() }, &own).is_ok();
 
-    let mut amendment = access.amend(&own, TIME, &|_| None).expect("a member");
-    amendment.recover(&code, &[]).expect("the code");
+    let mut amendment = access.amend(&own, TIME, &|_| None).ok()?;
+    amendment.recover(&code, &[]).ok()?;
     access.listed().iter().for_each(|peer| amendment.remove(peer));
-    let issued = amendment.issue().expect("signed").expect("a change");
+    let issued = amendment.issue().ok()??;
     let news = News { notice: &issued.notice, lineage: &issued.lineage, ..News::default() };
     assert!(access.receive(news, &own).is_ok() && access.may_amend(&own.peer) && access.hold().is_none());
     assert!(Access::open(&issued.notice, &thief, None).is_err());
-    is_taken
+    Some(is_taken)
 }
 
 pub(crate) fn thefts() -> Vec<Vec<u8>> {
-    let mut hidden = first_state();
-    let thief = member(&identity(4));
+    let inputs = inputs().unwrap_or_default();
+    assert!(!inputs.is_empty());
+    inputs
+}
+
+fn inputs() -> Option<Vec<Vec<u8>>> {
+    let lineage = lineage()?.encode_to_vec();
+    let mut hidden = first_state()?;
+    let thief = member(&identity(4)?)?;
     hidden.code.clone_from(&thief.seal);
     hidden.invitations.push(Invited {
         sign: vec![5; 32],
@@ -58,10 +72,8 @@ pub(crate) fn thefts() -> Vec<Vec<u8>> {
         ..Invited::default()
     });
     hidden.members.extend([Member { peer: vec![9], ..thief.clone() }, Member { changed: u64::MAX, ..thief }]);
-    let input = |(state, epoch, time)| {
-        Input { state, lineage: lineage().encode_to_vec(), epoch, time }.encode_to_vec()
-    };
-    [(first_state(), 2, TIME.bits()), (hidden, u32::MAX, u64::MAX)].map(input).into()
+    let input = |(state, epoch, time)| Input { state, lineage: lineage.clone(), epoch, time }.encode_to_vec();
+    Some([(first_state()?, 2, TIME.bits()), (hidden, u32::MAX, u64::MAX)].map(input).into())
 }
 
 /// A recovery code or a roster name reads back from its text.
@@ -80,29 +92,33 @@ fn code() -> RecoveryCode {
     RecoveryCode { room: ROOM, seed: [6; 16].into() }
 }
 
-fn identity(secret: u8) -> Identity {
-    let key = signer([secret; 32]).expect("a key");
-    Identity { peer: key.public().to_peer_id(), key }
+fn identity(secret: u8) -> Option<Identity> {
+    let key = signer([secret; 32]).ok()?;
+    Some(Identity { peer: key.public().to_peer_id(), key })
 }
 
-fn member(own: &Identity) -> Member {
-    let seal = Party::of_member(own, &ROOM).expect("a key").seal_key().into();
-    Member { peer: own.peer.to_bytes(), seal, is_owner: true, changed: TIME.bits(), ..Member::default() }
+fn member(own: &Identity) -> Option<Member> {
+    let seal = Party::of_member(own, &ROOM).ok()?.seal_key().into();
+    Some(Member {
+        peer: own.peer.to_bytes(),
+        seal,
+        is_owner: true,
+        changed: TIME.bits(),
+        ..Member::default()
+    })
 }
 
-fn first_state() -> State {
-    State { members: vec![member(&identity(3)), member(&identity(4))], ..State::default() }
+fn first_state() -> Option<State> {
+    Some(State { members: vec![member(&identity(3)?)?, member(&identity(4)?)?], ..State::default() })
 }
 
-fn lineage() -> Lineage {
-    let key = signer(OWNERS_KEY).expect("a key");
-    let mut lineage = Lineage::new(&public(&key).expect("Ed25519"));
-    lineage.set_code(&ROOM, &key, &CodeKeys::new(&code()).expect("keys")).expect("the first code");
-    lineage
+fn lineage() -> Option<Lineage> {
+    let key = signer(OWNERS_KEY).ok()?;
+    let mut lineage = Lineage::new(&public(&key).ok()?);
+    lineage.set_code(&ROOM, &key, &CodeKeys::new(&code()).ok()?).ok()?;
+    Some(lineage)
 }
 
-fn notice(state: State, epoch: u32, time: Timestamp) -> Vec<u8> {
-    Draft { room: &ROOM, epoch, time, secret: &[epoch as u8; 32], owner: &OWNERS_KEY, state }
-        .issue()
-        .expect("signed")
+fn notice(state: State, epoch: u32, time: Timestamp) -> Option<Vec<u8>> {
+    Draft { room: &ROOM, epoch, time, secret: &[epoch as u8; 32], owner: &OWNERS_KEY, state }.issue().ok()
 }
