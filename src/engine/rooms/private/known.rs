@@ -1,6 +1,6 @@
 //! What a node keeps of one private room.
 
-use std::time::Instant;
+use std::{sync::Arc, time::Instant};
 
 use libp2p::PeerId;
 
@@ -46,11 +46,13 @@ pub(super) struct Lock {
     pub(super) unread: Option<Box<StoredRoom>>,
     /// The room as this node could last read it. A merge or a recovery may take the node back in.
     pub(super) former: Option<Box<Access>>,
+    /// The notice that has shut this node out. It is passed on, since its owner may have lost it before a member got it.
+    pub(super) notice: Option<Arc<[u8]>>,
 }
 
 impl Lock {
     pub(super) fn new(secret: Secret, refused: Revision) -> Self {
-        Lock { secret, refused, unread: None, former: None }
+        Lock { secret, refused, unread: None, former: None, notice: None }
     }
 
     /// Of a room that a recovery code is to open.
@@ -70,6 +72,7 @@ impl Lock {
             refused: Revision { time: 1, ..Revision::default() },
             unread: Some(Box::new(stored)),
             former: None,
+            notice: None,
         }
     }
 
@@ -153,6 +156,14 @@ impl Known {
         }
     }
 
+    /// The latest notice that this node has.
+    pub(super) fn notice(&self) -> Option<&Arc<[u8]>> {
+        match &self.entrance {
+            Entrance::Open(access) => Some(access.notice()),
+            Entrance::Closed(lock) => lock.notice.as_ref(),
+        }
+    }
+
     pub(super) fn revision(&self) -> &Revision {
         match &self.entrance {
             Entrance::Open(access) => access.revision(),
@@ -193,4 +204,7 @@ pub(super) struct StoredRoom {
     pub(super) forks: Vec<Vec<u8>>,
     #[prost(message, repeated, tag = "13")]
     pub(super) sightings: Vec<Sighting>,
+    /// See [`Lock::notice`].
+    #[prost(bytes = "vec", tag = "14")]
+    pub(super) refused: Vec<u8>,
 }

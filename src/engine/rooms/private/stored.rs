@@ -23,7 +23,7 @@ const MAGIC: &[u8] = b"warren private rooms 1\n";
 
 /// Bytes of the largest file.
 pub(super) const FILE_BYTES: u64 = (limits::PRIVATE_ROOMS
-    * ((1 + limits::FORKS) * (limits::NOTICE_BYTES + 64)
+    * ((2 + limits::FORKS) * (limits::NOTICE_BYTES + 64)
         + limits::LINEAGE_BYTES
         + 100 * limits::SIGHTINGS
         + 32 * limits::KEPT_EPOCHS
@@ -72,6 +72,7 @@ fn entrance(room: &StoredRoom, own: &Identity) -> Option<Entrance> {
     let revision = Revision { epoch: room.epoch, time: room.time, sender: room.sender.clone() };
     Some(Entrance::Closed(Lock {
         former: access(room, own),
+        notice: (!room.refused.is_empty()).then(|| room.refused[..].into()),
         ..Lock::new(room.secret.parse().ok()?, revision)
     }))
 }
@@ -102,6 +103,7 @@ pub(super) fn encode(rooms: &FlatMap<Room, Known>) -> Vec<u8> {
             Entrance::Closed(Lock { unread: Some(unread), .. }) => room = StoredRoom::clone(unread),
             Entrance::Closed(lock) => {
                 Revision { epoch: room.epoch, time: room.time, sender: room.sender } = lock.refused.clone();
+                room.refused = lock.notice.as_deref().unwrap_or_default().into();
                 room.secret = lock.secret.to_string();
             }
             Entrance::Open(_) => room.is_given_up = known.is_given_up,

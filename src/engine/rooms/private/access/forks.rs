@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use super::{Access, Denied, Keys, MemberKeys, Update, is_key};
 use crate::{
-    base::{hash::sha256, model::Timestamp},
+    base::{flat::FlatMap, hash::sha256, model::Timestamp},
     engine::rooms::private::{
         Frame,
         boxes::BoxContent,
@@ -177,13 +177,8 @@ impl Access {
             _ => Some(Hold::Dispute),
         };
         keys.newcomers.retain(|_, new| merged.open_invitations().any(|invited| invited.number() == new.via));
-        keys.names = Default::default();
-        for member in &merged.members {
-            if let (Ok(peer), Ok(name)) = (PeerId::from_bytes(&member.peer), member.name.parse()) {
-                keys.names.insert(peer, name);
-            }
-        }
         keys.merged = (!keys.forks.is_empty()).then_some(merged);
+        keys.index_names();
         if let Some(Ok(head)) =
             keys.owner.as_ref().filter(|_| keys.is_undisputed()).map(|owner| signer(**owner))
         {
@@ -243,6 +238,20 @@ impl MemberKeys {
     /// The present state, and what other owners changed at the same time.
     pub(super) fn roster(&self) -> &State {
         self.merged.as_ref().unwrap_or(&self.state)
+    }
+
+    /// A newcomer has the name that its invitation gives, until an owner lists it.
+    pub(super) fn index_names(&mut self) {
+        let (roster, mut names) = (self.roster(), FlatMap::default());
+        let newcomers = self.newcomers.values().filter_map(|new| {
+            Some((new, &roster.invitations.iter().find(|invited| invited.number() == new.via)?.name))
+        });
+        for (member, name) in roster.members.iter().map(|member| (member, &member.name)).chain(newcomers) {
+            if let (Ok(peer), Ok(name)) = (PeerId::from_bytes(&member.peer), name.parse()) {
+                names.insert(peer, name);
+            }
+        }
+        self.names = names;
     }
 
     /// Whether the present notice is of the only head.

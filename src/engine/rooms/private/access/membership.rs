@@ -30,6 +30,7 @@ impl Access {
                 let changed = self.revision.time.saturating_add(1);
                 let newcomer = admission.member(peer, invited.is(Role::Owner), changed);
                 keys.newcomers.insert(*peer, newcomer);
+                keys.index_names();
             }
             return true;
         }

@@ -56,7 +56,7 @@ pub(super) struct Question {
     pub(super) ask: Message,
     /// What only a peer that knows the room can answer.
     expected: Vec<u8>,
-    /// `None`: the room is closed.
+    /// `None`: the room has never opened.
     notice: Option<Arc<[u8]>>,
     lineage: Vec<u8>,
     forks: Vec<Vec<u8>>,
@@ -154,9 +154,9 @@ impl PrivateRooms {
             digest: known.last_access().map_or(vec![0], Access::digest),
             ..Message::new(known.revision().clone(), room, proof.unwrap_or_default())
         };
-        let (expected, notice) = (hash(b"answer", &salt, known.id()), access.map(Access::notice).cloned());
-        let (lineage, forks) =
-            access.map(|access| (access.encode_lineage(), forks_for(access, &peer))).unwrap_or_default();
+        let (expected, notice) = (hash(b"answer", &salt, known.id()), known.notice().cloned());
+        let lineage = known.last_access().map(Access::encode_lineage).unwrap_or_default();
+        let forks = access.map(|access| forks_for(access, &peer)).unwrap_or_default();
         Some(Question { peer, room: name.clone(), ask, expected, notice, lineage, forks })
     }
 

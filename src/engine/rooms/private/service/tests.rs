@@ -159,3 +159,13 @@ fn the_roster_names_devices_and_remembers_the_absent_over_a_restart() {
         roster.invitations.iter().filter_map(|open| Some(open.name.as_ref()?.to_string())).collect();
     assert_eq!(open, ["ada"], "an invitation for one device works once");
 }
+
+#[test]
+fn a_newcomer_has_its_persons_name_while_no_owner_is_online() {
+    let mut family = family();
+    let guest = family.invite(PI, Role::Member, Some("ada")).expect("an owner");
+    family.part(&[guest]);
+    family.part(&[LAPTOP, PI]);
+    let (access, peer) = (family.access(BOB).expect("a member"), family.peer(guest));
+    assert!(!access.lists(&peer) && access.name_of(&peer).is_some_and(|name| name.is_of("ada")));
+}

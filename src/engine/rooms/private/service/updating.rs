@@ -40,7 +40,7 @@ impl PrivateRooms {
                     let why = lock.why(name);
                     let open = std::mem::replace(&mut known.entrance, Entrance::Closed(lock));
                     if let (Entrance::Open(access), Entrance::Closed(lock)) = (open, &mut known.entrance) {
-                        lock.former = Some(access);
+                        (lock.former, lock.notice) = (Some(access), Some(news.notice.into()));
                     }
                     (known.is_confirmed, known.settled) = (false, None);
                     Some(PrivateEvent::Closed(why))
@@ -87,6 +87,7 @@ impl Lock {
                 }
                 (Err(_), Some(notice)) if !is_invited => {
                     Lock { secret: self.secret, refused: self.refused, .. } = Lock::after(former, notice);
+                    self.notice = Some(news.notice.into());
                     return Err(Denied::NotInvited);
                 }
                 // An invitation may name a key to which the former lineage does not lead.

@@ -13,6 +13,9 @@ use crate::engine::rooms::tests::seeds;
 const TRUSTEE: usize = 3;
 const GUESTS: [Role; 5] = [Role::Owner, Role::Owner, Role::Member, Role::Member, Role::Keeper];
 
+/// Only the removed device hears of its removal, and then the owner is restored from a backup.
+const RARE_SEEDS: [u64; 1] = [340];
+
 /// What a node has stored, as the story sees it from outside.
 #[derive(Clone, Default)]
 struct Memory {
@@ -40,7 +43,7 @@ struct Story {
 #[test]
 fn no_removed_key_reads_a_member_that_knew_and_all_end_with_one_roster() {
     let mut failures = Vec::new();
-    for seed in seeds(0..12) {
+    for seed in seeds(0..12).chain(RARE_SEEDS) {
         let story = Story::play(seed);
         if let Err(why) = story.check_secrecy().and_then(|()| story.check_end()) {
             failures.push(format!("seed {seed}: {why}\n  {}", story.notes.join("; ")));
