@@ -18,6 +18,7 @@ mod large;
 pub(crate) mod limits;
 mod message;
 mod room;
+mod roster;
 mod stream;
 mod subscription;
 mod warren;
@@ -34,6 +35,7 @@ pub use self::{
     invitation::Invitation,
     message::Message,
     room::Room,
+    roster::{Device, OpenInvitation, Role, Roster},
     subscription::{Cursor, Start, Subscription},
     warren::{Peer, Warren},
 };

@@ -155,6 +155,7 @@ pub use self::{app::entry, compat::paths::*};
 pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
 
 pub use self::embed::{
-    Allow, Builder, Cursor, DirectMessage, Error, ErrorKind, Event, Events, Gap, Inbox, Invitation, Listener,
-    Message, Peer, Receipt, Result, Room, Start, Stream, Subscription, Warren,
+    Allow, Builder, Cursor, Device, DirectMessage, Error, ErrorKind, Event, Events, Gap, Inbox, Invitation,
+    Listener, Message, OpenInvitation, Peer, Receipt, Result, Role, Room, Roster, Start, Stream,
+    Subscription, Warren,
 };

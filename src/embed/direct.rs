@@ -54,7 +54,7 @@ impl Warren {
     pub async fn send_direct(&self, peer: PeerId, text: impl Into<String>) -> Result<Receipt> {
         let command = Command::Mail(MailCommand::Send(PeerName::Id(peer), text.into()));
         match self.handle().clone().request(command).await {
-            Ok(Answer::Direct(direct)) => Ok(Receipt { node: self.clone(), peer, id: direct.id }),
+            Ok(Answer::Direct(direct, _)) => Ok(Receipt { node: self.clone(), peer, id: direct.id }),
             Ok(_) => Err(Error::unexpected()),
             Err(Refusal::Mail(why)) if why.contains(Refusal::OUTBOX_FULL) => {
                 Err(Error::new(ErrorKind::Limit, why))

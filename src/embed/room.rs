@@ -18,7 +18,7 @@ use crate::{
     base::{
         delay::Delay,
         features,
-        model::{self, Content, Data, PeerName, Role},
+        model::{self, Content, Data, PeerName, Role, roster_name::RosterName},
     },
     engine::{
         api::{Answer, Command, Refusal, SendMode, limits::SEND_BYTES},
@@ -188,7 +188,7 @@ impl Room {
         Ok(messages)
     }
 
-    /// The other members that are online, as far as this node knows.
+    /// The other members that are online, as far as this node knows. A private room also has a [`roster`](Self::roster).
     pub async fn members(&self) -> Result<Vec<Peer>> {
         let Answer::Rooms { rooms, .. } = self.node.ask(Command::Rooms).await? else {
             return Err(Error::unexpected());
@@ -207,17 +207,17 @@ impl Room {
     /// [`Denied`](crate::ErrorKind::Denied) if the node is no owner, and [`Limit`](crate::ErrorKind::Limit) beyond 64 open
     /// invitations.
     pub async fn invite(&self) -> Result<Invitation> {
-        self.invite_as(None).await
+        self.invitation(None, None).await
     }
 
-    /// Invites another owner of a private room, who can invite and remove members. Nobody can remove an owner.
+    /// Invites another owner of a private room, who can invite and remove members.
     pub async fn invite_owner(&self) -> Result<Invitation> {
-        self.invite_as(Some(Role::Owner)).await
+        self.invitation(Some(Role::Owner), None).await
     }
 
     /// Invites a keeper of a private room: a node that is always on, and stores the history without being able to read it.
     pub async fn invite_keeper(&self) -> Result<Invitation> {
-        self.invite_as(Some(Role::Keeper)).await
+        self.invitation(Some(Role::Keeper), None).await
     }
 
     /// As an owner, ends all open invitations to a private room. Members stay.
@@ -226,9 +226,12 @@ impl Room {
     }
 
     /// As an owner, removes a member of a private room. The room gets a new key, and the invitation that the member used
-    /// ends.
+    /// ends. The removal of an owner fails if members are known to run warren 0.2 or 0.3: see
+    /// [`remove_named`](Self::remove_named).
     pub async fn remove(&self, member: PeerId) -> Result<()> {
-        self.ask(Command::Remove { room: Some(self.id()), peer: PeerName::Id(member) }).await.map(drop)
+        self.ask(Command::Remove { room: Some(self.id()), peer: PeerName::Id(member), is_forced: false })
+            .await
+            .map(drop)
     }
 
     /// Leaves the room, for all its handles, and ends its subscriptions. The node keeps the key of a private room that
@@ -257,7 +260,7 @@ impl Room {
         self.client.room.clone()
     }
 
-    async fn ask(&self, command: Command) -> Result<Answer> {
+    pub(super) async fn ask(&self, command: Command) -> Result<Answer> {
         Ok(self.client.ask(command).await?)
     }
 
@@ -319,12 +322,16 @@ impl Room {
         Ok(())
     }
 
-    async fn invite_as(&self, role: Option<Role>) -> Result<Invitation> {
+    pub(super) async fn invitation(
+        &self,
+        role: Option<Role>,
+        name: Option<RosterName>,
+    ) -> Result<Invitation> {
         self.check_joined()?;
         if role.is_some() && !self.is_private {
             return Err(Refusal::NotPrivate(self.id()).into());
         }
-        match self.ask(Command::Invite { room: Some(self.id()), role }).await? {
+        match self.ask(Command::Invite { room: Some(self.id()), role, name }).await? {
             Answer::Invitation { invitation, .. } => Ok(Invitation::new(invitation)),
             _ => Err(Error::unexpected()),
         }

@@ -1,18 +1,20 @@
 //! The directory of peers: which peer a user means by a name.
 //!
-//! The name of a contact ([`Paired`]) means that contact in every command. Otherwise, rooms know their members, and [`Seen`] the
-//! peers that are away. A command looks for a name in one list of sets after the other, until a list has it. A name that several
+//! The name of a contact ([`Paired`]) means that contact in every command. Next come the names in the rosters of private
+//! rooms. Otherwise, rooms know their members, and [`Seen`] the peers that are away.
+//! A command looks for a name in one list of sets after the other, until a list has it. A name that several
 //! peers of that list have is refused.
 //!
 //! | Command | Looks among | Then among |
 //! |---|---|---|
-//! | a direct message, a file, a port, a service | members, and peers that were addressed | all that were seen |
+//! | a direct message, a file, a port, a service | members, and peers that were addressed | all that were seen, then all that rosters list |
 //! | `mute` | members | the latest authors, then as for a direct message |
 //! | `unmute` | muted peers | |
-//! | `remove` | members of the room, and those that it lists | |
+//! | `remove`, `rename`, `recover` | the room's roster | its members |
 
 pub(crate) mod limits;
 mod paired;
+mod people;
 mod seen;
 
 use libp2p::PeerId;
@@ -26,7 +28,10 @@ use crate::{
         features,
         model::{MuteError, Nick, PeerName, PeerNameError, Room},
     },
-    engine::{api::Refusal, rooms::Rooms},
+    engine::{
+        api::{Refusal, roster::Roster},
+        rooms::Rooms,
+    },
 };
 
 /// All that a node knows of the names of peers.
@@ -46,8 +51,8 @@ enum Set<'a> {
     },
     /// Of the latest messages. They may have left.
     Authors,
-    /// Those that are away have no names here, but the ends of their peer IDs.
-    Listed(&'a [PeerId]),
+    /// In the rosters, with their last nicknames.
+    Listed,
     Muted,
 }
 
@@ -58,8 +63,42 @@ impl<'a> Directory<'a> {
 
     /// The peer to write to. Addressed peers rank with members, so that a member cannot take the name of one that is away.
     pub(crate) fn recipient(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+        if features::PRIVATE.is_built
+            && let Some(peer) = self.device(name)?
+        {
+            return Ok(peer);
+        }
         let among = |is_any| [Set::Members(None), Set::Seen { is_any }];
-        self.find(name, &[&among(false), &among(true)]).map_err(Refusal::PeerName)
+        self.find(name, &[&among(false), &among(true), &[Set::Listed]]).map_err(Refusal::PeerName)
+    }
+
+    /// The same, or all devices of a person.
+    pub(crate) fn recipients(&self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
+        let devices = self.devices(name)?;
+        if devices.is_empty() { Ok(vec![self.recipient(name)?]) } else { Ok(devices) }
+    }
+
+    /// The one device that has this name in the rosters, unless a contact has it.
+    pub(crate) fn device(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
+        only(name, &self.devices(name)?)
+    }
+
+    fn devices(&self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
+        match name {
+            PeerName::Word(word) if self.rooms.contact_called(word).is_none() => {
+                let found = people::in_all(&self.rooms.rosters(), self.seen, word);
+                Ok(self.others(found.map_err(Refusal::PeerName)?))
+            }
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    /// Users who name themselves mean their other devices.
+    fn others(&self, mut devices: Vec<PeerId>) -> Vec<PeerId> {
+        if devices.len() > 1 {
+            devices.retain(|peer| *peer != self.rooms.local());
+        }
+        devices
     }
 
     /// The other peer for a file, a port or a service. One that is named by a word keeps that name from now on.
@@ -76,7 +115,11 @@ impl<'a> Directory<'a> {
     }
 
     pub(crate) fn to_mute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
-        let found = self.find(name, &[&[Set::Members(None)], &[Set::Authors]]).map_err(MuteError::Name);
+        let found = match self.device(name) {
+            Ok(Some(peer)) => Ok(peer),
+            Err(several @ Refusal::PeerName(PeerNameError::Several(..))) => return Err(several),
+            _ => self.find(name, &[&[Set::Members(None)], &[Set::Authors]]).map_err(MuteError::Name),
+        };
         let local = self.rooms.local();
         let other =
             found.and_then(|peer| if peer == local { Err(MuteError::Itself(peer)) } else { Ok(peer) });
@@ -85,17 +128,43 @@ impl<'a> Directory<'a> {
     }
 
     pub(crate) fn to_unmute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
-        self.find(name, &[&[Set::Muted]]).map_err(|error| match error {
+        let found =
+            self.find(name, &[&[Set::Muted]]).or_else(|error| self.device(name).ok().flatten().ok_or(error));
+        found.map_err(|error| match error {
             PeerNameError::Unknown(word) => MuteError::NotMuted(word.to_string()).into(),
             error => MuteError::Name(error).into(),
         })
     }
 
-    /// The peer to remove from a private room.
-    pub(crate) fn to_remove(&self, room: &Room, name: &PeerName) -> Result<PeerId, Refusal> {
-        let listed = self.rooms.listed(room).ok_or_else(|| Refusal::NotPrivate(room.clone()))?;
-        let found = self.find(name, &[&[Set::Members(Some(room)), Set::Listed(&listed)]]);
-        Ok(found.map_err(MuteError::Name)?)
+    /// The devices to remove from a private room.
+    pub(crate) fn to_remove(&self, room: &Room, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
+        self.rooms.listed(room).ok_or_else(|| Refusal::NotPrivate(room.clone()))?;
+        self.in_roster(&self.rooms.roster(room)?, name, &[false])
+    }
+
+    /// A device of one room, or those of a person there: at least one. `sides`: whether to look among the removed ones, in
+    /// the order of the attempts.
+    pub(crate) fn in_roster(
+        &self,
+        roster: &Roster,
+        name: &PeerName,
+        sides: &[bool],
+    ) -> Result<Vec<PeerId>, Refusal> {
+        if let PeerName::Word(word) = name {
+            for is_removed in sides {
+                match (people::in_one(roster, word, *is_removed), self.rooms.contact_called(word)) {
+                    // A contact that is called as its person must not leave that person's other devices in the room.
+                    (Ok(found), contact)
+                        if contact.map_or(!found.is_empty(), |peer| found.contains(&peer)) =>
+                    {
+                        return Ok(self.others(found));
+                    }
+                    (Err(error), None) => return Err(MuteError::Name(error).into()),
+                    _ => {}
+                }
+            }
+        }
+        Ok(vec![self.find(name, &[&[Set::Members(Some(&roster.room))]]).map_err(MuteError::Name)?])
     }
 
     /// Notes a member with its nickname, for when it is away.
@@ -103,10 +172,10 @@ impl<'a> Directory<'a> {
         self.seen.see(peer, self.rooms.nick_of(&peer))
     }
 
-    /// The name of a contact, or the nickname of a seen peer, marked if another member used it first.
+    /// The name of a contact or a person, or the nickname of a seen peer, marked if another member used it first.
     pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
         let seen = || Some(self.rooms.marked(peer, self.seen.get(peer)?.nick.clone()?));
-        self.rooms.contact_name(peer).or_else(seen)
+        self.rooms.contact_name(peer).or_else(|| self.rooms.person_of(peer)).or_else(seen)
     }
 
     /// Whether the user has chosen to deal with a peer, which may therefore write without a common room.
@@ -148,11 +217,34 @@ impl<'a> Directory<'a> {
                     visit(&known.peer, known.nick.as_ref());
                 }
             }
-            Set::Listed(peers) => peers.iter().for_each(|peer| visit(peer, None)),
+            Set::Listed if !features::PRIVATE.is_built => {}
+            Set::Listed => {
+                for roster in self.rooms.rosters() {
+                    for device in
+                        roster.devices.iter().filter(|device| !device.is_removed && !device.is_local)
+                    {
+                        visit(&device.peer, device.nick.as_ref());
+                    }
+                }
+            }
             Set::Authors | Set::Muted if !features::MODERATION.is_built => {}
             Set::Authors => self.rooms.visit_authors(visit),
             Set::Muted => self.rooms.muted_peers().iter().for_each(|(peer, nick)| visit(peer, nick.as_ref())),
         }
+    }
+}
+
+/// Refuses a name that means several devices, for a command that takes one.
+pub(crate) fn only(name: &PeerName, devices: &[PeerId]) -> Result<Option<PeerId>, Refusal> {
+    match (name, devices) {
+        (PeerName::Word(word), [_, _, ..]) => Err(Refusal::PeerName(match people::several(word, devices) {
+            PeerNameError::Several(word, list) => {
+                let list = format!("{list}; or as '{word}/DEVICE', which 'warren members' lists");
+                PeerNameError::Several(word, list)
+            }
+            error => error,
+        })),
+        _ => Ok(devices.first().copied()),
     }
 }
 

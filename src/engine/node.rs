@@ -26,6 +26,7 @@ mod reload;
 mod remembered;
 mod remote;
 mod review;
+mod roster;
 pub(crate) mod settings;
 mod shutdown;
 #[cfg_attr(not(feature = "metrics"), path = "node/inert/snapshot.rs")]

@@ -27,13 +27,12 @@ fn each_interface_says_that_a_room_exists_already() {
 }
 
 #[test]
-fn the_room_of_a_lost_owner_is_not_founded_anew_and_the_advice_works() {
+fn a_room_that_was_left_to_another_owner_is_not_founded_anew_and_the_advice_works() {
     let dir = Arc::new(Dir::new());
     let (mut laptop, mut pi) = (Node::start("laptop", &[]), owner(&dir));
     pi.done("join", &[("room", laptop.done("invite", &[FOUND[0], ("role", "owner")]).text("invitation"))]);
     pi.done("connect", &[("addr", &laptop.addr)]);
     pi.event("room_opened");
-    let refusal = pi.ask("remove", &[FOUND[0], ("peerId", &laptop.peer)]);
     pi.done("leave", &FOUND[..1]);
     pi.done("quit", &[]);
     pi.program.ends_within(PATIENCE);
@@ -42,7 +41,6 @@ fn the_room_of_a_lost_owner_is_not_founded_anew_and_the_advice_works() {
     for command in ["invite", "pair"] {
         assert!(pi.ask(command, &FOUND).text("message").contains("would not be a new room"), "{command}");
     }
-    assert!(refusal.text("message").contains("another name"), "{refusal:?}");
     assert!(!pi.done("invite", &[("room", "family2"), FOUND[1]]).has("existing"));
     assert!(pi.done("join", &FOUND[..1]).has("private") && pi.done("invite", &FOUND).has("existing"));
 }

@@ -73,6 +73,8 @@ mod output;
 mod pairing;
 #[cfg(feature = "default")]
 mod pasting;
+#[cfg(feature = "default")]
+mod people;
 #[cfg(feature = "private")]
 mod private;
 #[cfg(feature = "default")]

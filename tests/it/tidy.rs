@@ -44,7 +44,7 @@ fn options_in(file: &str) -> BTreeMap<String, Vec<String>> {
         } else if let Some(subcommand) = subcommand
             && (line.contains(" = value(") || line.contains(" = switch("))
         {
-            let name = line.split(':').next().expect("a name").replace('_', "-");
+            let name = line.split(':').next().expect("a name").trim_start_matches("r#").replace('_', "-");
             options.entry(subcommand.into()).or_default().push(name);
         }
     }
@@ -54,7 +54,7 @@ fn options_in(file: &str) -> BTreeMap<String, Vec<String>> {
 /// `src/app/frontend/json.rs` is the one module that knows the schema, so it knows all the names.
 #[test]
 fn the_readme_names_all_of_the_json_schema() {
-    let readme = read("docs/json.md") + &read("docs/monitoring.md");
+    let readme = read("docs/json.md") + &read("docs/json-errors.md") + &read("docs/monitoring.md");
     let source = read("src/app/frontend/json/mail.rs") + &read("src/app/frontend/json.rs");
     let source = source.split("#[cfg(test)]").next().expect("what comes before the tests");
     let mut names = Vec::new();

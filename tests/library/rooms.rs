@@ -135,6 +135,27 @@ fn only_an_owner_invites_and_a_removed_member_is_told() {
 }
 
 #[test]
+fn an_owner_lists_names_and_removes_people() {
+    run(async {
+        let (pi, pc) = (builder("pi").spawn().await?, builder("pc").spawn().await?);
+        let home = pi.create_private("home").await?;
+        assert_eq!(kind(home.invite_as("a b", warren::Role::Member).await), Some(ErrorKind::Invalid));
+        let mut chat = home.chat().await?;
+        pc.join(home.invite_as("ada", warren::Role::Owner).await?).await?.say("hello").await?;
+        next_text(&mut chat).await?;
+        home.rename(pi.id(), "home/pi").await?;
+        assert!(home.make_recovery_code().await.is_ok() && home.make_recovery_code().await.is_err());
+        let roster = home.roster().await?;
+        let names: Vec<_> = roster.devices().iter().map(warren::Device::name).collect();
+        assert_eq!(names, [Some("ada/pc"), Some("home/pi")]);
+        assert!(roster.has_recovery_code() && roster.invitations()[0].name() == Some("ada"));
+        home.remove_named("ada", false).await?;
+        assert_eq!(home.roster().await?.removed()[0].id(), pc.id());
+        Ok(())
+    });
+}
+
+#[test]
 fn leaving_ends_subscriptions_and_no_handle_leads_to_a_public_room_of_the_same_name() {
     run(async {
         let ada = builder("ada").spawn().await?;

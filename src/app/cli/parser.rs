@@ -52,7 +52,7 @@ macro_rules! parser {
             }
 
             let found: Arguments = argh::FromArgs::from_args(&[], words)?;
-            let options = vec![$((stringify!($field), super::spec::Field::values(&found.$field))),*];
+            let options = vec![$((const { super::spec::unraw(stringify!($field)) }, super::spec::Field::values(&found.$field))),*];
             Ok(super::parser::Parsed { options, operands: found.operands })
         }
     };
@@ -75,16 +75,21 @@ pub(crate) const COMMAND_OPTIONS: Parser = parser! {
     copy: bool = switch();
     count: Option<String> = value();
     dir: Option<String> = value();
+    force: bool = switch();
     json: bool = switch();
+    keep: Vec<String> = value();
     name: Option<String> = value();
     names: bool = switch();
+    new_code: bool = switch();
     no_wait: bool = switch();
     own: bool = switch();
     peer: Option<String> = value();
+    remove: Vec<String> = value();
     room: Vec<String> = value();
     timeout: Option<String> = value();
     undo: bool = switch();
     wait: Option<String> = value();
+    yes: bool = switch();
     words: Vec<String> = operand();
 };
 

@@ -86,7 +86,16 @@ pub(crate) const fn operand() -> Spec {
     Spec { is_operand: true, times: Times::Once, ..switch() }
 }
 
+/// The name of a field that is a keyword, as `r#as`.
+pub(super) const fn unraw(field: &str) -> &str {
+    if let [b'r', b'#', ..] = field.as_bytes() { field.split_at(2).1 } else { field }
+}
+
 impl Spec {
+    pub(crate) fn is_switch(&self) -> bool {
+        self.value.is_none() && !self.is_operand
+    }
+
     pub(crate) const fn times(self, times: Times) -> Self {
         Spec { times, ..self }
     }
@@ -146,7 +155,7 @@ impl Spec {
         help: &'static str,
     ) -> Self {
         let help = if self.missing.is_some() { "" } else { help.trim_ascii_start() };
-        Spec { field, heading, help, ..self }
+        Spec { field: unraw(field), heading, help, ..self }
     }
 
     pub(super) fn is_in(&self, mode: Mode) -> bool {

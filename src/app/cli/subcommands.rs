@@ -252,6 +252,9 @@ arguments! {
     /// to a room that only invited peers read; it is made if there is none of that name
     private: bool = switch();
 
+    /// the holder's name in the private room: a person, as ada, or for one use a device, as ada/phone
+    r#as: Option<String> = value("name");
+
     /// the holder may invite and remove others, too
     owner: bool = switch();
 
@@ -282,6 +285,9 @@ arguments! {
 
     /// also admit it to this private room, which is made if there is none of that name
     room: Option<String> = value("name");
+
+    /// its name in that room: a person, as ada, or a device, as ada/phone
+    r#as: Option<String> = value("name");
 
     /// how long to wait for it, at most 600 (default: 600; with a code 60)
     wait: Option<String> = value("seconds");

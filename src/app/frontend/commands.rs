@@ -7,6 +7,7 @@ pub(super) mod chat;
 mod contacts;
 mod large;
 pub(super) mod pairing;
+pub(super) mod roster;
 mod row;
 mod table;
 mod usage;
@@ -22,7 +23,10 @@ use super::{
 };
 use crate::{
     app::cli::{Grammar, Spec, Values},
-    base::model::{Content, Room, is_fragment},
+    base::{
+        features,
+        model::{Content, Room, is_fragment},
+    },
     engine::api::{Answer, Command, Handle, Refusal},
 };
 
@@ -118,7 +122,8 @@ pub(crate) fn grammars(is_top: bool) -> Vec<Grammar> {
 impl Row {
     fn command(&self, fields: &Fields) -> Result<Command, BadLine> {
         self.check_built()?;
-        (self.build)(fields)
+        let command = (self.build)(fields);
+        if features::PRIVATE.is_built { command.and_then(roster::without_code) } else { command }
     }
 
     pub(super) fn check_built(&self) -> Result<(), BadLine> {
@@ -147,6 +152,9 @@ impl Row {
 
 /// Adds the field that an argument fills.
 fn add(call: Object, argument: &Spec, word: &str) -> Result<Object, BadLine> {
+    if features::PRIVATE.is_built && argument.is_switch() {
+        return Ok(call.flag(argument.key, true));
+    }
     if !argument.is_number {
         return Ok(call.text(argument.key, word));
     }

@@ -19,6 +19,7 @@ mod own_node;
 mod page;
 mod pairing;
 mod pubsub;
+mod recovery;
 mod requests;
 mod room_guard;
 mod subscriber;
@@ -43,6 +44,7 @@ use std::{
 };
 
 use libp2p::Multiaddr;
+use tinyjson::JsonValue;
 
 use self::{
     client::{ControlClient, ReceivedLine},
@@ -58,7 +60,7 @@ use crate::{
     app::cli::Invite,
     base::{
         features,
-        model::{InvitationError, NameError, PeerNameError, Role, Room, spelling},
+        model::{InvitationError, NameError, PeerNameError, Role, Room, roster_name::RosterName, spelling},
         standard_streams::{print_error, write},
     },
     engine::settings::{self, AddressError},
@@ -197,6 +199,14 @@ pub fn unless_closed(result: Result<(), CtlError>) -> Result<(), CtlError> {
 /// Prints an invitation to a room, at a terminal with a QR code.
 pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
     let room: Option<Room> = args.room.as_deref().map(Room::read).transpose()?;
+    if let Some(name) = &args.r#as {
+        name.parse::<RosterName>().map_err(|e| CtlError::Usage(e.to_string()))?;
+        if args.revoke {
+            return Err(CtlError::Usage(
+                "--revoke ends the invitations of all people; leave --as out".into(),
+            ));
+        }
+    }
     let mut client = connect(args.control)?;
     let given = [args.owner, args.keeper, args.revoke, args.private];
     let role = match given {
@@ -214,7 +224,7 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
         _ => return Err(CtlError::Invite),
     };
     mainline::offer(&mut client, TO_INVITE, "localOnly")?;
-    let answer = invitation(&mut client, room, role)?.value;
+    let answer = invitation(&mut client, room, role, args.r#as.as_ref())?.value;
     let line = answer.text("invitation");
     if is_terminal()
         && let Some(code) = qr::code(line)
@@ -228,17 +238,43 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
     if features::MAINLINE.is_built && answer.has("localOnly") {
         print_error(&format!("{LOCAL_ONLY}; --relay or 'warren ctl mainline on' lets other homes in"));
     }
-    Ok(())
+    show_code_if_new(&mut client, role, &answer)
+}
+
+/// `answer`: that to `invite`. For a keeper, it does not have the room's name.
+fn show_code_if_new(
+    client: &mut ControlClient,
+    role: Option<Role>,
+    answer: &JsonValue,
+) -> Result<(), CtlError> {
+    match role {
+        Some(Role::Member | Role::Owner) if !answer.has("existing") => {
+            recovery::show_first_code(client, answer.text("room"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// An older node would ignore `--as`, and make an invitation for anybody.
+fn check_names(client: &mut ControlClient, name: Option<&String>) -> Result<(), CtlError> {
+    match name.map(|_| client.ask(&Object::command("members"))) {
+        Some(Err(CtlError::Refused(refusal))) if refusal.is("bad_command") => Err(CtlError::Failed(
+            "the node that runs cannot give names; --as needs warren 0.4 with private rooms".into(),
+        )),
+        _ => Ok(()),
+    }
 }
 
 fn invitation(
     client: &mut ControlClient,
     room: Option<Room>,
     role: Option<Role>,
+    name: Option<&String>,
 ) -> Result<ReceivedLine, CtlError> {
+    check_names(client, name)?;
     let call =
         Object::command("invite").maybe("room", room.as_ref()).maybe("role", role.map(Role::word).as_ref());
-    let answer = client.ask(&call)?;
+    let answer = client.ask(&call.maybe("as", name))?;
     if answer.value.has("existing") && role != Some(Role::Keeper) {
         print_error(&display::not_new(answer.value.text("room")));
     }

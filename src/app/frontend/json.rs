@@ -11,6 +11,7 @@ mod lines;
 mod mail;
 mod object;
 mod reading;
+mod roster;
 mod transfers;
 mod upgrade;
 pub(super) mod value;
@@ -162,7 +163,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Qr(_) if !features::QR.is_built => ok,
         Answer::Fleet(_) if !features::FLEET.is_built => ok,
         Answer::Muted(_) if !features::MODERATION.is_built => ok,
-        Answer::Removed { .. } if !features::PRIVATE.is_built => ok,
+        Answer::Removed { .. } | Answer::Roster(_) if !features::PRIVATE.is_built => ok,
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
         Answer::SentLines { room, ids, refusal } => {
             let ids: Vec<String> = ids.iter().map(|id| hex(id)).collect();
@@ -198,8 +199,8 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         }
         Answer::Nat(info) => nat_info(ok, info),
         Answer::Peer(peer, nick) => ok.show("peerId", peer).maybe("nick", nick.as_ref()),
-        Answer::Direct(_) | Answer::Inbox(_) if !features::MAIL.is_built => ok,
-        Answer::Direct(message) => mail::direct(ok, message),
+        Answer::Direct(..) | Answer::Inbox(_) if !features::MAIL.is_built => ok,
+        Answer::Direct(message, copies) => mail::sent(ok, message, copies),
         Answer::Inbox(messages) => mail::inbox(ok, messages),
         Answer::Fleet(nodes) => ok.array("nodes", nodes.iter().map(named_peer)),
         Answer::Holders(holders) => ok.array("peers", holders.iter().map(contacts::holder)),
@@ -214,11 +215,11 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
             .flag_if("wanted", *is_wanted)
             .flag_if("localOnly", *is_local),
         Answer::Joined { room, is_private } => ok.show("room", room).flag_if("private", *is_private),
-        Answer::Removed { peer, companions: others } => {
-            ok.show("peerId", peer).array("others", others.iter().map(|peer| string(&peer.to_base58())))
-        }
-        Answer::Pairing { number, code, wait } => {
-            ok.number("pairing", number).maybe("code", code.as_ref()).number("wait", wait.as_secs())
+        Answer::Removed { peer, companions } => roster::peers(ok.show("peerId", peer), "others", companions),
+        Answer::Roster(answer) => roster::answer(ok, answer),
+        Answer::Pairing { number, code, wait, founded } => {
+            let ok = ok.number("pairing", number).maybe("code", code.as_ref());
+            ok.number("wait", wait.as_secs()).flag_if("founded", founded.is_some())
         }
         Answer::Reloaded(changes) => ok
             .array("changed", changes.live.iter().map(|option| string(option)))
@@ -561,7 +562,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::NotBuilt(_) => "not_built",
         Refusal::NotOwner(_) | Refusal::GrantsRights(_) | Refusal::LocalOnly => "not_owner",
         Refusal::Expired(_) | Refusal::TooManyInvitations => "invitation",
-        Refusal::NotAMember(_) | Refusal::IsOwner(_) => "no_member",
+        Refusal::NotAMember(_) | Refusal::IsOwner(_) | Refusal::OwnerFromAfar(_) => "no_member",
         Refusal::NotStored(_) => "not_stored",
         Refusal::Mainline(_) => "mainline",
         Refusal::Ended => "ended",

@@ -28,7 +28,7 @@ use self::{
     render::render,
 };
 use super::{
-    commands::{Asked, Order},
+    commands::{Asked, Order, chat},
     limits,
     stdio::{Lines, Output},
     text,
@@ -179,7 +179,13 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
                 match handle.request(command).await {
                     Ok(answer) => {
                         input.is_astray &= matches!(step, Move::Stay | Move::Leave(_));
-                        let text = answered(&step, &asked, answer, style, &mut current);
+                        let code = features::run_if(
+                            || features::PRIVATE.is_built,
+                            first_code(&step, &answer, style),
+                        )
+                        .await;
+                        let mut text = answered(&step, &asked, answer, style, &mut current);
+                        text.extend(code.flatten().as_deref());
                         done = copy.map(|command| Some(Order { command, asked }));
                         text
                     }
@@ -211,11 +217,23 @@ impl Move {
         match command {
             Command::Join(room) => Move::Join(room.clone()),
             Command::Accept(invitation) => Move::Accept(invitation.room.clone()),
-            Command::Invite { room, role: Some(_) } => Move::Found(room.clone()),
+            Command::Invite { room, role: Some(_), .. } => Move::Found(room.clone()),
             Command::Leave(room) => Move::Leave(room.clone()),
             _ => Move::Stay,
         }
     }
+}
+
+/// Makes the recovery code of a room that a command has founded, if a person reads it. Returns the lines to add to the answer.
+async fn first_code(step: &Move, answer: &Answer, style: Style<'_>) -> Option<String> {
+    let room = match (step, answer) {
+        _ if !style.terminal => return None,
+        (Move::Found(Some(room)), Answer::Invitation { is_old: false, .. })
+        | (_, Answer::Pairing { founded: Some(room), .. }) => room,
+        _ => return None,
+    };
+    let Order { command, asked } = chat::parse("recovery-code", Some(room.as_str())).ok()?;
+    Some(format!("\n{}", style.answer(&asked, style.node.request(command).await.ok()?)))
 }
 
 /// Refuses a line that would go to a public room because the room that it is meant for could not be joined.

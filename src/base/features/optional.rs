@@ -6,6 +6,7 @@ use std::{future::poll_fn, pin::pin, task::Poll};
 use futures::future::OptionFuture;
 
 /// A subsystem that a build has `N` times: once, or not at all.
+#[derive(Clone, Debug)]
 pub(crate) struct Optional<T, const N: usize>([T; N]);
 
 impl<T, const N: usize> Optional<T, N> {

@@ -72,9 +72,11 @@ impl Invitation {
         decode_percent(url::without_slashes(after_scheme(&line)?.split_once('?')?.0, true))?.parse().ok()
     }
 
-    /// A text without the keys of private rooms, and without pairing codes: for errors, which quote what was typed, and for files.
+    /// A text without the keys of private rooms, and without codes: for errors, which quote what was typed, and for files.
     pub fn hide_secrets(text: &str) -> String {
         let text = wrapped::hide(text);
+        let text =
+            if features::PRIVATE.is_built { super::recovery_code::RecoveryCode::hide(text) } else { text };
         let text = if features::PAIRING.is_built { super::code::Code::hide(&text) } else { text };
         let (mut hidden, mut rest) = (String::new(), text.as_str());
         while let Some(at) = rest.to_ascii_lowercase().find(SCHEME) {

@@ -12,19 +12,17 @@ use std::{fmt, str::FromStr};
 use data_encoding::BASE32HEX_NOPAD;
 use zeroize::Zeroizing;
 
-use super::{
-    code::{ALPHABET, GROUP},
-    invitation::secret::{RoomId, Seed},
-};
+use super::code::{ALPHABET, GROUP};
 use crate::base::hash::sha256;
 
 const CHECK_BYTES: usize = 3;
+const GROUPS: usize = 14;
 
 /// What makes any machine the owner of a room.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct RecoveryCode {
-    pub(crate) room: RoomId,
-    pub(crate) seed: Zeroizing<Seed>,
+    pub(crate) room: [u8; 16],
+    pub(crate) seed: Zeroizing<[u8; 16]>,
 }
 
 /// It does not quote the text, which may be nearly all of the secret.
@@ -33,6 +31,57 @@ pub(crate) struct RecoveryCode {
 pub(crate) struct RecoveryCodeError;
 
 impl RecoveryCode {
+    /// The first code in a text, in groups or in a row.
+    pub(crate) fn find(text: &str) -> Option<&str> {
+        // Where the latest groups begin, and how many have followed each other.
+        let (mut starts, mut count, mut at) = ([0; GROUPS], 0, 0);
+        for word in text.as_bytes().split(|byte| !byte.is_ascii_alphanumeric()) {
+            let mut start = None;
+            if word.len() == GROUP {
+                starts[count % GROUPS] = at;
+                count += 1;
+                start = (count >= GROUPS).then_some(starts[count % GROUPS]);
+            } else if !word.is_empty() {
+                // A program may send millions of hashes, of which one would pass the check.
+                let is_row = word.len() == GROUPS * GROUP && !word.iter().any(u8::is_ascii_lowercase);
+                (start, count) = (is_row.then_some(at), 0);
+            }
+            if let Some(found) = start.and_then(|start| text.get(start..at + word.len()))
+                && found.bytes().any(|byte| byte.is_ascii_alphabetic() && !byte.is_ascii_hexdigit())
+                && found.parse::<Self>().is_ok()
+            {
+                return Some(found);
+            }
+            at += word.len() + 1;
+        }
+        None
+    }
+
+    /// Whether a typed line has a code, or a mistyped one: that shows nearly all of it.
+    pub(crate) fn is_in(line: &str) -> bool {
+        let is_near = |text: &str| {
+            let groups = || text.split(['-', ' ']).filter(|group| group.len() == GROUP);
+            let is_mixed = |group: &str| {
+                group.contains(|c: char| c.is_ascii_digit())
+                    && group.contains(|c: char| c.is_ascii_alphabetic() && !c.is_ascii_hexdigit())
+            };
+            text.len() <= (GROUPS + 2) * (GROUP + 1)
+                && groups().count() >= GROUPS - 3
+                && groups().any(is_mixed)
+        };
+        Self::find(line).is_some()
+            || line.parse::<Self>().is_ok()
+            || is_near(line)
+            || line.split(' ').any(is_near)
+    }
+
+    pub(crate) fn hide(mut text: String) -> String {
+        while let Some(code) = Self::find(&text) {
+            text = text.replace(code, "…");
+        }
+        text
+    }
+
     fn bytes(&self) -> Zeroizing<Vec<u8>> {
         let secret = Zeroizing::new([self.room, *self.seed].concat());
         Zeroizing::new([&secret, &sha256(&secret)[..CHECK_BYTES]].concat())
@@ -85,6 +134,16 @@ impl FromStr for RecoveryCode {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_code_is_found_among_other_words() {
+        let code = RecoveryCode { room: [1; 16], seed: [200; 16].into() }.to_string();
+        for spelled in [code.clone(), code.replace('-', ""), code.to_lowercase().replace('-', " – ")] {
+            assert_eq!(RecoveryCode::hide(format!("ä code {spelled} here, {spelled}")), "ä code … here, …");
+        }
+        assert!(RecoveryCode::is_in(&format!("/msg bob it may have been {}", &code[1..])));
+        assert!(!RecoveryCode::is_in(&"word ".repeat(14)) && !RecoveryCode::is_in(&"0a1f ".repeat(14)));
+    }
 
     #[test]
     fn a_code_is_read_as_people_copy_it_and_a_slip_is_refused() {

@@ -241,8 +241,8 @@ pub(super) const LATER_COMMAND: &str = "the program that embeds warren is too ol
 
 twins! {
     enum Command, live::Command {
-        Send { room, content }, Join(a), Accept(a), Invite { room, role }, Revoke { room, keepers },
-        Remove { room, peer }, Leave(a), Listen { own; live: None, keep: false }, Disconnected, Connect(a), Disconnect(a),
+        Send { room, content }, Join(a), Accept(a), Invite { room, role; name: None }, Revoke { room, keepers },
+        Remove { room, peer; is_forced: false }, Leave(a), Listen { own; live: None, keep: false }, Disconnected, Connect(a), Disconnect(a),
         Mute(a), Unmute(a), Muted, Mail(a), File(a; Default::default()), Tunnel(a), Nick(a), Peers, Rooms,
         History { room, before, limit, wanted; page: Default::default() }, WhoAmI, Stats, Status, Nat, Reload, Quit,
     }
@@ -253,7 +253,7 @@ twins! {
 twins! {
     enum Answer, live::Answer {
         Done, Sent { room, id }, History(a, b), WhoAmI(a), Transfers(a), Nat(a), Joined { room, is_private },
-        Peer(a, b), Direct(a), Inbox(a), Fleet(a), Muted(a), Reloaded(a),
+        Peer(a, b), Direct(a; Vec::new()), Inbox(a), Fleet(a), Muted(a), Reloaded(a),
     }
     [
         Peers(peers; traffic: Vec::new()), Rooms(rooms; roles: Vec::new()), Removed(peer, companions),
@@ -264,7 +264,15 @@ twins! {
             traffic: [0; 2], keep_bytes: None, reaches: Vec::new(), mainline: None, faults: Vec::new()
         ),
     ]
-    else _ => Answer: Answer::Done
+    else later => Answer: removal(&later).unwrap_or(Answer::Done)
+}
+
+fn removal(answer: &live::Answer) -> Option<Answer> {
+    let live::Answer::Roster(answer) = answer else { return None };
+    let live::roster::RosterChange::Removed { devices, companions, .. } = &answer.get()?.change else {
+        return None;
+    };
+    Some(Answer::Removed(devices.first()?.peer, companions.clone()))
 }
 
 // `NotAdmitted` displays its text unchanged, so the sentence of a later refusal arrives.

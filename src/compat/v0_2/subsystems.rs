@@ -245,8 +245,11 @@ impl Rooms {
 
     /// Removes a member of a private room.
     pub fn remove(&mut self, name: &Room, peer: &PeerName) -> Result<Answer, Refusal> {
-        let peer = Directory::new(self, &mut Seen::default()).to_remove(name, peer);
-        convert(peer.and_then(|peer| self.expel(name, &peer)))
+        let peers = Directory::new(self, &mut Seen::default()).to_remove(name, peer);
+        convert(peers.and_then(|peers| match peers[..] {
+            [peer] => self.expel(name, &peer),
+            _ => self.remove_devices(name, &peers, false),
+        }))
     }
 
     /// Ends the open invitations to a private room, or the work of its keepers.

@@ -5,8 +5,14 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use super::{
-    Diagnosis, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI, body::Body, contacts::Holder, mail::Direct,
-    mainline::MainlineStatus, transfers::Transfer, walk::Walk,
+    Diagnosis, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
+    body::Body,
+    contacts::Holder,
+    mail::Direct,
+    mainline::MainlineStatus,
+    roster::{IfPrivate, RosterAnswer},
+    transfers::Transfer,
+    walk::Walk,
 };
 use crate::{
     base::{
@@ -95,12 +101,14 @@ pub(crate) enum Answer {
     Mainline { choice: Option<bool>, is_wanted: bool, is_local: bool },
     /// To `Command::Join` and `Command::Accept`: the name that the room has here.
     Joined { room: Room, is_private: bool },
-    /// To `Command::Remove`: the peer, and the others that came by the same invitation.
+    /// To `Command::Roster` and `Command::Remove`.
+    Roster(IfPrivate<RosterAnswer>),
+    /// What 0.2 knows of a removal: the peer, and the others that came by the same invitation.
     Removed { peer: PeerId, companions: Vec<PeerId> },
     /// To `Command::Mute`, `Command::Unmute` and `Command::WhoIs`: the peer that was meant.
     Peer(PeerId, Option<Nick>),
-    /// To `MailCommand::Send`.
-    Direct(Box<Direct>),
+    /// To `MailCommand::Send`, with the copies for a person's other devices.
+    Direct(Box<Direct>, Vec<Direct>),
     /// To `MailCommand::Inbox`, the oldest first.
     Inbox(Vec<Direct>),
     /// To `Command::IsFounded`.
@@ -114,7 +122,13 @@ pub(crate) enum Answer {
     /// To `Command::Muted`.
     Muted(Vec<(PeerId, Option<Nick>)>),
     /// To `Command::Pair`: the number of its outcome, the code if this node has made it, and how long it waits.
-    Pairing { number: u32, code: Option<crate::base::model::code::Code>, wait: Duration },
+    /// `founded`: the room that it has made.
+    Pairing {
+        number: u32,
+        code: Option<crate::base::model::code::Code>,
+        wait: Duration,
+        founded: Option<Room>,
+    },
     /// To `Command::Reload`.
     Reloaded(OptionChanges),
 }

@@ -15,12 +15,19 @@ use super::{
     paging::Paging,
     pairing::PairWish,
     part::Part,
+    roster::{IfPrivate, RosterCommand},
     transfers::{FileCommand, UploadDetails},
     tunnels::{Calls, Failure, OpenChannel, TunnelCommand},
     walk::Walk,
 };
 use crate::{
-    base::model::{Content, Data, Invitation, Nick, Pattern, PeerName, Role, Room, cursor::Cursor},
+    base::{
+        features,
+        model::{
+            Content, Data, Invitation, Nick, Pattern, PeerName, Role, Room, cursor::Cursor,
+            roster_name::RosterName,
+        },
+    },
     engine::settings::{Grantee, Service},
 };
 
@@ -75,12 +82,14 @@ pub(crate) enum Command {
     /// Join the room of an invitation, and dial the members that it names.
     Accept(Invitation),
     /// Return an invitation to a room, or to the first one joined. With a role to a private one, which is made if there is none
-    /// of that name.
-    Invite { room: Option<Room>, role: Option<Role> },
+    /// of that name. `name`: what the roster calls those who come by it.
+    Invite { room: Option<Room>, role: Option<Role>, name: Option<RosterName> },
     /// End all open invitations to a private room, or have no keeper keep it any more.
     Revoke { room: Option<Room>, keepers: bool },
-    /// Remove a member of a private room.
-    Remove { room: Option<Room>, peer: PeerName },
+    /// Remove a device or a person from a private room. `is_forced`: also an owner with whom old nodes would stay.
+    Remove { room: Option<Room>, peer: PeerName, is_forced: bool },
+    /// List or change who may read a private room, or the first one joined.
+    Roster(Option<Room>, IfPrivate<RosterCommand>),
     /// Join a private room, and found it first if there is none of that name. The answer comes when its key is stored.
     Found(Room),
     /// Return whether the node has a private room of this name.
@@ -168,18 +177,24 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Whether it changes who is a contact or has a right. Operators never may do that.
+    /// Whether it changes who is a contact, or has a right or a name. Operators never may do that. Of removals, only the
+    /// node can tell which do: those of owners.
     pub(crate) fn grants(&self) -> bool {
         match self {
             Command::Contact(command) => !matches!(command, ContactCommand::List | ContactCommand::Rights(_)),
             Command::Pair(_) => true,
+            _ if !features::PRIVATE.is_built => false,
+            Command::Invite { name: Some(_), .. } | Command::Remove { .. } => true,
+            Command::Roster(_, command) => {
+                command.get().is_some_and(|command| !matches!(**command, RosterCommand::List))
+            }
             _ => false,
         }
     }
 
     /// Whether the page and operators may give it. A command that is not listed is for the node's own machine alone.
     pub(crate) fn is_open(&self) -> bool {
-        if let Command::Contact(_) = self {
+        if let Command::Contact(_) | Command::Invite { .. } | Command::Roster(..) = self {
             return !self.grants();
         }
         matches!(
@@ -192,7 +207,6 @@ impl Command {
                 | Command::Typing(_)
                 | Command::Join(_)
                 | Command::Accept(_)
-                | Command::Invite { .. }
                 | Command::Revoke { .. }
                 | Command::Remove { .. }
                 | Command::Leave(_)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use crate::{
-    base::model::{Nick, Room, code::Code},
+    base::model::{Nick, Room, code::Code, roster_name::RosterName},
     engine::settings::contacts::Right,
 };
 
@@ -20,6 +20,8 @@ pub(crate) struct PairWish {
     pub(crate) rights: Vec<Right>,
     /// A private room to which it is admitted.
     pub(crate) room: Option<Room>,
+    /// What the roster of that room calls it.
+    pub(crate) roster_name: Option<RosterName>,
     /// How long to wait for it.
     pub(crate) wait: Duration,
 }

@@ -98,6 +98,8 @@ pub(crate) enum Refusal {
     NotStored(String),
     #[error("the page and operators cannot give this command; give it on the node's machine")]
     LocalOnly,
+    #[error("{0} is an owner; remove it on the node's machine")]
+    OwnerFromAfar(PeerId),
     #[error("{0}")]
     Mainline(&'static str),
     #[error("the node is shutting down")]

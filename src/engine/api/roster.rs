@@ -1,8 +1,13 @@
 //! Who may read a private room, as frontends show it.
 
+use std::sync::Arc;
+
 use libp2p::PeerId;
 
-use crate::base::model::{Nick, Role, Room, roster_name::RosterName};
+use crate::base::{
+    features::{Optional, PRIVATE},
+    model::{Nick, PeerName, Role, Room, recovery_code::RecoveryCode, roster_name::RosterName},
+};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Roster {
@@ -39,4 +44,62 @@ pub(crate) struct OpenInvitation {
     pub(crate) name: Option<RosterName>,
     /// In seconds since 1970.
     pub(crate) expires: Option<u32>,
+}
+
+/// A part of a command or an answer, for which a build without private rooms has no code.
+pub(crate) type IfPrivate<T> = Optional<Arc<T>, { PRIVATE.is_built as usize }>;
+
+pub(crate) fn if_private<T>(value: T) -> IfPrivate<T> {
+    let value = Arc::new(value);
+    Optional::new(|| value.clone())
+}
+
+/// Each is answered with a [`RosterAnswer`].
+#[derive(Clone, Debug)]
+pub(crate) enum RosterCommand {
+    List,
+    Rename(PeerName, RosterName),
+    MakeCode,
+    Recover(Recovery),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Recovery {
+    pub(crate) code: RecoveryCode,
+    pub(crate) remove: Vec<PeerName>,
+    /// Removed devices that come back, unless `remove` names them too.
+    pub(crate) keep: Vec<PeerName>,
+    pub(crate) renews_code: bool,
+    pub(crate) is_forced: bool,
+    /// Only open the room, and return the roster that would result.
+    pub(crate) is_preview: bool,
+}
+
+/// The roster after a command, and what the command has done.
+#[derive(Clone, Debug)]
+pub(crate) struct RosterAnswer {
+    pub(crate) roster: Roster,
+    pub(crate) change: RosterChange,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum RosterChange {
+    None,
+    /// `companions` came by the same invitations. `has_rights`: this node gives one of the devices a right
+    /// that does not depend on the room.
+    Removed {
+        devices: Vec<Device>,
+        companions: Vec<PeerId>,
+        has_rights: bool,
+    },
+    /// What the names of a recovery mean.
+    Planned {
+        remove: Vec<PeerId>,
+        keep: Vec<PeerId>,
+    },
+    /// Members learn of a code even if this node cannot store that, so it is shown together with the `failure`.
+    Code {
+        code: RecoveryCode,
+        failure: Option<String>,
+    },
 }

@@ -74,8 +74,8 @@ struct MailRates {
 /// What happens when the journal has all changes so far.
 enum Effect {
     Show(Direct),
-    /// The last field: the recipient is there, so the letter does not depend on the disk.
-    Answer(Sender<Result<Answer, Refusal>>, Direct, bool),
+    /// The last field: the recipients are there, so the letters do not depend on the disk.
+    Answer(Sender<Result<Answer, Refusal>>, Vec<Direct>, bool),
     Acknowledge(Caller, Box<Stream>),
 }
 
@@ -155,16 +155,19 @@ impl Mail {
         let now = Instant::now();
         self.due = Some(now);
         let result = match command {
-            MailCommand::Send(name, text) => match self.send(&name, text, rooms, seen, now) {
-                Ok(direct) => {
-                    let is_there = rooms.has_member(&direct.peer);
-                    self.defer(Effect::Answer(answer, direct.clone(), is_there));
-                    return self.defer(Effect::Show(direct));
+            MailCommand::Send(name, text) => {
+                let mut sent = Vec::new();
+                match self.send_to_all(&name, &text, &mut sent, rooms, seen) {
+                    Ok(()) => {
+                        let is_there = sent.iter().all(|direct| rooms.has_member(&direct.peer));
+                        self.defer(Effect::Answer(answer, sent.clone(), is_there));
+                    }
+                    Err(refusal) => reply(&answer, Err(refusal)),
                 }
-                Err(refusal) => Err(refusal),
-            },
-            MailCommand::Typing(name) => Directory::new(rooms, seen).recipient(&name).map(|peer| {
-                self.send_mark(peer, now);
+                return sent.into_iter().for_each(|direct| self.defer(Effect::Show(direct)));
+            }
+            MailCommand::Typing(name) => Directory::new(rooms, seen).recipients(&name).map(|peers| {
+                peers.into_iter().for_each(|peer| self.send_mark(peer, now));
                 Answer::Done
             }),
             MailCommand::Inbox { peer, peek } => self.list(peer.as_ref(), peek, &Directory::new(rooms, seen)),
@@ -253,21 +256,57 @@ impl Mail {
         }
     }
 
-    /// Puts a text into the outbox.
-    fn send(
+    /// Lets the letters expire that wait for such peers.
+    pub(crate) fn give_up(&mut self, is_meant: &dyn Fn(&PeerId) -> bool, directory: &Directory<'_>) {
+        for at in 0..self.store.letters.len() {
+            let letter = &mut self.store.letters[at];
+            if letter.is_pending() && letter.from == self.store.local && is_meant(&letter.to) {
+                letter.set(MailState::Expired);
+                self.show(at, directory);
+                self.due = Some(Instant::now());
+            }
+        }
+    }
+
+    /// Sends a text to a peer, or to each device of a person that is not muted. A failure for one stops no other.
+    fn send_to_all(
         &mut self,
         name: &PeerName,
-        text: String,
+        text: &str,
+        sent: &mut Vec<Direct>,
         rooms: &mut Rooms,
         seen: &mut Seen,
-        now: Instant,
-    ) -> Result<Direct, Refusal> {
+    ) -> Result<(), Refusal> {
         match text.len() {
             0 => return Err(Refusal::EmptyText),
             1..=TEXT_BYTES => {}
             bytes => return Err(Refusal::TooLong(bytes)),
         }
-        let (to, time) = (Directory::new(rooms, seen).recipient(name)?, rooms.tick());
+        let (peers, mut result) = (Directory::new(rooms, seen).recipients(name)?, Ok(()));
+        let is_any_heard = peers.iter().any(|peer| !rooms.is_silenced(peer));
+        for to in peers {
+            match self.send(to, text.into(), rooms, seen, Instant::now()) {
+                Ok(direct) => sent.push(direct),
+                Err(_) if is_any_heard && rooms.is_silenced(&to) => {}
+                Err(refusal) => result = Err(refusal),
+            }
+        }
+        result.map_err(|refusal| match sent.len() {
+            0 => refusal,
+            count => Refusal::Mail(format!("{refusal}. It is sent to {count} of the devices of '{name}'")),
+        })
+    }
+
+    /// Puts a text into the outbox.
+    fn send(
+        &mut self,
+        to: PeerId,
+        text: String,
+        rooms: &mut Rooms,
+        seen: &mut Seen,
+        now: Instant,
+    ) -> Result<Direct, Refusal> {
+        let time = rooms.tick();
         let directory = Directory::new(rooms, seen);
         let refusal = |why: &str| Refusal::Mail(format!("cannot write to {to}: {why}"));
         if to == self.store.local {
@@ -298,11 +337,11 @@ impl Mail {
         peek: bool,
         directory: &Directory<'_>,
     ) -> Result<Answer, Refusal> {
-        let peer = name.map(|name| directory.recipient(name)).transpose()?;
+        let peers = name.map(|name| directory.recipients(name)).transpose()?;
         let mut listed = Vec::new();
         for at in 0..self.store.letters.len() {
             let letter = &self.store.letters[at];
-            if peer.is_some_and(|peer| peer != *letter.peer()) {
+            if peers.as_ref().is_some_and(|peers| !peers.contains(letter.peer())) {
                 continue;
             }
             if let Some(direct) = self.direct(letter, directory) {
@@ -391,10 +430,10 @@ impl Mail {
         for _ in 0..std::mem::take(&mut self.covered) {
             match self.effects.remove(0) {
                 Effect::Show(direct) => self.publish(MailEvent::Direct(direct)),
-                Effect::Answer(answer, direct, is_there) => {
+                Effect::Answer(answer, mut sent, is_there) => {
                     let result = match failure.clone().filter(|_| !is_there) {
                         Some(why) => Err(Refusal::NotStored(why)),
-                        None => Ok(Answer::Direct(Box::new(direct))),
+                        None => Ok(Answer::Direct(Box::new(sent.remove(0)), sent)),
                     };
                     // The client may be gone.
                     reply(&answer, result);

@@ -80,9 +80,17 @@ impl Node {
             Command::Accept(_)
             | Command::Invite { .. }
             | Command::Revoke { .. }
-            | Command::Remove { .. }
             | Command::Mute(_)
             | Command::Unmute(_) => return self.change_stored(command, client, answer),
+            Command::Remove { room, .. } | Command::Roster(room, _) if !features::PRIVATE.is_built => {
+                self.rooms.named(room).and_then(|room| Err(Refusal::NotPrivate(room)))
+            }
+            Command::Remove { room, peer, is_forced } => {
+                return self.remove(room, &peer, is_forced, is_remote, answer);
+            }
+            Command::Roster(room, mut command) => {
+                return command.with(|command| self.on_roster_command(room, command, answer));
+            }
             Command::Found(room) => return self.found(room, answer),
             Command::IsFounded(room) => Ok(Answer::IsFounded(self.rooms.is_founded(&room))),
             Command::Leave(room) => return self.leave_for_good(&room, answer),

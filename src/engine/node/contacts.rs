@@ -104,7 +104,9 @@ impl Node {
                 self.paired.add(name, peer, secret)?;
                 Grantee::Peer(peer)
             }
-            ContactCommand::Remove(word) => return Ok(self.remove_contact(self.contact(&word)?.0)),
+            ContactCommand::Remove(word) => {
+                return self.contact(&word).map(|(peer, _)| self.remove_contact(peer));
+            }
             ContactCommand::Allow(word, rights) => {
                 let grantee = self.grantee(&word)?;
                 match &grantee {
@@ -147,14 +149,18 @@ impl Node {
         if holder.configured.is_empty() { Vec::new() } else { vec![holder] }
     }
 
-    /// A nickname proves nothing, so it cannot have a right.
-    fn grantee(&self, word: &str) -> Result<Grantee, Refusal> {
+    /// A nickname proves nothing, so it cannot have a right. A name in a roster can.
+    fn grantee(&mut self, word: &str) -> Result<Grantee, Refusal> {
         let contact = || Some(Grantee::Peer(self.paired.list().called(&contacts::name(word).ok()?)?.peer));
-        word.parse().ok().or_else(contact).ok_or_else(|| no_contact(word))
+        match (word.parse().ok().or_else(contact), word.parse()) {
+            (None, Ok(name)) => self.directory().device(&name)?.map(Grantee::Peer),
+            (grantee, _) => grantee,
+        }
+        .ok_or_else(|| no_contact(word))
     }
 
     /// With its secret.
-    fn contact(&self, word: &str) -> Result<(PeerId, [u8; 32]), Refusal> {
+    fn contact(&mut self, word: &str) -> Result<(PeerId, [u8; 32]), Refusal> {
         let Grantee::Peer(peer) = self.grantee(word)? else { return Err(no_contact(word)) };
         self.paired.list().get(&peer).map(|contact| (peer, contact.secret)).ok_or_else(|| no_contact(word))
     }

@@ -7,7 +7,7 @@ use super::{Node, StartFault};
 use crate::{
     base::{
         features, logs,
-        model::{Invitation, Role, Room, limits},
+        model::{Invitation, Role, Room, limits, roster_name::RosterName},
     },
     engine::{
         api::{Answer, Command, Event, Refusal, reply},
@@ -126,10 +126,10 @@ impl Node {
         let is_accepted = matches!(&command, Command::Accept(invitation) if invitation.secret.is_some());
         let result = match command {
             Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
-            Command::Invite { room, role } => {
+            Command::Invite { room, role, name: guest } => {
                 let name = room.as_ref().or(self.rooms.order().first());
                 let is_old = role.is_some() && name.is_some_and(|name| self.rooms.is_founded(name));
-                self.invite(room, role, client).map(|line| Answer::Invitation {
+                self.invite(room, role, guest.as_ref(), client).map(|line| Answer::Invitation {
                     invitation: line,
                     is_local: self.is_local_only(),
                     is_old,
@@ -139,10 +139,6 @@ impl Node {
                 let room = self.rooms.named(room);
                 room.and_then(|room| self.rooms.revoke_invitations(&room, keepers)).map(|()| Answer::Done)
             }
-            Command::Remove { room, peer } => self.rooms.named(room).and_then(|room| {
-                let peer = self.directory().to_remove(&room, &peer)?;
-                self.rooms.expel(&room, &peer)
-            }),
             Command::Mute(peer) if features::MODERATION.is_built => {
                 self.directory().to_mute(&peer).and_then(|peer| self.rooms.mute_peer(peer))
             }
@@ -209,6 +205,7 @@ impl Node {
         &mut self,
         room: Option<Room>,
         role: Option<Role>,
+        guest: Option<&RosterName>,
         client: u32,
     ) -> Result<Invitation, Refusal> {
         let room = match room {
@@ -217,7 +214,7 @@ impl Node {
             room => self.rooms.named(room)?,
         };
         let was_founded = self.rooms.is_founded(&room);
-        let secret = self.in_rooms(|rooms, cx| rooms.invite_to(&room, role, cx))?;
+        let secret = self.in_rooms(|rooms, cx| rooms.invite_as(&room, role, guest, cx))?;
         if secret.is_some() && !was_founded {
             self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
         }
@@ -239,7 +236,7 @@ impl Node {
         Ok(Invitation { room, addrs: addrs.take(limits::INVITATION_ADDRESSES).collect(), secret })
     }
 
-    fn directory(&mut self) -> Directory<'_> {
+    pub(super) fn directory(&mut self) -> Directory<'_> {
         Directory::new(&self.rooms, &mut self.seen)
     }
 

@@ -139,6 +139,7 @@ impl Node {
             // It may be the name of the same peer, which pairs again.
             self.paired.check_name(name, self.paired.list().called(name).map(|contact| &contact.peer))?;
         }
+        let founded = wish.room.clone().filter(|room| !self.rooms.is_founded(room));
         let mut greeting = self.own_name() + "\n";
         wish.rights.iter().for_each(|right| greeting += &format!("{right} "));
         if let Some(room) = &wish.room {
@@ -148,14 +149,16 @@ impl Node {
                     "there is no private room '{room}' here; leave --room out: the end that makes the code names it"
                 )));
             }
-            greeting += &format!("\n{}", self.invite(Some(room.clone()), Some(Role::Member), client)?);
+            let invitation =
+                self.invite(Some(room.clone()), Some(Role::Member), wish.roster_name.as_ref(), client)?;
+            greeting += &format!("\n{invitation}");
         }
         let wait = wish.wait;
         self.withdraw_pairing(client);
         let pairing = self.pairing.get_mut().ok_or(Refusal::NotBuilt(features::PAIRING.noun))?;
         let open = pairing.open(&code, wish, greeting, client);
         self.dht.on_joined(&open.meeting_point, &open.meeting_point, Instant::now());
-        Ok(Answer::Pairing { number: open.number, code: made, wait })
+        Ok(Answer::Pairing { number: open.number, code: made, wait, founded })
     }
 
     /// The nickname if the user has chosen one, and otherwise the name of this machine.
@@ -181,6 +184,11 @@ impl Node {
         }
         let mut lines = greeting.split('\n');
         let [nick, theirs, invitation] = [(); 3].map(|()| lines.next().unwrap_or_default());
+        let nick = match &wish.roster_name {
+            // A contact with the name of the person would hide the person's other devices.
+            Some(name) if name.is_of(nick) => format!("{nick}-{}", name.device().unwrap_or("device")),
+            _ => nick.into(),
+        };
         let nick: Nick = nick.parse().unwrap_or_else(|_| nick_of(peer));
         let name = wish.name.clone().unwrap_or_else(|| self.paired.free_name(&nick, peer));
         self.paired.add(name.clone(), *peer, *secret)?;

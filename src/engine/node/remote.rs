@@ -25,10 +25,12 @@ impl Node {
             Command::Accept(invitation) => &invitation.room,
             _ => return None,
         };
-        let members = Grantee::Room(room.clone());
-        let has_rights = self.tunnels.get().is_some_and(|tunnels| tunnels.names(&members))
-            || self.reloads.now.file_rules.iter().any(|rule| rule.from == members)
-            || self.paired.names(&members);
-        has_rights.then(|| Refusal::GrantsRights(room.clone()))
+        self.has_rights(&Grantee::Room(room.clone())).then(|| Refusal::GrantsRights(room.clone()))
+    }
+
+    pub(super) fn has_rights(&self, grantee: &Grantee) -> bool {
+        self.tunnels.get().is_some_and(|tunnels| tunnels.names(grantee))
+            || self.reloads.now.file_rules.iter().any(|rule| rule.from == *grantee)
+            || self.paired.names(grantee)
     }
 }

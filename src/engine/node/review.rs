@@ -4,14 +4,21 @@ use std::time::Instant;
 
 use super::{Node, limits};
 use crate::{
-    base::faults::{Kind, faults},
+    base::{
+        faults::{Kind, faults},
+        features,
+    },
     engine::api::advice::remedy,
     net::named_hosts::{HostState, NamedHost},
 };
 
 impl Node {
     pub(super) fn poll_faults(&mut self, now: Instant) {
-        if self.rooms.take_unreviewed() || now >= self.api.reviewed + limits::FAULT_REVIEW {
+        let has_changed = self.rooms.take_unreviewed();
+        if features::PRIVATE.is_built && has_changed {
+            self.rooms.review_names();
+        }
+        if has_changed || now >= self.api.reviewed + limits::FAULT_REVIEW {
             self.review_faults(now);
         }
     }

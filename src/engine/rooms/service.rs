@@ -18,6 +18,7 @@ pub(super) mod large;
 mod marks;
 mod moderation;
 mod muting;
+mod naming;
 mod outlet;
 mod pages;
 mod peers;

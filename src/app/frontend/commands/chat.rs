@@ -5,9 +5,12 @@ use super::{
     table::offered,
     usage::{first_word, operands, usage},
 };
-use crate::app::{
-    cli::Times,
-    frontend::json::{BadLine, Object, quote},
+use crate::{
+    app::{
+        cli::Times,
+        frontend::json::{BadLine, Object, quote},
+    },
+    base::features,
 };
 
 /// Parses what follows the slash. `room`: the one that typed lines go to.
@@ -28,6 +31,11 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
     row.check_built()?;
     let (mut call, mut room) = (Object::command(row.name), room);
     let mut operands = operands(row).peekable();
+    let others;
+    if features::PRIVATE.is_built {
+        (call, others) = super::roster::take_option(row, call, rest)?;
+        rest = &others;
+    }
     rest = rest.trim();
     while let Some(operand) = operands.next() {
         // The last one is the rest of the line.

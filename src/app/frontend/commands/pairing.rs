@@ -42,7 +42,11 @@ pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
         Some(wait) if !wait.is_zero() && wait <= limits::PAIRING_CODE_AGE => wait,
         Some(wait) => return Err(bad_wait(&wait.as_secs().to_string())),
     };
-    Ok(Command::Pair(Some(Box::new(PairWish { code, name, rights, room: fields.room()?, wait }))))
+    let (room, roster_name) = (fields.room()?, super::roster::guest(fields)?);
+    if room.is_none() && roster_name.is_some() {
+        return Err(bad("--as gives a name in a private room; name that with --room".into()));
+    }
+    Ok(Command::Pair(Some(Box::new(PairWish { code, name, rights, room, roster_name, wait }))))
 }
 
 /// The command of a chat. Its current room is not meant.
@@ -56,10 +60,11 @@ pub(super) fn typed(fields: &Fields) -> Result<Command, BadLine> {
             "--allow" => args.allow.push(value()?),
             "--name" => args.name = Some(value()?),
             "--room" => args.room = Some(value()?),
+            "--as" => args.r#as = Some(value()?),
             "--wait" => args.wait = Some(value()?),
             _ if !word.starts_with("--") => args.code.push(word.into()),
             _ => {
-                let known = "--allow, --name, --room, --wait and --cancel";
+                let known = "--allow, --name, --room, --as, --wait and --cancel";
                 return Err(bad(format!("/pair does not take '{}', only {known}", quote(word))));
             }
         }
@@ -76,6 +81,7 @@ pub(in crate::app::frontend) fn call(args: &Pair) -> Result<(Object, Command), B
         .maybe("name", args.name.as_ref())
         .text("allow", &args.allow.join(","))
         .maybe("room", args.room.as_ref())
+        .maybe("as", args.r#as.as_ref())
         .maybe_number("wait", wait.map(f64::from));
     let command = Asked::new(named("pair")?, &call).order()?.command;
     Ok((call, command))
@@ -133,6 +139,8 @@ mod tests {
             ("--allow ssh", "'ssh'"),
             ("--allow", "--allow needs a value"),
             ("--name me@pi", "'me@pi'"),
+            ("--as ada", "--room"),
+            ("--room den --as a/b/c", "'a/b/c'"),
             ("--wait 601", "'601'"),
             ("--wait 0", "'0'"),
             ("--wait soon", "'soon'"),

@@ -2,6 +2,7 @@
 //! arguments, how these become a [`Command`], and the words for its answer.
 
 use super::{
+    roster,
     row::{Row, command, operand, option, switch, variant_of},
     usage::usage,
 };
@@ -14,7 +15,7 @@ use crate::{
         },
     },
     base::{
-        features::{self, MAIL, MAINLINE, PAIRING, QR, TRANSFERS},
+        features::{self, MAIL, MAINLINE, PAIRING, PRIVATE, QR, TRANSFERS},
         model::{Content, Role},
     },
     engine::api::{Answer, Chore, Command, Earlier, FileCommand, MailCommand, UploadDetails, limits},
@@ -169,13 +170,13 @@ pub(super) static TABLE: &[Row] = &[
         let lines = f.number("lines")?.map_or(1, |lines| lines.try_into().unwrap_or(u32::MAX));
         Ok(Command::Confirm { room: f.room()?, lines })
     }),
-    command("invite", |f| Ok(Command::Invite { room: f.room()?, role: f.role()? }))
-        .takes(&[ANY_ROOM])
+    command("invite", |f| Ok(Command::Invite { room: f.room()?, role: f.role()?, name: roster::guest(f)? }))
+        .takes(const { if PRIVATE.is_built { &[roster::AS, ANY_ROOM] } else { &[ANY_ROOM] } })
         .lists(display::invitation)
-        .chat("invite", "print a line that lets others in")
+        .chat("invite", const { if PRIVATE.is_built { "print a line that lets others in; --as NAME" } else { "print a line that lets others in" } })
         .tells("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
-    variant_of("invite", |f| Ok(Command::Invite { room: f.room()?, role: Some(Role::Member) }))
-        .takes(&[ROOM])
+    variant_of("invite", |f| Ok(Command::Invite { room: f.room()?, role: Some(Role::Member), name: roster::guest(f)? }))
+        .takes(const { if PRIVATE.is_built { &[roster::AS, ROOM] } else { &[ROOM] } })
         .lists(display::invitation)
         .chat("private", "make a private room, or invite to it")
         .tells("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
@@ -183,21 +184,29 @@ pub(super) static TABLE: &[Row] = &[
     variant_of("pair", super::pairing::typed)
         .takes(&[operand("code", "").fills("words").times(Times::Optional)])
         .lists(super::pairing::lines)
-        .chat("pair", "make a contact; --name, --allow, --room")
+        .chat("pair", "make a contact; --name, --allow, --room, --as")
         .only_with(PAIRING),
     command("revoke", |f| Ok(Command::Revoke { room: f.room()?, keepers: f.flag("keepers")? }))
         .chat("revoke", "end its open invitations")
         .tells("nobody can join by an earlier invitation now"),
-    command("remove", |f| Ok(Command::Remove { room: f.room()?, peer: f.peer()? }))
-        .takes(&[IN_ROOM, PEER])
-        .shell("remove", "Remove a member of a private room of which this node is an owner: it gets a new key.")
+    roster::MEMBERS.only_with(PRIVATE),
+    roster::RENAME.only_with(PRIVATE),
+    roster::RECOVERY_CODE.only_with(PRIVATE),
+    roster::RECOVER.only_with(PRIVATE),
+    command("remove", |f| {
+        let is_forced = PRIVATE.is_built && f.flag_if_any("force") == Some(true);
+        Ok(Command::Remove { room: f.room()?, peer: f.peer()?, is_forced })
+    })
+        .takes(const { if PRIVATE.is_built { &[IN_ROOM, roster::FORCE, roster::MEMBER] } else { &[IN_ROOM, PEER] } })
+        .lists(|view| if PRIVATE.is_built { roster::removal(view) } else { Vec::new() })
+        .everyday("remove", "Remove a device or a person from a private room. This node has to be an owner. The room gets a new key.")
         .says(
-            "removed {peerId}; the room has a new key; still members by the same invitation: {others}|\
+            "{@lines}|removed {peerId}; the room has a new key; still members by the same invitation: {others}|\
             removed {peerId}; the room has a new key",
         )
         .chat("remove", "remove a member of a private room")
         .tells(
-            "removed {peerId}; the room has a new key. Still members by the same invitation: {others}|\
+            "{@lines}|removed {peerId}; the room has a new key. Still members by the same invitation: {others}|\
             removed {peerId}; the room has a new key",
         ),
     command("direct", |f| Ok(Command::Mail(MailCommand::Send(f.peer()?, f.text("text")?.into()))))

@@ -22,13 +22,13 @@ pub(super) fn stored(name: &PeerName) -> Option<PeerId> {
     .map(|contact| contact.peer)
 }
 
-/// The peer ID if the word names a contact of the node that runs, or else the word.
+/// The peer ID if the word names a contact or a device at the node that runs, or else the word.
 pub(super) fn spelled_out(control: Option<String>, word: &str) -> String {
     if !features::PAIRING.is_built {
         return word.into();
     }
     let asked = || {
-        contacts::name(word).ok()?;
+        contacts::name(&word.replace('/', "")).ok()?;
         let answer = connect(control).ok()?.ask(&Object::command("allow").text("peer", word)).ok()?;
         Some(answer.value.list("peers").first()?.text("peerId").into())
     };

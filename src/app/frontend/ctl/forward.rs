@@ -139,8 +139,11 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
         PeerName::Id(peer) => (peer.to_base58(), false),
         word => match connect(args.control.clone()) {
             Err(e) if is_nobody_there(&e, &args.control) => {
-                let unknown =
-                    || print_error(&format!("no contact is called '{name}', and a nickname needs a node"));
+                let unknown = || {
+                    print_error(&format!(
+                        "no contact is called '{name}', and a nickname needs a node, as a member's name does"
+                    ))
+                };
                 (contacts::stored(&word).ok_or(e).inspect_err(|_| unknown())?.to_base58(), true)
             }
             client => {

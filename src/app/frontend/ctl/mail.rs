@@ -35,7 +35,9 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     // A closed output must not end the wait.
     let never_closed = File::open("/dev/null").map_err(CtlError::Stdio)?;
     while let Some(next) = client.next_event(never_closed.as_fd(), deadline)? {
-        let is_it = next.value.text("messageId") == sent.value.text("messageId");
+        // A person has it when one device does.
+        let mut all = sent.value.list("copies").iter().chain([&sent.value]);
+        let is_it = all.any(|one| one.text("messageId") == next.value.text("messageId"));
         if is_it && matches!(next.value.text("state"), "held" | "delivered") {
             return show(&next);
         }

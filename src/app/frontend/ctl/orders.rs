@@ -11,7 +11,7 @@ use super::{
     input::InputLines,
     is_terminal,
     job::Job,
-    mail, mainline, print, print_json, transfers, unless_closed,
+    mail, mainline, print, print_json, recovery, transfers, unless_closed,
 };
 use crate::{
     app::{
@@ -51,6 +51,8 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         ("listen", _) => return listen(&job),
         ("msg", _) if features::MAIL.is_built => return mail::send(&job),
         ("send-file", _) if features::TRANSFERS.is_built => return transfers::send(&job),
+        ("recover", _) if features::PRIVATE.is_built => return recovery::recover(&job),
+        ("recovery-code", _) if features::PRIVATE.is_built => return recovery::make_code(&job),
         ("mute", false) if job.has("undo") => return Err(CtlError::NobodyToUnmute),
         ("mute", false) => "muted",
         ("mute", true) if job.has("undo") => "unmute",

@@ -30,8 +30,9 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
         );
     }
     let role = args.private.then_some(Role::Member);
-    let answer = invitation(&mut client, room, role)?.value;
+    let answer = invitation(&mut client, room, role, None)?.value;
     print(page.configured(&addrs, Some(answer.text("invitation"))).trim_end())?;
+    super::show_code_if_new(&mut client, role, &answer)?;
     // The output is usually a file, perhaps on a stick that is pulled next.
     durable::sync(std::io::stdout()).map_err(CtlError::Stdio)
 }

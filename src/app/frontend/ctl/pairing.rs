@@ -48,7 +48,11 @@ fn call(args: &Pair) -> Result<Object, CtlError> {
 
 fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, CtlError> {
     let has_mainline = choose_mainline(&mut client, args)?;
+    super::check_names(&mut client, args.r#as.as_ref())?;
     let opened = client.ask(&call(args)?)?.value;
+    if let Some(room) = args.room.as_ref().filter(|_| opened.has("founded")) {
+        super::recovery::show_first_code(&mut client, room)?;
+    }
     let mut notice = None;
     match opened.text("code") {
         "" => notice = Some(Instant::now() + limits::SILENT_WAIT),

@@ -13,7 +13,7 @@ use crate::{
         base64, files,
         model::{
             Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject,
-            cursor::Cursor, limits::COMMAND_WORD_BYTES, spelling,
+            cursor::Cursor, limits::COMMAND_WORD_BYTES, roster_name::RosterName, spelling,
         },
     },
     engine::{
@@ -105,7 +105,7 @@ impl Fields {
     pub(in crate::app::frontend) fn start(&self) -> Result<Start, BadLine> {
         let since = self.number("since")?.map_or(Start::Now, Start::Since);
         let Some(cursor) = self.optional("cursor")? else { return Ok(since) };
-        Cursor::of_client(&cursor).map(Start::Cursor).map_err(|e| BadLine::new("bad_value", e.to_string()))
+        Cursor::of_client(cursor).map(Start::Cursor).map_err(|e| BadLine::new("bad_value", e.to_string()))
     }
 
     /// What an invitation makes of its holder.
@@ -268,7 +268,7 @@ macro_rules! value_by_from_str {
         })*
     };
 }
-value_by_from_str!(Nick, Subject, Pattern, PeerName, Grantee, Port, Service);
+value_by_from_str!(Nick, Subject, Pattern, PeerName, Grantee, Port, Service, RosterName);
 
 impl FromWord for Room {
     fn parse(word: &str, _: bool) -> Result<Self, String> {

@@ -25,6 +25,15 @@ pub(super) fn direct(object: Object, message: &Direct) -> Object {
         .text("messageId", &hex(&message.id))
 }
 
+pub(super) fn sent(object: Object, first: &Direct, copies: &[Direct]) -> Object {
+    let object = direct(object, first);
+    if copies.is_empty() { object } else { list(object, "copies", copies) }
+}
+
 pub(super) fn inbox(object: Object, messages: &[Direct]) -> Object {
-    object.array("messages", messages.iter().map(|message| direct(Object::new(), message).line()))
+    list(object, "messages", messages)
+}
+
+fn list(object: Object, name: &str, messages: &[Direct]) -> Object {
+    object.array(name, messages.iter().map(|message| direct(Object::new(), message).line()))
 }

@@ -163,7 +163,7 @@ impl Shape {
 }
 
 /// A field of an object; the last one if several have this name.
-pub(super) fn field<'a>(value: &'a JsonValue, name: &str) -> Option<&'a JsonValue> {
+pub(in crate::app::frontend) fn field<'a>(value: &'a JsonValue, name: &str) -> Option<&'a JsonValue> {
     if let JsonValue::Object(fields) = value { fields.get(name) } else { None }
 }
 

@@ -3,10 +3,12 @@
 use std::time::Instant;
 
 use crate::{
-    app::frontend::commands::{Order, chat},
+    app::frontend::commands::{Order, chat, roster},
     base::{
         features,
-        model::{Collector, Content, Invitation, InvitationError, Room, is_filler},
+        model::{
+            Collector, Content, Invitation, InvitationError, Room, is_filler, recovery_code::RecoveryCode,
+        },
     },
     engine::api::Command,
 };
@@ -55,6 +57,11 @@ pub(super) fn parse(line: &str, current: Option<&Room>, is_typed: bool) -> Parse
     let line = if is_typed && line.trim_start().starts_with("/msg ") { line.trim() } else { line.trim_end() };
     if line.trim_start().is_empty() {
         return ParsedLine::Nothing;
+    }
+    if features::PRIVATE.is_built
+        && if is_typed { RecoveryCode::is_in(line) } else { RecoveryCode::find(line).is_some() }
+    {
+        return ParsedLine::Bad(roster::HAS_CODE.into());
     }
     let send = |text: &str| {
         ParsedLine::Order(Order::of(Command::Send {

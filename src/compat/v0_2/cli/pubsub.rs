@@ -161,7 +161,7 @@ twins! {
 }
 
 twins! {
-    struct Invite, live::Invite { private, owner, keeper, revoke, control, room }
+    struct Invite, live::Invite { private, owner, keeper, revoke, control, room; r#as: None }
 }
 
 twins! {

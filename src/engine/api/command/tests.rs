@@ -36,3 +36,10 @@ fn what_the_list_does_not_name_is_closed() {
             && Command::File(FileCommand::List, UploadDetails::default()).is_open()
     );
 }
+
+#[test]
+#[cfg(feature = "private")]
+fn an_invitation_with_a_name_is_closed() {
+    let invite = |name: &str| Command::Invite { room: None, role: None, name: name.parse().ok() };
+    assert!(invite("").is_open() && !invite("ada").is_open());
+}

@@ -9,7 +9,7 @@ use crate::{
     base::{
         features, logs,
         model::{
-            MuteError, Nick, Timestamp,
+            MuteError, Nick, Room, Timestamp,
             names::{Look, look_of},
         },
         store::StateFile,
@@ -30,6 +30,8 @@ pub(super) struct Moderation {
     muted: Muted,
     /// The names that the user gave to contacts, which are taken for all other peers.
     pub(super) contacts: Vec<(PeerId, Nick, Look)>,
+    /// The names in the rosters, which are taken for members without one.
+    pub(super) people: Vec<(Room, Vec<Look>)>,
 }
 
 impl Moderation {
@@ -41,6 +43,7 @@ impl Moderation {
             authors,
             muted: Muted::open(settings.muted_file),
             contacts: Vec::new(),
+            people: Vec::new(),
         };
         moderation.set_nick(nick);
         moderation

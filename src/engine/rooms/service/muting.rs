@@ -76,7 +76,6 @@ impl Rooms {
 
     /// A muted peer could say something by its nickname.
     pub(super) fn shown_name(&self, room: &Room, peer: &PeerId, nick: Option<Nick>) -> Option<Nick> {
-        nick.filter(|_| !self.moderation.is_muted(peer))
-            .map(|nick| self.moderation.mark_taken(self.members(room), peer, nick))
+        nick.filter(|_| !self.moderation.is_muted(peer)).map(|nick| self.name_in(room, peer, nick))
     }
 }

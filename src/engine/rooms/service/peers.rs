@@ -40,6 +40,12 @@ impl Rooms {
         &self.privacy.keys
     }
 
+    /// Their file, after all changes were given to it.
+    pub(crate) fn private_file(&mut self) -> Option<&crate::base::store::StateFile> {
+        self.privacy.save_names();
+        self.privacy.keys.store()
+    }
+
     /// Visits the authors of the latest messages, with the nicknames that they had then.
     pub(crate) fn visit_authors(&self, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
         let paging = Paging { has_attachments: false, is_exact: true };
@@ -96,10 +102,11 @@ impl Rooms {
         features::PAIRING.is_built.then(|| self.moderation.contact(look_of(name)))?
     }
 
-    /// What the user calls a peer: the name of a contact, or else its nickname.
+    /// What the user calls a peer: the name of a contact, that in a roster, or else its nickname.
     #[inline]
     pub(crate) fn name_of(&self, peer: &PeerId) -> Option<Nick> {
-        self.contact_name(peer).or_else(|| self.nick_of(peer))
+        let listed = || Some(self.device_name(peer)?.whole().clone());
+        self.contact_name(peer).or_else(listed).or_else(|| self.nick_of(peer))
     }
 
     /// Announcements carry this card from now on.
@@ -127,11 +134,11 @@ impl Rooms {
         self.moderation.is_muted(peer) || self.moderation.denies(peer)
     }
 
-    /// A nickname of a peer, marked if another member of any room used it first.
+    /// The person or else the nickname of a peer, marked if another member of any room used it first.
     pub fn marked(&self, peer: &PeerId, nick: Nick) -> Nick {
         let mark = |nick: Nick, room| {
-            if nick.is_taken() { nick } else { self.moderation.mark_taken(self.members(room), peer, nick) }
+            if nick.is_taken() { nick } else { self.name_in(room, peer, nick) }
         };
-        self.order().iter().fold(nick, mark)
+        self.person_of(peer).unwrap_or_else(|| self.order().iter().fold(nick, mark))
     }
 }

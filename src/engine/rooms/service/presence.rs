@@ -81,8 +81,7 @@ impl Rooms {
     pub fn infos(&self, mesh: &Router) -> Vec<RoomInfo> {
         let info = |room: &Room| {
             let members = self.members(room).into_iter().flat_map(Members::iter);
-            let nick_of =
-                |peer, nick: &Nick| self.moderation.mark_taken(self.members(room), peer, nick.clone());
+            let nick_of = |peer, nick: &Nick| self.name_in(room, peer, nick.clone());
             RoomInfo {
                 room: room.clone(),
                 is_private: self.is_private(room),
@@ -216,7 +215,9 @@ impl Rooms {
             Body::Said(content) if place.run == 0 && content.is_of_series() => true,
             _ => return,
         };
-        let name = self.shown_name(room, author, is_broker.then(|| nick.clone()));
+        // A broker goes by its nickname, since one person may have several.
+        let name = (is_broker && !self.moderation.is_muted(author))
+            .then(|| self.moderation.mark_taken(self.members(room), author, nick.clone()));
         self.outlet.faces().emit(Event::Broker(*author, name));
     }
 

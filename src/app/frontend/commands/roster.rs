@@ -1,0 +1,239 @@
+//! The rows for the roster of a private room in the table of commands, and the words for their answers.
+
+use tinyjson::JsonValue;
+
+use super::row::{Row, command, operand, option, switch};
+use crate::{
+    app::{
+        cli::{Spec, Times},
+        frontend::{
+            display::View,
+            json::{self, BadLine, Fields, Object, Reading},
+            local_time, text,
+        },
+    },
+    base::{
+        features,
+        model::{
+            Content, PeerName,
+            recovery_code::{RecoveryCode, RecoveryCodeError},
+            roster_name::RosterName,
+        },
+    },
+    engine::api::{
+        Command, MailCommand,
+        roster::{Recovery, RosterCommand, if_private},
+    },
+};
+
+pub(in crate::app::frontend) const HAS_CODE: &str =
+    "not sent: this has a recovery code, which is only for 'warren recover'";
+
+pub(super) const AS: Spec = option("as", "name", "").fills("as");
+pub(super) const FORCE: Spec =
+    switch("force", "act although members with warren 0.2 or 0.3 cannot follow").fills("force");
+pub(super) const MEMBER: Spec =
+    operand("peer", "name in the room, contact, nickname or peer ID").fills("nick");
+
+const WHICH_ROOM: &str = "name of the room (default: the node's first private one)";
+const ANY_ROOM: Spec = operand("room", WHICH_ROOM).fills("room").times(Times::Optional);
+
+pub(super) const MEMBERS: Row = command("members", |f| in_room(f, RosterCommand::List))
+    .takes(&[ANY_ROOM])
+    .lists(members)
+    .everyday(
+        "members",
+        "List who may read a private room. It has people, devices, keepers and open invitations.",
+    )
+    .chat("members", "list who may read a private room");
+
+pub(super) const RENAME: Row =
+    command("rename", |f| in_room(f, RosterCommand::Rename(f.peer()?, f.parsed("name")?)))
+        .takes(&[
+            option("room", "name", WHICH_ROOM).fills("room"),
+            MEMBER,
+            operand("name", "a person, as ada, or a device, as ada/phone").fills("name"),
+        ])
+        .lists(members)
+        .shell("rename", "Name a member of a private room. This node has to be an owner.")
+        .chat("rename", "name a member of a private room");
+
+pub(super) const RECOVERY_CODE: Row = command("recovery_code", |f| in_room(f, RosterCommand::MakeCode))
+    .takes(&[ANY_ROOM])
+    .lists(|view| vec![if view.is_terminal { code(view.answer) } else { view.answer.text("code").into() }])
+    .everyday("recovery-code", "Make the recovery code of a private room. It is shown only once.")
+    .chat("recovery-code", "make the code that regains it");
+
+pub(super) const RECOVER: Row = command("recover", recover)
+    .takes(&[
+        option("remove", "name", "a device or a person to remove; may be repeated").times(Times::Many),
+        option("keep", "name", "a removed one to bring back; may be repeated").times(Times::Many),
+        switch("new_code", "replace the recovery code").fills("newCode"),
+        FORCE,
+        switch("yes", "act without asking"),
+        option("wait", "seconds", "how long to wait for a member (default: 120 s)"),
+        operand("room", "name of the room").fills("room"),
+    ])
+    .lists(members)
+    .everyday(
+        "recover",
+        "Regain a private room by its recovery code. It reads the code from standard input, shows who will be in the room, \
+        and makes this node an owner.",
+    );
+
+/// The name for those who come by an invitation. To a program of 0.3, an `as` that is no string is a field of its own.
+#[inline]
+pub(super) fn guest(fields: &Fields) -> Result<Option<RosterName>, BadLine> {
+    let is_given = features::PRIVATE.is_built && matches!(fields.optional("as"), Ok(Some(_)));
+    is_given.then(|| fields.parsed("as")).transpose()
+}
+
+/// Moves `--as NAME` or `--force` from the words of a chat into the call, if the row takes it. Returns the other words.
+pub(super) fn take_option(row: &Row, mut call: Object, rest: &str) -> Result<(Object, String), BadLine> {
+    let Some(option) = row.arguments.iter().find(|spec| spec.key == AS.key || spec.key == FORCE.key) else {
+        return Ok((call, rest.into()));
+    };
+    let (mut words, mut others) = (rest.split_whitespace(), Vec::new());
+    while let Some(word) = words.next() {
+        if word.strip_prefix("--") == Some(option.field) {
+            let value = if option.is_switch() { None } else { words.next() };
+            call = super::add(call, option, value.unwrap_or_default())?;
+        } else {
+            others.push(word);
+        }
+    }
+    Ok((call, others.join(" ")))
+}
+
+/// Refuses chat that has a recovery code.
+pub(super) fn without_code(command: Command) -> Result<Command, BadLine> {
+    match command.without_mode() {
+        Command::Send { content: Content::Text(text) | Content::Action(text), .. }
+        | Command::Mail(MailCommand::Send(_, text))
+            if RecoveryCode::find(text).is_some() =>
+        {
+            Err(BadLine::new("bad_value", HAS_CODE.into()))
+        }
+        _ => Ok(command),
+    }
+}
+
+/// The code of an answer, with what to do with it.
+pub(in crate::app::frontend) fn code(answer: &JsonValue) -> String {
+    let (room, code) = (answer.text("room"), answer.text("code"));
+    format!(
+        "the recovery code of {room} is shown only now:\n  {code}\n  Write it down, and keep it apart from your devices. \
+        Whoever has it can read\n  the room, and take it over with 'warren recover {room}'."
+    )
+}
+
+/// Empty for one member without a name, for which scripts know the words of the template.
+pub(super) fn removal(view: &View<'_>) -> Vec<String> {
+    let (answer, removed) = (view.answer, view.answer.list("removed"));
+    let (owners, has_rights) = (labels(answer.list("owners"), &|_| true), answer.has("hasRights"));
+    if owners.is_empty()
+        && !removed.iter().any(|device| device.has("name"))
+        && !(has_rights && view.is_terminal)
+    {
+        return Vec::new();
+    }
+    let mut lines = vec![format!("removed {}; the room has a new key", labels(removed, &|_| true))];
+    for (words, list) in [
+        ("still members by the same invitation", answer.texts("others").join(", ")),
+        ("the owners now", owners),
+    ] {
+        if !list.is_empty() {
+            lines.push(format!("{words}: {list}"));
+        }
+    }
+    if has_rights {
+        lines.push(
+            "it still has rights of its own here; 'warren allow' lists them, and --undo withdraws them"
+                .into(),
+        );
+    }
+    lines
+}
+
+/// Such devices in one line.
+pub(in crate::app::frontend) fn labels(
+    devices: &[JsonValue],
+    is_meant: &dyn Fn(&JsonValue) -> bool,
+) -> String {
+    let mut labels = Vec::new();
+    for device in devices.iter().filter(|device| is_meant(device)) {
+        labels.push(label(device));
+    }
+    labels.join(", ")
+}
+
+fn in_room(fields: &Fields, command: RosterCommand) -> Result<Command, BadLine> {
+    Ok(Command::Roster(fields.room()?, if_private(command)))
+}
+
+fn recover(fields: &Fields) -> Result<Command, BadLine> {
+    let names = |field| -> Result<Vec<PeerName>, BadLine> {
+        let mut names = Vec::new();
+        for word in fields.optional(field)?.unwrap_or_default().split_whitespace() {
+            names.push(json::value(field, word)?);
+        }
+        Ok(names)
+    };
+    let recovery = Recovery {
+        code: fields
+            .text("code")?
+            .parse()
+            .map_err(|e: RecoveryCodeError| BadLine::new("bad_value", e.to_string()))?,
+        remove: names("remove")?,
+        keep: names("keep")?,
+        renews_code: fields.flag("newCode")?,
+        is_forced: fields.flag("force")?,
+        is_preview: fields.flag("preview")?,
+    };
+    fields.text("room").and_then(|_| in_room(fields, RosterCommand::Recover(recovery)))
+}
+
+fn members(view: &View<'_>) -> Vec<String> {
+    let (answer, mut lines) = (view.answer, Vec::new());
+    let room = answer.text("room");
+    for (list, heading) in
+        [("devices", "members of"), ("invitations", "open invitations to"), ("removed", "removed from")]
+    {
+        if !answer.list(list).is_empty() {
+            lines.push(format!("{heading} {room}:"));
+            lines.append(&mut view.each(list, &entry));
+        }
+    }
+    if answer.has("trouble") {
+        lines.push(text::one_line(answer.text("trouble")));
+    }
+    if matches!(json::value::field(answer, "hasRecoveryCode"), Some(JsonValue::Boolean(false))) {
+        lines.push(format!("no recovery code yet; an owner makes one with 'warren recovery-code {room}'"));
+    }
+    lines
+}
+
+/// A device or an invitation, as `  ada/phone (…RzfL4S)  member  last seen 12-23 21:57`.
+fn entry(one: &JsonValue) -> String {
+    let time =
+        |field, words: &str| Some(words.to_owned() + local_time::date(one.number(field)? as u64).trim_end());
+    let (who, when) = match (one.has("peerId"), one.text("name")) {
+        (false, "") => ("for anybody".into(), time("expiresMs", "until ")),
+        (false, name) => (format!("for {}", text::name(name)), time("expiresMs", "until ")),
+        _ if one.has("local") => (label(one), Some("this node".into())),
+        _ if one.has("online") => (label(one), Some("online".into())),
+        _ => (label(one), time("lastSeenMs", "last seen ").or(Some("not seen here".into()))),
+    };
+    let (when, old) =
+        (when.unwrap_or("until revoked".into()), if one.has("old") { ", before 0.4" } else { "" });
+    format!("  {who:<30} {:<7} {when}{old}", one.text("role"))
+}
+
+/// A nickname is in quotes, since no owner has given it.
+fn label(device: &JsonValue) -> String {
+    let name = match (device.text("name"), device.text("nick")) {
+        ("", nick) if !nick.is_empty() => format!("\"{nick}\""),
+        (name, _) => name.into(),
+    };
+    text::label(&device.text("peerId"), &name, false)
+}

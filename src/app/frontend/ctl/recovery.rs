@@ -1,0 +1,161 @@
+//! `warren recover`, and the recovery code of a room that a command has founded.
+
+use std::{
+    io::{self, IsTerminal, Read, Write},
+    thread,
+    time::{Duration, Instant},
+};
+
+use super::{
+    CtlError,
+    client::{ControlClient, ReceivedLine},
+    job::{Job, usage},
+    limits, print,
+    pubsub::seconds,
+};
+use crate::{
+    app::frontend::{
+        commands::{Asked, roster},
+        json::{Object, Reading},
+        limits::LINE_BYTES,
+        mainline,
+    },
+    base::{
+        features,
+        model::{
+            PeerName,
+            recovery_code::{RecoveryCode, RecoveryCodeError},
+        },
+        standard_streams::print_error,
+        text_input,
+    },
+};
+
+/// Makes and shows the code of a new room, if a person can write it down. A code that nobody has seen could never be replaced.
+pub(super) fn show_first_code(client: &mut ControlClient, room: &str) -> Result<(), CtlError> {
+    if !(features::PRIVATE.is_built && io::stderr().is_terminal()) {
+        return Ok(());
+    }
+    match client.ask(&Object::command("recovery_code").text("room", room)) {
+        // The node is older than 0.4.
+        Err(CtlError::Refused(_)) => Ok(()),
+        answer => say(&(roster::code(&answer?.value) + "\n")),
+    }
+}
+
+/// `warren recovery-code`.
+pub(super) fn make_code(job: &Job<'_>) -> Result<(), CtlError> {
+    let (order, call) = job.order(job.row.name)?;
+    let answer = job.node.connect()?.ask(&call);
+    let stored = answer.as_ref().map_or(Ok(()), check_stored);
+    job.show(&order.asked, answer).and(stored)
+}
+
+pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
+    if !job.node.is_local() {
+        return Err(CtlError::Usage("--peer would send the code to another machine; recover there".into()));
+    }
+    let wait = seconds("wait", job.words("wait").pop())?.unwrap_or(limits::RECOVERY_WAIT);
+    let (mut client, asked) = (job.node.connect()?, Asked::bare(job.row));
+    let mut call = job.row.call(job.row.name, job.values).map_err(usage)?.show("code", &read_code()?);
+    let mut preview = call.clone().flag("preview", true);
+    for option in ["remove", "keep"] {
+        let mut names = String::new();
+        for word in job.words(option) {
+            // Spaces part the names, and count for nothing within one.
+            names = names + &word.parse::<PeerName>()?.to_string().replace(' ', "") + " ";
+        }
+        preview = preview.text(option, &names);
+    }
+    let plan = match ask_when_open(&mut client, &preview, &job.words("room").concat(), wait) {
+        Ok(plan) => plan,
+        refused => return job.show(&asked, refused),
+    };
+    // By now, a name may mean another device than the user has seen.
+    for option in ["remove", "keep"] {
+        call = call.text(option, &plan.value.texts(option).join(" "));
+    }
+    let owners = roster::labels(plan.value.list("devices"), &|device| device.text("role") == "owner");
+    job.show(&asked, Ok(plan))?;
+    say(&format!("the owners will be: {owners}\n"))?;
+    if !(job.has("yes")
+        || io::stdin().is_terminal()
+            && mainline::answer(&ask("Recover the room so? Type yes or no: ")?) == Some(true))
+    {
+        return Err(CtlError::Failed("the room is not changed; answer yes, or give --yes".into()));
+    }
+    let done = match client.ask(&call) {
+        Ok(done) => done,
+        refused => return job.show(&asked, refused),
+    };
+    print(if job.is_json {
+        &done.line
+    } else {
+        "recovered; this node is an owner, and members follow when they hear of it"
+    })?;
+    if done.value.has("code") && !job.is_json {
+        print(&roster::code(&done.value))?;
+    }
+    client.warn_of_restart(done.value.text("room"));
+    check_stored(&done)
+}
+
+/// A new machine has no roster until it reaches a member.
+fn ask_when_open(
+    client: &mut ControlClient,
+    preview: &Object,
+    room: &str,
+    wait: Duration,
+) -> Result<ReceivedLine, CtlError> {
+    let is_closed = |answer: &_| matches!(answer, Err(CtlError::Refused(refusal)) if refusal.is("closed"));
+    let (answer, began) = (client.ask(preview), Instant::now());
+    if !is_closed(&answer) {
+        return answer;
+    }
+    print_error(
+        "waiting for a member of the room; if none is in this network, give its address to 'warren ctl connect'",
+    );
+    while is_closed(&client.ask(&Object::command("members").text("room", room))) {
+        if began.elapsed() >= wait {
+            return Err(CtlError::Failed(format!(
+                "no member of '{room}' was reached, or the code was replaced; --wait waits longer"
+            )));
+        }
+        thread::sleep(limits::NODE_RETRY);
+    }
+    client.ask(preview)
+}
+
+fn check_stored(answer: &ReceivedLine) -> Result<(), CtlError> {
+    match answer.value.text("notStored") {
+        "" => Ok(()),
+        why => Err(CtlError::Failed(format!("not stored: {why}; keep the code, and an earlier one too"))),
+    }
+}
+
+/// A file may have other words around the code.
+fn read_code() -> Result<RecoveryCode, CtlError> {
+    let text = if io::stdin().is_terminal() {
+        ask("The recovery code: ")?
+    } else {
+        let mut bytes = Vec::new();
+        io::stdin().take(LINE_BYTES as u64).read_to_end(&mut bytes).map_err(CtlError::Stdio)?;
+        text_input::decode(&bytes)
+    };
+    RecoveryCode::find(&text)
+        .unwrap_or(&text)
+        .parse()
+        .map_err(|e: RecoveryCodeError| CtlError::Usage(e.to_string()))
+}
+
+fn ask(prompt: &str) -> Result<String, CtlError> {
+    let mut line = String::new();
+    say(prompt)?;
+    io::stdin().read_line(&mut line).map_err(CtlError::Stdio)?;
+    Ok(line)
+}
+
+/// `print_error` would hide a code.
+fn say(text: &str) -> Result<(), CtlError> {
+    io::stderr().write_all(text.as_bytes()).map_err(CtlError::Stdio)
+}

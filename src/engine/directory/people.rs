@@ -1,0 +1,168 @@
+//! Which devices of the rosters a name means. Pure.
+
+use libp2p::PeerId;
+
+use super::Seen;
+use crate::{
+    base::model::{Nick, PeerName, PeerNameError, names::look},
+    engine::api::roster::{Device, Roster},
+};
+
+/// The devices that all rosters mean by a word: one, or those of a person. Empty: no roster has that name.
+///
+/// An owner can give any name in its own room. So a name is refused if it means another peer in another private room, or
+/// if the user has addressed another peer by it.
+pub(super) fn in_all(rosters: &[Roster], seen: &Seen, word: &Nick) -> Result<Vec<PeerId>, PeerNameError> {
+    let (mut found, mut rivals, mut was_removed) = (Vec::new(), Vec::new(), false);
+    for known in &seen.all {
+        // Its nickname counts no more.
+        let is_outdated =
+            |device: &Device| device.peer == known.peer && (device.is_removed || device.name.is_some());
+        if known.is_addressed
+            && answers_to(word, &known.peer, known.nick.as_ref())
+            && !rosters.iter().any(|roster| roster.devices.iter().any(is_outdated))
+        {
+            rivals.push(known.peer);
+        }
+    }
+    for roster in rosters {
+        let Matches { named, claimants, is_person } = Matches::new(roster, word, false);
+        if named.len() > 1 && !is_person
+            || !named.is_empty() && !found.is_empty() && named.len() != found.len()
+        {
+            return Err(several(word, &[found, named].concat()));
+        }
+        rivals.extend_from_slice(&claimants);
+        if found.is_empty() { &mut found } else { &mut rivals }.extend_from_slice(&named);
+        was_removed |= Matches::new(roster, word, true).is_person;
+    }
+    match found.is_empty() {
+        // Whoever has a removed device must not get the name back by a nickname.
+        true if was_removed && rivals.is_empty() => Err(PeerNameError::Unknown(word.clone())),
+        false if rivals.iter().any(|peer| !found.contains(peer)) => {
+            Err(several(word, &[found, rivals].concat()))
+        }
+        _ => Ok(found),
+    }
+}
+
+/// The present or the removed devices of one roster that a word means, also as a nickname or the end of a peer ID.
+pub(super) fn in_one(roster: &Roster, word: &Nick, is_removed: bool) -> Result<Vec<PeerId>, PeerNameError> {
+    let Matches { named, claimants, is_person } = Matches::new(roster, word, is_removed);
+    let is_one_person = is_person && claimants.is_empty();
+    let all = [named, claimants].concat();
+    if all.len() > 1 && !is_one_person { Err(several(word, &all)) } else { Ok(all) }
+}
+
+/// The error for a word that means all these peers.
+pub(super) fn several(word: &Nick, peers: &[PeerId]) -> PeerNameError {
+    let found = PeerName::Word(word.clone()).resolve(&mut peers.iter().map(|peer| (peer, Some(word))));
+    found.err().unwrap_or_else(|| PeerNameError::Unknown(word.clone()))
+}
+
+struct Matches {
+    /// By the names that owners gave.
+    named: Vec<PeerId>,
+    /// By the ends of their peer IDs, or by their nicknames if they have no name.
+    claimants: Vec<PeerId>,
+    /// The word is a person, with a device or without. That outranks what members choose themselves: their nicknames, and
+    /// the names of devices that were made of those.
+    is_person: bool,
+}
+
+impl Matches {
+    fn new(roster: &Roster, word: &Nick, is_removed: bool) -> Self {
+        let (text, devices) =
+            (word.as_str(), || roster.devices.iter().filter(|one| one.is_removed == is_removed));
+        // A look ignores the slash, but `ada/m` is no device of `adam`.
+        let (person, part) = text.split_once('/').map_or((text, None), |(person, part)| (person, Some(part)));
+        let is_called = |device: &Device, part: &str| {
+            device.name.as_ref().and_then(|name| name.device()).is_some_and(|own| look(own) == look(part))
+        };
+        let is_of_person = |device: &Device| {
+            device.name.as_ref().is_some_and(|name| name.is_of(person))
+                && part.is_none_or(|part| is_called(device, part))
+        };
+        let mut matches =
+            Matches { named: Vec::new(), claimants: Vec::new(), is_person: devices().any(is_of_person) };
+        for device in devices() {
+            let has_nick = !matches.is_person && device.name.is_none() && !device.is_local;
+            if is_of_person(device) || !matches.is_person && part.is_none() && is_called(device, text) {
+                // Owners that were apart may have given one name to two devices.
+                let is_twin = part.is_some() && !matches.named.is_empty();
+                if is_twin { &mut matches.claimants } else { &mut matches.named }.push(device.peer);
+            } else if answers_to(word, &device.peer, device.nick.as_ref().filter(|_| has_nick)) {
+                matches.claimants.push(device.peer);
+            }
+        }
+        matches
+    }
+}
+
+fn answers_to(word: &Nick, peer: &PeerId, nick: Option<&Nick>) -> bool {
+    PeerName::Word(word.clone()).resolve(&mut std::iter::once((peer, nick))).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::model::Role;
+
+    /// A word with a slash is a name, and another one a nickname. A `-` before it marks a removed device.
+    fn roster(words: &str) -> Roster {
+        let device = |word: &str| Device {
+            peer: PeerId::random(),
+            name: word.trim_start_matches('-').parse().ok().filter(|_| word.contains('/')),
+            nick: word.parse().ok(),
+            role: Role::Member,
+            is_removed: word.starts_with('-'),
+            is_local: false,
+            is_online: false,
+            last_seen: None,
+            is_old: false,
+        };
+        let (room, devices) = ("den".parse().expect("a room"), words.split(' ').map(device).collect());
+        Roster { room, devices, invitations: Vec::new(), has_recovery_code: false, trouble: None }
+    }
+
+    /// The places in the first roster. `None`: the word is refused.
+    fn meant(rosters: &[Roster], seen: &Seen, word: &str) -> Option<Vec<usize>> {
+        let found = in_all(rosters, seen, &word.parse().expect("a word")).ok()?;
+        Some(
+            found
+                .iter()
+                .map(|peer| rosters[0].devices.iter().position(|one| one.peer == *peer).expect("there"))
+                .collect(),
+        )
+    }
+
+    #[test]
+    fn a_person_outranks_what_members_call_themselves() {
+        let rosters =
+            [roster("ada/phone ada/pi bob/phone bob/ada ada -ada/laptop ada/m adam/pc pc cy/tv cy/tv")];
+        for (word, places) in
+            [("Ada", &[0, 1, 6][..]), ("bob/phone", &[2]), ("pi", &[1]), ("adam", &[7]), ("eve", &[])]
+        {
+            assert_eq!(meant(&rosters, &Seen::default(), word).as_deref(), Some(places), "{word}");
+        }
+        for word in ["phone", "pc", "ada/laptop", "cy/tv"] {
+            assert_eq!(meant(&rosters, &Seen::default(), word), None, "{word}");
+        }
+    }
+
+    #[test]
+    fn the_owner_of_another_room_takes_no_name() {
+        let (family, mut seen) = (roster("ada/phone bob"), Seen::default());
+        assert_eq!(meant(&[family.clone(), family.clone()], &seen, "ada"), Some(vec![0]));
+        seen.address(PeerId::random(), "pi".parse().ok());
+        let mut club = roster("ada/pc bob/pc eve/pi");
+        for _ in 0..2 {
+            for word in ["ada", "bob", "pi"] {
+                assert_eq!(meant(&[family.clone(), club.clone()], &seen, word), None, "{word}");
+                assert_eq!(meant(&[club.clone(), family.clone()], &seen, word), None, "{word}");
+            }
+            // Nor by listing the true ones beside its own.
+            club.devices.extend(family.devices.clone());
+        }
+    }
+}

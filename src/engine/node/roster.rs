@@ -1,0 +1,196 @@
+//! The commands about who may read a private room.
+
+use async_channel::Sender;
+use libp2p::PeerId;
+
+use super::Node;
+use crate::{
+    base::model::{PeerName, Role, Room, recovery_code::RecoveryCode},
+    engine::{
+        api::{
+            Answer, Refusal, reply,
+            roster::{Device, Recovery, Roster, RosterAnswer, RosterChange, RosterCommand, if_private},
+        },
+        directory::{Directory, only},
+        settings::Grantee,
+    },
+};
+
+type Asker = Sender<Result<Answer, Refusal>>;
+
+impl Node {
+    pub(super) fn on_roster_command(&mut self, room: Option<Room>, command: &RosterCommand, asker: Asker) {
+        let result = self.run_roster_command(room, command);
+        let is_change = !matches!(
+            command,
+            RosterCommand::List | RosterCommand::Recover(Recovery { is_preview: true, .. })
+        );
+        self.answer_with_roster(result, is_change, asker);
+    }
+
+    pub(super) fn remove(
+        &mut self,
+        room: Option<Room>,
+        name: &PeerName,
+        is_forced: bool,
+        is_remote: bool,
+        asker: Asker,
+    ) {
+        let result = self.rooms.named(room).and_then(|room| {
+            let peers = self.directory().to_remove(&room, name)?;
+            let (before, mut devices) = (self.rooms.roster(&room)?, Vec::new());
+            for peer in &peers {
+                let device = listed(&before, peer)?;
+                if is_remote && device.role == Role::Owner && !device.is_local {
+                    return Err(Refusal::OwnerFromAfar(*peer));
+                }
+                devices.push(device.clone());
+            }
+            let companions = match self.rooms.remove_devices(&room, &peers, is_forced)? {
+                Answer::Removed { companions, .. } => companions,
+                _ => Vec::new(),
+            };
+            let has_rights = peers.iter().any(|peer| self.has_rights(&Grantee::Peer(*peer)));
+            self.roster_after(&room, RosterChange::Removed { devices, companions, has_rights })
+        });
+        self.answer_with_roster(result, true, asker);
+    }
+
+    /// What was written to a person, and waits for a device, must not reach whoever has that device after its removal.
+    pub(super) fn give_up_on_removed(&mut self) {
+        let (Some(mail), rooms) = (self.mail.get_mut(), &self.rooms) else { return };
+        let is_removed = |peer: &PeerId| rooms.is_removed_device(peer);
+        mail.give_up(&is_removed, &Directory::new(rooms, &mut self.seen));
+    }
+
+    fn run_roster_command(
+        &mut self,
+        room: Option<Room>,
+        command: &RosterCommand,
+    ) -> Result<RosterAnswer, Refusal> {
+        let room = match (room, command) {
+            (Some(room), RosterCommand::Recover(_)) => room,
+            // The first room is often the public one that is the default.
+            (None, _) => self
+                .rooms
+                .named(self.rooms.order().iter().find(|room| self.rooms.is_private(room)).cloned())?,
+            (room, _) => self.rooms.named(room)?,
+        };
+        let change = match command {
+            RosterCommand::List => RosterChange::None,
+            RosterCommand::Rename(peer, name) => {
+                let roster = self.rooms.roster(&room)?;
+                if let Some(peer) = only(peer, &self.directory().in_roster(&roster, peer, &[false])?)? {
+                    self.rooms.rename(&room, &peer, name)?;
+                }
+                RosterChange::None
+            }
+            RosterCommand::MakeCode => shown(self.rooms.make_recovery_code(&room)?),
+            RosterCommand::Recover(recovery) => return self.recover(&room, recovery),
+        };
+        self.roster_after(&room, change)
+    }
+
+    fn recover(&mut self, room: &Room, recovery: &Recovery) -> Result<RosterAnswer, Refusal> {
+        let Recovery { code, renews_code, is_forced, .. } = recovery;
+        let room = self.in_rooms(|rooms, cx| rooms.open_by_code(room, code, cx))?;
+        self.remembered.on_joined(&room, self.rooms.order());
+        let mut roster = self.rooms.roster(&room)?;
+        let remove = self.all_named(&roster, &recovery.remove, false)?;
+        let mut keep = self.all_named(&roster, &recovery.keep, true)?;
+        keep.retain(|peer| !remove.contains(peer));
+        let local = self.rooms.local();
+        if remove.contains(&local) {
+            return Err(Refusal::Itself(local));
+        }
+        if !recovery.is_preview {
+            let code = self.rooms.recover(&room, code, &remove, &keep, *renews_code, *is_forced)?;
+            return self.roster_after(&room, code.map_or(RosterChange::None, shown));
+        }
+        if listed(&roster, &local).is_err() {
+            roster.devices.push(Device {
+                peer: local,
+                name: None,
+                nick: Some(self.rooms.nick().clone()),
+                role: Role::Owner,
+                is_removed: false,
+                is_local: true,
+                is_online: true,
+                last_seen: None,
+                is_old: false,
+            });
+        }
+        for device in &mut roster.devices {
+            let is_pardoned = device.is_local || keep.contains(&device.peer);
+            device.is_removed = device.is_removed && !is_pardoned || remove.contains(&device.peer);
+            if device.is_local {
+                device.role = Role::Owner;
+            }
+        }
+        roster.invitations.retain(|invitation| invitation.role == Role::Keeper);
+        roster.trouble = None;
+        Ok(RosterAnswer { roster, change: RosterChange::Planned { remove, keep } })
+    }
+
+    /// `is_removed`: which devices are meant if both present and removed ones have a name.
+    fn all_named(
+        &mut self,
+        roster: &Roster,
+        names: &[PeerName],
+        is_removed: bool,
+    ) -> Result<Vec<PeerId>, Refusal> {
+        let mut peers = Vec::new();
+        for name in names {
+            for peer in self.directory().in_roster(roster, name, &[is_removed, !is_removed])? {
+                peers.push(listed(roster, &peer)?.peer);
+            }
+        }
+        Ok(peers)
+    }
+
+    fn roster_after(&self, room: &Room, change: RosterChange) -> Result<RosterAnswer, Refusal> {
+        Ok(RosterAnswer { roster: self.rooms.roster(room)?, change })
+    }
+
+    fn answer_with_roster(&mut self, result: Result<RosterAnswer, Refusal>, is_change: bool, asker: Asker) {
+        let mut answer = match result {
+            Ok(answer) => answer,
+            Err(refusal) => return reply(&asker, Err(refusal)),
+        };
+        sort(&mut answer.roster.devices);
+        let send = move |why: Option<&str>| {
+            match (&mut answer.change, why) {
+                (RosterChange::Code { failure, .. }, _) => *failure = why.map(String::from),
+                (_, Some(why)) => return reply(&asker, Err(Refusal::NotStored(why.into()))),
+                _ => {}
+            }
+            reply(&asker, Ok(Answer::Roster(if_private(answer))));
+        };
+        match is_change.then(|| self.rooms.private_file()).flatten() {
+            Some(file) => file.when_written(Box::new(send)),
+            None => send(None),
+        }
+    }
+}
+
+fn listed<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
+    roster.devices.iter().find(|device| device.peer == *peer).ok_or(Refusal::NotAMember(*peer))
+}
+
+fn shown(code: RecoveryCode) -> RosterChange {
+    RosterChange::Code { code, failure: None }
+}
+
+/// By their names, then those without one, then keepers.
+fn sort(devices: &mut Vec<Device>) {
+    fn key(device: &Device) -> (bool, bool, Option<&str>) {
+        (
+            device.role == Role::Keeper,
+            device.name.is_none(),
+            device.name.as_ref().map(|name| name.whole().as_str()),
+        )
+    }
+    for device in std::mem::take(devices) {
+        devices.insert(devices.partition_point(|other| key(other) <= key(&device)), device);
+    }
+}

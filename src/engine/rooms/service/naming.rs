@@ -1,0 +1,82 @@
+//! The names that frontends show. In a private room, the roster's name counts, and not the nickname that a peer claims.
+
+use libp2p::PeerId;
+
+use super::Rooms;
+use crate::{
+    base::{
+        features,
+        model::{Nick, Room, names::look_of, roster_name::RosterName},
+    },
+    engine::api::roster::Roster,
+};
+
+impl Rooms {
+    /// Those of the private rooms that this node is in and can read.
+    pub(crate) fn rosters(&self) -> Vec<Roster> {
+        let open = self
+            .order()
+            .iter()
+            .filter(|room| features::PRIVATE.is_built && self.privacy.keys.get(room).is_some());
+        open.filter_map(|room| self.roster(room).ok()).collect()
+    }
+
+    /// A room was joined or left, or its roster may have changed.
+    pub(crate) fn review_names(&mut self) {
+        let mut people = Vec::new();
+        for room in self.order() {
+            let mut looks = Vec::new();
+            for name in self.listed(room).iter().flatten().filter_map(|peer| self.roster_name(room, peer)) {
+                looks.extend_from_slice(&[look_of(name.person()), look_of(name.whole())]);
+            }
+            if !looks.is_empty() {
+                people.push((room.clone(), looks));
+            }
+        }
+        self.moderation.people = people;
+    }
+
+    /// The person of a device, or else its nickname. It is marked if it belongs to somebody else.
+    #[inline]
+    pub(super) fn name_in(&self, room: &Room, peer: &PeerId, nick: Nick) -> Nick {
+        if features::PRIVATE.is_built {
+            if let Some(name) = self.roster_name(room, peer) {
+                let is_other = |contact| {
+                    self.roster_name(room, &contact).is_none_or(|its| its.person() != name.person())
+                };
+                return name
+                    .person()
+                    .clone()
+                    .marked(self.contact_called(name.person()).is_some_and(is_other));
+            }
+            let is_given = |(other, looks): &(Room, Vec<_>)| other == room && looks.contains(&look_of(&nick));
+            if *peer != self.local && self.moderation.people.iter().any(is_given) {
+                return nick.marked(true);
+            }
+        }
+        self.moderation.mark_taken(self.members(room), peer, nick)
+    }
+
+    /// The person of a device outside of a room. It is marked if that is somebody else in any private room, or if the device
+    /// was removed.
+    #[inline]
+    pub(crate) fn person_of(&self, peer: &PeerId) -> Option<Nick> {
+        let person = self.device_name(peer)?.person();
+        let is_taken = |room| self.is_private(room) && self.name_in(room, peer, person.clone()).is_taken();
+        Some(person.clone().marked(self.is_removed_device(peer) || self.order().iter().any(is_taken)))
+    }
+
+    /// Whether a room has removed this device of a person.
+    pub(crate) fn is_removed_device(&self, peer: &PeerId) -> bool {
+        self.device_name(peer).is_some() && !self.lists(peer)
+    }
+
+    /// The name of a device in the first room that has one for it.
+    #[inline]
+    pub(super) fn device_name(&self, peer: &PeerId) -> Option<&RosterName> {
+        if !features::PRIVATE.is_built {
+            return None;
+        }
+        self.order().iter().find_map(|room| self.roster_name(room, peer))
+    }
+}

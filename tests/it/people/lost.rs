@@ -1,0 +1,142 @@
+//! An owner's machine is stolen or dead.
+
+use std::{fs, path::Path};
+
+use super::{FAMILY, admit, listed, output, reaches, restart, run, tell, with_input};
+use crate::{
+    home::{RUN, echo, stop},
+    net::{Dir, Node, quiet, until},
+    pty::{Pty, terminal},
+};
+
+/// The founder's laptop, another owner and a member, with a port that the member opens to the room.
+fn family() -> ([Node; 3], u16) {
+    let (mut laptop, port) = (Node::called("laptop", &[]), echo());
+    let mut pi = admit(&mut laptop, "pi", "--owner --as ada");
+    let mut bob = admit(&mut laptop, "pc", "--as bob");
+    output(&laptop, &format!("ctl rename {} ada/laptop", laptop.peer));
+    bob.done("connect", &[("addr", &pi.addr)]);
+    bob.done("allow", &[("peer", "room family"), ("rights", &port.to_string())]);
+    tell(&mut laptop, &mut bob, "before");
+    until("the name", || listed(&mut pi, "devices", &laptop.peer).has("name").then_some(()));
+    assert!(reaches(&laptop, "bob", port));
+    ([laptop, pi, bob], port)
+}
+
+fn make_code(owner: &Node, members: &[&Node]) -> String {
+    let code = output(owner, "recovery-code family");
+    for member in members {
+        until("the code's key", || {
+            (!output(member, "members family").contains("no recovery code")).then_some(())
+        });
+    }
+    code
+}
+
+fn check_shut_out(laptop: &mut Node, owner: &mut Node, bob: &mut Node, port: u16) {
+    listed(bob, "removed", &laptop.peer);
+    tell(bob, owner, "new door code");
+    tell(owner, bob, "door noted");
+    assert!(!reaches(laptop, &bob.peer, port) && reaches(owner, "bob", port));
+    assert!(!run(laptop, "ctl history family").stdout.contains("door"));
+    laptop.done("rooms", &[]);
+    assert!(laptop.other_messages().iter().all(|message| !message.text("text").contains("door")));
+    for node in [owner, bob] {
+        until("the history", || output(node, "ctl history family").contains("before").then_some(()));
+    }
+}
+
+fn is_stored(path: &Path, text: &str) -> bool {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().any(|entry| is_stored(&entry.path(), text)),
+        Err(_) => fs::read(path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(text)),
+    }
+}
+
+fn shown_code(screen: &mut Pty) -> String {
+    screen.shows("shown only now:");
+    screen.shows("Write it down").split_whitespace().next().expect("a code").into()
+}
+
+#[test]
+fn one_command_shuts_the_stolen_founder_out_of_messages_and_ports() {
+    let ([laptop, mut pi, mut bob], port) = family();
+    let stolen = stop(laptop);
+    assert!(output(&pi, "remove ada/laptop").contains("the owners now: ada/pi ("));
+    let mut laptop = restart(&stolen, "laptop", Some(&bob));
+    laptop.event_of("peer_connected", &bob.peer);
+    check_shut_out(&mut laptop, &mut pi, &mut bob, port);
+}
+
+#[test]
+fn the_code_wins_where_the_thief_has_acted_first() {
+    let ([mut laptop, mut pi, mut bob], port) = family();
+    let code = make_code(&laptop, &[&pi, &bob]);
+    output(&laptop, "remove --room family ada/pi");
+    listed(&mut bob, "removed", &pi.peer);
+    let friend = admit(&mut laptop, "pc", "--owner --as eve");
+    output(&laptop, "remove --room family bob");
+    let line = "recover family --remove ada/laptop --keep bob";
+    let plan =
+        until("the plan", || Some(with_input(&pi, line, &code)).filter(|plan| !plan.stdout.is_empty()));
+    assert!(plan.code == Some(1) && plan.stderr.contains("the owners will be: ada/pi ("), "{plan:?}");
+    assert!(plan.stdout.contains("removed from family:\n  ada/laptop"), "{plan:?}");
+    let done = with_input(&pi, &format!("{line} --yes"), &format!("family:\r\n{}\r\n", code.to_lowercase()));
+    assert_eq!(done.code, Some(0), "{done:?}");
+    check_shut_out(&mut laptop, &mut pi, &mut bob, port);
+    assert!(!reaches(&friend, &bob.peer, port));
+}
+
+#[test]
+fn a_new_machine_takes_the_place_of_the_dead_only_owner() {
+    let mut laptop = Node::called("laptop", &[]);
+    let mut bob = admit(&mut laptop, "pc", "--private --as bob");
+    let (code, dead) = (make_code(&laptop, &[&bob]), laptop.peer.clone());
+    drop(laptop);
+    let mut new = Node::called("new", &["-vv"]);
+    assert_eq!(with_input(&new, "recover family", &code[1..]).code, Some(2));
+    let mut screen =
+        terminal(&new.dir, &["recover", "family", "--remove", &dead[dead.len() - 6..], "--new-code"]);
+    screen.shows("The recovery code:");
+    screen.press(&format!("{code}\n"));
+    screen.shows("warren ctl connect");
+    new.done("connect", &[("addr", &bob.addr)]);
+    assert!(screen.shows("yes or no").contains("bob/pc"));
+    screen.press("yes\n");
+    let next = shown_code(&mut screen);
+    assert_eq!(listed(&mut bob, "devices", &new.peer).text("role"), "owner");
+    listed(&mut bob, "removed", &dead);
+    new.hear(&format!("welcome, {}", bob.peer));
+    tell(&mut admit(&mut new, "tv", "--as cy"), &mut bob, "hello");
+    assert_eq!(new.ask("send", &[FAMILY, ("text", &next)]).text("error"), "bad_value");
+    assert!(![&code, &next].iter().any(|code| is_stored(new.dir.path("").as_ref(), code)));
+    assert_eq!(with_input(&bob, "recover family --yes", &code).code, Some(1), "it is replaced");
+}
+
+#[test]
+fn only_a_terminal_gets_the_code_of_a_new_room_and_no_chat_sends_or_keeps_it() {
+    let node = Node::called("pi", &[]);
+    let script = run(&node, "invite --private den");
+    assert!(script.stdout.lines().count() == 1 && !script.stderr.contains("recovery"), "{script:?}");
+    assert!(output(&node, "members den").contains("no recovery code"));
+    output(&node, "ctl mainline off");
+    for words in [["invite", "--private", "family"], ["pair", "--room", "club"]] {
+        assert_eq!(shown_code(&mut terminal(&node.dir, &words)).len(), 69);
+        assert_eq!(run(&node, &format!("recovery-code {}", words[2])).code, Some(1));
+    }
+
+    let dir = Dir::new();
+    let mut chat = terminal(&dir, &quiet(&RUN));
+    chat.shows("lobby");
+    chat.press("/private family\r");
+    let code = shown_code(&mut chat);
+    chat.press("/join lobby\r");
+    for line in [&code, &code[1..], &format!("/msg bob {code}")] {
+        chat.press(&format!("{line}\r"));
+        chat.shows("not sent: this has a recovery code");
+    }
+    chat.press("/nick last\r");
+    let has = |text| is_stored(dir.path("").as_ref(), text);
+    until("the typed lines", || has("/nick last").then_some(()));
+    assert!(!has(&code[1..]));
+}
