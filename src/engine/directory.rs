@@ -29,7 +29,10 @@ use crate::{
         model::{MuteError, Nick, PeerName, PeerNameError, Room},
     },
     engine::{
-        api::{Refusal, roster::Roster},
+        api::{
+            Refusal,
+            roster::{Device, Roster},
+        },
         rooms::Rooms,
     },
 };
@@ -89,8 +92,30 @@ impl<'a> Directory<'a> {
                 let found = people::in_all(&self.rooms.rosters(), self.seen, word);
                 Ok(self.others(found.map_err(Refusal::PeerName)?))
             }
+            PeerName::Word(word) if self.is_lost_contact(word) => Err(Refusal::Contact(format!(
+                "the contact '{word}' is a device of {word} that was removed from a room, and may be lost; remove or rename \
+                 it with 'warren contacts'"
+            ))),
             _ => Ok(Vec::new()),
         }
+    }
+
+    /// Whether a contact is called as its person, who is in a room that has removed this device.
+    fn is_lost_contact(&self, word: &Nick) -> bool {
+        let is_of_person =
+            |device: &&Device| device.name.as_ref().is_some_and(|name| name.is_of(word.as_str()));
+        self.rooms.rosters().iter().any(|roster| {
+            let devices = || roster.devices.iter().filter(is_of_person);
+            devices().any(|device| device.is_removed && Some(device.peer) == self.rooms.contact_called(word))
+                && devices().any(|device| !device.is_removed)
+        })
+    }
+
+    /// The one removed device that a word means.
+    pub(crate) fn removed(&self, word: &Nick) -> Option<PeerId> {
+        let one =
+            |roster: &Roster| people::in_one(roster, word, true).ok().filter(|found| found.len() == 1)?.pop();
+        self.rooms.rosters().iter().find_map(one)
     }
 
     /// Users who name themselves mean their other devices.
@@ -138,7 +163,6 @@ impl<'a> Directory<'a> {
 
     /// The devices to remove from a private room.
     pub(crate) fn to_remove(&self, room: &Room, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
-        self.rooms.listed(room).ok_or_else(|| Refusal::NotPrivate(room.clone()))?;
         self.in_roster(&self.rooms.roster(room)?, name, &[false])
     }
 

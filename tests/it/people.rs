@@ -111,6 +111,8 @@ fn a_person_has_one_name_and_gets_a_direct_message_on_each_device() {
         event.text("state") == "expired" && event.text("peerId") == peer
     });
     listed(&mut bob, "devices", &eve.peer);
+    output(&bob, "allow --undo ada/phone");
+    assert!(!output(&bob, "allow").contains(&peer));
 }
 
 #[test]
@@ -155,6 +157,11 @@ fn a_pairing_names_its_guest_and_the_contact_does_not_hide_the_person() {
     admit(&mut pi, "pc", "--as eve/pi");
     until("the namesake", || output(&phone, "members family").contains("eve/pi").then_some(()));
     assert!(output(&phone, "ctl whois pi").starts_with(&pi.peer));
+
+    admit(&mut pi, "pc", "--as ada");
+    output(&pi, "contacts rename ada-phone ada");
+    output(&pi, "remove ada/phone");
+    assert!(run(&pi, "msg ada secret").stderr.contains("may be lost"));
 }
 
 #[test]

@@ -119,7 +119,9 @@ impl Node {
                 grantee
             }
             ContactCommand::Disallow(word, rights) => {
-                let grantee = self.grantee(&word)?;
+                let removed = word.parse().ok().and_then(|word| self.directory().removed(&word));
+                let grantee =
+                    self.grantee(&word).or_else(|refusal| removed.map(Grantee::Peer).ok_or(refusal))?;
                 let has = |right: &Right| self.paired.list().rights.contains(&(grantee.clone(), *right));
                 if let Some(right) = rights.iter().find(|right| !has(right)) {
                     return Err(Refusal::Contact(format!(

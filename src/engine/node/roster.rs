@@ -36,7 +36,7 @@ impl Node {
         is_remote: bool,
         asker: Asker,
     ) {
-        let result = self.rooms.named(room).and_then(|room| {
+        let result = self.private_room(room).and_then(|room| {
             let peers = self.directory().to_remove(&room, name)?;
             let (before, mut devices) = (self.rooms.roster(&room)?, Vec::new());
             for peer in &peers {
@@ -63,6 +63,13 @@ impl Node {
         mail.give_up(&is_removed, &Directory::new(rooms, &mut self.seen));
     }
 
+    /// The first room is often the public one that is the default, so the first private one is meant.
+    fn private_room(&self, room: Option<Room>) -> Result<Room, Refusal> {
+        self.rooms.named(
+            room.or_else(|| self.rooms.order().iter().find(|room| self.rooms.is_private(room)).cloned()),
+        )
+    }
+
     fn run_roster_command(
         &mut self,
         room: Option<Room>,
@@ -70,11 +77,7 @@ impl Node {
     ) -> Result<RosterAnswer, Refusal> {
         let room = match (room, command) {
             (Some(room), RosterCommand::Recover(_)) => room,
-            // The first room is often the public one that is the default.
-            (None, _) => self
-                .rooms
-                .named(self.rooms.order().iter().find(|room| self.rooms.is_private(room)).cloned())?,
-            (room, _) => self.rooms.named(room)?,
+            (room, _) => self.private_room(room)?,
         };
         let change = match command {
             RosterCommand::List => RosterChange::None,
@@ -86,14 +89,14 @@ impl Node {
                 RosterChange::None
             }
             RosterCommand::MakeCode => shown(self.rooms.make_recovery_code(&room)?),
-            RosterCommand::Recover(recovery) => return self.recover(&room, recovery),
+            RosterCommand::Recover(recovery) => return self.recover(room, recovery),
         };
         self.roster_after(&room, change)
     }
 
-    fn recover(&mut self, room: &Room, recovery: &Recovery) -> Result<RosterAnswer, Refusal> {
+    fn recover(&mut self, room: Room, recovery: &Recovery) -> Result<RosterAnswer, Refusal> {
         let Recovery { code, renews_code, is_forced, .. } = recovery;
-        let room = self.in_rooms(|rooms, cx| rooms.open_by_code(room, code, cx))?;
+        self.in_rooms(|rooms, cx| rooms.open_by_code(&room, code, cx))?;
         self.remembered.on_joined(&room, self.rooms.order());
         let mut roster = self.rooms.roster(&room)?;
         let remove = self.all_named(&roster, &recovery.remove, false)?;
@@ -182,7 +185,7 @@ fn shown(code: RecoveryCode) -> RosterChange {
 }
 
 /// By their names, then those without one, then keepers.
-fn sort(devices: &mut Vec<Device>) {
+fn sort(devices: &mut [Device]) {
     fn key(device: &Device) -> (bool, bool, Option<&str>) {
         (
             device.role == Role::Keeper,
@@ -190,7 +193,5 @@ fn sort(devices: &mut Vec<Device>) {
             device.name.as_ref().map(|name| name.whole().as_str()),
         )
     }
-    for device in std::mem::take(devices) {
-        devices.insert(devices.partition_point(|other| key(other) <= key(&device)), device);
-    }
+    devices.sort_by(|one, other| key(one).cmp(&key(other)));
 }

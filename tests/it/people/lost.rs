@@ -37,7 +37,9 @@ fn check_shut_out(laptop: &mut Node, owner: &mut Node, bob: &mut Node, port: u16
     listed(bob, "removed", &laptop.peer);
     tell(bob, owner, "new door code");
     tell(owner, bob, "door noted");
-    assert!(!reaches(laptop, &bob.peer, port) && reaches(owner, "bob", port));
+    assert!(!reaches(laptop, &bob.peer, port));
+    let knock = with_input(owner, &format!("forward --stdio bob:{port}"), "knock\n");
+    assert_eq!(knock.stdout, "knock\n", "{knock:?}");
     assert!(!run(laptop, "ctl history family").stdout.contains("door"));
     laptop.done("rooms", &[]);
     assert!(laptop.other_messages().iter().all(|message| !message.text("text").contains("door")));

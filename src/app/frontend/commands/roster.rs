@@ -139,7 +139,7 @@ pub(super) fn removal(view: &View<'_>) -> Vec<String> {
     }
     let mut lines = vec![format!("removed {}; the room has a new key", labels(removed, &|_| true))];
     for (words, list) in [
-        ("still members by the same invitation", answer.texts("others").join(", ")),
+        ("still members by the same invitation", labels(answer.list("companions"), &|_| true)),
         ("the owners now", owners),
     ] {
         if !list.is_empty() {

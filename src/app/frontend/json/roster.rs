@@ -19,6 +19,7 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
             let ok =
                 peers(ok.maybe("peerId", removed.first().map(|first| &first.peer)), "others", companions);
             let ok = devices(ok, "removed", removed, &|_| true).flag_if("hasRights", *has_rights);
+            let ok = devices(ok, "companions", &roster.devices, &|one| companions.contains(&one.peer));
             return devices(ok, "owners", &roster.devices, &|one| {
                 has_owner && one.role == Role::Owner && !one.is_removed
             });

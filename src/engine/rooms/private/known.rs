@@ -101,7 +101,10 @@ impl Lock {
             }
             _ => format!("the invitation to '{name}' was revoked or has expired"),
         };
-        why + "; ask for a new invitation, or leave the room to forget it"
+        let has_code = self.former.as_ref().is_some_and(|former| former.lineage.code().is_some());
+        let after_theft =
+            if has_code { ". If a thief has removed it, use 'warren recover' instead" } else { "" };
+        why + "; ask for a new invitation, or leave the room to forget it" + after_theft
     }
 }
 

@@ -462,12 +462,13 @@ impl PrivateRooms {
 
     fn amend_untidy(&mut self, time: Timestamp) {
         let is_untidy = |access: &Access| access.is_untidy(seconds(time)) && access.may_amend(&self.own.peer);
-        // Another owner may have done it already, unless a peer has just brought a fork.
+        // Another owner may have done it already. But only this node may know of a fork, or of a guest that has left.
         let is_due = |known: &Known| {
             known.is_joined
-                && known
-                    .access()
-                    .is_some_and(|access| (known.is_confirmed || access.has_forks()) && is_untidy(access))
+                && known.access().is_some_and(|access| {
+                    (known.is_confirmed || access.has_forks() || access.has_guests(&self.own.peer))
+                        && is_untidy(access)
+                })
         };
         for name in self.names_of(&is_due) {
             if let Err(refusal) = self.amend(&name, &Change::Tidy, time) {

@@ -17,11 +17,7 @@ use crate::{
 impl Rooms {
     /// For a room that has shut this node out, it is the last one that the node could read.
     pub(crate) fn roster(&self, room: &Room) -> Result<Roster, Refusal> {
-        let mut roster = self.privacy.keys.roster(room).ok_or_else(|| match self.is_private(room) {
-            true if self.privacy.is_kept(room) => Refusal::NotAdmitted(FrameError::Keeper.to_string()),
-            true => self.privacy.why_closed(room),
-            false => Refusal::NotPrivate(room.clone()),
-        })?;
+        let mut roster = self.privacy.keys.roster(room).ok_or_else(|| self.why_no_roster(room))?;
         for device in &mut roster.devices {
             device.is_online |=
                 self.members(room).is_some_and(|members| members.member(&device.peer).is_some());
@@ -32,6 +28,14 @@ impl Rooms {
         roster.trouble =
             self.exclusion(room).map(|why| why.why(room)).or(self.privacy.keys.why_refused(room));
         Ok(roster)
+    }
+
+    fn why_no_roster(&self, room: &Room) -> Refusal {
+        match self.is_private(room) {
+            true if self.privacy.is_kept(room) => Refusal::NotAdmitted(FrameError::Keeper.to_string()),
+            true => self.privacy.why_closed(room),
+            false => Refusal::NotPrivate(room.clone()),
+        }
     }
 
     pub(crate) fn roster_name(&self, room: &Room, peer: &PeerId) -> Option<&RosterName> {
@@ -78,7 +82,7 @@ impl Rooms {
         peers: &[PeerId],
         is_forced: bool,
     ) -> Result<Answer, Refusal> {
-        let access = self.privacy.keys.get(room).ok_or_else(|| Refusal::NotPrivate(room.clone()))?;
+        let access = self.privacy.keys.get(room).ok_or_else(|| self.why_no_roster(room))?;
         let (&peer, mut companions) = (peers.first().unwrap_or(&self.local), Vec::new());
         for removed in peers {
             let others = access.companions(removed).filter(|_| *removed != self.local);
@@ -107,18 +111,22 @@ impl Rooms {
         self.privacy.keys.make_code(room, self.clock.tick())
     }
 
-    /// Joins the room of a recovery code, and returns the name that it has here.
+    /// Joins the room of a recovery code.
     pub(crate) fn open_by_code(
         &mut self,
         name: &Room,
         code: &RecoveryCode,
         cx: &mut Context<'_>,
-    ) -> Result<Room, Refusal> {
-        self.check_private(name)?;
+    ) -> Result<(), Refusal> {
+        self.check_private(name).map_err(|refusal| match refusal {
+            Refusal::NameTaken(_) => {
+                Refusal::Private(format!("this node is in a public room '{name}'; leave that first"))
+            }
+            refusal => refusal,
+        })?;
         let was_keyless = self.is_keyless(name);
-        let here = self.privacy.keys.open_by_code(name, code)?;
-        self.join_private(&here, was_keyless && here == *name, cx)?;
-        Ok(here)
+        self.privacy.keys.open_by_code(name, code)?;
+        self.join_private(name, was_keyless, cx)
     }
 
     /// Makes this node an owner, and overrules all others. Returns the next code, if it `renews_code`.

@@ -92,6 +92,11 @@ impl Access {
         })
     }
 
+    /// Whether others than this node wait to be listed.
+    pub(crate) fn has_guests(&self, own: &PeerId) -> bool {
+        self.member().is_some_and(|keys| keys.newcomers.keys().any(|peer| peer != own))
+    }
+
     /// All members that owners have listed.
     pub fn listed(&self) -> Vec<PeerId> {
         let listed = self.member().into_iter().flat_map(|keys| keys.roster().all_present());

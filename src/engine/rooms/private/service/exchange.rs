@@ -232,6 +232,10 @@ impl PrivateRooms {
         let is_it =
             |(_, known): &(&Room, &Known)| known.is_joined && ask.room == hash(b"ask", &ask.salt, known.id());
         let (name, known) = self.rooms.iter().find(is_it)?;
+        // A member with another notice may have taken this node back in.
+        if known.access().is_none() && !ask.proof.is_empty() && ask.revision() != *known.revision() {
+            self.questions.ask(peer, name);
+        }
         let (name, access, room) = (name.clone(), known.access()?, *known.id());
         let proof = access.pass(&self.own.peer, peer).proof().to_vec();
         let mut answer = Message::new(access.revision().clone(), hash(b"answer", &ask.salt, &room), proof);

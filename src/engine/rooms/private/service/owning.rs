@@ -80,18 +80,23 @@ impl PrivateRooms {
         Ok(code)
     }
 
-    /// Checks a code, or asks peers for its room if this node never could read that. Returns the room's name here.
-    pub(crate) fn open_by_code(&mut self, name: &Room, code: &RecoveryCode) -> Result<Room, Refusal> {
-        let name = self.names_of(&|known| *known.id() == code.room).pop().unwrap_or_else(|| name.clone());
-        let known = self.known(&name);
+    /// Checks a code, or asks peers for its room if this node never could read that.
+    pub(crate) fn open_by_code(&mut self, name: &Room, code: &RecoveryCode) -> Result<(), Refusal> {
+        if let Some(other) =
+            self.names_of(&|known| *known.id() == code.room).pop().filter(|other| other != name)
+        {
+            return Err(Refusal::Private(format!(
+                "the room of that code is called '{other}' here; give that name, or leave '{other}' twice to forget it"
+            )));
+        }
+        let known = self.known(name);
         if known.and_then(Known::last_access).is_some_and(|access| !access.is_keeper()) {
-            return self.check_code(&name, code).map(|_| name);
+            return self.check_code(name, code).map(drop);
         }
         if known.is_some_and(|known| *known.id() != code.room && !known.is_lost()) {
-            return Err(Refusal::NameTaken(name));
+            return Err(Refusal::Private(format!("that code is of another room than '{name}'")));
         }
-        self.lock(&name, Lock::of_code(code.room, &CodeKeys::new(code).map_err(|e| refusal(e.into()))?))?;
-        Ok(name)
+        self.lock(name, Lock::of_code(code.room, &CodeKeys::new(code).map_err(|e| refusal(e.into()))?))
     }
 
     /// Makes this node an owner. Returns the next code, if it `renews_code`.

@@ -169,3 +169,16 @@ fn a_newcomer_has_its_persons_name_while_no_owner_is_online() {
     let (access, peer) = (family.access(BOB).expect("a member"), family.peer(guest));
     assert!(!access.lists(&peer) && access.name_of(&peer).is_some_and(|name| name.is_of("ada")));
 }
+
+#[test]
+fn a_guest_that_leaves_at_once_is_listed_all_the_same() {
+    let mut family = Family::new(&[]);
+    let guest = family.invite(LAPTOP, Role::Member, None).expect("an owner");
+    let peer = family.peer(guest);
+    while family.access(LAPTOP).is_some_and(|access| !access.knows(&peer)) {
+        family.step();
+    }
+    family.nodes[LAPTOP].on_alone(&room(), Instant::now());
+    family.part(&[guest]);
+    assert!(family.access(LAPTOP).is_some_and(|access| access.lists(&peer)));
+}
