@@ -329,6 +329,7 @@ impl Node {
             self.connections.on_room(event, &self.rooms, &mut self.swarm, now);
         }
         if self.rooms.take_list_change() {
+            self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
             self.give_up_on_removed();
             self.review_relaying();
         }

@@ -315,7 +315,7 @@ impl Tunnels {
     }
 
     /// Gives each peer's tunnel its rights, and ends it if there are none.
-    fn review(&mut self, rooms: &Rooms) {
+    pub(crate) fn review(&mut self, rooms: &Rooms) {
         let mut tunnels = std::mem::take(&mut self.tunnels);
         tunnels.retain_mut(|tunnel| {
             if tunnel.is_initiator {
