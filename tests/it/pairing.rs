@@ -242,7 +242,11 @@ fn a_service_that_is_killed_returns_to_its_paired_room_until_it_leaves() {
             assert_eq!(order(&dir, "pair", &[&code_of(&mut ada, &[("room", "family")])]).code, Some(0));
         }
         assert_eq!(restart(&mut pi, &dir, &[]), [first, "family"]);
-        let said = order(&dir, "pub", &["family", "back again"]);
+        // The kill may come when only the invitation is stored, and then the room opens when ada is reached.
+        let said = until("the open room", || {
+            Some(order(&dir, "pub", &["family", "back again"]))
+                .filter(|said| !said.stderr.contains("not open yet"))
+        });
         assert_eq!(said.code, Some(0), "{said:?}");
         assert_eq!(ada.hear("back again").text("room"), "family");
         assert_eq!(restart(&mut pi, &dir, &["--no-remember"]), [first]);
