@@ -5,6 +5,7 @@ import "./bodies.test.js";
 import "./face.test.js";
 import "./order.test.js";
 import "./privacy.test.js";
+import "./succession.test.js";
 import { base58, base64url, bigEndian, concat, delimited, fromBase58, hex, littleEndian, random } from "./src/bytes.js";
 import { Client } from "./src/client.js";
 import { agreement, cipher, derive, hash, identity, signer } from "./src/keys.js";
@@ -52,7 +53,8 @@ function privateRoom() {
   const noticeFor = (seed, epoch, by = owner) => {
     const sender = agreement(random(32)), key = random(32), invited = agreement(derive("warren-party", seed, "seal")).key;
     const box = derive("warren-box", sender.shared(invited), concat([0], sender.key, invited), 40);
-    const state = cipher(derive("warren-epoch", key, concat("state", sender.key))).encrypt(field(2, field(1, fromBase58(ada.peer))));
+    const entry = field(2, field(1, fromBase58(ada.peer)), field(2, invited));
+    const state = cipher(derive("warren-epoch", key, concat("state", sender.key))).encrypt(entry);
     const boxes = field(6, box.slice(0, 8), cipher(box.slice(8)).encrypt(key));
     const unsigned = concat(field(1, room), [16, epoch], field(4, by.key), field(5, sender.key), boxes, field(7, state));
     return concat(unsigned, field(8, by.sign(concat("warren-notice:", unsigned))));
@@ -186,15 +188,15 @@ test("only a named node decides the format of a room", () => {
 test("forged invitations neither close a room nor keep out a later true one", () => {
   const { invitation, noticeFor } = privateRoom(), [first, second, third] = [16, 16, 16].map((size) => random(size));
   const before = newClient();
-  before.join(invitation(first)).onNotice(noticeFor(first, 1));
+  before.join(invitation(first)).onNews({ notice: noticeFor(first, 1) });
   assert.throws(() => before.join(invitation(random(16), 2 ** 32 - 1)), /future/);
   for (let count = 0; count < 5; count++) assert.ok(before.join(invitation(random(16), Math.floor(Date.now() / 1000) + 3600)).topic);
   before.join(invitation(second));
   const client = reloaded(before), room = client.rooms.get("family");
   assert.ok(room.topic);
-  room.onNotice(noticeFor(second, 2));
+  room.onNews({ notice: noticeFor(second, 2) });
   assert.ok(room.topic, "an invitation that came before its notice");
-  room.onNotice(noticeFor(third, 3));
+  room.onNews({ notice: noticeFor(third, 3) });
   assert.ok(!room.topic && client.join(invitation(third)).topic, "one that came after it");
 });
 

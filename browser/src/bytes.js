@@ -1,7 +1,7 @@
 // Bytes, and their forms as text and as numbers.
-import { bytesToHex, concatBytes, randomBytes } from "@noble/hashes/utils.js";
+import { bytesToHex, concatBytes, hexToBytes, randomBytes } from "@noble/hashes/utils.js";
 
-export { bytesToHex as hex, randomBytes as random };
+export { bytesToHex as hex, hexToBytes as fromHex, randomBytes as random };
 export const EMPTY = new Uint8Array();
 
 const encoder = new TextEncoder();

@@ -49,22 +49,28 @@ export class Client {
       isPlain,
       secrets: access?.secrets.map(({ word }) => word) ?? [],
       notice: access && base64url(access.notice),
+      lineage: access && base64url(access.lineage.encode()),
+      forks: access?.forks.map(base64url),
       messages: log.latest(limits.SAVED_BYTES / this.rooms.size, now).map(base64url),
     }));
-    return { nick: this.nick, rooms, book: this.swarm.book.save(), leftPrivate: this.leftPrivate };
+    const isBeyondOldPages = [...this.rooms.values()].some(({ access }) => access?.isBeyondOldPages);
+    return { nick: this.nick, rooms, book: this.swarm.book.save(), leftPrivate: this.leftPrivate, isBeyondOldPages };
   }
 
   restore({ nick, rooms, book, leftPrivate = [] }) {
     this.leftPrivate = leftPrivate.filter(isRoomName);
     this.rename(nick);
     this.swarm.book.restore(book);
-    for (const { name, isPlain, secrets, notice, messages } of rooms) {
+    for (const { name, isPlain, secrets, notice, lineage, forks = [], messages } of rooms) {
       // Only a private room has a notice, which may be empty. Without its secret it must not come back as a public one.
       ensure(isRoomName(name) && (notice === undefined) === (secrets.length === 0), "a saved room is damaged");
       const [secret, ...others] = secrets.map(readSecret), room = this.#add(name, secret);
       room.isPlain = isPlain;
       for (const other of others) room.access.offer(other);
-      if (notice) room.onNotice(fromBase64url(notice));
+      if (notice) {
+        room.access.restore(fromBase64url(notice), lineage && fromBase64url(lineage), forks.map(fromBase64url));
+        room.enter(room.access);
+      }
       room.recover(messages.map(fromBase64url));
     }
   }
@@ -83,7 +89,7 @@ export class Client {
 
   #accept(name, secret) {
     ensure(secret.role === MEMBER, "this invitation is for an owner or a keeper, which needs a node; ask for a member's");
-    const isSame = ({ access }) => access && equal(access.secret.room, secret.room) && equal(access.secret.owner, secret.owner);
+    const isSame = ({ access }) => access && equal(access.secret.room, secret.room);
     const room = [...this.rooms.values()].find(isSame);
     ensure(secret.issued <= Date.now() + limits.CLOCK_AHEAD, `the invitation to '${name}' is from the future; check this device's clock`);
     ensure(room || Date.now() < secret.issued + limits.INVITATION_AGE, `the invitation to '${name}' has expired; ask for a new one`);

@@ -17,7 +17,7 @@ const config = JSON.parse(document.getElementById("config")?.textContent ?? "{}"
 const store = new Store(() => localStorage);
 const client = new Client(store.secret, onChange);
 const backend = new Backend(client, () => (backend.isReplaced ? location.reload() : wake()));
-let isUnsaved = false, roomNames = "", toldProblem;
+let isUnsaved = false, savedRooms = "", toldProblem;
 const saved = store.load((state) => client.restore(state));
 /** Hashes of the files whose invitations were accepted: a room that the user has left stays left. */
 const accepted = saved?.accepted ?? [];
@@ -32,15 +32,19 @@ client.checkPublic = (name) => {
 
 function onChange() {
   isUnsaved = true;
-  // The user learns at once if a room that was just joined cannot be saved.
-  queueMicrotask(() => String([...client.rooms.keys()]) === roomNames || save());
+  // The user learns at once if a room that was just joined cannot be saved, and no crash makes the page forget a removal.
+  queueMicrotask(() => roomsNow() === savedRooms || save());
   backend.reportSoon();
+}
+
+function roomsNow() {
+  return String([...client.rooms].map(([name, { access }]) => [name, access?.changes]));
 }
 
 function save() {
   if (backend.isReplaced) return;
   isUnsaved = false;
-  roomNames = String([...client.rooms.keys()]);
+  savedRooms = roomsNow();
   store.save({ ...client.save(Date.now()), accepted: accepted.slice(-limits.ROOMS), isNew });
   if (store.problem !== toldProblem) tellProblem();
 }

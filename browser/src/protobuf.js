@@ -1,15 +1,19 @@
 // Protocol buffers, encoded as prost does it: signatures and message IDs depend on that.
-import { Cursor, EMPTY, concat, delimited, ensure, equal, fromLittleEndian, littleEndian, text, utf8, varint } from "./bytes.js";
+import { Cursor, EMPTY, concat, delimited, ensure, equal, fromHex, fromLittleEndian, hex, littleEndian, text, utf8, varint } from "./bytes.js";
 
 const VARINT = 0, FIXED64 = 1, DELIMITED = 2, FIXED32 = 5;
 const same = (value) => value;
 
 export const uint = { wire: VARINT, absent: 0, encode: (value) => varint(Number(value)), decode: same };
+/** Higher bits are dropped, as a node does before it checks a signature. */
+export const uint32 = { ...uint, decode: (value) => value >>> 0 };
 export const bool = { ...uint, absent: false, decode: Boolean };
 /** A number that is written also if it is 0, as proto2 has it. */
 export const explicit = { ...uint, absent: undefined };
 export const bytes = { wire: DELIMITED, absent: EMPTY, encode: same, decode: same };
 export const string = { wire: DELIMITED, absent: "", encode: utf8, decode: text };
+/** Bytes as a hexadecimal string, which can be compared and be in a set. */
+export const hexBytes = { ...string, encode: fromHex, decode: hex };
 export const fixed64 = { wire: FIXED64, absent: 0n, encode: (value) => littleEndian(value, 8), decode: fromLittleEndian };
 export const fixed32 = {
   wire: FIXED32,

@@ -7,6 +7,8 @@ import { attempt } from "./tasks.js";
 const KEY = "warren.key", STATE = "warren.state", PROBE = "warren.probe";
 /** Of the state. Release 0.2 wrote this version without naming it, and ignores fields that it does not know. */
 const VERSION = 1;
+/** Of a state with a succession or a hold. Older pages leave it alone, and so cannot write to a removed device. */
+const LINEAGE_VERSION = 2;
 
 const PROBLEMS = {
   damaged: "What this browser kept of your key and rooms is damaged. Until you set it aside, nothing is saved and no public "
@@ -52,11 +54,11 @@ export class Store {
     if (text === undefined) return undefined;
     try {
       const state = JSON.parse(text), { version = VERSION, accepted = [] } = state;
-      if (version > VERSION) {
+      if (version > LINEAGE_VERSION) {
         this.unreadable = "later";
         return undefined;
       }
-      ensure(version === VERSION && Array.isArray(accepted), "the state has another shape");
+      ensure([VERSION, LINEAGE_VERSION].includes(version) && Array.isArray(accepted), "the state has another shape");
       restore(state);
       return state;
     } catch {
@@ -65,10 +67,11 @@ export class Store {
     }
   }
 
-  /** @param {State} state */
-  save(state) {
+  /** @param {State & { isBeyondOldPages?: boolean }} state */
+  save({ isBeyondOldPages, ...state }) {
     if (this.unreadable) return;
-    const write = (/** @type {object[]} */ rooms) => this.write(STATE, { ...state, rooms, version: VERSION });
+    const version = isBeyondOldPages ? LINEAGE_VERSION : VERSION;
+    const write = (/** @type {object[]} */ rooms) => this.write(STATE, { ...state, rooms, version });
     // Members can send the chat again, but not the keys.
     const isSaved = write(state.rooms) || write(state.rooms.map((room) => ({ ...room, messages: [] })));
     this.#isWritable = isSaved && this.write(KEY, base64url(this.secret)) && (this.#isWritable || this.#hasRoom());

@@ -5,8 +5,10 @@ import { hex } from "../bytes.js";
 import * as limits from "../limits.js";
 import { ACTION, TEXT, shownMs } from "../rooms/envelope.js";
 import { hasSecret } from "../rooms/invitation.js";
+import { hasRecoveryCode } from "../rooms/recovery.js";
 import { attempt, refuseUnless } from "../tasks.js";
 import { fieldsOf, inRoom } from "./events.js";
+import { rosterOf } from "./roster.js";
 
 /**
  * @typedef {import("../../../src/app/frontend/web/page/backend.js").Fields} Fields
@@ -76,6 +78,8 @@ export const COMMANDS = {
 
   rooms: (client) => ({ rooms: [...client.rooms.values()].map(describe), nearby: client.nearby() }),
 
+  members: (client, { room }) => rosterOf(roomOf(client, room), client.own.peer),
+
   peers({ rooms, swarm }) {
     const nicks = new Map([...rooms.values()].flatMap((room) => [...room.members()].filter(([, nick]) => nick)));
     const peers = swarm.connections.map(({ peer, addr, isRelayed, isInbound, rtt, traffic }) => ({
@@ -107,6 +111,7 @@ export const COMMANDS = {
     const room = roomOf(client, name);
     refuseUnless(text, "empty", "the message is empty");
     refuseUnless(room.access || !hasSecret(text), "publish", "not sent: it has an invitation to a private room, and this room is public");
+    refuseUnless(!hasRecoveryCode(text), "publish", "not sent: it has a recovery code, with which any reader could take a room");
     const { id } = await room.say(text, kind === "action" ? ACTION : TEXT);
     return { ...inRoom(room), messageId: hex(id) };
   },

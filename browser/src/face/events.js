@@ -14,7 +14,7 @@ import { ACTION, ATTACHMENT, shownMs } from "../rooms/envelope.js";
  * @property {WeakSet<object>} gaps The messages before which a gap was told.
  * @property {Map<string, string | undefined>} members
  * @property {number} since When the page entered it.
- * @property {string | undefined} topic
+ * @property {number | undefined} changes Of its roster and its hold.
  * @property {number} closedNote When to say that it has not opened.
  */
 
@@ -56,7 +56,7 @@ const newTold = (room, now) => ({
   gaps: new WeakSet(),
   members: new Map(),
   since: now,
-  topic: room.topic,
+  changes: room.access?.changes,
   closedNote: now + limits.ARRIVAL,
 });
 
@@ -87,8 +87,8 @@ export class Events {
       // The interface asks a new room for its history.
       const told = this.#told.get(room) ?? newTold(room, now);
       this.#told.set(room, told);
-      if (room.topic && !told.topic) yield { event: "room_opened", room: room.name };
-      told.topic = room.topic;
+      if (room.topic && told.changes !== room.access?.changes) yield { event: "room_opened", room: room.name };
+      told.changes = room.access?.changes;
       if (room.topic || room.access?.isRefused) told.closedNote = Infinity;
       if (now >= told.closedNote) {
         told.closedNote = Infinity;

@@ -1,25 +1,56 @@
 // What a member knows of a private room. src/engine/rooms/private describes notices, boxes, epochs and frames.
-import { Cursor, EMPTY, base64url, bigEndian, chunks, compare, concat, ensure, equal, fromBase58, number, random } from "../bytes.js";
+import {
+  Cursor, EMPTY, base58, base64url, bigEndian, chunks, compare, concat, ensure, equal, fromBase58, fromHex, hex, number, random, utf8,
+} from "../bytes.js";
 import { agreement, cipher, derive, hash, isSigned, signer } from "../keys.js";
 import * as limits from "../limits.js";
-import { bool, bytes, canonical, fixed32, fixed64, message, repeated, uint } from "../protobuf.js";
+import { bool, bytes, canonical, fixed32, fixed64, hexBytes, message, repeated, string, uint, uint32 } from "../protobuf.js";
+import { attempt, remember } from "../tasks.js";
 import * as envelope from "./envelope.js";
-import { KEEPER } from "./invitation.js";
+import { entryOf, numberOf, review } from "./forks.js";
+import { KEEPER, OWNER } from "./invitation.js";
+import { Lineage } from "./lineage.js";
 
-const BOX_BYTES = 56, TAG_BYTES = 8, EPOCH_BOX = 0, SALT_BYTES = 16;
+const BOX_BYTES = 56, TAG_BYTES = 8, EPOCH_BOX = 0, SALT_BYTES = 16, KEY_BYTES = 32;
+/** The longest digest of a peer ID, by the code of its multihash: the key itself, or SHA-256. */
+const PEER_DIGEST_BYTES = { 0: 42, 18: 64 };
 const Notice = message({
   room: [1, bytes],
   epoch: [2, uint],
   time: [3, fixed64],
-  owner: [4, bytes],
+  owner: [4, hexBytes],
   sender: [5, bytes],
   boxes: [6, bytes],
   sealed: [7, bytes],
   signature: [8, bytes],
 });
-const Member = message({ peer: [1, bytes], changed: [5, fixed64], isRemoved: [6, bool] });
-const Invited = message({ key: [1, bytes], expires: [3, fixed32], role: [4, uint], isClosed: [6, bool] });
-const State = message({ members: [2, repeated(Member)], invitations: [3, repeated(Invited)], past: [4, repeated(bytes)] });
+const Member = message({
+  peer: [1, bytes],
+  seal: [2, hexBytes],
+  via: [3, fixed32],
+  isOwner: [4, bool],
+  changed: [5, fixed64],
+  isRemoved: [6, bool],
+  name: [7, string],
+  named: [8, fixed64],
+  pardoned: [9, uint32],
+});
+const Invited = message({
+  key: [1, bytes],
+  seal: [2, hexBytes],
+  expires: [3, fixed32],
+  role: [4, uint],
+  changed: [5, fixed64],
+  isClosed: [6, bool],
+  name: [7, string],
+});
+const State = message({
+  members: [2, repeated(Member)],
+  invitations: [3, repeated(Invited)],
+  past: [4, repeated(hexBytes)],
+  sender: [5, bytes],
+  forgotten: [7, fixed64],
+});
 const Admission = message({ invitation: [1, fixed32], seal: [2, bytes], signature: [3, bytes] });
 const Letter = message({ data: [1, bytes], admission: [2, Admission] });
 const Frame = message({
@@ -31,7 +62,6 @@ const Frame = message({
   keep: [6, bool],
 });
 
-const numberOf = (key) => number(key.subarray(0, 4));
 const party = (seed) => ({ signer: signer(derive("warren-party", seed, "sign")), seal: agreement(derive("warren-party", seed, "seal")) });
 const signedFrame = (topic, { time, salt, sealed, keep }) => concat("warren-frame:", topic, bigEndian(time, 8), salt, sealed, [Number(keep)]);
 
@@ -49,13 +79,45 @@ function openBox({ boxes, sender }, { seal }) {
   return box && cipher(derived.slice(TAG_BYTES)).decrypt(box.slice(TAG_BYTES));
 }
 
+// It drops the entries that a node drops, behind which a thief could hide a reader. Of two for one peer, the last counts.
+function readState(data) {
+  const state = State.decode(data), isKey = (digits) => digits.length === 2 * KEY_BYTES, members = new Map();
+  const isValid = ({ seal, name }) => isKey(seal) && utf8(name).length <= limits.NICK_BYTES;
+  for (const member of state.members.filter(isValid)) {
+    const [code, size] = member.peer, peer = attempt(() => base58(member.peer)) ?? hex(member.peer);
+    if (size <= PEER_DIGEST_BYTES[code] && size === member.peer.length - 2) members.set(peer, { ...member, peer });
+  }
+  const invitations = state.invitations.filter((invited) => invited.key.length === KEY_BYTES && isValid(invited));
+  return { ...state, members: [...members.values()], invitations, past: state.past.filter(isKey) };
+}
+
+function openNotice({ data, owner, sender, sealed }, key) {
+  const epoch = epochOf(key);
+  return { data, owner, epoch, secret: hex(key), state: readState(epoch.cipher("state", sender).decrypt(sealed)) };
+}
+
 export class Access {
   /** The latest notice, also one that shuts this page out. */
   notice = EMPTY;
   revision = { epoch: 0, time: 0n, sender: EMPTY };
+  /** Empty until the first notice. */
+  lineage = new Lineage();
+  /** The last state that this page could read, with what the forks add. */
+  roster;
+  /** Why this page must not write, if so: `Hold` in forks.js. */
+  hold;
+  /** Counts the changes of all these. */
+  changes = 0;
+  /** The key that has signed the latest notice. */
+  #owner = "";
+  /** That notice, if this page can open it. */
+  #present;
+  /** They stay while the page is shut out, since a merge or a recovery may take it back in. */
+  #forks = [];
+  /** For the peers that have spoken by an invitation, its key. */
+  #admitted = new Map();
   #epoch;
   #past = [];
-  #state;
   #own;
   #member;
 
@@ -74,7 +136,7 @@ export class Access {
   offer(secret) {
     if (this.secrets.some(({ word }) => word === secret.word)) return;
     if (this.secrets.push(secret) > limits.SECRETS) this.secrets.splice(1, 1);
-    if (this.notice.length) this.#unlock(Notice.decode(this.notice));
+    if (this.notice.length) this.#adopt(this.#read(this.notice));
   }
 
   /** Undefined while the room is closed. */
@@ -86,31 +148,147 @@ export class Access {
     return !this.#epoch && this.secrets.every(({ issued }) => envelope.msOf(this.revision.time) >= issued);
   }
 
-  /** Takes a notice, and returns whether it is newer. Throws if no owner made it. */
-  update(data) {
-    const notice = canonical(Notice, data, limits.NOTICE_BYTES), { room, owner } = this.secret;
-    ensure(equal(notice.room, room) && equal(hash(notice.owner).subarray(0, owner.length), owner), "a notice is of another room");
-    const signed = concat("warren-notice:", Notice.encode({ ...notice, signature: EMPTY }));
-    ensure(isSigned(notice.owner, signed, notice.signature), "a notice is forged");
-    if (compareRevisions(notice, this.revision) <= 0) return false;
-    this.#unlock(notice);
-    this.notice = data;
-    this.revision = { epoch: notice.epoch, time: notice.time, sender: notice.sender };
+  /** Two peers with the same digest have no lineage and no fork to tell each other. */
+  get digest() {
+    const { links, endorsement } = this.lineage, senders = this.#forks.map(({ state }) => state.sender);
+    const hashes = [...links.map(({ signature }) => signature), endorsement, ...senders, fromHex(this.#owner)].map((part) => hash(part));
+    return hashes.reduce((sum, next) => sum.map((byte, at) => byte ^ next[at]), new Uint8Array(limits.DIGEST_BYTES));
+  }
+
+  /** For each fork, the secret of its epoch and then its notice. */
+  get forks() {
+    return this.#forks.map(({ secret, data }) => concat(fromHex(secret), data));
+  }
+
+  /** A notice that lost against the present one, under the same key. */
+  get lost() {
+    return this.#forks.find(({ owner }) => owner === this.#present?.owner)?.data;
+  }
+
+  /** Whether a page that knows nothing of lineages and forks would misread what this one stores. */
+  get isBeyondOldPages() {
+    return Boolean(this.hold) || this.#owner !== this.lineage.root;
+  }
+
+  /** Whether the present notice itself lists this page. */
+  get isListed() {
+    return Boolean(this.#present) && entryOf(this.#present.state, this.#own.peer)?.isRemoved === false;
+  }
+
+  /** The peers that no owner has listed yet, each with the name and the role of its open invitation. */
+  get newcomers() {
+    const own = this.isListed ? [] : [[this.#own.peer, party(this.secret.seed).signer.key]];
+    return [...this.#admitted, ...own].flatMap(([peer, key]) => {
+      const invited = this.roster.invitations.find((other) => !other.isClosed && equal(other.key, key));
+      return invited && !this.#listed(peer) ? { peer, name: invited.name, isOwner: invited.role === OWNER, isRemoved: false } : [];
+    });
+  }
+
+  /** The entry of a peer that nobody has removed. */
+  member(peer) {
+    return this.isRemoved(peer) ? undefined : this.#listed(peer);
+  }
+
+  /** Takes back what the browser has kept, or throws. Pages before 0.4 kept no lineage. */
+  restore(data, lineage, forks) {
+    if (!lineage) return this.update(data);
+    const notice = this.#read(data);
+    this.lineage = Lineage.read(lineage);
+    ensure(this.lineage.root, "a lineage is damaged");
+    this.#forks = forks.map((fork) => this.#openFork(fork));
+    this.#adopt(notice);
+  }
+
+  /** Takes what a peer has sent, and returns whether anything was new. A link counts also if its notice does not. */
+  receive({ notice, lineage = EMPTY, forks = [] }, from) {
+    const { digest } = this, offered = Lineage.read(lineage);
+    if (this.#owner) this.lineage.absorb(this.secret.room, offered);
+    const isNewer = attempt(() => this.update(notice, offered));
+    if (!isNewer && !equal(digest, this.digest)) this.#review();
+    if (this.member(from)) {
+      const { heads } = this.lineage, rival = heads.length > 1 && attempt(() => this.#unlock(this.#read(notice)));
+      if (rival && rival.owner !== this.#owner && heads.includes(rival.owner)) this.#addFork(rival);
+      for (const fork of forks.slice(0, limits.FORKS)) attempt(() => this.#addFork(this.#openFork(fork)));
+    }
+    return isNewer || !equal(digest, this.digest);
+  }
+
+  /** Takes a notice, and returns whether it is newer. Throws if no present owner made it. */
+  update(data, offered = new Lineage()) {
+    const notice = this.#read(data), { owner } = notice;
+    if (!this.#present && this.lineage.recoveryBefore(owner) < 0) this.#trustInvitation(notice, offered);
+    const { heads } = this.lineage;
+    ensure(heads.includes(owner), "a notice is of another room, or of former owners");
+    // In a dispute, the page stays with the head that it has, and no side can shut it out.
+    if (owner === this.#owner ? compareRevisions(notice, this.revision) <= 0 : heads.includes(this.#present?.owner)) return false;
+    if (heads.length > 1 && this.#owner && !this.#unlock(notice)) return false;
+    this.#adopt(notice);
     return true;
+  }
+
+  // Begins anew at a key that an invitation names, and to which the lineage so far does not lead.
+  #trustInvitation(notice, offered) {
+    const isNamed = (key) => this.secrets.some(({ owner }) => equal(hash(fromHex(key)).subarray(0, owner.length), owner));
+    const named = [...offered.keys, notice.owner].find((key) => !this.lineage.keys.includes(key) && isNamed(key));
+    if (!named) return;
+    const lineage = new Lineage(named);
+    lineage.absorb(this.secret.room, offered);
+    if (!lineage.heads.includes(notice.owner) || !lineage.keys.includes(named) || (this.#owner && !this.#unlock(notice))) return;
+    this.lineage = lineage;
+    this.#forks = [];
+  }
+
+  #read(data) {
+    const notice = canonical(Notice, data, limits.NOTICE_BYTES);
+    ensure(equal(notice.room, this.secret.room), "a notice is of another room");
+    const signed = concat("warren-notice:", Notice.encode({ ...notice, signature: EMPTY }));
+    ensure(isSigned(fromHex(notice.owner), signed, notice.signature), "a notice is forged");
+    return { ...notice, data };
   }
 
   #unlock(notice) {
     const boxFor = ({ seed }) => openBox(notice, party(seed));
     const invited = [...this.secrets].sort((a, b) => a.issued - b.issued).findLast(boxFor);
-    const key = openBox(notice, this.#member) ?? (invited && boxFor(invited)), epoch = key && epochOf(key);
-    this.#state = epoch && State.decode(epoch.cipher("state", notice.sender).decrypt(notice.sealed));
-    this.#past = this.#state?.past.slice(0, limits.PRIVATE_EPOCHS).map(epochOf);
-    this.#epoch = epoch;
-    if (invited) this.secrets = [...new Set([invited, ...this.secrets])];
+    const key = openBox(notice, this.#member) ?? (invited && boxFor(invited));
+    return key && { ...openNotice(notice, key), invited };
+  }
+
+  #adopt(notice) {
+    const opened = this.#unlock(notice);
+    if (this.#present) this.#forks.unshift(this.#present);
+    if (opened?.invited) this.secrets = [...new Set([opened.invited, ...this.secrets])];
+    this.#present = opened;
+    this.#epoch = opened?.epoch;
+    this.#owner = notice.owner;
+    this.notice = notice.data;
+    this.revision = { epoch: notice.epoch, time: notice.time, sender: notice.sender };
+    this.#review();
+  }
+
+  #openFork(fork) {
+    return openNotice(this.#read(fork.subarray(KEY_BYTES)), fork.subarray(0, KEY_BYTES));
+  }
+
+  #addFork(fork) {
+    const isKnown = this.#forks.some(({ data }) => equal(data, fork.data));
+    if (isKnown || this.#forks.length >= limits.FORKS || this.lineage.recoveryBefore(fork.owner) < 0) return;
+    this.#forks.push(fork);
+    this.#review();
+  }
+
+  #review() {
+    this.changes++;
+    this.hold = undefined;
+    if (!this.#present) return;
+    const { roster, forks, hold } = review(this.#present, this.#forks, this.lineage);
+    Object.assign(this, { roster, hold });
+    this.#forks = forks.slice(0, limits.FORKS);
+    this.#past = roster.past.slice(0, limits.PRIVATE_EPOCHS + forks.length * limits.FORK_EPOCHS).map((key) => epochOf(fromHex(key)));
   }
 
   /** Encrypts an envelope. `keep`: keepers keep it. */
   seal(data, time, keep) {
+    ensure(!this.hold, "the room is held");
     const letter = Letter.encode({ data, admission: this.#admission() });
     const padded = new Uint8Array(limits.FRAME_SIZES.find((size) => letter.length + 2 <= size));
     padded.set(concat(bigEndian(letter.length, 2), letter));
@@ -145,8 +323,12 @@ export class Access {
   /** Whether a peer has the present key, or keeps the room. */
   accepts(peer, proof) {
     if (!this.#epoch || !proof.length) return false;
-    const keepers = this.#state.invitations.filter(({ role, isClosed }) => role === KEEPER && !isClosed);
-    return [this.#epoch, ...keepers].some(({ key }) => isSigned(key, this.#pass(peer, this.#own.peer), proof));
+    return isSigned(this.#epoch.key, this.#pass(peer, this.#own.peer), proof) || this.isKeeper(peer, proof);
+  }
+
+  isKeeper(peer, proof) {
+    const keepers = this.#present.state.invitations.filter(({ role, isClosed }) => role === KEEPER && !isClosed);
+    return keepers.some(({ key }) => isSigned(key, this.#pass(peer, this.#own.peer), proof));
   }
 
   #pass(from, to) {
@@ -154,8 +336,7 @@ export class Access {
   }
 
   #listed(peer) {
-    const id = fromBase58(peer);
-    return this.#state.members.find((member) => equal(member.peer, id));
+    return entryOf(this.roster, peer);
   }
 
   #signedAdmission(seal, peer) {
@@ -164,7 +345,7 @@ export class Access {
 
   // It goes with each message until an owner has listed this page.
   #admission() {
-    if (this.#listed(this.#own.peer)?.isRemoved === false) return;
+    if (this.isListed) return;
     const { key, sign } = party(this.secret.seed).signer, seal = this.#member.seal.key;
     return { invitation: numberOf(key), seal, signature: sign(this.#signedAdmission(seal, this.#own.peer)) };
   }
@@ -175,7 +356,9 @@ export class Access {
     if (listed && !now) return time < listed.changed;
     const isOpen = ({ isClosed, expires }) => !now || (!isClosed && (!expires || now < expires * 1000));
     const isNamed = ({ key, role }) => role !== KEEPER && numberOf(key) === admission?.invitation;
-    const invitations = this.#state.invitations.filter(isNamed).filter(isOpen);
-    return invitations.some(({ key }) => isSigned(key, this.#signedAdmission(admission.seal, author), admission.signature));
+    const invitations = this.roster.invitations.filter(isNamed).filter(isOpen);
+    const invited = invitations.find(({ key }) => isSigned(key, this.#signedAdmission(admission.seal, author), admission.signature));
+    if (invited && now && author !== this.#own.peer) remember(this.#admitted, limits.MEMBERS, author, invited.key);
+    return Boolean(invited);
   }
 }

@@ -5,7 +5,7 @@ import * as limits from "../limits.js";
 import * as address from "../net/address.js";
 import { attempt } from "../tasks.js";
 
-export const MEMBER = 1, KEEPER = 3;
+export const MEMBER = 1, OWNER = 2, KEEPER = 3;
 const DAMAGED = "the invitation is damaged; copy the whole line again";
 
 export const isInvitation = (line) => /^warren:\S/i.test(line);

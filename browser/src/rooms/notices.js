@@ -1,12 +1,12 @@
 // Peers hand on the notices of private rooms: src/engine/rooms/private/service/exchange.rs.
-import { ensure, equal, random } from "../bytes.js";
+import { EMPTY, ensure, equal, random } from "../bytes.js";
 import { hash } from "../keys.js";
 import * as limits from "../limits.js";
-import { bytes, fixed64, message, uint } from "../protobuf.js";
+import { bool, bytes, fixed64, message, repeated, uint } from "../protobuf.js";
 import { compareRevisions } from "./access.js";
 
 export const PROTOCOL = "/warren/notice/1.0.0";
-const MESSAGE_BYTES = 2 * limits.NOTICE_BYTES + 512;
+const MESSAGE_BYTES = 2 * limits.NOTICE_BYTES + limits.LINEAGE_BYTES + 512;
 const Message = message({
   salt: [1, bytes],
   room: [2, bytes],
@@ -15,17 +15,42 @@ const Message = message({
   sender: [5, bytes],
   notice: [6, bytes],
   proof: [7, bytes],
+  hasLost: [8, bool],
+  lost: [9, bytes],
+  digest: [10, bytes],
+  lineage: [11, bytes],
+  forks: [12, repeated(bytes)],
 });
 
+/** Peers before 0.4 send no digest. */
+const differ = (a, b) => a.digest.length > 0 && b.digest.length > 0 && !equal(a.digest, b.digest);
+/** Whether the sender of the first message is to get the notice of the other one. */
+const lacks = (a, b) => compareRevisions(a, b) < 0 || differ(a, b);
+const standing = (access, peer) => ({ ...access.revision, digest: access.digest, proof: access.proof(peer) });
+
+// Forks come with their keys, so only members get them: as many as have the size of one notice, and others the next time.
+function forksFor(access, peer) {
+  const forks = access.member(peer) ? access.forks : [];
+  forks.push(...forks.splice(0, Math.floor(Math.random() * forks.length)));
+  let size = 0;
+  return forks.filter(({ length }, at) => (size += length) <= limits.NOTICE_BYTES || at === 0);
+}
+
+function newsFor(access, peer, isDifferent) {
+  return { notice: access.notice, ...(isDifferent && { lineage: access.lineage.encode(), forks: forksFor(access, peer) }) };
+}
+
 export async function ask(stream, connection, room) {
-  const { secret, revision, notice } = room.access, salt = random(16);
-  stream.send(Message, { salt, room: hash("ask", salt, secret.room), ...revision, proof: room.access.proof(connection.peer) });
+  const { access } = room, { secret } = access, { peer } = connection, own = standing(access, peer), salt = random(16);
+  // An owner that does not list this page has to ask for the lost notice, and does so only after a question without a digest.
+  if (access.lost && !access.isListed && access.member(peer)?.isOwner) own.digest = EMPTY;
+  stream.send(Message, { salt, room: hash("ask", salt, secret.room), ...own, hasLost: Boolean(access.lost) });
   // A peer that does not know the room ends the stream.
   if (!(await stream.hasMore())) return;
   const answer = await stream.receive(Message, MESSAGE_BYTES);
   ensure(equal(answer.room, hash("answer", salt, secret.room)), "the peer does not know the room");
-  if (compareRevisions(revision, answer) > 0) stream.send(Message, { notice });
-  room.onNotice(answer.notice);
+  if (lacks(answer, own)) stream.send(Message, newsFor(access, peer, differ(answer, own)));
+  room.onNews(answer, peer);
   room.onProof(connection, answer.proof);
 }
 
@@ -33,13 +58,15 @@ export async function answer(stream, connection, rooms) {
   const asked = await stream.receive(Message);
   const room = rooms.find(({ access }) => access && equal(asked.room, hash("ask", asked.salt, access.secret.room)));
   if (!room) return;
-  const { access } = room, lead = compareRevisions(access.revision, asked);
+  const { access } = room, { peer } = connection, own = standing(access, peer);
+  // An owner takes no forks if it is older than 0.4, or does not list this page.
+  const lost = access.member(peer)?.isOwner && (!asked.digest.length || !access.isListed) && access.lost;
   stream.send(Message, {
     room: hash("answer", asked.salt, access.secret.room),
-    ...access.revision,
-    notice: lead > 0 ? access.notice : undefined,
-    proof: access.proof(connection.peer),
+    ...own,
+    ...(lacks(asked, own) && newsFor(access, peer, differ(asked, own))),
+    ...(lost && { lost, forks: [] }),
   });
-  if (lead < 0) room.onNotice((await stream.receive(Message, MESSAGE_BYTES)).notice);
+  if (lacks(own, asked)) room.onNews(await stream.receive(Message, MESSAGE_BYTES), peer);
   room.onProof(connection, asked.proof);
 }

@@ -14,6 +14,11 @@ import { Order, runOf } from "./order.js";
 const isSaid = (kind) => [TEXT, ACTION, DATA].includes(kind);
 /** Such a message has no place, and makes nobody a member. */
 const isMark = (kind) => kind === TYPING || kind === MISSING;
+const HOLDS = {
+  removal: "a removed device has the room's present key; an owner has to be online to change it",
+  succession: "an owner was removed and this page has yet to get the new key; another member has to be online",
+  dispute: "two owners claim the room and one may be a thief; an owner has to use the recovery code, or move to a new room",
+};
 
 export class Room {
   log = new Log();
@@ -30,6 +35,8 @@ export class Room {
   #members = new Members();
   /** When the peers of connections proved that they have the present key. */
   #proven = new WeakMap();
+  /** The connections whose proof was that of a keeper. */
+  #keeping = new WeakSet();
   #comparing = new WeakSet();
   /** Counts the times that a neighbour was asked for missing messages, so that each has its turn. */
   #rounds = 0;
@@ -94,7 +101,23 @@ export class Room {
 
   /** Whether a message may go out. Peers that have not answered yet may know a later key. */
   get isReady() {
+    if (this.access?.hold) return false;
     return this.neighbours.some((connection) => !this.#asking || Date.now() >= this.#proven.get(connection) + limits.NOTICE_SETTLE);
+  }
+
+  /** Why nothing may go out, whoever is connected. Undefined if there is no such reason. */
+  get whyHeld() {
+    return this.access?.hold && `nothing is sent in '${this.name}', since ${HOLDS[this.access.hold]}`;
+  }
+
+  /** The peer IDs of the connected keepers. */
+  get keepers() {
+    return this.neighbours.filter((connection) => this.#keeping.has(connection)).map(({ peer }) => peer);
+  }
+
+  /** What was last heard of a peer since the page was loaded. */
+  lastHeard(peer) {
+    return this.#members.get(peer);
   }
 
   /** Nicknames by peer, without this page. */
@@ -135,6 +158,7 @@ export class Room {
   async #sayWhenReady(body, giveUp) {
     while (!this.isReady) {
       refuseUnless(!this.access?.isRefused && !this.#isLeft, "not_in_room", `not sent: you are no member of '${this.name}'`);
+      refuseUnless(!this.whyHeld, "closed", this.whyHeld);
       refuseUnless(Date.now() < giveUp, "no_peers", `not sent: no member of '${this.name}' is connected`);
       await pause(limits.TICK / 10);
     }
@@ -167,7 +191,7 @@ export class Room {
   poll(now) {
     this.#chooseFormat();
     this.#mend(now);
-    const isStranded = !this.neighbours.length && !this.access?.isRefused;
+    const isStranded = this.access?.hold || (!this.neighbours.length && !this.access?.isRefused);
     if (now - this.#asked >= (isStranded ? limits.NOTICE_RETRY : limits.PRESENCE_REPEAT)) this.askAll();
     this.#doubt(now);
     this.#announce(now);
@@ -320,15 +344,19 @@ export class Room {
     this.askAll();
   }
 
-  onNotice(notice) {
-    if (this.#isLeft || !notice.length || !this.access.update(notice)) return;
+  onNews(news, from) {
+    const keys = String(this.access.roster?.past);
+    if (this.#isLeft || !news.notice.length || !this.access.receive(news, from)) return;
     this.enter(this.access);
+    // The keys of a fork open lines that were dropped before.
+    if (keys !== String(this.access.roster?.past)) for (const connection of this.neighbours) this.#compare(connection);
     this.#client.onChange();
   }
 
   onProof(connection, proof) {
     if (this.#proven.has(connection) || !this.access.accepts(connection.peer, proof)) return;
     this.#proven.set(connection, Date.now());
+    if (this.access.isKeeper(connection.peer, proof)) this.#keeping.add(connection);
     if (this.neighbours.includes(connection)) this.onNeighbour(connection);
     this.#client.onChange();
   }

@@ -56,8 +56,8 @@ macro_rules! with_scripts {
 
 /// The page's files: path, media type, content.
 const FILES: &[(&str, &str, &[u8])] = with_scripts!(
-    "app" "attachments" "banners" "bytes" "commands" "compose" "dom" "files" "invite" "log"
-    "messages" "names" "network" "node" "pairing" "people" "photo" "privacy" "rooms" "state"
+    "app" "attachments" "banners" "bytes" "commands" "compose" "contacts" "dom" "files" "invite" "log" "meeting"
+    "messages" "names" "network" "node" "owning" "pairing" "people" "photo" "privacy" "rooms" "state"
 );
 
 /// The subprotocol of the page's WebSocket. The token follows it as `token.HEX`, because a page can add nothing else to

@@ -309,7 +309,7 @@ def storage(user: User, owner: Node, picture: Callable[[str], None]) -> None:
 
     good = stored()["warren.state"]
     for what, state, warning in [
-        ("of a later version", json.dumps({**json.loads(good), "version": 2}), "later version"),
+        ("of a later version", json.dumps({**json.loads(good), "version": 3}), "later version"),
         ("empty", "", "is damaged"),
         ("cut short", good[: len(good) // 2], "is damaged"),
     ]:

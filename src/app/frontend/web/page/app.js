@@ -6,7 +6,7 @@ import "./network.js";
 import "./people.js";
 import { $, batched, icon, reveal } from "./dom.js";
 import { seen } from "./messages.js";
-import { app, can, emit, look, on } from "./state.js";
+import { app, emit, look, on } from "./state.js";
 
 /** Ms between polls of what no event reports, and the same while the network view is open. */
 const LOOK = 5000;
@@ -19,7 +19,6 @@ function poll() {
 
 /** @param {import("./backend.js").Backend} backend */
 export function start(backend) {
-  const isNode = backend.kind === "node";
   app.backend = backend;
   for (const node of document.querySelectorAll("button")) {
     if (node.dataset.icon) node.prepend(icon(node.dataset.icon));
@@ -35,8 +34,7 @@ export function start(backend) {
     });
     dialog.querySelector("[data-icon=close]")?.addEventListener("click", () => dialog.close());
   }
-  const isServed = !isNode && location.pathname === "/peer";
-  reveal({ "as-node": isNode, "as-member": isServed, new: isNode, "to-people": can("contacts") });
+  reveal({ "as-member": backend.kind === "member" && location.pathname === "/peer" });
   $("sure").onclick = ({ target }) => target.type && $("sure").close(target.value);
   const changes = "room_founded room_opened member_joined member_left member_renamed peer_connected peer_disconnected";
   on(changes + " peer_path listening listening_stopped nat reachability view", batched(look, 100));

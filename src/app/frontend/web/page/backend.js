@@ -4,7 +4,7 @@
 /**
  * An event, an answer or a part of one, with the fields of docs/json.md. Pages have two more events:
  * `{event: "link", state: "on" | "trying" | "off", text, retry?()}` is the state of the connection, and
- * `{event: "question", text, yes, no?, answer(isYes)}` is a banner with a button for `yes`, and one for `no`.
+ * `{event: "question", text, code?, yes, no?, answer(isYes)}` is a banner with a button for `yes`, and one for `no`.
  *
  * Of `status` the interface needs `peerId`, `nick` and `rooms`; it shows what else there is. With `unnamed: true` in
  * it, it asks for the user's name. `rooms` may have `nearby`: the names of public rooms to offer. An `error` event with
@@ -21,6 +21,8 @@
  *   messages come as `said`, and own attachments as `large`.
  * @property {(file: Attachment, onProgress: (bytes: number) => void) => Promise<unknown>} upload
  * @property {(large: Fields, onProgress: (bytes: number) => void) => Promise<Uint8Array<ArrayBuffer>>} download
+ * @property {(peerId: string, name: string, blob: Blob, onProgress: (bytes: number) => void) => Promise<void>} [sendFile]
+ *   A back end with direct messages has it.
  * @property {() => Promise<string>} [memberPage] The URL at which other devices open the member page, for links. It
  *   rejects with a `message` that says why there is none. Without it, that is this page's own URL, if others reach it.
  */

@@ -39,12 +39,13 @@ on("link", ({ state, text, retry }) => {
   reveal({ now: retry });
   press("now", retry);
 });
-on("question", ({ text, yes, no, answer }) => {
+on("question", ({ text, code, yes, no, answer }) => {
   const choice = (name, isYes) => name && button(name, () => {
     banner.remove();
     return answer(isYes);
   }, name, { className: isYes ? "main" : "" });
-  const banner = el("div.warning.question", el("p", text, { role: "alert" }), choice(yes, true), choice(no, false));
+  const banner = el("div.warning.question", el("p", text, { role: "alert" }), code && el("code", code),
+    choice(yes, true), choice(no, false));
   for (const old of [...$("banners").children]) if (old.firstChild.textContent === text) old.remove();
   $("banners").append(banner);
 });

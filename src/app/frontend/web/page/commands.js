@@ -3,10 +3,9 @@ import { $, isSure, press, submit, toast } from "./dom.js";
 import { invite } from "./invite.js";
 import { toEnd } from "./log.js";
 import { talkWith, tell } from "./messages.js";
-import { showPairing } from "./pairing.js";
 import { findInvitation, hasLines, loneInvitation, refusal, watchPastes } from "./privacy.js";
 import { enter, view } from "./rooms.js";
-import { app, can, look, rooms, want } from "./state.js";
+import { app, can, emit, look, rooms, want } from "./state.js";
 
 const NO_ROOM = "you are in no room; /join ROOM enters one";
 
@@ -49,10 +48,23 @@ function msg(rest) {
   return want("direct", { nick, text }, (answer) => enter(talkWith(answer).name));
 }
 
-const pair = (words = "") => want(undefined, { slash: "/pair " + words }, ({ shown, pairing }) => {
+const pair = (words = "") => want(undefined, { slash: "/pair " + words }, (answer) => {
   view("people");
-  showPairing(shown, pairing);
+  emit("pairing_begun", answer);
 });
+
+/**
+ * @param {string} words A room, `--as NAME`, both or none.
+ * @param {string} [role]
+ */
+function inviteBy(words, role) {
+  const [option = "", name] = /(?:^|\s)--as(?:[\s=]+|$)(\S*)/.exec(words) || [];
+  const room = words.replace(option, "").trim();
+  return role && !room ? "name the room: /private ROOM" : invite(room || app.room?.name, role, name);
+}
+
+/** @param {string} [room] */
+export const makeCode = (room) => want("recovery_code", { room: room || app.room?.name }, (answer) => emit("recovery_code", answer));
 
 const diagnose = () => {
   $("node").open = true;
@@ -73,8 +85,9 @@ const commands = {
   pair: [pair, pair],
   send: [null, () => "a page sends files by the button beside this field"],
   leave: [leave, () => leave()],
-  invite: [(room) => invite(room), () => invite(app.room?.name)],
-  private: [(room) => invite(room, "member")],
+  invite: [inviteBy, inviteBy],
+  private: [(words) => inviteBy(words, "member")],
+  "recovery-code": [makeCode, makeCode],
   peers: [null, diagnose],
 };
 
@@ -118,7 +131,7 @@ export function say(text) {
   if (word === undefined) return send(text.replace(/^\/\//, "/"));
   const [given, bare] = Object.hasOwn(commands, word) ? commands[word] : [];
   if (hasLines(text) && !/^(join|msg|me)$/.test(word)) return `/${word} takes one line; //${word} sends all as text`;
-  if (peer && (/^re(move|voke)$/.test(word) || (!rest && /^(leave|invite|history)$/.test(word)))) {
+  if (peer && (/^re(move|name|voke)$/.test(word) || (!rest && /^(leave|invite|history|members|recovery-code)$/.test(word)))) {
     return `/${word} works in rooms only`;
   }
   return given && rest ? given(rest) : bare ? bare("") : typed(text, word);

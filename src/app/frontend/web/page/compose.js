@@ -2,7 +2,6 @@
 import { urlOf } from "./attachments.js";
 import { say } from "./commands.js";
 import { $, complain, el, icon, iconButton, isSure, press, sized, submit, toast } from "./dom.js";
-import { sendFile } from "./files.js";
 import { toEnd } from "./log.js";
 import { remember } from "./messages.js";
 import { prepared } from "./photo.js";
@@ -83,7 +82,7 @@ async function sendStaged(room) {
     const { name, mediaType, blob, bar } = file;
     const onProgress = (bytes) => (bar.value = bytes);
     try {
-      if (room.peer) await sendFile(room.peer.peerId, name, blob, onProgress);
+      if (room.peer) await app.backend.sendFile?.(room.peer.peerId, name, blob, onProgress);
       else await app.backend.upload({ room: room.name, name, mediaType, blob }, onProgress);
       unstage(room, file);
       remember(room);

@@ -236,6 +236,11 @@ export function time(ms) {
   return el("time", isNaN(+date) ? "?" : { textContent: CLOCK.format(date), dateTime: date.toISOString() });
 }
 
+const DATE = new Intl.DateTimeFormat([], { dateStyle: "medium", timeStyle: "short" });
+
+/** @param {number} ms */
+export const dated = (ms) => DATE.format(ms);
+
 /** @param {number} bytes */
 export function sized(bytes) {
   const step = [1e3, 1e6, 1e9].filter((factor) => bytes >= factor).length;

@@ -2,7 +2,7 @@
 import { attachment } from "./attachments.js";
 import { $, el, press, time } from "./dom.js";
 import { readBack, reading } from "./messages.js";
-import { avatar, label, named, tinted } from "./names.js";
+import { avatar, deviceLabel, label, listed, named, tinted } from "./names.js";
 import { app, on } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
@@ -54,7 +54,7 @@ function linked(text) {
 /** @param {Fields} item */
 function lineOf(item) {
   const { note, text, kind, timeMs } = item;
-  if (note) return el("li.note", el("span", note), " ", time(timeMs));
+  if (note) return el("li.note", el("span", item.member && deviceLabel(item.member) + " ", note), " ", time(timeMs));
   const isAction = kind === "action";
   const body = item.reference ? attachment(item)
     : [el("div.text", { dir: "auto" }, isAction && label(item) + " ", ...linked(text))];
@@ -86,7 +86,11 @@ function draw() {
     if (day !== (day = date.toDateString())) put(day, () => el("li.day", isNaN(+date) ? "?" : DAY.format(date)));
     if (item === mark) put("mark", () => el("li.mark", "new"));
     const isSame = size === next.size && !before?.note && before?.peerId === item.peerId && before?.nick === item.nick;
-    const line = put(item, () => lineOf(item));
+    // An owner may name a device after its first lines.
+    const { name, nickTaken } = listed(item.member || item);
+    const naming = name || Boolean(nickTaken);
+    if (drawn.get(item)?.naming !== naming) drawn.delete(item);
+    const line = put(item, () => Object.assign(lineOf(item), { naming }));
     line.classList.toggle("more", isSame && Math.abs(item.timeMs - before.timeMs) < GROUP);
     const state = item.fate && line.querySelector(".state");
     if (state && state.textContent !== item.fate) state.textContent = item.fate;

@@ -206,7 +206,7 @@ on("message said large", async (event) => {
   remember(room);
 });
 on("gap", ({ room, count, ...author }) => {
-  const from = author.peerId ? " from " + label(author) : "";
+  const from = author.peerId ? " from " + label({ ...author, room }) : "";
   const text = `${count || "Perhaps"} message${count === 1 ? "" : "s"}${from} did not arrive`;
   if (rooms.has(room)) tell(text, rooms.get(room));
   else toast(`${room}: ${text}`);
@@ -220,7 +220,7 @@ on("member_joined member_left member_renamed", (event) => {
   meet(room, member);
   if (event.event === "member_renamed" && known?.nick === event.nick) return;
   const what = { member_joined: "is here", member_left: "left" }[event.event];
-  tell(`${label(member)} ${what || `is the name of ${short(event.peerId)} now`}`, room);
+  add(room, { note: what || `is the name of ${short(event.peerId)} now`, member, timeMs: Date.now() });
 });
 on("looked", () => rooms.forEach((room) => room.refresh || remember(room)));
 on("started lagged", async () => {

@@ -1,6 +1,7 @@
 // How peers are named and coloured, so that nobody passes for another.
 import { el } from "./dom.js";
 import { lookOf } from "./privacy.js";
+import { rooms } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 /** @import { Room } from "./state.js" */
@@ -41,42 +42,63 @@ function isTwin(peer, nick) {
 }
 
 /**
- * A name as text, with the end of the peer ID if it looks like another one.
+ * A peer under the name that the roster of its `room` gives it, which counts only there. `person` is set if there is one.
  * @param {Fields} peer
+ * @returns {Fields}
  */
-export function label({ peerId, nick, nickTaken }) {
-  const name = visible(nick);
-  if (name && nickTaken) return `another ${name} (${short(peerId)})`;
-  return !name ? short(peerId) : isTwin(peerId, nick) ? `${name} (${short(peerId)})` : name;
+export function listed({ peerId, nick, nickTaken, room }) {
+  const { named, faces } = rooms.get(room) || {};
+  const { name, person } = named?.get(peerId) || {};
+  if (person) return { peerId, nick: person, name, person };
+  return { peerId, nick, nickTaken: nickTaken || (nick && faces?.has(lookOf(visible(nick).split("/")[0]))) };
 }
 
 /**
- * The same as elements.
+ * A name as text, with the end of the peer ID if it looks like another one.
  * @param {Fields} peer
  */
-export function named({ peerId, nick, nickTaken }) {
+export function label(peer) {
+  const { peerId, nick, nickTaken, person } = listed(peer);
+  const name = visible(nick);
+  if (name && nickTaken) return `another ${name} (${short(peerId)})`;
+  return !name ? short(peerId) : isTwin(peerId, nick) && !person ? `${name} (${short(peerId)})` : name;
+}
+
+/**
+ * The same, with the device if the roster names one.
+ * @param {Fields} peer
+ */
+export const deviceLabel = (peer) => listed(peer).name || label(peer);
+
+/**
+ * A name as elements.
+ * @param {Fields} peer
+ */
+export function named(peer) {
+  const { peerId, nick, nickTaken, person } = listed(peer);
   const name = el("bdi", visible(nick) || short(peerId), { title: peerId || "" });
   if (!visible(nick)) return [name];
   const id = el("small", nickTaken && "another one, ", short(peerId), { hidden: !isTwin(peerId, nick) && !nickTaken });
   id.dataset.face = lookOf(visible(nick));
-  return [name, id];
+  return person ? [name] : [name, id];
 }
 
 /**
- * Gives an element the colour of a peer. It follows from the peer ID, unless that is close to another one in the room.
+ * Gives an element the colour of a peer. It follows from its person or its peer ID, unless that is close to another one in the room.
  * @param {HTMLElement} node
  * @param {Fields} peer
  * @param {Room} [room]
  */
-export function tinted(node, { peerId = "" }, room) {
+export function tinted(node, peer, room) {
+  const key = listed(peer).person || peer.peerId || "";
   const hues = room?.hues || new Map();
-  let hue = hues.get(peerId);
+  let hue = hues.get(key);
   if (hue === undefined) {
     const taken = [...new Set(hues.values())];
     const gap = (hue) => Math.min(APART, ...taken.map((other) => 180 - Math.abs(Math.abs(hue - other) - 180)));
-    const own = (hue = ([...(peerId || "")].reduce((sum, c) => sum + c.charCodeAt(0), 0) * 35) % 360);
+    const own = (hue = ([...key].reduce((sum, c) => sum + c.charCodeAt(0), 0) * 35) % 360);
     for (let turn = 5; turn < 360; turn += 5) if (gap((own + turn) % 360) > gap(hue)) hue = (own + turn) % 360;
-    if (hues.size < NAMES) hues.set(peerId, hue);
+    if (hues.size < NAMES) hues.set(key, hue);
   }
   node.style.setProperty("--hue", hue);
   return node;
@@ -89,7 +111,7 @@ export function tinted(node, { peerId = "" }, room) {
  */
 export function avatar(peer, room) {
   const disc = el("i.avatar", { ariaHidden: "true" });
-  disc.dataset.text = [...visible(peer.nick)][0] || "?";
+  disc.dataset.text = [...visible(listed(peer).nick)][0] || "?";
   return tinted(disc, peer, room);
 }
 
@@ -99,8 +121,10 @@ export function avatar(peer, room) {
  * @param {string} about
  * @param {Room} [room]
  */
-export const card = (peer, about, room) =>
-  [avatar(peer, room), el("span.lines", el("b", ...named(peer)), " ", el("span.soft", about))];
+export function card(peer, about, room) {
+  const { name } = listed(peer);
+  return [avatar(peer, room), el("span.lines", el("b", ...(name ? [el("bdi", name)] : named(peer))), " ", el("span.soft", about))];
+}
 
 /** @param {Room} room */
 export const titleOf = (room) => (room.peer ? label(room.peer) : room.name);

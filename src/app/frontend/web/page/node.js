@@ -1,7 +1,10 @@
-// The node's page: the interface, with the node's WebSocket as its back end.
+// The node's page: the interface, with the node's WebSocket as its back end, and the parts that the member page lacks.
 import { start } from "./app.js";
+import "./contacts.js";
+import "./meeting.js";
 import { readParts, writeParts } from "./bytes.js";
 import { $, complain, stored, submit } from "./dom.js";
+import { sendFile } from "./files.js";
 
 /** @import { Fields } from "./backend.js" */
 
@@ -96,6 +99,7 @@ start({
   kind: "node",
   can: () => true,
   ask,
+  sendFile,
   listen: (onEvent) => (emit = onEvent),
   upload({ blob, ...labels }, onProgress) {
     const send = async () => {

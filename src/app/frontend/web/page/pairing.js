@@ -6,7 +6,7 @@ import { app, ask, look, on, want } from "./state.js";
 export const pairing = { number: 0 };
 
 /** @param {string} text */
-export function showPairing(text, number = 0) {
+function showPairing(text, number = 0) {
   pairing.number = number;
   write("paired", text);
   if (!number && $("room-code").textContent) write("room-code", text);
@@ -38,6 +38,7 @@ $("pair").onsubmit = (event) => {
 };
 press("make-code", () => pairByForm());
 press("unpair", () => want("pair", { cancel: true }, () => showPairing("")));
+on("pairing_begun", (answer) => showPairing(answer.shown, answer.pairing));
 on("paired pairing_failed", (event) => {
   if (event.pairing === pairing.number) showPairing(event.message);
   else toast(event.message);

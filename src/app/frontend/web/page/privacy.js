@@ -65,6 +65,7 @@ const looksRandom = (word) =>
  * @param {string} text
  */
 export function refusal(text) {
+  if (/\b([a-z\d]{4}-\s*){13}/i.test(text)) return "Not sent: this looks like a recovery code, which is only for 'warren recover'";
   const joined = unwrapped(text.replace(PEER_ID, ".").replace(/^\/(\/|\w+\s+)/, ""));
   // A secret begins with its role, which base64 turns into an A.
   if (/warren:[^?#:]+\?p[&#%]|&a=[\w-]{40,}#/i.test(squeezed(text)) || /(#|%23)A[\w-]{39}/.test(joined)) {

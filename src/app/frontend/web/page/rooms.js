@@ -1,5 +1,5 @@
 // The list of rooms, the head of the one in sight, and which part of the page is shown.
-import { $, button, el, fill, icon, list, press, reveal, stored, write } from "./dom.js";
+import { $, button, el, fill, icon, list, press, reveal, sentence, stored, write } from "./dom.js";
 import { summary } from "./messages.js";
 import { avatar, label, short, titleOf, withKind } from "./names.js";
 import { lookAlikeWarning } from "./privacy.js";
@@ -65,14 +65,14 @@ function drawList() {
   document.title = (unread ? `(${unread}) ` : "") + (room ? `${titleOf(room)} (${room.kind}) · warren` : "warren");
   if (document.activeElement !== $("nick") && !$("nick-error").textContent) $("nick").value = me.nick || "";
   const mayNotify = isSecureContext && window.Notification?.permission === "default";
-  reveal({ all: unread, nearby: nearby.length, welcome: me.unnamed, notify: mayNotify });
+  reveal({ all: unread, nearby: nearby.length, welcome: me.unnamed && !room?.named?.has(me.peerId), notify: mayNotify });
 }
 
 function drawHead() {
   const { room, me } = app;
   const { name = "", kind = "", peer, members = [], isOwner } = room || {};
   const privateNames = [...rooms.values()].filter(({ kind }) => kind === "private").map(({ name }) => name);
-  const others = members.length ? "with " + members.slice(0, 20).map(label).join(", ") : "nobody else is online";
+  const others = members.length ? "with " + [...new Set(members.slice(0, 20).map(label))].join(", ") : "nobody else is online";
   const readers = kind === "public" ? "Anybody can read this" : "Members only";
   $("talk").dataset.kind = kind;
   $("kind").className = "kind " + kind;
@@ -83,6 +83,7 @@ function drawHead() {
   write("with", room ? about : "Join one to talk.");
   write("text-label", ($("text").placeholder = room ? "Message to " + withKind(room) : "Message"));
   write("twin", kind === "public" ? lookAlikeWarning(name, privateNames) : "");
+  write("held", room?.roster?.trouble ? sentence(room.roster.trouble) : "");
   // A node that has peers lacks nothing but guests.
   const isAlone = room && !peer && !members.length && me.advice && !me.connections && me.uptimeMs > ALONE;
   write("advice", isAlone ? `You are alone here; ${me.advice}.` : "");

@@ -1,5 +1,6 @@
 // What the parts of the interface share: the back end, its events, and the rooms.
 import { batched } from "./dom.js";
+import { lookOf } from "./privacy.js";
 
 /** @import { Backend, Fields } from "./backend.js" */
 
@@ -10,6 +11,10 @@ import { batched } from "./dom.js";
  * @property {"private" | "public" | "direct"} kind
  * @property {Fields} [peer] The other end of a direct conversation.
  * @property {boolean} [isOwner]
+ * @property {Fields} [roster] The answer to `members`, in a private room.
+ * @property {boolean} [isRosterFresh] No event has outdated it.
+ * @property {Map<string, Fields>} [named] The devices that owners have named, also removed ones.
+ * @property {Set<string>} [faces] How the names of the roster's people look.
  * @property {Fields[]} members Those who are online, without the user.
  * @property {Map<string, Fields>} known Everybody who was seen here, the latest last.
  * @property {Map<string, number>} typing Until when each peer counts as typing.
@@ -28,9 +33,9 @@ export const rooms = new Map();
 
 /**
  * `me` is the answer to `status`, and `room` the one in sight. `mayGrant`: this page may pair, and change rights.
- * @type {{backend: Backend, me: Fields, room?: Room, nearby?: string[], mayGrant?: boolean, hasMail?: boolean}}
+ * @type {{backend: Backend, me: Fields, muted: Fields[], room?: Room, nearby?: string[], mayGrant?: boolean, hasMail?: boolean}}
  */
-export const app = { backend: Object(), me: {} };
+export const app = { backend: Object(), me: {}, muted: [] };
 
 /** @type {Map<string, ((event: Fields) => unknown)[]>} */
 const handlers = new Map();
@@ -38,6 +43,7 @@ const handlers = new Map();
 /**
  * Listens to events of the back end, or of the interface: `looked` after `look`, `draw` when rooms or members have
  * changed, `shown` for another room, `view` for another part of the page, and `item` for a new item of a room.
+ * The parts that only a node's page has also get `person`, `invited`, `pairing_begun` and `recovery_code`.
  * @param {string} names
  * @param {(event: Fields) => unknown} handler
  */
@@ -114,9 +120,26 @@ async function lookNow() {
     const kind = found.private ? "private" : "public";
     // Nothing that was written for a private room stays for a public one of its name.
     if (rooms.get(name)?.kind !== kind) rooms.delete(name);
-    Object.assign(roomOf(name), { kind, members: found.members, isOwner: found.role === "owner" });
+    const members = found.members.map((member) => ({ ...member, room: name }));
+    Object.assign(roomOf(name), { kind, members, isOwner: found.role === "owner" });
   }
   for (const [name, { peer }] of rooms) if (!peer && !me.rooms.includes(name)) rooms.delete(name);
+  for (const room of rooms.values()) if (room.kind === "private" && (room === app.room || !room.isRosterFresh)) await lookAtRoster(room);
   emit("looked");
   emit("draw");
 }
+
+/** @param {Room} room */
+async function lookAtRoster(room) {
+  room.isRosterFresh = true;
+  const roster = await ask("members", { room: room.name });
+  if (roster.why) return;
+  room.roster = roster;
+  room.named = new Map([...roster.devices, ...roster.removed].filter(({ name }) => name).map((device) => [device.peerId, device]));
+  room.faces = new Set(roster.devices.flatMap(({ person }) => person || []).map(lookOf));
+}
+
+on("room_opened member_joined member_renamed", (event) => {
+  const room = rooms.get(event.room);
+  if (room) room.isRosterFresh = false;
+});

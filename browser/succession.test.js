@@ -1,0 +1,136 @@
+// Lineages and forks as honest nodes never send them. tests/system/web/roster checks the rest with real nodes.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { EMPTY, base64url, bigEndian, concat, delimited, fromBase58, hex, littleEndian } from "./src/bytes.js";
+import { Client } from "./src/client.js";
+import { agreement, cipher, derive, hash, identity, signer } from "./src/keys.js";
+import * as limits from "./src/limits.js";
+import { answer } from "./src/rooms/notices.js";
+import { Store } from "./src/storage.js";
+
+const SUCCESSION = 1, CODE = 2, RECOVERY = 3;
+const [ada, bob, eve] = [1, 2, 3].map((seed) => identity(hash([seed])));
+const [first, second, third, thief, code] = [4, 5, 6, 7, 8].map((seed) => signer(hash([seed])));
+const [ROOM, SEED] = ["room", "seed"].map((word) => hash(word).subarray(0, 16));
+const field = (tag, ...parts) => concat([tag * 8 + 2], delimited(concat(...parts)));
+const lineageOf = (...links) => concat(field(1, first.key), ...links);
+const secretOf = (owner, epoch) => hash(owner.key, [epoch]);
+const forkOf = (owner, epoch, removed) => concat(secretOf(owner, epoch), noticeOf(owner, epoch, removed));
+
+function link(kind, from, to, number = 0, room = ROOM) {
+  const unsigned = concat([8, kind], field(2, from.key), field(3, to.key), number ? [32, number] : []);
+  return field(2, unsigned, field(6, from.sign(concat("warren-link:", room, unsigned))));
+}
+
+/** It lists ada as an owner, bob and eve, and has a box for bob's invitation. */
+function noticeOf(owner, epoch, removed, past = []) {
+  const key = secretOf(owner, epoch), sender = agreement(hash(key)), invited = agreement(derive("warren-party", SEED, "seal")).key;
+  const entry = (one) =>
+    field(2, field(1, fromBase58(one.peer)), field(2, invited), [32, +(one === ada), 41], littleEndian(1, 8), [48, +(one === removed)]);
+  const state = concat(...[ada, bob, eve].map(entry), ...past.map((epoch) => field(4, secretOf(owner, epoch))), field(5, sender.key));
+  const box = derive("warren-box", sender.shared(invited), concat([0], sender.key, invited), 40);
+  const boxes = field(6, box.slice(0, 8), cipher(box.slice(8)).encrypt(key));
+  const sealed = field(7, cipher(derive("warren-epoch", key, concat("state", sender.key))).encrypt(state));
+  const unsigned = concat(field(1, ROOM), [16, epoch], field(4, owner.key), field(5, sender.key), boxes, sealed);
+  return concat(unsigned, field(8, owner.sign(concat("warren-notice:", unsigned))));
+}
+
+/** Bob's page, with an invitation that names `owner`. */
+function page(owner = first, lineage = EMPTY) {
+  const client = new Client(bob.secret, () => {});
+  const bytes = concat([1], bigEndian(Math.floor(Date.now() / 1000), 4), ROOM, SEED, hash(owner.key).subarray(0, 14));
+  const room = client.join("warren:family?p#" + base64url(concat(bytes, hash(bytes).subarray(0, 3))));
+  const hear = (notice, ...links) => room.onNews({ notice, lineage: lineageOf(...links) }, ada.peer);
+  room.onNews({ notice: noticeOf(owner, 1), lineage });
+  assert.ok(room.topic);
+  return { client, room, access: room.access, hear };
+}
+
+function reloaded(client) {
+  const kept = new Map(), storage = { getItem: (key) => kept.get(key), setItem: (key, text) => kept.set(key, text), removeItem() {} };
+  const next = new Client(bob.secret, () => {});
+  new Store(() => storage).save(client.save(Date.now()));
+  const { version } = new Store(() => storage).load((state) => next.restore(state));
+  return { version, room: next.rooms.get("family") };
+}
+
+test("only the owners' key or the first code hands on a room", () => {
+  const { room, access, hear } = page(first, lineageOf(link(CODE, first, code))), { topic } = room;
+  for (const links of [
+    [link(SUCCESSION, { ...first, sign: thief.sign }, thief)],
+    [link(SUCCESSION, first, thief, 0, SEED)],
+    [link(SUCCESSION, third, thief)],
+    [link(RECOVERY, first, thief, 1)],
+    [link(CODE, first, third), link(RECOVERY, third, thief, 1)],
+    [[255]],
+  ]) {
+    hear(noticeOf(thief, 9), ...links);
+    assert.deepEqual([room.topic, access.hold], [topic, undefined]);
+  }
+});
+
+test("a succession without its notice holds the room over a reload, and the former key counts no more", async () => {
+  const { client, room, access, hear } = page();
+  assert.equal(reloaded(client).version, 1);
+  hear(noticeOf(first, 1), link(SUCCESSION, first, second));
+  assert.equal(reloaded(client).version, 2);
+  await assert.rejects(reloaded(client).room.say("hello"), /an owner was removed/);
+  hear(noticeOf(second, 1));
+  const { topic } = room;
+  hear(noticeOf(first, 99));
+  assert.deepEqual([room.topic, access.hold, reloaded(client).room.topic], [topic, undefined, topic]);
+});
+
+test("a dispute ends by a joint key, and one that has filled the lineage by a recovery", () => {
+  const { access, hear } = page(first, lineageOf(link(CODE, first, code)));
+  hear(noticeOf(second, 1), link(SUCCESSION, first, second), link(SUCCESSION, first, thief));
+  assert.equal(access.hold, "dispute");
+  hear(noticeOf(third, 1), link(SUCCESSION, second, third), link(SUCCESSION, thief, third));
+  assert.equal(access.hold, undefined);
+  const keys = [third, ...Array.from({ length: limits.SUCCESSIONS }, (_, at) => signer(hash("key", [at])))];
+  hear(noticeOf(third, 1), ...keys.slice(1).map((key, at) => link(SUCCESSION, keys[at], key)));
+  assert.equal(access.hold, "dispute");
+  const [recovered, next] = ["recovered", "next"].map((word) => signer(hash(word)));
+  hear(noticeOf(next, 1), link(RECOVERY, code, recovered, 1), link(SUCCESSION, recovered, next));
+  assert.deepEqual([access.hold, access.lineage.heads], [undefined, [hex(next.key)]]);
+});
+
+test("a newcomer takes only the past that its invitation's key has endorsed", () => {
+  const endorsement = field(3, second.sign(concat("warren-lineage:", ROOM, bigEndian(0, 4), first.key, code.key)));
+  const codeBy = (key) => page(second, lineageOf(link(CODE, first, key), link(SUCCESSION, first, second), endorsement)).access.lineage.code;
+  assert.deepEqual([codeBy(code), codeBy(thief)], [hex(code.key), undefined]);
+});
+
+test("a fork counts only from a member and by a key of the room", () => {
+  const { room, access } = page(), notice = noticeOf(first, 3, undefined, [1]);
+  room.onNews({ notice, forks: [forkOf(first, 2, eve)] }, identity(hash("stranger")).peer);
+  room.onNews({ notice, forks: [forkOf(thief, 2, eve), EMPTY, hash("noise")] }, ada.peer);
+  assert.equal(access.hold, undefined);
+  room.onNews({ notice, forks: [forkOf(first, 2, eve)] }, ada.peer);
+  assert.equal(access.hold, "removal");
+});
+
+test("a held page publishes nothing, and gives its fork to members and old owners, but not to the removed device", async () => {
+  const { client, room, access, hear } = page(), sent = [], connection = { peer: ada.peer, protocols: [] };
+  hear(noticeOf(first, 2, eve, [1]));
+  hear(noticeOf(first, 3, undefined, [1]));
+  Object.assign(client.gossip, { neighbours: () => [connection], publish: (message) => sent.push(message) });
+  access.accepts = () => true;
+  const speak = () => {
+    room.onProof(connection, EMPTY);
+    room.poll(Date.now());
+    room.sayTyping(Date.now());
+    room.sayGoodbye();
+    return sent.length;
+  };
+  const given = async ({ peer }, digest) => {
+    const answers = [], asked = { salt: SEED, room: hash("ask", SEED, ROOM), ...access.revision, digest, notice: EMPTY, proof: EMPTY };
+    await answer({ receive: async () => asked, send: (_, message) => answers.push(message) }, { peer }, [room]);
+    return [answers[0].forks?.length ?? 0, Boolean(answers[0].lost)];
+  };
+  assert.deepEqual([speak(), reloaded(client).room.access.hold], [0, "removal"]);
+  assert.deepEqual([await given(ada, SEED), await given(ada, EMPTY)], [[1, false], [0, true]]);
+  assert.deepEqual([await given(eve, SEED), await given(eve, EMPTY)], [[0, false], [0, false]]);
+  hear(noticeOf(first, 4, eve, [3, 2, 1]));
+  assert.deepEqual([speak(), access.forks], [3, []]);
+});

@@ -1,0 +1,75 @@
+// Contacts and muted peers, and what the user can do about them and about members. Only the node's page has this part.
+import { $, button, complain, el, fill, iconButton, isSure, list, reveal, submit } from "./dom.js";
+import { chooseFile } from "./files.js";
+import { talkWith } from "./messages.js";
+import { removals } from "./owning.js";
+import { isMuted, keyOf, rowOf } from "./people.js";
+import { enter } from "./rooms.js";
+import { app, ask, emit, on, want } from "./state.js";
+
+/** @import { Fields } from "./backend.js" */
+/** @import { Room } from "./state.js" */
+
+/** @type {Fields[]} Contacts, and other peers and rooms that have rights. */
+let holders = [];
+/** @type {{peer: Fields, room?: Room, isBrowser?: boolean}} Whom the dialog is about, and in which room. */
+let chosen = { peer: {} };
+
+function drawPerson() {
+  const { peer, room, isBrowser } = chosen;
+  const { peerId } = peer;
+  const holder = holders.find((other) => keyOf(other) === keyOf(peer));
+  const { name, rights = [], configured = [] } = holder || {};
+  const choice = (text, act, className = "") => button(text + keyOf(peer) + room?.name, () => {
+    $("person").close();
+    return act();
+  }, text, { className });
+  const forget = async () => await isSure(`Remove the contact ${name}? Its rights end at once.`, "Remove")
+    && want("contacts", { action: "remove", peer: peerId });
+  const muting = isMuted(peer) ? "Unmute" : "Mute";
+  fill("choices", [
+    // A browser takes neither direct messages nor files.
+    peerId && !isBrowser && app.hasMail && choice("Write a message", () => enter(talkWith(peer).name)),
+    peerId && !isBrowser && choice("Send a file", () => chooseFile(peerId)),
+    peerId && choice(muting, () => want(muting.toLowerCase(), { peerId })),
+    ...(room?.isOwner ? removals(peer, room) : []).map(([text, act]) => choice(text, act, "danger")),
+    name && app.mayGrant && choice("Remove contact", forget, "danger"),
+  ]);
+  const withdraw = (right) =>
+    iconButton("close", () => want("disallow", { peer: keyOf(chosen.peer), rights: right }), "Withdraw: " + right);
+  list("rights", [
+    ...rights.map((right) => el("div.row", el("span.lines", right), app.mayGrant && withdraw(right))),
+    ...configured.map((right) => el("div", right, " (by the configuration)")),
+  ], "Nothing but to write and to offer files.");
+  reveal({ holder, allowing: app.mayGrant });
+}
+
+function drawContacts() {
+  list("contacts", holders.map((holder) => {
+    const { peerId, name, room, connected, rights, configured } = holder;
+    const about = [room ? "room" : connected ? "online" : "away", ...rights, ...configured];
+    return rowOf({ peerId, room, nick: name || room }, about.join(" · "));
+  }), "No contacts yet. Pair with a machine to make one.");
+  list("muted", app.muted.map((peer) => rowOf(peer, "muted")), "Nobody is muted.");
+  reveal({ pair: app.mayGrant, ungranted: !app.mayGrant });
+}
+
+submit("allowing", "right", (rights) => want("allow", { peer: keyOf(chosen.peer), rights }));
+on("person", async ({ peer, room }) => {
+  chosen = { peer, room };
+  complain("right");
+  drawPerson();
+  const { peers = [] } = await ask("peers");
+  const isBrowser = peers.some(({ peerId, agent }) => peerId === peer.peerId && agent?.startsWith("warren-page/"));
+  if (!isBrowser || chosen.peer !== peer) return;
+  chosen.isBrowser = true;
+  drawPerson();
+});
+on("looked", async () => {
+  const answers = await Promise.all([ask("contacts"), ask("muted")]);
+  holders = answers[0].peers || [];
+  app.muted = answers[1].muted || [];
+  drawContacts();
+  emit("members");
+  if ($("person").open) drawPerson();
+});

@@ -1,0 +1,88 @@
+// What the owner of a private room does: founding, inviting a person, removing, and making the recovery code.
+import { makeCode } from "./commands.js";
+import { $, isSure, press, reveal, submit } from "./dom.js";
+import { invite } from "./invite.js";
+import { tell } from "./messages.js";
+import { label, listed } from "./names.js";
+import { refusal } from "./privacy.js";
+import { app, ask, emit, look, on, rooms } from "./state.js";
+
+/** @import { Fields } from "./backend.js" */
+/** @import { Room } from "./state.js" */
+
+/** @param {Fields[]} devices */
+const namesOf = (devices) => devices.map((device) => device.name || label(device)).join(", ");
+
+/**
+ * The ways to remove a member, each with the text of its button.
+ * @param {Fields} peer
+ * @param {Room} room
+ * @returns {[string, () => unknown][]}
+ */
+export function removals(peer, room) {
+  const { person } = listed(peer);
+  const own = (room.roster?.devices || []).filter((device) => person && device.person === person && !device.local);
+  const one = () => remove(room, [peer], { peerId: peer.peerId });
+  const all = () => remove(room, own, { nick: person });
+  if (peer.role === "keeper") return [];
+  return own.length > 1 ? [["Remove this device", one], [`Remove ${own.length} devices of ${person}`, all]] : [["Remove from room", one]];
+}
+
+/**
+ * @param {Room} room
+ * @param {Fields[]} devices
+ * @param {Fields} whom What `remove` calls them.
+ */
+async function remove(room, devices, whom) {
+  const ending = devices.some(({ role }) => role === "owner") ? "all open invitations end" : "their invitation ends";
+  if (!(await isSure(`Remove ${namesOf(devices)} from ${room.name}? They can read nothing new, and ${ending}.`, "Remove"))) return;
+  const roster = room.roster?.devices || [];
+  let answer = await ask("remove", { ...whom, room: room.name });
+  if (answer.why?.includes("--force")) {
+    const old = namesOf(roster.filter(({ old, peerId }) => old && devices.every((device) => device.peerId !== peerId)));
+    if (!(await isSure(`These run an older warren, and stay with the removed owner until they are upgraded: ${old}.`, "Remove anyway"))) return;
+    answer = await ask("remove", { ...whom, room: room.name, force: true });
+  }
+  const { why, removed, others = [], owners = [], hasRights } = answer;
+  if (why) return why;
+  const stay = namesOf(others.map((peerId) => roster.find((device) => device.peerId === peerId) || { peerId }));
+  tell(`${namesOf(removed)} ${removed[1] ? "were" : "was"} removed${stay && ". These came by the same invitation, and stay: " + stay}`, room);
+  if (owners.length) tell("The owners are now: " + namesOf(owners), room);
+  if (hasRights) tell("A removed device still has rights at this node. Withdraw them under Contacts.", room);
+  look();
+}
+
+press("new", () => $("founding").showModal());
+submit("found", "title", async (text) => {
+  // No room has a space in its name.
+  const name = text.trim().replace(/\s+/g, "-");
+  if (rooms.has(name)) return `You are in a room '${name}' already. Choose another name.`;
+  const why = refusal(text) || await invite(name, "member");
+  if (!why) $("founding").close();
+  return why;
+});
+press("invite-person", () => $("naming").showModal());
+submit("named", "guest", async (name) => {
+  const why = refusal(name) || await invite(app.room?.name, undefined, name.trim());
+  if (!why) $("naming").close();
+  return why;
+});
+press("make-recovery", () => makeCode());
+on("recovery_code", ({ room, code }) => {
+  const text = `This is the recovery code of ${room}. It is shown only once: write it down, and keep it away from your devices. `
+    + "Whoever has it can take the room with 'warren recover', also from a thief.";
+  emit("question", { text, code, yes: "I have written it down", answer: look });
+  look();
+});
+on("invited", ({ room, isFounded }) => {
+  const protect = async () => {
+    const why = app.mayGrant ? await makeCode(room) : "to make one, open this page on the node's own machine";
+    if (why) tell("This room has no recovery code: " + why, rooms.get(room));
+  };
+  // A guest who scans the invitation must not see the code.
+  if (isFounded) $("invitation").addEventListener("close", protect, { once: true });
+});
+on("draw", () => {
+  const mayOwn = app.room?.isOwner && app.mayGrant;
+  reveal({ "invite-person": mayOwn, "make-recovery": mayOwn && app.room?.roster?.hasRecoveryCode === false });
+});
