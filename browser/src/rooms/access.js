@@ -233,7 +233,8 @@ export class Access {
     if (!named) return;
     const lineage = new Lineage(named);
     lineage.absorb(this.secret.room, offered);
-    if (!lineage.heads.includes(notice.owner) || !lineage.keys.includes(named) || (this.#owner && !this.#unlock(notice))) return;
+    const isWhole = [named, offered.root || named].every((key) => lineage.keys.includes(key));
+    if (!isWhole || !lineage.heads.includes(notice.owner) || (this.#owner && !this.#unlock(notice))) return;
     this.lineage = lineage;
     this.#forks = [];
   }

@@ -101,13 +101,14 @@ impl Access {
         if updated == Err(Denied::NotInvited) && self.lineage.heads().len() == 1 {
             return updated;
         }
-        if news.from.is_none_or(|peer| self.lists(peer)) {
+        let is_from_member = news.from.is_none_or(|peer| self.lists(peer));
+        if is_from_member {
             let rival = updated.is_err().then(|| self.open_fork(news.notice, None, own)).flatten();
             if let Some(rival) = rival.filter(|rival| self.lineage.heads().contains(&&*rival.signer)) {
                 self.add_fork(rival);
             }
-            self.take_forks(news.forks, own);
         }
+        self.take_forks(news.forks, is_from_member, own);
         Ok(match updated.unwrap_or(Update::Nothing) {
             Update::Nothing if self.digest() != digest => Update::State,
             update => update,
@@ -125,7 +126,7 @@ impl Access {
             self.lineage = lineage;
         }
         self.review();
-        self.take_forks(forks, own);
+        self.take_forks(forks, true, own);
     }
 
     /// For [`News::lineage`].
@@ -190,9 +191,12 @@ impl Access {
         self.member().map_or(&[], |keys| &keys.forks)
     }
 
-    fn take_forks(&mut self, forks: &[Vec<u8>], own: &Identity) {
+    /// Anybody may bring a fork under the present owners' key, since no removed owner can have signed that.
+    fn take_forks(&mut self, forks: &[Vec<u8>], is_from_member: bool, own: &Identity) {
         for (secret, notice) in forks.iter().take(limits::FORKS).filter_map(|fork| fork.split_first_chunk()) {
-            if let Some(fork) = self.open_fork(notice, Some(*secret), own) {
+            if let Some(fork) = self.open_fork(notice, Some(*secret), own)
+                && (is_from_member || fork.signer == self.owner)
+            {
                 self.add_fork(fork);
             }
         }

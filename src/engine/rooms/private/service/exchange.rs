@@ -233,7 +233,8 @@ impl PrivateRooms {
             |(_, known): &(&Room, &Known)| known.is_joined && ask.room == hash(b"ask", &ask.salt, known.id());
         let (name, known) = self.rooms.iter().find(is_it)?;
         // A member with another notice may have taken this node back in.
-        if known.access().is_none() && !ask.proof.is_empty() && ask.revision() != *known.revision() {
+        let is_shut_out = known.access().is_none() && known.notice().is_some();
+        if is_shut_out && !ask.proof.is_empty() && ask.revision() != *known.revision() {
             self.questions.ask(peer, name);
         }
         let (name, access, room) = (name.clone(), known.access()?, *known.id());

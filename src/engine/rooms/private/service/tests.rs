@@ -182,3 +182,20 @@ fn a_guest_that_leaves_at_once_is_listed_all_the_same() {
     family.part(&[guest]);
     assert!(family.access(LAPTOP).is_some_and(|access| access.lists(&peer)));
 }
+
+#[test]
+fn a_guest_that_no_notice_lists_brings_a_removal_to_the_other_owner() {
+    let mut family = family();
+    let guest = family.invite(PI, Role::Member, None).expect("an owner");
+    family.part(&[guest]);
+    family.sides[PI] = 2;
+    family.sides[BOB] = 2;
+    family.remove(PI, EVE);
+    family.settle();
+    family.sides[BOB] = family.sides[guest];
+    family.settle();
+    family.remove(LAPTOP, BOB);
+    family.part(&[PI, BOB]);
+    let access = family.access(guest).expect("a member");
+    assert!(access.hold().is_none() && !access.lists(&family.peer(EVE)) && !access.lists(&family.peer(BOB)));
+}

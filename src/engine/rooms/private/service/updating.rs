@@ -108,7 +108,11 @@ impl Lock {
         // A code names no owners' key. Its holder sees the roster before it acts, and writes nothing until then.
         let mut lineage = Lineage::new(if self.is_of_code() { &offered.root } else { named });
         lineage.absorb(&self.secret.room, &offered);
-        if !lineage.heads().contains(&&*notice.owner) || lineage.keys().all(|key| key != named) {
+        // Without the room's past, this node would know no code. A peer in a dispute may lack the endorsement for that.
+        let is_whole = [named, &offered.root]
+            .iter()
+            .all(|wanted| wanted.is_empty() || lineage.keys().any(|key| key == *wanted));
+        if !is_whole || !lineage.heads().contains(&&*notice.owner) {
             return Err(Denied::Forged);
         }
         let revision = notice.revision();

@@ -13,8 +13,9 @@ use crate::engine::rooms::tests::seeds;
 const TRUSTEE: usize = 3;
 const GUESTS: [Role; 5] = [Role::Owner, Role::Owner, Role::Member, Role::Member, Role::Keeper];
 
-/// Only the removed device hears of its removal, and then the owner is restored from a backup.
-const RARE_SEEDS: [u64; 1] = [340];
+/// Only the removed device hears of its removal, and then the owner is restored from a backup (340). A new owner
+/// first meets a member that is in a dispute (400).
+const RARE_SEEDS: [u64; 2] = [340, 400];
 
 /// What a node has stored, as the story sees it from outside.
 #[derive(Clone, Default)]
