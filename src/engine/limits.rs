@@ -75,6 +75,9 @@ pub const MAILBOX_OWNERS: usize = 8;
 /// a put an hour, so 0.6 MB a day. Unit: relations.
 pub(crate) const RELATIONS: usize = 12;
 
+/// A private room has a board from so many other members on. The cards of fewer are read as quickly. Unit: members.
+pub(crate) const BOARD_MEMBERS: usize = 2;
+
 /// Open invitations and keepers of a private room.
 pub const PRIVATE_INVITATIONS: usize = 64;
 

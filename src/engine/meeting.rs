@@ -3,6 +3,9 @@
 //! For each [`Relation`](crate::base::model::relation::Relation) a node keeps a [card](peer_record) in a slot of the DHT. The card names
 //! the node's *bell*, a random slot into which callers put their own cards. So a node that waits polls one slot, however
 //! many peers it waits for. [`schedule`] decides when, and `node/meeting.rs` says for whom.
+//!
+//! Reading the cards of a dozen members, of which most are off, takes minutes. So the members of a room also put their cards
+//! into one common slot, the *board*, when they start and when another member leaves. Its latest writer is likely online.
 
 pub(crate) mod limits;
 mod obstacle;
@@ -133,9 +136,15 @@ impl Meeting {
         let Some(schedule) = &mut self.schedule else { return };
         match event {
             Event::Value(slot, value) => schedule.on_value(&slot.key, &value, now),
-            // A failure may be the beginning of a silence.
-            Event::Done { nodes: 1.. } => return,
-            Event::Done { .. } | Event::Seen => {}
+            Event::Done(outcome) => {
+                let is_reached = outcome.nodes > 0 && outcome.is_near;
+                schedule.on_done(&outcome.key, is_reached, now);
+                // A failure may be the beginning of a silence, or have a card put again.
+                if is_reached {
+                    return;
+                }
+            }
+            Event::Seen => {}
         }
         self.review = now;
     }
@@ -212,8 +221,9 @@ impl Meeting {
         self.review = now + limits::MEETING_REVIEW;
         for action in actions {
             match action {
-                Action::Get(key) => mainline.get(&Slot { key, salt: Vec::new() }, now),
-                Action::Put(signer, value) => mainline.put(&signer, &[], value, now),
+                Action::Get(key, urgency) => mainline.get(&Slot { key, salt: Vec::new() }, urgency, now),
+                Action::Glance(key) => mainline.glance(&Slot { key, salt: Vec::new() }, now),
+                Action::Put(signer, value, urgency) => mainline.put(&signer, &[], value, urgency, now),
                 Action::Reach(reach) => requests.reach.push(reach),
                 Action::Check(peer) => requests.check.push(peer),
             }
@@ -228,6 +238,8 @@ impl Meeting {
 
     /// Why this node does not meet a peer. `has_udp`: other UDP is known to get answers. `is_alone`: no member is there.
     pub(crate) fn trouble(&self, has_udp: bool, is_alone: bool, now: Instant) -> Option<Trouble> {
+        // A DHT that has answered before may be silent because the line is congested.
+        let has_udp = has_udp || self.mainline()?.counts().answers > 0;
         match &self.probe {
             Some(probe) if probe.is_udp_blocked()? && !has_udp => Some((Obstacle::UdpBlocked, None)),
             Some(_) => Some((Obstacle::Silence, None)),

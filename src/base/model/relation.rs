@@ -2,7 +2,7 @@
 
 use libp2p::PeerId;
 
-/// The seed of an invitation, a pairing code, or the secret of two members or two contacts.
+/// The seed of an invitation, a pairing code, or the secret of two members, two contacts or a room.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Relation {
     pub(crate) secret: [u8; 32],
@@ -17,6 +17,8 @@ pub(crate) enum With {
     /// The peer that gave it to this node.
     Host,
     Peer(PeerId),
+    /// Whichever member of a private room is online. They all write one slot, the room's *board*.
+    Members,
 }
 
 impl With {

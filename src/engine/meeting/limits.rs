@@ -11,6 +11,12 @@ pub(crate) const CARD_AGE: Duration = Duration::from_secs(2 * 60 * 60);
 /// A card is put again after this. Unit: time.
 pub(crate) const CARD_REFRESH: Duration = Duration::from_secs(55 * 60);
 
+/// A card that did not reach its slot is put again after this. The pause doubles up to [`CARD_REFRESH`]. Unit: time.
+pub(crate) const CARD_RETRY: Duration = Duration::from_secs(4);
+
+/// With so few relations, all their lookups fit into the NAT at once. Unit: relations.
+pub(crate) const FEW_RELATIONS: usize = 3;
+
 /// How often in a row all cards are put again because the addresses of this node have changed. Unit: times.
 pub(crate) const CARD_BURST: u32 = 8;
 
@@ -26,8 +32,13 @@ pub(crate) const BELL_CALLING: Duration = Duration::from_millis(700);
 /// The same during [`MEETING_QUICK`]. Unit: time.
 pub(crate) const BELL_QUICK: Duration = Duration::from_millis(1500);
 
-/// The same afterwards: 6 MB a day. The polls also keep the NAT's mapping, which may last only 30 s. Unit: time.
-pub(crate) const BELL_SLOW: Duration = Duration::from_secs(20);
+/// The same afterwards, when a poll asks one node: 6 MB a day. The polls also keep the NAT's mapping, which may last only
+/// 30 s. Unit: time.
+pub(crate) const BELL_SLOW: Duration = Duration::from_secs(10);
+
+/// The same for a node with contacts, whose users wait at a prompt: without IPv6, and with it. Either costs about 11 MB a
+/// day. Unit: time.
+pub(crate) const BELL_CONTACTS: [Duration; 2] = [Duration::from_secs(6), Duration::from_secs(8)];
 
 /// Between the first two reads of a peer's card. The pause doubles up to one of the next three. Unit: time.
 pub(crate) const READ_FIRST: Duration = Duration::from_secs(1);

@@ -20,12 +20,15 @@ use crate::{
         random,
         rate_limit::{Bucket, Rate},
     },
-    net::nat::hole_punch::Stage,
+    net::{discovery::mainline::Urgency, nat::hole_punch::Stage},
 };
 
 const DAY: u32 = 24 * 60 * 60;
 
-/// Puts of all cards after a change.
+/// Between the puts of a card that do not reach its slot.
+const RETRIES: Backoff = Backoff { first: limits::CARD_RETRY, most: limits::CARD_REFRESH };
+
+/// Puts of all cards after a change, and as many of the boards after a member has left.
 const CHANGES: Rate = Rate { burst: limits::CARD_BURST, interval: limits::CARD_PACE };
 
 /// A relation, and whether this node looks for its other end.
@@ -34,6 +37,9 @@ pub(crate) struct Wish {
     pub(crate) relation: Relation,
     /// The secret follows from a peer ID, so the other end may be anybody. Only that peer has a card.
     pub(crate) is_open: bool,
+    /// The other end is a member of a room with a board.
+    pub(crate) has_board: bool,
+    pub(crate) is_contact: bool,
     pub(crate) want: Want,
 }
 
@@ -55,8 +61,10 @@ pub(super) struct Time {
 }
 
 pub(super) enum Action {
-    Get([u8; 32]),
-    Put(Keypair, Vec<u8>),
+    Get([u8; 32], Urgency),
+    /// A get that asks one node instead of two.
+    Glance([u8; 32]),
+    Put(Keypair, Vec<u8>, Urgency),
     Reach(Reach),
     /// A peer that seems to be connected has called: it may have restarted.
     Check(PeerId),
@@ -82,6 +90,9 @@ pub(super) struct Schedule {
     changes: Option<Bucket>,
     /// They do not say the truth any more.
     is_outdated: bool,
+    departures: Option<Bucket>,
+    /// A member has left, whose card may be the one on a board.
+    has_departure: bool,
     /// A peer that knew a bell has lost its relation.
     needs_bells: bool,
     /// Until when a call is likely.
@@ -103,17 +114,32 @@ struct Own {
 #[derive(Default)]
 struct OwnBell {
     seed: Bell,
-    slot: [u8; 32],
+    slot: Visit,
     polled: Option<Instant>,
     /// When this node last called a peer that answers there.
     called: Option<Instant>,
+}
+
+/// A slot, and whether the latest work on it has reached the nodes that others find too.
+#[derive(Default)]
+struct Visit {
+    key: [u8; 32],
+    is_reached: bool,
 }
 
 struct Entry {
     wish: Wish,
     /// When the want began.
     since: Instant,
-    is_listed: bool,
+    /// The relation is an invitation or a code that was made a moment ago.
+    is_new: bool,
+    /// When this node's card is put next, apart from the refresh of all, and the pause after the latest failure.
+    list: Option<Instant>,
+    retry: Duration,
+    /// The slots of this node's card, of the other end's card of today, and of that end's bell.
+    listed: [u8; 32],
+    sought: Visit,
+    rung: Visit,
     /// When the other end's card is read next, the pause before that, and how often it was.
     read: Instant,
     pause: Duration,
@@ -135,6 +161,8 @@ impl Schedule {
             day: 0,
             changes: None,
             is_outdated: false,
+            departures: None,
+            has_departure: false,
             needs_bells: false,
             quick: now,
             is_silent: false,
@@ -144,16 +172,19 @@ impl Schedule {
     /// Takes over all relations, and who is connected.
     pub(super) fn review(&mut self, wishes: &[Wish], is_connected: &dyn Fn(&PeerId) -> bool, now: Instant) {
         let mut former = std::mem::take(&mut self.entries);
+        let is_running = !former.is_empty();
         for wish in wishes {
             let mut entry = match former.iter().position(|entry| entry.wish.relation == wish.relation) {
                 Some(at) => former.swap_remove(at),
                 None => {
                     self.quick = now + limits::MEETING_QUICK;
-                    Entry::new(*wish, now)
+                    Entry::new(*wish, is_running && wish.relation.with == With::Guests, now)
                 }
             };
             entry.is_connected = entry.other.as_ref().is_some_and(|other| is_connected(&other.card.peer));
             let want = if entry.is_connected { Want::No } else { wish.want };
+            entry.wish.has_board = wish.has_board;
+            self.has_departure |= wish.has_board && entry.wish.want == Want::No && want == Want::Missing;
             if std::mem::replace(&mut entry.wish.want, want) != want && want != Want::No {
                 entry.begin(now);
             }
@@ -187,7 +218,8 @@ impl Schedule {
 
     /// A slot has a new value. Call [`Self::review`] before the next poll.
     pub(super) fn on_value(&mut self, slot: &[u8; 32], value: &[u8], now: Instant) {
-        let bell = self.own.bells.iter().position(|bell| bell.slot == *slot);
+        let bell = self.own.bells.iter().position(|bell| bell.slot.key == *slot);
+        let mut on_board = None;
         for entry in &mut self.entries {
             let Relation { secret, with } = entry.wish.relation;
             let Some(card) = PeerRecord::open(value, &secret, slot) else { continue };
@@ -197,14 +229,46 @@ impl Schedule {
             };
             let is_another = with.peer().is_some_and(|peer| peer != card.peer);
             if is_in_place && !is_another && card.peer != self.own.peer {
-                entry.other = Some(Other::after(entry.other.take(), card, now));
+                match with {
+                    With::Members => on_board = Some(card).filter(|_| bell.is_none()),
+                    _ => entry.on_card(card, false, now),
+                }
+            }
+        }
+        // The call is made under the secret of the two, so a board leads only to a member that this node would seek anyway.
+        if let Some(card) = on_board {
+            let is_writer = |entry: &&mut Entry| {
+                entry.wish.has_board && entry.wish.relation.with == With::Peer(card.peer)
+            };
+            self.entries
+                .iter_mut()
+                .filter(is_writer)
+                .for_each(|entry| entry.on_card(card.clone(), true, now));
+        }
+    }
+
+    /// The work on a slot has ended. `is_reached`: at the nodes that others find too.
+    pub(super) fn on_done(&mut self, slot: &[u8; 32], is_reached: bool, now: Instant) {
+        let note = |visit: &mut Visit| {
+            if visit.key == *slot {
+                visit.is_reached = is_reached;
+            }
+        };
+        self.own.bells.iter_mut().for_each(|bell| note(&mut bell.slot));
+        for entry in &mut self.entries {
+            note(&mut entry.sought);
+            note(&mut entry.rung);
+            if entry.listed == *slot && entry.list.is_none() {
+                entry.retry = if is_reached { Duration::ZERO } else { RETRIES.after(entry.retry) };
+                entry.list = (!is_reached).then_some(now + entry.retry);
             }
         }
     }
 
     /// Does what is due, and returns when there is more.
     pub(super) fn poll(&mut self, time: Time, actions: &mut Vec<Action>) -> Option<Instant> {
-        let mut due = self.list(time, actions);
+        let are_few = self.entries.len() <= limits::FEW_RELATIONS;
+        let mut due = self.list(are_few, time, actions);
         let mut wake = |at: Option<Instant>| due = due.into_iter().chain(at).min();
         let missing = self.entries.iter().filter(|entry| entry.wish.want == Want::Missing).count() as u32;
         let writer = |entry: &Entry| entry.other.as_ref().map(|other| other.card.peer);
@@ -214,10 +278,12 @@ impl Schedule {
             // A call with trust does more, and shows strangers nothing.
             let is_second = entry.wish.is_open && trusted.contains(&writer(entry));
             if self.own.place.is_some() && !self.is_silent && !is_second {
-                wake(entry.call(&mut self.own, time, actions));
+                wake(entry.call(&mut self.own, are_few, time, actions));
             }
-            wake(entry.read(missing, time, actions));
+            wake(entry.read(missing, are_few, time, actions));
         }
+        let has_contacts = self.entries.iter().any(|entry| entry.wish.is_contact);
+        let has_ipv6 = self.place().is_some_and(|place| place.ipv6.is_some());
         for (is_open, bell) in [false, true].into_iter().zip(&mut self.own.bells) {
             let is_listed =
                 self.entries.iter().any(|entry| entry.wish.is_open == is_open && entry.has_card());
@@ -225,11 +291,17 @@ impl Schedule {
                 Some(called) if time.now < called + limits::CALL_PATIENCE => limits::BELL_CALLING,
                 _ if !is_listed => continue,
                 _ if time.now < self.quick => limits::BELL_QUICK,
+                _ if has_contacts && !is_open => limits::BELL_CONTACTS[usize::from(has_ipv6)],
                 _ => limits::BELL_SLOW,
             };
             if bell.polled.is_none_or(|polled| polled + pause <= time.now) {
                 bell.polled = Some(time.now);
-                actions.push(Action::Get(bell.slot));
+                let slot = bell.slot.key;
+                actions.push(if pause > limits::BELL_QUICK {
+                    Action::Glance(slot)
+                } else {
+                    Action::Get(slot, Urgency::Now)
+                });
             }
             wake(bell.polled.map(|polled| polled + pause));
         }
@@ -237,7 +309,12 @@ impl Schedule {
     }
 
     /// Puts the cards that are due.
-    fn list(&mut self, Time { now, seconds }: Time, actions: &mut Vec<Action>) -> Option<Instant> {
+    fn list(
+        &mut self,
+        are_few: bool,
+        Time { now, seconds }: Time,
+        actions: &mut Vec<Action>,
+    ) -> Option<Instant> {
         self.own.place.as_ref().filter(|_| !self.is_silent)?;
         let changed = CHANGES.take(self.changes, now).filter(|_| self.is_outdated);
         let is_new_day = std::mem::replace(&mut self.day, seconds / DAY) != seconds / DAY;
@@ -248,33 +325,53 @@ impl Schedule {
             }
             (self.changes, self.is_outdated) = (changed.or(self.changes), false);
             self.refresh = Some(now + limits::CARD_REFRESH);
-            self.entries.iter_mut().for_each(|entry| entry.is_listed = false);
+            self.entries.iter_mut().for_each(|entry| entry.list = Some(now));
         }
-        for entry in self.entries.iter_mut().filter(|entry| entry.has_card() && !entry.is_listed) {
-            entry.is_listed = true;
+        let is_board_due = self.has_departure && CHANGES.admit(&mut self.departures, now);
+        self.has_departure &= !is_board_due;
+        // The polls of a bell wake the node often enough to notice a new day, and that a board may be put again.
+        let mut due = self.refresh?;
+        for entry in self.entries.iter_mut().filter(|entry| entry.has_card()) {
             let Relation { secret, with } = entry.wish.relation;
-            let slot = SlotKey::of_card(&secret, (with != With::Guests).then_some(self.own.peer), self.day);
-            actions.extend(self.own.put(&entry.wish, Purpose::Listing, 0, slot, seconds));
+            if (entry.list.take_if(|at| *at <= now).is_some() || is_board_due && with == With::Members)
+                && let Some(slot) = SlotKey::of_card(&secret, with.peer().map(|_| self.own.peer), self.day)
+            {
+                let is_new = std::mem::take(&mut entry.is_new);
+                // A card that is only repeated is in no hurry.
+                let is_first = std::mem::replace(&mut entry.listed, slot.public) != slot.public;
+                let urgency = match are_few || is_first || changed.is_some() {
+                    true => entry.urgency(are_few || is_new),
+                    false => entry.urgency(false).max(Urgency::Soon),
+                };
+                actions.extend(self.own.put(&entry.wish, (Purpose::Listing, 0), slot, urgency, seconds));
+            }
+            due = entry.list.map_or(due, |at| at.min(due));
         }
-        // The polls of a bell wake the node often enough to notice a new day.
-        let change = self.is_outdated.then(|| CHANGES.next_token(self.changes, now));
-        change.into_iter().chain(self.refresh).min()
+        Some(if self.is_outdated { due.min(CHANGES.next_token(self.changes, now)) } else { due })
     }
 
     /// What keeps this node from a peer, the most certain first, and that peer if it is known. `is_alone`: no member is
     /// there. Otherwise a peer that is just off, or that this node does not want, is not worth a word.
     pub(super) fn obstacle(&self, is_alone: bool, now: Instant) -> Option<Trouble> {
         let of = |entry: &Entry| {
-            let Wish { relation, is_open, want } = entry.wish;
+            let Wish { relation, is_open, want, .. } = entry.wish;
             let is_awaited = is_alone && want == Want::Awaited;
-            match &entry.other {
+            let (obstacle, peer) = match &entry.other {
                 _ if entry.is_connected || want == Want::No && (is_open || !is_alone) => None,
                 Some(other) => {
                     Some((other.obstacle(self.own.place.as_ref()?, is_awaited, now)?, Some(other.card.peer)))
                 }
                 None => (is_awaited && now >= entry.since + limits::CARD_PATIENCE)
                     .then_some((Obstacle::NoCard, relation.with.peer())),
-            }
+            }?;
+            let is_proven = match obstacle {
+                Obstacle::NoCard => entry.sought.is_reached,
+                Obstacle::NoAnswer => {
+                    entry.rung.is_reached && self.own.bells[usize::from(is_open)].slot.is_reached
+                }
+                _ => true,
+            };
+            Some((if is_proven { obstacle } else { Obstacle::OutOfReach }, peer))
         };
         self.entries.iter().filter_map(of).min_by_key(|(obstacle, _)| *obstacle)
     }
@@ -285,7 +382,7 @@ impl Own {
         for bell in &mut self.bells {
             // Without random numbers no card is sealed, so nobody learns of this bell.
             bell.seed = random::bytes().unwrap_or_default();
-            bell.slot = SlotKey::of_bell(&bell.seed).map(|key| key.public).unwrap_or_default();
+            bell.slot.aim(SlotKey::of_bell(&bell.seed).map(|key| key.public).unwrap_or_default());
             bell.polled = None;
         }
     }
@@ -293,25 +390,36 @@ impl Own {
     fn put(
         &self,
         wish: &Wish,
-        purpose: Purpose,
-        opened: u32,
-        slot: Option<SlotKey>,
+        (purpose, opened): (Purpose, u32),
+        slot: SlotKey,
+        urgency: Urgency,
         seconds: u32,
     ) -> Option<Action> {
-        let (slot, place, bell) = (slot?, self.place.clone()?, self.bells[usize::from(wish.is_open)].seed);
+        let (place, bell) = (self.place.clone()?, self.bells[usize::from(wish.is_open)].seed);
         let expires = seconds.saturating_add(limits::CARD_AGE.as_secs() as u32);
         let card = PeerRecord { purpose, peer: self.peer, expires, place, number: self.number, opened, bell };
-        Some(Action::Put(slot.signer, card.seal(&self.key, &wish.relation.secret, &slot.public)?))
+        Some(Action::Put(slot.signer, card.seal(&self.key, &wish.relation.secret, &slot.public)?, urgency))
+    }
+}
+
+impl Visit {
+    fn aim(&mut self, key: [u8; 32]) {
+        self.is_reached &= std::mem::replace(&mut self.key, key) == key;
     }
 }
 
 impl Entry {
-    fn new(wish: Wish, now: Instant) -> Self {
+    fn new(wish: Wish, is_new: bool, now: Instant) -> Self {
         let pause = Duration::ZERO;
         Entry {
             wish,
             since: now,
-            is_listed: false,
+            is_new,
+            list: Some(now),
+            retry: pause,
+            listed: [0; 32],
+            sought: Visit::default(),
+            rung: Visit::default(),
             read: now,
             pause,
             reads: 0,
@@ -323,9 +431,27 @@ impl Entry {
     /// Whether this end has a card in the relation's slot.
     fn has_card(&self) -> bool {
         match self.wish.relation.with {
-            With::Guests => true,
+            With::Guests | With::Members => true,
             With::Host => false,
             With::Peer(_) => !self.wish.is_open,
+        }
+    }
+
+    /// Of the work on both cards. `is_pressing`: whatever the relation is.
+    fn urgency(&self, is_pressing: bool) -> Urgency {
+        match (self.wish.want, self.wish.relation.with) {
+            _ if is_pressing => Urgency::Now,
+            (Want::Awaited, _) | (Want::Missing, With::Members) => Urgency::Now,
+            _ if self.wish.has_board => Urgency::Later,
+            _ => Urgency::Soon,
+        }
+    }
+
+    /// Takes a card of the other end. A member's cards lie in two slots, of which one may be from an earlier run.
+    fn on_card(&mut self, card: PeerRecord, is_from_board: bool, now: Instant) {
+        if !(self.wish.has_board && self.other.as_ref().is_some_and(|other| other.outdates(&card, now))) {
+            let other = Other::after(self.other.take(), card, now);
+            self.other.insert(other).is_from_board |= is_from_board;
         }
     }
 
@@ -339,6 +465,7 @@ impl Entry {
     fn read(
         &mut self,
         missing: u32,
+        are_few: bool,
         Time { now, seconds }: Time,
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
@@ -358,27 +485,44 @@ impl Entry {
             let turns = if most == limits::READ_SLOW { limits::OTHER_DAYS_SLOW } else { limits::OTHER_DAYS };
             let other_day = match self.reads % turns {
                 _ if self.other.as_ref().is_some_and(|other| other.card.is_fresh(seconds)) => None,
+                _ if with == With::Members => None,
                 3 => Some(today.wrapping_sub(1)),
                 4 => Some(today + 1),
                 _ => None,
             };
             for day in [today].into_iter().chain(other_day) {
-                let slot = SlotKey::of_card(&secret, writer.filter(|_| !self.wish.is_open), day);
-                actions.extend(slot.map(|slot| Action::Get(slot.public)));
+                let Some(slot) = SlotKey::of_card(&secret, writer.filter(|_| !self.wish.is_open), day) else {
+                    continue;
+                };
+                let urgency = match self.wish.want {
+                    _ if day == today => {
+                        self.sought.aim(slot.public);
+                        self.urgency(are_few)
+                    }
+                    Want::Awaited => Urgency::Soon,
+                    _ => Urgency::Last,
+                };
+                actions.push(Action::Get(slot.public, urgency));
             }
         }
         Some(self.read)
     }
 
     /// Calls the other end, or answers it, if that is due.
-    fn call(&mut self, own: &mut Own, time: Time, actions: &mut Vec<Action>) -> Option<Instant> {
+    fn call(
+        &mut self,
+        own: &mut Own,
+        are_few: bool,
+        time: Time,
+        actions: &mut Vec<Action>,
+    ) -> Option<Instant> {
         self.other.take_if(|other| other.is_forgotten(time.now));
         let (other, wish) = (self.other.as_mut()?, &self.wish);
         if self.is_connected {
             actions.extend(other.on_connected().then_some(Action::Check(other.card.peer)));
             return None;
         }
-        let Step { stage, ring } = other.step(wish, own.number, time);
+        let Step { stage, ring, is_promising } = other.step(wish, own.number, time);
         let PeerRecord { peer, place, number, bell, .. } = &other.card;
         if let Some((stage, token)) = stage.zip(peer_record::token([own.number, *number])) {
             let is_trusted = !wish.is_open;
@@ -390,8 +534,13 @@ impl Entry {
                 is_trusted,
             }));
         }
-        if let Some((purpose, opened)) = ring {
-            actions.extend(own.put(wish, purpose, opened, SlotKey::of_bell(bell), time.seconds));
+        if let Some((purpose, opened)) = ring
+            && let Some(slot) = SlotKey::of_bell(bell)
+        {
+            let is_pressing = are_few || is_promising || wish.want == Want::Awaited;
+            let urgency = if is_pressing { Urgency::Now } else { Urgency::Soon };
+            self.rung.aim(slot.public);
+            actions.extend(own.put(wish, (purpose, opened), slot, urgency, time.seconds));
             // A stranger's calls do not keep this node polling quickly.
             if purpose == Purpose::Call && (!wish.is_open || wish.want != Want::No) {
                 own.bells[usize::from(wish.is_open)].called = Some(time.now);

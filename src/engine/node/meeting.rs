@@ -114,12 +114,19 @@ impl Node {
 
     fn wishes(&mut self) -> Vec<Wish> {
         let Self { meeting, rooms, connections, .. } = self;
+        meeting.follow(rooms);
+        let of_rooms = meeting.of_rooms();
+        let has_board =
+            |room: &Room| of_rooms.iter().any(|(of, relation)| of == room && relation.with == With::Members);
         let mut wishes = Vec::new();
         let mut add = |relation: Relation, is_open, want| {
             let is_here = matches!(relation.with, With::Peer(peer) if connections.table.has(&peer));
             let want = if is_here || relation.with == With::Guests { Want::No } else { want };
             if wishes.iter().all(|wish: &Wish| wish.relation != relation) {
-                wishes.push(Wish { relation, is_open, want });
+                let has_board = relation.with.peer().is_some()
+                    && of_rooms.iter().any(|(room, of)| *of == relation && has_board(room));
+                let is_contact = self.paired.relations().any(|of| of == relation);
+                wishes.push(Wish { relation, is_open, has_board, is_contact, want });
             }
         };
         if let Some(pairing) = self.pairing.get() {
@@ -129,8 +136,7 @@ impl Node {
             let is_awaited = matches!(relation.with, With::Peer(peer) if connections.awaits(&peer));
             add(relation, false, if is_awaited { Want::Awaited } else { Want::No });
         }
-        meeting.follow(rooms);
-        for (room, relation) in meeting.of_rooms() {
+        for (room, relation) in of_rooms {
             let members = rooms.members(room).filter(|members| members.has_neighbour());
             let want = match (relation.with, members) {
                 (With::Peer(peer), _) if connections.awaits(&peer) => Want::Awaited,
@@ -138,6 +144,7 @@ impl Node {
                     Want::Missing
                 }
                 (With::Host, None) => Want::Awaited,
+                (With::Members, None) => Want::Missing,
                 _ => Want::No,
             };
             add(*relation, false, want);
@@ -147,7 +154,6 @@ impl Node {
         let is_empty = |room| rooms.members(room).is_some_and(|members| !members.has_neighbour());
         let hosts = meeting.hosts().iter().filter(|(room, _)| is_empty(room)).map(|(_, peer)| *peer);
         let is_guest = |(_, relation): &(Room, Relation)| relation.with == With::Host;
-        let of_rooms = meeting.of_rooms();
         for peer in hosts
             .chain(connections.bootstraps.peers())
             .chain(relays)

@@ -6,6 +6,7 @@
 mod bencode;
 mod client;
 mod contacts;
+mod flows;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
 mod item;
@@ -45,10 +46,31 @@ use crate::{
 pub(crate) enum Event {
     /// A verified value that is newer than those seen or put before. The lookup of a put finds such values, too.
     Value(Slot, Vec<u8>),
-    /// The gets and puts of one slot have ended. `nodes` have answered, or stored the value; 0 is a failure.
-    Done { nodes: u8 },
+    /// The gets and puts of one slot have ended.
+    Done(Outcome),
     /// [`Mainline::seen`] has changed.
     Seen,
+}
+
+/// How the work on a slot has ended.
+#[cfg_attr(test, derive(Debug, PartialEq))]
+pub(crate) struct Outcome {
+    /// The slot's public key.
+    pub(crate) key: [u8; 32],
+    /// The nodes that have answered, or stored the value; 0 is a failure.
+    pub(crate) nodes: u8,
+    /// They are those that others find too. Otherwise a put has to be repeated, and an empty slot proves nothing.
+    pub(crate) is_near: bool,
+}
+
+/// The order in which lookups begin. Each leaves dozens of entries in the NAT, and all but the first kind wait for room there.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Urgency {
+    /// Somebody waits for it.
+    Now,
+    Soon,
+    Later,
+    Last,
 }
 
 /// What the client has done since its start.
@@ -99,15 +121,28 @@ impl Mainline {
     }
 
     /// Reads a slot: by a lookup at first and from time to time, else by asking two of its closest nodes.
-    pub(crate) fn get(&mut self, slot: &Slot, now: Instant) {
+    pub(crate) fn get(&mut self, slot: &Slot, urgency: Urgency, now: Instant) {
         self.wake(now);
-        self.client.get(slot, now);
+        self.client.get(slot, urgency, now);
+    }
+
+    /// As an urgent [`get`](Self::get) at half the cost: it asks one node, and others only if that one is late.
+    pub(crate) fn glance(&mut self, slot: &Slot, now: Instant) {
+        self.wake(now);
+        self.client.glance(slot, now);
     }
 
     /// Writes the slot of an Ed25519 key and a salt of up to 64 bytes. Replaces a put of that slot that is under way.
-    pub(crate) fn put(&mut self, signer: &Keypair, salt: &[u8], value: Vec<u8>, now: Instant) {
+    pub(crate) fn put(
+        &mut self,
+        signer: &Keypair,
+        salt: &[u8],
+        value: Vec<u8>,
+        urgency: Urgency,
+        now: Instant,
+    ) {
         self.wake(now);
-        self.client.put(signer, salt, &value, now);
+        self.client.put(signer, salt, &value, urgency, now);
     }
 
     /// Drops all work and its events. Nothing is sent until the next get or put.

@@ -22,7 +22,7 @@ const PHRASES: [[&str; 3]; 8] = [
     ["; 'warren contacts' lists them", "makes one", "; pair with it first"],
     ["'warren contacts remove ", "'\"", "remove that contact\""],
     [": --mainline or /mainline on turns", " it on", "; turn it on"],
-    ["it is off, or lacks", " --mainline", "it is off, or has that turned off"],
+    ["check that it runs with", " --mainline", "check that it runs with the DHT turned on"],
     ["the DHT (", "--mainline)", "BitTorrent's DHT"],
     [
         "no bootstrap peer was named, and none",

@@ -40,6 +40,8 @@ pub(super) struct Other {
     tried: Option<Instant>,
     /// Since then the peer has rung.
     has_rung: bool,
+    /// The card was on a board, and has not been called yet.
+    pub(super) is_from_board: bool,
     /// When to call again, and the pause before that. `None`: at once.
     again: Option<Instant>,
     pause: Duration,
@@ -51,6 +53,8 @@ pub(super) struct Step {
     pub(super) stage: Option<Stage>,
     /// With the value for [`PeerRecord::opened`].
     pub(super) ring: Option<(Purpose, u32)>,
+    /// The peer is likely online.
+    pub(super) is_promising: bool,
 }
 
 impl Other {
@@ -81,6 +85,7 @@ impl Other {
                 opened: None,
                 tried: None,
                 has_rung: is_pending,
+                is_from_board: false,
                 again: None,
                 pause: Duration::ZERO,
             },
@@ -91,6 +96,13 @@ impl Other {
     pub(super) fn begin(&mut self) {
         (self.opened, self.tried, self.again, self.pause) = (None, None, None, Duration::ZERO);
         self.has_rung = self.is_pending;
+    }
+
+    /// Whether a listed card is older than the one that was just heard. Later on, the writer's clock may have been set back.
+    pub(super) fn outdates(&self, card: &PeerRecord, now: Instant) -> bool {
+        card.purpose == Purpose::Listing
+            && card.expires < self.card.expires
+            && now < self.heard + limits::CALL_PATIENCE
     }
 
     pub(super) fn is_forgotten(&self, now: Instant) -> bool {
@@ -141,7 +153,8 @@ impl Other {
             _ => Some(Purpose::Call),
         };
         let opened = if self.opened.is_some_and(is_recent) { self.card.number } else { 0 };
-        Step { stage, ring: purpose.map(|purpose| (purpose, opened)) }
+        let is_promising = std::mem::take(&mut self.is_from_board) || self.has_rung;
+        Step { stage, ring: purpose.map(|purpose| (purpose, opened)), is_promising }
     }
 
     /// Why the peer is not connected. `is_awaited`: its mere absence is worth a word.

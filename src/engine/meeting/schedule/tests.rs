@@ -31,6 +31,12 @@ struct Node {
     /// Seconds by which its clock is ahead.
     skew: i32,
     seen: HashMap<[u8; 32], u32>,
+    /// Its lookups stay far from their slots.
+    is_far: bool,
+    /// The least urgent work for which its NAT has room.
+    room: Urgency,
+    /// Two glances count as one get.
+    glances: u32,
     gets: u32,
     puts: u32,
     reaches: Vec<Reach>,
@@ -42,7 +48,13 @@ fn place(host: u8) -> Place {
 }
 
 fn wish(secret: u8, with: With, want: Want) -> Wish {
-    Wish { relation: Relation { secret: [secret; 32], with }, is_open: false, want }
+    Wish {
+        relation: Relation { secret: [secret; 32], with },
+        is_open: false,
+        has_board: false,
+        is_contact: false,
+        want,
+    }
 }
 
 impl World {
@@ -62,6 +74,9 @@ impl World {
                 is_on: false,
                 skew: 0,
                 seen,
+                is_far: false,
+                room: Urgency::Last,
+                glances: 0,
                 gets: 0,
                 puts: 0,
                 reaches,
@@ -88,6 +103,17 @@ impl World {
             let others = peers.iter().enumerate().filter(|(other, _)| *other != own);
             node.wishes =
                 others.map(|(other, peer)| wish(secret(other), With::Peer(*peer), Want::Missing)).collect();
+        }
+        world
+    }
+
+    /// The same with a board, and without room for the members' own cards.
+    fn at_board(nodes: u8) -> Self {
+        let mut world = World::members(nodes);
+        for node in &mut world.nodes {
+            node.room = Urgency::Soon;
+            node.wishes.iter_mut().for_each(|wish| wish.has_board = true);
+            node.wishes.push(wish(255, With::Members, Want::Missing));
         }
         world
     }
@@ -133,16 +159,31 @@ impl World {
 
     fn act(&mut self, at: usize, action: Action) {
         let node = &mut self.nodes[at];
-        match action {
-            Action::Get(slot) => {
-                node.gets += 1;
-                if let Some((seq, value)) = self.slots.get(&slot)
-                    && node.seen.insert(slot, *seq) != Some(*seq)
-                {
-                    node.schedule.on_value(&slot, value, self.now);
-                }
+        let slot = match &action {
+            Action::Get(_, urgency) | Action::Put(.., urgency) if *urgency > node.room => return,
+            Action::Get(slot, _) | Action::Glance(slot) => Some(*slot),
+            Action::Put(signer, ..) => public_ed25519(signer),
+            Action::Reach(_) | Action::Check(_) => None,
+        };
+        if let Some(slot) = slot {
+            node.schedule.on_done(&slot, !node.is_far, self.now);
+            if node.is_far {
+                return;
             }
-            Action::Put(signer, value) => {
+            // The lookup of a put finds the former value, too.
+            if let Some((seq, value)) = self.slots.get(&slot)
+                && node.seen.insert(slot, *seq) != Some(*seq)
+            {
+                node.schedule.on_value(&slot, value, self.now);
+            }
+        }
+        match action {
+            Action::Get(..) => node.gets += 1,
+            Action::Glance(_) => {
+                node.glances += 1;
+                node.gets += node.glances % 2;
+            }
+            Action::Put(signer, value, _) => {
                 node.puts += 1;
                 let slot = self.slots.entry(public_ed25519(&signer).expect("Ed25519")).or_default();
                 // Nothing follows the greatest `seq`.
@@ -365,4 +406,82 @@ fn cards_are_put_again_after_a_silence() {
     world.nodes[0].schedule.set_silent(false, world.now);
     world.run(1);
     assert_eq!(world.nodes[0].puts, 2);
+}
+
+#[test]
+fn a_card_that_missed_its_slot_is_put_again_soon() {
+    let mut world = World::invited(2);
+    world.nodes[0].is_far = true;
+    (0..2).for_each(|at| world.start(at));
+    world.run(10);
+    world.nodes[0].is_far = false;
+    world.run(15);
+    assert!(world.have_met(0, 1));
+}
+
+#[test]
+fn a_peer_is_not_blamed_for_a_slot_that_this_node_did_not_reach() {
+    for (has_card, proven) in [(false, Obstacle::NoCard), (true, Obstacle::NoAnswer)] {
+        let mut world = World::invited(2);
+        (usize::from(!has_card)..2).for_each(|at| world.start(at));
+        world.run_by(1, Duration::from_secs(1));
+        world.stop(0);
+        for (is_far, obstacle) in [(true, Obstacle::OutOfReach), (false, proven)] {
+            world.nodes[1].is_far = is_far;
+            world.run(60);
+            assert_eq!(world.obstacle(1), Some(obstacle));
+        }
+    }
+}
+
+#[test]
+fn two_of_many_members_meet_by_the_board_with_urgent_work_alone() {
+    let mut world = World::at_board(13);
+    for at in [5, 9] {
+        world.nodes[at].room = Urgency::Now;
+        world.start(at);
+    }
+    world.run(5);
+    assert!(world.have_met(5, 9));
+    assert!(world.nodes[5].puts <= 3, "the board, a call and an answer");
+}
+
+#[test]
+fn a_member_that_stays_takes_the_board_over_from_one_that_leaves() {
+    let mut world = World::at_board(5);
+    world.nodes[0].wishes.last_mut().expect("the board").want = Want::No;
+    (0..2).for_each(|at| world.start(at));
+    world.run(30);
+    world.stop(1);
+    world.run(30);
+    world.start(2);
+    world.run(5);
+    assert!(world.have_met(0, 2));
+}
+
+#[test]
+fn members_with_different_boards_meet_by_their_own_cards() {
+    let mut world = World::at_board(5);
+    world.nodes[0].wishes.last_mut().expect("the board").relation.secret = [254; 32];
+    for at in 0..2 {
+        world.nodes[at].room = Urgency::Later;
+        world.start(at);
+    }
+    world.run(5);
+    assert!(world.have_met(0, 1));
+}
+
+#[test]
+fn an_idle_node_answers_a_contact_within_seven_seconds() {
+    for phase in [0, 2, 4, 6, 8] {
+        let mut world = World::members(2);
+        for (node, want) in world.nodes.iter_mut().zip([Want::No, Want::Awaited]) {
+            node.wishes[0] = Wish { is_contact: true, want, ..node.wishes[0] };
+        }
+        world.start(0);
+        world.run(limits::MEETING_QUICK.as_secs() + phase);
+        world.start(1);
+        world.run(7);
+        assert!(world.have_met(0, 1), "{phase}");
+    }
 }

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, net::SocketAddr, time::Instant};
 use libp2p::identity::Keypair;
 
 use super::{
-    Event, Seen, Slot,
+    Event, Outcome, Seen, Slot, Urgency,
     contacts::{Contacts, Send},
     krpc::Answer,
     limits,
@@ -24,8 +24,10 @@ pub(super) struct Client {
     searches: Vec<Search>,
     /// Of IPv4 and IPv6.
     votes: [Votes; 2],
-    /// Since when there has been work, and no answer.
+    /// Since when work has been under way, without an answer.
     unanswered: Option<Instant>,
+    /// When the latest urgent lookup began.
+    hurried: Option<Instant>,
 }
 
 impl Client {
@@ -38,6 +40,7 @@ impl Client {
             searches: Vec::new(),
             votes: Default::default(),
             unanswered: None,
+            hurried: None,
         }
     }
 
@@ -53,18 +56,24 @@ impl Client {
         }
     }
 
-    pub(super) fn get(&mut self, slot: &Slot, now: Instant) {
-        match self.search(slot, now) {
-            Some(search) => search.get(now),
-            None => self.events.push_back(Event::Done { nodes: 0 }),
-        }
+    pub(super) fn get(&mut self, slot: &Slot, urgency: Urgency, now: Instant) {
+        self.read(slot, urgency, 2, now);
     }
 
-    pub(super) fn put(&mut self, signer: &Keypair, salt: &[u8], value: &[u8], now: Instant) {
-        let slot = Slot::of(signer, salt);
-        match self.search(&slot, now) {
-            Some(search) => search.put(signer, value),
-            None => self.events.push_back(Event::Done { nodes: 0 }),
+    pub(super) fn glance(&mut self, slot: &Slot, now: Instant) {
+        self.read(slot, Urgency::Now, 1, now);
+    }
+
+    pub(super) fn put(
+        &mut self,
+        signer: &Keypair,
+        salt: &[u8],
+        value: &[u8],
+        urgency: Urgency,
+        now: Instant,
+    ) {
+        if let Some(search) = self.search(&Slot::of(signer, salt), urgency, now) {
+            search.put(signer, value);
         }
     }
 
@@ -87,17 +96,23 @@ impl Client {
     pub(super) fn on_datagram(&mut self, from: SocketAddr, bytes: &[u8], now: Instant) -> bool {
         let Some(answer) = Answer::parse(bytes) else { return false };
         let Some(query) = self.contacts.pending(answer.transaction, from) else { return false };
+        let mut is_crawler = false;
         if let Some(search) = self.searches.iter_mut().find(|search| search.target == query.target) {
             if answer.item.is_some_and(|item| !search.on_item(item, &mut self.events)) {
                 return false;
             }
-            search.on_answer(&answer, &self.contacts);
+            is_crawler = answer.id.is_some_and(|id| search.drop_crawler(from, id));
+            search.on_answer(from, &answer, &self.contacts);
         }
         if self.is_silent(now) {
             self.contacts.forgive();
         }
         self.unanswered = None;
         self.contacts.on_answer(&query, answer.id, bytes.len(), now);
+        if is_crawler {
+            self.contacts.shun(from, now);
+            return true;
+        }
         // One answer of a host starts all lookups.
         let is_host = self.contacts.hosts.contains(&from);
         for (id, addr) in answer.nodes {
@@ -124,34 +139,72 @@ impl Client {
     /// Sends what is due, and ends what is done. Returns when to call it again, unless something happens before.
     pub(super) fn step(&mut self, now: Instant, send: Send<'_>) -> Option<Instant> {
         let lost = self.contacts.expire(now);
-        let mut lookups = self.searches.iter().filter(|search| search.stage == Stage::Lookup).count();
-        let mut is_busy = false;
-        for search in &mut self.searches {
-            // This ends, because a search has few stages and tries.
-            loop {
-                if search.stage == Stage::Queued && lookups < limits::MAINLINE_LOOKUPS {
-                    lookups += 1;
-                    search.look_up(&self.contacts, now);
+        // This ends, because a search has few stages and tries.
+        loop {
+            for search in &mut self.searches {
+                while search.step(&mut self.contacts, self.expects_hosts, now, send) {
+                    search.advance(&mut self.events, now);
                 }
-                if !search.step(&mut self.contacts, self.expects_hosts, now, send) {
-                    break;
-                }
-                lookups -= usize::from(search.stage == Stage::Lookup);
-                search.advance(&mut self.events, now);
             }
-            is_busy |= search.stage != Stage::Idle;
+            if !self.begin_lookup(now) {
+                break;
+            }
         }
-        if is_busy { Some(now + limits::MAINLINE_TICK) } else { lost }
+        let tick = |search: &Search| match search.stage {
+            Stage::Idle => None,
+            Stage::Queued => Some(now + limits::MAINLINE_FLOW_TICK),
+            _ => Some(now + limits::MAINLINE_TICK),
+        };
+        self.searches.iter().filter_map(tick).min().or(lost)
     }
 
-    /// The search for new work. `None`: there is too much.
-    fn search(&mut self, slot: &Slot, now: Instant) -> Option<&mut Search> {
+    /// Begins the most urgent lookup that waits, if there is room for it. Returns whether it did.
+    fn begin_lookup(&mut self, now: Instant) -> bool {
+        let lookups = self.searches.iter().filter(|search| search.stage == Stage::Lookup).count();
+        let queued = self.searches.iter_mut().filter(|search| search.stage == Stage::Queued);
+        let Some(search) = queued.min_by_key(|search| search.urgency) else { return false };
+        let reserved = match search.urgency {
+            _ if self.hurried.is_none_or(|at| now >= at + limits::MAINLINE_RESERVE) => 0,
+            Urgency::Now | Urgency::Soon => 1,
+            Urgency::Later | Urgency::Last => 2,
+        };
+        let flows = self.contacts.flows.count(now) + (lookups + 1 + reserved) * limits::MAINLINE_LOOKUP_FLOWS;
+        match search.urgency {
+            _ if lookups >= limits::MAINLINE_LOOKUPS => return false,
+            Urgency::Now => self.hurried = Some(now),
+            _ if flows > limits::MAINLINE_FLOWS => return false,
+            _ => {}
+        }
+        self.unanswered.get_or_insert(now);
+        search.look_up(&self.contacts, now);
+        true
+    }
+
+    /// `turns`: how many holders a poll asks.
+    fn read(&mut self, slot: &Slot, urgency: Urgency, turns: usize, now: Instant) {
+        let Some(search) = self.search(slot, urgency, now).filter(|search| search.stage == Stage::Idle)
+        else {
+            return;
+        };
+        search.get(turns, now);
+        if search.stage == Stage::Poll {
+            self.unanswered.get_or_insert(now);
+        }
+    }
+
+    /// The search for new work. `None`: there is too much, and the work has failed.
+    fn search(&mut self, slot: &Slot, urgency: Urgency, now: Instant) -> Option<&mut Search> {
         let target = slot.target();
-        let search = match self.searches.iter().position(|search| search.target == target) {
-            Some(at) if self.searches[at].stage != Stage::Idle => return Some(&mut self.searches[at]),
+        let mut search = match self.searches.iter().position(|search| search.target == target) {
+            Some(at) if self.searches[at].stage != Stage::Idle => {
+                let search = &mut self.searches[at];
+                search.urgency = search.urgency.min(urgency);
+                return Some(search);
+            }
             Some(at) => self.searches.remove(at),
             None => Search::new(slot.clone(), now),
         };
+        search.urgency = urgency;
         // Work that waits does not displace what is remembered.
         let mut idle = self.searches.iter().filter(|search| search.stage == Stage::Idle).count();
         self.searches.retain(|search| {
@@ -160,9 +213,9 @@ impl Client {
             !is_dropped
         });
         if self.searches.len() - idle >= limits::MAINLINE_BUSY_SLOTS {
+            self.events.push_back(Event::Done(Outcome { key: slot.key, nodes: 0, is_near: false }));
             return None;
         }
-        self.unanswered.get_or_insert(now);
         self.searches.push(search);
         self.searches.last_mut()
     }

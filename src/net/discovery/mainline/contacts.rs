@@ -7,6 +7,7 @@ use std::{
 
 use super::{
     Counts,
+    flows::Flows,
     krpc::{Query, Transaction},
     limits,
     node_id::{self, Id},
@@ -44,6 +45,7 @@ pub(super) struct Contacts {
     buckets: FlatMap<Prefix, Bucket>,
     bucket: Option<Bucket>,
     hearsay: Hearsay,
+    pub(super) flows: Flows,
     /// The moving average.
     round_trip: Duration,
     counts: Counts,
@@ -57,6 +59,14 @@ struct Contact {
     misses: Option<u8>,
     /// Of the latest answer or miss.
     at: Instant,
+    /// It has answered a query of BEP 44. Other nodes, such as Transmission's, may ignore those and still be alive.
+    knows_values: bool,
+}
+
+impl Contact {
+    fn new(id: Option<Id>, misses: Option<u8>, at: Instant) -> Self {
+        Contact { id, misses, at, knows_values: false }
+    }
 }
 
 /// A query without an answer.
@@ -66,6 +76,8 @@ pub(super) struct Pending {
     pub(super) target: Id,
     to: SocketAddr,
     sent: Instant,
+    /// It is a get or a put.
+    is_of_values: bool,
 }
 
 /// What to expect of a node.
@@ -114,7 +126,7 @@ impl Contacts {
 
     /// Adds a node that answered in an earlier run.
     pub(super) fn restore(&mut self, id: Id, addr: SocketAddr, now: Instant) {
-        self.remember(addr, Contact { id: Some(id), misses: None, at: now });
+        self.remember(addr, Contact::new(Some(id), None, now));
     }
 
     /// Whether an address that a node names may be used: a public one, or one of the kind of a host.
@@ -156,6 +168,16 @@ impl Contacts {
         if self.take_tokens(addr, now).is_some() { Prospect::Ready } else { Prospect::Soon }
     }
 
+    /// Whether a node has missed so many queries that it is not asked for a while.
+    pub(super) fn is_dead(&self, addr: SocketAddr, now: Instant) -> bool {
+        self.known.get(&addr).is_some_and(|contact| self.is_pausing(addr, contact, now))
+    }
+
+    /// Whether a node whose answer is late may get a second query.
+    pub(super) fn may_repeat(&self, addr: SocketAddr, now: Instant) -> bool {
+        self.hearsay.allows(addr.ip(), now)
+    }
+
     /// What to expect of a query.
     pub(super) fn prospect_of(&self, transaction: Transaction, now: Instant) -> Prospect {
         let [least, most] = limits::MAINLINE_LATE;
@@ -166,7 +188,7 @@ impl Contacts {
         }
     }
 
-    /// Sends a query to a node that is [`Prospect::Ready`]. `None`: it cannot be sent.
+    /// Sends a query to a node that is [`Prospect::Ready`], or for which [`Self::may_repeat`] holds. `None`: it cannot be sent.
     pub(super) fn ask(
         &mut self,
         to: SocketAddr,
@@ -187,7 +209,9 @@ impl Contacts {
         self.buckets.retain(|_, full| *full > now);
         rate_limit::store(&mut self.buckets, HEARSAY_NETWORKS, Prefix::of(to.ip(), 128), of_one);
         self.hearsay.on_sent(to.ip(), now);
-        self.pending.push(Pending { transaction, target, to, sent: now });
+        self.flows.on_sent(to, now);
+        let is_of_values = !matches!(query, Query::FindNode(_));
+        self.pending.push(Pending { transaction, target, to, sent: now, is_of_values });
         self.counts.queries += 1;
         self.counts.bytes += bytes.len() as u64;
         Some(transaction)
@@ -204,8 +228,10 @@ impl Contacts {
         self.pending.retain(|other| other.transaction != query.transaction);
         self.round_trip = (self.round_trip * 3 + now.saturating_duration_since(query.sent)) / 4;
         self.hearsay.on_answer(query.to.ip(), now);
-        let id = id.or(self.known.get(&query.to).and_then(|contact| contact.id));
-        self.remember(query.to, Contact { id, misses: Some(0), at: now });
+        let old = self.known.get(&query.to);
+        let knows_values = query.is_of_values || old.is_some_and(|old| old.knows_values);
+        let id = id.or(old.and_then(|old| old.id));
+        self.remember(query.to, Contact { id, misses: Some(0), at: now, knows_values });
         self.counts.answers += 1;
         self.counts.bytes += bytes as u64;
     }
@@ -213,19 +239,33 @@ impl Contacts {
     /// Gives up the queries that are lost. Returns when the next one is.
     pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
         loop {
-            let Pending { to, sent, .. } = *self.pending.first()?;
+            let Pending { to, sent, is_of_values, .. } = *self.pending.first()?;
             if now < sent + limits::MAINLINE_LOST {
                 return Some(sent + limits::MAINLINE_LOST);
             }
             self.pending.remove(0);
-            let old = self.known.get(&to).copied().unwrap_or(Contact { id: None, misses: None, at: sent });
+            let old = self.known.get(&to).copied().unwrap_or(Contact::new(None, None, sent));
+            let is_ignored = is_of_values && !old.knows_values && old.misses == Some(0);
             // Queries that were under way together count once.
-            if old.at <= sent {
+            if old.at <= sent && !is_ignored {
                 // A saved node has had its time to vanish.
                 let first = 1 + u8::from(old.id.is_some());
                 let misses = old.misses.map_or(first, |misses| misses.saturating_add(1));
-                self.remember(to, Contact { id: old.id, misses: Some(misses), at: now });
+                self.remember(to, Contact { misses: Some(misses), at: now, ..old });
             }
+        }
+    }
+
+    /// A node has lied about its ID, and is treated as one that never answered.
+    pub(super) fn shun(&mut self, addr: SocketAddr, now: Instant) {
+        self.pending.retain(|query| query.to != addr);
+        self.remember(addr, Contact::new(None, Some(1), now));
+    }
+
+    /// A node may be asked again at once, since the line may have lost its queries.
+    pub(super) fn pardon(&mut self, addr: SocketAddr) {
+        if let Some(contact) = self.known.get_mut(&addr) {
+            contact.misses = contact.id.and(contact.misses).map(|misses| misses.min(1));
         }
     }
 

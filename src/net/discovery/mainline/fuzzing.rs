@@ -4,7 +4,7 @@ use std::{net::SocketAddr, time::Instant};
 
 use libp2p::identity::Keypair;
 
-use super::{Event, Slot, bencode::Value, client::Client, krpc::Answer, limits};
+use super::{Event, Slot, Urgency, bencode::Value, client::Client, krpc::Answer, limits};
 
 /// Reads the input as one message. Then each of its lines answers a query of a put and a get: a line is a dictionary without
 /// its transaction and its end.
@@ -21,8 +21,8 @@ pub fn answers(input: &[u8]) {
     let mut queries = Vec::new();
     for line in input.split(|byte| *byte == b'\n') {
         if queries.is_empty() {
-            client.put(&signer, b"put", b"value", now);
-            client.get(&Slot::of(&signer, b"get"), now);
+            client.put(&signer, b"put", b"value", Urgency::Now, now);
+            client.get(&Slot::of(&signer, b"get"), Urgency::Now, now);
         }
         client.step(now, &mut |query, to| {
             assert!(crate::net::scope::is_public(to.ip()) && to.port() != 0, "a query to {to}");

@@ -29,13 +29,27 @@ pub(crate) const MAINLINE_FEW: u8 = 6;
 /// ... by so many queries.
 pub(crate) const MAINLINE_WIDER: usize = 3;
 
+/// A lookup is judged by so many of the closest nodes that answer. Closer ones that stay silent are asked a second time.
+pub(crate) const MAINLINE_WITNESSES: usize = 3;
+
+/// The last of those may share so many bits less with the slot than the eighth closest node that was named. That allows for
+/// a DHT in which one node of twenty stores values.
+pub(crate) const MAINLINE_SLACK_BITS: u32 = 3;
+
+/// An ID that shares so many bits with a slot was chosen for it. Among 16 million nodes, one slot in 256 has such a node by
+/// chance, and does without it.
+pub(crate) const MAINLINE_CHOSEN_BITS: u32 = 32;
+
+/// The same for a node that was named under another ID. One in 1,024 of those that take a new ID comes so close.
+pub(crate) const MAINLINE_CHANGED_BITS: u32 = 10;
+
 /// A poll asks one of the two closest nodes, which each writer finds, and one of the next so many, in rotation.
 pub(crate) const MAINLINE_POLL_TURNS: usize = 4;
 
 /// Queries of a lookup to new nodes at once in one IP family, without the late ones.
 pub(crate) const MAINLINE_PARALLEL: usize = 4;
 
-/// Queries of a lookup. One among ten million nodes takes about 40 in each IP family.
+/// Queries of a lookup. One among ten million nodes takes about 60 in each IP family.
 pub(crate) const MAINLINE_LOOKUP_QUERIES: u8 = 160;
 
 /// Nodes of one IP family that a lookup has yet to ask.
@@ -47,20 +61,45 @@ pub(crate) const MAINLINE_SEEDS: usize = 12;
 /// Lookups at once. Polls do not count.
 pub(crate) const MAINLINE_LOOKUPS: usize = 6;
 
+/// A lookup that can wait begins only if it keeps the entries in the NAT below this. A carrier's NAT may allow a whole home
+/// as few as 1,000.
+pub(crate) const MAINLINE_FLOWS: usize = 340;
+
+/// The entries that are set aside for each lookup.
+pub(crate) const MAINLINE_LOOKUP_FLOWS: usize = 60;
+
+/// How long entries stay set aside after an urgent lookup, for the call and the answer that may follow it.
+pub(crate) const MAINLINE_RESERVE: Duration = Duration::from_secs(20);
+
+/// How long Linux keeps the entry of a short exchange, and of a longer one ...
+pub(crate) const MAINLINE_FLOW_AGE: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(120)];
+
+/// ... which is one that lasts for more than this.
+pub(crate) const MAINLINE_FLOW_SHORT: Duration = Duration::from_secs(2);
+
+/// Between two looks at lookups that wait for entries to expire.
+pub(crate) const MAINLINE_FLOW_TICK: Duration = Duration::from_secs(1);
+
 /// Slots whose closest nodes are remembered. Unit: slots, of about 2 kB.
 pub(crate) const MAINLINE_SLOTS: usize = 32;
 
 /// Slots with work at once. Further work fails.
 pub(crate) const MAINLINE_BUSY_SLOTS: usize = 128;
 
-/// Tries of a get or put that reaches nobody, and of a put that loses against another writer.
+/// Tries of a get or put that does not come near its slot, and of a put that loses against another writer.
 pub(crate) const MAINLINE_TRIES: u8 = 3;
 
 /// The closest nodes of a slot are looked up again after this, as BEP 5 refreshes a bucket. A lookup costs about 10 kB.
 pub(crate) const MAINLINE_MEMORY: Duration = Duration::from_secs(15 * 60);
 
-/// The same if they are not [enough](MAINLINE_ENOUGH).
+/// The same if they are not [enough](MAINLINE_ENOUGH), or [several](MAINLINE_LOSSES) have died.
 pub(crate) const MAINLINE_SHORT_MEMORY: Duration = Duration::from_secs(30);
+
+/// Holders that die before a lookup replaces them. Polls move away from the slot with each.
+pub(crate) const MAINLINE_LOSSES: u8 = 2;
+
+/// A lookup that did not come near its slot is repeated after this. The pause doubles up to [`MAINLINE_MEMORY`].
+pub(crate) const MAINLINE_FAR_MEMORY: Duration = Duration::from_secs(1);
 
 /// A query is late after twice the usual round trip, within these bounds. Then others are asked.
 pub(crate) const MAINLINE_LATE: [Duration; 2] = [Duration::from_millis(300), Duration::from_millis(1500)];

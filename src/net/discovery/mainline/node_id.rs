@@ -18,6 +18,11 @@ pub(super) fn distance(mut one: Id, other: &Id) -> Id {
     one
 }
 
+/// The length of the prefix that two IDs at this distance have in common, up to 32 bits.
+pub(super) fn shared_bits(&[a, b, c, d, ..]: &Id) -> u32 {
+    u32::from_be_bytes([a, b, c, d]).leading_zeros()
+}
+
 /// The ID with the mark of a warren node: four bytes that follow from those before them, which BEP 42 leaves free.
 ///
 /// libtorrent names a client that has put a value to others, although it is read-only. So one home would send a query to

@@ -3,12 +3,14 @@
 //! A get is a [`Stage::Lookup`] or a [`Stage::Poll`]. A put is a lookup, [`Stage::Store`] and [`Stage::ReadBack`]. No stage
 //! waits for late nodes if enough others have answered.
 
+mod lookup;
+
 use std::{collections::VecDeque, net::SocketAddr, time::Instant};
 
 use libp2p::identity::Keypair;
 
 use super::{
-    Event, Slot,
+    Event, Outcome, Slot, Urgency,
     bencode::{self, Value},
     contacts::{Contacts, Prospect, Send},
     item::Item,
@@ -16,7 +18,10 @@ use super::{
     limits,
     node_id::{self, Id},
 };
-use crate::base::logs;
+use crate::base::{backoff::Backoff, logs};
+
+/// Between lookups that do not come near their slot.
+const FAR: Backoff = Backoff { first: limits::MAINLINE_FAR_MEMORY, most: limits::MAINLINE_MEMORY };
 
 /// The distance of a host until it has told its ID.
 const FARTHEST: Id = [0xff; 20];
@@ -25,12 +30,17 @@ pub(super) struct Search {
     slot: Slot,
     pub(super) target: Id,
     pub(super) stage: Stage,
+    pub(super) urgency: Urgency,
     /// When the stage began.
     began: Instant,
     /// Of both IP families, the closest first.
     near: Vec<Near>,
     /// When a lookup ended last. `None`: the next get needs one.
     looked_up: Option<Instant>,
+    /// The latest lookups in a row that got answers, but did not come near the slot.
+    far_lookups: u8,
+    /// Holders that have died since the lookup.
+    losses: u8,
     /// The greatest `seq` that was reported or put.
     seq: Option<i64>,
     /// The greatest verified `seq` since the latest lookup began.
@@ -44,9 +54,11 @@ pub(super) struct Search {
     queries: u8,
     /// Nodes that have answered as this stage wants.
     answers: u8,
-    /// Polls since the lookup.
-    polls: usize,
-    /// Polls since a node last had the value of `seq`.
+    /// The turn of the next holder in the rotation of polls.
+    turn: usize,
+    /// The poll follows one without an answer.
+    is_repeated: bool,
+    /// Turns since a node last had the value of `seq`.
     polls_without: usize,
 }
 
@@ -66,7 +78,7 @@ struct Put {
     signer: Keypair,
     /// Bencoded.
     value: Vec<u8>,
-    /// This and the rest are of the latest [`Stage::Store`].
+    /// This and the rest are of the latest try to store it.
     seq: i64,
     signature: Vec<u8>,
     stored: u8,
@@ -85,6 +97,14 @@ struct Near {
     is_guide: bool,
     /// Its ID fits its address, BEP 42.
     is_bound: bool,
+    /// It has answered since the latest lookup began.
+    is_alive: bool,
+    /// It got a second query in that lookup, for nodes only.
+    is_probed: bool,
+    /// Its answer named a node further from the slot than itself, so it knows few closer ones.
+    is_neighbour: bool,
+    /// It was sent the value during the lookup.
+    has_value: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -102,9 +122,12 @@ impl Search {
             target: slot.target(),
             slot,
             stage: Stage::Idle,
+            urgency: Urgency::Now,
             began: now,
             near: Vec::new(),
             looked_up: None,
+            far_lookups: 0,
+            losses: 0,
             seq: None,
             found: None,
             put: None,
@@ -112,31 +135,43 @@ impl Search {
             wider: None,
             queries: 0,
             answers: 0,
-            polls: 0,
+            turn: 0,
+            is_repeated: false,
             polls_without: 0,
         }
     }
 
-    pub(super) fn get(&mut self, now: Instant) {
-        if self.stage != Stage::Idle {
-            return;
-        }
+    /// Begins a get at an idle search. `turns`: how many holders of an IP family a poll asks.
+    pub(super) fn get(&mut self, turns: usize, now: Instant) {
         self.near.retain(|near| near.token.is_some() || near.state != State::Done);
-        let memory = match self.holders() >= limits::MAINLINE_ENOUGH {
+        let memory = match self.holders() >= limits::MAINLINE_ENOUGH && self.losses < limits::MAINLINE_LOSSES
+        {
+            _ if self.far_lookups > 0 => FAR.nth(self.far_lookups.into()),
             true => limits::MAINLINE_MEMORY,
             false => limits::MAINLINE_SHORT_MEMORY,
         };
         // A value that has expired may be followed by one with a lower `seq`, which a poll would not get.
-        let is_gone = self.seq.is_some() && self.polls_without > limits::MAINLINE_POLL_TURNS;
+        let is_gone = self.seq.is_some() && self.polls_without > 2 * limits::MAINLINE_POLL_TURNS;
         if is_gone || self.looked_up.is_none_or(|at| now >= at + memory) {
             self.stage = Stage::Queued;
             return;
         }
-        let turn = self.polls;
-        (self.polls, self.polls_without) = (turn.wrapping_add(1), self.polls_without.saturating_add(1));
-        self.begin(Stage::Poll, now, &|rank, count| {
-            let turns = count.saturating_sub(2).clamp(1, limits::MAINLINE_POLL_TURNS);
-            count <= 2 || rank == turn % 2 || rank == 2 + turn % turns
+        self.is_repeated = false;
+        self.poll(turns, now);
+    }
+
+    /// Even turns go to the two closest holders, and odd ones to the next. A single odd turn spares IPv6.
+    fn poll(&mut self, turns: usize, now: Instant) {
+        let first = self.turn;
+        (self.turn, self.polls_without) =
+            (first.wrapping_add(turns), self.polls_without.saturating_add(turns));
+        self.begin(Stage::Poll, now, &|rank, count, is_ipv6| {
+            let next = count.saturating_sub(2).clamp(1, limits::MAINLINE_POLL_TURNS);
+            (0..turns).map(|n| first.wrapping_add(n)).any(|turn| match turn % 2 {
+                _ if count <= 2 => true,
+                0 => rank == turn / 2 % 2,
+                _ => rank == 2 + turn / 2 % next && (turns > 1 || !is_ipv6),
+            })
         });
     }
 
@@ -145,42 +180,12 @@ impl Search {
         bencode::put_string(&mut value, "", bytes);
         let (signer, signature) = (signer.clone(), Vec::new());
         let put = Put { signer, value, seq: 0, signature, stored: 0, is_refused: false, is_beaten: false };
+        // The value that this one replaces may have been sent already.
+        self.seq = self.seq.max(self.put.as_ref().map(|put| put.seq).filter(|seq| *seq > 0));
         (self.put, self.tries) = (Some(Box::new(put)), 0);
         if self.stage != Stage::Lookup {
             self.stage = Stage::Queued;
         }
-    }
-
-    /// Begins a lookup at the holders so far, the closest known nodes and the hosts.
-    pub(super) fn look_up(&mut self, contacts: &Contacts, now: Instant) {
-        self.near.retain(|near| near.token.is_some());
-        self.begin(Stage::Lookup, now, &|_, _| true);
-        self.near.retain(|near| near.state == State::Due);
-        (self.found, self.wider, self.tries) = (None, None, self.tries + 1);
-        contacts.for_each_seed(now, &mut |id, addr| {
-            if !contacts.hosts.contains(&addr) {
-                self.add(Some(id), addr, limits::MAINLINE_SEEDS);
-            }
-        });
-        for host in &contacts.hosts {
-            self.add(None, *host, usize::MAX);
-        }
-    }
-
-    /// Adds a node to a lookup, which keeps the `most` closest that it has yet to ask. A host has no `id`.
-    pub(super) fn add(&mut self, id: Option<Id>, addr: SocketAddr, most: usize) {
-        if self.stage != Stage::Lookup || self.near.iter().any(|near| near.addr == addr) {
-            return;
-        }
-        let (state, is_guide) = (State::Due, id.is_none());
-        self.insert(Near { distance: FARTHEST, addr, state, token: None, is_guide, is_bound: false }, id);
-        let mut count = 0;
-        self.near.retain(|near| {
-            let is_new = near.state == State::Due && near.token.is_none() && !near.is_guide;
-            let is_counted = is_new && near.addr.is_ipv6() == addr.is_ipv6();
-            count += usize::from(is_counted);
-            !is_counted || count <= most
-        });
     }
 
     /// Takes the value of an answer. `false`: it is forged.
@@ -206,11 +211,15 @@ impl Search {
     }
 
     /// Notes what an answer says about its sender.
-    pub(super) fn on_answer(&mut self, answer: &Answer<'_>, contacts: &Contacts) {
+    pub(super) fn on_answer(&mut self, from: SocketAddr, answer: &Answer<'_>, contacts: &Contacts) {
         let asked = State::Asked(answer.transaction);
-        let Some(at) = self.near.iter().position(|near| near.state == asked) else { return };
+        let Some(at) = self.near.iter().position(|near| near.state == asked) else {
+            return self.on_sign_of_life(from, answer);
+        };
         let mut near = self.near.remove(at);
-        near.state = State::Done;
+        (near.state, near.is_alive) = (State::Done, true);
+        // A host may name nodes at random.
+        near.is_neighbour |= near.names_further(answer, &self.target) && !contacts.hosts.contains(&from);
         if answer.seq >= self.seq {
             self.polls_without = 0;
         }
@@ -252,12 +261,7 @@ impl Search {
         now: Instant,
         send: Send<'_>,
     ) -> bool {
-        for near in &mut self.near {
-            if matches!(near.state, State::Asked(query) if contacts.prospect_of(query, now) == Prospect::None)
-            {
-                (near.state, near.token) = (State::Done, None);
-            }
-        }
+        self.give_up(contacts, now);
         if matches!(self.stage, Stage::Idle | Stage::Queued) {
             return false;
         }
@@ -293,54 +297,84 @@ impl Search {
                 }
             }
         }
-        if is_lookup && !is_waiting && self.wider.is_none() && self.answers < limits::MAINLINE_FEW {
+        if is_lookup {
+            self.probe(contacts, now, send);
+        }
+        let is_far = is_lookup && !self.is_near();
+        if is_lookup && !is_waiting && self.wider.is_none() && (is_far || self.answers < limits::MAINLINE_FEW)
+        {
             self.widen(contacts, now, send);
         }
         let is_soon = |query: &Transaction| contacts.prospect_of(*query, now) == Prospect::Soon;
         is_waiting |= is_lookup && self.wider.iter().flatten().any(is_soon);
         let enough = if is_lookup { limits::MAINLINE_ENOUGH } else { 1 };
         let may_come = |near: &Near| prospect(near, contacts) == Prospect::Late;
-        // A poll without an answer is followed by a lookup, which takes late values too.
-        let is_patient = self.stage != Stage::Poll && usize::from(self.answers) < enough;
+        // A poll without an answer is followed by another and then by a lookup, which take late values too.
+        let is_patient = is_far || self.stage != Stage::Poll && usize::from(self.answers) < enough;
         is_waiting |= is_patient && ((is_lookup && is_open) || self.near.iter().any(may_come));
-        !is_waiting
+        let has_ended = !is_waiting
             || self.queries >= limits::MAINLINE_LOOKUP_QUERIES
-            || now >= self.began + limits::MAINLINE_STAGE
+            || now >= self.began + limits::MAINLINE_STAGE;
+        if is_lookup && has_ended {
+            self.judge(is_far, contacts);
+        } else if is_lookup && self.urgency == Urgency::Now && self.looked_up.is_none() {
+            self.store_early(contacts, now, send);
+        }
+        has_ended
+    }
+
+    /// Ends the wait for lost queries and dead nodes. A holder outlasts one lost poll, or polls would drift from the slot.
+    fn give_up(&mut self, contacts: &Contacts, now: Instant) {
+        for near in &mut self.near {
+            let is_over = match near.state {
+                State::Asked(query) => contacts.prospect_of(query, now) == Prospect::None,
+                State::Due => contacts.is_dead(near.addr, now),
+                State::Done => false,
+            };
+            if is_over {
+                near.state = State::Done;
+                if self.stage == Stage::Lookup || contacts.is_dead(near.addr, now) {
+                    self.losses = self.losses.saturating_add(near.token.take().is_some().into());
+                }
+            }
+        }
     }
 
     /// Follows a stage that has ended with the next one.
     pub(super) fn advance(&mut self, events: &mut VecDeque<Event>, now: Instant) {
         let may_retry = self.tries < limits::MAINLINE_TRIES;
+        // A slot that stays out of reach gets one lookup at a time.
+        let is_far = (1..limits::MAINLINE_TRIES).contains(&self.far_lookups);
+        if self.stage == Stage::Poll && self.answers == 0 && !std::mem::replace(&mut self.is_repeated, true) {
+            return self.poll(2, now);
+        }
         if self.stage == Stage::Lookup {
             self.near.retain(|near| near.state != State::Due);
-            (self.looked_up, self.polls_without) = ((self.answers > 0).then_some(now), 0);
+            (self.looked_up, self.polls_without, self.losses) = ((self.answers > 0).then_some(now), 0, 0);
             // The value has expired, and the next writer begins anew.
-            if self.put.is_none() && self.answers > 0 && self.found < self.seq {
+            if self.put.is_none() && self.answers > 0 && !is_far && self.found < self.seq {
                 (self.seq, self.found) = (None, None);
             }
         }
         let nodes = match (self.stage, &mut self.put) {
             (Stage::Lookup | Stage::Poll | Stage::Store, _) if self.answers == 0 => 0,
-            (Stage::Lookup, Some(put)) => match self.seq.unwrap_or(0).checked_add(1) {
-                Some(seq) if put.value.len() <= limits::MAINLINE_VALUE_BYTES => {
-                    put.signature =
-                        put.signer.sign(&self.slot.signed_bytes(seq, &put.value)).unwrap_or_default();
-                    (put.seq, put.is_refused, put.is_beaten) = (seq, false, false);
-                    self.seq = Some(seq);
-                    return self.begin(Stage::Store, now, &|_, _| true);
+            (Stage::Lookup, Some(put)) => {
+                if !put.sign(&self.slot, self.seq) {
+                    return self.end(0, events);
                 }
-                _ => return self.end(0, events),
-            },
+                (self.seq, put.is_refused, put.is_beaten) = (Some(put.seq), false, false);
+                return self.begin(Stage::Store, now, &|_, _, _| true);
+            }
             (Stage::Store, Some(put)) => {
                 (put.stored, self.found) = (self.answers, self.found.max(Some(put.seq)));
                 // Each writer asks the same nodes, so that one of two sees the other.
-                return self.begin(Stage::ReadBack, now, &|rank, _| rank < 2);
+                return self.begin(Stage::ReadBack, now, &|rank, _, _| rank < 2);
             }
             (Stage::ReadBack, Some(put)) if put.is_beaten => 0,
             (Stage::ReadBack, Some(put)) => put.stored,
             _ => self.answers,
         };
-        if nodes == 0 && may_retry {
+        if (nodes == 0 || is_far) && may_retry {
             self.stage = Stage::Queued;
         } else {
             self.end(nodes, events);
@@ -354,12 +388,14 @@ impl Search {
                 self.tries
             );
         }
-        events.push_back(Event::Done { nodes });
+        let is_near = self.far_lookups == 0;
+        events.push_back(Event::Done(Outcome { key: self.slot.key, nodes, is_near }));
         (self.stage, self.put, self.tries) = (Stage::Idle, None, 0);
     }
 
-    /// Begins a stage. It asks the closest holders of each IP family that `is_due` picks by their rank and number.
-    fn begin(&mut self, stage: Stage, now: Instant, is_due: &dyn Fn(usize, usize) -> bool) {
+    /// Begins a stage. It asks the closest holders of each IP family that `is_due` picks by their rank, their number and
+    /// whether the family is IPv6.
+    fn begin(&mut self, stage: Stage, now: Instant, is_due: &dyn Fn(usize, usize, bool) -> bool) {
         (self.stage, self.began, self.queries, self.answers) = (stage, now, 0, 0);
         // A holder that was late for a lookup may be dead, or have another token by now.
         for near in &mut self.near {
@@ -372,30 +408,9 @@ impl Search {
         for is_ipv6 in [false, true] {
             let holders = self.closest(is_ipv6, &|near| near.token.is_some());
             for (rank, at) in holders.iter().enumerate() {
-                if is_due(rank, holders.len()) {
+                if is_due(rank, holders.len(), is_ipv6) {
                     self.near[*at].state = State::Due;
                 }
-            }
-        }
-    }
-
-    /// Each node names the same closest nodes, which may be dead. The next closest are around IDs that differ from the target
-    /// in one bit, at the end of the prefix that the closest nodes share with it.
-    fn widen(&mut self, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
-        let Some(edge) = self.near.iter().take(limits::MAINLINE_ENOUGH).next_back() else { return };
-        let [a, b, c, d, ..] = edge.distance;
-        let mut bit =
-            (u32::from_be_bytes([a, b, c, d]).leading_zeros() as usize).max(limits::MAINLINE_WIDER - 1);
-        for near in self.near.iter().cycle().take(self.near.len() * limits::MAINLINE_WIDER) {
-            if contacts.is_good(near.addr) && contacts.prospect(near.addr, now) == Prospect::Ready {
-                let mut around = self.target;
-                around[bit / 8] ^= 0x80 >> (bit % 8);
-                let wider = self.wider.get_or_insert_default();
-                wider.extend(contacts.ask(near.addr, &Query::FindNode(around), self.target, now, send));
-                if wider.len() == limits::MAINLINE_WIDER {
-                    return;
-                }
-                bit = bit.saturating_sub(1);
             }
         }
     }
@@ -404,10 +419,7 @@ impl Search {
         let near = &mut self.near[at];
         let query = match (self.stage, &self.put, &near.token) {
             _ if near.is_guide => Query::FindNode(self.target),
-            (Stage::Store, Some(put), Some(token)) => {
-                let item = Item { seq: put.seq, value: &put.value, signature: &put.signature };
-                Query::Put { slot: &self.slot, item, token }
-            }
+            (Stage::Store, Some(put), Some(token)) => put.query(&self.slot, token),
             (Stage::ReadBack, Some(put), _) => Query::Get(Some(put.seq - 1)),
             (Stage::Poll, ..) => Query::Get(self.seq),
             // Only a signature shows that the value is still there, so a lookup wants it once.
@@ -453,5 +465,34 @@ impl Search {
         }
         let at = self.near.partition_point(|other| other.distance <= near.distance);
         self.near.insert(at, near);
+    }
+}
+
+impl Near {
+    fn names_further(&self, answer: &Answer<'_>, target: &Id) -> bool {
+        answer.nodes.iter().any(|(id, _)| node_id::distance(*id, target) > self.distance)
+    }
+}
+
+impl Put {
+    /// Signs the value as the one that follows `latest`. `false`: none can follow, or the value is too long.
+    fn sign(&mut self, slot: &Slot, latest: Option<i64>) -> bool {
+        // A value that is only taken closer to its slot is no news to those who have read it.
+        if self.stored > 0 && latest == Some(self.seq) && !(self.is_beaten || self.is_refused) {
+            return true;
+        }
+        let Some(seq) = latest.unwrap_or(0).checked_add(1) else { return false };
+        if std::mem::replace(&mut self.seq, seq) != seq || self.signature.is_empty() {
+            self.signature = self.signer.sign(&slot.signed_bytes(seq, &self.value)).unwrap_or_default();
+        }
+        self.value.len() <= limits::MAINLINE_VALUE_BYTES
+    }
+
+    fn query<'a>(&'a self, slot: &'a Slot, token: &'a [u8]) -> Query<'a> {
+        Query::Put {
+            slot,
+            item: Item { seq: self.seq, value: &self.value, signature: &self.signature },
+            token,
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! The client in a DHT with round trips of 100 ms, dead nodes, and nodes without BEP 44.
 
 mod dht;
+mod millions;
 mod sockets;
 
 use std::{net::SocketAddr, time::Duration};
@@ -9,7 +10,7 @@ use libp2p::identity::Keypair;
 
 use self::dht::{Dht, Kind};
 use super::{
-    Event, Seen, Slot,
+    Event, Outcome, Seen, Slot, Urgency,
     bencode::{Value, put_string},
     contacts::Contacts,
     limits, node_id,
@@ -27,6 +28,13 @@ fn slot(salt: u8) -> Slot {
     Slot::of(&signer(), &[salt])
 }
 
+/// An ID that is closer to a slot than any other in a small DHT, and yet credible.
+fn beside(salt: u8) -> node_id::Id {
+    let mut id = slot(salt).target();
+    id[3] ^= 0x80;
+    id
+}
+
 fn value(fill: u8) -> Vec<u8> {
     vec![fill; 450]
 }
@@ -34,13 +42,13 @@ fn value(fill: u8) -> Vec<u8> {
 impl Dht {
     /// The first byte of each value that a get finds.
     fn get(&mut self, home: usize, salt: u8) -> Vec<u8> {
-        self.homes[home].client.get(&slot(salt), self.now);
+        self.homes[home].client.get(&slot(salt), Urgency::Now, self.now);
         self.finish(home).1
     }
 
     /// How many nodes store it.
     fn put(&mut self, home: usize, salt: u8, fill: u8) -> u8 {
-        self.homes[home].client.put(&signer(), &[salt], &value(fill), self.now);
+        self.homes[home].client.put(&signer(), &[salt], &value(fill), Urgency::Now, self.now);
         self.finish(home).0
     }
 
@@ -50,7 +58,7 @@ impl Dht {
         for event in self.homes[home].events.drain(..) {
             match event {
                 Event::Value(_, value) => values.push(value[0]),
-                Event::Done { nodes } => count = Some(nodes),
+                Event::Done(outcome) => count = Some(outcome.nodes),
                 Event::Seen => {}
             }
         }
@@ -58,7 +66,7 @@ impl Dht {
     }
 
     fn done(&self, home: usize) -> usize {
-        self.homes[home].events.iter().filter(|event| matches!(event, Event::Done { .. })).count()
+        self.homes[home].events.iter().filter(|event| matches!(event, Event::Done(_))).count()
     }
 
     fn wait(&mut self, time: Duration) {
@@ -126,10 +134,11 @@ fn waiting_costs_less_than_half_of_twenty_megabytes_a_day() {
 fn many_puts_at_once_keep_the_rate_of_each_node() {
     let mut dht = Dht::new(50, 2, false);
     for salt in 0..16 {
-        dht.homes[0].client.put(&signer(), &[salt], &value(salt), dht.now);
+        dht.homes[0].client.put(&signer(), &[salt], &value(salt), Urgency::Now, dht.now);
     }
     dht.run(15 * SECOND, |dht| dht.done(0) == 16);
-    let stored = dht.homes[0].events.iter().filter(|event| matches!(event, Event::Done { nodes: 6.. }));
+    let stored =
+        dht.homes[0].events.iter().filter(|event| matches!(event, Event::Done(Outcome { nodes: 6.., .. })));
     assert_eq!(stored.count(), 16);
     let sent = &dht.homes[0].sent;
     for (from, node, _) in sent {
@@ -147,7 +156,7 @@ fn a_put_that_loses_a_race_is_repeated() {
     }
     dht.wait(5 * SECOND);
     for home in 0..2 {
-        dht.homes[home].client.put(&signer(), &[1], &value(home as u8), dht.now);
+        dht.homes[home].client.put(&signer(), &[1], &value(home as u8), Urgency::Now, dht.now);
     }
     assert!(dht.finish(0).0 > 0);
     let (nodes, values) = dht.finish(1);
@@ -159,7 +168,7 @@ fn a_put_that_loses_a_race_is_repeated() {
 #[test]
 fn a_later_put_replaces_one_that_waits() {
     let mut dht = Dht::new(70, 4, false);
-    dht.homes[0].client.put(&signer(), &[1], &value(1), dht.now);
+    dht.homes[0].client.put(&signer(), &[1], &value(1), Urgency::Now, dht.now);
     dht.put(0, 1, 2);
     assert_eq!(dht.get(1, 1), [2]);
     assert_eq!(dht.nodes[dht.closest(1)].items[&slot(1).target()].0, 1);
@@ -212,7 +221,7 @@ fn forged_stale_and_oversized_values_change_nothing() {
 #[test]
 fn an_answer_counts_once_and_only_from_the_node_that_was_asked() {
     let mut dht = Dht::new(20, 8, false);
-    dht.homes[0].client.get(&slot(1), dht.now);
+    dht.homes[0].client.get(&slot(1), Urgency::Now, dht.now);
     dht.run(SECOND, |_| true);
     let (home, host) = (&mut dht.homes[0], &dht.nodes[0]);
     let answer = host.response(Value(&home.sent[0].2), home.addr, b"");
@@ -230,7 +239,7 @@ fn a_liar_cannot_aim_the_client_at_others() {
     dht.lie = Box::new(move |node, query| {
         let ips = [[203, 0, 113, 1], [203, 0, 113, 2], [10, 0, 0, 1], [127, 0, 0, 1], [224, 0, 0, 1], [0; 4]];
         port += 1;
-        let made_up = ips.map(|ip| (slot(1).target(), SocketAddr::from((ip, port))));
+        let made_up = ips.map(|ip| (beside(1), SocketAddr::from((ip, port))));
         (node.addr == liar)
             .then(|| node.response(query, home, &[&dht::nodes(&made_up)[..], b"5:token1:t"].concat()))
     });
@@ -261,7 +270,7 @@ fn nodes_with_chosen_ids_cannot_take_all_places() {
     dht.get(0, 2);
     let mut sybils = Vec::new();
     for (n, node) in dht.nodes.iter_mut().filter(|node| node.kind == Kind::Full).take(12).enumerate() {
-        node.id = slot(1).target();
+        node.id = beside(1);
         node.id[19] = n as u8;
         sybils.push((node.id, node.addr));
     }
@@ -270,7 +279,8 @@ fn nodes_with_chosen_ids_cannot_take_all_places() {
         let is_sybil = named.iter().any(|(_, addr)| *addr == node.addr);
         is_sybil.then(|| node.response(query, home, &[&dht::nodes(&named)[..], b"5:token1:t"].concat()))
     });
-    dht.homes[0].client.contacts.restore(slot(1).target(), entry, dht.now);
+    let id = dht.nodes[dht.closest(1)].id;
+    dht.homes[0].client.contacts.restore(id, entry, dht.now);
     dht.put(0, 1, 1);
     assert!(
         dht.homes[0].sent.iter().filter(|(_, to, _)| sybils.iter().any(|(_, addr)| addr == to)).count() > 4
@@ -312,7 +322,7 @@ fn a_dht_is_silent_while_the_home_is_offline_and_works_at_once_afterwards() {
     assert!(!dht.homes[0].client.is_silent(dht.now));
     dht.homes[0].is_offline = true;
     for _ in 0..60 {
-        dht.homes[0].client.get(&slot(1), dht.now);
+        dht.homes[0].client.get(&slot(1), Urgency::Now, dht.now);
         assert_eq!(dht.finish(0).0, 0);
         dht.wait(20 * SECOND);
         assert!(dht.homes[0].client.is_silent(dht.now));
@@ -328,7 +338,7 @@ fn nothing_is_sent_without_work() {
     let mut dht = Dht::new(70, 13, false);
     dht.wait(60 * SECOND);
     assert!(dht.homes[0].sent.is_empty());
-    dht.homes[0].client.put(&signer(), &[1], &value(1), dht.now);
+    dht.homes[0].client.put(&signer(), &[1], &value(1), Urgency::Now, dht.now);
     dht.wait(SECOND / 4);
     dht.homes[0].client.stop();
     let before = dht.homes[0].sent.len();

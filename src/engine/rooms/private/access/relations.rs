@@ -1,5 +1,5 @@
-//! The secrets by which members and invited peers find each other. None depends on the room's key: a newcomer has none
-//! yet, a member that slept has an old one, and a removed member knows the last one.
+//! The secrets by which members and invited peers find each other. Only that of the board, which is a short cut, depends on
+//! the room's key: a newcomer has none yet, a member that slept has an old one, and a removed member knows the last one.
 
 use libp2p::PeerId;
 
@@ -35,8 +35,8 @@ pub(in crate::engine::rooms::private) fn of_invitation(seed: &Seed, with: With) 
 }
 
 impl Access {
-    /// Adds the relations with this node's inviter, with its latest guests, and with some members: owners first, then
-    /// those with the nearest keys, since nearness is mutual.
+    /// Adds the relations with this node's inviter, with its latest guests, with the board, and with some members: owners
+    /// first, then those with the nearest keys, since nearness is mutual.
     pub(in crate::engine::rooms::private) fn relations(&self, own: &Identity, all: &mut Vec<Relation>) {
         all.extend(self.ticket.iter().filter_map(|ticket| of_invitation(&ticket.seed, With::Host)));
         let (Some(member), Ok(party)) = (self.member(), Party::of_member(own, &self.id)) else { return };
@@ -49,6 +49,12 @@ impl Access {
         all.extend(seeds.take(limits::RELATIONS).filter_map(|seed| of_invitation(&seed, With::Guests)));
         let (own_key, own_id) = (party.seal_key(), own.peer.to_bytes());
         let mut others: Vec<_> = member.roster().all_present().filter(|other| other.peer != own_id).collect();
+        if others.len() >= limits::BOARD_MEMBERS
+            && let Ok(secret) =
+                keys::Derivation::new(b"warren-board", member.epoch.secret()).secret(b"meet", &[])
+        {
+            all.push(Relation { secret: *secret, with: With::Members });
+        }
         others.sort_by_key(|other| {
             let distance =
                 other.seal.iter().zip(own_key).take(4).fold(0, |sum, (a, b)| sum << 8 | u64::from(a ^ b));

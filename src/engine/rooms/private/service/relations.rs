@@ -28,7 +28,7 @@ impl PrivateRooms {
         hasher.finish()
     }
 
-    /// At most twice [`limits::RELATIONS`]. Rooms take turns, so that a large one leaves some for the others.
+    /// At most twice [`limits::RELATIONS`], and the boards. Rooms take turns, so that a large one leaves some for the others.
     pub(crate) fn relations(&self) -> Vec<(Room, Relation)> {
         let mut all = Vec::new();
         for (name, known) in self.rooms.iter().filter(|(_, known)| known.is_joined) {
@@ -41,8 +41,9 @@ impl PrivateRooms {
             all.extend(relations.into_iter().enumerate().map(|(turn, relation)| (turn, name, relation)));
         }
         all.sort_by_key(|(turn, ..)| *turn);
+        let boards = all.iter().filter(|(.., relation)| relation.with == With::Members).count();
         all.into_iter()
-            .take(2 * limits::RELATIONS)
+            .take(2 * limits::RELATIONS + boards.min(limits::RELATIONS))
             .map(|(_, name, relation)| (name.clone(), relation))
             .collect()
     }

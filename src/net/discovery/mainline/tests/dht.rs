@@ -12,6 +12,7 @@ use super::super::{
     client::Client,
     node_id::{self, Id},
 };
+use super::millions::Millions;
 
 /// Each way.
 const DELAY: Duration = Duration::from_millis(50);
@@ -34,7 +35,7 @@ pub(super) struct Node {
     /// By target: `seq`, the signature and the bencoded value.
     pub(super) items: HashMap<Id, (i64, Vec<u8>, Vec<u8>)>,
     /// Up to 8 for each length of the common prefix.
-    table: Vec<(Id, SocketAddr)>,
+    pub(super) table: Vec<(Id, SocketAddr)>,
 }
 
 pub(super) struct Home {
@@ -57,6 +58,8 @@ pub(super) struct Dht {
     pub(super) nodes: Vec<Node>,
     pub(super) homes: [Home; 2],
     pub(super) lie: Lie,
+    /// Answers in the place of `nodes`.
+    pub(super) millions: Option<Millions>,
     /// When, to which home, from where.
     answers: Vec<(Instant, usize, SocketAddr, Vec<u8>)>,
 }
@@ -100,7 +103,14 @@ impl Dht {
             let (events, sent) = (Vec::new(), Vec::new());
             Home { client, addr, has_random_ports: false, is_offline: false, events, sent, due: None }
         });
-        Dht { now: Instant::now(), nodes, homes, lie: Box::new(|_, _| None), answers: Vec::new() }
+        Dht {
+            now: Instant::now(),
+            nodes,
+            homes,
+            lie: Box::new(|_, _| None),
+            millions: None,
+            answers: Vec::new(),
+        }
     }
 
     /// Runs until `is_done`, or for `most`.
@@ -130,6 +140,11 @@ impl Dht {
         });
         home.events.extend(home.client.events.drain(..));
         for (_, to, query) in home.sent[before..].iter().filter(|_| !home.is_offline) {
+            if let Some(millions) = &mut self.millions {
+                let answer = millions.answer(*to, Value(query), home.addr);
+                self.answers.extend(answer.map(|(delay, answer)| (now + delay, at, *to, answer)));
+                continue;
+            }
             let Some(n) = self.nodes.iter().position(|node| node.addr == *to) else { continue };
             let port = home.addr.port() + if home.has_random_ports { n as u16 } else { 0 };
             let (node, from) = (&mut self.nodes[n], SocketAddr::new(home.addr.ip(), port));

@@ -9,7 +9,7 @@ use async_io::Async;
 use libp2p::{Transport as _, core::transport::ListenerId};
 use smol::future::or;
 
-use super::{super::Mainline, Dht, Event, Kind, Value, signer, slot, value};
+use super::{super::Mainline, Dht, Event, Kind, Outcome, Urgency, Value, signer, slot, value};
 use crate::{
     base::timeout::timeout,
     net::transport::{self, TransportSet},
@@ -34,10 +34,10 @@ fn a_value_goes_through_the_socket_of_quic_and_back() {
     built.transport.listen_on(ListenerId::next(), listen).expect("listening");
     let mut mainline = Mainline::new(built.side.as_ref(), &[host], None);
     let client = async {
-        mainline.put(&signer(), &[1], value(9), Instant::now());
-        assert_eq!(mainline.next().await, Event::Done { nodes: 1 });
+        mainline.put(&signer(), &[1], value(9), Urgency::Now, Instant::now());
+        assert_eq!(mainline.next().await, Event::Done(Outcome { key: slot(1).key, nodes: 1, is_near: true }));
         mainline.stop();
-        mainline.get(&slot(1), Instant::now());
+        mainline.get(&slot(1), Urgency::Now, Instant::now());
         assert_eq!(mainline.next().await, Event::Value(slot(1), value(9)));
     };
     smol::block_on(timeout(Duration::from_secs(60), or(client, or(serve, built.driver)))).expect("in time");
