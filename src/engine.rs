@@ -13,6 +13,7 @@ pub(crate) mod limits;
 pub(crate) mod meeting;
 pub(crate) mod node;
 pub(crate) mod pairing;
+pub(crate) mod paths;
 pub(crate) mod peering;
 pub(crate) mod ports;
 pub(crate) mod rendezvous;

@@ -19,7 +19,7 @@ pub(crate) mod nat;
 pub(crate) mod own_addresses;
 pub(crate) mod protocols;
 pub(crate) mod relay;
-mod resolved;
+pub(crate) mod resolved;
 pub(crate) mod scope;
 pub(crate) mod server_name;
 pub(crate) mod shares;

@@ -20,6 +20,7 @@ mod meeting;
 mod membership;
 mod paired_rooms;
 mod pairing;
+mod path_events;
 mod pressure;
 mod relaying;
 mod reload;
@@ -63,6 +64,7 @@ use crate::{
         directory::{Directory, Paired, Seen},
         meeting::Meeting,
         pairing::Pairing,
+        paths::{self, Paths},
         peering::Connections,
         rooms::{Context, Rooms},
         settings::Config,
@@ -85,6 +87,7 @@ pub struct Node {
     listening: Listening,
     browsers: Browsers,
     connections: Connections,
+    paths: Optional<Paths, { paths::IS_BUILT as usize }>,
     rooms: Rooms,
     large: LargeValues,
     traffic: transport::traffic::Traffic,
@@ -198,6 +201,8 @@ impl Node {
         let stream_behaviour = streams::Behaviour::default();
         let streams = Streams::new(stream_behaviour.control(), executor.clone());
         let browsers = Browsers::new(&handshakes, side.as_ref());
+        let paths =
+            Optional::new(|| Paths::new(&streams, side.as_ref(), &handshakes, relay_client.resolved_names()));
         let mut behaviour = Behaviour::new(&key, config, relay_client, stream_behaviour, handshakes);
         behaviour.set_unread(budget);
         let remembered = Remembered::open(config);
@@ -222,6 +227,7 @@ impl Node {
                 &streams,
                 now,
             ),
+            paths,
             rooms: Rooms::from_settings(
                 &settings::rooms(config),
                 &key,
@@ -313,6 +319,7 @@ impl Node {
                 Some(Task::Connection(event)) => {
                     self.connections.on_event(event, &mut self.swarm, Instant::now());
                 }
+                Some(Task::Path(event)) => self.on_path(event),
                 Some(Task::Reread(read)) => self.on_reread(read),
                 Some(Task::Traversal(event)) => self.on_traversal(event),
                 Some(Task::Transfers(event)) => {
@@ -361,6 +368,7 @@ impl Node {
         self.mail.with(|mail| mail.poll(&mut self.connections, &mut self.seen, now));
         Account::Connections.switch();
         self.poll_connections(now);
+        self.poll_paths(now);
         Account::Discovery.switch();
         self.poll_dht(now);
         self.poll_meeting(now);

@@ -87,7 +87,7 @@ pub struct Connections {
     /// Networks that the operator named with `--lan`.
     lan: Vec<Prefix>,
     /// Only peers that the operator named are dialled.
-    is_static: bool,
+    pub(crate) is_static: bool,
     /// Dials of candidates that are under way.
     dialing: Dialing,
     /// When there may be a candidate to dial.

@@ -64,6 +64,16 @@ impl Streams {
         self.control.clone().open(StreamTarget::Peer(peer), name)
     }
 
+    /// The same on one connection of the peer.
+    pub(crate) fn open_on(
+        &self,
+        peer: PeerId,
+        connection: ConnectionId,
+        name: StreamProtocol,
+    ) -> impl Future<Output = io::Result<Stream>> + Send + use<> {
+        self.control.clone().open(StreamTarget::Connection(peer, connection), name)
+    }
+
     /// Has a peer dialled, with back-off, and its connection kept, while the result lives.
     pub fn lease(&self, peer: PeerId) -> Lease {
         Lease::new(peer, true, self.leases.clone(), self.control.clone())
@@ -146,7 +156,7 @@ impl<T: Send + 'static> Protocol<T> {
         peer: PeerId,
         connection: ConnectionId,
     ) -> impl Future<Output = io::Result<Stream>> + Send + 'static {
-        self.0.streams.control.clone().open(StreamTarget::Connection(peer, connection), self.0.name.clone())
+        self.0.streams.open_on(peer, connection, self.0.name.clone())
     }
 
     /// Whether this node may begin one more task.

@@ -28,6 +28,7 @@
 #[cfg_attr(not(feature = "dns"), path = "transport/inert/dns.rs")]
 pub mod dns;
 pub(crate) mod egress;
+pub(crate) mod gauge;
 pub(crate) mod handshakes;
 mod interfaces;
 pub(crate) mod limits;
@@ -35,6 +36,7 @@ mod listeners;
 pub(crate) mod nat64;
 pub(crate) mod netlink;
 mod noise;
+pub(crate) mod proxy;
 #[cfg(feature = "quic")]
 pub mod quic;
 #[cfg(feature = "quic")]
@@ -165,6 +167,11 @@ impl Side {
         self.stun.carriers()
     }
 
+    /// The connections that carry little of much.
+    pub(crate) fn strains(&self) -> gauge::Strains {
+        self.stun.strains()
+    }
+
     pub fn split(side: Option<Side>) -> (Option<Datagrams>, Option<Datagrams>) {
         side.map(|side| (side.stun, side.punch)).unzip()
     }
@@ -209,6 +216,7 @@ fn stack(
         let mut tcp = tcp::Transport::new(tcp::Config::default());
         tcp.set_handshakes(stack.handshakes.clone());
         websocket::add(&mut stack, tcp);
+        stack.has_tcp = true;
     }
     Ok((stack, driver, side))
 }

@@ -83,6 +83,7 @@ pub(crate) fn warren(dir: &Dir) -> Command {
     for name in foreign {
         command.env_remove(name);
     }
+    command.env("no_proxy", "*");
     // Without the variable, a client would find the node of the user who runs the tests.
     command.env("XDG_RUNTIME_DIR", "").env("XDG_CONFIG_HOME", "");
     command.env("HOME", &dir.0).env("XDG_STATE_HOME", dir.0.join("state")).stdin(Stdio::null());

@@ -15,7 +15,10 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use self::secret::Secret;
 pub(crate) use self::wrapped::{Collector, is_filler, is_fragment};
-use super::{NameError, Room, limits, spelling};
+use super::{
+    NameError, Room, limits,
+    spelling::{self, decode_percent},
+};
 use crate::base::{
     base64::{decode_url, encode_url},
     features,
@@ -230,18 +233,6 @@ fn address(word: &str) -> Result<Multiaddr, InvitationError> {
     let addr = bytes.and_then(|bytes| Multiaddr::try_from(bytes).ok());
     let addr = addr.filter(|addr| matches!(addr.iter().last(), Some(Protocol::P2p(_))));
     addr.ok_or_else(|| InvitationError::Address(word.chars().take(120).collect()))
-}
-
-/// Decodes `%20`.
-fn decode_percent(word: &str) -> Option<String> {
-    let mut parts = word.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let byte = part.get(..2).filter(|hex| hex.bytes().all(|digit| digit.is_ascii_hexdigit()))?;
-        bytes.push(u8::from_str_radix(byte, 16).ok()?);
-        bytes.extend_from_slice(&part.as_bytes()[2..]);
-    }
-    String::from_utf8(bytes).ok()
 }
 
 #[cfg(test)]

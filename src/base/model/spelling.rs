@@ -168,6 +168,18 @@ pub(crate) fn host_and_port(text: &str) -> Option<(String, Option<String>)> {
     is_host.then(|| (host.into(), port.map(|port| port.trim().into())))
 }
 
+/// Decodes `%20`.
+pub(crate) fn decode_percent(word: &str) -> Option<String> {
+    let mut parts = word.split('%');
+    let mut bytes = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let byte = part.get(..2).filter(|hex| hex.bytes().all(|digit| digit.is_ascii_hexdigit()))?;
+        bytes.push(u8::from_str_radix(byte, 16).ok()?);
+        bytes.extend_from_slice(&part.as_bytes()[2..]);
+    }
+    String::from_utf8(bytes).ok()
+}
+
 /// An IP address and a port. Without a host it is on loopback, so that nothing is opened by mistake.
 pub(crate) fn socket(text: &str) -> Option<SocketAddr> {
     // Only this form has the number of a zone.

@@ -120,10 +120,12 @@ pub(crate) fn remedy(host: &NamedHost) -> String {
                 "no way leads to {what}: switch that machine on, or connect this one to its network ({why})"
             )
         }
-        DialOutcome::NoAnswer => format!(
-            "{what} does not answer: switch that machine on, or open this port in its firewall and its router"
+        DialOutcome::Denied => format!("{what} does not work ({why}): look at the log of that machine"),
+        // Silence does not tell where the packets are lost.
+        outcome => format!(
+            "{what} does not {} ({why}): check that it runs, and that its firewall and this network let that port pass",
+            if outcome == DialOutcome::NoAnswer { "answer" } else { "work" }
         ),
-        _ => format!("{what} does not work ({why}): look at the log of that machine"),
     }
 }
 
@@ -240,7 +242,7 @@ mod tests {
                 ["does not resolve", "there is no host \"x\""],
             ),
             (DialOutcome::Unreachable, "No route to host", ["switch that machine on", "No route to host"]),
-            (DialOutcome::NoAnswer, "timed out", ["does not answer", "firewall"]),
+            (DialOutcome::NoAnswer, "timed out", ["does not answer", "its firewall and this network"]),
             (DialOutcome::Failed, "the connection was closed", ["does not work", "was closed"]),
         ] {
             let named = [host(HostKind::Bootstrap, outcome, text)];

@@ -10,6 +10,7 @@ use crate::{
     base::faults::{Kind, StandingFault, faults},
     engine::{
         api::{Diagnosis, Forwarding, Picture, advice::NOTHING_TO_DO},
+        paths::Paths,
         rooms::members::Members,
     },
     net::{
@@ -46,9 +47,11 @@ impl Node {
             forwarding: self.forwarding(),
             own: own.map(|addr| self.with_peer_id(addr)),
         };
-        let advice = match self.meeting_advice() {
+        let is_down = named.iter().any(|host| host.state == HostState::Down);
+        let of_proxy = self.paths.get().filter(|_| is_down).and_then(Paths::advice);
+        let advice = match of_proxy.or_else(|| self.meeting_advice()) {
             Some(advice) => advice,
-            None if self.has_only_contacts() && named.iter().all(|host| host.state != HostState::Down) => {
+            None if self.has_only_contacts() && !is_down => {
                 format!("{NOTHING_TO_DO}: this node is in no room, and waits for its contacts")
             }
             None => picture.advice(),

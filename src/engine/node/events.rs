@@ -156,7 +156,7 @@ impl Node {
     fn on_established(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint, now: Instant) {
         self.relay_if_listed(peer);
         self.dht.on_connected(&peer, now);
-        let (addr, is_inbound) = match endpoint {
+        let (mut addr, is_inbound) = match endpoint {
             ConnectedPoint::Dialer { address, .. } => (address.clone(), false),
             // Through a relay, the peer's address says nothing, and ours is the relay's.
             ConnectedPoint::Listener { local_addr, .. } if endpoint.is_relayed() => {
@@ -164,6 +164,7 @@ impl Node {
             }
             ConnectedPoint::Listener { send_back_addr, .. } => (self.browsers.remote(send_back_addr), true),
         };
+        self.paths.with(|paths| paths.on_connected((peer, id), &mut addr, &mut self.connections, now));
         if !is_inbound {
             self.api.stats.dials = self.api.stats.dials.wrapping_add(1);
             self.api.metrics.dialled(DialOutcome::Connected);
@@ -245,6 +246,7 @@ impl Node {
 
     fn on_disconnected(&mut self, peer: PeerId, cause: String, now: Instant) {
         logs::info!("disconnected from {peer}: {cause}");
+        self.paths_on_lost(peer, now);
         self.connections.on_disconnected(peer, now);
         self.rooms.on_lost(&peer, self.swarm.behaviour().mesh.was_in_mesh(&peer));
         self.traversal.on_disconnected(&peer);
@@ -255,6 +257,9 @@ impl Node {
         let Api { stats, metrics, event_bus, .. } = &mut self.api;
         stats.dial_failures = stats.dial_failures.wrapping_add(1);
         metrics.dialled(dial_error::outcome(error));
+        if self.paths.get_mut().is_some_and(|paths| paths.on_dial_failure(id, error)) {
+            return;
+        }
         self.traversal.hole_punch.on_dial_failure(peer, id, metrics);
         self.traversal.uplinks().into_iter().for_each(Uplinks::suspect);
         if let Some(peer) = &peer {
@@ -276,6 +281,7 @@ impl Node {
             self.mail.with(|mail| mail.on_connected(peer, now));
         }
         self.connections.on_introduced(peer, id, info, now);
+        self.paths.with(|paths| paths.on_introduced(peer, &info.listen_addrs, &self.connections));
         self.paired.note_addresses(peer, &self.connections.book, now);
         let behaviour = self.swarm.behaviour_mut();
         behaviour.streams.on_identified(&peer, id);

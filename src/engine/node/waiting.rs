@@ -17,6 +17,7 @@ use crate::{
         api::{self, Request, SnapshotRequest},
         direct,
         pairing::Pairing,
+        paths::{self, Paths},
         peering, rooms, transfers,
         tunnels::Tunnels,
     },
@@ -28,6 +29,7 @@ pub(super) enum Task {
     Swarm(Box<SwarmEvent<BehaviourEvent>>),
     Request(Request),
     Connection(peering::Event),
+    Path(paths::Event),
     Reread(reload::Reread),
     Traversal(nat::Event),
     Transfers(transfers::Event),
@@ -47,7 +49,7 @@ impl Task {
     /// To whom the memory belongs that handling it takes.
     pub(super) fn account(&self) -> Account {
         match self {
-            Task::Swarm(_) | Task::Connection(_) => Account::Connections,
+            Task::Swarm(_) | Task::Connection(_) | Task::Path(_) => Account::Connections,
             Task::Traversal(_) | Task::Attestation(..) => Account::Nat,
             Task::Transfers(_) => Account::Transfers,
             Task::Rooms(_) => Account::Rooms,
@@ -75,6 +77,7 @@ impl Node {
         let request = async { inbox.requests.recv(is_blocked).await.map(Task::Request) };
         let mut others: [(Account, Pin<&mut dyn Future<Output = Task>>); _] = [
             (Account::Connections, pin!(self.connections.next().map(Task::Connection))),
+            (Account::Connections, pin!(self.paths.next(Paths::next).map(Task::Path))),
             (Account::Node, pin!(self.reloads.read().map(Task::Reread))),
             (Account::Nat, pin!(self.traversal.next().map(Task::Traversal))),
             (Account::Transfers, pin!(self.transfers.next(transfers::Transfers::next).map(Task::Transfers))),
@@ -120,6 +123,7 @@ impl Node {
             self.listening.next_timeout(),
             self.connections.next_timeout(),
             self.rooms.next_timeout(Instant::now()),
+            self.paths.get().and_then(Paths::next_timeout),
             self.large.next_timeout(),
             self.mail.get().and_then(direct::Mail::next_timeout),
             self.traversal.next_timeout(),

@@ -76,12 +76,12 @@ impl Connections {
         }
     }
 
-    pub(super) fn is_leased(&self, peer: &PeerId) -> bool {
+    pub(crate) fn is_leased(&self, peer: &PeerId) -> bool {
         features::HAS_LEASES && self.leases.lock().get(peer).is_some()
     }
 
     /// Those of the book, and circuits through connected relays: two peers with the same relay need no room to find each other.
-    fn addresses_of(&self, peer: PeerId, now: Instant) -> Vec<Multiaddr> {
+    pub(crate) fn addresses_of(&self, peer: PeerId, now: Instant) -> Vec<Multiaddr> {
         let mut addrs = self.book.dialable(peer);
         self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(peer, addr), now);
         let (known, most) = (addrs.len(), addrs.len() + limits::LEASE_RELAYS);

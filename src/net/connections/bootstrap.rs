@@ -135,6 +135,21 @@ impl BootstrapPeers {
         }
     }
 
+    /// The dials under way, with their addresses.
+    pub(crate) fn dials(&self) -> impl Iterator<Item = (ConnectionId, &[Multiaddr])> {
+        self.targets.iter().filter_map(|target| match target.state {
+            DialState::Dialing(id) => Some((id, &target.addrs[..])),
+            _ => None,
+        })
+    }
+
+    /// Another dial has found out which peer is at an address.
+    pub(crate) fn set_peer_at(&mut self, addr: &Multiaddr, peer: PeerId) {
+        for target in self.targets.iter_mut().filter(|target| target.addrs.contains(addr)) {
+            target.peer = Some(peer);
+        }
+    }
+
     /// The dial with this ID has failed for this reason. Call it before [`Self::failed`] or [`Self::failed_at_once`].
     pub fn on_error(&mut self, id: ConnectionId, cause: &dyn Fn() -> HostError, now: Instant) {
         if let Some(target) = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id)) {

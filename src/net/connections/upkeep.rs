@@ -33,7 +33,7 @@ use libp2p::{
 };
 
 use self::handler::{Handler, Push};
-pub(super) use self::handler::{PING, ping};
+pub(crate) use self::handler::{PING, ping};
 use super::{browsers::BrowserAddresses, limits};
 use crate::{
     base::{features, logs, mutex::Mutex},

@@ -47,12 +47,22 @@ struct State {
     web_origins: Vec<String>,
     /// The addresses of the latest handshakes that turned out to be of browsers, with `/ws` or `/webtransport`.
     browsers: Vec<Multiaddr>,
+    /// QUIC has proved far worse than TCP with these, so its handshakes are refused in both directions.
+    shunned: Vec<IpAddr>,
 }
 
 impl Handshakes {
     /// The networks of this machine: peers in them are exempt.
     pub fn set_networks(&self, networks: Networks) {
         self.0.lock().networks = networks;
+    }
+
+    pub(crate) fn set_shunned(&self, ips: Vec<IpAddr>) {
+        self.0.lock().shunned = ips;
+    }
+
+    pub(super) fn is_shunned(&self, ip: IpAddr) -> bool {
+        self.0.lock().shunned.contains(&ip.to_canonical())
     }
 
     pub fn set_web_origins(&self, origins: &[String]) {

@@ -487,3 +487,33 @@ const _: () = assert!(2 * QUIC_KEEP_ALIVE.as_secs() < 30);
 const _: () = assert!(QUIC_RETRY_ABOVE < QUIC_HALF_OPEN && QUIC_HALF_OPEN <= PENDING_INBOUND as usize);
 
 const _: () = assert!(PUNCH_TIMEOUT.as_millis() < QUIC_HANDSHAKE_TIMEOUT.as_millis());
+
+// ---- judging paths, and the proxy ---------------------------------------------------------------
+
+/// A path that carries less may be worth replacing. Unit: bytes a second. 256 kbit/s.
+pub(crate) const SLOW_RATE: u32 = 32_000;
+
+/// The least time over which the counters of a connection are compared. Several round trips of any line.
+pub(crate) const GAUGE_PERIOD: Duration = Duration::from_secs(2);
+
+/// Less than two full packets say nothing of a path. Unit: bytes.
+pub(crate) const GAUGE_BYTES: u32 = 2000;
+
+/// Datagrams of this mean size, acknowledgements included, show that data waits. Lines and keystrokes make smaller ones.
+pub(crate) const GAUGE_DATAGRAM_BYTES: u32 = 500;
+
+/// A trickle has to last for so many periods. The peer's own probe is a shorter one, and must not bring another.
+pub(crate) const GAUGE_TRICKLE_PERIODS: u8 = 5;
+
+/// The first period is longer by this. Handshakes and the search for the MTU look like symptoms, and the connections
+/// that a peer makes for a comparison end within it.
+pub(crate) const GAUGE_WARM_UP: Duration = Duration::from_secs(6);
+
+/// To lose more than one byte in so many is a symptom. Bad Wi-Fi loses less.
+pub(crate) const GAUGE_LOSS_PART: u32 = 16;
+
+/// How long one address of a proxy has to accept a connection: three packets.
+pub(crate) const PROXY_CONNECT: Duration = Duration::from_secs(4);
+
+/// The head of a proxy's answer, as web servers limit theirs. Unit: bytes.
+pub(crate) const PROXY_HEAD_BYTES: usize = 8 * 1024;

@@ -252,6 +252,9 @@ impl libp2p::Transport for Transport {
             return Err(TransportError::MultiaddrNotSupported(addr));
         };
         let no_socket = |source| TransportError::Other(Error::Socket { addr: target.to_string(), source });
+        if self.setup.handshakes.is_shunned(target.ip) {
+            return Err(no_socket(io::Error::other("it has carried far less than TCP")));
+        }
         if let Role::Listener = opts.role {
             if let Some(punched) = self.punched(&target, true).map_err(no_socket)? {
                 return Ok(dial::accept(punched, target).boxed());

@@ -20,7 +20,9 @@ use libp2p::{
     multiaddr::Protocol,
 };
 
-use super::{Unsecured, handshakes::Handshakes, limits, noise, traffic::Traffic, upgrade::upgrade, yamux};
+use super::{
+    Unsecured, handshakes::Handshakes, limits, noise, proxy, traffic::Traffic, upgrade::upgrade, yamux,
+};
 use crate::{
     base::{features, timeout::timeout_or},
     net::{scope, unread::Budget},
@@ -36,6 +38,8 @@ pub(super) struct Stack {
     pub(super) handshakes: Handshakes,
     /// Counts the bytes of each connection.
     pub(super) traffic: Option<Traffic>,
+    /// Only then is a proxy of use.
+    pub(super) has_tcp: bool,
 }
 
 /// A connection that a transport is making.
@@ -64,6 +68,7 @@ impl Stack {
             budget,
             handshakes: Handshakes::default(),
             traffic: None,
+            has_tcp: false,
         }
     }
 
@@ -122,6 +127,12 @@ impl Transport for Stack {
     }
 
     fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Connecting, TransportError<io::Error>> {
+        if proxy::IS_BUILT
+            && self.has_tcp
+            && let Some(target) = proxy::target(&addr)
+        {
+            return Ok(self.finish(Making::Stream(proxy::connect(target).boxed()), &addr, true));
+        }
         for transport in &mut self.transports {
             match transport.dial(addr.clone(), opts) {
                 Err(TransportError::MultiaddrNotSupported(_)) => {}

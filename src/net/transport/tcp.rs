@@ -34,7 +34,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::stream::give_up;
+pub(crate) use self::{dial::connect_plain, stream::give_up};
 
 use std::{
     io,

@@ -239,10 +239,10 @@ async fn return_nonce(muxer: StreamMuxerBox, nonce: u64) -> Option<()> {
 }
 
 /// Drives a connection until it fails. Refuses inbound streams.
-struct DrivenConnection(StreamMuxerBox);
+pub(crate) struct DrivenConnection(pub(crate) StreamMuxerBox);
 
 impl DrivenConnection {
-    fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<SubstreamBox>> {
+    pub(crate) fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<SubstreamBox>> {
         match self.0.poll_outbound_unpin(cx) {
             Poll::Pending => match Pin::new(self).poll(cx) {
                 Poll::Ready(()) => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),

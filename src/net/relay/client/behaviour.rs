@@ -31,7 +31,7 @@ use super::{
     wire,
 };
 use crate::{
-    base::{delay::Delay, logs, metrics::DialOutcome, task::wake},
+    base::{delay::Delay, features, logs, metrics::DialOutcome, task::wake},
     net::{
         CircuitLimit,
         limits::PENDING_OUTBOUND,
@@ -59,6 +59,8 @@ pub struct Behaviour {
     resolved: ResolvedNames,
     /// What each connected relay has last announced.
     pub(crate) announced: Vec<(PeerId, CircuitLimit)>,
+    /// Dials of relays that the node has not taken note of yet.
+    pub(crate) begun: Vec<(ConnectionId, Multiaddr)>,
     actions: VecDeque<Action>,
     /// Fires when a reservation is to be made or renewed.
     timer: Delay,
@@ -96,6 +98,7 @@ impl Behaviour {
             reservations: Reservations::default(),
             resolved: ResolvedNames::default(),
             announced: Vec::new(),
+            begun: Vec::new(),
             actions: VecDeque::new(),
             timer: Delay::never(),
             waker: None,
@@ -204,7 +207,12 @@ impl Behaviour {
             let opts = DialOpts::peer_id(relay.peer).addresses(vec![relay.addr.clone()]);
             let opts = opts.condition(PeerCondition::Always).build();
             match self.dialing.insert(relay.peer, (opts.connection_id(), vec![request])) {
-                Ok(_) => self.actions.push_back(ToSwarm::Dial { opts }),
+                Ok(_) => {
+                    if features::QUIC.is_built && self.begun.len() < PENDING_OUTBOUND as usize {
+                        self.begun.push((opts.connection_id(), relay.addr.clone()));
+                    }
+                    self.actions.push_back(ToSwarm::Dial { opts });
+                }
                 // The swarm would refuse one more.
                 Err((_, (_, requests))) => self.fail_requests(requests, "too many dials are under way"),
             }
@@ -337,6 +345,9 @@ impl Behaviour {
     }
 
     fn on_connected(&mut self, peer: PeerId, connection: ConnectionId) {
+        if features::QUIC.is_built && !self.connections.contains_key(&peer) {
+            self.reservations.on_reached(&peer, Instant::now());
+        }
         self.connections.entry(peer).or_default().push(connection);
         if self.listeners.values().any(|entry| entry.relay.peer == peer && entry.is_reserved) {
             self.notify_handler(peer, connection, HandlerCommand::AcceptCircuits);

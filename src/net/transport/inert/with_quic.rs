@@ -11,6 +11,10 @@ use super::{BuildError, Side, TransportSet, stack::Stack};
 pub enum Datagrams {}
 
 impl Datagrams {
+    pub(crate) fn strains(&self) -> super::gauge::Strains {
+        match *self {}
+    }
+
     pub(crate) fn carriers(&self) -> Arc<Carriers> {
         match *self {}
     }

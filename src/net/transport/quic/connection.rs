@@ -72,6 +72,7 @@ impl Connection {
     }
 
     pub(super) fn carrying(self, peer: PeerId) -> Self {
+        self.connection.watch(peer);
         let add = || self.connection.carriers().add(peer, self.connection.reference());
         Connection { _carrier: features::FORWARD.is_built.then(add), ..self }
     }

@@ -296,7 +296,7 @@ impl Core {
             core.arrivals.len() < limits::QUIC_HALF_OPEN
                 && (core.half_open < limits::QUIC_HALF_OPEN || core.displace(ip))
         };
-        if !(self.handshakes.may_begin(ip, now) && has_place(self)) {
+        if self.handshakes.is_shunned(ip) || !(self.handshakes.may_begin(ip, now) && has_place(self)) {
             self.drops.refused = self.drops.refused.wrapping_add(1);
             // The peer tries TCP sooner after a refusal.
             let transmit = self.endpoint.refuse(incoming, &mut answer);

@@ -308,6 +308,11 @@ impl ConnectionGuard {
         &self.endpoint.sockets.1
     }
 
+    /// Has the connection's symptoms reported from now on.
+    pub(super) fn watch(&self, peer: libp2p::PeerId) {
+        self.with(|state| state.watch(peer, self.endpoint.sockets.2.clone()));
+    }
+
     /// For the streams, which may outlive the connection.
     pub(super) fn reference(&self) -> ConnectionRef {
         ConnectionRef { endpoint: Arc::clone(&self.endpoint), id: self.id }

@@ -1,8 +1,10 @@
-use std::{io, time::Duration};
+use std::{io, net::SocketAddr, time::Duration};
+
+use futures::future::BoxFuture;
 
 use super::{Error, Stream, socket};
 use crate::{
-    base::{delay::Delay, logs},
+    base::{delay::Delay, logs, timeout::io_timeout},
     net::address::Endpoint,
 };
 
@@ -26,6 +28,11 @@ pub(super) async fn dial(
         Ok(None) => Err(Error::DialTimeout { addr: addr(), after: timeout }),
         Err(source) => Err(Error::Dial { addr: addr(), source }),
     }
+}
+
+/// A connection outside the transport, by the same uplink and with the same detection of a dead link.
+pub(crate) fn connect_plain(addr: SocketAddr, timeout: Duration) -> BoxFuture<'static, io::Result<Stream>> {
+    Box::pin(io_timeout(timeout, async move { Stream::new(socket::connect(addr, None)?)?.connected().await }))
 }
 
 async fn connect(target: &Endpoint, local_port: Option<u16>) -> io::Result<Stream> {

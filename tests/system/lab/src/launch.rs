@@ -75,7 +75,8 @@ impl Launch {
     /// Any program that prints JSON lines. Error messages and the log have this name.
     pub fn new(name: &str, program: impl AsRef<OsStr>) -> Self {
         let mut command = Command::new(program);
-        command.env_remove("RUST_LOG");
+        // No node of a lab may use the proxy of the machine.
+        command.env_remove("RUST_LOG").env("no_proxy", "*");
         Launch {
             name: name.to_owned(),
             command,

@@ -2,6 +2,7 @@
 
 mod datagrams;
 mod http3;
+mod strain;
 mod windows;
 
 use std::{
@@ -66,6 +67,8 @@ pub(in crate::net::transport::quic) struct ConnectionState {
     unread: Unread,
     unreliable: datagrams::Unreliable,
     bulk: Bulk,
+    /// `None` until the peer is known.
+    watch: Option<strain::Watch>,
     /// What the budget knows of it. `None` until the handshake is complete.
     share: Option<Share>,
     /// Streams that this node reset for want of room, until they are dropped.
@@ -120,6 +123,7 @@ impl ConnectionState {
             unread: Unread::default(),
             unreliable: Default::default(),
             bulk: Bulk::default(),
+            watch: None,
             share: None,
             discarded: FlatSet::default(),
             pace: None,
@@ -404,6 +408,7 @@ impl ConnectionState {
         segments: usize,
         buf: &mut Vec<u8>,
     ) -> Option<Transmit> {
+        self.read_gauge(now);
         loop {
             if let Some(transmit) = self.quic.poll_transmit(now, segments, buf) {
                 return Some(transmit);
@@ -497,7 +502,7 @@ impl ConnectionState {
                 self.handshake_by = None;
                 wake(&mut self.waiters.change);
             }
-            Event::ConnectionLost { reason } => self.set_lost(reason),
+            Event::ConnectionLost { reason } => self.on_lost(reason),
             Event::Stream(StreamEvent::Opened { .. }) => wake(&mut self.waiters.inbound),
             Event::Stream(StreamEvent::Available { .. }) => wake(&mut self.waiters.outbound),
             Event::Stream(StreamEvent::Readable { id }) => {

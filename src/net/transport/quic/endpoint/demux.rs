@@ -9,6 +9,7 @@ use std::{
 
 use crate::{
     base::{logs, mutex::Mutex},
+    net::transport::gauge::Strains,
     net::{
         limits::MAINLINE_ANSWER_BYTES,
         transport::{
@@ -124,6 +125,10 @@ impl Datagrams {
         self.sockets.1.clone()
     }
 
+    pub(crate) fn strains(&self) -> Strains {
+        self.sockets.2.clone()
+    }
+
     /// The bound addresses of the sockets.
     pub fn local_addrs(&self) -> Vec<SocketAddr> {
         self.sockets.table().sockets.iter().filter_map(Weak::upgrade).map(|socket| socket.local).collect()
@@ -138,7 +143,11 @@ impl fmt::Debug for Datagrams {
 
 /// The listening sockets of a transport, and the queues for what they receive beside QUIC.
 #[derive(Default)]
-pub(crate) struct Sockets(Mutex<Table>, pub(super) Arc<crate::net::transport::quic::Carriers>);
+pub(crate) struct Sockets(
+    Mutex<Table>,
+    pub(super) Arc<crate::net::transport::quic::Carriers>,
+    pub(super) Strains,
+);
 
 #[derive(Default)]
 struct Table {

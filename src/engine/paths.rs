@@ -1,0 +1,306 @@
+//! Judges each path by what it carries, and tries the others.
+//!
+//! | The path carries | Then | See |
+//! |---|---|---|
+//! | no handshake | the other transport, and the HTTP proxy | [`detours`] |
+//! | little of much | a comparison with TCP; if that wins, QUIC counts as blocked | [`trial`] |
+//! | nothing any more | knocks, until it does again | [`outages`] |
+//! | only through a relay | the private addresses of a contact | [`Paths::on_introduced`] |
+//!
+//! The regular dials and their back-offs are those of `peering` and of the relay client. Dials here come on top, and
+//! their failures count against nobody.
+
+mod detours;
+mod limits;
+mod outages;
+mod probe;
+mod replacing;
+mod trial;
+
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    time::Instant,
+};
+
+use futures::FutureExt;
+use libp2p::{
+    Multiaddr, PeerId,
+    swarm::{
+        ConnectionId, DialError,
+        dial_opts::{DialOpts, PeerCondition},
+    },
+};
+use smol::future;
+
+use self::{
+    detours::{Detours, Step, twin},
+    outages::{Due, Outages},
+    replacing::Replacing,
+    trial::Verdict,
+};
+use crate::{
+    base::{features, logs},
+    engine::{
+        peering::{Connections, Network},
+        rooms::Rooms,
+    },
+    net::{
+        connections::{dial_error::describe, upkeep::PING},
+        protocols::{Protocol, StreamEvent, Streams},
+        resolved::ResolvedNames,
+        scope,
+        server_name::ServerName,
+        transport::{
+            Side,
+            gauge::{Strain, Strains},
+            handshakes::Handshakes,
+            proxy, tcp,
+        },
+    },
+};
+
+/// A build with one transport has few paths, and no room.
+pub(crate) const IS_BUILT: bool = features::QUIC.is_built;
+
+pub(crate) struct Paths {
+    detours: Detours,
+    outages: Outages,
+    replacing: Replacing,
+    /// Relayed peers, and their private addresses that were not dialled yet.
+    nearby: Vec<(PeerId, Vec<Multiaddr>)>,
+    /// Dials under way, which the swarm limits. One through the proxy has the address that it stands for.
+    dials: Vec<(ConnectionId, Option<Multiaddr>)>,
+    /// The host of the latest dial through the proxy, if that has failed, and why.
+    proxy_failure: Option<(Multiaddr, String)>,
+    strains: Strains,
+    resolved: ResolvedNames,
+    streams: Streams,
+    /// One trial, and a knock for each lost host.
+    tasks: Protocol<Option<Event>>,
+}
+
+pub(crate) enum Event {
+    Strain(Strain),
+    Verdict(Verdict),
+    /// A lost host has answered a knock.
+    Answer(PeerId),
+}
+
+impl Paths {
+    pub(crate) fn new(
+        streams: &Streams,
+        side: Option<&Side>,
+        handshakes: &Handshakes,
+        resolved: ResolvedNames,
+    ) -> Self {
+        Paths {
+            detours: Detours::default(),
+            outages: Outages::default(),
+            replacing: Replacing::new(handshakes.clone(), Instant::now()),
+            nearby: Vec::new(),
+            dials: Vec::new(),
+            proxy_failure: None,
+            strains: side.map(Side::strains).unwrap_or_default(),
+            resolved,
+            streams: streams.clone(),
+            tasks: Protocol::new(streams, PING, 1 + limits::ENTRIES, false),
+        }
+    }
+
+    /// Waits for the next event, which is for [`Self::on_event`].
+    pub(crate) async fn next(&mut self) -> Event {
+        let done = async {
+            loop {
+                if let StreamEvent::Done(Some(event)) = self.tasks.next().await {
+                    return event;
+                }
+            }
+        };
+        future::or(future::poll_fn(|cx| self.strains.poll(cx).map(Event::Strain)), done).await
+    }
+
+    pub(crate) fn on_event(
+        &mut self,
+        event: Event,
+        connections: &Connections,
+        network: &mut dyn Network,
+        now: Instant,
+    ) {
+        match event {
+            Event::Strain(strain) => self.on_strain(strain, connections, network, now),
+            Event::Verdict(verdict) => self.replacing.on_verdict(verdict, &connections.table, network, now),
+            Event::Answer(peer) => {
+                if let Some(addr) = self.outages.on_answer(peer) {
+                    self.dial(vec![addr], None, network);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        let all = [self.detours.next_timeout(), self.outages.next_timeout(), self.replacing.next_timeout()];
+        all.into_iter().flatten().min()
+    }
+
+    /// Does what is due.
+    pub(crate) fn poll(
+        &mut self,
+        connections: &Connections,
+        rooms: &Rooms,
+        network: &mut dyn Network,
+        now: Instant,
+    ) {
+        while let Some((step, addr)) = self.detours.poll(now) {
+            if step == Step::OtherTransport {
+                self.dial(vec![addr], None, network);
+            } else if let Some(proxied) = proxy::address(&addr) {
+                self.dial(vec![proxied], Some(addr), network);
+            }
+        }
+        while let Some(due) = self.outages.poll(now) {
+            match due {
+                Due::Dial(peer) => self.dial(connections.addresses_of(peer, now), None, network),
+                Due::Knock(peer, door) => {
+                    self.tasks.spawn(tcp::connect_plain(door, limits::KNOCK_PAUSE).map(move |result| {
+                        let is_silent = result.is_err_and(|e| e.kind() != io::ErrorKind::ConnectionRefused);
+                        (!is_silent).then_some(Event::Answer(peer))
+                    }))
+                }
+            }
+        }
+        while let Some((_, addrs)) = self
+            .nearby
+            .iter_mut()
+            .find(|(peer, addrs)| !addrs.is_empty() && rooms.contact_name(peer).is_some())
+        {
+            let addrs = std::mem::take(addrs);
+            self.dial(addrs, None, network);
+        }
+        self.replacing.poll(&connections.table, now);
+    }
+
+    /// A regular dial of a bootstrap peer or relay is under way.
+    pub(crate) fn on_dialing(&mut self, id: ConnectionId, addrs: &[Multiaddr], now: Instant) {
+        self.detours.on_dial(id, addrs, now);
+    }
+
+    /// There is a new connection. If it leads through the proxy, `addr` becomes the peer's own.
+    pub(crate) fn on_connected(
+        &mut self,
+        (peer, id): (PeerId, ConnectionId),
+        addr: &mut Multiaddr,
+        connections: &mut Connections,
+        now: Instant,
+    ) {
+        if let Some(proxied) = self.take_dial(id) {
+            if let Some(own) = proxied {
+                logs::info!("{own} is reached through the HTTP proxy");
+                *addr = own;
+            }
+            for named in [Some(&*addr), twin(addr).as_ref()].into_iter().flatten() {
+                connections.bootstraps.set_peer_at(named, peer);
+            }
+        }
+        self.outages.on_connected(peer, now);
+        if !scope::is_circuit(addr) {
+            self.detours.on_connected(peer, addr);
+            self.forget_nearby(peer);
+            self.proxy_failure = None;
+        }
+    }
+
+    /// Returns whether the dial was one of this subsystem.
+    pub(crate) fn on_dial_failure(&mut self, id: ConnectionId, error: &DialError) -> bool {
+        let Some(proxied) = self.take_dial(id) else { return false };
+        let why = describe(error);
+        logs::debug!("another path has failed: {why}");
+        if let Some(addr) = proxied {
+            self.proxy_failure = Some((addr, why));
+        }
+        true
+    }
+
+    /// Why the proxy does not help, for a user whose bootstrap peer or relay is down.
+    pub(crate) fn advice(&self) -> Option<String> {
+        let (addr, why) = self.proxy_failure.as_ref()?;
+        Some(format!("{addr} is not reached directly, nor through the HTTP proxy: {why}"))
+    }
+
+    /// A peer has told its addresses. A private one in no network of this machine may be behind the next router. It is
+    /// dialled once, if the peer is relayed and is or becomes a contact: strangers must not aim this node there.
+    pub(crate) fn on_introduced(&mut self, peer: PeerId, addrs: &[Multiaddr], connections: &Connections) {
+        if !connections.table.is_relayed(&peer) || self.nearby.iter().any(|(other, _)| *other == peer) {
+            return;
+        }
+        let mut nearby = Vec::new();
+        for addr in addrs {
+            if let Some(IpAddr::V4(ip)) = scope::ip_of(addr)
+                && ip.is_private()
+                && !connections.book.networks().is_on_link(ip.into())
+                && scope::is_transport_address(addr)
+                && nearby.len() < limits::NEARBY_ADDRESSES
+                && let Ok(addr) = addr.clone().with_p2p(peer)
+            {
+                nearby.push(addr);
+            }
+        }
+        if self.nearby.len() == limits::ENTRIES {
+            self.nearby.remove(0);
+        }
+        self.nearby.push((peer, nearby));
+    }
+
+    /// The last connection to a peer is closed, and the table still has it.
+    pub(crate) fn on_lost(
+        &mut self,
+        peer: PeerId,
+        is_host: bool,
+        is_neighbour: bool,
+        connections: &Connections,
+        now: Instant,
+    ) {
+        self.forget_nearby(peer);
+        let door = self.dialled(peer, connections).filter(|_| is_host).and_then(|(ip, addr)| {
+            Some((
+                SocketAddr::new(ip, ServerName::at(&addr)?.port),
+                connections.table.dialled(&peer)?.clone(),
+            ))
+        });
+        if door.is_some() || is_neighbour && !connections.is_static || connections.is_leased(&peer) {
+            self.outages.on_lost(peer, door, now);
+        }
+    }
+
+    /// Where this node has dialled a connected peer on another machine directly, with an IP address in place of a name.
+    fn dialled(&self, peer: PeerId, connections: &Connections) -> Option<(IpAddr, Multiaddr)> {
+        let addr = connections.table.dialled(&peer)?.clone().with_p2p(peer).ok()?;
+        let addr = self.resolved.get(&addr, peer).unwrap_or(addr);
+        Some((scope::ip_of(&addr).filter(|ip| !ip.is_loopback())?, addr))
+    }
+
+    /// `addrs`: of one peer.
+    fn dial(&mut self, addrs: Vec<Multiaddr>, proxied: Option<Multiaddr>, network: &mut dyn Network) {
+        let Some(first) = addrs.first() else { return };
+        logs::debug!("trying another path: {addrs:?}");
+        let opts = match scope::peer_of(first) {
+            Some(peer) => DialOpts::peer_id(peer).addresses(addrs).condition(PeerCondition::Always).build(),
+            None => first.clone().into(),
+        };
+        let id = opts.connection_id();
+        if network.dial(opts).is_ok() {
+            self.dials.push((id, proxied));
+        }
+    }
+
+    fn take_dial(&mut self, id: ConnectionId) -> Option<Option<Multiaddr>> {
+        let at = self.dials.iter().position(|(dial, _)| *dial == id)?;
+        Some(self.dials.swap_remove(at).1)
+    }
+
+    fn forget_nearby(&mut self, peer: PeerId) {
+        if let Some(at) = self.nearby.iter().position(|(other, _)| *other == peer) {
+            self.nearby.remove(at);
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! The other ways to a bootstrap peer or relay whose dial has not connected: first the other transport at the same port,
+//! then the HTTP proxy. Pure.
+
+use std::time::Instant;
+
+use libp2p::{Multiaddr, PeerId, multiaddr::Protocol, swarm::ConnectionId};
+
+use super::limits;
+use crate::net::scope;
+
+#[derive(Default)]
+pub(super) struct Detours(Vec<Host>);
+
+/// A host that was dialled, and has not been connected since.
+struct Host {
+    addr: Multiaddr,
+    twin: Multiaddr,
+    /// The regular dial that began the latest round.
+    dial: ConnectionId,
+    rounds: u32,
+    /// The next step of that round.
+    step: Option<Step>,
+    /// When that is due, or else when another round may begin.
+    due: Instant,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    OtherTransport,
+    Proxy,
+}
+
+impl Detours {
+    /// A regular dial of one host at these addresses is under way. It may be reported any number of times.
+    pub(super) fn on_dial(&mut self, dial: ConnectionId, addrs: &[Multiaddr], now: Instant) {
+        for addr in addrs {
+            let is_over = |host: &Host| host.step.is_none() && host.due <= now;
+            let known = self.0.iter().position(|host| host.addr == *addr || host.twin == *addr);
+            if known.is_some_and(|at| self.0[at].dial == dial || !is_over(&self.0[at])) {
+                continue;
+            }
+            let Some(twin) = twin(addr) else { continue };
+            let rounds = known.map_or(0, |at| self.0.remove(at).rounds + 1);
+            if self.0.len() == limits::ENTRIES {
+                let Some(at) = self.0.iter().position(is_over) else { return };
+                self.0.remove(at);
+            }
+            let is_worth = !scope::is_quic(&twin)
+                || rounds < limits::QUIC_GUESS_ROUNDS
+                || rounds.is_multiple_of(limits::QUIC_GUESS_ROUNDS);
+            let step =
+                Some(if is_worth && !addrs.contains(&twin) { Step::OtherTransport } else { Step::Proxy });
+            self.0.push(Host {
+                addr: addr.clone(),
+                twin,
+                dial,
+                rounds,
+                step,
+                due: now + limits::DETOUR_STEP,
+            });
+        }
+    }
+
+    /// There is a direct connection.
+    pub(super) fn on_connected(&mut self, peer: PeerId, addr: &Multiaddr) {
+        self.0.retain(|host| {
+            scope::peer_of(&host.addr) != Some(peer)
+                && !addr.starts_with(&host.addr)
+                && !addr.starts_with(&host.twin)
+        });
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.0.iter().filter(|host| host.step.is_some()).map(|host| host.due).min()
+    }
+
+    /// A step that is due, and the address for it.
+    pub(super) fn poll(&mut self, now: Instant) -> Option<(Step, Multiaddr)> {
+        let host = self.0.iter_mut().find(|host| host.step.is_some() && host.due <= now)?;
+        let step = host.step?;
+        (host.step, host.due) = match step {
+            Step::OtherTransport => (Some(Step::Proxy), now + limits::DETOUR_STEP),
+            Step::Proxy => (None, now + limits::DETOUR_REST),
+        };
+        let is_twin = step == Step::OtherTransport || scope::is_quic(&host.addr);
+        Some((step, if is_twin { &host.twin } else { &host.addr }.clone()))
+    }
+}
+
+/// The address of the other transport at the same host and port, where a relay has it. Nothing blocks one on loopback.
+pub(super) fn twin(addr: &Multiaddr) -> Option<Multiaddr> {
+    let mut parts = addr.iter();
+    let host = Multiaddr::empty().with(parts.next().filter(|host| match host {
+        Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name) => name != "localhost",
+        _ => scope::ip_of(addr).is_some_and(|ip| !ip.is_loopback()),
+    })?);
+    let twin = match parts.next()? {
+        Protocol::Tcp(port) => host.with(Protocol::Udp(port)).with(Protocol::QuicV1),
+        Protocol::Udp(port) if parts.next()? == Protocol::QuicV1 => host.with(Protocol::Tcp(port)),
+        _ => return None,
+    };
+    parts.try_fold(twin, |twin, part| matches!(part, Protocol::P2p(_)).then(|| twin.with(part)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{Step::*, *};
+
+    const TCP: &str = "/dns4/relay.example/tcp/443";
+    const QUIC: &str = "/dns4/relay.example/udp/443/quic-v1";
+
+    fn addr(text: &str) -> Multiaddr {
+        text.parse().expect("an address")
+    }
+
+    /// What follows so many regular dials, each of which hangs for a minute.
+    fn steps(named: &[&str], dials: usize) -> Vec<(Step, Multiaddr)> {
+        let (mut detours, start) = (Detours::default(), Instant::now());
+        let named: Vec<_> = named.iter().copied().map(addr).collect();
+        let step = |second: usize| {
+            let now = start + Duration::from_secs(second as u64);
+            detours.on_dial(ConnectionId::new_unchecked(second / 60), &named, now);
+            detours.poll(now)
+        };
+        (0..60 * dials).filter_map(step).collect()
+    }
+
+    #[test]
+    fn the_other_transport_comes_before_the_proxy() {
+        assert_eq!(steps(&[QUIC], 1), [(OtherTransport, addr(TCP)), (Proxy, addr(TCP))]);
+        assert_eq!(steps(&[TCP], 1), [(OtherTransport, addr(QUIC)), (Proxy, addr(TCP))]);
+        assert_eq!(steps(&[QUIC, TCP], 1), [(Proxy, addr(TCP))]);
+    }
+
+    #[test]
+    fn a_dead_host_seldom_costs_a_quic_dial() {
+        assert_eq!(steps(&[TCP], 80).iter().filter(|(step, _)| *step == OtherTransport).count(), 17);
+    }
+
+    #[test]
+    fn a_connection_ends_the_round() {
+        let (mut detours, now) = (Detours::default(), Instant::now());
+        detours.on_dial(ConnectionId::new_unchecked(1), &[addr(QUIC)], now);
+        assert_eq!((detours.poll(now), detours.next_timeout()), (None, Some(now + limits::DETOUR_STEP)));
+        detours.on_connected(PeerId::random(), &addr(TCP));
+        assert_eq!(detours.next_timeout(), None);
+    }
+
+    #[test]
+    fn only_plain_addresses_of_other_machines_have_detours() {
+        let circuit = format!("{TCP}/p2p/{}/p2p-circuit", PeerId::random());
+        let others =
+            ["/ip4/127.0.0.1/tcp/1", "/dns/localhost/tcp/1", "/dnsaddr/a", "/dns/a/tcp/1/ws", &circuit];
+        assert_eq!(steps(&others, 1), []);
+    }
+}

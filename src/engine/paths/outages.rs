@@ -1,0 +1,123 @@
+//! The end of an outage is noticed within a second, however long the pauses between dials have grown. Pure.
+//!
+//! A lost bootstrap peer or relay gets *knocks*: the first packet of TCP, to which a refusal is an answer, too. When the
+//! host is back, the neighbours that were lost with it are dialled.
+
+use std::{net::SocketAddr, time::Instant};
+
+use libp2p::{Multiaddr, PeerId};
+
+use super::limits;
+use crate::net::gossip::limits::DEAD_LINK;
+
+/// The oldest first.
+#[derive(Default)]
+pub(super) struct Outages(Vec<Lost>);
+
+struct Lost {
+    peer: PeerId,
+    since: Instant,
+    /// For a host: where it is knocked at, and where it is dialled.
+    door: Option<(SocketAddr, Multiaddr)>,
+    /// When to knock at a host, or to dial a neighbour.
+    due: Option<Instant>,
+    tries: u8,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Due {
+    Knock(PeerId, SocketAddr),
+    Dial(PeerId),
+}
+
+impl Outages {
+    /// A host with its door, or a neighbour.
+    pub(super) fn on_lost(&mut self, peer: PeerId, door: Option<(SocketAddr, Multiaddr)>, now: Instant) {
+        if self.0.len() == limits::ENTRIES {
+            self.0.remove(self.0.iter().position(|lost| lost.door.is_none()).unwrap_or(0));
+        }
+        let due = door.is_some().then(|| now + limits::KNOCK_PAUSE);
+        self.0.push(Lost { peer, since: now, door, due, tries: 0 });
+    }
+
+    /// Ends the knocks, and returns where to dial. A host that answers the first knock is left to the regular dials.
+    pub(super) fn on_answer(&mut self, peer: PeerId) -> Option<Multiaddr> {
+        let lost = self.0.iter_mut().find(|lost| lost.peer == peer)?;
+        lost.due.take().filter(|_| lost.tries > 1)?;
+        Some(lost.door.as_ref()?.1.clone())
+    }
+
+    pub(super) fn on_connected(&mut self, peer: PeerId, now: Instant) {
+        let Some(at) = self.0.iter().position(|lost| lost.peer == peer) else { return };
+        let back = self.0.remove(at);
+        for lost in &mut self.0 {
+            // Connections notice one outage at different times.
+            if back.door.is_some() && lost.door.is_none() && lost.since + DEAD_LINK >= back.since {
+                (lost.due, lost.tries) = (Some(now), 0);
+            }
+        }
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.0.iter().filter_map(|lost| lost.due).min()
+    }
+
+    pub(super) fn poll(&mut self, now: Instant) -> Option<Due> {
+        let lost = self.0.iter_mut().find(|lost| lost.due.is_some_and(|due| due <= now))?;
+        let outage = now.duration_since(lost.since);
+        lost.tries = lost.tries.saturating_add(1);
+        let (due, pause, goes_on) = match &lost.door {
+            Some((door, _)) => {
+                let pause = limits::KNOCK_PAUSE.max(outage / limits::KNOCK_PART);
+                (Due::Knock(lost.peer, *door), pause, outage < limits::KNOCKING)
+            }
+            None => (Due::Dial(lost.peer), limits::DETOUR_STEP, lost.tries < limits::REUNION_DIALS),
+        };
+        lost.due = goes_on.then(|| now + pause);
+        Some(due)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lose_host(outages: &mut Outages, now: Instant) -> PeerId {
+        let host = PeerId::random();
+        outages.on_lost(host, Some((([192, 0, 2, 1], 1).into(), Multiaddr::empty())), now);
+        host
+    }
+
+    fn drain(outages: &mut Outages, most: usize) -> Vec<Due> {
+        std::iter::from_fn(|| outages.poll(outages.next_timeout()?)).take(most).collect()
+    }
+
+    #[test]
+    fn a_dead_host_gets_a_bounded_number_of_knocks_however_many_neighbours_go() {
+        let (mut outages, now) = (Outages::default(), Instant::now());
+        lose_host(&mut outages, now);
+        (0..100).for_each(|_| outages.on_lost(PeerId::random(), None, now));
+        assert!((850..950).contains(&drain(&mut outages, 2000).len()));
+    }
+
+    #[test]
+    fn only_an_answer_after_silence_brings_a_dial() {
+        for (knocks, is_dialled) in [(1, false), (2, true), (300, true)] {
+            let mut outages = Outages::default();
+            let host = lose_host(&mut outages, Instant::now());
+            drain(&mut outages, knocks);
+            assert_eq!(outages.on_answer(host).is_some(), is_dialled);
+            assert_eq!((outages.on_answer(host), outages.next_timeout()), (None, None));
+        }
+    }
+
+    #[test]
+    fn the_neighbours_that_were_lost_with_a_host_are_dialled_when_it_is_back() {
+        let (mut outages, start, neighbour) = (Outages::default(), Instant::now(), PeerId::random());
+        outages.on_lost(PeerId::random(), None, start);
+        outages.on_lost(neighbour, None, start + DEAD_LINK);
+        let host = lose_host(&mut outages, start + 2 * DEAD_LINK);
+        outages.on_connected(host, start + 9 * DEAD_LINK);
+        assert_eq!(drain(&mut outages, 9), [neighbour; 3].map(Due::Dial));
+    }
+}

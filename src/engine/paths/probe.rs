@@ -1,0 +1,116 @@
+//! Measures what a path carries, by many pings at once. Every libp2p peer returns those.
+
+use std::{
+    future::poll_fn,
+    io,
+    pin::pin,
+    task::{Poll, ready},
+    time::{Duration, Instant},
+};
+
+use futures::{AsyncRead, AsyncWrite, FutureExt, future::BoxFuture};
+use libp2p::{
+    Multiaddr, PeerId, Transport,
+    core::{
+        Endpoint,
+        transport::{DialOpts, PortUse},
+        upgrade::Version,
+    },
+    identity::Keypair,
+    swarm::ConnectionId,
+};
+use multistream_select::dialer_select_proto;
+use smol::future;
+
+use super::{limits, trial::Measure};
+use crate::{
+    base::{logs, timeout::timeout},
+    net::{
+        connections::upkeep::PING,
+        nat::autonat::exchange::DrivenConnection,
+        protocols::Streams,
+        transport::{self, Authenticated, TransportSet, Unsecured},
+    },
+};
+
+pub(super) struct Probes {
+    pub(super) streams: Streams,
+    pub(super) suspect: (PeerId, Option<ConnectionId>),
+    pub(super) witness: Option<Witness>,
+}
+
+/// A host that this node can dial.
+pub(super) struct Witness {
+    pub(super) quic: Multiaddr,
+    pub(super) tcp: Multiaddr,
+    /// QUIC has reached it, so a handshake that fails is evidence.
+    pub(super) has_quic: bool,
+}
+
+impl Measure for Probes {
+    async fn suspect(&mut self, time: Duration) -> u32 {
+        let (peer, Some(connection)) = self.suspect else { return 0 };
+        let stream = self.streams.open_on(peer, connection, PING);
+        let rate = rate(stream.map(|stream| stream.map(Unsecured::new)).boxed(), time).await;
+        logs::debug!("{peer} returns {rate} bytes a second");
+        rate
+    }
+
+    async fn witness(&mut self) -> Option<(u32, u32)> {
+        let Witness { quic, tcp, has_quic } = self.witness.take()?;
+        // With this node's key, the witness would take them for replacements of the connection that it has.
+        let (mut transport, driver) =
+            transport::beside(&Keypair::generate_ed25519(), TransportSet::All).ok()?;
+        self.streams.spawn(driver);
+        let (quic, tcp) = future::zip(anew(&mut transport, quic), anew(&mut transport, tcp)).await;
+        let (quic, tcp) = (quic.or(has_quic.then_some(0))?, tcp?);
+        logs::debug!("the witness returns {quic} bytes a second by QUIC, and {tcp} by TCP");
+        Some((quic, tcp))
+    }
+}
+
+/// The rate of a new connection, if there is one.
+fn anew(transport: &mut Authenticated, addr: Multiaddr) -> BoxFuture<'static, Option<u32>> {
+    let dial = transport.dial(addr, DialOpts { role: Endpoint::Dialer, port_use: PortUse::New });
+    Box::pin(async move {
+        let (_, muxer) = timeout(limits::PROBE_HANDSHAKE, dial.ok()?).await?.ok()?;
+        let mut connection = DrivenConnection(muxer);
+        // A new connection permits a stream at once.
+        let stream = poll_fn(|cx| connection.poll_open(cx)).now_or_never()?.ok()?;
+        let stream = dialer_select_proto(stream, std::iter::once(PING), Version::V1)
+            .map(|agreed| Ok(Unsecured::new(agreed.map_err(io::Error::other)?.1)));
+        future::or(rate(stream.boxed(), limits::PROBE).map(Some), connection.map(|()| None)).await
+    })
+}
+
+/// The bytes a second that come back within `time`. A peer that knows no pings cannot be found slow.
+async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, time: Duration) -> u32 {
+    let (began, mut sent, mut returned) = (Instant::now(), 0, 0);
+    let all = if time == limits::LAST_PROBE { limits::LAST_PROBE_BYTES } else { limits::PROBE_BYTES };
+    let exchange = async {
+        let (mut stream, mut bytes) = (pin!(stream.await?), [0; 1024]);
+        poll_fn(|cx| {
+            while returned < all {
+                let most = all.min(limits::PROBE_FIRST_BYTES + 2 * returned);
+                while sent < most
+                    && let Poll::Ready(count @ 1..) =
+                        stream.as_mut().poll_write(cx, &bytes[..bytes.len().min(most - sent)])?
+                {
+                    sent += count;
+                }
+                // Reading must go on while that is pending.
+                let _ = stream.as_mut().poll_flush(cx)?;
+                match ready!(stream.as_mut().poll_read(cx, &mut bytes))? {
+                    0 => break,
+                    count => returned += count,
+                }
+            }
+            io::Result::Ok(()).into()
+        })
+        .await
+    };
+    match timeout(time, exchange).await {
+        Some(Err(e)) if e.kind() == io::ErrorKind::Unsupported => u32::MAX,
+        _ => returned as u32 * 1000 / (began.elapsed().as_millis() as u32).max(1),
+    }
+}

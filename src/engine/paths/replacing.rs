@@ -1,0 +1,164 @@
+//! Begins trials, and carries out their verdicts.
+//!
+//! To *shun* an address is to refuse QUIC to it and from it. Dials, relays and hole punches then find TCP as they do
+//! where UDP is blocked, also with a peer of an earlier release.
+
+use std::{net::IpAddr, sync::atomic::Ordering::Relaxed, time::Instant};
+
+use futures::FutureExt;
+use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
+
+use super::{
+    Event, Paths,
+    detours::twin,
+    limits,
+    probe::{Probes, Witness},
+    trial::{self, Rests, Verdict},
+};
+use crate::{
+    base::logs,
+    engine::peering::{Connections, Network},
+    net::{
+        connections::table::ConnectionTable,
+        scope,
+        transport::{
+            gauge::{Strain, Symptom},
+            handshakes::Handshakes,
+        },
+    },
+};
+
+pub(super) struct Replacing {
+    /// One at a time, or they would measure each other.
+    trial: Option<Trial>,
+    rests: Rests,
+    /// The oldest first.
+    shuns: Vec<Shun>,
+    /// Tells the transport.
+    handshakes: Handshakes,
+}
+
+struct Trial {
+    strain: Strain,
+    /// `None`: it is closed already.
+    connection: Option<ConnectionId>,
+    witness: Option<(PeerId, IpAddr)>,
+}
+
+struct Shun {
+    peer: PeerId,
+    ip: IpAddr,
+    until: Instant,
+    /// When to look whether the peer is connected.
+    due: Instant,
+}
+
+impl Paths {
+    pub(super) fn on_strain(
+        &mut self,
+        strain: Strain,
+        connections: &Connections,
+        network: &dyn Network,
+        now: Instant,
+    ) {
+        let (&Strain { peer, ip, symptom, .. }, table) = (&strain, &connections.table);
+        if self.replacing.trial.is_some()
+            || connections.book.networks().is_neighbour(ip)
+            || !self.replacing.rests.allows(symptom, now)
+        {
+            return;
+        }
+        let connection = quic_connections(table, peer).max();
+        // A peer that is no host may be behind a NAT, which admits no new connection.
+        let is_host = |peer: &PeerId| connections.bootstraps.has(peer) || network.is_relay_in_use(peer);
+        let hosts = std::iter::once(&peer).chain(table.peers.keys()).filter(|peer| is_host(peer));
+        let (host, witness) = hosts.chain([&peer]).find_map(|host| self.witness(*host, connections)).unzip();
+        if witness.is_some() || symptom == Symptom::Void {
+            self.replacing.trial = Some(Trial { strain, connection, witness: host });
+            let probes = Probes { streams: self.streams.clone(), suspect: (peer, connection), witness };
+            self.tasks.spawn(trial::judge(probes).map(|verdict| Some(Event::Verdict(verdict))));
+        }
+    }
+
+    fn witness(&self, peer: PeerId, connections: &Connections) -> Option<((PeerId, IpAddr), Witness)> {
+        let book = &connections.book;
+        let (ip, addr) =
+            self.dialled(peer, connections).filter(|(ip, _)| !book.networks().is_neighbour(*ip))?;
+        let is_quic = scope::is_quic(&addr);
+        let is_other =
+            |other: &Multiaddr| scope::ip_of(other) == Some(ip) && scope::is_quic(other) != is_quic;
+        let other = book.dialable(peer).into_iter().find(is_other).or_else(|| twin(&addr))?;
+        let (quic, tcp) = if is_quic { (addr, other) } else { (other, addr) };
+        Some(((peer, ip), Witness { has_quic: is_quic || book.is_confirmed(peer, &quic), quic, tcp }))
+    }
+}
+
+impl Replacing {
+    pub(super) fn new(handshakes: Handshakes, now: Instant) -> Self {
+        Replacing { trial: None, rests: Rests::new(now), shuns: Vec::new(), handshakes }
+    }
+
+    pub(super) fn on_verdict(
+        &mut self,
+        verdict: Verdict,
+        table: &ConnectionTable,
+        network: &mut dyn Network,
+        now: Instant,
+    ) {
+        let Some(Trial { strain, connection, witness }) = self.trial.take() else { return };
+        match verdict {
+            Verdict::TcpIsBetter => {
+                logs::info!("QUIC carries far less than TCP: replacing the connection to {}", strain.peer);
+                for (peer, ip) in [Some((strain.peer, strain.ip)), witness].into_iter().flatten() {
+                    if self.shuns.len() == limits::ENTRIES {
+                        self.shuns.remove(0);
+                    }
+                    self.shuns.push(Shun {
+                        peer,
+                        ip,
+                        until: now + limits::SHUN,
+                        due: now + limits::SHUN_UNCONNECTED,
+                    });
+                    quic_connections(table, peer).for_each(|id| network.close(id));
+                }
+                self.tell_transport();
+            }
+            Verdict::Silent if strain.is_void.load(Relaxed) => {
+                logs::info!("no data reaches {} any more: closing that connection", strain.peer);
+                connection.into_iter().for_each(|id| network.close(id));
+            }
+            Verdict::Slow => self.rests.on_slow(now),
+            Verdict::Silent | Verdict::Keep => self.rests.on_kept(strain.symptom, now),
+        }
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.shuns.iter().map(|shun| shun.due).min()
+    }
+
+    pub(super) fn poll(&mut self, table: &ConnectionTable, now: Instant) {
+        while let Some(at) = self.shuns.iter().position(|shun| shun.due <= now) {
+            let shun = &mut self.shuns[at];
+            shun.due = now + limits::SHUN_UNCONNECTED;
+            let is_lost = !table.has(&shun.peer);
+            if is_lost || now >= shun.until {
+                self.shuns.remove(at);
+                self.tell_transport();
+            }
+            // The verdict has not helped, so the next one must wait.
+            if is_lost {
+                self.rests.on_slow(now);
+            }
+        }
+    }
+
+    fn tell_transport(&self) {
+        self.handshakes.set_shunned(self.shuns.iter().map(|shun| shun.ip).collect());
+    }
+}
+
+/// The direct ones of a peer.
+fn quic_connections(table: &ConnectionTable, peer: PeerId) -> impl Iterator<Item = ConnectionId> {
+    let all = table.peers.get(&peer).into_iter().flat_map(|entry| &entry.connections);
+    all.filter(|(_, one)| scope::is_quic(&one.addr) && !scope::is_circuit(&one.addr)).map(|(id, _)| *id)
+}

@@ -1,0 +1,145 @@
+//! Tells from the counters of a QUIC connection when it carries little of much. It sends nothing and has no timer.
+//!
+//! A symptom is no verdict: a slow line, a busy peer and a slow writer have the same ones.
+
+use std::{
+    net::IpAddr,
+    sync::{Arc, atomic::AtomicBool},
+    task::{Context, Poll, Waker},
+    time::Instant,
+};
+
+use libp2p::PeerId;
+
+use super::{limits, waiting::wait};
+use crate::base::{mutex::Mutex, task::wake};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Symptom {
+    /// Large packets pass at a low rate. A receiver sees no more than this.
+    Trickle,
+    /// Many of them are lost, too.
+    Loss,
+    /// Nothing is acknowledged, or most is lost.
+    Void,
+}
+
+/// A connection with a symptom.
+pub(crate) struct Strain {
+    pub(crate) peer: PeerId,
+    pub(crate) ip: IpAddr,
+    pub(crate) symptom: Symptom,
+    /// Follows the connection: its packets vanish. Otherwise they arrive, and what is late only waits for the peer.
+    pub(crate) is_void: Arc<AtomicBool>,
+}
+
+/// Holds the latest strain of a transport. One that is overwritten is reported again if it lasts.
+#[derive(Clone, Default)]
+pub(crate) struct Strains(Arc<Mutex<(Option<Strain>, Option<Waker>)>>);
+
+impl Strains {
+    pub(super) fn report(&self, strain: Strain) {
+        let (latest, waker) = &mut *self.0.lock();
+        *latest = Some(strain);
+        wake(waker);
+    }
+
+    pub(crate) fn poll(&self, cx: &mut Context<'_>) -> Poll<Strain> {
+        let (latest, waker) = &mut *self.0.lock();
+        latest.take().map_or_else(|| wait(waker, cx), Poll::Ready)
+    }
+}
+
+/// Totals of a connection, which wrap: the bytes sent, received and lost, the datagrams of both directions, and the
+/// acknowledgements received.
+pub(super) type Counters = [u32; 5];
+
+/// Compares the counters at the two ends of each period. Pure.
+pub(super) struct Gauge {
+    since: Instant,
+    before: Counters,
+    /// The slow periods in a row so far.
+    slow: u8,
+}
+
+impl Gauge {
+    pub(super) fn new(now: Instant) -> Self {
+        Gauge { since: now + limits::GAUGE_WARM_UP, before: [0; _], slow: 0 }
+    }
+
+    pub(super) fn is_due(&self, now: Instant) -> bool {
+        now >= self.since + limits::GAUGE_PERIOD
+    }
+
+    /// Whether most of what was sent in this period so far has arrived.
+    pub(super) fn is_passing(&self, counters: Counters) -> bool {
+        let [sent, _, lost, _, acks] = self.growth(counters);
+        acks > 0 && lost <= sent / 2
+    }
+
+    fn growth(&self, counters: Counters) -> Counters {
+        std::array::from_fn(|at| counters[at].wrapping_sub(self.before[at]))
+    }
+
+    /// Ends a period.
+    pub(super) fn read(&mut self, counters: Counters, now: Instant) -> Option<Symptom> {
+        let [sent, received, lost, datagrams, acks] = self.growth(counters);
+        let seconds = now.duration_since(self.since).as_secs().max(1) as u32;
+        let (bytes, passed) = (sent.saturating_add(received), received.max(sent.saturating_sub(lost)));
+        let is_low = passed / seconds < limits::SLOW_RATE;
+        let is_slow = is_low
+            && bytes / seconds >= limits::GAUGE_BYTES
+            && bytes / limits::GAUGE_DATAGRAM_BYTES >= datagrams;
+        let slow = if is_slow { self.slow.saturating_add(1) } else { 0 };
+        *self = Gauge { since: now, before: counters, slow };
+        if sent >= limits::GAUGE_BYTES && (acks == 0 || is_low && lost > sent / 2) {
+            return Some(Symptom::Void);
+        }
+        if slow > 1 && lost > limits::GAUGE_BYTES.max(sent / limits::GAUGE_LOSS_PART) {
+            return Some(Symptom::Loss);
+        }
+        (slow >= limits::GAUGE_TRICKLE_PERIODS).then_some(Symptom::Trickle)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// After each of some equal periods, in the first of which the counters wrap.
+    fn symptoms<const N: usize>(period: Counters) -> [Option<Symptom>; N] {
+        let start = Instant::now();
+        let mut gauge = Gauge { since: start, before: [u32::MAX; _], slow: 0 };
+        std::array::from_fn(|at| {
+            let n = at as u32 + 1;
+            gauge.read(period.map(|count| (n * count).wrapping_sub(1)), start + n * limits::GAUGE_PERIOD)
+        })
+    }
+
+    #[test]
+    fn idle_chatty_and_fast_connections_have_no_symptom() {
+        for period in [[30, 30, 0, 2, 0], [9000, 9000, 0, 200, 90], [900_000, 9000, 200_000, 900, 200]] {
+            assert_eq!(symptoms(period), [None; 9], "{period:?}");
+        }
+    }
+
+    #[test]
+    fn both_ends_notice_a_throttle_that_lasts() {
+        assert_eq!(symptoms([20_000, 400, 4000, 25, 8]), [None, Some(Symptom::Loss)]);
+        assert_eq!(symptoms([400, 16_000, 0, 22, 0]), [None, None, None, None, Some(Symptom::Trickle)]);
+    }
+
+    #[test]
+    fn one_acknowledgement_ends_a_stall_unless_it_shows_losses() {
+        let gauge = Gauge::new(Instant::now());
+        let periods = [[0, 40, 0, 1, 1], [2400, 40, 0, 3, 0], [40, 40, 2400, 2, 1]];
+        assert_eq!(periods.map(|counters| gauge.is_passing(counters)), [true, false, false]);
+    }
+
+    #[test]
+    fn packets_that_vanish_are_noticed_at_once() {
+        for period in [[2400, 0, 0, 2, 0], [6000, 60, 4800, 8, 2]] {
+            assert_eq!(symptoms(period), [Some(Symptom::Void); 2], "{period:?}");
+        }
+    }
+}

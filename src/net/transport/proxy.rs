@@ -1,0 +1,184 @@
+//! TCP through an HTTP proxy, by CONNECT (RFC 9110, section 9.3.6).
+//!
+//! Only an address that [`address`] has made leads here. It has `/http` behind its port, and a name as `/sni`, which
+//! this node does not resolve: behind a proxy, often only the proxy can.
+
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::OnceLock,
+};
+
+use futures::{AsyncReadExt, AsyncWriteExt};
+use libp2p::{Multiaddr, multiaddr::Protocol};
+
+use super::{Unsecured, dns, limits, tcp};
+use crate::{
+    base::{
+        base64, features,
+        model::spelling::{self, decode_percent},
+    },
+    net::{
+        scope::{self, Prefix},
+        server_name::ServerName,
+    },
+};
+
+/// The smallest builds have no room for it.
+pub(crate) const IS_BUILT: bool = features::QUIC.is_built;
+
+/// The proxy's URL, and the hosts that are exempt from it.
+static SETTING: OnceLock<(String, String)> = OnceLock::new();
+
+/// Takes the proxy from the usual variables. The program calls it; a node in another program uses no proxy.
+pub(crate) fn read_environment() {
+    let first = |names: &[&str]| {
+        names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+    };
+    if IS_BUILT
+        && let Some(url) = first(&["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "http_proxy"])
+    {
+        SETTING.get_or_init(|| (url, first(&["no_proxy", "NO_PROXY"]).unwrap_or_default()));
+    }
+}
+
+/// The way through the proxy to a TCP address, if there is a proxy for its host.
+pub(crate) fn address(tcp: &Multiaddr) -> Option<Multiaddr> {
+    let ((_, exempt), ServerName { host, port }) = (SETTING.get()?, ServerName::at(tcp)?);
+    if !is_proxied(&host, exempt) {
+        return None;
+    }
+    let host = scope::ip_of(tcp).map_or(Protocol::Sni(host.into()), Protocol::from);
+    let addr = Multiaddr::empty().with(host).with(Protocol::Tcp(port)).with(Protocol::Http);
+    Some(tcp.iter().skip(2).fold(addr, Multiaddr::with))
+}
+
+/// Where an address of [`address`] leads.
+pub(super) fn target(addr: &Multiaddr) -> Option<ServerName> {
+    let mut parts = addr.iter();
+    match (parts.next()?, parts.next()?, parts.next()?) {
+        (Protocol::Sni(host), Protocol::Tcp(port), Protocol::Http) => {
+            Some(ServerName { host: host.into(), port })
+        }
+        (.., Protocol::Http) => ServerName::at(addr),
+        _ => None,
+    }
+    .filter(|target| SETTING.get().is_some_and(|(_, exempt)| is_proxied(&target.host, exempt)))
+}
+
+pub(super) async fn connect(target: ServerName) -> io::Result<Unsecured> {
+    let (proxy, headers) = parse(SETTING.get().map_or("", |(url, _)| url)).map_err(io::Error::other)?;
+    let ips = match proxy.host.parse() {
+        Ok(ip) => vec![ip],
+        Err(_) => dns::addresses(&proxy.host, Default::default()).await.map_err(io::Error::other)?,
+    };
+    let mut stream = Err(io::ErrorKind::NotFound.into());
+    for ip in ips {
+        if stream.is_err() {
+            stream = tcp::connect_plain(SocketAddr::new(ip, proxy.port), limits::PROXY_CONNECT).await;
+        }
+    }
+    let mut stream = Unsecured::new(stream?);
+    stream
+        .write_all(format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{headers}\r\n").as_bytes())
+        .await?;
+    read_answer(&mut stream).await?;
+    Ok(stream)
+}
+
+/// Reads the head and not a byte more: what follows is the peer's.
+async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
+    let (mut head, mut byte) = (Vec::new(), [0]);
+    while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") && head.len() < limits::PROXY_HEAD_BYTES {
+        stream.read_exact(&mut byte).await?;
+        head.push(byte[0]);
+    }
+    let is_http = head.starts_with(b"HTTP/1.") && head.len() < limits::PROXY_HEAD_BYTES;
+    let status =
+        head.get(9..12).filter(|_| is_http).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
+    Err(io::Error::other(match status {
+        Some(200..300u16) => return Ok(()),
+        Some(status @ (401 | 407)) => format!("status {status}; give it as http://USER:PASSWORD@HOST:PORT"),
+        Some(403) => "status 403; many proxies allow only port 443".into(),
+        Some(status) => format!("status {status}"),
+        None => "its answer is not HTTP".into(),
+    }))
+}
+
+/// The proxy, and the header lines for it. The error has no password.
+fn parse(url: &str) -> Result<(ServerName, String), String> {
+    let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
+    let (user, place) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let proxy = spelling::host_and_port(place)
+        .filter(|(host, _)| !host.is_empty() && scheme.eq_ignore_ascii_case("http"))
+        .and_then(|(host, port)| {
+            Some(ServerName { host, port: port.map_or(Ok(80), |port| port.parse()).ok()? })
+        })
+        .ok_or_else(|| format!("'{scheme}://{place}' is no HTTP proxy; write http://HOST:PORT"))?;
+    if user.is_empty() {
+        return Ok((proxy, String::new()));
+    }
+    let credentials = base64::encode(decode_percent(user).as_deref().unwrap_or(user).as_bytes());
+    Ok((proxy, format!("Proxy-Authorization: Basic {credentials}\r\n")))
+}
+
+/// `exempt`: `*`, or domains, addresses and networks with commas between them.
+fn is_proxied(host: &str, exempt: &str) -> bool {
+    let (ip, dotted) = (host.parse::<IpAddr>().ok(), format!(".{host}").to_ascii_lowercase());
+    let covers = |entry: &str| match ip {
+        _ if entry == "*" => true,
+        Some(ip) => entry.parse::<Prefix>().is_ok_and(|network| network.contains(ip)),
+        None => dotted.ends_with(&format!(".{}", entry.trim_start_matches(['*', '.'])).to_ascii_lowercase()),
+    };
+    // A name from an invitation must not add to the request.
+    host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte) || ip.is_some())
+        && ip.is_none_or(scope::is_public)
+        && !exempt.split(',').map(str::trim).any(|entry| !entry.is_empty() && covers(entry))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proxy_is_read_as_people_write_it() {
+        let read = |url| parse(url).map(|(proxy, headers)| format!("{proxy} {headers}"));
+        for url in ["http://gate:3128", "gate:3128", " HTTP://gate:3128/ "] {
+            assert_eq!(read(url).as_deref(), Ok("gate:3128 "));
+        }
+        for url in ["http://a:b%40@[fd00::1]", "a:b@@[fd00::1]:80"] {
+            assert_eq!(read(url).as_deref(), Ok("[fd00::1]:80 Proxy-Authorization: Basic YTpiQA==\r\n"));
+        }
+        for url in ["socks5://a:secret@gate:1080", "https://gate", "a:secret@gate:x"] {
+            assert!(read(url).is_err_and(|why| why.contains("gate") && !why.contains("secret")), "{url}");
+        }
+    }
+
+    #[test]
+    fn private_exempt_and_malformed_hosts_are_not_proxied() {
+        let exempt = "example.org, *.Example.net,192.0.2.0/24,";
+        for host in ["notexample.org", "relay.example.", "198.51.100.1", "2001:db8::1"] {
+            assert!(is_proxied(host, exempt) && !is_proxied(host, "*"), "{host}");
+        }
+        for host in ["example.org", "a.example.NET", "192.0.2.7", "10.0.0.1", "::1", "a\r\nb"] {
+            assert!(!is_proxied(host, exempt), "{host}");
+        }
+    }
+
+    #[test]
+    fn only_the_head_of_an_answer_is_taken() {
+        let rest = |answer: &str| {
+            let (mut stream, mut rest) =
+                (Unsecured::new(futures::io::Cursor::new(Vec::from(answer))), String::new());
+            smol::block_on(read_answer(&mut stream)).map_err(|e| e.to_string())?;
+            smol::block_on(stream.read_to_string(&mut rest)).expect("text");
+            Ok::<_, String>(rest)
+        };
+        assert_eq!(rest("HTTP/1.0 200 OK\r\nVia: a\r\n\r\npeer").as_deref(), Ok("peer"));
+        assert_eq!(rest("HTTP/1.1 204\n\npeer").as_deref(), Ok("peer"));
+        assert_eq!(rest("HTTP/1.1 502 Bad\r\n\r\n"), Err("status 502".into()));
+        for answer in ["", "\n\n", "SSH-2.0- 200\n\n", &"HTTP/1.1 200 OK\r\n".repeat(1000)] {
+            assert!(rest(answer).is_err());
+        }
+    }
+}
