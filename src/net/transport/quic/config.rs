@@ -25,6 +25,11 @@ use crate::{
     },
 };
 
+/// A packet that others have overtaken counts as lost so many round trips after it was sent, however many they are. Bonded
+/// lines deliver packets out of order. TCP learns by how much (RFC 8985), but quinn-proto's thresholds are fixed, and each
+/// real loss is repaired later by as much as a packet may be late.
+pub(super) const LOSS_ROUND_TRIPS: f32 = 1.5;
+
 /// What all sockets of a transport share: the node's identity, and the limits of a connection.
 pub(super) struct Setup {
     pub(super) keys: Keys,
@@ -103,6 +108,8 @@ pub(super) fn transport_config(
         .receive_window(limits::QUIC_WINDOW.into())
         .send_window(limits::QUIC_SEND_WINDOW)
         .congestion_controller_factory(congestion.clone())
+        .time_threshold(LOSS_ROUND_TRIPS)
+        .packet_threshold(u32::MAX)
         .crypto_buffer_size(limits::QUIC_CRYPTO_BUFFER)
         .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(millis(limits::QUIC_IDLE)))))
         .keep_alive_interval(Some(keep_alive))
