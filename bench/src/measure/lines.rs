@@ -3,6 +3,8 @@
 //! - `ports`: one TCP stream fills each line for some seconds, counted from its connection on. From the second second,
 //!   another connection sends a byte every 30 ms and waits for its echo. CPU is that of the programs at both ends.
 //! - `fairness`: the same stream beside one of the kernel's CUBIC, each counted in the later half of the time.
+//! - `queues`: both streams behind PIE, CoDel, a policer and a short queue. It fails unless each has a third of their sum.
+//! - `reordering`: each stream alone, while a quarter of the packets come late. It fails below 0.8 of CUBIC's speed.
 //! - `files`: one large file, and a folder of small ones, by `warren send-file` and by `scp`.
 //! - `memory`: what nodes with a router's budget take beyond idle, while several streams fill the longest line.
 //!
@@ -10,6 +12,7 @@
 
 mod files;
 mod hosts;
+mod rivals;
 mod traffic;
 mod ways;
 
@@ -33,7 +36,7 @@ use self::ways::{Programs, Way};
 #[derive(FromArgs)]
 #[argh(subcommand, name = "lines")]
 pub(crate) struct Args {
-    /// ports, fairness, files or memory; may be repeated (default: all)
+    /// ports, fairness, queues, reordering, files or memory; may be repeated (default: all)
     #[argh(option)]
     only: Vec<String>,
     /// for ports: near, far, lossy, narrow or cable; may be repeated (default: all)
@@ -60,7 +63,7 @@ pub(crate) struct Args {
 }
 
 const fn line(mbit: f64, round_trip_ms: u64, loss: f64) -> Line {
-    Line { bits_per_second: mbit * 1e6, delay: Duration::from_millis(round_trip_ms / 2), loss }
+    Line { loss, ..Line::new(mbit * 1e6, Duration::from_millis(round_trip_ms / 2)) }
 }
 
 const NEAR: Line = line(100.0, 40, 0.0);
@@ -78,8 +81,14 @@ const LINES: [(&str, Option<Line>); 5] = [
 
 type Scene = fn(&Args, &Programs) -> Result<()>;
 
-const SCENES: [(&str, Scene); 4] =
-    [("ports", ports), ("fairness", fairness), ("files", files::run), ("memory", memory)];
+const SCENES: [(&str, Scene); 6] = [
+    ("ports", ports),
+    ("fairness", rivals::fairness),
+    ("queues", rivals::queues),
+    ("reordering", rivals::reordering),
+    ("files", files::run),
+    ("memory", memory),
+];
 
 pub(crate) fn run(args: Args) -> Result<()> {
     let scenes = chosen("scene", &args.only, &SCENES)?;
@@ -117,7 +126,7 @@ fn ports(args: &Args, programs: &Programs) -> Result<()> {
             table.row(&[name.into(), number(mbit, 1), number(echo_ms, 1), number(cpu_per_gb, 1)]);
             measured.push((way, Figures { mbit, echo_ms, cpu_per_gb }));
         }
-        if let Some(Line { bits_per_second, delay, loss }) = line {
+        if let Some(Line { bits_per_second, delay, loss, .. }) = line {
             let (mbit, percent) = (bits_per_second / 1e6, loss * 100.0);
             println!("{mbit} Mbit/s, {:?} round trip, {percent} % lost each way", 2 * delay);
         }
@@ -153,30 +162,6 @@ fn judge(line: Option<Line>, measured: &[(Way, Figures)]) {
         aim("speed beside dumbpipe", warren.mbit / dumbpipe.mbit, "x", Limit::AtLeast(1.0));
         aim("CPU beside dumbpipe", warren.cpu_per_gb / dumbpipe.cpu_per_gb, "x", Limit::AtMost(1.0));
     }
-}
-
-fn fairness(args: &Args, programs: &Programs) -> Result<()> {
-    let time = 4 * Duration::from_secs(args.seconds.into());
-    for (order, waits) in [("warren first", [0, 2]), ("CUBIC first", [2, 0])] {
-        let [warren, cubic] = medians(args.runs, |seed| {
-            let hosts = Hosts::new(Some(NARROW), seed)?;
-            let passage = Way::Warren.open(&hosts, programs)?;
-            let ours = Stream::open(&hosts, passage.ip, ways::BULK_PORT)?;
-            let theirs = Stream::open(&hosts, hosts::SERVER, ways::ECHO_PORT)?.with_cubic()?;
-            let fill = |stream: Stream, seconds| {
-                let wait = Duration::from_secs(seconds);
-                std::thread::sleep(wait);
-                stream.fill(time / 2 - wait, time - wait)
-            };
-            let (theirs, ours) = beside(|_| fill(theirs, waits[1]), || fill(ours, waits[0]));
-            let bytes = [ours?, theirs?];
-            Ok(bytes.map(|bytes| 8.0 * bytes as f64 / (time / 2).as_secs_f64() / NARROW.bits_per_second))
-        })?;
-        println!("shares of a line of 10 Mbit/s, {order}");
-        aim("warren", warren, "", Limit::AtLeast(0.33));
-        aim("CUBIC", cubic, "", Limit::AtLeast(0.33));
-    }
-    Ok(())
 }
 
 fn memory(args: &Args, programs: &Programs) -> Result<()> {

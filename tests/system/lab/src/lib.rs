@@ -26,6 +26,7 @@ pub mod node;
 pub mod observer;
 pub mod process;
 pub mod program;
+pub mod queue;
 pub mod reflector;
 pub mod relay_peers;
 pub mod running;

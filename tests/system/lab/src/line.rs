@@ -1,9 +1,8 @@
-//! A line between two hosts with a rate, a queue, delay and loss, as a home's uplink has them.
+//! A line between two hosts with a rate, a queue, delay, loss and reordering, as a home's uplink has them.
 //!
 //! ```text
 //!   host ── TUN ──▶ loss ──▶ queue ──▶ rate ──▶ delay ──▶ TUN ── host      and the same the other way
 //! ```
-//! The queue drops at its tail. It holds one round trip, the usual size of a router's buffer.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -13,10 +12,8 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use fastrand::Rng;
 
+use crate::queue::{Discipline, Queue};
 use crate::{Host, Lab, tun};
-
-/// What the queue holds at least, however short the line is. Unit: bytes.
-const QUEUE_LEAST: usize = 64 * 1024;
 
 /// What a line does in each direction.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -26,9 +23,19 @@ pub struct Line {
     pub delay: Duration,
     /// Share of packets, 0 to 1.
     pub loss: f64,
+    pub queue: Discipline,
+    /// Share of packets that take longer by `lateness`, so that others overtake them.
+    pub late: f64,
+    pub lateness: Duration,
 }
 
 impl Line {
+    /// A line without faults, with the usual buffer.
+    pub const fn new(bits_per_second: f64, delay: Duration) -> Self {
+        let queue = Discipline::usual(bits_per_second, 2.0 * delay.as_secs_f64());
+        Line { bits_per_second, delay, loss: 0.0, queue, late: 0.0, lateness: Duration::ZERO }
+    }
+
     /// Joins two hosts, which get these addresses in one /24. A thread carries the packets until a host is taken down.
     pub fn join(self, lab: &Lab, ends: [(&Host, Ipv4Addr); 2], seed: u64) -> Result<()> {
         let [one, other] = ends.map(|(host, ip)| -> Result<File> {
@@ -40,32 +47,34 @@ impl Line {
         tun::carry([one?, other?], directions);
         Ok(())
     }
-
-    fn time_to_send(&self, bytes: usize) -> Duration {
-        Duration::from_secs_f64(8.0 * bytes as f64 / self.bits_per_second)
-    }
 }
 
 /// The packets on their way in one direction. Pure.
 struct Direction {
     line: Line,
     lot: Rng,
-    /// When the last packet of the queue will have been sent.
-    idle_at: Instant,
-    /// With the time of their arrival.
+    queue: Queue,
+    /// The queue counts its time from here.
+    start: Instant,
+    /// With the time of their arrival, and in that order.
     packets: VecDeque<(Instant, Vec<u8>)>,
 }
 
 impl Direction {
     fn new(line: Line, seed: u64, now: Instant) -> Self {
-        Direction { line, lot: Rng::with_seed(seed), idle_at: now, packets: VecDeque::new() }
+        let queue = Queue::new(line.queue, line.bits_per_second);
+        Direction { line, lot: Rng::with_seed(seed), queue, start: now, packets: VecDeque::new() }
     }
 
     fn enter(&mut self, packet: &[u8], now: Instant) {
-        let longest_wait = (2 * self.line.delay).max(self.line.time_to_send(QUEUE_LEAST));
-        if self.lot.f64() >= self.line.loss && self.idle_at <= now + longest_wait {
-            self.idle_at = self.idle_at.max(now) + self.line.time_to_send(packet.len());
-            self.packets.push_back((self.idle_at + self.line.delay, packet.to_vec()));
+        if self.lot.f64() >= self.line.loss
+            && let Some(passed) =
+                self.queue.enter(packet.len(), (now - self.start).as_secs_f64(), &mut self.lot)
+        {
+            let lateness = if self.lot.f64() < self.line.late { self.line.lateness } else { Duration::ZERO };
+            let due = self.start + Duration::from_secs_f64(passed) + self.line.delay + lateness;
+            let place = self.packets.partition_point(|(other, _)| *other <= due);
+            self.packets.insert(place, (due, packet.to_vec()));
         }
     }
 
@@ -97,7 +106,7 @@ mod tests {
 
     /// A packet of 1,250 bytes takes 1 ms.
     fn line(loss: f64) -> Line {
-        Line { bits_per_second: 10e6, delay: 50 * MS, loss }
+        Line { loss, ..Line::new(10e6, 50 * MS) }
     }
 
     fn arrived(direction: &mut Direction, now: Instant) -> usize {
@@ -112,6 +121,16 @@ mod tests {
         assert_eq!(arrived(&mut direction, now + 50 * MS), 0);
         assert_eq!(arrived(&mut direction, now + 60 * MS), 10);
         assert_eq!(arrived(&mut direction, now + 1000 * MS), 91);
+    }
+
+    #[test]
+    fn late_packets_are_overtaken_and_none_is_lost() {
+        let now = Instant::now();
+        let mut direction = Direction::new(Line { late: 0.25, lateness: 10 * MS, ..line(0.0) }, 1, now);
+        (0..400).for_each(|_| direction.enter(&[0; 10], now));
+        let prompt = arrived(&mut direction, now + 59 * MS);
+        assert!((270..330).contains(&prompt), "{prompt}");
+        assert_eq!(prompt + arrived(&mut direction, now + 64 * MS), 400);
     }
 
     #[test]
