@@ -9,7 +9,7 @@ machines    home directories, and the programs that run there
 nodes       the driver of nodes, by their JSON lines
 servers     sshd, mosquitto and echoes
 mqtt        packets of MQTT
-mainline    a DHT of libtorrent and bittorrent-dht
+mainline    a DHT of libtorrent and bittorrent-dht, and a model of one with millions of nodes
 house       Home Assistant and zigbee2mqtt
 browser     Chromium and Firefox; `page` uses the member page in them
 """

@@ -213,7 +213,7 @@ class Liars:
         target = asked.get("target") or hashlib.sha1(asked.get("k", b"") + asked.get("salt", b"")).digest()
         if message["q"] == b"put":
             self.first_records.setdefault(target, {name: asked[name] for name in ("k", "seq", "sig", "v")})
-        nodes = b"".join(target[:19] + os.urandom(1) + self.victim() for _ in range(8))
+        nodes = b"".join(target[:3] + os.urandom(17) + self.victim() for _ in range(8))
         body: dict[str, Any] = {"id": node_id, "token": b"any", "nodes": nodes}
         # A forgery needs the key of a record, so there is none until a liar has seen the record.
         record = self.first_records.get(target) if message["q"] == b"get" else None
