@@ -4,12 +4,16 @@
 //!
 //! - **Alone**, it scales the window so that packets wait at most a quarter of the path's own round trip, as FAST TCP does.
 //! - **A queue that stays** although the window shrinks is another flow's, which only a loss will stop. Then it competes
-//!   as Reno does, and after a while yields again to see whether the other flow is still there.
-//! - **Loss** counts, while it is alone, only beyond a rate that a radio link may have: then the buffer is shallow.
+//!   as TCP does, and after a while yields again to see whether the other flow is still there.
+//! - **A loss in a short queue** makes it compete too, and from then on the window is at most CUBIC's. Behind PIE, CoDel,
+//!   a policer or a short buffer, such a loss is the only sign of another flow.
+//! - **Losses by chance** leave the window as it is, and several in a row lift that limit. [`losses`] tells the two kinds apart.
 //! - **A small window** is doubled for a moment in each cycle, in case another flow has taken the line. Three flows or more of
 //!   one node on a slow line take that for competition, and fill the queue as TCP would.
 //! - **A dip** of the window, every few seconds, empties the queue and shows the path's own round trip, which may change.
 
+mod cubic;
+mod losses;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +28,10 @@ use quinn_proto::{
     congestion::{Controller, ControllerFactory},
 };
 
+use self::{
+    cubic::{BETA, Cubic},
+    losses::{Cause, Losses},
+};
 use crate::net::limits;
 
 /// Bytes of a full packet, about.
@@ -44,9 +52,8 @@ const LEAST_QUEUE: f32 = 0.004;
 /// On a long path, the aim is this and a twelfth of the round trip.
 const LONG_QUEUE: f32 = 0.007;
 
-/// The part of the bytes that may be lost by chance, and the packets beyond it that mean congestion.
-const RANDOM_LOSS: f32 = 1.0 / 32.0;
-const EXCESS_LOSS: f32 = 6.0 * PACKET;
+/// For how long a loss limits the window, in seconds. CUBIC regains the largest window in half of that.
+const LIMIT_SECONDS: f32 = 24.0;
 
 /// Rounds with a long queue after which it is another flow's.
 const PATIENCE: u8 = 3;
@@ -63,8 +70,11 @@ pub(super) struct Congestion {
     earlier: f32,
     /// The window to compete with. While this flow is alone, it follows `window` slowly.
     fair: f32,
-    /// Heavy loss has begun above this. It rises, slowly at first.
-    ceiling: f32,
+    /// Congestion has caused a loss, so `fair` limits the window.
+    is_limited: bool,
+    cubic: Cubic,
+    /// The latest round has used the window.
+    is_used: bool,
     /// The window doubles in each round.
     is_starting: bool,
     /// The round ends when a packet is acknowledged that was sent after this.
@@ -84,10 +94,7 @@ pub(super) struct Congestion {
     queued: u8,
     /// It did so until the latest dip, or its start has ended early since.
     has_competed: bool,
-    /// Lost bytes beyond [`RANDOM_LOSS`].
-    excess: f32,
-    /// There is a queue, but shorter than the aim: a loss more likely means that the buffer is full.
-    is_shallow: bool,
+    losses: Losses,
     /// Packets that were sent before this do not shrink the window again.
     shrunk: Instant,
 }
@@ -98,7 +105,10 @@ impl Congestion {
             window: FIRST_WINDOW,
             earlier: FIRST_WINDOW,
             fair: 0.0,
-            ceiling: f32::MAX,
+            is_limited: false,
+            cubic: Cubic::default(),
+
+            is_used: false,
             is_starting: true,
             round: now,
             acknowledged: 0.0,
@@ -110,8 +120,7 @@ impl Congestion {
             since_dip: 2,
             queued: 0,
             has_competed: false,
-            excess: 0.0,
-            is_shallow: false,
+            losses: Losses::new(now),
             shrunk: now,
         }
     }
@@ -121,10 +130,11 @@ impl Congestion {
         self.least = self.least.min(round_trip);
         self.bases[0] = self.bases[0].min(round_trip);
         self.acknowledged += bytes;
-        self.excess = (self.excess - bytes * RANDOM_LOSS).max(0.0);
+        self.losses.on_acknowledged(now, sent, bytes, self.aim());
         if sent >= self.round {
             // A window that is not used says nothing about the path, and must not grow.
-            if self.acknowledged >= self.window.min(self.earlier) / 3.0 {
+            self.is_used = self.acknowledged >= self.window.min(self.earlier) / 3.0;
+            if self.is_used {
                 self.end_round(now);
             }
             (self.round, self.acknowledged, self.least) = (now, 0.0, f32::MAX);
@@ -132,31 +142,29 @@ impl Congestion {
     }
 
     fn end_round(&mut self, now: Instant) {
-        let base = self.bases[0].min(self.bases[1]).min(self.bases[2]);
         let rate = self.acknowledged / seconds(self.round, now);
         self.rate = (self.rate * 0.996).max(rate);
-        let packet = PACKET / self.rate;
-        let aim = (base / 4.0).min(base / 12.0 + LONG_QUEUE).max(LEAST_QUEUE).max(3.0 * packet);
+        let (base, aim, packet) = (self.base(), self.aim(), PACKET / self.rate);
         let queue = self.least - base;
         let earlier = std::mem::replace(&mut self.earlier, self.window);
         self.since_dip = self.since_dip.saturating_add(1);
+        self.losses.on_round(now, queue, aim);
+        self.follow_tcp(now);
         if self.since_dip <= 2 {
             // These rounds show the dip.
             return;
         }
-        self.is_shallow = !self.is_starting && queue > aim / 4.0 && queue < aim * 0.9;
         let slack = if self.window < self.fair * 0.7 { 0.0 } else { aim / 2.0 + packet };
         // A flow that is alone has the whole rate as long as there is any queue.
         let is_long = queue > aim + slack.max(2.0 * packet)
             || self.has_competed && queue > aim / 2.0 && rate < self.rate * 0.6;
         self.queued = match self.is_competing() {
-            true if queue > aim / 4.0 => PATIENCE,
+            true if self.is_limited || queue > aim / 4.0 => PATIENCE,
             false if is_long => self.queued + 1,
             _ => 0,
         };
         // What is right if the queue is this flow's own.
         let fitting = self.window.min(rate * (base + aim));
-        let calm = seconds(self.shrunk, now);
         let window = if self.is_starting && (queue < aim / 2.0 || self.window < TRIAL_WINDOW) {
             2.0 * self.window
         } else if std::mem::take(&mut self.is_starting) {
@@ -167,31 +175,93 @@ impl Congestion {
             self.fair = self.fair.max(earlier.min(2.0 * TRIAL_WINDOW));
             fitting
         } else if self.is_competing() {
-            // Reno's packet in a round, and CUBIC's growth with the time since the latest loss.
-            self.fair +=
-                (PACKET * (1.0 + (5.0 + 1.5 * calm * calm) * self.least)).min(PACKET + self.fair / 16.0);
             self.fair
         } else {
             let from = if queue < aim / 2.0 { self.window } else { (self.window + earlier) / 2.0 };
             let window =
                 if is_long { fitting } else { from * ((base + aim) / self.least).min(1.25) + PACKET };
-            self.ceiling += PACKET.max(self.ceiling * calm / 8.0);
-            window.min(self.ceiling)
+            if self.is_limited { window.min(self.fair) } else { window }
         };
         self.window = window.min(4.0 * self.acknowledged).max(LEAST_WINDOW);
-        self.fair = (self.fair * if self.queued == 0 { 0.99 } else { 1.0 })
-            .max(fitting)
-            .min(limits::BULK_WINDOW as f32);
+        if !self.is_limited {
+            self.fair = (self.fair * if self.queued == 0 { 0.99 } else { 1.0 }).max(fitting);
+        }
+        self.fair = self.fair.min(limits::BULK_WINDOW as f32);
+        // While losses keep the queue short, a dip would only give the line away.
+        let is_short =
+            self.is_limited && if self.is_competing() { queue < 1.5 * aim } else { queue < aim / 4.0 };
         let cycle = now.saturating_duration_since(self.origin).as_secs() as u32 / CYCLE_SECONDS;
-        if std::mem::replace(&mut self.cycle, cycle) != cycle && self.since_dip >= CYCLE_ROUNDS {
+        if std::mem::replace(&mut self.cycle, cycle) != cycle && self.since_dip >= CYCLE_ROUNDS && !is_short {
             self.bases = [f32::MAX, self.bases[0], self.bases[1]];
             (self.since_dip, self.has_competed) = (0, self.is_competing());
-            self.is_starting |=
-                !self.has_competed && self.window < TRIAL_WINDOW && packet > LEAST_QUEUE / 2.0;
+            self.is_starting |= !self.has_competed
+                && !self.is_limited
+                && self.window < TRIAL_WINDOW
+                && packet > LEAST_QUEUE / 2.0;
             if self.has_competed {
                 (self.window, self.rate, self.queued) = (fitting.max(LEAST_WINDOW), rate, PATIENCE - 1);
             }
         }
+    }
+
+    /// Lets the window to compete with grow for a round, if it is in use.
+    fn follow_tcp(&mut self, now: Instant) {
+        let calm = seconds(self.shrunk, now);
+        self.is_limited &= calm < LIMIT_SECONDS;
+        let growth = if self.is_limited && self.window >= self.fair * BETA {
+            self.cubic.grow(seconds(self.round, now))
+        } else if self.is_competing() {
+            // More than CUBIC's growth, which makes up for the rounds in which it yields.
+            PACKET * (0.6 + (5.0 + 1.5 * calm * calm) * self.least)
+        } else {
+            0.0
+        };
+        self.fair += growth.min(PACKET + self.fair / 16.0);
+    }
+
+    /// Answers a loss by congestion.
+    fn shrink(&mut self, now: Instant, sent: Instant, cause: Cause) {
+        let is_yielding = self.since_dip <= 2;
+        if self.is_starting || self.losses.is_deep(sent) || is_yielding && !self.is_limited {
+            // A start overruns any line, and in a deep buffer the queue shows other flows. Neither calls for a limit.
+            self.is_limited = false;
+            if self.is_competing() || self.is_starting || cause == Cause::Overrun {
+                self.fair *= 0.8;
+                let alone = self.window.min(self.earlier) * 0.8;
+                self.cut(now, if self.is_competing() { self.fair } else { alone });
+            }
+            return;
+        }
+        let claimed = if self.queued > 0 { self.fair } else { self.window };
+        (self.fair, self.is_limited) = (self.cubic.shrink(claimed).max(LEAST_WINDOW), true);
+        if is_yielding {
+            self.cut(now, self.fair.min(self.window));
+        } else {
+            self.cut(now, self.fair);
+            self.queued = PATIENCE;
+        }
+    }
+
+    /// Takes this flow's own packets out of the queue, and leaves the line full.
+    fn drain(&mut self, now: Instant) {
+        self.cut(now, (self.rate * self.base()).min(self.window * 0.97));
+        (self.fair, self.is_limited) = (self.window, true);
+    }
+
+    fn cut(&mut self, now: Instant, window: f32) {
+        self.window = window.max(LEAST_WINDOW);
+        (self.earlier, self.is_starting, self.shrunk) = (self.window, false, now);
+    }
+
+    /// The path's own round trip.
+    fn base(&self) -> f32 {
+        self.bases[0].min(self.bases[1]).min(self.bases[2])
+    }
+
+    /// How long packets are to wait while this flow is alone.
+    fn aim(&self) -> f32 {
+        let base = self.base();
+        (base / 4.0).min(base / 12.0 + LONG_QUEUE).max(LEAST_QUEUE).max(3.0 * PACKET / self.rate)
     }
 
     fn is_competing(&self) -> bool {
@@ -204,22 +274,17 @@ impl Controller for Congestion {
         self.on_acknowledged(now, sent, bytes as f32);
     }
 
-    /// No lost bytes: a router has marked a packet (ECN).
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost: u64) {
         if is_persistent {
             *self = Congestion { window: LEAST_WINDOW, ..Congestion::new(self.origin, now) };
         }
-        if sent <= self.shrunk {
-            return;
-        }
-        self.excess += lost as f32 * if self.is_shallow { 2.0 } else { 1.0 };
-        let is_competing = self.is_competing();
-        if is_competing || lost == 0 || self.excess > EXCESS_LOSS {
-            self.fair *= 0.8;
-            self.window =
-                LEAST_WINDOW.max(if is_competing { self.fair } else { self.window.min(self.earlier) * 0.8 });
-            (self.earlier, self.is_starting) = (self.window, false);
-            (self.ceiling, self.excess, self.shrunk) = (self.window, 0.0, now);
+        match self.losses.judge(now, sent, lost as f32) {
+            Cause::LossyLink => self.is_limited = false,
+            _ if sent <= self.shrunk => {}
+            cause @ Cause::Overrun => self.shrink(now, sent, cause),
+            cause @ Cause::Congestion if self.is_used => self.shrink(now, sent, cause),
+            Cause::Unclear if self.is_used => self.drain(now),
+            Cause::Congestion | Cause::Unclear | Cause::Chance => {}
         }
     }
 
