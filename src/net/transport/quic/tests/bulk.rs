@@ -94,6 +94,16 @@ fn bulk_streams_share_and_another_one_overtakes_them() {
 }
 
 #[test]
+fn packets_that_come_late_are_not_sent_again() {
+    const BYTES: usize = 1 << 20;
+    let (mut pair, client, server) = Pair::connected(Wire { reordering: 0.25, ..CLEAN }, 1);
+    (pair.is_prompt, pair.recorded) = (true, Some(Vec::new()));
+    assert_eq!(transfer(&mut pair, End::Client, (client, server), &vec![0; BYTES]).len(), BYTES);
+    let sent: usize = pair.recorded.iter().flatten().map(Vec::len).filter(|length| *length > 500).sum();
+    assert!(sent < BYTES + BYTES / 12, "{sent}");
+}
+
+#[test]
 fn a_slow_machine_gets_few_acknowledgements_and_sends_as_fast() {
     let send = |is_fast| {
         let mut pair = Pair::new(CLEAN, 1);
