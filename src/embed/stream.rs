@@ -337,7 +337,7 @@ fn explain(reason: Reason) -> (ErrorKind, &'static str) {
         Reason::Busy => (ErrorKind::Limit, "there are too many streams; try again later"),
         Reason::TimedOut => (
             ErrorKind::Unreachable,
-            "no answer; it is off, or shares neither a room nor a relay with this node",
+            "no answer; check that it runs, and shares a room or a relay with this node",
         ),
         Reason::Lost => (ErrorKind::Unreachable, "one of the nodes has ended"),
         Reason::Unsupported => {

@@ -316,7 +316,7 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
         (Reason::Refused, _) => "nothing listens there",
         (Reason::Busy, _) => "too many connections; try again later",
         (Reason::TimedOut, _) => {
-            "no answer; it is off, has removed this contact, or is out of reach: that takes a common room or relay, \
+            "no answer; check that it runs and still has this contact; reaching it takes a common room or relay, \
             or for contacts --mainline at both ends"
         }
         (Reason::Unsupported, _) => "its warren is too old, or was built without this",
