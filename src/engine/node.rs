@@ -201,8 +201,9 @@ impl Node {
         let stream_behaviour = streams::Behaviour::default();
         let streams = Streams::new(stream_behaviour.control(), executor.clone());
         let browsers = Browsers::new(&handshakes, side.as_ref());
-        let paths =
-            Optional::new(|| Paths::new(&streams, side.as_ref(), &handshakes, relay_client.resolved_names()));
+        let paths = Optional::new(|| {
+            Paths::new(&streams, config.transports, side.as_ref(), &handshakes, relay_client.resolved_names())
+        });
         let mut behaviour = Behaviour::new(&key, config, relay_client, stream_behaviour, handshakes);
         behaviour.set_unread(budget);
         let remembered = Remembered::open(config);

@@ -52,7 +52,7 @@ use crate::{
         scope,
         server_name::ServerName,
         transport::{
-            Side,
+            Side, TransportSet,
             gauge::{Strain, Strains},
             handshakes::Handshakes,
             proxy, tcp,
@@ -73,6 +73,8 @@ pub(crate) struct Paths {
     dials: Vec<(ConnectionId, Option<Multiaddr>)>,
     /// The host of the latest dial through the proxy, if that has failed, and why.
     proxy_failure: Option<(Multiaddr, String)>,
+    /// Without TCP there are no knocks, and nothing to compare QUIC with.
+    has_tcp: bool,
     strains: Strains,
     resolved: ResolvedNames,
     streams: Streams,
@@ -90,6 +92,7 @@ pub(crate) enum Event {
 impl Paths {
     pub(crate) fn new(
         streams: &Streams,
+        transports: TransportSet,
         side: Option<&Side>,
         handshakes: &Handshakes,
         resolved: ResolvedNames,
@@ -101,6 +104,7 @@ impl Paths {
             nearby: Vec::new(),
             dials: Vec::new(),
             proxy_failure: None,
+            has_tcp: transports.has_tcp(),
             strains: side.map(Side::strains).unwrap_or_default(),
             resolved,
             streams: streams.clone(),
@@ -129,7 +133,11 @@ impl Paths {
     ) {
         match event {
             Event::Strain(strain) => self.on_strain(strain, connections, network, now),
-            Event::Verdict(verdict) => self.replacing.on_verdict(verdict, &connections.table, network, now),
+            Event::Verdict(verdict) => {
+                if let Some(tcp) = self.replacing.on_verdict(verdict, &connections.table, network, now) {
+                    self.dial(vec![tcp], None, network);
+                }
+            }
             Event::Answer(peer) => {
                 if let Some(addr) = self.outages.on_answer(peer) {
                     self.dial(vec![addr], None, network);
@@ -261,12 +269,13 @@ impl Paths {
         now: Instant,
     ) {
         self.forget_nearby(peer);
-        let door = self.dialled(peer, connections).filter(|_| is_host).and_then(|(ip, addr)| {
-            Some((
-                SocketAddr::new(ip, ServerName::at(&addr)?.port),
-                connections.table.dialled(&peer)?.clone(),
-            ))
-        });
+        let door =
+            self.dialled(peer, connections).filter(|_| is_host && self.has_tcp).and_then(|(ip, addr)| {
+                Some((
+                    SocketAddr::new(ip, ServerName::at(&addr)?.port),
+                    connections.table.dialled(&peer)?.clone(),
+                ))
+            });
         if door.is_some() || is_neighbour && !connections.is_static || connections.is_leased(&peer) {
             self.outages.on_lost(peer, door, now);
         }

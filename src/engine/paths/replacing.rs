@@ -43,6 +43,8 @@ struct Trial {
     /// `None`: it is closed already.
     connection: Option<ConnectionId>,
     witness: Option<(PeerId, IpAddr)>,
+    /// The witness's address of TCP.
+    tcp: Option<Multiaddr>,
 }
 
 struct Shun {
@@ -74,7 +76,8 @@ impl Paths {
         let hosts = std::iter::once(&peer).chain(table.peers.keys()).filter(|peer| is_host(peer));
         let (host, witness) = hosts.chain([&peer]).find_map(|host| self.witness(*host, connections)).unzip();
         if witness.is_some() || symptom == Symptom::Void {
-            self.replacing.trial = Some(Trial { strain, connection, witness: host });
+            let tcp = witness.as_ref().map(|witness| witness.tcp.clone());
+            self.replacing.trial = Some(Trial { strain, connection, witness: host, tcp });
             let probes = Probes { streams: self.streams.clone(), suspect: (peer, connection), witness };
             self.tasks.spawn(trial::judge(probes).map(|verdict| Some(Event::Verdict(verdict))));
         }
@@ -82,8 +85,9 @@ impl Paths {
 
     fn witness(&self, peer: PeerId, connections: &Connections) -> Option<((PeerId, IpAddr), Witness)> {
         let book = &connections.book;
-        let (ip, addr) =
-            self.dialled(peer, connections).filter(|(ip, _)| !book.networks().is_neighbour(*ip))?;
+        let (ip, addr) = self
+            .dialled(peer, connections)
+            .filter(|(ip, _)| self.has_tcp && !book.networks().is_neighbour(*ip))?;
         let is_quic = scope::is_quic(&addr);
         let is_other =
             |other: &Multiaddr| scope::ip_of(other) == Some(ip) && scope::is_quic(other) != is_quic;
@@ -98,14 +102,15 @@ impl Replacing {
         Replacing { trial: None, rests: Rests::new(now), shuns: Vec::new(), handshakes }
     }
 
+    /// Returns where to dial a witness that loses its connection.
     pub(super) fn on_verdict(
         &mut self,
         verdict: Verdict,
         table: &ConnectionTable,
         network: &mut dyn Network,
         now: Instant,
-    ) {
-        let Some(Trial { strain, connection, witness }) = self.trial.take() else { return };
+    ) -> Option<Multiaddr> {
+        let Trial { strain, connection, witness, tcp } = self.trial.take()?;
         match verdict {
             Verdict::TcpIsBetter => {
                 logs::info!("QUIC carries far less than TCP: replacing the connection to {}", strain.peer);
@@ -122,6 +127,7 @@ impl Replacing {
                     quic_connections(table, peer).for_each(|id| network.close(id));
                 }
                 self.tell_transport();
+                return quic_connections(table, witness?.0).next().and(tcp);
             }
             Verdict::Silent if strain.is_void.load(Relaxed) => {
                 logs::info!("no data reaches {} any more: closing that connection", strain.peer);
@@ -130,6 +136,7 @@ impl Replacing {
             Verdict::Slow => self.rests.on_slow(now),
             Verdict::Silent | Verdict::Keep => self.rests.on_kept(strain.symptom, now),
         }
+        None
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {

@@ -58,13 +58,14 @@ pub(super) type Counters = [u32; 5];
 pub(super) struct Gauge {
     since: Instant,
     before: Counters,
-    /// The slow periods in a row so far.
+    /// The slow periods in a row so far, and when the latest one ended.
     slow: u8,
+    slow_at: Instant,
 }
 
 impl Gauge {
     pub(super) fn new(now: Instant) -> Self {
-        Gauge { since: now + limits::GAUGE_WARM_UP, before: [0; _], slow: 0 }
+        Gauge { since: now + limits::GAUGE_WARM_UP, before: [0; _], slow: 0, slow_at: now }
     }
 
     pub(super) fn is_due(&self, now: Instant) -> bool {
@@ -90,15 +91,19 @@ impl Gauge {
         let is_slow = is_low
             && bytes / seconds >= limits::GAUGE_BYTES
             && bytes / limits::GAUGE_DATAGRAM_BYTES >= datagrams;
-        let slow = if is_slow { self.slow.saturating_add(1) } else { 0 };
-        *self = Gauge { since: now, before: counters, slow };
-        if sent >= limits::GAUGE_BYTES && (acks == 0 || is_low && lost > sent / 2) {
+        let goes_on = is_low && now <= self.slow_at + limits::GAUGE_PAUSE;
+        let slow = u8::from(is_slow).saturating_add(if goes_on { self.slow } else { 0 });
+        *self =
+            Gauge { since: now, before: counters, slow, slow_at: if is_slow { now } else { self.slow_at } };
+        // Acknowledgements get none in return, and they may be all that the receiver of a fast flow sends.
+        let is_unanswered = acks == 0 && received / seconds < limits::SLOW_RATE;
+        if sent >= limits::GAUGE_BYTES && (is_unanswered || is_low && lost > sent / 2) {
             return Some(Symptom::Void);
         }
         if slow > 1 && lost > limits::GAUGE_BYTES.max(sent / limits::GAUGE_LOSS_PART) {
             return Some(Symptom::Loss);
         }
-        (slow >= limits::GAUGE_TRICKLE_PERIODS).then_some(Symptom::Trickle)
+        (is_slow && slow >= limits::GAUGE_TRICKLE_PERIODS).then_some(Symptom::Trickle)
     }
 }
 
@@ -109,7 +114,7 @@ mod tests {
     /// After each of some equal periods, in the first of which the counters wrap.
     fn symptoms<const N: usize>(period: Counters) -> [Option<Symptom>; N] {
         let start = Instant::now();
-        let mut gauge = Gauge { since: start, before: [u32::MAX; _], slow: 0 };
+        let mut gauge = Gauge { since: start, before: [u32::MAX; _], ..Gauge::new(start) };
         std::array::from_fn(|at| {
             let n = at as u32 + 1;
             gauge.read(period.map(|count| (n * count).wrapping_sub(1)), start + n * limits::GAUGE_PERIOD)
@@ -118,7 +123,12 @@ mod tests {
 
     #[test]
     fn idle_chatty_and_fast_connections_have_no_symptom() {
-        for period in [[30, 30, 0, 2, 0], [9000, 9000, 0, 200, 90], [900_000, 9000, 200_000, 900, 200]] {
+        for period in [
+            [30, 30, 0, 2, 0],
+            [9000, 900_000, 0, 900, 0],
+            [9000, 9000, 0, 200, 90],
+            [900_000, 9000, 200_000, 900, 200],
+        ] {
             assert_eq!(symptoms(period), [None; 9], "{period:?}");
         }
     }
@@ -127,6 +137,19 @@ mod tests {
     fn both_ends_notice_a_throttle_that_lasts() {
         assert_eq!(symptoms([20_000, 400, 4000, 25, 8]), [None, Some(Symptom::Loss)]);
         assert_eq!(symptoms([400, 16_000, 0, 22, 0]), [None, None, None, None, Some(Symptom::Trickle)]);
+    }
+
+    #[test]
+    fn a_trickle_may_pause_but_single_bursts_are_none() {
+        for (every, is_noticed) in [(2, true), (6, false)] {
+            let mut gauge = Gauge::new(Instant::now());
+            let start = gauge.since;
+            let read = |n: u32| {
+                let counters = [400, 16_000, 0, 22, 0].map(|count| n / every * count);
+                gauge.read(counters, start + n * limits::GAUGE_PERIOD)
+            };
+            assert_eq!((1..60).find_map(read), is_noticed.then_some(Symptom::Trickle));
+        }
     }
 
     #[test]

@@ -505,6 +505,9 @@ pub(crate) const GAUGE_DATAGRAM_BYTES: u32 = 500;
 /// A trickle has to last for so many periods. The peer's own probe is a shorter one, and must not bring another.
 pub(crate) const GAUGE_TRICKLE_PERIODS: u8 = 5;
 
+/// Slow periods count as a row if they end within this. A throttled sender pauses for seconds after its losses.
+pub(crate) const GAUGE_PAUSE: Duration = Duration::from_secs(8);
+
 /// The first period is longer by this. Handshakes and the search for the MTU look like symptoms, and the connections
 /// that a peer makes for a comparison end within it.
 pub(crate) const GAUGE_WARM_UP: Duration = Duration::from_secs(6);

@@ -107,7 +107,6 @@ impl Congestion {
             fair: 0.0,
             is_limited: false,
             cubic: Cubic::default(),
-
             is_used: false,
             is_starting: true,
             round: now,

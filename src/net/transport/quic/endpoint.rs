@@ -305,12 +305,12 @@ impl ConnectionGuard {
     }
 
     pub(super) fn carriers(&self) -> &Arc<super::Carriers> {
-        &self.endpoint.sockets.1
+        &self.endpoint.sockets.carriers
     }
 
     /// Has the connection's symptoms reported from now on.
     pub(super) fn watch(&self, peer: libp2p::PeerId) {
-        self.with(|state| state.watch(peer, self.endpoint.sockets.2.clone()));
+        self.with(|state| state.watch(peer, self.endpoint.sockets.strains.clone()));
     }
 
     /// For the streams, which may outlive the connection.

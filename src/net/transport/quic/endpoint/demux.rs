@@ -9,10 +9,10 @@ use std::{
 
 use crate::{
     base::{logs, mutex::Mutex},
-    net::transport::gauge::Strains,
     net::{
         limits::MAINLINE_ANSWER_BYTES,
         transport::{
+            gauge::Strains,
             limits,
             listeners::can_reach,
             quic::{
@@ -122,11 +122,11 @@ impl Datagrams {
     }
 
     pub(crate) fn carriers(&self) -> Arc<crate::net::transport::quic::Carriers> {
-        self.sockets.1.clone()
+        self.sockets.carriers.clone()
     }
 
     pub(crate) fn strains(&self) -> Strains {
-        self.sockets.2.clone()
+        self.sockets.strains.clone()
     }
 
     /// The bound addresses of the sockets.
@@ -143,11 +143,11 @@ impl fmt::Debug for Datagrams {
 
 /// The listening sockets of a transport, and the queues for what they receive beside QUIC.
 #[derive(Default)]
-pub(crate) struct Sockets(
-    Mutex<Table>,
-    pub(super) Arc<crate::net::transport::quic::Carriers>,
-    pub(super) Strains,
-);
+pub(crate) struct Sockets {
+    table: Mutex<Table>,
+    pub(super) carriers: Arc<crate::net::transport::quic::Carriers>,
+    pub(super) strains: Strains,
+}
 
 #[derive(Default)]
 struct Table {
@@ -220,7 +220,7 @@ impl Sockets {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock()
+        self.table.lock()
     }
 }
 
