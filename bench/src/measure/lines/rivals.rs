@@ -49,8 +49,7 @@ pub(super) fn queues(args: &Args, programs: &Programs) -> Result<()> {
             let both = warren + cubic;
             let report =
                 format!("both fill {both:.2} of the line, and CUBIC has {:.2} of that", cubic / both);
-            // Behind this policer, two flows of CUBIC fill only 0.4 of the line.
-            ensure!(both >= 0.3 && warren.min(cubic) >= both / 3.0, report);
+            ensure!(both >= 0.5 && warren.min(cubic) >= both / 3.0, report);
             Ok(report)
         },
     );
