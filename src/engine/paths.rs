@@ -78,7 +78,7 @@ pub(crate) struct Paths {
     strains: Strains,
     resolved: ResolvedNames,
     streams: Streams,
-    /// One trial, and a knock for each lost host.
+    /// One trial, a knock for each lost host, and nudges while there is room.
     tasks: Protocol<Option<Event>>,
 }
 
@@ -211,7 +211,9 @@ impl Paths {
             }
         }
         self.outages.on_connected(peer, now);
-        if !scope::is_circuit(addr) {
+        if scope::is_circuit(addr) {
+            self.nudge(peer, &connections.table);
+        } else {
             self.detours.on_connected(peer, addr);
             self.forget_nearby(peer);
             self.proxy_failure = None;

@@ -19,7 +19,7 @@ use crate::{
     base::logs,
     engine::peering::{Connections, Network},
     net::{
-        connections::table::ConnectionTable,
+        connections::{table::ConnectionTable, upkeep::PING},
         scope,
         transport::{
             gauge::{Strain, Symptom},
@@ -80,6 +80,14 @@ impl Paths {
             self.replacing.trial = Some(Trial { strain, connection, witness: host, tcp });
             let probes = Probes { streams: self.streams.clone(), suspect: (peer, connection), witness };
             self.tasks.spawn(trial::judge(probes).map(|verdict| Some(Event::Verdict(verdict))));
+        }
+    }
+
+    /// A peer that comes through a relay may have given up its QUIC connection. Any packet there brings the reset that
+    /// tells so, and the next keep-alive is many seconds away.
+    pub(super) fn nudge(&mut self, peer: PeerId, table: &ConnectionTable) {
+        if let Some(connection) = quic_connections(table, peer).max().filter(|_| self.tasks.has_room()) {
+            self.tasks.spawn(self.streams.open_on(peer, connection, PING).map(|_| None));
         }
     }
 

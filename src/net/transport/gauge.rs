@@ -50,9 +50,9 @@ impl Strains {
     }
 }
 
-/// Totals of a connection, which wrap: the bytes sent, received and lost, the datagrams of both directions, and the
+/// Totals of a connection, which wrap: the bytes sent, received and lost, the datagrams sent and received, and the
 /// acknowledgements received.
-pub(super) type Counters = [u32; 5];
+pub(super) type Counters = [u32; 6];
 
 /// Compares the counters at the two ends of each period. Pure.
 pub(super) struct Gauge {
@@ -74,7 +74,7 @@ impl Gauge {
 
     /// Whether most of what was sent in this period so far has arrived.
     pub(super) fn is_passing(&self, counters: Counters) -> bool {
-        let [sent, _, lost, _, acks] = self.growth(counters);
+        let [sent, _, lost, .., acks] = self.growth(counters);
         acks > 0 && lost <= sent / 2
     }
 
@@ -84,14 +84,17 @@ impl Gauge {
 
     /// Ends a period.
     pub(super) fn read(&mut self, counters: Counters, now: Instant) -> Option<Symptom> {
-        let [sent, received, lost, datagrams, acks] = self.growth(counters);
+        let [sent, received, lost, datagrams_sent, datagrams_received, acks] = self.growth(counters);
         let seconds = now.duration_since(self.since).as_secs().max(1) as u32;
-        let (bytes, passed) = (sent.saturating_add(received), received.max(sent.saturating_sub(lost)));
-        let is_low = passed / seconds < limits::SLOW_RATE;
-        let is_slow = is_low
-            && bytes / seconds >= limits::GAUGE_BYTES
-            && bytes / limits::GAUGE_DATAGRAM_BYTES >= datagrams;
-        let goes_on = is_low && now <= self.slow_at + limits::GAUGE_PAUSE;
+        let is_low = received.max(sent.saturating_sub(lost)) / seconds < limits::SLOW_RATE;
+        // Each direction counts by itself, since a line may throttle only one.
+        let trickles = |bytes: u32, lost: u32, datagrams: u32| {
+            bytes / seconds >= limits::GAUGE_BYTES
+                && bytes.saturating_sub(lost) / seconds < limits::SLOW_RATE
+                && bytes / limits::GAUGE_DATAGRAM_BYTES >= datagrams
+        };
+        let is_slow = trickles(sent, lost, datagrams_sent) || trickles(received, 0, datagrams_received);
+        let goes_on = (is_low || is_slow) && now <= self.slow_at + limits::GAUGE_PAUSE;
         let slow = u8::from(is_slow).saturating_add(if goes_on { self.slow } else { 0 });
         *self =
             Gauge { since: now, before: counters, slow, slow_at: if is_slow { now } else { self.slow_at } };
@@ -124,10 +127,10 @@ mod tests {
     #[test]
     fn idle_chatty_and_fast_connections_have_no_symptom() {
         for period in [
-            [30, 30, 0, 2, 0],
-            [9000, 900_000, 0, 900, 0],
-            [9000, 9000, 0, 200, 90],
-            [900_000, 9000, 200_000, 900, 200],
+            [30, 30, 0, 1, 1, 0],
+            [9000, 900_000, 0, 200, 700, 0],
+            [9000, 9000, 0, 100, 100, 90],
+            [900_000, 9000, 200_000, 700, 200, 200],
         ] {
             assert_eq!(symptoms(period), [None; 9], "{period:?}");
         }
@@ -135,8 +138,13 @@ mod tests {
 
     #[test]
     fn both_ends_notice_a_throttle_that_lasts() {
-        assert_eq!(symptoms([20_000, 400, 4000, 25, 8]), [None, Some(Symptom::Loss)]);
-        assert_eq!(symptoms([400, 16_000, 0, 22, 0]), [None, None, None, None, Some(Symptom::Trickle)]);
+        assert_eq!(symptoms([20_000, 400, 4000, 17, 8, 8]), [None, Some(Symptom::Loss)]);
+        assert_eq!(symptoms([400, 16_000, 0, 9, 13, 0]), [None, None, None, None, Some(Symptom::Trickle)]);
+    }
+
+    #[test]
+    fn a_fast_direction_does_not_hide_a_throttled_one() {
+        assert!(matches!(symptoms::<5>([90_000, 16_000, 0, 65, 14, 9]), [.., None, Some(Symptom::Trickle)]));
     }
 
     #[test]
@@ -145,7 +153,7 @@ mod tests {
             let mut gauge = Gauge::new(Instant::now());
             let start = gauge.since;
             let read = |n: u32| {
-                let counters = [400, 16_000, 0, 22, 0].map(|count| n / every * count);
+                let counters = [400, 16_000, 0, 9, 13, 0].map(|count| n / every * count);
                 gauge.read(counters, start + n * limits::GAUGE_PERIOD)
             };
             assert_eq!((1..60).find_map(read), is_noticed.then_some(Symptom::Trickle));
@@ -155,13 +163,13 @@ mod tests {
     #[test]
     fn one_acknowledgement_ends_a_stall_unless_it_shows_losses() {
         let gauge = Gauge::new(Instant::now());
-        let periods = [[0, 40, 0, 1, 1], [2400, 40, 0, 3, 0], [40, 40, 2400, 2, 1]];
+        let periods = [[0, 40, 0, 0, 1, 1], [2400, 40, 0, 2, 1, 0], [40, 40, 2400, 1, 1, 1]];
         assert_eq!(periods.map(|counters| gauge.is_passing(counters)), [true, false, false]);
     }
 
     #[test]
     fn packets_that_vanish_are_noticed_at_once() {
-        for period in [[2400, 0, 0, 2, 0], [6000, 60, 4800, 8, 2]] {
+        for period in [[2400, 0, 0, 2, 0, 0], [6000, 60, 4800, 6, 2, 2]] {
             assert_eq!(symptoms(period), [Some(Symptom::Void); 2], "{period:?}");
         }
     }

@@ -33,8 +33,14 @@ impl ConnectionState {
         }
         let stats = self.quic.stats();
         let (sent, received) = (stats.udp_tx, stats.udp_rx);
-        let datagrams = sent.datagrams + received.datagrams;
-        let counters = [sent.bytes, received.bytes, stats.path.lost_bytes, datagrams, stats.frame_rx.acks];
+        let counters = [
+            sent.bytes,
+            received.bytes,
+            stats.path.lost_bytes,
+            sent.datagrams,
+            received.datagrams,
+            stats.frame_rx.acks,
+        ];
         let counters = counters.map(|count| count as u32);
         if gauge.is_passing(counters) {
             is_void.store(false, Relaxed);
