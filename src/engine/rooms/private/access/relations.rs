@@ -50,6 +50,7 @@ impl Access {
         let (own_key, own_id) = (party.seal_key(), own.peer.to_bytes());
         let mut others: Vec<_> = member.roster().all_present().filter(|other| other.peer != own_id).collect();
         if others.len() >= limits::BOARD_MEMBERS
+            && member.hold.is_none()
             && let Ok(secret) =
                 keys::Derivation::new(b"warren-board", member.epoch.secret()).secret(b"meet", &[])
         {

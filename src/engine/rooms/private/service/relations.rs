@@ -23,7 +23,8 @@ impl PrivateRooms {
                 Entrance::Open(access) => access.ticket().map(|ticket| ticket.seed),
                 Entrance::Closed(lock) => Some(lock.secret.seed),
             };
-            (known.id(), known.revision().time, known.access().is_some(), seed).hash(&mut hasher);
+            (known.id(), known.revision().time, known.access().map(|access| access.hold().is_some()), seed)
+                .hash(&mut hasher);
         }
         hasher.finish()
     }
