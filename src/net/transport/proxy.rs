@@ -72,13 +72,14 @@ pub(super) async fn connect(target: ServerName) -> io::Result<Unsecured> {
         Ok(ip) => vec![ip],
         Err(_) => dns::addresses(&proxy.host, Default::default()).await.map_err(io::Error::other)?,
     };
-    let mut stream = Err(io::ErrorKind::NotFound.into());
+    let mut stream = Err(io::Error::from(io::ErrorKind::NotFound));
     for ip in ips {
         if stream.is_err() {
             stream = tcp::connect_plain(SocketAddr::new(ip, proxy.port), limits::PROXY_CONNECT).await;
         }
     }
-    let mut stream = Unsecured::new(stream?);
+    let mut stream =
+        Unsecured::new(stream.map_err(|e| io::Error::other(format!("{proxy} cannot be reached: {e}")))?);
     stream
         .write_all(format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{headers}\r\n").as_bytes())
         .await?;
@@ -98,7 +99,9 @@ async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
         head.get(9..12).filter(|_| is_http).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
     Err(io::Error::other(match status {
         Some(200..300u16) => return Ok(()),
-        Some(status @ (401 | 407)) => format!("status {status}; give it as http://USER:PASSWORD@HOST:PORT"),
+        Some(status @ (401 | 407)) => format!(
+            "status {status}, a missing or wrong password; set https_proxy to http://USER:PASSWORD@HOST:PORT"
+        ),
         Some(403) => "status 403; many proxies allow only port 443".into(),
         Some(status) => format!("status {status}"),
         None => "its answer is not HTTP".into(),
