@@ -90,6 +90,26 @@ fn the_code_wins_where_the_thief_has_acted_first() {
 }
 
 #[test]
+fn a_member_is_told_of_a_dispute_and_opens_its_port_to_neither_side() {
+    let ([laptop, mut pi, mut bob], port) = family();
+    let code = make_code(&laptop, &[&pi, &bob]);
+    let (stolen, home) = (stop(laptop), stop(bob));
+    output(&pi, "remove ada/laptop");
+    let shelf = stop(pi);
+    let mut laptop = restart(&stolen, "laptop", None);
+    output(&laptop, "remove ada/pi");
+    bob = restart(&home, "pc", Some(&laptop));
+    pi = restart(&shelf, "pi", Some(&bob));
+    bob.wait("the dispute", |event| event.text("message").contains("two owners claim the room"));
+    assert!(!reaches(&laptop, &bob.peer, port) && !reaches(&pi, &bob.peer, port));
+    assert_eq!(with_input(&pi, "recover family --remove ada/laptop --yes", &code).code, Some(0));
+    until("the recovery", || (!bob.done("members", &[FAMILY]).has("trouble")).then_some(()));
+    tell(&mut bob, &mut pi, "again");
+    listed(&mut bob, "removed", &laptop.peer);
+    assert!(laptop.other_messages().is_empty());
+}
+
+#[test]
 fn a_new_machine_takes_the_place_of_the_dead_only_owner() {
     let mut laptop = Node::called("laptop", &[]);
     let mut bob = admit(&mut laptop, "pc", "--private --as bob");

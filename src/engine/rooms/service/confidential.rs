@@ -252,6 +252,7 @@ impl Rooms {
             (self.privacy.has_changed, self.privacy.is_unreviewed) = (true, true);
             self.privacy.keys.on_heard(&room, &self.local, &self.nick().clone());
             self.fetch_unlocked(&room);
+            self.review_hold(&room);
             match event {
                 PrivateEvent::Opened => {
                     self.outlet.faces().emit(Event::RoomOpened(room.clone()));

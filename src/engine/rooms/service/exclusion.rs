@@ -6,7 +6,11 @@ use crate::{
         faults::{Kind, faults},
         model::Room,
     },
-    engine::rooms::private::{Hold, limits},
+    engine::{
+        api::Event,
+        rooms::private::{Hold, limits},
+    },
+    net::gossip::limits::PUBLISH_PATIENCE,
 };
 
 /// Why this node does not write in a room that it can read.
@@ -20,11 +24,6 @@ pub(super) enum Exclusion {
 }
 
 impl Exclusion {
-    /// Whether an owner that is online may end it in a moment.
-    pub(super) fn may_pass(self) -> bool {
-        matches!(self, Exclusion::AwaitsOwner | Exclusion::Held(_))
-    }
-
     /// The sentence for people.
     pub(super) fn why(self, room: &Room) -> String {
         match self {
@@ -72,6 +71,21 @@ impl Rooms {
         } else {
             (present + removed >= limits::PRIVATE_MEMBERS).then_some(Exclusion::AwaitsOwner)
         }
+    }
+
+    /// Whether an owner that is online may end an exclusion in a moment. A message that waits for that holds up all rooms.
+    pub(super) fn may_end_soon(&self, room: &Room, exclusion: Exclusion) -> bool {
+        let held = self.joined.get(room).and_then(|state| state.held);
+        exclusion == Exclusion::AwaitsOwner || held.is_some_and(|since| self.now < since + PUBLISH_PATIENCE)
+    }
+
+    /// Tells the user when a hold begins.
+    pub(super) fn review_hold(&mut self, room: &Room) {
+        let (Some(state), hold) = (self.joined.get_mut(room), self.privacy.keys.hold(room)) else { return };
+        if let Some(hold) = hold.filter(|_| state.held.is_none()) {
+            self.outlet.faces().emit(Event::Problem(Exclusion::Held(hold).why(room)));
+        }
+        state.held = hold.map(|_| state.held.unwrap_or(self.now));
     }
 
     /// Whether a room was joined or left, or has a new notice, since the last call.

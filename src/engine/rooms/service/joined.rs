@@ -59,6 +59,8 @@ pub(super) struct JoinedRoom {
     pub(super) rewound: Instant,
     /// A neighbour has brought a message that this node could not take, since the room last changed.
     pub(super) has_unread: bool,
+    /// Since when this node holds the private room.
+    pub(super) held: Option<Instant>,
     /// Of this node's next line. It has no run before the first envelope.
     pub(super) place: Place,
     /// When that run began, and its latest timestamp.
@@ -246,6 +248,7 @@ impl JoinedRoom {
             compared: now,
             rewound: now,
             has_unread: false,
+            held: None,
             place: Place::default(),
             run_began: now,
             sealed: Timestamp::default(),

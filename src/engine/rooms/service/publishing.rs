@@ -6,7 +6,6 @@ use async_channel::Sender;
 
 use super::{
     Context, Rooms,
-    exclusion::Exclusion,
     publisher::{Outgoing, Publisher, SealedMessage, SendError, Sending, Target},
 };
 use crate::{
@@ -116,6 +115,7 @@ impl Rooms {
             return Ok(());
         }
         let (exclusion, is_asking) = (self.exclusion(room), self.awaits_version(room, &lines[0].0));
+        let may_pass = is_asking || exclusion.is_some_and(|why| self.may_end_soon(room, why));
         let (publisher, mut target) = self.target(room).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
         let outgoing = match kept.take() {
             Some(outgoing) => publisher.refresh(&mut target, outgoing),
@@ -127,7 +127,6 @@ impl Rooms {
                 }
             }
         };
-        let may_pass = is_asking || exclusion.is_some_and(Exclusion::may_pass);
         // An envelope that has waited is sealed again before it leaves: a removed device may have its key.
         if may_pass && target.now < outgoing.give_up || target.privacy.keys.is_changing_key(room) {
             *kept = Some(outgoing);

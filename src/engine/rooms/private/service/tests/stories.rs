@@ -79,9 +79,18 @@ impl Story {
         }
         story.family.sides.fill(0);
         story.run(40);
-        // The code is due only if a device that is removed has made removals of its own, as a thief would.
+        // The code is due only if a device has made removals that others take for a thief's: a removed or an unknown one.
+        let is_suspect = |at: &usize| {
+            let is_unknown = |other| {
+                story
+                    .family
+                    .access(other)
+                    .is_some_and(|access| !access.is_keeper() && !access.lists(&story.family.peer(*at)))
+            };
+            story.removed.contains(at) || (0..=TRUSTEE).any(is_unknown)
+        };
         let has_owner = story.family.nodes.iter().any(|node| node.owned(&room()).is_ok());
-        if !has_owner && !story.removers.is_disjoint(&story.removed) {
+        if !has_owner && story.removers.iter().any(is_suspect) {
             story.recover();
             story.run(40);
         }
