@@ -275,6 +275,14 @@ impl State {
         self.member(peer).filter(|member| !member.is_removed)
     }
 
+    /// The members that lack the name that their invitation gives, since an owner with 0.2 or 0.3 has listed them.
+    pub(super) fn unnamed(&self) -> impl Iterator<Item = (&Member, &String)> {
+        self.all_present().filter(|member| member.name.is_empty()).filter_map(|member| {
+            let invited = self.invitations.iter().find(|invited| invited.number() == member.via)?;
+            (!invited.name.is_empty()).then_some((member, &invited.name))
+        })
+    }
+
     pub(super) fn open_invitations(&self) -> impl Iterator<Item = &Invited> {
         self.invitations.iter().filter(|invited| !invited.is_closed)
     }

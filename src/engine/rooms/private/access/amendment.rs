@@ -70,6 +70,11 @@ impl Access {
         let listed = self.after_revision(now).max(next(Timestamp::from_bits(latest.unwrap_or(0))));
         let mut amendment =
             Amendment { access: self, keys, own, state, lineage, successor: None, now, time: next(listed) };
+        for (member, name) in keys.roster().unnamed() {
+            if let (Ok(peer), Ok(name)) = (PeerId::from_bytes(&member.peer), name.parse()) {
+                amendment.name_guest(&peer, member.via, &name, nick_of(&peer));
+            }
+        }
         for (peer, newcomer) in keys.newcomers.iter() {
             amendment.list(peer, Member { changed: listed.bits(), ..newcomer.clone() }, nick_of(peer));
         }
@@ -255,7 +260,7 @@ impl Amendment<'_> {
         Ok(Some(Issued { notice, lineage: lineage.encode_to_vec() }))
     }
 
-    /// Lists a newcomer under the name that its invitation gives. An invitation for one device ends with that.
+    /// Lists a newcomer under the name that its invitation gives.
     fn list(&mut self, peer: &PeerId, newcomer: Member, nick: Option<Nick>) {
         let via = newcomer.via;
         let Some(invited) = self.state.open_invitations().find(|invited| invited.number() == via) else {
@@ -265,9 +270,14 @@ impl Amendment<'_> {
         let Member { name, named, pardoned, .. } = self.state.member(peer).cloned().unwrap_or_default();
         self.state.set_member(Member { name, named, pardoned, ..newcomer });
         if let Ok(name) = given {
-            self.name(peer, &name, nick);
-            self.close(&|invited| invited.number() == via && name.device().is_some());
+            self.name_guest(peer, via, &name, nick);
         }
+    }
+
+    /// An invitation for one device ends when it has named one.
+    fn name_guest(&mut self, peer: &PeerId, via: u32, name: &RosterName, nick: Option<Nick>) {
+        self.name(peer, name, nick);
+        self.close(&|invited| invited.number() == via && name.device().is_some());
     }
 
     fn close(&mut self, is_meant: &dyn Fn(&Invited) -> bool) {

@@ -250,7 +250,13 @@ impl MemberKeys {
         let newcomers = self.newcomers.values().filter_map(|new| {
             Some((new, &roster.invitations.iter().find(|invited| invited.number() == new.via)?.name))
         });
-        for (member, name) in roster.members.iter().map(|member| (member, &member.name)).chain(newcomers) {
+        for (member, name) in roster
+            .members
+            .iter()
+            .map(|member| (member, &member.name))
+            .chain(roster.unnamed())
+            .chain(newcomers)
+        {
             if let (Ok(peer), Ok(name)) = (PeerId::from_bytes(&member.peer), name.parse()) {
                 names.insert(peer, name);
             }

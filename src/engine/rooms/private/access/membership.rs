@@ -88,6 +88,7 @@ impl Access {
             !keys.newcomers.is_empty()
                 || keys.roster().open_invitations().any(|invited| invited.has_expired(time))
                 || !keys.forks.is_empty()
+                || keys.roster().unnamed().next().is_some()
                 || keys.state.code.is_empty() && self.lineage.code().is_some_and(|code| !code.seal.is_empty())
         })
     }

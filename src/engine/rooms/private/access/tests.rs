@@ -426,3 +426,19 @@ fn only_a_frame_with_an_unknown_key_may_be_of_a_fork() {
     let [known, unknown] = [&own, &other].map(|access| access.seal(TIME, true, Vec::new()).expect("seals"));
     assert_eq!([known, unknown, vec![1]].map(|data| own.may_be_of_fork(&data, TIME)), [false, true, false]);
 }
+
+#[test]
+fn a_guest_that_an_older_owner_has_listed_gets_the_name_of_its_invitation() {
+    let (owner, mut access) = found();
+    let (guest, opened) = invite(&owner, &mut access, Role::Member);
+    say(&opened, &guest, &mut access).expect("reads");
+    change(&owner, &mut access, &Change::Tidy);
+    let Keys::Member(keys) = &mut access.keys else { panic!("an owner") };
+    keys.state.invitations[0].name = "ada/phone".into();
+    assert!(access.is_untidy(0));
+    change(&owner, &mut access, &Change::Tidy);
+    assert!(
+        access.name_of(&guest.peer).is_some_and(|name| name.looks_like("ada/phone")) && !access.is_untidy(0)
+    );
+    assert_eq!(Access::open(access.notice(), &identity(), opened.ticket).err(), Some(Denied::NotInvited));
+}

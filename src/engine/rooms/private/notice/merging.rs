@@ -78,11 +78,11 @@ impl State {
     }
 
     fn merge_invitations(&mut self, fork: &State) {
-        for invited in self.invitations.iter_mut().filter(|invited| !invited.is_closed) {
+        for invited in &mut self.invitations {
             let Some(other) = fork.invitations.iter().find(|other| other.sign == invited.sign) else {
                 continue;
             };
-            if other.is_closed {
+            if other.is_closed && !invited.is_closed {
                 invited.close(other.changed);
             }
             if invited.name.is_empty() {
