@@ -62,6 +62,16 @@ pub(super) struct File {
     owes_checkpoint: Cell<bool>,
 }
 
+/// The exclusive lock on the log. Closing would not end it while a program that another thread starts has the descriptor.
+struct LogLock(fs::File);
+
+impl Drop for LogLock {
+    fn drop(&mut self) {
+        // A file system without locks has none to end.
+        let _ = rustix::fs::flock(&self.0, rustix::fs::FlockOperation::Unlock);
+    }
+}
+
 impl File {
     pub(super) fn open(path: &Path) -> Result<Self> {
         provide(path)?;
@@ -193,8 +203,8 @@ impl File {
     }
 
     /// Fails if the main file has to stay as it is for a backup.
-    fn lock_main_file(&self) -> std::result::Result<Option<fs::File>, store::InUse> {
-        store::lock(&wal_of(&self.path), Duration::ZERO).or_else(|in_use| {
+    fn lock_main_file(&self) -> std::result::Result<Option<LogLock>, store::InUse> {
+        store::lock(&wal_of(&self.path), Duration::ZERO).map(|file| file.map(LogLock)).or_else(|in_use| {
             let (bytes, (bound, _)) = (self.wal_bytes(), self.wal_limits.get());
             let has_space = store::Disk::of(&self.path).is_none_or(|disk| disk.free > bytes.max(bound));
             if has_space && bytes < bound * limits::BACKUP_WAL_TIMES { Err(in_use) } else { Ok(None) }
