@@ -36,13 +36,13 @@ function noticeOf(owner, epoch, removed, past = []) {
 }
 
 /** Bob's page, with an invitation that names `owner`. */
-function page(owner = first, lineage = EMPTY) {
+function page(owner = first, lineage = EMPTY, opens = true) {
   const client = new Client(bob.secret, () => {});
   const bytes = concat([1], bigEndian(Math.floor(Date.now() / 1000), 4), ROOM, SEED, hash(owner.key).subarray(0, 14));
   const room = client.join("warren:family?p#" + base64url(concat(bytes, hash(bytes).subarray(0, 3))));
   const hear = (notice, ...links) => room.onNews({ notice, lineage: lineageOf(...links) }, ada.peer);
   room.onNews({ notice: noticeOf(owner, 1), lineage });
-  assert.ok(room.topic);
+  assert.equal(Boolean(room.topic), opens);
   return { client, room, access: room.access, hear };
 }
 
@@ -97,8 +97,9 @@ test("a dispute ends by a joint key, and one that has filled the lineage by a re
 
 test("a newcomer takes only the past that its invitation's key has endorsed", () => {
   const endorsement = field(3, second.sign(concat("warren-lineage:", ROOM, bigEndian(0, 4), first.key, code.key)));
-  const codeBy = (key) => page(second, lineageOf(link(CODE, first, key), link(SUCCESSION, first, second), endorsement)).access.lineage.code;
-  assert.deepEqual([codeBy(code), codeBy(thief)], [hex(code.key), undefined]);
+  const pastWith = (key) => lineageOf(link(CODE, first, key), link(SUCCESSION, first, second), endorsement);
+  assert.equal(page(second, pastWith(code)).access.lineage.code, hex(code.key));
+  assert.equal(page(second, pastWith(thief), false).access.lineage.code, undefined);
 });
 
 test("a fork counts only from a member and by a key of the room", () => {
