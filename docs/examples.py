@@ -4,7 +4,8 @@
     docs/examples.py --warren PATH [PAGE...]      all Markdown files, if no page is given
 
       ada's PC ─┬─ NAT ─┬─ the Internet ─ the server, relay.example.net
-        the Pi ─┘       └─ NAT ─ bob's PC
+        the Pi ─┤       └─ NAT ─ bob's PC
+    the new PC ─┘
 
 Each page gets a new lab, from which nothing leads out, and its `sh` blocks run in order, line by line. The server
 runs `warren relay` unless the page has commands for the server. The Pi runs sshd. In a page:
@@ -15,9 +16,10 @@ runs `warren relay` unless the page has commands for the server. The Pi runs ssh
     <!-- not run: WHY -->   on the line above a block that this lab cannot run
 
 A command that keeps running, such as `warren run`, gets a terminal of its own. It must print its TEXT before the block
-ends, and must still run when the page ends. A `conf` block is saved under the name in its first line. $ADA, $BOB and
-$PI are peer IDs, $INVITATION is the latest invitation that a command printed, and $CODE the code of the latest
-`warren pair --allow`. `cargo run --release --` starts the program of --warren instead of building one.
+ends, and must still run when the page ends, unless `warren ctl quit` has stopped it. A `conf` block is saved under the
+name in its first line, as `# FILE` or `# FILE, on the Pi`. $ADA, $BOB and $PI are peer IDs, $INVITATION is the latest
+invitation that a command printed, and $CODE the code of the latest `warren pair --allow`. $STICK is a folder that all
+machines share. `cargo run --release --` starts the program of --warren instead of building one.
 
 Needs root, ip, nft, curl, OpenSSH and mosquitto's tools. Without namespaces it prints "skipped: ...". Exit code 0 or 1.
 """
@@ -42,11 +44,13 @@ from pylab.servers import sshd
 from pylab.spaces import Host, Process
 
 MACHINES = {"ada's PC": "ada", "bob's PC": "bob", "the Pi": "pi", "the server": "server"}
+# The guides call the same machines by their roles.
+MACHINES |= {"the laptop": "ada", "the router": "pi", "the sensor": "pi", "the collector": "bob", "the new PC": "new"}
 PATIENCE_SECONDS = 45
 NODE = re.compile(r"(warren|cargo run --release --) (run|relay)\b(?!.* --check)")
-PAIRING = re.compile(r"warren pair --allow\b")
-CODE = re.compile(r"\b\w{4}(-\w{4}){3}\b")
-CLIENT_THAT_STAYS = re.compile(r"warren (sub|serve|forward)\b|mosquitto_sub\b")
+PAIRING = re.compile(r"warren pair .*--allow\b")
+CODE = re.compile(r"(?<=warren pair )\w{4}(-\w{4}){3}\b")
+CLIENT_THAT_STAYS = re.compile(r"warren (sub(?!.* -n )|serve|forward)\b|mosquitto_sub\b")
 
 # When the first process in these namespaces ends, the kernel ends all others and removes the network.
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
@@ -55,7 +59,7 @@ UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--
 SETUP = r"""
 printf '127.0.0.1 localhost\n%s relay.example.net\n' "$RELAY" >hosts
 mount --bind hosts /etc/hosts
-mkdir bin
+mkdir bin stick
 ln -s "$WARREN" bin/warren
 printf '#!/bin/sh\n[ "$1 $2 $3" = "run --release --" ] && shift 3 && exec warren "$@"\n' >bin/cargo
 # ssh ignores $HOME, so this keeps it away from the user's own files.
@@ -86,8 +90,9 @@ def blocks(page: Path) -> Iterator[list[Command]]:
         if excuse:
             print(f"not run  {name}:{first}: {excuse}")
         elif language == "conf":
-            file = body.splitlines()[0].removeprefix("# ")
-            yield [Command(f"{name}:{first}", "ada", f"cat >{file} <<'END'\n{body}END")]
+            file, _, where = body.splitlines()[0].removeprefix("# ").partition(", on ")
+            machine = machine_called(where or "ada's PC", f"{name}:{first}")
+            yield [Command(f"{name}:{first}", machine, f"mkdir -p $(dirname {file}); cat >{file} <<'END'\n{body}END")]
         else:
             yield list(commands(name, first, body))
 
@@ -96,15 +101,19 @@ def commands(name: str, first: int, body: str) -> Iterator[Command]:
     machine, begun = "ada", ""
     for number, line in enumerate(body.splitlines(), first):
         if heading := re.fullmatch(r"# On (.+):", line):
-            if heading[1] not in MACHINES:
-                raise Failed(f"{name}:{number}: '{heading[1]}' is none of: {', '.join(MACHINES)}")
-            machine = MACHINES[heading[1]]
+            machine = machine_called(heading[1], f"{name}:{number}")
         elif line.endswith("\\"):
             begun += line + "\n"
         elif line and not line.startswith("#"):
             text, _, prints = (begun + line).partition(" # prints: ")
             yield Command(f"{name}:{number}", machine, text.strip(), prints)
             begun = ""
+
+
+def machine_called(words: str, place: str) -> str:
+    if words not in MACHINES:
+        raise Failed(f"{place}: '{words}' is none of: {', '.join(MACHINES)}")
+    return MACHINES[words]
 
 
 class Terminal(machines.Terminal):
@@ -132,16 +141,18 @@ class Lab(machines.Lab):
         super().__init__(folder, warren)
         home, away = (behind_nat(Host(self.internet), network=f"192.168.{number}") for number in (2, 3))
         spaces = {"ada": home.host(), "pi": home.host(), "bob": away.host(), "server": Host(self.internet)}
+        spaces["new"] = home.host()
         self.machines = {name: self.machine(name, space) for name, space in spaces.items()}
         self.terminals: list[Terminal] = []
         self.variables = {"PATH": f"{folder}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "TERM": "xterm", "LANG": "C.UTF-8"}
         subprocess.run([ROOT / "browser/build"], check=True)
         self.variables["WARREN_PAGE"] = str(ROOT / "browser/peer.html")
+        self.variables["STICK"] = str(folder / "stick")
         subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
         ssh = shlex.join(sshd(self.machines["pi"]))
         given = {"WARREN": self.warren, "RELAY": spaces["server"].address, "SSH_OPTIONS": ssh}
         subprocess.run(["sh", "-ec", SETUP], cwd=folder, env=self.variables | given, check=True)
-        for machine in MACHINES.values():
+        for machine in ("ada", "bob", "pi"):
             self.variables[machine.upper()] = self.call(machine, "warren id --short")[1].split()[-1]
 
     def start(self, name: str, text: str, stdin: int, stdout: int) -> Process:
@@ -167,8 +178,20 @@ class Lab(machines.Lab):
             self.pair(command)
         elif CLIENT_THAT_STAYS.match(command.text):
             self.terminals.append(Terminal(self, command))
+        elif command.text == "warren ctl quit":
+            self.stop_node(command)
         else:
             self.finish(command)
+
+    def stop_node(self, command: Command) -> None:
+        here = [one for one in self.terminals if one.command.machine == command.machine]
+        nodes = [one for one in here if NODE.match(one.command.text)]
+        for node in nodes:
+            node.check()
+        self.finish(command)
+        if not soon(lambda: all(node.process.poll() == 0 for node in nodes), pause=0.3):
+            raise command.failed("did not end the node with 0", "".join(node.shown for node in nodes))
+        self.terminals = [one for one in self.terminals if one not in nodes]
 
     def pair(self, command: Command) -> None:
         """Nobody types, so it does not ask whether it may use the DHT."""
