@@ -39,6 +39,8 @@ pub struct Router {
     former: Vec<(PeerId, Instant, Peer)>,
     store: MessageCache,
     seen: Seen,
+    /// Valid messages that a history has brought before gossip did: see [`Self::on_overtaken`].
+    overtaken: Seen,
     /// Messages that are not validated yet.
     inbox: VecDeque<Received>,
     /// Messages that were asked for since the last heartbeat.
@@ -142,6 +144,7 @@ impl Router {
             former: Vec::new(),
             store: MessageCache::default(),
             seen: Seen::new(now),
+            overtaken: Seen::new(now),
             inbox: VecDeque::new(),
             wanted: Vec::new(),
             routes: Vec::new(),

@@ -33,9 +33,9 @@ impl Seen {
         self.recent.insert(id)
     }
 
-    pub(super) fn remove(&mut self, id: u64) {
-        self.recent.remove(&id);
-        self.older.remove(&id);
+    /// Returns whether the ID was there.
+    pub(super) fn remove(&mut self, id: u64) -> bool {
+        self.recent.remove(&id) || self.older.remove(&id)
     }
 
     pub(super) fn contains(&self, id: u64) -> bool {

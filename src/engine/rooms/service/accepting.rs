@@ -41,9 +41,8 @@ impl Rooms {
             match self.accept_old(&mut received, cx) {
                 Ok(is_new) => {
                     received.has_news |= is_new;
-                    let Ended { room, peer, envelopes, .. } = &received.ended;
-                    if let Some(topic) = self.subscription(room).filter(|_| is_new && received.is_spreading) {
-                        cx.mesh.on_recovered(peer, topic, &message_id(&envelopes[received.done]));
+                    if is_new && received.latest >= self.clock.time().back(HISTORY_YOUNG) {
+                        self.tell_gossip(&received, cx);
                     }
                     received.done += 1;
                 }
@@ -56,6 +55,16 @@ impl Rooms {
                 }
             }
             self.memory.received.push_front(received);
+        }
+    }
+
+    /// The message that was just validated may be on its way by gossip, too.
+    fn tell_gossip(&self, received: &Received, cx: &mut Context<'_>) {
+        let Ended { room, peer, envelopes, .. } = &received.ended;
+        let id = message_id(&envelopes[received.done]);
+        cx.mesh.on_overtaken(&id, self.now);
+        if let Some(topic) = self.subscription(room).filter(|_| received.is_spreading) {
+            cx.mesh.on_recovered(peer, topic, &id);
         }
     }
 

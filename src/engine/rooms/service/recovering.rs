@@ -43,7 +43,7 @@ pub(super) struct Received {
     /// How many of them are.
     pub(super) done: usize,
     /// The latest time among them.
-    latest: Timestamp,
+    pub(super) latest: Timestamp,
     pub(super) has_news: bool,
     pub(super) paces: AuthorRates,
     /// Of each envelope, if the neighbour has told its age.

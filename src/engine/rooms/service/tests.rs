@@ -18,6 +18,7 @@ mod holes;
 mod lasting;
 mod network;
 mod node;
+mod overtaking;
 mod pipe;
 mod presence;
 mod promise;

@@ -67,6 +67,10 @@ impl Rooms {
                     if validation == Validation::Invalid {
                         logs::debug!("{from} forwarded an invalid message");
                         cx.mesh.reject(&received, self.now);
+                    } else if validation == Validation::Known && cx.mesh.take_overtaken(&id) {
+                        let read = self.privacy.read(&room, raw.data, source);
+                        let author = read.ok().map(|(message, _)| message.author());
+                        cx.mesh.accept(received, author.as_ref(), self.now);
                     }
                 }
             }

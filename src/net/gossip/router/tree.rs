@@ -180,7 +180,7 @@ impl Router {
         }
     }
 
-    /// A message has come from the history of a peer, and so is not passed on by gossip. Other peers may get it by themselves.
+    /// A message has come from the history of a peer, and gossip may never bring it here. Other peers may get it by themselves.
     pub(crate) fn on_recovered(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
         let key = topic.key(short(id));
         for (_, peer) in
@@ -201,6 +201,17 @@ impl Router {
         let before = peer.branch.unconfirmed.len();
         peer.branch.unconfirmed.retain(|(other, _)| *other != topic);
         peer.branch.unconfirmed.len() < before
+    }
+
+    /// A recent message has come from a history, and its copy by gossip may still wait in a queue. That copy is forwarded like
+    /// a new message. Peers behind this node would otherwise get nothing until a whole exchange has crossed their link.
+    pub(crate) fn on_overtaken(&mut self, id: &MessageId, now: Instant) {
+        self.overtaken.insert(short(id), now);
+    }
+
+    /// Whether this is the first copy by gossip of such a message.
+    pub(crate) fn take_overtaken(&mut self, id: &MessageId) -> bool {
+        self.overtaken.remove(short(id))
     }
 
     /// At a random time: of two peers that have a message, the first that says so saves the other one its packet.
