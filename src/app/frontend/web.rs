@@ -42,13 +42,13 @@ use crate::{
 macro_rules! with_scripts {
     ($($name:literal)*) => {
         &[
-            ("/", "text/html; charset=utf-8", include_compact!(Html, "web/page/index.html")),
-            ("/style.css", "text/css; charset=utf-8", include_compact!(Css, "web/page/style.css")),
+            ("/", "text/html; charset=utf-8", include_compact!("web/page/index.html")),
+            ("/style.css", "text/css; charset=utf-8", include_compact!("web/page/style.css")),
             ("/icon.svg", "image/svg+xml", include_bytes!("web/page/icon.svg")),
             $((
                 concat!("/", $name, ".js"),
                 "text/javascript; charset=utf-8",
-                include_compact!(Script, concat!("web/page/", $name, ".js")),
+                include_compact!(concat!("web/page/", $name, ".js")),
             )),*
         ]
     };
