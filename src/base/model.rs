@@ -18,6 +18,7 @@ pub(crate) mod roster_name;
 pub(crate) mod spans;
 pub(crate) mod spelling;
 pub(crate) mod timestamp;
+pub(crate) mod words;
 
 use std::{fmt, str::FromStr, sync::Arc};
 

@@ -23,6 +23,7 @@ pub(super) mod queue;
 mod refusal;
 mod requests;
 pub(crate) mod roster;
+pub(crate) mod search;
 #[cfg_attr(not(feature = "metrics"), path = "api/inert/snapshot.rs")]
 pub(crate) mod snapshot;
 mod status;

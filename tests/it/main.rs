@@ -96,6 +96,8 @@ mod rpcs;
 #[cfg(feature = "default")]
 mod saved;
 #[cfg(feature = "default")]
+mod search;
+#[cfg(feature = "default")]
 mod spellings;
 #[cfg(feature = "default")]
 mod store;

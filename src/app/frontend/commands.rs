@@ -9,6 +9,7 @@ mod large;
 pub(super) mod pairing;
 pub(super) mod roster;
 mod row;
+mod search;
 mod table;
 mod usage;
 

@@ -6,6 +6,7 @@ mod client;
 mod contacts;
 mod cursor_file;
 mod escape;
+mod export;
 mod fleet;
 mod forward;
 mod input;

@@ -184,6 +184,8 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
             let messages = messages.iter().map(|message| self::message(Object::new(), message).line());
             ok.show("room", room).array("messages", messages)
         }
+        Answer::Search(_) if !features::HISTORY.is_built => ok,
+        Answer::Search(search) => large::hits(ok, search),
         Answer::Following(room, cursor) => ok.show("room", room).show("cursor", cursor),
         Answer::Transfers(_) if !features::TRANSFERS.is_built => ok,
         Answer::Transfers(all) => transfers::list(ok, all),

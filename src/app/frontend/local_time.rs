@@ -10,6 +10,9 @@ use crate::base::features;
 /// By how many seconds the local time is ahead of UTC, at a time in seconds since 1970.
 pub type Offset = fn(i64) -> i64;
 
+/// Days for which month and day alone are unambiguous.
+const YEARLESS_DAYS: i64 = 364;
+
 static OFFSET: OnceLock<Offset> = OnceLock::new();
 
 /// Sets where the time zone comes from. Only the C library knows it, and this crate has no unsafe code to ask it. Without this
@@ -29,13 +32,17 @@ pub(super) fn stamp(now: SystemTime) -> String {
     clock(seconds + OFFSET.get().map_or(0, |offset| offset(seconds)))
 }
 
-/// The same for a time in milliseconds since 1970, with the date if that is another day, as `12-23 21:57 `.
+/// The same for a time in milliseconds since 1970, with the date if that is another day, as `12-23 21:57 `. After
+/// [`YEARLESS_DAYS`] the date has its year.
 pub(super) fn date(time_ms: u64) -> String {
     let local = |seconds: i64| seconds + OFFSET.get().map_or(0, |offset| offset(seconds));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64);
     let (then, now) = (local((time_ms / 1000) as i64), local(now));
     match then.div_euclid(86_400) {
         day if day == now.div_euclid(86_400) => clock(then),
+        day if features::HISTORY.is_built && now.div_euclid(86_400) - day > YEARLESS_DAYS => {
+            format!("{}-{} {}", year(day), month_and_day(day), clock(then))
+        }
         day => format!("{} {}", month_and_day(day), clock(then)),
     }
 }
@@ -53,6 +60,11 @@ fn month_and_day(day: i64) -> String {
     )
 }
 
+/// The year of a day. Until 2100, every fourth year is a leap year.
+fn year(day: i64) -> i64 {
+    1970 + (4 * day + 2).div_euclid(1461)
+}
+
 fn clock(seconds: i64) -> String {
     let minutes = seconds.rem_euclid(86_400) / 60;
     format!("{:02}:{:02} ", minutes / 60, minutes % 60)
@@ -60,7 +72,7 @@ fn clock(seconds: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{clock, month_and_day};
+    use super::{clock, month_and_day, year};
 
     #[test]
     fn days_have_dates() {
@@ -68,6 +80,7 @@ mod tests {
             [0, 58, 59, 364, 365, 11_016, 20_810].map(month_and_day),
             ["01-01", "02-28", "03-01", "12-31", "01-01", "02-29", "12-23"]
         );
+        assert_eq!([-1, 364, 365, 1095, 1096, 20_810].map(year), [1969, 1970, 1971, 1972, 1973, 2026]);
     }
 
     #[test]

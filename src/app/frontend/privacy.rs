@@ -34,6 +34,10 @@ pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &H
             | Answer::Sent { room, .. }
             | Answer::SentLines { room, .. },
         ) => with_flag(line, room, node),
+        Ok(Answer::Search(search)) => match &search.room {
+            Some(room) => with_flag(line, room, node),
+            None => line,
+        },
         _ => line,
     }
 }

@@ -11,6 +11,7 @@ use super::{
     mail::Direct,
     mainline::MainlineStatus,
     roster::{IfPrivate, RosterAnswer},
+    search::Search,
     transfers::Transfer,
     walk::Walk,
 };
@@ -49,6 +50,8 @@ pub(crate) enum Answer {
     Rooms { rooms: Vec<RoomInfo>, roles: Vec<Option<Role>> },
     /// To `Command::History`, the oldest first.
     History(Room, Vec<Message>),
+    /// To `Chore::Search` and `Command::Scan`.
+    Search(Box<Search>),
     /// To `Command::Follow`: the cursor from which the events go on.
     Following(Room, Cursor),
     /// To `Command::Retained`: the oldest first, each with its rank and its age, and how far the walk has come.

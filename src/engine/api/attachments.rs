@@ -49,6 +49,7 @@ impl Handle {
                     let list = Command::File(FileCommand::List, UploadDetails::default());
                     part_of(self.ask_node(list).await?, transfer, offset)?
                 }
+                Chore::Search(search) => self.search(search).await?,
                 _ if is_remote => return Err(Refusal::LocalOnly),
                 Chore::Attach { room, path } => {
                     return self.hold(attach(room, &path, self.largest_body)?).await;

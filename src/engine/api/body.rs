@@ -38,8 +38,8 @@ pub(crate) struct Pieces {
 /// What a `Handle` asks of the node's bodies. No frontend can spell these.
 #[derive(Clone, Debug)]
 pub(crate) enum BodyCommand {
-    /// Answer with `Answer::Body` when the node has it.
-    Get(Room, Large),
+    /// Answer with `Answer::Body` when the node has it. With `false`, no peer is asked for it.
+    Get(Room, Large, bool),
     /// Make room for a body, and hold it. With the hash of its subject if it is retained, or else 0.
     Hold(Room, Body, u64),
     /// Answer when a held body is on the disk, if the node syncs and the disk works.

@@ -16,6 +16,7 @@ use super::{
     pairing::PairWish,
     part::Part,
     roster::{IfPrivate, RosterCommand},
+    search::Search,
     transfers::{FileCommand, UploadDetails},
     tunnels::{Calls, Failure, OpenChannel, TunnelCommand},
     walk::Walk,
@@ -71,7 +72,7 @@ pub(crate) enum Command {
     Body(BodyCommand),
     /// A part of a large value, in JSON lines.
     Part(Part),
-    /// What a `Handle` does with a file. The node never gets one.
+    /// What a `Handle` does with a file, or in many steps. The node never gets one.
     Chore(Chore),
     /// Return this answer, which a frontend has made itself, in the order of all answers.
     Echo(Arc<Answer>),
@@ -152,6 +153,8 @@ pub(crate) enum Command {
     /// `has_last`: also the retained values from before the start, first those that the node has, and others when it gets them.
     /// `is_joined`: in JSON, the lines of an envelope may be one event.
     Follow { room: Option<Room>, start: Start, has_last: bool, is_joined: bool },
+    /// Scan one more slice of the history for [`Chore::Search`].
+    Scan(Box<Search>),
     /// Return the next retained values and deletions of a walk, or without one the subjects of all.
     Retained(Room, Option<Box<Walk>>),
     /// Return the bytes of the retained values of the subjects with these hashes.
@@ -265,6 +268,8 @@ pub(crate) enum Chore {
     Save { room: Option<Room>, name: String, dir: String },
     /// Return bytes of a file that this node has received.
     Download { transfer: u64, offset: u64 },
+    /// Find messages in the history. Whoever may read the history may do that.
+    Search(Box<Search>),
 }
 
 #[cfg(test)]

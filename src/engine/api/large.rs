@@ -35,11 +35,22 @@ impl Handle {
     /// # Errors
     /// [`Refusal::TooLarge`]: it is beyond this node's budget. [`Refusal::NoBody`]: no member that the node reaches has it.
     pub(crate) fn body(&self, room: Room, large: &Large) -> BoxFuture<'static, Result<Body, Refusal>> {
+        self.find_body(room, large, true)
+    }
+
+    /// The same. Unless the node `may_fetch` the body, it refuses at once if it lacks it.
+    pub(crate) fn find_body(
+        &self,
+        room: Room,
+        large: &Large,
+        may_fetch: bool,
+    ) -> BoxFuture<'static, Result<Body, Refusal>> {
         if !features::HAS_LARGE {
             return Box::pin(future::ready(Err(Refusal::NotBuilt("large values"))));
         }
         // A clone is another client, so it does not wait behind a message of this one.
-        let (node, key, command) = (self.clone(), large.key, BodyCommand::Get(room, large.clone()));
+        let (node, key, command) =
+            (self.clone(), large.key, BodyCommand::Get(room, large.clone(), may_fetch));
         Box::pin(async move {
             match node.ask_bodies(command).await? {
                 Answer::Body(body) => Ok(Body { key, ..body }),

@@ -30,3 +30,9 @@ pub const HISTORY_SHOWN: usize = 50;
 
 /// ... and at most.
 pub const HISTORY_SHOWN_MOST: usize = 1000;
+
+/// Bytes of the words of a search: a long sentence. Each word costs a pass over each text.
+pub(crate) const SEARCH_WORD_BYTES: usize = 256;
+
+/// Bytes of texts after which a search takes no further hit. JSON may take six times as many, which an operator's line still holds.
+pub(crate) const SEARCH_HIT_BYTES: usize = 128 * 1024;

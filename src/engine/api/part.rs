@@ -10,7 +10,8 @@ pub(crate) enum Part {
     /// Add bytes to it. The last ones publish it.
     Append(Vec<u8>),
     /// Return bytes of a value from an offset on. `pauses`: the client gets no events until it has read to the end.
-    Read { room: Room, large: Box<Large>, offset: u64, pauses: bool },
+    /// `may_fetch`: the node asks its peers for a value that it lacks.
+    Read { room: Room, large: Box<Large>, offset: u64, pauses: bool, may_fetch: bool },
 }
 
 /// A value that has not all its bytes yet.

@@ -42,7 +42,7 @@ impl Blobs {
     }
 
     /// Answers when the node has a body.
-    pub(crate) fn get(&mut self, room: Room, id: BodyId, answer: Reply, view: &View<'_>) {
+    pub(crate) fn get(&mut self, room: Room, id: BodyId, may_fetch: bool, answer: Reply, view: &View<'_>) {
         if view.rooms.members(&room).is_none() {
             return reply(&answer, Err(Refusal::NotInRoom(room)));
         }
@@ -54,6 +54,9 @@ impl Blobs {
         entry.read = Some(view.now);
         let is_verified = entry.verified.is_some_and(|time| view.now < time + limits::BODY_VERIFIED);
         let Some(pieces) = self.open(at, view.now) else {
+            if !may_fetch {
+                return reply(&answer, Err(Refusal::NoBody(id.size)));
+            }
             let entry = &mut self.cache.entries[at];
             if entry.waiters.is_empty() {
                 entry.look_for(view.now);
@@ -344,7 +347,7 @@ impl Blobs {
         let id = body.pieces.id;
         if !is_sound {
             self.on_served(&room, id, Err(io::ErrorKind::InvalidData.into()), view.now);
-            return self.get(room, id, answer, view);
+            return self.get(room, id, true, answer, view);
         }
         if let Some(at) = self.cache.find(&room, id) {
             self.cache.entries[at].verified = Some(view.now);

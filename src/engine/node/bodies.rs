@@ -76,7 +76,9 @@ impl Node {
     ) {
         let Some((bodies, view)) = self.bodies() else { return };
         match command {
-            BodyCommand::Get(room, large) => bodies.get(room, large.id(), answer, &view),
+            BodyCommand::Get(room, large, may_fetch) => {
+                bodies.get(room, large.id(), may_fetch, answer, &view)
+            }
             BodyCommand::Hold(room, body, subject) => bodies.hold(room, body, subject, answer, view.now),
             BodyCommand::Store(room, body) => {
                 reply(&bodies.when_stored(room, body.clone(), answer), Ok(Answer::Body(body)))

@@ -153,6 +153,8 @@ impl Node {
                 return self.rooms.list_history(room, before, limit, (&wanted, page), answer);
             }
             Command::Follow { room, start, has_last, .. } => self.rooms.follow(room, start, has_last, client),
+            Command::Scan(_) if !features::HISTORY.is_built => Err(Refusal::NotBuilt(features::HISTORY.noun)),
+            Command::Scan(search) => return self.rooms.scan(search, answer),
             Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),
             Command::Payloads(room, subjects) => Ok(self.rooms.payloads(&room, &subjects)),
             Command::Confirm { room, lines } => return self.confirm(room, lines, answer),

@@ -44,6 +44,7 @@
 mod header;
 mod large;
 pub(crate) mod marks;
+pub(crate) mod peek;
 
 pub(crate) use self::header::Header;
 use std::time::Duration;

@@ -33,6 +33,7 @@ mod recovering;
 mod remembering;
 mod retaining;
 mod roster;
+mod searching;
 mod storing;
 mod supplying;
 #[cfg(test)]
@@ -76,7 +77,7 @@ use crate::{
         metrics::Metrics,
         model::{Nick, Room},
     },
-    engine::api::{Answer, Event, EventBus, Refusal, Stats},
+    engine::api::{Answer, Event, EventBus, Refusal, Stats, search::Search},
     net::{
         gossip::{self, Router, TopicId},
         protocols::{StreamEvent, Streams},
@@ -362,6 +363,7 @@ impl Rooms {
 enum Asker {
     Exchange(Box<Errand>, Checkpoint),
     Reader(Page),
+    Search(Box<Search>, Sender<Result<Answer, Refusal>>),
     Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
     /// People's frontends, for the latest messages before a turn.
     Backlog {

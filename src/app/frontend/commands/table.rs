@@ -158,6 +158,8 @@ pub(super) static TABLE: &[Row] = &[
             author, otherwise the texts alone.",
         ),
     HISTORY,
+    super::search::SEARCH,
+    super::search::EXPORT,
     command("follow", |f| {
         Ok(Command::Follow { has_last: f.flag("last")?, room: f.room()?, start: f.start()?, is_joined: f.flag("joined")? })
     }),

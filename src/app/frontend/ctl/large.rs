@@ -53,7 +53,9 @@ pub(super) fn for_node(
     let (call, room, path) = match chore {
         Chore::Attach { room, path } => (Object::command("attach"), room, path),
         Chore::Save { room, name, dir } => (Object::command("save").text("name", name), room, dir),
-        Chore::Download { .. } => return Err(CtlError::Usage("only programs download".into())),
+        Chore::Download { .. } | Chore::Search(_) => {
+            return Err(CtlError::Usage("the command has no path".into()));
+        }
     };
     client.patience = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
     let whole =

@@ -88,3 +88,6 @@ pub(crate) const PUBLISH_BRISK: Duration = Duration::from_millis(250);
 
 /// How long `warren recover` waits for a member: time for the user to look up an address, and dial it from another terminal.
 pub(super) const RECOVERY_WAIT: Duration = Duration::from_secs(120);
+
+/// Messages that `warren export` asks for at once. The node reads so many in one slice of a search.
+pub(crate) const EXPORT_MESSAGES: usize = 250;

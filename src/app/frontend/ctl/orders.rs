@@ -6,7 +6,7 @@ use std::{io, os::fd::AsFd};
 use super::{
     CtlError, RefusedCommand,
     client::{ControlClient, ReceivedLine},
-    contacts,
+    contacts, export,
     fleet::{Addressee, Need, StartUsers},
     input::InputLines,
     is_terminal,
@@ -49,6 +49,8 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         ("overview", _) => return overview(&job),
         ("send", _) => return send(&job),
         ("listen", _) => return listen(&job),
+        ("search", _) if features::HISTORY.is_built => return export::search(&job),
+        ("export", _) if features::HISTORY.is_built => return export::export(&job),
         ("msg", _) if features::MAIL.is_built => return mail::send(&job),
         ("send-file", _) if features::TRANSFERS.is_built => return transfers::send(&job),
         ("recover", _) if features::PRIVATE.is_built => return recovery::recover(&job),

@@ -1,9 +1,12 @@
 //! Large values in JSON. They have an event and a list of their own, so that no program takes one for data without bytes.
 
 use super::{Object, message};
-use crate::base::{
-    base64,
-    model::{Data, Message, large::Large},
+use crate::{
+    base::{
+        base64,
+        model::{Data, Message, large::Large},
+    },
+    engine::api::search::Search,
 };
 
 /// The event of a message that is no chat.
@@ -31,4 +34,10 @@ pub(super) fn history(ok: Object, messages: &[Message]) -> Object {
     }
     let ok = ok.array("messages", small.into_iter());
     if large.is_empty() { ok } else { ok.array("large", large.into_iter()) }
+}
+
+/// An answer to `search` has the same lists.
+pub(super) fn hits(ok: Object, search: &Search) -> Object {
+    let cursor = search.next.map(|next| next.encode());
+    history(ok.maybe("room", search.room.as_ref()), &search.hits).maybe("cursor", cursor.as_ref())
 }

@@ -1,7 +1,7 @@
 //! The large values of one client, which it sends and reads in parts.
 //!
 //! A `read` is answered when the node has the body, and not in the order of the commands. So nothing else of the client
-//! waits for a slow one.
+//! waits for a slow one. The same holds for a `search`.
 
 use std::{
     io,
@@ -22,7 +22,9 @@ use crate::{
         stdio::Line,
     },
     base::{base64, features},
-    engine::api::{Answer, Body, Command, Handle, Part, Refusal, SendMode, Upload, limits::PART_BYTES},
+    engine::api::{
+        Answer, Body, Chore, Command, Handle, Part, Refusal, SendMode, Upload, limits::PART_BYTES,
+    },
 };
 
 #[derive(Default)]
@@ -44,14 +46,18 @@ impl<'a> Parts<'a> {
         if !features::HAS_LARGE {
             return Step::Give(parsed);
         }
+        if let Command::Chore(Chore::Search(_)) = parsed.command {
+            self.reads.push(Box::pin(search(parsed, handle.clone(), answers.clone())));
+            return Step::Later;
+        }
         let Parsed { command: Command::Part(part), name, id, .. } = parsed else { return Step::Give(parsed) };
         let result = match part {
             Part::Begin(upload) => self.begin(upload, handle.largest_value()),
             Part::Append(bytes) => self.append(&bytes),
-            Part::Read { room, large, offset, pauses } => {
+            Part::Read { room, large, offset, pauses, may_fetch } => {
                 is_paused.store(pauses, Ordering::Relaxed);
                 let size = large.size as u64;
-                let (body, answers) = (handle.body(room, &large), answers.clone());
+                let (body, answers) = (handle.find_body(room, &large, may_fetch), answers.clone());
                 self.reads.push(Box::pin(async move {
                     let part = body.await.and_then(|body| part_of(&body, offset));
                     if !part.as_ref().is_ok_and(|bytes| offset + (bytes.len() as u64) < size) {
@@ -110,6 +116,14 @@ impl<'a> Parts<'a> {
         self.upload.as_mut().ok_or_else(|| Refusal::Publish(why.into()))?.data.bytes.extend_from_slice(bytes);
         Ok(Answer::Done)
     }
+}
+
+/// Queues the answer when the search is done.
+async fn search(Parsed { command, name, id, typed }: Parsed, handle: Handle, answers: Sender<QueuedAnswer>) {
+    // Only a node that ends takes no commands, and a closed channel stands for that.
+    let answer = handle.enqueue(command).await.unwrap_or_else(|_| async_channel::bounded(1).1);
+    // The client may be gone.
+    let _ = answers.send(QueuedAnswer::Awaited { name, id, typed: typed.map(Box::new), answer }).await;
 }
 
 fn part_of(body: &Body, offset: u64) -> Result<Vec<u8>, Refusal> {

@@ -387,12 +387,12 @@ impl Access {
     /// Checks and decrypts a frame, also one of an earlier epoch.
     pub fn read(&self, frame: Frame, source: Source) -> Result<Opened, FrameError> {
         let keys = self.member().ok_or(FrameError::Keeper)?;
-        let is_present = frame.is_for(keys.epoch.topic());
+        let is_present = keys.epoch.is_key_of(&frame);
         if is_present && source == Source::FormerTopic || !is_present && source == Source::Topic {
             return Err(FrameError::Unknown);
         }
         let mut epochs = [&keys.epoch].into_iter().chain(&keys.past);
-        let epoch = epochs.find(|epoch| frame.is_for(epoch.topic())).ok_or(FrameError::Unknown)?;
+        let epoch = epochs.find(|epoch| epoch.is_key_of(&frame)).ok_or(FrameError::Unknown)?;
         let frame = if source == Source::Memory { frame } else { frame.verify(epoch.topic())? };
         let time = frame.time();
         let letter = epoch.open(frame)?;

@@ -6,7 +6,7 @@ use libp2p::identity::Keypair;
 use zeroize::Zeroizing;
 
 use super::{
-    frame::{Frame, FrameError, SALT_BYTES, Seal},
+    frame::{Frame, FrameError, SALT_BYTES, Seal, epoch_of},
     keys::{Derivation, KeyBytes, decrypt, encrypt, public, random},
 };
 use crate::{
@@ -23,6 +23,8 @@ pub(super) struct Epoch {
     keys: Derivation,
     signer: Keypair,
     topic: Room,
+    /// What its frames have as `epoch`. A search compares each frame with that of each earlier key.
+    mark: u32,
 }
 
 impl Epoch {
@@ -32,7 +34,7 @@ impl Epoch {
         let keys = Derivation::new(b"warren-epoch", secret);
         let signer = keys.signer()?;
         let topic = topic_of(&public(&signer)?)?;
-        Ok(Epoch { secret: Zeroizing::new(*secret), keys, signer, topic })
+        Ok(Epoch { secret: Zeroizing::new(*secret), keys, signer, mark: epoch_of(&topic), topic })
     }
 
     pub(super) fn secret(&self) -> &KeyBytes {
@@ -42,6 +44,11 @@ impl Epoch {
     /// The name of the room on the wire: the public key that verifies its frames.
     pub(super) fn topic(&self) -> &Room {
         &self.topic
+    }
+
+    /// Whether a frame says that it has this key.
+    pub(super) fn is_key_of(&self, frame: &Frame) -> bool {
+        frame.epoch() == self.mark
     }
 
     /// Signs something else than a frame.

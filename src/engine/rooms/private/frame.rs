@@ -142,6 +142,10 @@ impl Frame {
         Timestamp::from_bits(self.0.time)
     }
 
+    pub(super) fn epoch(&self) -> u32 {
+        self.0.epoch
+    }
+
     pub(super) fn salt(&self) -> &[u8] {
         &self.0.salt
     }
@@ -162,7 +166,7 @@ pub(super) fn verifier(bytes: &[u8]) -> Option<PublicKey> {
     (!weak_key::is_weak(&key)).then_some(key)
 }
 
-fn epoch_of(topic: &Room) -> u32 {
+pub(super) fn epoch_of(topic: &Room) -> u32 {
     let bytes = base64::decode_url(topic.as_str()).unwrap_or_default();
     bytes.first_chunk().map_or(0, |first| u32::from_be_bytes(*first))
 }

@@ -130,7 +130,13 @@ impl Rooms {
     }
 
     /// The wanted lines of an envelope, the oldest first.
-    fn lines_of(&self, room: &Room, entry: &Entry, wanted: &Earlier, has_attachments: bool) -> Vec<Message> {
+    pub(super) fn lines_of(
+        &self,
+        room: &Room,
+        entry: &Entry,
+        wanted: &Earlier,
+        has_attachments: bool,
+    ) -> Vec<Message> {
         let mut lines = Vec::new();
         let Some(mut post) = recall_post(&self.privacy.keys, room, entry, Origin::Earlier) else {
             return lines;

@@ -7,7 +7,7 @@ use crate::{
         model::{Room, Timestamp, dating::Steady},
     },
     engine::{
-        api::{Answer, reply},
+        api::{Answer, Refusal, reply},
         rooms::history::{
             Entry,
             query::{Found, Query},
@@ -28,6 +28,11 @@ impl Rooms {
     /// `found`: `None` if the disk cannot be read.
     pub(super) fn on_disk_answer(&mut self, room: &Room, query: &Query, asker: Asker, found: Option<Found>) {
         let Some(store) = self.memory.store() else { return };
+        // The little that the memory has must not pass for the whole history.
+        if let (Asker::Search(_, answer), None) = (&asker, &found) {
+            let why = "the history on disk cannot be read; 'warren status' says what to do";
+            return reply(answer, Err(Refusal::File(why.into())));
+        }
         if let (Query::Runs(_), Some(found), Some(state)) = (query, &found, self.joined.get_mut(room)) {
             found.runs.iter().for_each(|run| state.order.ledger.merge(run.clone()));
         }
@@ -83,6 +88,10 @@ impl Rooms {
                 None if answer.is_closed() => {}
                 None => self.query(room, listing.query(), Asker::Listing(listing, answer)),
             },
+            Asker::Search(mut search, answer) => {
+                search.next = self.scan_page(room, &mut search, &found);
+                reply(&answer, Ok(Answer::Search(search)));
+            }
             Asker::Backlog { is_chat, turns } => {
                 let is_meant = |entry: &Entry| {
                     entry.is_chat() == is_chat && entry.turn.is_some_and(|turn| turn.0 < turns)

@@ -1,0 +1,74 @@
+//! The rows of `search` and `export`.
+
+use super::row::{Row, command, operand, option, variant_of};
+use crate::{
+    app::{
+        cli::{Spec, Times},
+        frontend::{
+            display::{self, View},
+            json::{BadLine, Fields, Reading, quote},
+        },
+    },
+    base::{features, model::words::Words},
+    engine::api::{
+        Chore, Command, limits,
+        search::{Bookmark, Search},
+    },
+};
+
+const IN_ROOM: Spec = option("room", "name", "room (default: the node's first one)").fills("room");
+
+pub(super) const SEARCH: Row = command("search", build)
+    .takes(&[
+        IN_ROOM,
+        option("count", "n", "how many messages, the latest ones (default: 50; at most 1000)")
+            .counts("limit"),
+        operand("words", "what a message or the name of a file has to contain")
+            .fills("words")
+            .times(Times::Many),
+    ])
+    .lists(hits)
+    .everyday("search", "Find messages in the history of a room. They contain all the words, in any case.")
+    .chat("search", "find messages in this room")
+    .tells("found in {@room}:\n{@lines}|nothing was found in {@room}")
+    .only_with(features::HISTORY);
+
+/// `ctl/export.rs` runs it as a series of searches.
+pub(super) const EXPORT: Row = variant_of("search", build)
+    .takes(&[IN_ROOM, operand("folder", "where to write; it must be new or empty")])
+    .everyday(
+        "export",
+        "Write the chat of a room into a folder. It gets JSON lines and the attachments, not encrypted.",
+    )
+    .only_with(features::HISTORY);
+
+fn build(fields: &Fields) -> Result<Command, BadLine> {
+    let bad = |why| BadLine::new("bad_value", why);
+    let (typed, most) = (fields.optional("words")?.unwrap_or_default(), limits::SEARCH_WORD_BYTES);
+    if typed.len() > most {
+        return Err(bad(format!("'{}' has more than {most} bytes; search for fewer words", quote(typed))));
+    }
+    let words = Words::new(typed);
+    if words.is_empty() && !fields.flag("all")? {
+        return Err(bad("'words' is empty; give at least one word to search for".into()));
+    }
+    let start = match fields.optional("cursor")? {
+        Some(text) => Bookmark::decode(text)
+            .ok_or_else(|| bad(format!("'{}' is not the 'cursor' of an answer to 'search'", quote(text))))?,
+        None => Bookmark::before(fields.number("before")?.unwrap_or(u64::MAX)),
+    };
+    let limit = match fields.number("limit")? {
+        None => limits::HISTORY_SHOWN,
+        Some(0) => return Err(bad("a search for '0' messages finds nothing; ask for 1 or more".into())),
+        Some(limit) => limit.min(limits::HISTORY_SHOWN_MOST as u64) as usize,
+    };
+    Ok(Command::Chore(Chore::Search(Box::new(Search::new(fields.room()?, words, start, limit)))))
+}
+
+fn hits(view: &View<'_>) -> Vec<String> {
+    let mut lines = display::history(view);
+    if view.answer.has("cursor") {
+        lines.insert(0, "(earlier messages match, too; add a word, or use 'warren search --count')".into());
+    }
+    lines
+}

@@ -1,0 +1,221 @@
+//! `warren search` and `warren export`.
+//!
+//! The node lists a room from its latest message back. An export collects these pages in a file without a name and then
+//! copies them in reverse, so its memory does not grow with the room.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write},
+    os::unix::fs::{FileExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+};
+
+use tinyjson::JsonValue;
+
+use super::{
+    CtlError,
+    client::{ControlClient, ReceivedLine},
+    job::Job,
+    limits, print,
+};
+use crate::{
+    app::frontend::{
+        json::{Object, Reading, value::field},
+        text::one_line,
+    },
+    base::{
+        base64,
+        files::{self, durable, name, os_text},
+        model::Room,
+        standard_streams::{print_error, waiting},
+    },
+    engine::blobs::limits::BODY_PATIENCE_MOST,
+};
+
+const MESSAGES: &str = "messages.jsonl";
+const ATTACHMENTS: &str = "attachments";
+
+/// The fields of a line, in their order. The `reference` of an attachment is left out, since it contains a key.
+const FIELDS: &str = "room timeMs messageId peerId nick nickTaken kind text name mediaType size";
+
+/// Hexadecimal digits of a message's ID before the name of its file. Two files of one name do not share so many by chance.
+const ID_DIGITS: usize = 12;
+
+struct Export {
+    client: ControlClient,
+    folder: PathBuf,
+    /// No member or keeper is connected, so it is useless to wait for an attachment that the node lacks.
+    is_alone: bool,
+    messages: usize,
+    saved: usize,
+    missing: usize,
+}
+
+pub(super) fn search(job: &Job<'_>) -> Result<(), CtlError> {
+    let (order, call) = job.order("search")?;
+    let answer = ask(&mut job.node.connect()?, &call);
+    if !job.is_json && answer.as_ref().is_ok_and(|answer| in_order(&answer.value).is_empty()) {
+        print_error("nothing was found");
+        return Ok(());
+    }
+    job.show(&order.asked, answer)
+}
+
+pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
+    let room: Option<Room> = job.words("room").pop().map(Room::read).transpose()?;
+    let given = job.words("folder").pop().unwrap_or_default();
+    let folder = os_text::decode(given);
+    if given.is_empty() || fs::read_dir(&folder).is_ok_and(|mut entries| entries.next().is_some()) {
+        return Err(CtlError::Usage(format!("'{given}' is not a new or empty folder; name another one")));
+    }
+    let mut client = job.node.connect()?;
+    let first = ask(&mut client, &listing().maybe("room", room.as_ref()))?.value;
+    let is_alone = client.ask(&Object::command("rooms"))?.value.list("rooms").iter().any(|room| {
+        room.text("room") == first.text("room")
+            && room.list("members").is_empty()
+            && room.number("mesh") == Some(0.0)
+    });
+    client.patience += BODY_PATIENCE_MOST;
+    let mut export = Export { client, folder, is_alone, messages: 0, saved: 0, missing: 0 };
+    export.write(first)?;
+    let Export { messages, saved, missing, .. } = export;
+    print(&match job.is_json {
+        true => Object::new()
+            .number("messages", messages)
+            .number("attachments", saved)
+            .number("missing", missing)
+            .line(),
+        false => one_line(&format!(
+            "exported to '{given}': messages {messages}, attachments {saved}, missing {missing}"
+        )),
+    })
+}
+
+impl Export {
+    /// `page`: the latest messages.
+    fn write(&mut self, mut page: JsonValue) -> Result<(), CtlError> {
+        let path = self.folder.join(MESSAGES);
+        let failed = |e| unwritable(&path, &e);
+        files::make_private_dir(&self.folder.join(ATTACHMENTS)).map_err(failed)?;
+        let mut pages =
+            create(&path).and_then(|file| fs::remove_file(&path).map(|()| file)).map_err(failed)?;
+        let mut lengths = Vec::new();
+        loop {
+            let mut lines = String::new();
+            for message in in_order(&page) {
+                lines += &self.line(message)?.line();
+                lines.push('\n');
+            }
+            pages.write_all(lines.as_bytes()).map_err(failed)?;
+            lengths.push(lines.len());
+            if !page.has("cursor") {
+                return reverse(&pages, &lengths, &path).map_err(failed);
+            }
+            let next = listing().text("room", page.text("room")).text("cursor", page.text("cursor"));
+            page = ask(&mut self.client, &next)?.value;
+        }
+    }
+
+    /// The line of a message. An attachment is saved first.
+    fn line(&mut self, message: &JsonValue) -> Result<Object, CtlError> {
+        self.messages += 1;
+        let mut line = Object::new();
+        for name in FIELDS.split(' ') {
+            line = match field(message, name) {
+                Some(JsonValue::String(text)) => line.text(name, text),
+                Some(JsonValue::Number(number)) => line.number(name, *number as u64),
+                Some(JsonValue::Boolean(flag)) => line.flag(name, *flag),
+                _ => line,
+            };
+        }
+        if !message.has("reference") {
+            return Ok(line);
+        }
+        // With --peer, another machine has chosen the ID as well.
+        let id = message.text("messageId").get(..ID_DIGITS).unwrap_or_default();
+        let mut name = name::safe(&[id, "-", message.text("name")].concat());
+        let folder = self.folder.join(ATTACHMENTS);
+        let file = create(&folder.join(&name)).or_else(|_| {
+            name = name::plain(&name);
+            create(&folder.join(&name))
+        });
+        let path = folder.join(&name);
+        match self.fetch(message, file.map_err(|e| unwritable(&path, &e))?, &path) {
+            Ok(()) => {
+                self.saved += 1;
+                Ok(line.text("file", &[ATTACHMENTS, "/", &name].concat()))
+            }
+            Err(error) => {
+                // The first error says more than one of the removal.
+                let _ = fs::remove_file(&path);
+                let CtlError::Refused(refusal) = error else { return Err(error) };
+                self.missing += 1;
+                print_error(&one_line(&format!("the attachment '{name}' is missing: {}", refusal.why)));
+                Ok(line.text("missing", &refusal.why))
+            }
+        }
+    }
+
+    fn fetch(&mut self, attachment: &JsonValue, mut file: File, path: &Path) -> Result<(), CtlError> {
+        let read =
+            Object::command("read").text("room", attachment.text("room")).flag("stored", self.is_alone);
+        let (read, mut offset) = (read.text("reference", attachment.text("reference")), 0);
+        let _waiting = waiting(&"an attachment");
+        while Some(offset as f64) < attachment.number("size") {
+            let answer = self.client.ask(&read.clone().number("offset", offset))?.value;
+            let part = base64::decode(answer.text("bytes")).filter(|part| !part.is_empty());
+            let part = part.ok_or_else(|| CtlError::Broken(io::ErrorKind::UnexpectedEof.into()))?;
+            file.write_all(&part).map_err(|e| unwritable(path, &e))?;
+            offset += part.len();
+        }
+        durable::settle(&file, path).map_err(|e| unwritable(path, &e))
+    }
+}
+
+/// The command for a page of all messages.
+fn listing() -> Object {
+    Object::command("search").flag("all", true).number("limit", limits::EXPORT_MESSAGES)
+}
+
+fn ask(client: &mut ControlClient, search: &Object) -> Result<ReceivedLine, CtlError> {
+    let _waiting = waiting(&"the node's answer");
+    match client.ask(search) {
+        Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Err(CtlError::Failed(
+            "the node that runs cannot search or export; restart it with a newer or a full warren".into(),
+        )),
+        answer => answer,
+    }
+}
+
+/// The messages and attachments of an answer, the oldest first.
+fn in_order(page: &JsonValue) -> Vec<&JsonValue> {
+    let mut all: Vec<&JsonValue> = page.list("messages").iter().collect();
+    for large in page.list("large") {
+        all.insert((large.number("index").unwrap_or_default() as usize).min(all.len()), large);
+    }
+    all
+}
+
+/// Copies pages of these lengths, the last one first. The copy gets its name when it is complete.
+fn reverse(pages: &File, lengths: &[usize], path: &Path) -> io::Result<()> {
+    let partial = path.with_file_name([MESSAGES, ".part"].concat());
+    let (mut file, mut offset) =
+        (create(&partial)?, lengths.iter().map(|length| *length as u64).sum::<u64>());
+    for length in lengths.iter().rev() {
+        let mut page = vec![0; *length];
+        offset -= *length as u64;
+        pages.read_exact_at(&mut page, offset)?;
+        file.write_all(&page)?;
+    }
+    durable::sync(file)?;
+    durable::rename(&partial, path)
+}
+
+/// A new file that only this user can read.
+fn create(path: &Path) -> io::Result<File> {
+    File::options().read(true).write(true).create_new(true).mode(0o600).open(path)
+}
+
+fn unwritable(path: &Path, error: &io::Error) -> CtlError {
+    CtlError::Failed(format!("cannot write '{}': {error}; export again into another folder", path.display()))
+}

@@ -1,0 +1,91 @@
+//! The words of a search. They are plain text: no character has a special meaning. Pure.
+
+/// Words in one case. A text matches if it contains each of them, so without words every text matches.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Words(Vec<String>);
+
+impl Words {
+    /// White space separates the words.
+    pub(crate) fn new(typed: &str) -> Self {
+        let mut words = Vec::new();
+        for word in typed.split_whitespace() {
+            words.push(folded(word.as_bytes()));
+        }
+        Words(words)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Bytes that are not UTF-8 are skipped, so `text` may be several texts with binary data between them.
+    pub(crate) fn are_in(&self, text: &[u8]) -> bool {
+        let text = folded(text);
+        self.0.iter().all(|word| text.contains(word.as_str()))
+    }
+}
+
+/// Lower case, with one form for the letters that have several.
+fn folded(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        if chunk.valid().is_ascii() {
+            text += chunk.valid();
+            continue;
+        }
+        for c in chunk.valid().chars() {
+            match c {
+                _ if c.is_ascii() => text.push(c),
+                'ß' | 'ẞ' => text += "ss",
+                'ς' => text.push('σ'),
+                // Turkish pairs I with ı, and İ with i.
+                'ı' | 'İ' => text.push('i'),
+                // The keyboards of phones write this apostrophe.
+                '’' => text.push('\''),
+                _ => c.to_lowercase().for_each(|lower| text.push(lower)),
+            }
+        }
+    }
+    text.make_ascii_lowercase();
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn finds(words: &str, text: &str) -> bool {
+        Words::new(words).are_in(text.as_bytes())
+    }
+
+    #[test]
+    fn case_matters_in_no_script() {
+        for (one, other) in [
+            ("Äpfel", "äPFEL"),
+            ("Straße", "STRASSE"),
+            ("ПРИВЕТ", "привет"),
+            ("ΟΔΌΣ", "οδός"),
+            ("DİYARBAKIR", "Diyarbakır"),
+            ("don't", "Don’t"),
+        ] {
+            assert!(finds(one, other) && finds(other, one), "{one} {other}");
+        }
+    }
+
+    #[test]
+    fn each_word_has_to_occur_as_it_is() {
+        assert!(finds(" mat\tkey ", "the keys are under the doormat") && finds("東京", "明日東京へ"));
+        for words in ["key cellar", "k.y", "k%", "k_y", "ke*", "\"key\"", "kéy"] {
+            assert!(!finds(words, "the key"), "{words}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_text_is_found_between_any_bytes(before: Vec<u8>, text: String, after: Vec<u8>) {
+            prop_assert!(Words::new(&text).are_in(&[&before, text.as_bytes(), &after].concat()));
+        }
+    }
+}

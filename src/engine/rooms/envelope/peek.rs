@@ -1,0 +1,20 @@
+//! A look into a stored envelope that decodes neither its key nor its signature.
+
+use crate::base::{
+    model::words::Words,
+    protobuf::{Fields, Value},
+};
+
+/// The tag of `content` in `Sealed`.
+const CONTENT: u64 = 1;
+
+/// The tags in `Content` of a line's text, of a batch of lines, and of the reference that has an attachment's name.
+const TEXT: u64 = 7;
+const BYTES: u64 = 10;
+const LARGE: u64 = 14;
+
+/// Whether a line of the envelope may have the words. `false` is certain.
+pub(crate) fn has_words(envelope: &[u8], words: &Words) -> bool {
+    Fields(Fields(envelope).bytes(CONTENT))
+        .any(|field| matches!(field, (TEXT | BYTES | LARGE, Value::Bytes(text)) if words.are_in(text)))
+}
