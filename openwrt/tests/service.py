@@ -56,6 +56,7 @@ RUN = {
     "ipv6": ("no", ["no-ipv6"]),
     "metrics": ("127.0.0.1:9464", ["metrics 127.0.0.1:9464"]),
     "web": ("127.0.0.1:8464", ["web 127.0.0.1:8464"]),
+    "web_host": (["openwrt.lan"], ["web-host openwrt.lan"]),
     "keep": ("3d", ["keep 3d"]),
     "keep_bytes": ("512K", ["keep-bytes 512K"]),
     "history": ("/etc/warren/history", ["history /etc/warren/history"]),

@@ -34,6 +34,7 @@ use crate::{
             path,
             rooms::{Named, named_rooms},
             service::{self, control, log_format},
+            sites::web_hosts,
             state::{Kept, usual_state_dir},
             sync,
             transports::{everywhere, transports, web_origins},
@@ -160,6 +161,7 @@ fn check_node(
     Ok(Config {
         stun_servers: stun_servers(&options.stun_server)?,
         web_origins: web_origins(&options.allow_origin)?,
+        web_hosts: web_hosts(&options.web_host, web.is_some())?,
         lan: lan(&options.lan)?,
         mdns_interfaces: mdns_interfaces(&options.mdns_interface)?,
         dht: dht(options.dht.take())?.filter(|_| !options.no_discovery),

@@ -290,9 +290,11 @@ fn run_node(
     let control = control
         .filter(|_| features::CONTROL.is_built)
         .map(|control| when_open(executor, &handle, control, |control, _, handle| control.serve(handle)));
-    let web = web
-        .filter(|_| features::WEB.is_built)
-        .map(|web| when_open(executor, &page_handle(&config, &handle), web, WebServer::run));
+    let web = web.filter(|_| features::WEB.is_built).map(|web| {
+        let (hosts, peers) = (config.web_hosts.clone(), node.handshakes());
+        let run = move |web: WebServer, executor, handle| web.run_as(hosts, peers, executor, handle);
+        when_open(executor, &page_handle(&config, &handle), web, run)
+    });
     if let Some(hangups) = hangups {
         task::spawn(executor, keep_reloading(hangups, handle.clone())).detach();
     }

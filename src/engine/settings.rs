@@ -18,6 +18,7 @@ pub(crate) mod mqtt;
 pub(crate) mod name_notes;
 pub(crate) mod rooms;
 pub(crate) mod service;
+pub(crate) mod sites;
 pub(crate) mod source;
 pub(crate) mod state;
 pub(crate) mod sync;
@@ -195,6 +196,8 @@ pub(crate) struct Config {
     pub(crate) web: Option<SocketAddr>,
     /// Sites whose pages may open a WebSocket, as browsers write them in `Origin`.
     pub(crate) web_origins: Vec<String>,
+    /// The names under which the pages are served, beside IP addresses and `localhost`.
+    pub(crate) web_hosts: Vec<sites::WebHost>,
     /// The MQTT server, if there is one.
     pub(crate) mqtt: Option<MqttConfig>,
     /// Who may use it.

@@ -29,6 +29,7 @@
 pub mod dns;
 pub(crate) mod egress;
 pub(crate) mod gauge;
+pub(crate) mod handover;
 pub(crate) mod handshakes;
 mod interfaces;
 pub(crate) mod limits;

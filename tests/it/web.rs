@@ -1,6 +1,8 @@
 //! The web page and its WebSocket: who gets it, who does not, and what a bad client comes to.
 
 #[cfg(feature = "default")]
+mod hosts;
+#[cfg(feature = "default")]
 mod rights;
 
 use std::{

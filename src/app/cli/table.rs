@@ -25,6 +25,9 @@ options! {
     /// none)
     web: Option<String> = value("addr").needs(features::WEB);
 
+    /// host name of that page, as raspberrypi.local, or the URL of a proxy in front of it; may be repeated
+    web_host: Vec<String> = value("name").needs(features::WEB);
+
     /// let that page pair and grant rights from other machines, too (default: only from loopback)
     web_grants: bool = switch().needs(features::PAIRING);
 

@@ -5,9 +5,12 @@ use std::{io, net::SocketAddr, path::Path, sync::Arc};
 use libp2p::identity::Keypair;
 use smol::Executor;
 
-use crate::engine::{
-    api::Handle,
-    settings::{Config, MqttConfig, MqttFiles},
+use crate::{
+    engine::{
+        api::Handle,
+        settings::{Config, MqttConfig, MqttFiles, sites::WebHost},
+    },
+    net::transport::handshakes::Handshakes,
 };
 
 /// No value has this type.
@@ -31,6 +34,8 @@ impl NoServer {
     }
 
     pub async fn serve(self, _: MqttConfig, _: usize, _: Handle) {}
+
+    pub(crate) async fn run_as(self, _: Vec<WebHost>, _: Handshakes, _: Arc<Executor<'static>>, _: Handle) {}
 
     pub async fn run(self, _: Arc<Executor<'static>>, _: Handle) {}
 }

@@ -5,8 +5,12 @@
 //! client may do. That is most of what the node's user can, so the handshake requires the token. A browser must also send
 //! the page's own `Origin` and no foreign `Host` (DNS rebinding). A program that sends `Authorization`, which no page can,
 //! need not.
+//!
+//! Under a name of `--web-host`, the member page connects to this server as well, by a WebSocket at `/`. So a proxy has
+//! only one port to pass on.
 
 mod compact;
+mod sites;
 mod socket;
 mod token;
 mod wording;
@@ -26,7 +30,7 @@ use smol::Executor;
 // For `tests/fuzz`.
 #[doc(hidden)]
 pub use self::socket::{Frames, Next};
-use self::{compact::include_compact, token::Token};
+use self::{compact::include_compact, sites::Sites, token::Token};
 use super::{
     http::{HttpServer, Outcome, Request, Response, Upgrade},
     limits,
@@ -34,9 +38,29 @@ use super::{
 };
 use crate::{
     base::{base64, features, logs, task},
-    engine::api::{Answer, Command, Handle},
-    net::transport,
+    engine::{
+        api::{Answer, Command, Handle},
+        settings::sites::WebHost,
+    },
+    net::transport::{self, handover::BEHIND_PROXY, handshakes::Handshakes},
 };
+
+/// What a phone needs to put a page on its home screen.
+macro_rules! manifest {
+    ($path:literal, $name:literal) => {
+        concat!(
+            r#"{"name":""#,
+            $name,
+            r#"","start_url":""#,
+            $path,
+            r#"","scope":""#,
+            $path,
+            r##"","display":"standalone","theme_color":"#2e6a4c","background_color":"#f4efe4","##,
+            r#""icons":[{"src":"/icon.png","sizes":"512x512","type":"image/png","purpose":"any maskable"}]}"#
+        )
+        .as_bytes()
+    };
+}
 
 /// The rows of [`FILES`], with one for each of these modules of the page.
 macro_rules! with_scripts {
@@ -45,6 +69,9 @@ macro_rules! with_scripts {
             ("/", "text/html; charset=utf-8", include_compact!("web/page/index.html")),
             ("/style.css", "text/css; charset=utf-8", include_compact!("web/page/style.css")),
             ("/icon.svg", "image/svg+xml", include_bytes!("web/page/icon.svg")),
+            ("/icon.png", "image/png", include_bytes!("web/page/icon.png")),
+            ("/node.webmanifest", "application/manifest+json", manifest!("/", "warren node")),
+            ("/member.webmanifest", "application/manifest+json", manifest!("/peer", "warren")),
             $((
                 concat!("/", $name, ".js"),
                 "text/javascript; charset=utf-8",
@@ -58,11 +85,15 @@ macro_rules! with_scripts {
 const FILES: &[(&str, &str, &[u8])] = with_scripts!(
     "app" "attachments" "banners" "bytes" "commands" "compose" "contacts" "dom" "files" "invite" "log" "meeting"
     "messages" "names" "network" "node" "owning" "pairing" "people" "photo" "privacy" "rooms" "state"
+    "notify" "worker"
 );
 
 /// The subprotocol of the page's WebSocket. The token follows it as `token.HEX`, because a page can add nothing else to
 /// the handshake.
 const PROTOCOL: &str = "warren";
+
+/// The content security policy of a refusal.
+const NOTHING: &str = "default-src 'none'; frame-ancestors 'none'";
 
 /// The listening server.
 pub struct WebServer {
@@ -76,6 +107,9 @@ struct Site {
     addr: SocketAddr,
     /// The token that clients must have.
     token: Token,
+    sites: Sites,
+    /// Takes the connections of member pages.
+    peers: Handshakes,
 }
 
 /// Each WebSocket holds a copy, and the server one, so their number is that of the clients. Nothing is sent over it.
@@ -96,12 +130,30 @@ impl WebServer {
                 "whoever has this URL controls the node; the page is at http://{addr}/#token={token}"
             );
         }
-        Ok(Self { server, site: Site { addr, token } })
+        Ok(Self { server, site: Site { addr, token, sites: Sites::default(), peers: Handshakes::default() } })
     }
 
     /// Serves requests until the node has ended and all pages have received the last events.
     pub async fn run(self, executor: Arc<Executor<'static>>, handle: Handle) {
+        self.run_as(Vec::new(), Handshakes::default(), executor, handle).await;
+    }
+
+    /// The same under the names of `--web-host`, too.
+    pub(crate) async fn run_as(
+        self,
+        hosts: Vec<WebHost>,
+        peers: Handshakes,
+        executor: Arc<Executor<'static>>,
+        handle: Handle,
+    ) {
         let Self { server, site } = self;
+        let site = Site { sites: Sites::new(&hosts, site.addr), peers, ..site };
+        for origin in site.sites.origins() {
+            logs::warn!(
+                "whoever has this URL controls the node; the page is also at {origin}/#token={}",
+                site.token
+            );
+        }
         let (slots, closed) = async_channel::bounded(1);
         // One copy for the server, however many connections it has.
         let slots: Arc<Slots> = Arc::new(slots);
@@ -109,13 +161,13 @@ impl WebServer {
         let (spawner, node) = (executor.clone(), handle.clone());
         let handler = move |request: Request| {
             let answer = match site.wants_peer_page(&request) {
-                true => Err(handle.clone()),
+                true => Err((handle.clone(), site.clone())),
                 false => Ok(site.answer(&request, &slots, &handle, &spawner)),
             };
             async move {
                 match answer {
                     Ok(outcome) => outcome,
-                    Err(node) => peer_page(node.request(Command::WhoAmI).await.ok()),
+                    Err((node, site)) => peer_page(node.request(Command::WhoAmI).await.ok(), &site.sites),
                 }
             }
         };
@@ -131,7 +183,7 @@ impl Site {
         features::HAS_BROWSERS
             && request.path() == "/peer"
             && matches!(request.method(), "GET" | "HEAD")
-            && authority(request, self.addr.port()).is_some()
+            && (authority(request, self.addr.port()).is_some() || self.sites.has_host(request))
     }
 
     fn answer(
@@ -142,35 +194,22 @@ impl Site {
         executor: &Arc<Executor<'static>>,
     ) -> Outcome {
         let is_program = self.is_program(request);
-        let host = match authority(request, self.addr.port()) {
-            Some(host) => host,
-            None if is_program => "",
-            None => {
-                return refuse(
-                    421,
-                    "this page is opened by an IP address or as localhost, with its own port\n",
-                );
-            }
-        };
+        let host = authority(request, self.addr.port());
+        if host.is_none() && !is_program && !self.sites.has_host(request) {
+            return refuse(
+                421,
+                "this page is opened by an IP address or as localhost, with its own port; for a host name or a \
+                 proxy, start the node with --web-host\n",
+            );
+        }
         if !matches!(request.method(), "GET" | "HEAD") {
-            return Outcome::Response(secured(
-                Response::text(405, "only GET and HEAD are supported\n").with("allow", "GET, HEAD"),
-                host,
-            ));
+            let response = Response::text(405, "only GET and HEAD are supported\n");
+            return Outcome::Response(with_policy(response.with("allow", "GET, HEAD"), NOTHING.into()));
         }
-        // For the links that the page gives to phones, also when it was opened as localhost.
-        if is_program && request.path() == "/hosts" {
-            let hosts: String = external_addrs(self.addr).iter().map(|addr| addr.to_string() + " ").collect();
-            return Outcome::Response(secured(Response::text(200, &hosts), ""));
-        }
-        if request.path() != "/ws" {
-            let file = FILES.iter().find(|(path, ..)| *path == request.path());
-            return match file {
-                Some((_, media_type, content)) => {
-                    Outcome::Response(secured(Response::new(200, media_type, *content), host))
-                }
-                None => refuse(404, "only the page and /ws are served\n"),
-            };
+        match request.path() {
+            "/ws" => {}
+            "/" if request.header("sec-websocket-key").is_some() => return self.admit_member(request),
+            path => return self.file(path, host, is_program),
         }
         let mut protocols = elements(request, "sec-websocket-protocol");
         let is_page =
@@ -181,19 +220,82 @@ impl Site {
         if slots.sender_count() > limits::WEB_CLIENTS {
             return refuse(503, "the page is open in too many browsers; close one\n");
         }
-        let origin = format!("http://{host}");
-        let has_origin = || request.header("origin").is_some_and(|other| other.eq_ignore_ascii_case(&origin));
-        if !is_program && !has_origin() {
-            return refuse(403, "only the node's own page can connect; its Origin is http:// and the Host\n");
+        let origin = request.header("origin").unwrap_or_default();
+        let is_own = host.is_some_and(|host| origin.eq_ignore_ascii_case(&format!("http://{host}")));
+        if !is_program && !is_own && !self.sites.has_origin(request) {
+            return refuse(
+                403,
+                "only the node's own page can connect; its Origin is http:// and the Host, or is in --web-host\n",
+            );
         }
+        let trusts_loopback = self.sites.trusts_loopback(request);
         match accept(request) {
             Ok(response) => {
                 let (slot, handle, executor) = (Slots::clone(slots), handle.clone(), executor.clone());
                 let upgrade: Upgrade = Box::new(move |stream, early| {
+                    let is_local =
+                        stream.get_ref().peer_addr().is_ok_and(|addr| addr.ip().to_canonical().is_loopback());
+                    let handle = handle.granting(is_local && trusts_loopback);
                     task::spawn(&executor, socket::serve(stream, early, handle, slot)).detach();
                 });
                 Outcome::Upgrade(response, upgrade)
             }
+            Err((status, why)) => refuse(status, why),
+        }
+    }
+
+    /// `host`: the IP address and port by which the page was opened.
+    fn file(&self, path: &str, host: Option<&str>, is_program: bool) -> Outcome {
+        let mut list = String::new();
+        let response = match path {
+            // For the links that the page gives to phones, also when it was opened as localhost.
+            "/hosts" if is_program => {
+                external_addrs(self.addr).iter().for_each(|addr| list += &format!("{addr} "));
+                Response::text(200, &list)
+            }
+            "/sites" if is_program => {
+                self.sites.origins().for_each(|origin| list += &format!("{origin} "));
+                Response::text(200, &list)
+            }
+            _ => match FILES.iter().find(|(known, ..)| *known == path) {
+                Some((_, media_type, content)) => Response::new(200, media_type, *content),
+                None => return refuse(404, "only the page and /ws are served\n"),
+            },
+        };
+        Outcome::Response(with_policy(response, self.policy(host)))
+    }
+
+    /// The page may load only its own files and connect only to its own node, and no other page may embed it.
+    fn policy(&self, host: Option<&str>) -> String {
+        // Older browsers do not count WebSockets as 'self'.
+        let mut sockets = host.map_or_else(String::new, |host| format!(" ws://{host}"));
+        for origin in self.sites.origins() {
+            sockets = sockets + " ws" + origin.strip_prefix("http").unwrap_or_default();
+        }
+        format!(
+            "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; manifest-src 'self'; \
+             connect-src 'self'{sockets}; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+             require-trusted-types-for 'script'; trusted-types worker"
+        )
+    }
+
+    /// Accepts the WebSocket of a member page, which then is a peer like any other.
+    fn admit_member(&self, request: &Request) -> Outcome {
+        if !self.sites.has_origin(request) {
+            return refuse(403, "only a member page whose Origin is in --web-host can connect here\n");
+        }
+        let (peers, is_proxied) = (self.peers.clone(), self.sites.may_be_proxied(request));
+        // A client sends nothing before the response (RFC 6455, section 4.1).
+        let upgrade: Upgrade = Box::new(move |stream, _| {
+            // Otherwise the client is gone.
+            if let (Ok(from), Ok(socket)) = (stream.get_ref().peer_addr(), stream.into_inner()) {
+                let ip = from.ip().to_canonical();
+                let ip = if is_proxied || ip.is_loopback() { BEHIND_PROXY.into() } else { ip };
+                peers.hand_over(socket, SocketAddr::new(ip, from.port()));
+            }
+        });
+        match accept(request) {
+            Ok(response) => Outcome::Upgrade(response, upgrade),
             Err((status, why)) => refuse(status, why),
         }
     }
@@ -207,9 +309,10 @@ impl Site {
 }
 
 /// The client with which a browser is a peer itself. The file has its own content security policy.
-fn peer_page(me: Option<Answer>) -> Outcome {
+fn peer_page(me: Option<Answer>, sites: &Sites) -> Outcome {
     let Some(Answer::WhoAmI(me)) = me else { return refuse(503, "the node has ended\n") };
-    let addrs: Vec<String> = me.browsers.iter().map(ToString::to_string).collect();
+    let mut addrs: Vec<String> = me.browsers.iter().map(ToString::to_string).collect();
+    sites.addrs(me.peer).for_each(|addr| addrs.push(addr));
     let addrs: Vec<&str> = addrs.iter().map(String::as_str).collect();
     match PeerPage::load() {
         Ok(page) => {
@@ -266,21 +369,10 @@ fn authority(request: &Request, port: u16) -> Option<&str> {
 }
 
 fn refuse(status: u16, why: &str) -> Outcome {
-    Outcome::Response(secured(Response::text(status, why), ""))
+    Outcome::Response(with_policy(Response::text(status, why), NOTHING.into()))
 }
 
-/// Adds security headers: the page may load only its own files and connect only to its own node, and no other page may
-/// embed it, and no cache keep it.
-fn secured(response: Response, host: &str) -> Response {
-    let policy = format!(
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; \
-         connect-src 'self' ws://{host}; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-         require-trusted-types-for 'script'; trusted-types 'none'"
-    );
-    let policy = if host.is_empty() { "default-src 'none'; frame-ancestors 'none'".into() } else { policy };
-    with_policy(response, policy)
-}
-
+/// Adds a content security policy and the other security headers.
 fn with_policy(response: Response, policy: String) -> Response {
     response
         .with("content-security-policy", policy)

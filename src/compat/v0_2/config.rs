@@ -158,7 +158,7 @@ twins! {
         plain, keep, history, mdns, log, control, source, metrics, web, web_origins, mqtt;
         live: false, mainline: Default::default(), relays_for_members: true,
         name_notes: Default::default(), disk: Default::default(), is_sync_named: false,
-        mdns_interfaces: Vec::new(),
+        mdns_interfaces: Vec::new(), web_hosts: Vec::new(),
         inviters: Vec::new(), remembers: false, is_interactive: false, mqtt_files: Default::default(),
         forwards: Vec::new(), batch_texts: Vec::new(), mesh_sizes: MESH,
     }

@@ -31,6 +31,11 @@ impl Browsers {
 }
 
 impl Node {
+    /// For the server of `--web`, which hands the connections of member pages over.
+    pub(crate) fn handshakes(&self) -> Handshakes {
+        self.browsers.handshakes.clone()
+    }
+
     /// Follows the wall clock whenever the node is awake anyway. The earlier address works for another period.
     pub(super) fn renew_webtransport(&mut self, now: SystemTime) {
         let Browsers { webtransport, obstacle, .. } = &mut self.browsers;

@@ -119,6 +119,7 @@ impl CommonSettings {
             metrics: None,
             web: None,
             web_origins: Vec::new(),
+            web_hosts: Vec::new(),
             mqtt: None,
             mqtt_files: Default::default(),
         })

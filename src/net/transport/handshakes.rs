@@ -4,7 +4,13 @@
 //! the swarm has no way to end one, so each begins as an endable one: admission
 //! ends one of a network that has many when another network has none.
 
-use std::{io, net::IpAddr, sync::Arc, time::Instant};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr, TcpStream},
+    sync::Arc,
+    task::Context,
+    time::Instant,
+};
 
 use futures::{
     FutureExt,
@@ -12,7 +18,7 @@ use futures::{
 };
 use libp2p::Multiaddr;
 
-use super::limits;
+use super::{handover::Handover, limits};
 use crate::{
     base::{
         flat::FlatMap,
@@ -47,6 +53,7 @@ struct State {
     web_origins: Vec<String>,
     /// The addresses of the latest handshakes that turned out to be of browsers, with `/ws` or `/webtransport`.
     browsers: Vec<Multiaddr>,
+    handover: Handover,
     /// QUIC has proved far worse than TCP with these, so its handshakes are refused in both directions.
     shunned: Vec<IpAddr>,
 }
@@ -71,6 +78,17 @@ impl Handshakes {
 
     pub(super) fn web_origins(&self) -> Vec<String> {
         self.0.lock().web_origins.clone()
+    }
+
+    /// Passes an open WebSocket to the transport, unless there are too many handshakes.
+    pub(crate) fn hand_over(&self, socket: TcpStream, remote: SocketAddr) {
+        if self.may_begin(remote.ip(), Instant::now()) {
+            self.0.lock().handover.give(socket, remote);
+        }
+    }
+
+    pub(super) fn take_over(&self, cx: &Context<'_>) -> Option<(TcpStream, SocketAddr)> {
+        self.0.lock().handover.take(cx)
     }
 
     pub(super) fn on_browser(&self, addr: Multiaddr) {

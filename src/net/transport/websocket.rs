@@ -3,7 +3,7 @@
 //! - The first byte of an accepted connection tells HTTP from multistream-select. Admission, the pace of handshakes and
 //!   their time limit come before that, so they are those of TCP.
 //! - Listeners report their TCP addresses only; `connections/browsers.rs` derives those with `/ws`.
-//! - `/tls/ws` is not supported.
+//! - `/tls/ws` is not supported. A proxy can add TLS to the port of `--web`: see `handover.rs`.
 //!
 //! [libp2p]: https://github.com/libp2p/specs/blob/master/websockets/README.md
 
@@ -15,6 +15,7 @@ mod handshake;
 use std::{
     future::poll_fn,
     io,
+    net::{SocketAddr, TcpStream},
     pin::Pin,
     task::{Context, Poll},
 };
@@ -82,6 +83,16 @@ impl libp2p::Transport for Transport {
     }
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<TransportEvent<Upgrade, io::Error>> {
+        while let Some((socket, remote)) = self.handshakes.take_over(cx) {
+            let Ok(local) = socket.local_addr() else { continue };
+            let handshakes = self.handshakes.clone();
+            return Poll::Ready(TransportEvent::Incoming {
+                listener_id: ListenerId::next(),
+                upgrade: Box::pin(async move { adopt(socket, remote, &handshakes) }),
+                local_addr: tcp_multiaddr(local),
+                send_back_addr: tcp_multiaddr(remote),
+            });
+        }
         Pin::new(&mut self.tcp).poll(cx).map(|event| {
             let event =
                 event.map_upgrade(|stream| accept(stream.into_inner(), self.handshakes.clone()).boxed());
@@ -111,11 +122,24 @@ async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes)
     io.get_mut().write_all(response.as_bytes()).await?;
     if answer.map_err(|refusal| io::Error::other(refusal.why))?.is_browser {
         let socket = io.get_ref().get_ref();
-        handshakes.on_browser(tcp_multiaddr(socket.peer_addr()?).with(Protocol::Ws("/".into())));
-        sockopt::set_tcp_keepidle(socket, limits::BROWSER_KEEP_IDLE)?;
-        sockopt::set_tcp_user_timeout(socket, limits::BROWSER_UNACKED.as_millis() as u32)?;
+        note_browser(socket, socket.peer_addr()?, &handshakes)?;
     }
     Ok(Unsecured::new(Framed::new(Unsecured::new(io), false, limits::WEBSOCKET_FRAME_BYTES)))
+}
+
+/// The stream in a WebSocket that the server of `--web` has accepted.
+fn adopt(socket: TcpStream, remote: SocketAddr, handshakes: &Handshakes) -> io::Result<Unsecured> {
+    socket.set_nodelay(true)?;
+    sockopt::set_socket_keepalive(&socket, true)?;
+    note_browser(&socket, remote, handshakes)?;
+    let stream = Unsecured::new(tcp::Stream::new(socket)?);
+    Ok(Unsecured::new(Framed::new(stream, false, limits::WEBSOCKET_FRAME_BYTES)))
+}
+
+fn note_browser(socket: &TcpStream, remote: SocketAddr, handshakes: &Handshakes) -> io::Result<()> {
+    handshakes.on_browser(tcp_multiaddr(remote).with(Protocol::Ws("/".into())));
+    sockopt::set_tcp_keepidle(socket, limits::BROWSER_KEEP_IDLE)?;
+    Ok(sockopt::set_tcp_user_timeout(socket, limits::BROWSER_UNACKED.as_millis() as u32)?)
 }
 
 /// Answers the request of an MQTT client, and returns the stream in its frames. `origins`: as for [`handshake::answer`].

@@ -38,8 +38,6 @@ pub(super) async fn serve(
     handle: Handle,
     slot: Sender<Infallible>,
 ) {
-    let is_local = stream.get_ref().peer_addr().is_ok_and(|addr| addr.ip().to_canonical().is_loopback());
-    let handle = handle.granting(is_local);
     let events = handle.subscribe_limited(limits::WEB_EVENT_BYTES);
     events.listen();
     // Otherwise an answer waits until the last one is acknowledged. If this fails, answers are only slower.

@@ -1,6 +1,7 @@
 // What each room holds: messages as they arrive and from the history, notes, and what of it is unread.
 import { batched, stored, toast } from "./dom.js";
 import { fileName, label, short, withKind } from "./names.js";
+import { notify } from "./notify.js";
 import { app, ask, emit, look, on, redraw, roomOf, rooms } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
@@ -74,7 +75,7 @@ function add(room, item, readMs) {
     if (isLive || !room.known.has(item.peerId)) meet(room, item);
     if (isLive) room.typing.delete(item.peerId);
     if (isNew && !room.unread++) room.mark = item;
-    if (isLive && document.hidden) notify(room, item);
+    if (isLive && document.hidden) notify(withKind(room), `${label(item)}: ${summary(item)}`, room.name);
   }
   emit("item", { room, item, isLive });
   if (items.length > (room === app.room && reading.isBack ? KEPT_MOST : KEPT)) {
@@ -87,23 +88,6 @@ function add(room, item, readMs) {
 
 /** @param {Fields} item */
 export const summary = (item) => (item.text ?? fileName(item)).slice(0, 120);
-
-/**
- * @param {Room} room
- * @param {Fields} item
- */
-function notify(room, item) {
-  try {
-    if (Notification.permission !== "granted") return;
-    const shown = new Notification(withKind(room), { body: `${label(item)}: ${summary(item)}`, tag: room.name });
-    shown.onclick = () => {
-      focus();
-      emit("show", { room: room.name });
-    };
-  } catch {
-    // Some browsers have no notifications for a page; the title still counts.
-  }
-}
 
 /**
  * Adds a line of the interface's own to a room.

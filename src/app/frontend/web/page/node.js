@@ -38,11 +38,17 @@ function takeToken(text) {
 
 const withToken = () => ({ headers: { authorization: "Bearer " + token } });
 
+/**
+ * The words of a list that the node serves.
+ * @param {"/hosts" | "/sites"} path
+ */
+const listAt = async (path) => (await (await fetch(path, withToken())).text()).split(" ").filter(Boolean);
+
 function open() {
   clearTimeout(retry);
   if (!token) return needToken("");
   emit({ event: "link", state: "trying", text: "Connecting …" });
-  const ws = (socket = new WebSocket(`ws://${location.host}/ws`, ["warren", "token." + token]));
+  const ws = (socket = new WebSocket(location.origin.replace("http", "ws") + "/ws", ["warren", "token." + token]));
   let wasUp = false;
   ws.onopen = () => {
     wasUp = $("ask").hidden = true;
@@ -71,6 +77,10 @@ async function lost(wasUp) {
     const answer = await fetch("/ws", withToken()).catch(() => null);
     if (answer?.status === 401) return needToken("This is not the token of this node.");
     if (answer?.status === 503) why = "The page is open in too many browsers";
+    if (answer?.status === 426 && !/^http:..(localhost|[\d.]+|\[.*]):/.test(location.origin)) {
+      const isNamed = (await listAt("/sites").catch(() => [""])).includes(location.origin);
+      why = isNamed ? "A proxy does not pass WebSockets on" : "The node needs --web-host " + location.origin;
+    }
   }
   if (socket) return;
   const wait = Math.min(WAIT[0] * 2 ** tries++, WAIT[1]) * (0.75 + Math.random() / 2);
@@ -111,12 +121,15 @@ start({
   download: ({ room, reference, size }, onProgress) =>
     readParts(size, (offset) => ask({ cmd: "read", room, reference, offset }), onProgress),
   async memberPage() {
-    const hosts = await (await fetch("/hosts", withToken())).text();
-    const host = [location.host, ...hosts.split(" ")].find((host) => !/^(localhost|127\.|0\.|\[::1?]|$)/.test(host));
+    const hosts = (await listAt("/hosts")).map((host) => "http://" + host);
+    const sites = await listAt("/sites");
+    // A browser keeps its key for one origin, and a name outlasts an IP address.
+    const origins = [...(sites.includes(location.origin) ? [] : sites), location.origin, ...hosts];
+    const origin = origins.find((origin) => !/\/(localhost|127\.|0\.|\[::1?])/.test(origin));
     const remedy = "Start the node with --web 0.0.0.0:" + location.port;
-    if (!host) throw Error("this page listens on loopback only, which no phone reaches. " + remedy);
+    if (!origin) throw Error("this page listens on loopback only, which no phone reaches. " + remedy);
     if (!(await fetch("/peer", { method: "HEAD" })).ok) throw Error("this node has no member page installed");
-    return `http://${host}/peer`;
+    return origin + "/peer";
   },
 });
 

@@ -100,6 +100,7 @@ const NETWORK = [
 const SERVICE = [
 	[ form.Value, 'metrics', _('Metrics'), _('IP address and port for Prometheus.'), { validate: isSocket } ],
 	[ form.Value, 'web', _('Web page'), _('IP address and port.'), { validate: isSocket } ],
+	[ form.DynamicList, 'web_host', _('Names of the web page'), _('Host names, or URLs of a proxy.'), { placeholder: 'openwrt.lan' } ],
 	[ form.Value, 'mqtt', 'MQTT', _('IP address and port.'), { validate: isSocket, depends: { mode: 'run' } } ],
 	[ form.Value, 'mqtt_room', _('MQTT room'), _('Its subjects are the topics.'),
 		{ depends: { mode: 'run' } } ],

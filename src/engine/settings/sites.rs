@@ -1,0 +1,92 @@
+//! `--web-host`: the names under which browsers may open the pages.
+
+use std::net::{IpAddr, Ipv6Addr};
+
+use super::error::ConfigError;
+use crate::base::{features, model::spelling};
+
+/// A value of `--web-host`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct WebHost {
+    /// In lower case. An IPv6 address has its brackets.
+    pub(crate) name: String,
+    pub(crate) is_https: bool,
+    /// The port of a proxy. `None`: browsers connect to the port of `--web`.
+    pub(crate) port: Option<u16>,
+}
+
+impl WebHost {
+    /// Reads a bare name, or the URL of a proxy.
+    fn parse(value: &str) -> Option<Self> {
+        let value = spelling::keyword(value);
+        let value = value.strip_suffix('/').unwrap_or(&value);
+        let (authority, usual) = match value.split_once("://") {
+            Some(("https", rest)) => (rest, Some(443)),
+            Some(("http", rest)) => (rest, Some(80)),
+            _ => (value, None),
+        };
+        let (name, port) = match authority.rsplit_once(':') {
+            Some((name, port)) if usual.is_some() && !port.ends_with(']') => (name, Some(port.parse().ok()?)),
+            _ => (authority, usual),
+        };
+        let is_label = |label: &str| {
+            !label.is_empty()
+                && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+        };
+        let name = match name.strip_prefix('[') {
+            Some(rest) => format!("[{}]", IpAddr::V6(rest.strip_suffix(']')?.parse::<Ipv6Addr>().ok()?)),
+            None => name.split('.').all(is_label).then(|| name.into())?,
+        };
+        (port != Some(0)).then_some(WebHost { name, is_https: usual == Some(443), port })
+    }
+}
+
+/// `has_web`: the node has `--web`.
+pub(crate) fn web_hosts(values: &[String], has_web: bool) -> Result<Vec<WebHost>, ConfigError> {
+    let mut hosts = Vec::new();
+    for value in if features::WEB.is_built { values } else { &[] } {
+        let why = match WebHost::parse(value) {
+            Some(host) if has_web => {
+                hosts.push(host);
+                continue;
+            }
+            Some(_) => "needs --web, as --web 0.0.0.0:8080",
+            None => {
+                "is neither a host name without a port, as raspberrypi.local, nor the URL of a proxy without a \
+                 path, as https://chat.example.org"
+            }
+        };
+        return Err(ConfigError::Grant { option: "web-host", why: format!("'{value}' {why}") });
+    }
+    Ok(hosts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_a_name_or_the_url_of_a_proxy() {
+        for (value, name, is_https, port) in [
+            ("RaspberryPi.local", "raspberrypi.local", false, None),
+            ("https://chat.example/", "chat.example", true, Some(443)),
+            ("http://pi", "pi", false, Some(80)),
+            ("https://[FD00:0::1]:8443", "[fd00::1]", true, Some(8443)),
+        ] {
+            assert_eq!(WebHost::parse(value), Some(WebHost { name: name.into(), is_https, port }));
+        }
+        for value in [
+            "",
+            "*.example",
+            "pi:80",
+            "a..b",
+            "a; b",
+            "ftp://pi",
+            "https://",
+            "https://pi/chat",
+            "http://pi:0",
+        ] {
+            assert_eq!(WebHost::parse(value), None, "{value}");
+        }
+    }
+}
