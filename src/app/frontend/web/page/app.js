@@ -2,6 +2,7 @@
 // takes hold of its elements in index.html, and of the events that concern it.
 import "./banners.js";
 import "./compose.js";
+import "./menu.js";
 import "./network.js";
 import "./people.js";
 import { $, batched, icon, reveal } from "./dom.js";

@@ -4,8 +4,9 @@ import { invite } from "./invite.js";
 import { toEnd } from "./log.js";
 import { talkWith, tell } from "./messages.js";
 import { findInvitation, hasLines, loneInvitation, refusal, watchPastes } from "./privacy.js";
+import { saveEdit, withTarget } from "./revise.js";
 import { enter, view } from "./rooms.js";
-import { app, can, emit, look, rooms, want } from "./state.js";
+import { app, ask, can, emit, look, rooms, want } from "./state.js";
 
 const NO_ROOM = "you are in no room; /join ROOM enters one";
 
@@ -36,8 +37,15 @@ function send(text, kind = "text") {
     toEnd();
   };
   if (!room) return NO_ROOM;
-  if (!room.peer) return want("send", { room: room.name, kind, text }, sent);
-  return kind === "text" ? want("direct", { peerId: room.peer.peerId, text }, sent) : "/me works in rooms only";
+  if (room.peer) return kind === "text" ? want("direct", { peerId: room.peer.peerId, text }, sent) : "/me works in rooms only";
+  return withTarget(room, async (item) => {
+    const reply = { replyTo: item?.messageId, replyTimeMs: item?.timeMs };
+    const { why, error } = await ask("send", { room: room.name, kind, text, outbox: true, ...reply });
+    // Such a line waits all the same, and must not be sent twice.
+    if (error === "not_stored") toast(why);
+    else if (why) return why;
+    sent();
+  });
 }
 
 /** @param {string} rest */
@@ -101,7 +109,7 @@ function typed(slash, word) {
   if (/^(q|quit|exit)$/.test(word)) {
     return "/quit would end the node for everybody who uses it: close this page instead, or run 'warren ctl quit'";
   }
-  return want(undefined, { slash, room: app.room?.peer ? undefined : app.room?.name }, ({ shown }) => {
+  return want(undefined, { slash, outbox: true, room: app.room?.peer ? undefined : app.room?.name }, ({ shown }) => {
     if (shown) tell(shown);
     look();
   });
@@ -112,11 +120,13 @@ const isPaste = watchPastes($("text"));
 /** @param {string} text */
 export function say(text) {
   const peer = app.room?.peer;
+  const isEdit = app.room?.target?.isEdit;
   // Without the check character: a mistyped code shows nearly all of the right one.
   const hasCode = /(^|\s)(?=\S*[g-z])([a-z\d]{4}-){3}[a-z\d]{4}(?![\w-])/i.test(text);
-  if (hasCode && !/^\/(pair|msg)\s/.test(text) && !peer) {
+  if (hasCode && (isEdit || !/^\/(pair|msg)\s/.test(text)) && !peer) {
     return "Not sent: this looks like a pairing code. /pair CODE pairs. If it is something else, put it in quotes";
   }
+  if (app.room && isEdit) return refusal(text) || saveEdit(app.room, text);
   if (loneInvitation(text) && !text.startsWith("//")) return join(text);
   if (isPaste(text)) {
     // As a text it would reach the room, which its author did not mean.
@@ -131,7 +141,7 @@ export function say(text) {
   if (word === undefined) return send(text.replace(/^\/\//, "/"));
   const [given, bare] = Object.hasOwn(commands, word) ? commands[word] : [];
   if (hasLines(text) && !/^(join|msg|me)$/.test(word)) return `/${word} takes one line; //${word} sends all as text`;
-  if (peer && (/^re(move|name|voke)$/.test(word) || (!rest && /^(leave|invite|history|members|recovery-code)$/.test(word)))) {
+  if (peer && (/^(re(move|name|voke|ply)|edit|delete)$/.test(word) || (!rest && /^(leave|invite|history|members|recovery-code)$/.test(word)))) {
     return `/${word} works in rooms only`;
   }
   return given && rest ? given(rest) : bare ? bare("") : typed(text, word);

@@ -104,9 +104,9 @@ submit("say", "text", async (text) => {
   room.draft ||= text;
   toast(why);
 });
-// Before the field is emptied. A command or an invitation is no message that files would go with.
+// Before the field is emptied. A command, an edit or an invitation is no message that files would go with.
 $("say").addEventListener("submit", () => {
-  if (app.room && !/^\/(?!\/)/.test(field.value) && !loneInvitation(field.value)) sendStaged(app.room);
+  if (app.room && !app.room.target?.isEdit && !/^\/(?!\/)/.test(field.value) && !loneInvitation(field.value)) sendStaged(app.room);
 }, true);
 field.onkeydown = (event) => {
   if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
@@ -128,7 +128,7 @@ for (const input of [field, $("room")]) {
     const invitation = loneInvitation(text);
     // Office programs add a picture to copied text; file managers add the name to a file.
     if (input === field && files.length && (!text || text.includes(files[0].name))) attach(files);
-    else if (invitation && !input.value) {
+    else if (invitation && !input.value && !(input === field && app.room?.target?.isEdit)) {
       // A pasted invitation needs no more keys.
       input.value = invitation;
       input.form.requestSubmit();

@@ -1,11 +1,14 @@
 // Draws the conversation in sight. Only a window of its items is in the document, and it moves as the user scrolls.
 import { attachment } from "./attachments.js";
-import { $, el, press, time } from "./dom.js";
-import { readBack, reading } from "./messages.js";
+import { $, button, el, press, time } from "./dom.js";
+import { isSame, quotedBy, readBack, reading, summary } from "./messages.js";
 import { avatar, deviceLabel, label, listed, named, tinted } from "./names.js";
+import { markOf, stateOf, unsaid } from "./outbox.js";
+import { around, readOn, showPast } from "./past.js";
 import { app, on } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
+/** @import { Room } from "./state.js" */
 
 /** Items in the document, and by how many the window moves. */
 const WINDOW = 160;
@@ -24,6 +27,8 @@ let drawn = new Map();
 let last;
 let isLoading = false;
 let quietTimer;
+/** Counts the jumps, so that a slow one does not undo a later one. */
+let jumps = 0;
 
 /**
  * A text with its web addresses as links. Signs that end a sentence are not part of them.
@@ -51,20 +56,60 @@ function linked(text) {
   return [...parts, text.slice(end)];
 }
 
-/** @param {Fields} item */
-function lineOf(item) {
-  const { note, text, kind, timeMs } = item;
+/** @type {(room: Room, quoted: Fields) => HTMLElement} */
+const quoteOf = (room, quoted) => tinted(button("quote", () => jumpTo(room, quoted), { className: "quote" },
+  el("span.vh", "In reply to "), quoted.peerId && el("b", el("bdi", label(quoted))), " ",
+  el("bdi", quoted.peerId ? summary(quoted) : "An earlier message")), quoted, room);
+
+/**
+ * @param {Room} room
+ * @param {Fields} item
+ * @param {Fields} [quoted]
+ */
+function lineOf(room, item, quoted) {
+  const { note, text, kind, timeMs, edited, deleted } = item;
   if (note) return el("li.note", el("span", item.member && deviceLabel(item.member) + " ", note), " ", time(timeMs));
   const isAction = kind === "action";
-  const body = item.reference ? attachment(item)
+  const body = deleted ? [el("div.text.deleted", summary(item))] : item.reference ? attachment(item)
     : [el("div.text", { dir: "auto" }, isAction && label(item) + " ", ...linked(text))];
   // A long text scrolls, also by keyboard.
   if (text?.length > 400 || text?.split("\n").length > 9) body[0].tabIndex = 0;
-  const when = el("div.when", time(timeMs), " ", el("span.state"));
-  const bubble = el("div.bubble", el("div.from", ...named(item)), ...body, when);
-  const line = el(`li.said${item.isOwn ? ".own" : ""}${isAction ? ".action" : ""}`, avatar(item, app.room), bubble);
-  line.dataset.id = item.messageId;
-  return tinted(line, item, app.room);
+  const when = el("div.when", edited && !deleted && "edited ", time(timeMs), " ", el("span.state"));
+  const bubble = el("div.bubble", el("div.from", ...named(item)), quoted && quoteOf(room, quoted), ...body, when);
+  const line = el(`li.said${item.isOwn ? ".own" : ""}${isAction ? ".action" : ""}`, avatar(item, room), bubble);
+  if (!room.peer && !room.isPlain && !deleted) {
+    line.append(el("button.round.dots", { ariaLabel: "Actions for " + summary(item), ariaHasPopup: "dialog", tabIndex: -1 }));
+  }
+  line.dataset.id = item.messageId || item.outboxId;
+  return tinted(line, item, room);
+}
+
+/**
+ * The element of an item. It is made anew if what it shows has changed, as when an owner names a device after its first lines.
+ * @param {Room} room
+ * @param {Fields} item
+ */
+function currentLine(room, item) {
+  const { name, nickTaken } = listed(item.member || item);
+  const quoted = item.replyTo && quotedBy(room, item);
+  const shows = [name || Boolean(nickTaken), item.text, item.edited, quoted?.peerId && label(quoted) + summary(quoted)];
+  let line = drawn.get(item);
+  if (!line || shows.some((part, i) => part !== line.shows[i])) line = lineOf(room, item, quoted);
+  const state = stateOf(item);
+  const fate = item.fate || state;
+  if (line.fate !== fate) line.querySelector(".state").replaceChildren(state ? markOf(state) : fate || "");
+  return Object.assign(line, { item, quoted, shows, fate });
+}
+
+/**
+ * The Tab key stops at one message only: the one that has the focus, or else the last.
+ * @param {any} focused The line that had the focus before the lines were drawn.
+ */
+function keepFocus(focused) {
+  const all = [...lines.querySelectorAll(".dots")];
+  const own = all.find((dots) => dots.parentNode.dataset.id === focused?.dataset.id);
+  for (const dots of all) dots.tabIndex = dots === (own || all.at(-1)) ? 0 : -1;
+  if (focused && !focused.isConnected) (own || log).focus({ preventScroll: true });
 }
 
 /** The index behind the window. */
@@ -72,28 +117,27 @@ const endOf = (items) => (last && items.lastIndexOf(last) + 1) || items.length;
 
 /** Makes the document show the window, and leaves what the user reads in its place. */
 function draw() {
-  const { items = [], mark } = app.room || {};
+  const { room } = app;
+  if (!room) return lines.replaceChildren();
+  const { items } = room.past || room;
   const end = endOf(items);
+  const waiting = end === items.length && !room.past ? unsaid(room) : [];
+  const focused = document.activeElement?.closest(".said");
   const { scrollTop } = log;
   const anchor = [...lines.children].find((line) => line.dataset.id && line.offsetTop > scrollTop);
   const top = anchor?.offsetTop;
   const next = new Map();
   const put = (key, make) => next.set(key, next.get(key) || drawn.get(key) || make()).get(key);
   let before, day;
-  for (const item of items.slice(Math.max(0, end - WINDOW), end)) {
+  for (const item of [...items.slice(Math.max(0, end - WINDOW), end), ...waiting]) {
     const date = new Date(item.dayMs);
     const { size } = next;
     if (day !== (day = date.toDateString())) put(day, () => el("li.day", isNaN(+date) ? "?" : DAY.format(date)));
-    if (item === mark) put("mark", () => el("li.mark", "new"));
-    const isSame = size === next.size && !before?.note && before?.peerId === item.peerId && before?.nick === item.nick;
-    // An owner may name a device after its first lines.
-    const { name, nickTaken } = listed(item.member || item);
-    const naming = name || Boolean(nickTaken);
-    if (drawn.get(item)?.naming !== naming) drawn.delete(item);
-    const line = put(item, () => Object.assign(lineOf(item), { naming }));
-    line.classList.toggle("more", isSame && Math.abs(item.timeMs - before.timeMs) < GROUP);
-    const state = item.fate && line.querySelector(".state");
-    if (state && state.textContent !== item.fate) state.textContent = item.fate;
+    if (item === room.mark) put("mark", () => el("li.mark", "new"));
+    const isSameAuthor = size === next.size && !before?.note && before?.peerId === item.peerId && before?.nick === item.nick;
+    const line = currentLine(room, item);
+    next.set(item, line);
+    line.classList.toggle("more", isSameAuthor && Math.abs(item.timeMs - before.timeMs) < GROUP);
     before = item;
   }
   const kept = new Set(next.values());
@@ -104,6 +148,7 @@ function draw() {
     else lines.insertBefore(line, place);
   }
   drawn = next;
+  keepFocus(focused);
   if (!reading.isBack) log.scrollTop = log.scrollHeight;
   else if (kept.has(anchor) && anchor.offsetTop !== top) log.scrollTop = scrollTop + anchor.offsetTop - top;
 }
@@ -120,10 +165,11 @@ function drawQuietly() {
 async function follow() {
   const { room } = app;
   if (!room || !log.clientHeight) return;
-  const { items } = room;
+  const { past } = room;
+  const { items, hasMore } = past || room;
   const end = endOf(items);
   const below = log.scrollHeight - log.scrollTop - log.clientHeight;
-  reading.isBack = below > 40 || end < items.length;
+  reading.isBack = below > 40 || end < items.length || Boolean(past);
   last = reading.isBack ? items[end - 1] : undefined;
   if (!reading.isBack) $("down").hidden = true;
   if (below < MARGIN && end < items.length) {
@@ -133,16 +179,55 @@ async function follow() {
     last = items[Math.max(end - STEP, WINDOW) - 1];
     $("down").hidden = false;
     drawQuietly();
-  } else if (log.scrollTop < MARGIN && room.hasMore && !isLoading) {
+  } else if (log.scrollTop < MARGIN && hasMore && !isLoading) {
     isLoading = true;
-    await readBack(room);
+    await readBack(past || room);
     isLoading = false;
     drawQuietly();
+    follow();
+  } else if (below < MARGIN && past && !isLoading) {
+    isLoading = true;
+    const hasRead = await readOn(room, past);
+    isLoading = false;
+    if (!hasRead || room.past !== past) return;
+    showPast(room, past);
     follow();
   }
 }
 
+/**
+ * Shows a message of the room in sight, however old it is. Returns the error, if there is one.
+ * @param {Room} room
+ * @param {Fields} wanted Its `messageId` and `timeMs`.
+ */
+export async function jumpTo(room, wanted) {
+  const jump = ++jumps;
+  const isWanted = (/** @type {Fields} */ item) => isSame(item, wanted);
+  if (room.items.some(isWanted)) room.past = undefined;
+  else if (!room.past?.items.some(isWanted)) {
+    const past = await around(room, wanted);
+    if (jump !== jumps) return;
+    if (!past) return "That message is not in the history that this device keeps.";
+    showPast(room, past);
+  }
+  const { items } = room.past || room;
+  const at = items.findIndex(isWanted);
+  reading.isBack = true;
+  last = items[Math.min(at + WINDOW / 2, items.length - 1)];
+  $("down").hidden = false;
+  drawQuietly();
+  const line = drawn.get(items[at]);
+  lines.querySelector(".found")?.classList.remove("found");
+  line.classList.add("found");
+  log.scrollTop = line.offsetTop - Math.max(0, log.clientHeight - line.offsetHeight) / 2;
+  (line.querySelector(".dots") || log).focus({ preventScroll: true });
+  follow();
+}
+
 export function toEnd() {
+  jumps++;
+  if (app.room) app.room.past = undefined;
+  lines.querySelector(".found")?.classList.remove("found");
   reading.isBack = false;
   last = undefined;
   $("down").hidden = true;
@@ -150,6 +235,7 @@ export function toEnd() {
 }
 
 log.onscroll = follow;
+lines.addEventListener("focusin", ({ target }) => target.matches(".dots") && keepFocus(target.parentNode));
 // The keyboard of a phone, a banner or a growing field must not hide the latest message.
 new ResizeObserver(() => reading.isBack || (log.scrollTop = log.scrollHeight)).observe(log);
 press("down", () => {

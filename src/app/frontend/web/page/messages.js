@@ -5,13 +5,13 @@ import { notify } from "./notify.js";
 import { app, ask, emit, look, on, redraw, roomOf, rooms } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
-/** @import { Room } from "./state.js" */
+/** @import { Past, Room } from "./state.js" */
 
 /** Items in one request for the history. */
-const PAGE = 100;
+export const PAGE = 100;
 /** Items that a room keeps, and that it keeps while the user reads back in it. */
 const KEPT = 400;
-const KEPT_MOST = 20_000;
+export const KEPT_MOST = 20_000;
 /** Conversations with single peers, rooms whose reading is remembered, and members who are away. */
 const FEW = 64;
 
@@ -57,6 +57,49 @@ function meet({ known }, { peerId, nick, nickTaken }) {
 }
 
 /**
+ * Whether an item is the wanted message. An edited line can claim any ID, so the author counts too, if it is known.
+ * @type {(item: Fields, wanted: Fields) => boolean}
+ */
+export const isSame = (item, { messageId, peerId = item.peerId }) => item.messageId === messageId && item.peerId === peerId;
+
+/**
+ * Those of a page that are not among the items.
+ * @type {(items: Fields[], page: Fields[]) => Fields[]}
+ */
+export function lacking(items, page) {
+  const known = new Set(items.map((item) => item.messageId + item.peerId));
+  return page.filter((item) => !known.has(item.messageId + item.peerId));
+}
+
+/**
+ * Gives a message its edited or deleted form, wherever the interface has its text.
+ * @param {Room} room
+ * @param {Fields} change With `changedMs`, an edit yields to a later one that came before it.
+ */
+function revise(room, change) {
+  const { messageId, peerId, text, deleted, changedMs } = change;
+  const gone = { deleted, text: "", kind: "text", edited: false, reference: undefined, replyTo: undefined };
+  for (const item of [...room.items, ...(room.past?.items || []), room.target?.item || {}]) {
+    const copy = isSame(item, change) ? item : item.replyTo === messageId && item.quote?.peerId === peerId && item.quote;
+    if (!copy || copy.deleted || (!deleted && changedMs < copy.changedMs)) continue;
+    Object.assign(copy, deleted ? gone : { text, edited: true }, changedMs && { changedMs });
+  }
+  redraw();
+}
+
+/**
+ * The message that an item replies to, as far as it is known.
+ * @param {Room} room
+ * @param {Fields} item
+ * @returns {Fields}
+ */
+export function quotedBy(room, { replyTo, replyTimeMs, quote }) {
+  const wanted = { room: room.name, messageId: replyTo, timeMs: replyTimeMs, ...quote };
+  const found = (room.past || room).items.filter((item) => isSame(item, wanted));
+  return found.find(({ edited, deleted }) => !edited && !deleted) || found[0] || wanted;
+}
+
+/**
  * Adds an item to a room, unless it is there.
  * @param {Room} room
  * @param {Fields} item
@@ -65,13 +108,13 @@ function meet({ known }, { peerId, nick, nickTaken }) {
 function add(room, item, readMs) {
   const { items } = room;
   const isLive = readMs === undefined;
-  if (item.messageId && items.some(({ messageId }) => messageId === item.messageId)) return;
+  if (item.messageId && items.some((other) => isSame(other, item))) return;
   item.isOwn ??= item.peerId === app.me.peerId;
   // The day that it stands under. An author's clock may be wrong.
   item.dayMs = isLive ? Date.now() : item.timeMs;
   items.splice(isLive ? items.length : items.findLastIndex(({ timeMs }) => timeMs <= item.timeMs) + 1, 0, item);
   const isNew = isLive ? !isInSight(room) : item.state === "unread" || item.timeMs > readMs;
-  if (item.messageId && !item.isOwn) {
+  if (item.messageId && !item.isOwn && !item.deleted) {
     if (isLive || !room.known.has(item.peerId)) meet(room, item);
     if (isLive) room.typing.delete(item.peerId);
     if (isNew && !room.unread++) room.mark = item;
@@ -87,7 +130,7 @@ function add(room, item, readMs) {
 }
 
 /** @param {Fields} item */
-export const summary = (item) => (item.text ?? fileName(item)).slice(0, 120);
+export const summary = (item) => (item.deleted ? "This message was deleted" : item.text ?? fileName(item)).slice(0, 120).replace(/\p{Cs}/u, "");
 
 /**
  * Adds a line of the interface's own to a room.
@@ -98,14 +141,14 @@ export const tell = (note, room = app.room) => (room ? add(room, { note, timeMs:
 
 /**
  * A page of a room's history, the oldest first, or nothing if it cannot be had.
- * @param {Room} room
+ * @param {Past} room
  * @param {number} [before]
  * @returns {Promise<Fields[] | undefined>}
  */
-async function historyOf(room, before) {
+export async function historyOf(room, before) {
   const { messages, large = [] } = await ask("history", { room: room.name, limit: PAGE, before, attachments: true });
   for (const one of large) messages.splice(one.index, 0, one);
-  return messages;
+  return messages?.map((item) => ({ ...item, isOwn: item.peerId === app.me.peerId, dayMs: item.timeMs }));
 }
 
 /**
@@ -124,6 +167,7 @@ export function remember(room) {
       room.hasMore = true;
     }
     const readMs = readUntil(room);
+    for (const item of page) if (item.edited || item.deleted) revise(room, item);
     for (const item of page) add(room, item, readMs);
   }, 50);
   if (!room.peer) room.refresh();
@@ -133,17 +177,15 @@ export function remember(room) {
 const readUntil = (room) => +readTimes()[room.name] || Infinity;
 
 /**
- * Puts a page of the history before the oldest item of a room.
- * @param {Room} room
+ * Puts a page of the history before the oldest item of a room, or of a part of its history.
+ * @param {Past} room
  */
 export async function readBack(room) {
   const oldest = room.items.find((item) => item.messageId)?.timeMs;
   // Several items may share a millisecond. Only if they fill a whole page is the rest of it skipped.
   for (const before of [oldest + 1, oldest]) {
     const page = (await historyOf(room, before || undefined)) || [];
-    const ids = new Set(room.items.map((item) => item.messageId));
-    const earlier = page.filter((item) => !ids.has(item.messageId));
-    for (const item of earlier) Object.assign(item, { isOwn: item.peerId === app.me.peerId, dayMs: item.timeMs });
+    const earlier = lacking(room.items, page);
     room.items.unshift(...earlier);
     room.hasMore = page.length >= PAGE && room.items.length < KEPT_MOST;
     if (earlier.length || !room.hasMore) return;
@@ -185,6 +227,11 @@ on("message said large", async (event) => {
   if (!rooms.has(event.room)) await look();
   const room = rooms.get(event.room);
   if (!room) return;
+  const { corrects, peerId, newText, deletes, timeMs } = event;
+  if (newText || deletes) revise(room, { messageId: corrects, peerId, text: newText, deleted: deletes, changedMs: timeMs });
+  // A correction is never shown, but it may have brought a line that was missing.
+  if (corrects) return remember(room);
+  if (event.edited || event.deleted) revise(room, event);
   if (!event.history) return add(room, event);
   if (!room.hasMore || event.timeMs >= room.items[0]?.timeMs) add(room, event, readUntil(room));
   remember(room);

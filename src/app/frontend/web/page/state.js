@@ -11,6 +11,7 @@ import { lookOf } from "./privacy.js";
  * @property {"private" | "public" | "direct"} kind
  * @property {Fields} [peer] The other end of a direct conversation.
  * @property {boolean} [isOwner]
+ * @property {boolean} [isPlain] It carries bare text, so no replies or edits.
  * @property {Fields} [roster] The answer to `members`, in a private room.
  * @property {boolean} [isRosterFresh] No event has outdated it.
  * @property {Map<string, Fields>} [named] The devices that owners have named, also removed ones.
@@ -21,11 +22,18 @@ import { lookOf } from "./privacy.js";
  * @property {Map<string, number>} hues
  * @property {Fields[]} items Messages, attachments and notes, the oldest first.
  * @property {boolean} [hasMore] The history may have earlier ones.
+ * @property {Past} [past] It is in sight in place of `items`, after a jump to an old message.
+ * @property {{item: Fields, isEdit: boolean, draft: string}} [target] The message that the user replies to or edits.
  * @property {number} unread
  * @property {Fields} [mark] The first item that was unread.
  * @property {string} draft
  * @property {Fields[]} staged Files that leave with the next message.
  * @property {() => void} [refresh]
+ */
+
+/**
+ * A part of a room's history. `isJoined`: nothing is missing between it and the room's items.
+ * @typedef {{name: string, items: Fields[], hasMore?: boolean, isJoined?: boolean}} Past
  */
 
 /** @type {Map<string, Room>} */
@@ -121,7 +129,7 @@ async function lookNow() {
     // Nothing that was written for a private room stays for a public one of its name.
     if (rooms.get(name)?.kind !== kind) rooms.delete(name);
     const members = found.members.map((member) => ({ ...member, room: name }));
-    Object.assign(roomOf(name), { kind, members, isOwner: found.role === "owner" });
+    Object.assign(roomOf(name), { kind, members, isOwner: found.role === "owner", isPlain: found.plain });
   }
   for (const [name, { peer }] of rooms) if (!peer && !me.rooms.includes(name)) rooms.delete(name);
   for (const room of rooms.values()) if (room.kind === "private" && (room === app.room || !room.isRosterFresh)) await lookAtRoster(room);

@@ -1,0 +1,71 @@
+// The user's lines that no other member has yet, and the marks that say so: docs/outbox.md.
+import { el, icon, sentence, toast, write } from "./dom.js";
+import { app, ask, on, redraw, rooms } from "./state.js";
+
+/** @import { Fields } from "./backend.js" */
+/** @import { Room } from "./state.js" */
+
+/** Deliveries that are remembered: more than a room keeps items. */
+const DELIVERIES = 1000;
+
+/** @type {Map<string, Fields>} By `outboxId`, the oldest first. */
+const waiting = new Map();
+/** @type {Set<string>} The IDs of the messages that were delivered while this page was open. */
+const delivered = new Set();
+
+/** @type {(room?: Room) => Fields[]} */
+const waitingIn = (room) => [...waiting.values()].filter((line) => line.room === room?.name && Boolean(line.private) === (room?.kind === "private"));
+
+/**
+ * The waiting lines that are not among a room's items. They stand behind those.
+ * @param {Room} [room]
+ * @returns {Fields[]}
+ */
+export function unsaid(room) {
+  const { peerId, nick } = app.me;
+  const isSaid = (/** @type {Fields} */ { messageId }) => messageId && room?.items.some((item) => item.messageId === messageId);
+  return waitingIn(room).filter((line) => !isSaid(line)).map((line) => Object.assign(line, { peerId, nick, isOwn: true, dayMs: line.timeMs }));
+}
+
+/**
+ * What is known of the delivery of an item in a room.
+ * @param {Fields} item
+ * @returns {"waiting" | "delivered" | undefined}
+ */
+export function stateOf({ isOwn, deleted, outboxId, messageId }) {
+  if (!isOwn || deleted) return;
+  if (delivered.has(messageId)) return "delivered";
+  if (outboxId || [...waiting.values()].some((line) => line.messageId === messageId)) return "waiting";
+}
+
+export const MEANINGS = { waiting: "No other member has it yet", delivered: "Another member has it" };
+
+/** @type {(state: "waiting" | "delivered") => HTMLElement} */
+export const markOf = (state) => el("span." + state, { title: MEANINGS[state] }, icon(state),
+  state === "waiting" ? el("span", state) : el("span.vh", MEANINGS[state]));
+
+on("line_state", (line) => {
+  const { outboxId, state, messageId, reason } = line;
+  const room = rooms.get(line.room);
+  const formerId = waiting.get(outboxId)?.messageId;
+  // A line that nobody has taken for days is signed anew.
+  if (room && formerId && formerId !== messageId) room.items = room.items.filter((item) => item.messageId !== formerId);
+  if (state === "waiting") waiting.set(outboxId, line);
+  else waiting.delete(outboxId);
+  if (state === "delivered" && messageId) delivered.add(messageId);
+  if (delivered.size > DELIVERIES) delivered.delete([...delivered][0]);
+  if (state === "dropped" && reason) toast(`A message to ${line.room} was not sent: ${reason}`);
+  redraw();
+});
+on("started lagged", async () => {
+  const { lines } = await ask("outbox");
+  if (!lines) return;
+  waiting.clear();
+  for (const line of lines) waiting.set(line.outboxId, line);
+  redraw();
+});
+on("draw", () => {
+  const lines = waitingIn(app.room);
+  const reason = lines.findLast((line) => line.reason)?.reason;
+  write("unsent", reason ? sentence(`${lines.length} ${lines.length > 1 ? "messages wait" : "message waits"}: ${reason}`) : "");
+});
