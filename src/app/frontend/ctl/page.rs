@@ -1,5 +1,7 @@
 //! `warren page`.
 
+use libp2p::Multiaddr;
+
 use super::{CtlError, connect, invitation, print};
 use crate::{
     app::{
@@ -10,7 +12,11 @@ use crate::{
         },
     },
     base::{files::durable, model::Role, standard_streams::print_error},
+    net::scope,
 };
+
+const LOCAL_ONLY: &str = "this file works only in this network: the node knows of no open port and no public relay, and a \
+                          browser cannot use the mainline DHT; for a friend elsewhere, give the node --relay, or forward its UDP port";
 
 /// Prints the client for browsers, with the node's addresses and an invitation.
 pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
@@ -29,10 +35,57 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
             "the node offers no WebTransport, so this page cannot connect from a saved file; see 'warren ctl status'",
         );
     }
+    let nat = client.ask(&Object::command("nat"))?.value;
+    let is_proven = ["reachable", "partly"].contains(&nat.text("verdict"));
+    let (peer, listening) = (status.text("peerId"), status.texts("listening"));
+    if !addrs.iter().any(|addr| leads_in(addr, peer, &listening, is_proven)) {
+        print_error(LOCAL_ONLY);
+    }
     let role = args.private.then_some(Role::Member);
     let answer = invitation(&mut client, room, role, None)?.value;
     print(page.configured(&addrs, Some(answer.text("invitation"))).trim_end())?;
     super::show_code_if_new(&mut client, role, &answer)?;
     // The output is usually a file, perhaps on a stick that is pulled next.
     durable::sync(std::io::stdout()).map_err(CtlError::Stdio)
+}
+
+/// Whether an address for browsers shows a way to the node `peer` from another network. A UDP port that only STUN has seen
+/// is behind a NAT, and a home router lets nobody in over IPv6, so these count only if AutoNAT has proven them.
+fn leads_in(text: &str, peer: &str, listening: &[&str], is_proven: bool) -> bool {
+    let Ok(addr) = text.parse::<Multiaddr>() else { return false };
+    let is_own_or_mapped = text
+        .split_once("/webtransport")
+        .is_none_or(|(quic, _)| listening.iter().any(|listener| listener.starts_with(quic)));
+    let is_relay = !text.ends_with(peer);
+    scope::ip_of(&addr)
+        .is_none_or(|ip| scope::is_public(ip) && (is_proven || is_relay || ip.is_ipv4() && is_own_or_mapped))
+}
+
+#[cfg(test)]
+mod tests {
+    use libp2p::PeerId;
+
+    use super::leads_in;
+
+    #[test]
+    fn only_some_addresses_serve_a_friend_elsewhere() {
+        let [own, relay] = [(); 2].map(|()| PeerId::random().to_string());
+        for (host, peer, is_proven, wanted) in [
+            ("ip4/192.168.1.2", &own, true, false),
+            ("ip4/192.168.1.3", &relay, false, false),
+            ("ip4/203.0.113.1", &own, false, true),
+            ("ip4/203.0.113.2", &own, false, false),
+            ("ip4/203.0.113.2", &own, true, true),
+            ("ip4/203.0.113.2", &relay, false, true),
+            ("ip6/2001:db8::1", &own, false, false),
+            ("dns/example.org", &own, false, true),
+        ] {
+            let addr = format!("/{host}/udp/1/quic-v1/webtransport/p2p/{peer}");
+            assert_eq!(
+                leads_in(&addr, &own, &["/ip4/203.0.113.1/udp/1/quic-v1"], is_proven),
+                wanted,
+                "{addr}"
+            );
+        }
+    }
 }
