@@ -200,7 +200,7 @@ impl Node {
         relay_client.set_named(config.relays.iter().cloned());
         let stream_behaviour = streams::Behaviour::default();
         let streams = Streams::new(stream_behaviour.control(), executor.clone());
-        let browsers = Browsers::new(&handshakes, side.as_ref());
+        let browsers = Browsers::new(&handshakes, side.as_ref(), config, &key);
         let paths = Optional::new(|| {
             Paths::new(&streams, config.transports, side.as_ref(), &handshakes, relay_client.resolved_names())
         });
@@ -381,7 +381,7 @@ impl Node {
             tunnels.poll(&self.rooms, now);
         }
         let addrs = match self.rooms.is_announcement_due(now) {
-            true => self.advertised(),
+            true => self.announced(),
             false => Vec::new(),
         };
         // Bodies pass confirmations on to the rooms, which bring references in turn.
@@ -408,7 +408,9 @@ impl Node {
     fn listen(&mut self, config: &Config) -> Result<(), StartFault> {
         let now = Instant::now();
         for (place, addr) in self.listening.due(now) {
-            match self.swarm.listen_on(addr.clone()) {
+            // If the usual port is taken, any other one will do.
+            let usual = self.browsers.at_usual_port(&addr).and_then(|addr| self.swarm.listen_on(addr).ok());
+            match usual.map_or_else(|| self.swarm.listen_on(addr.clone()), Ok) {
                 Ok(listener) => self.listening.on_listening(place, listener),
                 // A machine without IPv6 is no reason to warn, unless the operator asked for it.
                 Err(e) if !config.is_listen_named && config.listen.len() > 1 && is_missing_family(&e) => {

@@ -2,7 +2,7 @@
 
 use std::{
     io::{Read, Write},
-    net::TcpStream,
+    net::{TcpListener, TcpStream},
     sync::Arc,
     task::{Context, Waker},
 };
@@ -24,6 +24,7 @@ use warren::{
 use warren_lab::process::{peak_kb, reset_peak, usage};
 
 use crate::{
+    home::stop,
     net::{Dir, Json, LOOPBACK, Node, PATIENCE, finish, finish_command, free_port, until, warren},
     reboot,
 };
@@ -235,11 +236,38 @@ fn the_client_gets_the_addresses_and_only_a_saved_one_an_invitation() {
         let (_, rest) = page.split_once(r#"<p><script type="application/json" id="config">"#).expect(page);
         Json::parse(rest.trim_end().strip_suffix("</script></p>").expect(page))
     };
+    assert!(get().contains("cache-control: private, max-age=") && !get().contains("no-store"), "{}", get());
     let served = config(&get());
     assert!(served.texts("addrs") == addrs && !served.has("invitation"), "{served:?}");
     let mut command = warren(&dir);
     command.args(["page", "--private", "--control", &control, "den"]).env("WARREN_PAGE", &file);
-    let saved = config(&finish_command(&dir, command).stdout);
+    let made = finish_command(&dir, command);
+    assert!(made.code == Some(0) && made.stderr.contains("only in this network"), "{}", made.stderr);
+    let saved = config(&made.stdout);
     assert_eq!(saved.texts("addrs"), addrs);
     Node::start("guest", &["--room", saved.text("invitation")]).meets(&node);
+}
+
+#[test]
+fn a_node_returns_to_its_ports_unless_one_is_taken() {
+    let start = |dir| Node::start_in(dir, "node", &["run", "--no-ipv6", "--no-discovery"]);
+    let ports = |node: &mut Node| {
+        ["tcp", "udp"].map(|kind| {
+            let head = format!("/ip4/127.0.0.1/{kind}/");
+            let port = |addr: &String| addr.strip_prefix(&head)?.split('/').next()?.parse::<u16>().ok();
+            until("a port", || node.done("status", &[]).texts("listening").iter().find_map(port))
+        })
+    };
+    // Another test may have the port of a key.
+    let (dir, usual) = until("a key whose port is free", || {
+        let mut node = start(Arc::new(Dir::new()));
+        let [tcp, udp] = ports(&mut node);
+        (tcp == udp).then(|| (stop(node), tcp))
+    });
+    let squatter = TcpListener::bind(("127.0.0.1", usual)).expect("the node has ended");
+    let mut node = start(dir);
+    let [tcp, udp] = ports(&mut node);
+    assert!(tcp != usual && udp == usual, "{tcp} {udp} {usual}");
+    drop(squatter);
+    assert_eq!(ports(&mut start(stop(node))), [usual; 2]);
 }

@@ -317,7 +317,9 @@ fn peer_page(me: Option<Answer>, sites: &Sites) -> Outcome {
     match PeerPage::load() {
         Ok(page) => {
             let response = Response::new(200, "text/html; charset=utf-8", page.configured(&addrs, None));
-            Outcome::Response(with_policy(response, "frame-ancestors 'none'".into()))
+            // For a year, so that a phone can open the page while this node is off. The page renews its copy at each start.
+            let response = response.with("cache-control", "private, max-age=31536000");
+            Outcome::Response(cacheable_with_policy(response, "frame-ancestors 'none'".into()))
         }
         Err(why) => refuse(404, &(why + "\n")),
     }
@@ -374,12 +376,15 @@ fn refuse(status: u16, why: &str) -> Outcome {
 
 /// Adds a content security policy and the other security headers.
 fn with_policy(response: Response, policy: String) -> Response {
+    cacheable_with_policy(response, policy).with("cache-control", "no-store")
+}
+
+fn cacheable_with_policy(response: Response, policy: String) -> Response {
     response
         .with("content-security-policy", policy)
         .with("x-content-type-options", "nosniff")
         .with("referrer-policy", "no-referrer")
         .with("cross-origin-resource-policy", "same-origin")
-        .with("cache-control", "no-store")
 }
 
 /// The `Sec-WebSocket-Accept` for a decoded key (RFC 6455, section 4.2.2).

@@ -1,13 +1,18 @@
-//! Passes on what the transports know about browsers: which connections are theirs, and the hashes of the certificates.
+//! Passes on what the transports know about browsers: which connections are theirs, and the hashes of the certificates. A
+//! browser has neither mDNS nor a DHT, so the node also keeps its port, and announces those hashes to its rooms.
 
 use std::{sync::Arc, time::SystemTime};
 
-use libp2p::Multiaddr;
+use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol};
 
-use super::Node;
+use super::{Node, limits::USUAL_PORTS};
 use crate::{
     base::{features, logs},
-    net::transport::{Side, WebTransport, handshakes::Handshakes},
+    engine::{limits::PRESENCE_ADDRESSES, settings::Config},
+    net::{
+        scope,
+        transport::{Side, WebTransport, handshakes::Handshakes},
+    },
 };
 
 pub(super) struct Browsers {
@@ -15,12 +20,26 @@ pub(super) struct Browsers {
     webtransport: Option<Arc<WebTransport>>,
     /// Why WebTransport is not offered, as the log has it already.
     pub(super) obstacle: Option<&'static str>,
+    /// The port that the node tries first where any port will do.
+    usual_port: Option<u16>,
 }
 
 impl Browsers {
-    pub(super) fn new(handshakes: &Handshakes, side: Option<&Side>) -> Self {
+    pub(super) fn new(handshakes: &Handshakes, side: Option<&Side>, config: &Config, key: &Keypair) -> Self {
         let webtransport = side.and_then(|side| side.webtransport.clone());
-        Browsers { handshakes: handshakes.clone(), webtransport, obstacle: None }
+        let is_free = features::HAS_BROWSERS && !config.is_listen_named && config.kept.is_some();
+        let usual_port = if is_free { usual_port(key) } else { None };
+        Browsers { handshakes: handshakes.clone(), webtransport, obstacle: None, usual_port }
+    }
+
+    /// The address with the node's usual port in place of port 0.
+    pub(super) fn at_usual_port(&self, addr: &Multiaddr) -> Option<Multiaddr> {
+        let port = self.usual_port.filter(|_| features::HAS_BROWSERS)?;
+        addr.replace(1, |part| match part {
+            Protocol::Tcp(0) => Some(Protocol::Tcp(port)),
+            Protocol::Udp(0) => Some(Protocol::Udp(port)),
+            _ => None,
+        })
     }
 
     /// The address of a new inbound connection: that of a browser ends with `/ws` or `/webtransport`.
@@ -30,10 +49,31 @@ impl Browsers {
     }
 }
 
+/// It follows from the secret key, so it needs no file, moves with a backup, and does not reveal the peer ID.
+fn usual_port(key: &Keypair) -> Option<u16> {
+    let [high, low, ..] = key.derive_secret(b"warren port")?;
+    Some(USUAL_PORTS.start + u16::from_be_bytes([high, low]) % (USUAL_PORTS.end - USUAL_PORTS.start))
+}
+
 impl Node {
     /// For the server of `--web`, which hands the connections of member pages over.
     pub(crate) fn handshakes(&self) -> Handshakes {
         self.browsers.handshakes.clone()
+    }
+
+    /// The addresses for an announcement. The last one may be `/webtransport/certhash/H/certhash/H`, which a page appends to
+    /// those of QUIC. Nodes skip it, as any address that they cannot dial.
+    pub(super) fn announced(&mut self) -> Vec<Multiaddr> {
+        let mut addrs = self.advertised();
+        if features::WEBTRANSPORT.is_built
+            && addrs.iter().any(|addr| scope::is_quic(addr) && !scope::is_circuit(addr))
+            && let Some(server) = &self.browsers.webtransport
+            && let Ok(suffix) = server.suffix(SystemTime::now())
+        {
+            addrs.truncate(PRESENCE_ADDRESSES - 1);
+            addrs.push(suffix);
+        }
+        addrs
     }
 
     /// Follows the wall clock whenever the node is awake anyway. The earlier address works for another period.

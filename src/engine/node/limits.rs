@@ -1,6 +1,10 @@
 //! Limits of the node's loop, its start and its end.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
+
+/// A node that is given no port takes the same one of these at each start. They lie above Linux's ephemeral ports, so no
+/// outgoing connection is in the way.
+pub(crate) const USUAL_PORTS: Range<u16> = 61_000..65_535;
 
 /// A connection that no protocol uses is closed after this. Long: a bootstrap peer without a common room is idle and
 /// wanted, and `CONNECTIONS` limits what peers can make us keep.

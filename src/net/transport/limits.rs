@@ -111,6 +111,9 @@ pub const WEBTRANSPORT_IDLE: Duration = Duration::from_secs(30);
 /// Days for which one certificate is used. With a day more at each end, these are the 14 that browsers accept.
 pub const CERTIFICATE_DAYS: u64 = 12;
 
+/// Future certificates whose hashes a browser learns in the handshake, so that it can still connect after 48 days of absence.
+pub(crate) const CERTIFICATES_AHEAD: u64 = 4;
+
 const _: () = assert!(WEBSOCKET_WRITE_BYTES <= u16::MAX as usize);
 
 // ---- TCP ----------------------------------------------------------------------------------------

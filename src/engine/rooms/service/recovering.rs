@@ -1,13 +1,13 @@
 //! Recovery: this node compares its history with its neighbours'.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
 use super::{Context, Rooms};
 use crate::{
     base::{
-        logs,
+        features, logs,
         metrics::Recall,
         model::{
             Room, Timestamp,
@@ -90,6 +90,13 @@ impl Rooms {
         let window = hello.window();
         let mut offer = self.offer(room, peer, window, pass)?;
         offer.own.window.terms = window.terms.map(|_| self.terms(room));
+        // A member page compares by time alone. After a holiday it asks for chat that only a lasting conversation still has.
+        if features::HISTORY.is_built
+            && window.terms.is_none()
+            && self.memory.age(room, true) == Duration::MAX
+        {
+            offer.since = self.joined.get(room)?.since(self.clock.time(), self.now);
+        }
         Some((room.clone(), offer, self.link(room, peer, usize::MAX)))
     }
 

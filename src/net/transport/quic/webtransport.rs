@@ -8,7 +8,7 @@
 //!
 //! [libp2p's WebTransport]: https://github.com/libp2p/specs/blob/master/webtransport/README.md
 
-use std::{fmt, sync::Arc, time::SystemTime};
+use std::{collections::HashSet, fmt, sync::Arc, time::SystemTime};
 
 use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol, multihash::Multihash};
 use rustls::{
@@ -43,7 +43,7 @@ struct Period {
     number: u64,
     certificate: Arc<CertifiedKey>,
     suffix: Multiaddr,
-    /// Confirms the hashes of the certificates of this period, the one before and the next.
+    /// Confirms the hashes of the certificates of this period, the one before and [`limits::CERTIFICATES_AHEAD`].
     noise: Arc<noise::Config>,
 }
 
@@ -88,8 +88,11 @@ impl WebTransport {
             .with(Protocol::WebTransport)
             .with(Protocol::Certhash(present))
             .with(Protocol::Certhash(next));
-        let noise =
-            noise::Config::new(&self.key).ok()?.with_webtransport_certhashes([before, present, next].into());
+        let mut confirmed = HashSet::from([before, present, next]);
+        for ahead in 2..=limits::CERTIFICATES_AHEAD {
+            confirmed.insert(self.certificate(number + ahead)?.1);
+        }
+        let noise = noise::Config::new(&self.key).ok()?.with_webtransport_certhashes(confirmed);
         Some(Period { number, certificate, suffix, noise: Arc::new(noise) })
     }
 
