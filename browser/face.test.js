@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { bigEndian, concat, hex } from "./src/bytes.js";
 import { Client } from "./src/client.js";
 import { Backend } from "./src/face/backend.js";
+import { Offer } from "./src/face/offer.js";
 import { hash, identity } from "./src/keys.js";
 import * as limits from "./src/limits.js";
 import * as address from "./src/net/address.js";
@@ -120,15 +121,13 @@ test("a page that was cut off asks everybody when it is back", (t) => {
   assert.deepEqual([told("member_left").sort(), sent(MISSING).map(({ addrs }) => addrs)], [["ada", "cyd"], [[]]]);
 });
 
-test("a link joins only after a yes", (t) => {
-  const { client, backend, events, told } = page(t);
-  for (const isYes of [false, true]) {
-    backend.offer("warren:shed");
-    events.at(-1).answer(isYes);
-    assert.deepEqual([client.rooms.has("shed"), told("show", "room")], [isYes, isYes ? ["shed"] : []]);
-  }
-  backend.offer("warren:shed?p#cut");
-  assert.match(events.at(-1).message, /damaged/);
+test("a link joins only after a yes, and asks for a name once", (t) => {
+  const { client } = page(t), offer = new Offer(client, "warren:shed");
+  assert.throws(() => offer.accept(" "), /no name/);
+  assert.deepEqual([client.rooms.has("shed"), offer.name], [false, undefined]);
+  offer.accept(" bob ");
+  assert.deepEqual([client.rooms.has("shed"), new Offer(client, "warren:attic").name], [true, "bob"]);
+  assert.throws(() => new Offer(client, "warren:shed?p#cut"), /damaged/);
 });
 
 test("commands answer and fail as a node's do", async (t) => {

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import "./bodies.test.js";
 import "./face.test.js";
 import "./order.test.js";
+import "./outbox.test.js";
 import "./privacy.test.js";
 import "./succession.test.js";
 import { base58, base64url, bigEndian, concat, delimited, fromBase58, hex, littleEndian, random } from "./src/bytes.js";
@@ -11,6 +12,7 @@ import { Client } from "./src/client.js";
 import { agreement, cipher, derive, hash, identity, signer } from "./src/keys.js";
 import * as address from "./src/net/address.js";
 import { NAMED } from "./src/net/book.js";
+import { Site } from "./src/net/site.js";
 import { Stream } from "./src/net/stream.js";
 import { upgrade } from "./src/net/transports.js";
 import { Yamux } from "./src/net/yamux.js";
@@ -139,6 +141,57 @@ test("a member is not as near as the node that forwards or relays for it", () =>
     announce(client, [addr, addrOf("192.168.1.8", relay) + "/p2p-circuit"], from);
     assert.deepEqual([book.get(eve.peer).addrs.includes(addr), book.has(relay)], [from === direct, from === direct]);
   }
+});
+
+test("a node at home leads to the other nodes at home, and to any port only in a private room", () => {
+  const far = { ...router, addr: addrOf("11.0.0.1", ada.peer) };
+  for (const [place, from, isMember, isKnown] of [
+    ["192.168.1.7/tcp/61234", router, false, true],
+    ["192.168.1.7/tcp/8080", router, false, false],
+    ["192.168.1.7/tcp/8080", router, true, true],
+    ["127.0.0.1/tcp/61234", router, true, false],
+    ["192.168.1.7/tcp/61234", far, true, false],
+    ["192.168.1.7/tcp/61234", { ...router, isRelayed: true }, true, false],
+  ]) {
+    const client = newClient();
+    client.swarm.book.learn([`/ip4/${place}/p2p/${eve.peer}`], "garden", from, isMember);
+    assert.equal(reloaded(client).swarm.book.has(eve.peer), isKnown, place);
+  }
+});
+
+test("the certificates in an announcement hold for its author, not for its relay", () => {
+  const client = newClient(), suffix = "/webtransport/certhash/uEi" + "A".repeat(44), quic = "/ip4/11.0.0.1/udp/1/quic-v1";
+  const circuit = `${quic}/p2p/${ada.peer}/p2p-circuit`;
+  announce(client, [quic, circuit, suffix]);
+  assert.deepEqual(client.swarm.book.get(eve.peer).addrs, [quic + suffix, circuit].map((addr) => `${addr}/p2p/${eve.peer}`));
+});
+
+test("a page behind a proxy dials that first, by wss", async (t) => {
+  const { swarm } = newClient(), urls = [];
+  const globals = { location: new URL("https://chat.example.org/peer"), WebSocket: class { constructor(url) { throw new Error(urls.push(url)); } } };
+  const before = { location, WebSocket: globalThis.WebSocket };
+  t.after(() => Object.assign(globalThis, before));
+  Object.assign(globalThis, globals);
+  new Site(swarm.book, location).learn([router.addr, `/dns/chat.example.org/tcp/443/wss/p2p/${ada.peer}`]);
+  swarm.book.learn(Array.from({ length: 50 }, (_, at) => addrOf(`192.168.1.${at}`, ada.peer)), undefined, router);
+  swarm.wake();
+  swarm.poll(Date.now());
+  await new Promise(setImmediate);
+  assert.deepEqual(urls, ["wss://chat.example.org:443/"]);
+});
+
+test("the page asks its site for a new port, but not often, and takes no other node from it", async (t) => {
+  const { book } = newClient().swarm, site = new Site(book, new URL("http://192.168.1.1:8080/peer"));
+  const addrs = [router.addr.replace("/80/", "/81/"), addrOf("192.168.1.1", eve.peer)];
+  const { mock } = t.mock.method(globalThis, "fetch", async () => new Response(`<script id="config">${JSON.stringify({ addrs })}</script>`));
+  site.learn([router.addr]);
+  await site.poll(0);
+  assert.equal(mock.callCount(), 0);
+  for (const due of [1, 2]) {
+    Object.assign(book.get(ada.peer), { error: "refused", due });
+    await site.poll(due);
+  }
+  assert.deepEqual([book.preferred, book.has(eve.peer), mock.callCount()], [[addrs[0]], false, 1]);
 });
 
 test("hearsay does not displace the address of a node", () => {

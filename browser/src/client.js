@@ -27,6 +27,10 @@ export class Client {
   checkPublic = () => {};
   /** @type {(room: Room, peer: string, nick: string) => void} */
   onTyping = () => {};
+  /** @type {(room: Room, line: import("./rooms/outbox.js").Line, state: string) => void} */
+  onLineState = () => {};
+  /** Counts the changes of all outboxes that must be saved at once, or a crash would lose a line or send it twice. */
+  outboxChanges = 0;
 
   /** `secret`: 32 bytes. `onChange()`: there is something to show and to save. */
   constructor(secret, onChange) {
@@ -42,9 +46,24 @@ export class Client {
     this.swarm.handlers.set(BODY, (stream, connection) => this.bodies.answer(stream, connection, [...this.rooms.values()]));
   }
 
+  get isUnnamed() {
+    return this.nick === this.own.peer.slice(-6);
+  }
+
+  /** The lines of all outboxes, each room's in their order. */
+  get waiting() {
+    return [...this.rooms.values()].flatMap((room) => room.outbox.lines.map((line) => ({ room, line })));
+  }
+
+  onLine(room, line, state) {
+    if (state !== "delivered") this.outboxChanges++;
+    this.onLineState(room, line, state);
+    this.onChange();
+  }
+
   /** What outlasts the page, as JSON can hold it. */
   save(now) {
-    const rooms = [...this.rooms.values()].map(({ name, isPlain, access, log }) => ({
+    const rooms = [...this.rooms.values()].map(({ name, isPlain, access, log, outbox }) => ({
       name,
       isPlain,
       secrets: access?.secrets.map(({ word }) => word) ?? [],
@@ -52,6 +71,8 @@ export class Client {
       lineage: access && base64url(access.lineage.encode()),
       forks: access?.forks.map(base64url),
       messages: log.latest(limits.SAVED_BYTES / this.rooms.size, now).map(base64url),
+      reach: log.reach.save(),
+      outbox: outbox.lines,
     }));
     const isBeyondOldPages = [...this.rooms.values()].some(({ access }) => access?.isBeyondOldPages);
     return { nick: this.nick, rooms, book: this.swarm.book.save(), leftPrivate: this.leftPrivate, isBeyondOldPages };
@@ -61,7 +82,7 @@ export class Client {
     this.leftPrivate = leftPrivate.filter(isRoomName);
     this.rename(nick);
     this.swarm.book.restore(book);
-    for (const { name, isPlain, secrets, notice, lineage, forks = [], messages } of rooms) {
+    for (const { name, isPlain, secrets, notice, lineage, forks = [], messages, reach, outbox = [] } of rooms) {
       // Only a private room has a notice, which may be empty. Without its secret it must not come back as a public one.
       ensure(isRoomName(name) && (notice === undefined) === (secrets.length === 0), "a saved room is damaged");
       const [secret, ...others] = secrets.map(readSecret), room = this.#add(name, secret);
@@ -71,7 +92,8 @@ export class Client {
         room.access.restore(fromBase64url(notice), lineage && fromBase64url(lineage), forks.map(fromBase64url));
         room.enter(room.access);
       }
-      room.recover(messages.map(fromBase64url));
+      room.log.reach.restore(reach);
+      room.recover([...messages.map(fromBase64url), ...room.outbox.restore(outbox)]);
     }
   }
 

@@ -150,3 +150,17 @@ export const GAP_DELAY = 200;
 export const GAP_PATIENCE = 20 * SECOND;
 /** Runs of a room whose numbers are followed, and holes in each: about 10 MB at most. The oldest are forgotten, with their notices. */
 export const RUNS = MEMBERS, HOLES = 128;
+/** Waiting lines of all rooms, and the bytes of their texts. Signed and padded, they take a third of the storage at most. */
+export const OUTBOX_LINES = 256, OUTBOX_BYTES = 256 * KIB;
+/** Comparisons of the history for the sake of one line: the first hands it over, and the second shows that it was taken. */
+export const OUTBOX_COMPARISONS = 2;
+/** A page that was away fetches what it has missed of so long a time: a summer. LOG_BYTES bounds the amount. */
+export const ABSENCE = 90 * 24 * HOUR;
+/** How long a link's screen waits to learn whether the invitation has a name, before it asks for one. */
+export const NAME_PATIENCE = 3 * SECOND;
+/** Hashes of one node's certificates that are kept. It confirms six. */
+export const CERTIFICATES = 8;
+/** A node listens at a relay's port, or at one from Linux's first ephemeral port on, where devices have no web interface. */
+export const RELAY_PORT = 4001, FREE_PORTS_FROM = 32768;
+/** The least time between two downloads of the page, 250 kB each, from a node whose port for peers does not answer. */
+export const SITE_REPEAT = MINUTE;

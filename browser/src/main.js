@@ -1,21 +1,25 @@
 // The life of the page: what the browser keeps, which tab is the peer, and when it rests.
 import { start } from "../../src/app/frontend/web/page/app.js";
+import { sentence } from "../../src/app/frontend/web/page/dom.js";
 import { findInvitation } from "../../src/app/frontend/web/page/privacy.js";
 import { ensure, hex, random } from "./bytes.js";
 import { Client } from "./client.js";
 import { Backend } from "./face/backend.js";
+import { showOffer } from "./face/invited.js";
+import { Offer } from "./face/offer.js";
 import { hash } from "./keys.js";
 import * as limits from "./limits.js";
-import { nearness } from "./net/address.js";
-import { NAMED } from "./net/book.js";
+import { Site } from "./net/site.js";
 import { isInvitation, readInvitation } from "./rooms/invitation.js";
 import { Store } from "./storage.js";
+import { debug } from "./tasks.js";
 
 const TAB = "warren.tab";
 
-const config = JSON.parse(document.getElementById("config")?.textContent ?? "{}");
+const configText = document.getElementById("config")?.textContent ?? "{}", config = JSON.parse(configText);
 const store = new Store(() => localStorage);
 const client = new Client(store.secret, onChange);
+const site = new Site(client.swarm.book, location);
 const backend = new Backend(client, () => (backend.isReplaced ? location.reload() : wake()));
 let isUnsaved = false, savedRooms = "", toldProblem;
 const saved = store.load((state) => client.restore(state));
@@ -32,13 +36,13 @@ client.checkPublic = (name) => {
 
 function onChange() {
   isUnsaved = true;
-  // The user learns at once if a room that was just joined cannot be saved, and no crash makes the page forget a removal.
+  // The user learns at once if a room that was just joined cannot be saved, and no crash makes the page forget a removal or a line.
   queueMicrotask(() => roomsNow() === savedRooms || save());
   backend.reportSoon();
 }
 
 function roomsNow() {
-  return String([...client.rooms].map(([name, { access }]) => [name, access?.changes]));
+  return String([client.outboxChanges, [...client.rooms].map(([name, { access }]) => [name, access?.changes])]);
 }
 
 function save() {
@@ -72,15 +76,20 @@ function offerLink() {
   const line = findInvitation(location.hash.slice(1)) ?? location.hash.slice(1);
   // A site that frames the page could steer the click.
   if (!isInvitation(line) || top !== self) return;
-  history.replaceState(null, "", location.pathname);
-  backend.offer(line);
-}
-
-// The host that served the page is tried first. If it is not this machine, its loopback addresses are of no use.
-function learnAddresses(addrs) {
-  const served = addrs.filter((addr) => addr.split("/")[2] === location.hostname);
-  const reachable = addrs.filter((addr) => !served.length || nearness(addr) <= nearness(served[0]));
-  client.swarm.book.learn([...served, ...reachable], NAMED);
+  isNew = false;
+  // Until the user has answered, a reload must bring the invitation back.
+  const onEnd = (room) => {
+    history.replaceState(null, "", location.pathname);
+    if (room) backend.emit({ event: "show", room });
+  };
+  try {
+    const offer = new Offer(client, line);
+    if (offer.isUsed) onEnd(offer.room);
+    else showOffer(offer, onEnd);
+  } catch (error) {
+    onEnd("");
+    backend.warn(sentence(error.message));
+  }
 }
 
 function tick() {
@@ -93,10 +102,11 @@ function tick() {
   isNew &&= !rooms.length && !config.invitation && !store.problem;
   if (isNew && client.nearby().length) backend.enter(client.nearby()[0]);
   client.poll(now);
+  site.poll(now);
   if (rooms.some((room) => !room.topic)) backend.reportSoon();
   if (isUnsaved) save();
-  // A plain room has no history from which the page could catch up.
-  const mustStay = rooms.some((room) => room.isPlain) || client.bodies.isSending;
+  // A plain room has no history from which the page could catch up, and a resting page shows no notifications.
+  const mustStay = rooms.some((room) => room.isPlain) || client.bodies.isSending || window.Notification?.permission === "granted";
   if (now - lookedAt >= limits.REST_AFTER && !mustStay) rest();
 }
 
@@ -122,15 +132,20 @@ const named = isRevisit ? readInvitation(config.invitation).name : saved?.curren
 if (client.rooms.has(named)) backend.emit({ event: "show", room: named });
 if (!isRevisit && config.invitation && backend.enter(config.invitation)) accepted.push(mark);
 // A file that was opened before names older certificates than the address book.
-if (!isRevisit || !client.swarm.book.size) learnAddresses(config.addrs ?? []);
-save();
+if (!isRevisit || !client.swarm.book.size) site.learn(config.addrs ?? []);
+const isCached = location.protocol !== "file:" && !Object(performance.getEntriesByType("navigation")[0]).transferSize;
+// The policy has the hashes of the page's code.
+const policy = document.querySelector("[http-equiv]")?.getAttribute("content") ?? "";
+if (isCached && !config.invitation) site.refresh([policy, configText]).then(() => client.poll(Date.now()), debug);
 offerLink();
+save();
 
 // One key is one peer: the latest tab takes over.
 store.write(TAB, hex(random(8)));
 addEventListener("storage", ({ key }) => {
   if (key !== TAB) return;
   backend.isReplaced = true;
+  document.getElementById("arrival")?.remove();
   rest();
 });
 addEventListener("hashchange", offerLink);

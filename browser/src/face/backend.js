@@ -2,11 +2,10 @@
 import { readReference } from "../bodies/body.js";
 import { fromBase64url, hex } from "../bytes.js";
 import * as limits from "../limits.js";
-import { isRoomName } from "../rooms/envelope.js";
-import { readInvitation } from "../rooms/invitation.js";
-import { attempt, refuseUnless } from "../tasks.js";
+import { refuseUnless } from "../tasks.js";
 import { COMMANDS, adviceOn, roomOf, troubleIn } from "./commands.js";
 import { Events, inRoom } from "./events.js";
+import { lineState } from "./outbox.js";
 
 /**
  * @typedef {import("../../../src/app/frontend/web/page/backend.js").Fields} Fields
@@ -32,6 +31,8 @@ export class Backend {
   #link = "";
   /** @type {string[]} Each is told when it begins. */
   #troubles = [];
+  /** @type {Fields[]} Changes of the outboxes since the last report. */
+  #lineStates = [];
 
   /**
    * @param {Client} client
@@ -42,6 +43,7 @@ export class Backend {
     this.#events = new Events(client);
     this.#retry = retry;
     client.onTyping = (room, peerId, nick) => this.emit({ event: "room_typing", room: room.name, peerId, nick });
+    client.onLineState = (room, line, state) => this.#lineStates.push(lineState(room, line, state));
   }
 
   /** @param {string} cmd */
@@ -64,7 +66,7 @@ export class Backend {
     const { cmd } = command;
     return this.#answer(cmd, () => {
       refuseUnless(Object.hasOwn(COMMANDS, cmd), "bad_command", `this page has no command '${cmd}'; a node has`);
-      if (["send", "join", "leave", "nick", "connect"].includes(cmd)) this.#mustBePeer();
+      if (["send", "unsend", "join", "leave", "nick", "connect"].includes(cmd)) this.#mustBePeer();
       return COMMANDS[cmd](this.#client, command);
     });
   }
@@ -136,19 +138,6 @@ export class Backend {
     }
   }
 
-  /**
-   * Asks whether to join by the invitation of a link, which any site can send the user to.
-   * @param {string} line
-   */
-  offer(line) {
-    const { name = "", secret } = attempt(() => readInvitation(line)) ?? {};
-    if (!isRoomName(name)) return this.warn("The invitation in this link is damaged; copy the whole line again.");
-    const text = `A link invites you to the ${secret ? "private" : "public"} room '\u2068${name}\u2069'. `
-      + "Join only if you trust its sender, whose peers can then read and write in your public rooms.";
-    const answer = (/** @type {boolean} */ isYes) => isYes && this.enter(line);
-    this.emit({ event: "question", text, yes: "Join", no: "Ignore", answer });
-  }
-
   reportSoon() {
     this.#timer ??= setTimeout(() => this.report(), limits.REPORT_DELAY);
   }
@@ -160,7 +149,11 @@ export class Backend {
     const link = this.#linkNow(), before = this.#troubles;
     if (link.text !== this.#link) this.emit({ event: "link", ...link });
     this.#link = link.text;
+    // As at a node, a line is said after it has got its ID, and before it is delivered.
+    const states = this.#lineStates.splice(0);
+    for (const event of states) if (event.state === "waiting") this.emit(event);
     for (const event of this.#events.take(Date.now())) this.emit(event);
+    for (const event of states) if (event.state !== "waiting") this.emit(event);
     this.#troubles = [...this.#client.rooms.values()].map((room) => troubleIn(this.#client, room)).filter(Boolean);
     for (const trouble of this.#troubles) if (!before.includes(trouble)) this.warn(trouble);
   }

@@ -8,6 +8,7 @@ import { hasSecret } from "../rooms/invitation.js";
 import { hasRecoveryCode } from "../rooms/recovery.js";
 import { attempt, refuseUnless } from "../tasks.js";
 import { fieldsOf, inRoom } from "./events.js";
+import { outbox, unsend } from "./outbox.js";
 import { rosterOf } from "./roster.js";
 
 /**
@@ -64,7 +65,8 @@ export const COMMANDS = {
     return {
       peerId: own.peer,
       nick,
-      unnamed: own.peer.endsWith(nick) && !(all.length && all.every(({ isPlain }) => isPlain)),
+      // A room that is not open yet may have a name for this page.
+      unnamed: client.isUnnamed && !(all.length && all.every(({ isPlain, topic }) => isPlain || !topic)),
       rooms: [...rooms.keys()],
       privateRooms: all.filter(({ access }) => access).map(({ name }) => name),
       external: swarm.reservations.addrs(),
@@ -107,14 +109,20 @@ export const COMMANDS = {
     return { ...inRoom(room), messages, large };
   },
 
-  async send(client, { room: name, text, kind }) {
+  async send(client, { room: name, text, kind, outbox: mayWait }) {
     const room = roomOf(client, name);
     refuseUnless(text, "empty", "the message is empty");
     refuseUnless(room.access || !hasSecret(text), "publish", "not sent: it has an invitation to a private room, and this room is public");
     refuseUnless(!hasRecoveryCode(text), "publish", "not sent: it has a recovery code, with which any reader could take a room");
-    const { id } = await room.say(text, kind === "action" ? ACTION : TEXT);
+    const body = { kind: kind === "action" ? ACTION : TEXT, text };
+    if (mayWait && !room.isPlain) return { ...inRoom(room), outboxId: room.post(body).outboxId, state: "waiting" };
+    const { id } = await room.say(text, body.kind);
     return { ...inRoom(room), messageId: hex(id) };
   },
+
+  outbox,
+
+  unsend,
 
   typing: (client, { room }) => roomOf(client, room).sayTyping(Date.now()),
 

@@ -66,6 +66,15 @@ export const withPeer = (addr, peer) => (peerOf(addr) ? addr : `${addr}/p2p/${pe
 /** The address of the relay, if this is one of a circuit. */
 export const relayOf = (addr) => /^(.*?\/p2p\/\w+)\/p2p-circuit\/p2p\/\w+$/.exec(addr)?.[1];
 
+/** A node announces the hashes of its certificates once, as an address without a host. They hold for each of its QUIC ports. */
+export function withWebTransport(addrs) {
+  const suffix = addrs.find((addr) => addr.startsWith("/webtransport/"));
+  return addrs.map((addr) => (suffix ? addr.replace(/(\/quic-v1)\/p2p\/\w+$/, "$1" + suffix) : addr));
+}
+
+/** The same for two addresses that lead to the same port in the same way. */
+export const wayOf = (addr) => addr.replace(/\/ws(?=\/p2p\/)|\/certhash\/[\w-]+/g, "");
+
 /** `{ url, hashes }` for WebTransport, `{ url }` for WebSocket, or undefined. A node has WebSocket on each TCP port. */
 export function endpoint(addr) {
   const [, family, name, kind, port, rest] = /^\/(\w+)\/([\w.:-]+)\/(tcp|udp)\/(\d+)(.*)\/p2p\/\w+$/.exec(addr) ?? [];

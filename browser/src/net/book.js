@@ -8,11 +8,23 @@ export const NAMED = "by name", RELAY = "a relay";
 const withFirst = (item, list) => [...new Set([item, ...list])];
 const newEntry = (fields) => ({ addrs: [], hearsay: [], reasons: [], namedFor: [], wasReached: false, failures: 0, due: 0, ...fields });
 
+// How near to this machine an address may be that has come by way of the connection `from`. No peer can point the page nearer
+// than that connection is. Anybody can announce in a public room, so there a forwarded address must also look like a node's.
+function nearestFor(addr, from, isMember) {
+  if (from.isRelayed) return 0;
+  if (isMember || from.peer === peerOf(addr)) return nearness(from.addr);
+  const port = Number(addr.split("/")[4]);
+  return port === limits.RELAY_PORT || port >= limits.FREE_PORTS_FROM ? Math.min(1, nearness(from.addr)) : 0;
+}
+
 /**
  * Entries by peer. `addrs` are from the user or the peer, and `hearsay` from those that name it as their relay. `namedFor` has the
- * `reasons` that the user gave. `share` is the room that led to the peer. The swarm sets `wasReached`, `failures`, `due` and `error`.
+ * `reasons` that the user gave. `share` is the room that led to the peer. The swarm sets `wasReached`, `failures`, `due` and `error`,
+ * and in `hashes` the certificates that the peer has confirmed.
  */
 export class Book extends Map {
+  /** Addresses at the host that has served the page. They are tried first, and nothing displaces them. */
+  preferred = [];
   #own;
 
   constructor(ownPeer) {
@@ -33,12 +45,14 @@ export class Book extends Map {
     return [NAMED, room].some((reason) => this.get(peer)?.namedFor.includes(reason));
   }
 
-  /** Notes addresses, the best first. They are from the user, or their peer has sent them by way of the connection `from`. */
-  learn(addrs, reason, from) {
+  /**
+   * Notes addresses, the best first. They are from the user, or their peer has sent them by way of the connection `from`.
+   * `isMember`: that peer was invited to a private room of this page.
+   */
+  learn(addrs, reason, from, isMember = false) {
     const share = reason && reason !== RELAY ? reason : this.get(from?.peer)?.share;
     for (const addr of addrs.filter(({ length }) => length <= limits.ADDRESS_CHARS).reverse()) {
-      // A peer cannot point this page nearer to its machine than it is itself, which only a direct connection shows.
-      const isAllowed = !from || nearness(addr) <= (from.peer === peerOf(addr) && !from.isRelayed ? nearness(from.addr) : 0);
+      const isAllowed = !from || nearness(addr) <= nearestFor(addr, from, isMember);
       const relay = relayOf(addr), source = { share, isNamed: !from };
       if (relay && isAllowed && endpoint(relay)) this.#note(relay, RELAY, { ...source, isHearsay: Boolean(from) });
       // Of a circuit only the peer IDs are used.

@@ -1,8 +1,8 @@
 // All connections: which peers to dial, at which addresses, and when to try again.
-import { ensure } from "../bytes.js";
+import { base64url, ensure, fromBase64url } from "../bytes.js";
 import * as limits from "../limits.js";
 import { debug, pause, timeout } from "../tasks.js";
-import { endpoint, peerOf, relayOf } from "./address.js";
+import { endpoint, peerOf, relayOf, wayOf } from "./address.js";
 import { Book, NAMED, RELAY } from "./book.js";
 import * as circuits from "./circuits.js";
 import { Connection, basicProtocols } from "./connection.js";
@@ -43,11 +43,16 @@ export class Swarm {
   /** Starts, or makes sure of all connections after the device may have slept. */
   wake() {
     this.isRunning = true;
+    this.hurry();
+    for (const connection of this.connections) connection.check(limits.CHECK_TIMEOUT);
+  }
+
+  /** Ends the pauses between dials, because the user waits. */
+  hurry() {
     for (const entry of this.book.values()) {
       entry.due = 0;
       if (entry.reasons.includes(NAMED)) entry.failures = 0;
     }
-    for (const connection of this.connections) connection.check(limits.CHECK_TIMEOUT);
   }
 
   stop() {
@@ -81,7 +86,7 @@ export class Swarm {
 
   async #connect(peer) {
     const entry = this.book.get(peer);
-    const dialling = this.#race(entry);
+    const dialling = this.#race(peer, entry);
     this.#dials.set(peer, dialling);
     try {
       await dialling;
@@ -96,14 +101,15 @@ export class Swarm {
   }
 
   // Tries one address after the other, without waiting for slow ones.
-  async #race({ addrs, hearsay }) {
+  async #race(peer, { addrs, hearsay }) {
     const hasRelay = (addr) => relayOf(addr) && this.#to(peerOf(relayOf(addr))).length > 0;
     const rank = (addr) => (relayOf(addr) ? (hasRelay(addr) ? 2 : 3) : endpoint(addr).hashes ? 0 : 1);
     const usable = addrs.filter((addr) => (relayOf(addr) ? this.book.has(peerOf(relayOf(addr))) : canDial(addr)));
-    const way = (addr) => (relayOf(addr) ? peerOf(relayOf(addr)) : addr.replace("/ws/", "/"));
+    const way = (addr) => (relayOf(addr) ? peerOf(relayOf(addr)) : wayOf(addr));
+    const preferred = this.book.preferred.filter((addr) => peerOf(addr) === peer && canDial(addr));
     const attempts = new Map();
     let winner;
-    for (const addr of [...usable.sort((a, b) => rank(a) - rank(b)), ...hearsay.filter(canDial)]) {
+    for (const addr of [...preferred, ...usable.sort((a, b) => rank(a) - rank(b)), ...hearsay.filter(canDial)]) {
       if (winner || !this.isRunning || attempts.has(way(addr))) continue;
       const attempt = this.#dial(addr).then((session) => (winner ? session.close() : (winner = this.#add(session, addr))));
       attempts.set(way(addr), attempt);
@@ -113,7 +119,7 @@ export class Swarm {
   }
 
   async #dial(addr) {
-    if (!relayOf(addr)) return dial(addr, this.#own);
+    if (!relayOf(addr)) return this.#dialDirectly(addr);
     const id = peerOf(relayOf(addr));
     // Peers may name each other as their relays: the pause lets this dial be noted, and the wait is bounded.
     await pause(0);
@@ -124,6 +130,14 @@ export class Swarm {
     const relay = this.#to(id).find((connection) => !connection.isRelayed);
     ensure(relay, "its relay is unreachable");
     return upgrade(await circuits.connect(relay, peerOf(addr)), this.#own, peerOf(addr), true);
+  }
+
+  // Any certificate that is known of the peer will do. It confirms later ones than its addresses name, which outlast a holiday.
+  async #dialDirectly(addr) {
+    const entry = this.book.get(peerOf(addr)) ?? {}, latest = entry.addrs?.map((known) => endpoint(known)?.hashes).find(Boolean);
+    const session = await dial(addr, this.#own, [...(latest ?? []), ...(entry.hashes ?? []).map(fromBase64url)]);
+    if (session.hashes) entry.hashes = session.hashes.map(base64url);
+    return session;
   }
 
   async #onCircuit(stream, relay) {

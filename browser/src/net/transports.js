@@ -14,9 +14,10 @@ export function canDial(addr) {
   return url !== undefined && !(url.startsWith("ws:") && location.protocol === "https:");
 }
 
-export function dial(addr, own) {
+/** `known`: further hashes of the peer's certificates. */
+export function dial(addr, own, known) {
   const { url, hashes } = endpoint(addr);
-  return hashes ? webTransport(url, hashes, own, peerOf(addr)) : upgrade(webSocket(url), own, peerOf(addr), true);
+  return hashes ? webTransport(url, [...hashes, ...known], own, peerOf(addr)) : upgrade(webSocket(url), own, peerOf(addr), true);
 }
 
 /** Noise and yamux on a WebSocket or a circuit. */
@@ -61,6 +62,7 @@ async function webTransport(url, hashes, own, peer) {
     const stream = await session.open();
     const theirs = (await initiate(stream, own, peer)).hashes;
     stream.close();
+    session.hashes = theirs.filter(({ length }) => length === hashes[0].length).slice(0, limits.CERTIFICATES);
     return hashes.filter((hash) => theirs.some((other) => equal(hash, other)));
   };
   const confirmed = await timeout(limits.HANDSHAKE_TIMEOUT, handshake()).catch((error) => {
@@ -76,6 +78,8 @@ async function webTransport(url, hashes, own, peer) {
 
 class WebTransportSession {
   traffic = { bytesIn: 0, bytesOut: 0 };
+  /** Of the certificates that the peer has confirmed. */
+  hashes = [];
   #transport;
 
   constructor(url, multihashes) {

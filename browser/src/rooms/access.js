@@ -184,6 +184,12 @@ export class Access {
     });
   }
 
+  /** The person whose device this page is, if an owner has named it or its invitation. */
+  get person() {
+    const { peer } = this.#own, entry = this.#epoch && (this.member(peer) ?? this.newcomers.find((other) => other.peer === peer));
+    return entry?.name.split("/")[0];
+  }
+
   /** The entry of a peer that nobody has removed. */
   member(peer) {
     return this.isRemoved(peer) ? undefined : this.#listed(peer);

@@ -28,10 +28,16 @@ class Side {
   constructor(log, first, second) {
     const nonces = concat(first.nonce, second.nonce);
     const common = log.entries.filter(({ data, time }) => data && msOf(time) >= first.since && msOf(time) >= second.since);
-    this.items = common.map(({ id, time, data }) => ({ ms: msOf(time), id: hash(nonces, id), data }));
+    this.items = common.map(({ id, time, data }) => ({ ms: msOf(time), id: hash(nonces, id), messageId: id, data }));
     this.digest = hash(nonces, ...this.items.map(({ id }) => id));
     this.items.sort(order);
     this.#data = new Map(this.items.map(({ id, data }) => [hex(id), data]));
+  }
+
+  /** The message IDs of all items but these. */
+  except(ids) {
+    const lacking = new Set(ids.map(hex));
+    return this.items.filter(({ id }) => !lacking.has(hex(id))).map(({ messageId }) => messageId);
   }
 
   /** As many of these messages as fit into a step. */
@@ -65,20 +71,21 @@ export async function ask(stream, connection, room) {
   stream.send(Hello, own);
   const other = await stream.receive(Hello);
   ensure(mayRead(room, connection.peer, other), "the peer is no member");
-  const side = new Side(room.log, own, other), have = [], need = [];
-  if (equal(side.digest, other.digest)) return true;
+  const side = new Side(room.log, own, other), have = [], need = [], pushed = [];
   try {
-    let ranges = initiate(side.items), sent = 0;
+    let ranges = equal(side.digest, other.digest) ? EMPTY : initiate(side.items), sent = 0;
     const mayPush = () => have.length > 0 && sent <= limits.HISTORY_STEP_BYTES;
     while ((ranges.length || need.length || mayPush()) && side.receivedBytes < limits.HISTORY_SYNC_BYTES) {
       const { envelopes, handled } = side.pack(mayPush() ? have : []);
-      have.splice(0, handled);
+      pushed.push(...have.splice(0, handled));
       sent += envelopes.length;
       stream.send(Step, { ranges, wanted: concat(...need.slice(0, limits.HISTORY_WANTED)), envelopes });
       const step = await side.receive(stream);
       need.splice(0, step.handled);
       ranges = step.ranges.length ? reconcile(side.items, step.ranges, { have, need }) : EMPTY;
     }
+    // The peer may yet refuse what it was sent just now.
+    if (!ranges.length) room.outbox.confirm(side.except([...have, ...pushed]));
     return !ranges.length && !need.length && !have.length;
   } finally {
     stream.close();

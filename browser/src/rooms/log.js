@@ -4,6 +4,7 @@ import { hash } from "../keys.js";
 import * as limits from "../limits.js";
 import { DATA, TEXT, attachmentOf, msOf } from "./envelope.js";
 import { shownAt, textsOf } from "./order.js";
+import { Reach } from "./reach.js";
 
 /** The ID of a line, from that of its envelope: `line_id` in src/base/model/message.rs. */
 const lineId = (id, index) => id.with(30, id[30] ^ (index >> 8)).with(31, id[31] ^ (index & 255));
@@ -16,10 +17,17 @@ export class Log {
   /** Bytes by author. Data counts apart, so that sensors do not push out chat. */
   #shares = new Map();
   #bytes = 0;
+  reach = new Reach(Date.now());
 
   /** The earliest time that is remembered, in milliseconds. */
   since(now) {
-    return Math.max(0, now - limits.HISTORY_AGE);
+    return this.reach.since(now);
+  }
+
+  /** Removes a message by its hexadecimal ID. It stays known, so no neighbour brings it back. */
+  drop(messageId) {
+    const at = this.entries.findIndex(({ id }) => hex(id) === messageId);
+    if (at >= 0) for (const { share, size } of this.entries.splice(at, 1)) this.#count(share, -size);
   }
 
   has(data) {

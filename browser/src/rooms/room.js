@@ -1,5 +1,5 @@
 // One room: it validates and publishes messages, knows the members, and keeps up with its neighbours.
-import { ensure, random, utf8 } from "../bytes.js";
+import { ensure, fromHex, random, utf8 } from "../bytes.js";
 import * as limits from "../limits.js";
 import * as address from "../net/address.js";
 import { addressesOf } from "../net/connection.js";
@@ -10,6 +10,7 @@ import { Log } from "./log.js";
 import { Members } from "./members.js";
 import * as notices from "./notices.js";
 import { Order, runOf } from "./order.js";
+import { Outbox } from "./outbox.js";
 
 const isSaid = (kind) => [TEXT, ACTION, DATA].includes(kind);
 /** Such a message has no place, and makes nobody a member. */
@@ -20,8 +21,14 @@ const HOLDS = {
   dispute: "two owners claim the room and one may be a thief; an owner has to use the recovery code, or move to a new room",
 };
 
+function checkSize(text) {
+  const size = utf8(text).length;
+  refuseUnless(size <= limits.TEXT_BYTES, "too_long", `the message has ${size} bytes; shorten it to ${limits.TEXT_BYTES}`);
+}
+
 export class Room {
   log = new Log();
+  outbox = new Outbox((line, state) => this.#client.onLine(this, line, state));
   /** Its name on the wire. Undefined: it is closed, or left. */
   topic;
   /** Undefined for a public room. */
@@ -40,6 +47,8 @@ export class Room {
   #comparing = new WeakSet();
   /** Counts the times that a neighbour was asked for missing messages, so that each has its turn. */
   #rounds = 0;
+  /** When histories were last compared for the sake of the outbox. */
+  #inquired = 0;
   #saying = Promise.resolve();
   #asking = 0;
   #asked = 0;
@@ -66,6 +75,7 @@ export class Room {
   leave() {
     this.sayGoodbye();
     this.#isLeft = true;
+    for (const line of this.outbox.lines) this.outbox.remove(line, "dropped");
     this.#setTopic(undefined);
   }
 
@@ -110,6 +120,12 @@ export class Room {
     return this.access?.hold && `nothing is sent in '${this.name}', since ${HOLDS[this.access.hold]}`;
   }
 
+  /** Why the lines of the outbox wait. Undefined while all goes well. */
+  get whyWaiting() {
+    if (this.access?.isRefused) return `you are no member of '${this.name}'`;
+    return this.whyHeld ?? (this.neighbours.length ? undefined : `no member of '${this.name}' is connected`);
+  }
+
   /** The peer IDs of the connected keepers. */
   get keepers() {
     return this.neighbours.filter((connection) => this.#keeping.has(connection)).map(({ peer }) => peer);
@@ -134,10 +150,59 @@ export class Room {
     return this.#order.lines(this.log.entries);
   }
 
+  /** Puts chat into the outbox, and returns its line there; or throws. */
+  post(body) {
+    checkSize(body.text);
+    this.#mustBeOpen();
+    const texts = [body.text, ...this.#client.waiting.map(({ line }) => line.body.text)];
+    const fits = texts.length <= limits.OUTBOX_LINES && utf8(texts.join("")).length <= limits.OUTBOX_BYTES;
+    refuseUnless(fits, "no_queue", `not sent: ${texts.length - 1} messages wait already; send it when a member has got those`);
+    const line = this.outbox.add(body, Date.now());
+    if (!this.neighbours.length) this.#client.swarm.hurry();
+    this.#flush(Date.now());
+    return line;
+  }
+
+  #flush(now) {
+    const { neighbours, outbox } = this;
+    for (const line of this.isReady ? outbox.due(neighbours) : []) {
+      // A plain room refuses the same text twice within a short time.
+      const entry = attempt(() => this.#publish(line.body));
+      if (!entry) return;
+      outbox.onSent(line, entry, neighbours, now);
+    }
+  }
+
+  // Finds out whether a neighbour has the lines of the outbox. Gossip tells that cheaply, but only of the latest ones.
+  #inquire(now) {
+    const { neighbours, outbox: { inDoubt } } = this, recent = inDoubt.filter(({ ms }) => Math.abs(now - ms) < limits.HISTORY_RETRY);
+    if (!inDoubt.length || !neighbours.length) return;
+    const next = (connections) => connections[this.#rounds++ % connections.length];
+    if (recent.length) this.#client.gossip.request(next(neighbours), recent.map(({ messageId }) => fromHex(messageId)));
+    if (recent.length === inDoubt.length || Math.abs(now - this.#inquired) < limits.HISTORY_RETRY) return;
+    this.#inquired = now;
+    const able = neighbours.filter(({ protocols }) => protocols.includes(history.PROTOCOL));
+    if (able.length) this.#compare(next(able));
+    else this.#onCompared(this.outbox.unconfirmed);
+  }
+
+  #onCompared(unconfirmed) {
+    for (const messageId of this.outbox.onCompared(unconfirmed, Date.now())) this.log.drop(messageId);
+  }
+
+  /** A peer has sent a message that this page has seen before. */
+  onDuplicate(id, from) {
+    if (this.outbox.lines.length && this.neighbours.includes(from)) this.outbox.confirm([id]);
+  }
+
+  #mustBeOpen() {
+    refuseUnless(!this.access?.isRefused && !this.#isLeft, "not_in_room", `not sent: you are no member of '${this.name}'`);
+    refuseUnless(!this.whyHeld, "closed", this.whyHeld);
+  }
+
   /** Publishes chat as soon as a member is connected, and returns its line; or throws. */
   async say(text, kind) {
-    const size = utf8(text).length;
-    refuseUnless(size <= limits.TEXT_BYTES, "too_long", `the message has ${size} bytes; shorten it to ${limits.TEXT_BYTES}`);
+    checkSize(text);
     return this.#sayInTurn({ kind, text });
   }
 
@@ -156,9 +221,8 @@ export class Room {
   }
 
   async #sayWhenReady(body, giveUp) {
-    while (!this.isReady) {
-      refuseUnless(!this.access?.isRefused && !this.#isLeft, "not_in_room", `not sent: you are no member of '${this.name}'`);
-      refuseUnless(!this.whyHeld, "closed", this.whyHeld);
+    while (!this.isReady || this.outbox.lines.some(({ signed }) => !signed)) {
+      this.#mustBeOpen();
       refuseUnless(Date.now() < giveUp, "no_peers", `not sent: no member of '${this.name}' is connected`);
       await pause(limits.TICK / 10);
     }
@@ -195,6 +259,8 @@ export class Room {
     if (now - this.#asked >= (isStranded ? limits.NOTICE_RETRY : limits.PRESENCE_REPEAT)) this.askAll();
     this.#doubt(now);
     this.#announce(now);
+    this.#inquire(now);
+    this.#flush(now);
   }
 
   #announce(now) {
@@ -259,7 +325,7 @@ export class Room {
     if (!isPlain && this.log.has(raw.data)) return false;
     const message = isPlain ? { ...openPlain(raw), time: clock.tick(now) } : this.#open(raw.data, now);
     const { author, nick, time, kind } = message, known = this.#members.get(author);
-    const isTimely = this.#isTimely(message, now), isLatest = !known || time > known.time;
+    const isTimely = this.#isTimely(message, now, now - limits.HISTORY_AGE), isLatest = !known || time > known.time;
     if (author === from.peer) this.outOfTime = isTimely ? undefined : nick;
     this.#client.onChange();
     if (author === own.peer || !isTimely) return false;
@@ -277,7 +343,8 @@ export class Room {
     if (kind === HERE) {
       // A member with a new run has restarted, and knows nobody.
       if (!known || known.isGone || runOf(message) !== known.run) this.announceSoon();
-      swarm.book.learn(addressesOf(author, message.addrs.slice(0, limits.PRESENCE_ADDRESSES)), this.name, from);
+      const addrs = address.withWebTransport(addressesOf(author, message.addrs.slice(0, limits.PRESENCE_ADDRESSES)));
+      swarm.book.learn(addrs, this.name, from, Boolean(this.access));
     }
     return true;
   }
@@ -286,8 +353,8 @@ export class Room {
     return this.access ? this.access.open(data, now) : open(data, this.name);
   }
 
-  #isTimely({ time }, now) {
-    return msOf(time) >= this.log.since(now) && msOf(time) <= now + limits.CLOCK_AHEAD;
+  #isTimely({ time }, now, since = this.log.since(now)) {
+    return msOf(time) >= since && msOf(time) <= now + limits.CLOCK_AHEAD;
   }
 
   /** Takes messages that the browser remembers, or a neighbour: then the others may lack them, too. */
@@ -310,15 +377,17 @@ export class Room {
   async #compare(connection) {
     if (!connection.protocols.includes(history.PROTOCOL) || this.#comparing.has(connection)) return;
     this.#comparing.add(connection);
-    const exchange = (stream) => history.ask(stream, connection, this);
+    const exchange = (stream) => history.ask(stream, connection, this), { unconfirmed } = this.outbox;
     for (let tries = 0; tries < limits.HISTORY_TRIES && connection.isOpen && this.topic; tries++) {
       const began = Date.now();
       if (await connection.ask(history.PROTOCOL, exchange, limits.HISTORY_TIMEOUT).catch(debug)) {
         if (this.#order.giveUp(began, connection.peer)) this.#client.onChange();
+        if (!connection.isPage) this.log.reach.onCaughtUp(began);
         break;
       }
       await pause(limits.HISTORY_RETRY);
     }
+    if (connection.isOpen) this.#onCompared(unconfirmed);
     this.#comparing.delete(connection);
   }
 

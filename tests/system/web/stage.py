@@ -103,7 +103,7 @@ class Home:
 
     def __init__(self, internet: Router, number: int) -> None:
         self.router = Host(internet)
-        lan = behind_nat(self.router, network=f"192.168.{number}")
+        lan = self.lan = behind_nat(self.router, network=f"192.168.{number}")
         self.router.nft("flush chain ip home incoming")
         self.device, self.gateway = lan.host(has_ipv6=False), lan.gateway
 
