@@ -3,10 +3,11 @@ import { $, isSure, press, submit, toast } from "./dom.js";
 import { invite } from "./invite.js";
 import { toEnd } from "./log.js";
 import { talkWith, tell } from "./messages.js";
+import { post } from "./outbox.js";
 import { findInvitation, hasLines, loneInvitation, refusal, watchPastes } from "./privacy.js";
 import { saveEdit, withTarget } from "./revise.js";
 import { enter, view } from "./rooms.js";
-import { app, ask, can, emit, look, rooms, want } from "./state.js";
+import { app, can, emit, look, rooms, want } from "./state.js";
 
 const NO_ROOM = "you are in no room; /join ROOM enters one";
 
@@ -38,14 +39,8 @@ function send(text, kind = "text") {
   };
   if (!room) return NO_ROOM;
   if (room.peer) return kind === "text" ? want("direct", { peerId: room.peer.peerId, text }, sent) : "/me works in rooms only";
-  return withTarget(room, async (item) => {
-    const reply = { replyTo: item?.messageId, replyTimeMs: item?.timeMs };
-    const { why, error } = await ask("send", { room: room.name, kind, text, outbox: true, ...reply });
-    // Such a line waits all the same, and must not be sent twice.
-    if (error === "not_stored") toast(why);
-    else if (why) return why;
-    sent();
-  });
+  return withTarget(room, async (item) =>
+    (await post("send", room, { kind, text, replyTo: item?.messageId, replyTimeMs: item?.timeMs })) ?? void sent());
 }
 
 /** @param {string} rest */

@@ -1,7 +1,7 @@
 // The menu of a message. Its button opens it, or a tap on the message. The arrow keys move between those buttons.
 import { $, button, dated, icon, isSure, write } from "./dom.js";
 import { summary } from "./messages.js";
-import { MEANINGS, stateOf } from "./outbox.js";
+import { MEANINGS, post, stateOf } from "./outbox.js";
 import { giveBack, isEditable, setTarget } from "./revise.js";
 import { app, want } from "./state.js";
 
@@ -23,7 +23,7 @@ async function remove(room, item) {
     : "Delete this message? It has not been sent.";
   if (!(await isSure(question, "Delete"))) return;
   if (room.target?.item === item) setTarget(room);
-  return messageId ? want("delete", { room: room.name, messageId }) : want("unsend", { outboxId });
+  return messageId ? post("delete", room, { messageId }) : want("unsend", { outboxId });
 }
 
 /**

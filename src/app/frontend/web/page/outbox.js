@@ -24,18 +24,19 @@ const waitingIn = (room) => [...waiting.values()].filter((line) => line.room ===
 export function unsaid(room) {
   const { peerId, nick } = app.me;
   const isSaid = (/** @type {Fields} */ { messageId }) => messageId && room?.items.some((item) => item.messageId === messageId);
-  return waitingIn(room).filter((line) => !isSaid(line)).map((line) => Object.assign(line, { peerId, nick, isOwn: true, dayMs: line.timeMs }));
+  return waitingIn(room).filter((line) => !line.corrects && !isSaid(line))
+    .map((line) => Object.assign(line, { peerId, nick, isOwn: true, dayMs: line.timeMs }));
 }
 
 /**
- * What is known of the delivery of an item in a room.
+ * What is known of the delivery of an item in a room, or of its latest change.
  * @param {Fields} item
  * @returns {"waiting" | "delivered" | undefined}
  */
 export function stateOf({ isOwn, deleted, outboxId, messageId }) {
-  if (!isOwn || deleted) return;
-  if (delivered.has(messageId)) return "delivered";
-  if (outboxId || [...waiting.values()].some((line) => line.messageId === messageId)) return "waiting";
+  if (!isOwn) return;
+  if (outboxId || [...waiting.values()].some((line) => (line.corrects || line.messageId) === messageId)) return "waiting";
+  if (delivered.has(messageId) && !deleted) return "delivered";
 }
 
 export const MEANINGS = { waiting: "No other member has it yet", delivered: "Another member has it" };
@@ -44,17 +45,30 @@ export const MEANINGS = { waiting: "No other member has it yet", delivered: "Ano
 export const markOf = (state) => el("span." + state, { title: MEANINGS[state] }, icon(state),
   state === "waiting" ? el("span", state) : el("span.vh", MEANINGS[state]));
 
+/**
+ * Gives a command whose line may wait. Returns the error, if there is one.
+ * @param {string} cmd
+ * @param {Room} room
+ * @param {Fields} fields
+ * @returns {Promise<string | undefined>}
+ */
+export async function post(cmd, room, fields) {
+  const { why, error } = await ask(cmd, { room: room.name, outbox: true, ...fields });
+  if (error !== "not_stored") return why;
+  // Such a line waits all the same, and must not be sent twice.
+  toast(why);
+}
+
 on("line_state", (line) => {
-  const { outboxId, state, messageId, reason } = line;
+  const { outboxId, state, messageId } = line;
   const room = rooms.get(line.room);
   const formerId = waiting.get(outboxId)?.messageId;
   // A line that nobody has taken for days is signed anew.
   if (room && formerId && formerId !== messageId) room.items = room.items.filter((item) => item.messageId !== formerId);
   if (state === "waiting") waiting.set(outboxId, line);
   else waiting.delete(outboxId);
-  if (state === "delivered" && messageId) delivered.add(messageId);
+  if (state === "delivered" && messageId) delivered.add(line.corrects || messageId);
   if (delivered.size > DELIVERIES) delivered.delete([...delivered][0]);
-  if (state === "dropped" && reason) toast(`A message to ${line.room} was not sent: ${reason}`);
   redraw();
 });
 on("started lagged", async () => {

@@ -2,7 +2,8 @@
 import { $, complain, press, reveal, write } from "./dom.js";
 import { summary } from "./messages.js";
 import { label } from "./names.js";
-import { app, on, want } from "./state.js";
+import { post } from "./outbox.js";
+import { app, on } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 /** @import { Room } from "./state.js" */
@@ -64,7 +65,7 @@ export async function withTarget(room, act) {
 
 /** @type {(room: Room, text: string) => Promise<string | undefined>} */
 export const saveEdit = (room, text) => withTarget(room, async (item) => {
-  if (text !== item?.text) return want("edit", { room: room.name, messageId: item?.messageId, text });
+  if (text !== item?.text) return post("edit", room, { messageId: item?.messageId, text });
 });
 
 /** @type {(item: Fields) => boolean} */
