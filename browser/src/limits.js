@@ -7,6 +7,10 @@ export const MEMBERS = 512;
 export const ROOM_NAME_BYTES = 64;
 export const NICK_BYTES = 32;
 export const TEXT_BYTES = 16 * KIB;
+/** Edits of one line: its deletion has a blank for each, and must fit an envelope. */
+export const EDITS = 12;
+/** Of an edited text, whose correction holds it twice. */
+export const EDIT_BYTES = 3000;
 export const ENVELOPE_BYTES = TEXT_BYTES + KIB;
 export const FRAME_SIZES = [512, KIB, 4 * KIB, 16 * KIB, ENVELOPE_BYTES - 160];
 export const STALE_AFTER = 10 * MINUTE;

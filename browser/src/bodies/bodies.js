@@ -178,6 +178,17 @@ export class Bodies {
     if (bodies.length) wire.offer(connection, room, bodies).catch(debug);
   }
 
+  /**
+   * Drops the body of a deleted attachment, also one that is still arriving, unless another line has it too.
+   * @param {Room} room
+   * @param {BodyId} id
+   */
+  async onDeleted(room, id) {
+    const name = nameOf(room.name, id);
+    await this.#fetches.get(name)?.whole.catch(debug);
+    if (!lineOf(room, id)) await this.#shelf.remove(name);
+  }
+
   /** @param {Room} room */
   onLeft(room) {
     this.#shelf.dropRoom(room.name);

@@ -87,6 +87,12 @@ export class Shelf {
     if (!(await this.#use((table) => table.put(body.bytes, [time, name])))) this.#stored.delete(name);
   }
 
+  /** @param {string} name */
+  async remove(name) {
+    await this.#opened;
+    this.#drop(name);
+  }
+
   /** @param {string} room */
   async dropRoom(room) {
     await this.#opened;

@@ -66,7 +66,7 @@ export class Backend {
     const { cmd } = command;
     return this.#answer(cmd, () => {
       refuseUnless(Object.hasOwn(COMMANDS, cmd), "bad_command", `this page has no command '${cmd}'; a node has`);
-      if (["send", "unsend", "join", "leave", "nick", "connect"].includes(cmd)) this.#mustBePeer();
+      if (["send", "unsend", "edit", "delete", "join", "leave", "nick", "connect"].includes(cmd)) this.#mustBePeer();
       return COMMANDS[cmd](this.#client, command);
     });
   }

@@ -58,6 +58,25 @@ function describe(room) {
   return { room: room.name, ...kind, members, mesh: room.neighbours.length };
 }
 
+/** @type {(room: Room, text: string) => void} */
+function checkText(room, text) {
+  refuseUnless(text, "empty", "the message is empty");
+  refuseUnless(room.access || !hasSecret(text), "publish", "not sent: it has an invitation to a private room, and this room is public");
+  refuseUnless(!hasRecoveryCode(text), "publish", "not sent: it has a recovery code, with which any reader could take a room");
+}
+
+/** @type {(room: Room, command: Fields) => Fields} */
+function replyIn(room, { replyTo, replyTimeMs = 0 }) {
+  if (replyTo === undefined) return {};
+  const isValid = /^[\da-f]{64}$/.test(replyTo) && Number.isSafeInteger(replyTimeMs) && replyTimeMs >= 0;
+  refuseUnless(isValid, "bad_value", `'${replyTo}' at '${replyTimeMs}' names no message; give its messageId and timeMs`);
+  refuseUnless(!room.isPlain, "no_actions", "a plain room carries only text");
+  return { replyTo, replyTimeMs };
+}
+
+/** @type {(room: Room, messageId: string, text?: string) => Promise<Fields>} */
+const change = async (room, messageId, text) => ({ ...inRoom(room), messageId: (await room.change(messageId, text)).messageId });
+
 /** @type {Record<string, (client: Client, command: Fields) => Fields | void | Promise<Fields>>} */
 export const COMMANDS = {
   status(client) {
@@ -109,16 +128,22 @@ export const COMMANDS = {
     return { ...inRoom(room), messages, large };
   },
 
-  async send(client, { room: name, text, kind, outbox: mayWait }) {
+  async send(client, { room: name, text, kind, outbox: mayWait, ...rest }) {
     const room = roomOf(client, name);
-    refuseUnless(text, "empty", "the message is empty");
-    refuseUnless(room.access || !hasSecret(text), "publish", "not sent: it has an invitation to a private room, and this room is public");
-    refuseUnless(!hasRecoveryCode(text), "publish", "not sent: it has a recovery code, with which any reader could take a room");
-    const body = { kind: kind === "action" ? ACTION : TEXT, text };
+    checkText(room, text);
+    const reply = replyIn(room, rest), body = { kind: kind === "action" ? ACTION : TEXT, text, ...reply };
     if (mayWait && !room.isPlain) return { ...inRoom(room), outboxId: room.post(body).outboxId, state: "waiting" };
-    const { id } = await room.say(text, body.kind);
+    const { id } = await room.say(text, body.kind, reply);
     return { ...inRoom(room), messageId: hex(id) };
   },
+
+  edit(client, { room: name, messageId, text }) {
+    const room = roomOf(client, name);
+    checkText(room, text);
+    return change(room, messageId, text);
+  },
+
+  delete: (client, { room, messageId }) => change(roomOf(client, room), messageId),
 
   outbox,
 

@@ -3,6 +3,7 @@ import { writeReference } from "../bodies/body.js";
 import { base64url, hex } from "../bytes.js";
 import * as limits from "../limits.js";
 import { ACTION, ATTACHMENT, shownMs } from "../rooms/envelope.js";
+import { DELETED, readReply } from "../rooms/revisions.js";
 
 /**
  * @typedef {import("../../../src/app/frontend/web/page/backend.js").Fields} Fields
@@ -27,16 +28,24 @@ function base64(bytes) {
 /** @type {(room: Room) => Fields} */
 export const inRoom = (room) => ({ room: room.name, ...(room.access && { private: true }) });
 
+/** @type {(room: Room, reply: Uint8Array) => Fields} */
+function replyOf(room, reply) {
+  const fields = readReply(reply), line = room.log.entries.find(({ messageId }) => messageId === fields.replyTo);
+  const text = line && line.revision < DELETED && (line.large?.name ?? (line.parts?.[0] ?? line).text);
+  return { ...fields, ...(text && { quote: { peerId: line.author, nick: line.nick, text } }) };
+}
+
 /**
  * A line of the conversation as `message` or `large` have it.
  * @type {(room: Room, line: Fields) => Fields}
  */
-export function fieldsOf(room, { author, nick, time, lead, kind, text, large, id }) {
+export function fieldsOf(room, { author, nick, time, lead, kind, text, large, id, messageId = hex(id), revision, reply }) {
   const from = { ...inRoom(room), peerId: author, nick, timeMs: shownMs(time, lead) };
-  if (!large) return { ...from, kind: kind === ACTION ? "action" : "text", text, messageId: hex(id) };
+  const links = { ...(revision && { [revision < DELETED ? "edited" : "deleted"]: true }), ...(reply?.length && replyOf(room, reply)) };
+  if (!large) return { ...from, kind: kind === ACTION ? "action" : "text", text, messageId, ...links };
   const { size, mediaType, name } = large, labels = { ...(mediaType && { mediaType }), ...(name && { name }) };
   const reference = base64(writeReference(large));
-  return { event: "large", ...from, subject: ATTACHMENT, size, ...labels, reference, messageId: hex(id) };
+  return { event: "large", ...from, subject: ATTACHMENT, size, ...labels, reference, messageId };
 }
 
 /**
@@ -118,7 +127,8 @@ export class Events {
   }
 
   /**
-   * A line whose place is before one that was told counts as history, so that the interface puts it there.
+   * A line whose place is before one that was told counts as history, so that the interface puts it there. An edited or
+   * deleted line is told again under its first ID, where a node tells the correction.
    * @param {Room} room
    * @param {Told} told
    */
@@ -133,7 +143,7 @@ export class Events {
         yield noteOf(room, line);
         continue;
       }
-      const isLate = at < last || (line.isRecovered && shownMs(line.time, line.lead) < told.since);
+      const isLate = at < last || line.revision > 0 || (line.isRecovered && shownMs(line.time, line.lead) < told.since);
       const event = line.author === this.#client.own.peer && !line.isRecovered ? "said" : "message";
       yield { event, ...fieldsOf(room, line), ...(isLate && { history: true }) };
     }

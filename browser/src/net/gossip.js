@@ -106,6 +106,11 @@ export class Gossip {
     }
   }
 
+  /** No peer gets this message any more by asking for its ID. */
+  forget(id) {
+    this.#stored.delete(hex(id));
+  }
+
   /** Fills the meshes. */
   poll(now) {
     for (const topic of this.#topics.keys()) {

@@ -33,6 +33,7 @@ const Content = message({
   lead: [16, uint],
   echoes: [19, bytes],
   borrowed: [21, bool],
+  links: [22, bytes],
 });
 
 const isName = (word, most) => word !== "" && utf8(word).length <= most && !UNPRINTABLE.test(word);

@@ -27,7 +27,7 @@ class Side {
 
   constructor(log, first, second) {
     const nonces = concat(first.nonce, second.nonce);
-    const common = log.entries.filter(({ data, time }) => data && msOf(time) >= first.since && msOf(time) >= second.since);
+    const common = log.compared.filter(({ time }) => msOf(time) >= first.since && msOf(time) >= second.since);
     this.items = common.map(({ id, time, data }) => ({ ms: msOf(time), id: hash(nonces, id), messageId: id, data }));
     this.digest = hash(nonces, ...this.items.map(({ id }) => id));
     this.items.sort(order);

@@ -1,5 +1,5 @@
 // One room: it validates and publishes messages, knows the members, and keeps up with its neighbours.
-import { ensure, fromHex, random, utf8 } from "../bytes.js";
+import { ensure, fromHex, hex, random, utf8 } from "../bytes.js";
 import * as limits from "../limits.js";
 import * as address from "../net/address.js";
 import { addressesOf } from "../net/connection.js";
@@ -11,6 +11,7 @@ import { Members } from "./members.js";
 import * as notices from "./notices.js";
 import { Order, runOf } from "./order.js";
 import { Outbox } from "./outbox.js";
+import { changeable, correction, linksOf, packReply } from "./revisions.js";
 
 const isSaid = (kind) => [TEXT, ACTION, DATA].includes(kind);
 /** Such a message has no place, and makes nobody a member. */
@@ -27,7 +28,7 @@ function checkSize(text) {
 }
 
 export class Room {
-  log = new Log();
+  log = new Log((replaced) => this.#forget(replaced));
   outbox = new Outbox((line, state) => this.#client.onLine(this, line, state));
   /** Its name on the wire. Undefined: it is closed, or left. */
   topic;
@@ -147,7 +148,7 @@ export class Room {
 
   /** The conversation as it is shown. */
   lines() {
-    return this.#order.lines(this.log.entries);
+    return this.#order.lines(this.log.entries.filter(({ isCorrection }) => !isCorrection));
   }
 
   /** Puts chat into the outbox, and returns its line there; or throws. */
@@ -201,9 +202,23 @@ export class Room {
   }
 
   /** Publishes chat as soon as a member is connected, and returns its line; or throws. */
-  async say(text, kind) {
+  async say(text, kind, reply) {
     checkSize(text);
-    return this.#sayInTurn({ kind, text });
+    return this.#sayInTurn({ kind, text, ...reply });
+  }
+
+  /** Edits a line of this page, or without `text` deletes it. A page that is alone may have a key that is outdated. */
+  async change(messageId, text) {
+    const line = () => changeable(this.log.entries, this.#client.own.peer, messageId, text);
+    line();
+    refuseUnless(this.neighbours.length, "no_peers", `not changed: ${this.whyWaiting}; try again later`);
+    return this.#sayInTurn({ kind: ACTION, correct: (own) => correction(line(), text, own, (fields) => this.#sign(fields)) });
+  }
+
+  #forget({ id, large }) {
+    this.#client.gossip.forget(id);
+    if (large) this.#client.bodies.onDeleted(this, large);
+    for (const line of this.outbox.lines) if (line.signed?.messageId === hex(id)) this.outbox.remove(line, "dropped");
   }
 
   /** The same for the reference to a body that the page holds. */
@@ -239,13 +254,34 @@ export class Room {
       gossip.publish(sealPlain(own, content));
       return this.log.add(content);
     }
-    const place = isMark(body.kind) ? undefined : this.#order.place(content.time, random(2));
-    const envelope = seal(own, { ...content, place });
-    const data = this.access ? this.access.seal(envelope, content.time, isSaid(body.kind)) : envelope;
+    content.place = isMark(body.kind) ? undefined : this.#order.place(content.time, random(2));
+    const data = this.#sign(Object.assign(content, body.correct?.(content) ?? packReply(body)));
     gossip.publish({ topic, data });
     if (!isSaid(body.kind)) return;
     this.#order.next++;
+    for (const replacement of this.#carried(content)) this.log.add(...replacement);
     return this.log.add(content, data);
+  }
+
+  #sign(content) {
+    const envelope = seal(this.#client.own, { topic: this.topic, ...content });
+    return this.access ? this.access.seal(envelope, content.time, isSaid(content.kind)) : envelope;
+  }
+
+  /** The valid replacements in a correction, as `[message, data]`. A line that is here is replaced however old it is. */
+  #carried(carrier) {
+    return linksOf(carrier).replacements.flatMap((data) => {
+      const message = !this.log.has(data) && attempt(() => this.#open(data));
+      const isValid = message && message.author === carrier.author && linksOf(message).revision;
+      return isValid && (this.log.knows(message) || this.#isTimely(message, Date.now())) ? [[message, data]] : [];
+    });
+  }
+
+  /** Adds verified messages that were said earlier. Returns whether any is new. */
+  #addEarlier(opened) {
+    const news = opened.filter(([message, data]) => this.log.add({ ...message, isRecovered: true }, data));
+    for (const [message] of news) this.#order.add(message, Date.now());
+    return news.length > 0;
   }
 
   announceSoon(interval = limits.PRESENCE_DELAY) {
@@ -338,6 +374,7 @@ export class Room {
     if (!(isSaid(kind) ? this.log.add(message, isPlain ? undefined : raw.data) : isFresh)) return false;
     clock.follow(time, now);
     this.#order.add(message, now, isFresh);
+    this.#addEarlier(this.#carried(message));
     if (isFresh) this.#members.hear(message, now);
     this.#members.confirm(message);
     if (kind === HERE) {
@@ -359,17 +396,16 @@ export class Room {
 
   /** Takes messages that the browser remembers, or a neighbour: then the others may lack them, too. */
   async recover(all, from) {
-    let checked = 0, hasNews = false;
+    const opened = [];
+    let checked = 0;
     for (const data of all) {
       if (this.log.has(data)) continue;
       const message = attempt(() => this.#open(data));
-      if (message && isSaid(message.kind) && this.#isTimely(message, Date.now()) && this.log.add({ ...message, isRecovered: true }, data)) {
-        this.#order.add(message, Date.now());
-        hasNews = true;
-      }
+      if (message && isSaid(message.kind) && this.#isTimely(message, Date.now())) opened.push([message, data], ...this.#carried(message));
       if (from && ++checked % limits.VALIDATED_PER_TURN === 0) await pause(0);
     }
-    if (!hasNews) return;
+    // All at once, so that no text is shown whose deletion is among them.
+    if (!this.#addEarlier(opened)) return;
     this.#client.onChange();
     for (const connection of this.neighbours) if (connection.peer !== from?.peer) this.#compare(connection);
   }
