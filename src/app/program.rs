@@ -282,6 +282,9 @@ fn run_node(
     if let Some(trim) = trim {
         task::spawn(executor, keep_trimming(trim)).detach();
     }
+    if features::HAS_EDITING {
+        task::spawn(executor, terminal::forget_withdrawn(history.clone(), &handle)).detach();
+    }
     handle.set_live_default(config.live);
     let events = handle.subscribe();
     if input.is_some() {

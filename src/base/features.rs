@@ -66,6 +66,9 @@ pub const HAS_BROWSERS: bool = WEB.is_built;
 /// Whether this build has large values. They are a part of what members keep for each other.
 pub(crate) const HAS_LARGE: bool = HISTORY.is_built;
 
+/// Whether the users of this build can reply, edit and delete. Every build applies the edits and deletions of others.
+pub(crate) const HAS_EDITING: bool = HISTORY.is_built;
+
 /// Whether this build has `warren backup` and `warren restore`.
 pub(crate) const HAS_BACKUPS: bool = CONTROL.is_built;
 

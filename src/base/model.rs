@@ -26,7 +26,7 @@ pub use self::{
     content::{Content, Data, Pattern, Subject},
     invitation::{Invitation, InvitationError, secret::Secret},
     keep::Keep,
-    message::{Message, MessageId},
+    message::MessageId,
     names::{MuteError, PeerName, PeerNameError},
     role::Role,
     spelling::is_invisible,
@@ -35,6 +35,7 @@ pub use self::{
 pub(crate) use self::{
     invitation::{Collector, is_filler, is_fragment},
     keep::{DiskKeep, Reach},
+    message::{Message, links},
 };
 
 /// The name of a room: 1 to [`limits::ROOM_NAME_BYTES`] bytes of UTF-8 without white space or control

@@ -2,14 +2,14 @@
 
 pub mod api {
     #[cfg(not(test))]
-    pub use crate::compat::v0_2::api::{Answer, Command, Event, Item, Refusal, Request};
+    pub use crate::compat::v0_2::api::{Answer, Command, Event, Item, Message, Refusal, Request};
     #[cfg(feature = "metrics")]
     pub use crate::engine::api::{
         By, RoomSnapshot, Snapshot, SnapshotAnswer,
         snapshot::{Histogram, RoomCounts},
     };
     pub use crate::{
-        base::model::{Message, MessageId},
+        base::model::MessageId,
         engine::api::{
             Call, Diagnosis, Direct, Earlier, EventBus, EventReader, FileCommand, Forwarding, Handle, Inbox,
             MailCommand, MailEvent, MailState, OpenChannel, PeerInfo, Picture, Requests, RoomInfo,

@@ -14,7 +14,8 @@
 /// Conversions between a frozen type and its successor, from a list of what both have.
 ///
 /// Fields behind a `;` are those that only the successor has, with their values. The variants in brackets are tuples
-/// in 0.2, and have named fields now. `else` handles the variants that only the successor has.
+/// in 0.2, and have named fields now. The variants behind `lists` end with a list of twins.
+/// `else` handles the variants that only the successor has.
 macro_rules! twins {
     (struct $old:ident, $new:ty { $($field:ident),* $(,)? $(; $($added:tt)*)? }) => {
         impl From<$old> for $new {
@@ -36,6 +37,7 @@ macro_rules! twins {
             $($variant:ident $(($($value:ident),* $(; $($more:tt)*)?))? $({ $($field:ident),* $(; $($added:tt)*)? })?,)*
         }
         $([ $($tuple:ident ($($name:ident),* $(; $($rest:tt)*)?),)* ])?
+        $(lists $list:ident ($($head:ident)?))?
         else $later:pat => $to:ty: $otherwise:expr
     ) => {
         impl From<$old> for $new {
@@ -46,7 +48,9 @@ macro_rules! twins {
                     }
                 )* $($(
                     $old::$tuple($($name),*) => Self::$tuple { $($name,)* $($($rest)*)? },
-                )*)?}
+                )*)? $(
+                    $old::$list($($head,)? all) => Self::$list($($head,)? all.into_iter().map(Into::into).collect()),
+                )?}
             }
         }
 
@@ -60,6 +64,9 @@ macro_rules! twins {
                         $old::$variant $(($($value.into()),*))? $({ $($field: $field.into()),* })?.into()
                     })*
                     $($(New::$tuple { $($name,)* .. } => $old::$tuple($($name),*).into(),)*)?
+                    $(New::$list($($head,)? all) => {
+                        $old::$list($($head,)? all.into_iter().map(Into::into).collect()).into()
+                    })?
                     $later => $otherwise,
                 }
             }

@@ -22,6 +22,7 @@ mod part;
 pub(super) mod queue;
 mod refusal;
 mod requests;
+pub(crate) mod revising;
 pub(crate) mod roster;
 pub(crate) mod search;
 #[cfg_attr(not(feature = "metrics"), path = "api/inert/snapshot.rs")]

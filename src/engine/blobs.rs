@@ -43,7 +43,7 @@ use crate::{
     engine::{
         api::{Answer, Body, Refusal, Storage, reply},
         limits::LARGE_BYTES,
-        rooms::{Claim, Reference, Rooms},
+        rooms::{Claim, Reference, Referrer, Rooms},
     },
     net::{
         gossip::{Router, TopicId},
@@ -223,6 +223,7 @@ impl Blobs {
             entry.author = author_of(&author) | u64::from(claim.is_attachment);
         }
         (entry.source, entry.time) = (Some(author), entry.time.max(claim.time));
+        entry.add_referrer((author_of(&author), claim.time));
         let outlasts =
             |other: Claim| (other.is_attachment, other.arrived) > (claim.is_attachment, claim.arrived);
         if !matches!(entry.life, Life::Claimed(other) if outlasts(other)) {
@@ -246,6 +247,17 @@ impl Blobs {
             entry.look_for(view.now);
         }
         self.due = Some(view.now);
+    }
+
+    /// A line was replaced. Its body goes, unless another line has the same one.
+    pub(crate) fn on_replaced(&mut self, room: &Room, line: Referrer, now: Instant) {
+        for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
+            if entry.remove_referrer(line) {
+                (entry.life, entry.floor, entry.search.due) = (Life::Over, Rank::Spare, None);
+                entry.answer(&Err(Refusal::NoBody(entry.id.size)));
+                self.due = Some(now);
+            }
+        }
     }
 
     /// A peer is a new neighbour in a room: it may have what was not found, or be a keeper that has started again.

@@ -24,7 +24,7 @@ mod settings;
 mod signature;
 mod weak_key;
 
-pub(crate) use self::service::large::{Claim, Reference};
+pub(crate) use self::service::large::{Claim, Reference, Referrer};
 pub use self::service::{Context, RoomEvent, Rooms, StreamResult};
 pub(crate) use self::{service::Stored, settings::Settings};
 

@@ -36,6 +36,8 @@ mod cursors;
 mod dead_link;
 mod discovery;
 mod docs;
+#[cfg(feature = "default")]
+mod editing;
 mod embedded;
 #[cfg(feature = "default")]
 mod exit_codes;

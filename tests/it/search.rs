@@ -125,7 +125,10 @@ fn a_shell_and_a_chat_show_hits_as_text_and_explain_mistakes() {
         (&["--room", "attic", "it"], 1, "attic"),
     ] {
         let ended = shell(&dir, "search", words);
-        assert!(ended.code == Some(code) && ended.stdout.is_empty() && ended.stderr.contains(part), "{ended:?}");
+        assert!(
+            ended.code == Some(code) && ended.stdout.is_empty() && ended.stderr.contains(part),
+            "{ended:?}"
+        );
     }
     assert_eq!(ada.ask("search", &[("words", "it"), ("cursor", "AAAA")]).text("error"), "bad_value");
 
@@ -153,7 +156,10 @@ fn an_export_saves_attachments_under_safe_names_and_reports_missing_ones() {
     assert_eq!(ada.done("search", &[("words", "PLAN")]).list("large").len(), 2);
 
     let ended = shell(&dir, "export", &[&out]);
-    assert!(ended.code == Some(0) && ended.stdout.contains("messages 4, attachments 2, missing 1"), "{ended:?}");
+    assert!(
+        ended.code == Some(0) && ended.stdout.contains("messages 4, attachments 2, missing 1"),
+        "{ended:?}"
+    );
     assert!(ended.stderr.contains("lost.txt' is missing"), "{ended:?}");
     let lines = exported(&out);
     assert!(lines[0].has("missing") && !lines[0].has("file") && lines[2].text("text") == "between");

@@ -7,6 +7,7 @@ pub(super) mod chat;
 mod contacts;
 mod large;
 pub(super) mod pairing;
+mod revising;
 pub(super) mod roster;
 mod row;
 mod search;

@@ -336,7 +336,8 @@ pub(super) fn current_room(view: &View<'_>) -> Vec<String> {
 }
 
 pub(super) fn history(view: &View<'_>) -> Vec<String> {
-    let mut lines = view.each("messages", &|one| date(one) + &message_in(one, view.is_private));
+    let mut lines =
+        view.each("messages", &|one| date(one) + &message_in(one, view.is_private) + &links(one, view));
     for one in view.answer.list("large").iter().filter(|_| features::HAS_LARGE) {
         let handle = one.text("messageId").get(..6).unwrap_or_default();
         let words = text::attachment(one.text("name"), count(one, "size"), handle);
@@ -345,6 +346,17 @@ pub(super) fn history(view: &View<'_>) -> Vec<String> {
         lines.insert((count(one, "index") as usize).min(lines.len()), line);
     }
     lines
+}
+
+/// The handle and the links of a line, for people. Scripts get the line alone.
+fn links(line: &JsonValue, view: &View<'_>) -> String {
+    if !features::HAS_EDITING || !view.is_terminal {
+        return String::new();
+    }
+    let quote = line.has("quote").then(|| (label(&line["quote"]), line["quote"].text("text")));
+    let handle =
+        line.text(if line.has("corrects") { "corrects" } else { "messageId" }).get(..6).unwrap_or_default();
+    format!("  ^{handle}{}", text::links(line.has("edited"), line.has("replyTo"), quote))
 }
 
 pub(super) fn inbox(view: &View<'_>) -> Vec<String> {

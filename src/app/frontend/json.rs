@@ -124,7 +124,7 @@ pub(crate) fn event_line(event: &Event) -> String {
             .line()
         }
         Event::Mail(event) if features::MAIL.is_built => mail::event(event),
-        Event::Mail(_) | Event::Envelope(_) | Event::Broker(..) => String::new(),
+        Event::Mail(_) | Event::Envelope(_) | Event::Withdrawn(_) | Event::Broker(..) => String::new(),
         Event::Pairing(_) if !features::PAIRING.is_built => String::new(),
         Event::Pairing(outcome) => {
             let contact = outcome.contact.as_ref();
@@ -156,7 +156,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
     };
     let ok = Object::event("ok").text("cmd", name).id(id);
     match answer {
-        Answer::Done | Answer::Body(_) | Answer::IsFounded(_) => ok,
+        Answer::Done | Answer::Body(_) | Answer::Found(_) | Answer::IsFounded(_) => ok,
         Answer::Retained(..) | Answer::Subjects(_) | Answer::Payloads(_) | Answer::IsNewcomer(_) => ok,
         Answer::Holders(_) | Answer::Pairing { .. } if !features::PAIRING.is_built => ok,
         Answer::Saved(_) | Answer::Bytes(_) if !features::HAS_LARGE => ok,
@@ -545,6 +545,9 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::TooLong(_) | Refusal::TooLarge { .. } => "too_long",
         Refusal::NoQueue(_) => "no_queue",
         Refusal::NoBody(_) => "no_body",
+        Refusal::NoSuchMessage(..) => "no_such_message",
+        Refusal::NotAuthor(_) => "not_author",
+        Refusal::NotChangeable(_) => "not_changeable",
         Refusal::EmptyText => "empty",
         Refusal::TextOnly => "no_actions",
         Refusal::Dial { .. } => "dial",

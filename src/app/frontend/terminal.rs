@@ -19,7 +19,7 @@ use std::{
 use async_channel::{Receiver, Sender};
 use smol::future;
 
-pub(crate) use self::interactive::history_file;
+pub(crate) use self::interactive::{forget_withdrawn, history_file};
 use self::{
     input::{Input, Source},
     interactive::Interactive,
@@ -239,7 +239,7 @@ async fn first_code(step: &Move, answer: &Answer, style: Style<'_>) -> Option<St
 /// Refuses a line that would go to a public room because the room that it is meant for could not be joined.
 fn unless_astray(parsed: ParsedLine, input: &Input, handle: &Handle, current: Option<&Room>) -> ParsedLine {
     match parsed {
-        ParsedLine::Order(Order { command: Command::Send { .. }, .. })
+        ParsedLine::Order(Order { command: Command::Send { .. } | Command::Revise(_), .. })
             if input.is_astray && matches!(handle.room(current), Some((_, false))) =>
         {
             ParsedLine::Bad("not sent: the room for this line was not joined; /join ROOM chooses one".into())

@@ -27,6 +27,17 @@ pub(super) fn message(room: &str, author: Option<String>, is_action: bool, text:
     }
 }
 
+/// What follows the text of an edited line or a reply. `quote`: the [`label`] of the answered line's author, and an excerpt.
+pub(super) fn links(is_edited: bool, is_reply: bool, quote: Option<(String, &str)>) -> String {
+    let edited = if is_edited { " (edited)" } else { "" };
+    match quote {
+        // Continued lines of a text are indented further, so none can pass for a quote.
+        Some((author, text)) => format!("{edited}\n  in reply to {author}: {}", one_line(text)),
+        None if is_reply => format!("{edited}\n  in reply to an earlier message"),
+        None => edited.into(),
+    }
+}
+
 /// What the author of an attachment did. `handle`: what tells it from others of its name.
 pub(super) fn attachment(name: &str, size: u64, handle: &str) -> String {
     format!("attached '{}', {size} bytes; /save {handle}", crate::base::files::name::safe(name))

@@ -7,7 +7,7 @@ use libp2p::{Multiaddr, PeerId};
 
 use crate::{
     base::model::{
-        Content, Invitation, Message, MessageId, MuteError, Nick, PeerName, PeerNameError, Role, Room,
+        self, Content, Invitation, MessageId, MuteError, Nick, PeerName, PeerNameError, Role, Room,
     },
     engine::{
         api::{
@@ -236,6 +236,35 @@ impl fmt::Display for Refusal {
     }
 }
 
+/// A message for display.
+#[derive(Clone, Debug)]
+pub struct Message {
+    /// Its room.
+    pub room: Room,
+    /// Its author; unknown for unsigned messages of other programs in plain rooms.
+    pub author: Option<PeerId>,
+    /// The author's nickname; none in plain rooms.
+    pub nick: Option<Nick>,
+    /// As the author wrote it: a text may contain anything a `String` can.
+    pub content: Content,
+    /// Milliseconds since 1970 by the author's clock; in plain rooms by the clock of this node.
+    pub time_ms: u64,
+    /// SHA-256 of the gossip data.
+    pub id: MessageId,
+}
+
+impl Message {
+    /// Calls `each` with a message for each value of a batch, or else with this one. The ID of a value is
+    /// that of the envelope, with its index XORed into the last two bytes.
+    pub fn unpack(&self, each: &mut dyn FnMut(&Message)) {
+        model::Message::from(self.clone()).unpack(&mut |value| each(&value.clone().into()));
+    }
+}
+
+twins! {
+    struct Message, model::Message { room, author, nick, content, time_ms, id; links: None }
+}
+
 /// Why a command that is newer than 0.2 cannot be given to a program of 0.2.
 pub(super) const LATER_COMMAND: &str = "the program that embeds warren is too old for this command";
 
@@ -252,7 +281,7 @@ twins! {
 
 twins! {
     enum Answer, live::Answer {
-        Done, Sent { room, id }, History(a, b), WhoAmI(a), Transfers(a), Nat(a), Joined { room, is_private },
+        Done, Sent { room, id }, WhoAmI(a), Transfers(a), Nat(a), Joined { room, is_private },
         Peer(a, b), Direct(a; Vec::new()), Inbox(a), Fleet(a), Muted(a), Reloaded(a),
     }
     [
@@ -264,6 +293,7 @@ twins! {
             traffic: [0; 2], keep_bytes: None, reaches: Vec::new(), mainline: None, faults: Vec::new()
         ),
     ]
+    lists History(room)
     else later => Answer: removal(&later).unwrap_or(Answer::Done)
 }
 
@@ -291,8 +321,9 @@ twins! {
         Started(a), Listening(a), ListeningStopped(a), PeerConnected { peer, addr, inbound, is_relayed },
         PathChanged { peer, addr, is_relayed }, PeerDisconnected { peer, cause }, RoomFounded(a),
         RoomOpened(a), MemberJoined { room, peer, nick }, MemberRenamed { room, peer, nick },
-        MemberLeft { room, peer, nick }, Message(a), Data(a), History(a), Said(a), Mail(a),
+        MemberLeft { room, peer, nick }, Message(a), Data(a), Said(a), Mail(a),
         Transfer { transfer, is_progress }, Nat(a), Reachability { verdict, addrs }, Problem(a), Stopped,
     }
+    lists History()
     else _ => Option<Event>: None
 }

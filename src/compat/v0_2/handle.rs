@@ -113,7 +113,7 @@ fn item(item: live::Item) -> Option<Item> {
                 Some(if messages.is_empty() {
                     Item::Missed(1)
                 } else {
-                    Item::Event(Arc::new(Event::History(messages)))
+                    Item::Event(Arc::new(Event::History(messages.into_iter().map(Into::into).collect())))
                 })
             }
             event => Option::from(event).map(Arc::new).map(Item::Event),

@@ -10,6 +10,7 @@ use super::{
     contacts::Holder,
     mail::Direct,
     mainline::MainlineStatus,
+    revising::FoundLine,
     roster::{IfPrivate, RosterAnswer},
     search::Search,
     transfers::Transfer,
@@ -36,6 +37,8 @@ pub(crate) enum Answer {
     Visiting(Result<Storage, &'static str>),
     /// To `Command::SendLines`: the IDs of those that were sent, and why the next one was not.
     SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>> },
+    /// To `Command::Revise`, before its line is known.
+    Found(Box<FoundLine>),
     /// To `Command::Body`.
     Body(Body),
     /// To `Chore::Save`: the path.

@@ -15,6 +15,7 @@ use super::{
     paging::Paging,
     pairing::PairWish,
     part::Part,
+    revising::LineWish,
     roster::{IfPrivate, RosterCommand},
     search::Search,
     transfers::{FileCommand, UploadDetails},
@@ -68,6 +69,8 @@ pub(crate) enum Command {
     SendLarge { room: Option<Room>, data: Data, media_type: String, name: String },
     /// One of these three in another mode than the usual one. A `Handle` unwraps it.
     InMode(SendMode, Box<Command>),
+    /// Answer, edit or delete a chat line.
+    Revise(Box<LineWish>),
     /// What a `Handle` makes of large values.
     Body(BodyCommand),
     /// A part of a large value, in JSON lines.
@@ -207,6 +210,7 @@ impl Command {
                 | Command::SendLines { .. }
                 | Command::SendLarge { .. }
                 | Command::Body(_)
+                | Command::Revise(_)
                 | Command::Typing(_)
                 | Command::Join(_)
                 | Command::Accept(_)

@@ -46,6 +46,8 @@ pub(crate) enum Event {
     History(Vec<Message>),
     /// A chat message was sent by another client of this node, or by this one, if it wants to receive its own.
     Said(Message),
+    /// For terminals: this node has edited or deleted a line with this text.
+    Withdrawn(String),
     /// Lines of an author will not be delivered: no member that this node reaches has them, or the reader was slower than
     /// the history is long. Without a peer: lines of authors that do not number them.
     Gap { room: Room, peer: Option<PeerId>, nick: Option<Nick>, count: u32 },

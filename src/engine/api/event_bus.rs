@@ -69,6 +69,7 @@ impl EventBus {
             let is_meant = match *event {
                 Event::History(_) => !is_followed && !queue.is_broker(),
                 Event::Broker(..) => queue.is_broker(),
+                Event::Withdrawn(_) => queue.is_for_chat || queue.filter.is_some(),
                 _ => !is_followed,
             };
             if is_meant && !is_spare && (queue.has_own || Some(queue.client) != client) {

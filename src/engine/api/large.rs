@@ -9,6 +9,7 @@ use super::{
     Answer, Command, Handle, Refusal, SendMode,
     body::{Body, BodyCommand, Pieces, cipher},
     limits,
+    revising::{Deed, LineWish},
 };
 use crate::{
     base::{
@@ -65,10 +66,27 @@ impl Handle {
         command: Command,
         is_remote: bool,
     ) -> BoxFuture<'_, Result<Command, Refusal>> {
-        if let Command::Chore(chore) = command {
-            return self.do_chore(chore, is_remote);
+        match command {
+            Command::Chore(chore) => self.do_chore(chore, is_remote),
+            Command::Revise(wish) => self.find_line(wish),
+            command => self.hold(command),
         }
-        self.hold(command)
+    }
+
+    /// Has the node find the line of a wish, and returns the command that fulfils the wish.
+    fn find_line(&self, mut wish: Box<LineWish>) -> BoxFuture<'_, Result<Command, Refusal>> {
+        Box::pin(async move {
+            // Operators have got their right when it changed nothing at other members.
+            if self.is_operator && !matches!(wish.deed, Deed::Reply(_)) {
+                let why = "operators cannot edit or delete messages; do that on the node's machine";
+                return Err(Refusal::NotChangeable(why.into()));
+            }
+            let Answer::Found(found) = self.ask_node(Command::Revise(wish.clone())).await? else {
+                return Err(Refusal::Ended);
+            };
+            wish.found = Some(found);
+            Ok(Command::Revise(wish))
+        })
     }
 
     /// [`Self::hold`] for a client that sends the reference in a message of its own making, so the body is stored first.
@@ -148,13 +166,13 @@ impl Handle {
 }
 
 impl Command {
-    /// Whether it has a value that needs a body, or reads or writes a file.
+    /// Whether it has a value that needs a body, reads or writes a file, or names a line that has to be found.
     pub(super) fn is_large(&self) -> bool {
         match self {
             Command::Send { content: content @ Content::Data(data), .. } => {
                 content.size() > TEXT_BYTES && !data.is_batch()
             }
-            Command::Chore(_) => true,
+            Command::Chore(_) | Command::Revise(_) => true,
             command => matches!(command, Command::SendLarge { .. }),
         }
     }
@@ -163,7 +181,10 @@ impl Command {
     pub(super) fn is_message(&self) -> bool {
         matches!(
             self,
-            Command::Send { .. } | Command::SendLines { .. } | Command::Body(BodyCommand::Send(..))
+            Command::Send { .. }
+                | Command::SendLines { .. }
+                | Command::Body(BodyCommand::Send(..))
+                | Command::Revise(_)
         )
     }
 }

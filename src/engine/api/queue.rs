@@ -172,7 +172,7 @@ pub(super) fn size(event: &Event) -> usize {
         Event::Transfer { transfer, .. } => {
             size_of_val(&**transfer) + transfer.name.len() + transfer.path.len() + transfer.cause.len()
         }
-        Event::Problem(text) => text.len(),
+        Event::Problem(text) | Event::Withdrawn(text) => text.len(),
         Event::Pairing(outcome) => size_of_val(&**outcome) + outcome.message.len(),
         Event::At(event, _) => size(event),
         Event::Envelope(envelope) => size_of::<WholeEnvelope>() + envelope.message.content.size(),

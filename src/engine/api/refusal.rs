@@ -28,6 +28,12 @@ pub(crate) enum Refusal {
     TooLarge { size: usize, most: usize },
     #[error("no member that this node reaches has the value of {0} bytes")]
     NoBody(usize),
+    #[error("'{0}' has no message {1}; its history lists the messages")]
+    NoSuchMessage(Room, String),
+    #[error("the message '{0}' is not from this node; only the device that wrote it can change it")]
+    NotAuthor(String),
+    #[error("{0}")]
+    NotChangeable(String),
     #[error("a message cannot be empty")]
     EmptyText,
     #[error("a plain room takes text only: no actions, and no subjects")]

@@ -44,7 +44,7 @@ impl Search {
     pub(crate) fn take(&mut self, line: Message) -> bool {
         let file = line.content.attachment();
         let text = file.as_ref().map_or(line.content.text().0, |file| &file.name);
-        if !self.words.are_in(text.as_bytes()) {
+        if line.is_deleted() || !self.words.are_in(text.as_bytes()) {
             return true;
         }
         self.is_full = self.hits.len() >= self.limit || self.bytes >= limits::SEARCH_HIT_BYTES;

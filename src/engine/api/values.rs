@@ -5,7 +5,7 @@ use crate::base::model::{Content, Data, Message, MessageId};
 impl Message {
     /// Calls `each` with a message for each value of a batch, or else with this one. The ID of a value is
     /// that of the envelope, with its index XORed into the last two bytes.
-    pub fn unpack(&self, each: &mut dyn FnMut(&Message)) {
+    pub(crate) fn unpack(&self, each: &mut dyn FnMut(&Message)) {
         let Some(batch) = self.content.batch() else { return each(self) };
         let (mut single, is_chat) = (self.clone(), self.content.is_chat());
         for (index, value) in batch.values().enumerate() {

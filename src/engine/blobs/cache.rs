@@ -10,7 +10,11 @@ use libp2p::PeerId;
 use super::{Reply, limits};
 use crate::{
     base::model::{Room, Timestamp, cursor::Author, dating::Steady, large::BodyId},
-    engine::{api::Pieces, limits::LARGE_BYTES, rooms::Claim},
+    engine::{
+        api::Pieces,
+        limits::LARGE_BYTES,
+        rooms::{Claim, Referrer},
+    },
 };
 
 pub(super) struct Cache {
@@ -51,6 +55,8 @@ pub(super) struct Entry {
     pub(super) claims: Vec<Claim>,
     /// Its rank without those. At a keeper, what members say.
     pub(super) floor: Rank,
+    /// The lines that refer to it. A full list may lack some, and so stays full.
+    referrers: Vec<Referrer>,
     pub(super) state: State,
     /// All of it.
     pub(super) memory: Option<Arc<Pieces>>,
@@ -168,6 +174,20 @@ impl Entry {
         }
     }
 
+    pub(super) fn add_referrer(&mut self, line: Referrer) {
+        if self.referrers.len() < limits::BODY_REFERRERS && !self.referrers.contains(&line) {
+            self.referrers.reserve_exact(1);
+            self.referrers.push(line);
+        }
+    }
+
+    /// Returns whether that line was the last one to refer to the body.
+    pub(super) fn remove_referrer(&mut self, line: Referrer) -> bool {
+        let count = self.referrers.len();
+        self.referrers.retain(|other| *other != line || count == limits::BODY_REFERRERS);
+        count > 0 && self.referrers.is_empty()
+    }
+
     /// A client knows of a reference to it.
     pub(super) fn await_reference(&mut self, now: Instant) {
         if matches!(self.life, Life::Over | Life::Awaited(_)) {
@@ -252,6 +272,7 @@ impl Cache {
             said: None,
             is_owed: false,
             claims: Vec::new(),
+            referrers: Vec::new(),
             floor: Rank::Spare,
             state: State::Absent,
             memory: None,

@@ -68,6 +68,10 @@ impl Folder {
             }
             (entry.time, entry.floor, entry.state, entry.has_file) = (time, rank, State::Whole, true);
             (entry.serial, entry.life) = (1, Life::Stored);
+            // A start reads only the latest references.
+            if author & 1 == 1 {
+                entry.add_referrer((author & !1, time));
+            }
         }
         folder
     }

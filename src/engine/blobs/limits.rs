@@ -88,3 +88,6 @@ pub(crate) const BODY_QUEUE: Duration = Duration::from_millis(20);
 
 /// Bodies in one offer, at 45 bytes each.
 pub(crate) const BODY_OFFERED: usize = 512;
+
+/// Lines with the same body that are told apart, at 16 bytes each. A body that was sent so often stays until it expires.
+pub(super) const BODY_REFERRERS: usize = 8;

@@ -152,9 +152,10 @@ impl Node {
         if !features::HAS_LARGE {
             return;
         }
-        let references = self.rooms.take_references();
+        let (references, replaced) = (self.rooms.take_references(), self.rooms.take_replaced());
         let Some((bodies, view)) = self.bodies() else { return };
         references.into_iter().for_each(|reference| bodies.on_reference(reference, &view));
+        replaced.iter().for_each(|(room, line)| bodies.on_replaced(room, *line, view.now));
         bodies.poll(&view);
         while let Some((bodies, view)) = self.bodies()
             && let Some((room, lines, answer)) = bodies.next_confirmed(&view)

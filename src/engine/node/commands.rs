@@ -64,6 +64,9 @@ impl Node {
                 return self
                     .in_rooms(|rooms, cx| rooms.send_lines(room, lines, mode, (client, Some(answer)), cx));
             }
+            Command::Revise(wish) if features::HAS_EDITING => {
+                return self.in_rooms(|rooms, cx| rooms.revise(*wish, mode, (client, answer), cx));
+            }
             Command::Body(command) if features::HAS_LARGE => {
                 Account::Bodies.switch();
                 return self.on_body_command(command, mode, client, answer);
@@ -72,9 +75,11 @@ impl Node {
             Command::Echo(answer) if features::HAS_LARGE || features::QR.is_built => {
                 Ok(Arc::unwrap_or_clone(answer))
             }
-            Command::Part(_) | Command::InMode(..) | Command::Chore(_) | Command::Echo(_) => {
-                Err(Refusal::LocalOnly)
-            }
+            Command::Part(_)
+            | Command::Revise(_)
+            | Command::InMode(..)
+            | Command::Chore(_)
+            | Command::Echo(_) => Err(Refusal::LocalOnly),
             Command::Typing(room) => self.in_rooms(|rooms, cx| rooms.send_typing(room, cx)),
             Command::Join(room) => self.join_named(room),
             Command::Accept(_)

@@ -29,6 +29,7 @@
 //!   fixed64 value_version = 18; // for kind 5, if it is retained: see `history/version.rs`
 //!   bytes   echoes  = 19; // for kind 3: see `replay/echoes.rs`
 //!   bool    borrowed = 21; // the time to show is not that of the author's system clock
+//!   bytes   links   = 22; // for kinds 1 and 2: see `links.rs`
 //! }
 //! ```
 //!
@@ -43,6 +44,7 @@
 
 mod header;
 mod large;
+pub(crate) mod links;
 pub(crate) mod marks;
 pub(crate) mod peek;
 
@@ -123,7 +125,7 @@ impl Entry {
     pub(crate) fn of(envelope: &Envelope, header: &Header, id: MessageId, data: &[u8]) -> Self {
         let _entered = Account::History.enter();
         let mut entry = Entry::new(envelope.key(id), Some(data.into()));
-        (entry.place, entry.lead) = (header.place, header.lead);
+        (entry.place, entry.lead, entry.revision) = (header.place, header.lead, header.revision());
         entry.version = Version::of(envelope.time, header.version);
         if let Body::Said(content) = &envelope.body {
             (entry.lines, entry.is_large) = (content.lines(), content.data().is_some_and(Data::is_large));
@@ -188,6 +190,7 @@ impl Post {
                 content,
                 time_ms: time.shown_ms(header.lead),
                 id,
+                links: header.decode_links(),
             }));
         }
         post
@@ -269,6 +272,8 @@ struct Content {
     echoes: Vec<u8>,
     #[prost(bool, tag = "21")]
     borrowed: bool,
+    #[prost(bytes = "vec", tag = "22")]
+    links: Vec<u8>,
 }
 
 const VERSION: u32 = 1;
@@ -328,6 +333,7 @@ pub(crate) fn seal_at(
         series: data.map_or_else(Vec::new, |data| data.series.clone()),
         large: Vec::new(),
         run_age: header.run_age,
+        links: header.links.clone(),
     }
     .pack_large()
     .sign(key)

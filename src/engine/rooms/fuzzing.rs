@@ -8,7 +8,11 @@ use std::{
 use libp2p::identity::Keypair;
 
 use super::{
-    envelope::{self, Body, Envelope, marks},
+    envelope::{
+        self, Body, Envelope, Header,
+        links::{Change, Draft},
+        marks,
+    },
     order::{Neighbours, Order},
 };
 use crate::{
@@ -18,6 +22,7 @@ use crate::{
             cursor::Place,
             large::{ATTACHMENT, Large},
             limits::TEXT_BYTES,
+            links::LineRef,
             post::{Origin, Post},
         },
         protobuf::{Fields, Value, write_bytes},
@@ -49,10 +54,13 @@ pub(crate) fn envelopes(script: &[u8]) -> bool {
                 write_bytes(&mut data, 2, &[0; 64]);
                 let Ok(unverified) = envelope::read(&data) else { continue };
                 assert!(unverified.missing().len() <= limits::PRESENCE_ADDRESSES);
-                let (place, envelope) = (unverified.header().place, unverified.trust());
-                check(&envelope, place, content.len());
+                let (header, envelope) = (unverified.header(), unverified.trust());
+                check(&envelope, header.place, content.len());
+                assert!(header.replacements().concat().len() < content.len());
                 let origin = [Origin::Gossip, Origin::Recovered, Origin::Earlier][tag as usize % 3];
-                order.push(Post::new(envelope, &place.into(), message_id(&data), origin), true, now);
+                let post = Post::new(envelope, &header, message_id(&data), origin);
+                order.replace(&post);
+                order.push(post, true, now);
                 is_taken = true;
             }
         }
@@ -107,7 +115,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
             &AUTHOR,
             room,
             nick,
-            (time(number), &envelope::Header { is_broker: true, ..place.into() }),
+            (time(number), &Header { is_broker: true, ..place.into() }),
             &body,
         )
     });
@@ -117,7 +125,34 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
         write_bytes(&mut step, 3, Fields(&data).bytes(1));
         step
     };
-    let mut samples: Vec<_> = sealed.chain([mark]).flatten().map(step).collect();
+    let mut samples: Vec<_> =
+        sealed.chain([mark]).flatten().chain(linked_samples(time(0))).map(step).collect();
     samples.push(samples.concat());
+    samples
+}
+
+/// A reply, its edit and its deletion, each followed by the replacements that it carries.
+fn linked_samples(time: Timestamp) -> Vec<Vec<u8>> {
+    let seal = |line: &Envelope, header: &Header| {
+        envelope::seal_at(&AUTHOR, &line.room, &line.nick, (line.time, header), &line.body)
+    };
+    let first =
+        Envelope { author: peer(1), room: parsed("den"), nick: parsed("ada"), time, body: Body::text("hi") };
+    let line = LineRef { id: [7; _], time_ms: time.ms() };
+    let (mut samples, mut draft) = (Vec::new(), Draft::Reply(line));
+    for (number, text) in (20..).zip([Some("ho".into()), None, None]) {
+        let mut header = Header::from(Place { run: time.bits(), number });
+        header.links = draft.encode(time, &header, &seal).unwrap_or_default();
+        let (data, carried) = (seal(&first, &header).unwrap_or_default(), header.replacements());
+        let Ok(current) = envelope::read(carried.first().unwrap_or(&&data[..])) else { break };
+        draft = Draft::Correction(Box::new(Change {
+            line,
+            header: current.header(),
+            envelope: current.trust(),
+            text,
+        }));
+        samples.push(data);
+        samples.extend(carried.into_iter().map(<[u8]>::to_vec));
+    }
     samples
 }

@@ -81,6 +81,19 @@ pub const FRAME_MESSAGE_BYTES: usize = ENVELOPE_BYTES - 160;
 /// Bytes of padded messages of a private room. Each is padded to the next size: most lines of chat look the same.
 pub const FRAME_SIZES: [usize; 5] = [512, 1024, 4096, 16 * 1024, FRAME_MESSAGE_BYTES];
 
+/// Edits of one line. Its deletion carries a replacement for the line and for each edit, and has to fit into one envelope.
+pub(crate) const EDITS: u8 = 12;
+
+const _: () = assert!((EDITS as usize + 1) * (FRAME_SIZES[1] + 160) < TEXT_BYTES);
+
+/// Bytes of an edited text. Its replacement has to fit into the largest frame that another frame can carry beside that text.
+pub(crate) const EDIT_BYTES: usize = 3000;
+
+const _: () = assert!(EDIT_BYTES + 1024 < FRAME_SIZES[2]);
+
+/// Characters of a quote: enough to recognise a message, within one line of a terminal.
+pub(crate) const QUOTE_CHARS: usize = 50;
+
 const _: () =
     assert!(ENVELOPE_BYTES >= TEXT_BYTES + NICK_BYTES + ROOM_NAME_BYTES + KEY_BYTES + SIGNATURE_BYTES + 64);
 

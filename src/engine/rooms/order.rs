@@ -117,6 +117,15 @@ impl Order {
         }
     }
 
+    /// Gives a held post the message of a later version.
+    pub(crate) fn replace(&mut self, version: &Post) {
+        if let Some(sequence) = self.sequences.get_mut(&sequence::key_of(version)) {
+            self.bytes -= sequence.bytes;
+            sequence.replace(version);
+            self.bytes += sequence.bytes;
+        }
+    }
+
     pub(crate) fn next_turn(&mut self) -> Option<Turn> {
         let turn = self.ready.pop_front();
         if turn.is_none() {

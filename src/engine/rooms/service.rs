@@ -31,7 +31,9 @@ mod queueing;
 mod reading;
 mod recovering;
 mod remembering;
+mod replacing;
 mod retaining;
+mod revising;
 mod roster;
 mod searching;
 mod storing;
@@ -107,6 +109,8 @@ pub struct Rooms {
     confirmations: Vec<Confirmation>,
     /// Large values that have had their turns, for the bodies.
     references: Vec<large::Reference>,
+    /// Lines that were replaced, for the bodies of those that were attachments.
+    replaced: Vec<(Room, large::Referrer)>,
 
     outlet: Outlet,
     /// Typing marks are sent and shown.
@@ -178,6 +182,7 @@ impl Rooms {
             handovers: Vec::new(),
             confirmations: Vec::new(),
             references: Vec::new(),
+            replaced: Vec::new(),
 
             outlet: Outlet::new(event_bus, settings.logs_problems),
             has_typing: settings.has_typing,
@@ -364,6 +369,7 @@ enum Asker {
     Exchange(Box<Errand>, Checkpoint),
     Reader(Page),
     Search(Box<Search>, Sender<Result<Answer, Refusal>>),
+    Lookup(Box<revising::Lookup>),
     Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
     /// People's frontends, for the latest messages before a turn.
     Backlog {

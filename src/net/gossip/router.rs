@@ -437,6 +437,11 @@ impl Router {
         }
     }
 
+    /// A recent message is no longer offered to peers, nor sent to those that ask.
+    pub(crate) fn withdraw(&mut self, id: &MessageId) {
+        self.store.remove(id);
+    }
+
     /// The cache of recent messages is to take no more than so many bytes.
     pub(crate) fn limit_cache(&mut self, bytes: usize) {
         self.store.withheld = limits::STORE_BYTES.saturating_sub(bytes);

@@ -74,6 +74,13 @@ impl MessageCache {
         self.bytes = self.entries.iter().map(|entry| entry.message.size()).sum();
     }
 
+    pub(super) fn remove(&mut self, id: &MessageId) {
+        let at = self.entries.iter().position(|entry| entry.short == short(id) && entry.message.id() == id);
+        if let Some(entry) = at.and_then(|at| self.entries.remove(at)) {
+            self.bytes -= entry.message.size();
+        }
+    }
+
     pub(super) fn get(&self, id: &MessageId) -> Option<&StoredMessage> {
         // Requests are for recent messages.
         self.iter().find(|entry| entry.short == short(id) && entry.message.id() == id)

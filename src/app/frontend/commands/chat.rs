@@ -20,7 +20,9 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
     let row = TABLE.iter().find(|row| !word.is_empty() && row.chat.split(' ').any(|name| name == word));
     let takes_text = |row: &Row| operands(row).any(|operand| operand.times == Times::Many);
     if line.contains('\n') && !row.is_some_and(takes_text) {
-        return Err(bad("only /msg and /me take several lines; nothing was sent".into()));
+        return Err(bad(
+            "only commands with a text, such as /msg and /me, take several lines; nothing was sent".into(),
+        ));
     }
     let Some(row) = row else {
         let word = quote(word);

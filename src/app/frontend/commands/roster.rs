@@ -107,14 +107,16 @@ pub(super) fn take_option(row: &Row, mut call: Object, rest: &str) -> Result<(Ob
 
 /// Refuses chat that has a recovery code.
 pub(super) fn without_code(command: Command) -> Result<Command, BadLine> {
-    match command.without_mode() {
+    let text = match command.without_mode() {
         Command::Send { content: Content::Text(text) | Content::Action(text), .. }
-        | Command::Mail(MailCommand::Send(_, text))
-            if RecoveryCode::find(text).is_some() =>
-        {
-            Err(BadLine::new("bad_value", HAS_CODE.into()))
-        }
-        _ => Ok(command),
+        | Command::Mail(MailCommand::Send(_, text)) => text,
+        Command::Revise(wish) => wish.text(),
+        _ => return Ok(command),
+    };
+    if RecoveryCode::find(text).is_some() {
+        Err(BadLine::new("bad_value", HAS_CODE.into()))
+    } else {
+        Ok(command)
     }
 }
 

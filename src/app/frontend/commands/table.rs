@@ -2,7 +2,7 @@
 //! arguments, how these become a [`Command`], and the words for its answer.
 
 use super::{
-    roster,
+    revising, roster,
     row::{Row, command, operand, option, switch, variant_of},
     usage::usage,
 };
@@ -30,13 +30,11 @@ const IN_ROOM: Spec = option("room", "name", "room (default: the node's first on
 const TRANSFER: Spec = operand("number", "").counts("transfer");
 
 /// What programs send, and what a typed line without a slash is.
-pub(super) const SEND: Row =
-    command("send", |f| Ok(f.mode().apply(Command::Send { room: f.room()?, content: f.content()? })))
-        .takes(&[IN_ROOM, TEXT])
-        .shell(
-            "send",
-            "Send a message: the given words, or else each line of standard input that is not empty.",
-        );
+pub(super) const SEND: Row = command("send", |f| {
+    Ok(revising::send_mode(f).apply(Command::Send { room: f.room()?, content: f.content()? }))
+})
+.takes(&[IN_ROOM, TEXT])
+.shell("send", "Send a message: the given words, or else each line of standard input that is not empty.");
 
 /// A pasted invitation is this command, too.
 pub(super) const JOIN: Row = command("join", |f| f.join())
@@ -115,6 +113,12 @@ pub(super) static TABLE: &[Row] = &[
     variant_of("send", |f| Ok(Command::Send { room: f.room()?, content: Content::Action(f.text("text")?.into()) }))
         .takes(&[TEXT])
         .chat("me", "send an action"),
+    revising::REPLY,
+    revising::EDIT,
+    revising::DELETE,
+    revising::TYPED_REPLY,
+    revising::TYPED_EDIT,
+    revising::TYPED_DELETE,
     command("send_large", super::large::begin).only_with(features::HISTORY),
     command("append", super::large::append).only_with(features::HISTORY),
     command("read", super::large::read).only_with(features::HISTORY),

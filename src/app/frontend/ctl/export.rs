@@ -36,7 +36,8 @@ const MESSAGES: &str = "messages.jsonl";
 const ATTACHMENTS: &str = "attachments";
 
 /// The fields of a line, in their order. The `reference` of an attachment is left out, since it contains a key.
-const FIELDS: &str = "room timeMs messageId peerId nick nickTaken kind text name mediaType size";
+const FIELDS: &str =
+    "room timeMs messageId peerId nick nickTaken kind text edited replyTo name mediaType size";
 
 /// Hexadecimal digits of a message's ID before the name of its file. Two files of one name do not share so many by chance.
 const ID_DIGITS: usize = 12;

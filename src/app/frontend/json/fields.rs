@@ -221,7 +221,7 @@ impl Fields {
     }
 
     pub(in crate::app::frontend) fn mode(&self) -> SendMode {
-        SendMode { is_queued: self.flag_if_any("queue") == Some(true), is_chained: false }
+        SendMode { is_queued: self.flag_if_any("queue") == Some(true), ..SendMode::default() }
     }
 
     /// A [`Self::number`] that has to be there.

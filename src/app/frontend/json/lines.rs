@@ -6,7 +6,14 @@ use libp2p::PeerId;
 
 use super::{Object, content, hex, large, nicknamed};
 use crate::{
-    base::model::{Content, Data, Message, cursor::Position},
+    base::{
+        features,
+        model::{
+            Content, Data, Message,
+            cursor::Position,
+            links::{DELETION_TEXT, LineRef, Links},
+        },
+    },
     engine::api::Event,
 };
 
@@ -75,7 +82,36 @@ pub(super) fn head(object: Object, message: &Message) -> Object {
 }
 
 pub(super) fn body(head: Object, message: &Message) -> Object {
-    content(head, &message.content).number("timeMs", message.time_ms).text("messageId", &hex(&message.id))
+    let line = content(head, &message.content)
+        .number("timeMs", message.time_ms)
+        .text("messageId", &hex(&message.id));
+    match &message.links {
+        Some(links) if features::HAS_EDITING => linked(line, message, links),
+        _ => line,
+    }
+}
+
+/// The fields of a reply.
+pub(super) fn reply(object: Object, line: Option<LineRef>) -> Object {
+    let Some(line) = line else { return object };
+    object
+        .text("replyTo", &hex(&line.id))
+        .maybe_number("replyTimeMs", (line.time_ms > 0).then_some(line.time_ms as f64))
+}
+
+fn linked(object: Object, message: &Message, links: &Links) -> Object {
+    if let Some(line) = links.corrects {
+        return object
+            .text("corrects", &hex(&line.id))
+            .number("correctsTimeMs", line.time_ms)
+            .maybe("newText", message.new_text().as_ref())
+            .flag_if("deletes", message.content.text().0 == DELETION_TEXT);
+    }
+    let object = reply(object, links.reply)
+        .flag_if(if message.is_deleted() { "deleted" } else { "edited" }, links.revision > 0);
+    let Some(quote) = &links.quote else { return object };
+    let author = nicknamed(Object::new().maybe("peerId", quote.author.as_ref()), quote.nick.as_ref());
+    object.raw("quote", &author.text("text", quote.content.text().0).line())
 }
 
 /// The lines of a batch as one text, if they have one subject, and are texts without line breaks.

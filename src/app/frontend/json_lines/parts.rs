@@ -73,7 +73,7 @@ impl<'a> Parts<'a> {
         match self.upload.take_if(|upload| upload.data.bytes.len() == upload.size) {
             Some(Upload { room, data, media_type, name: file, is_queued, .. }) => {
                 let command = Command::SendLarge { room, data, media_type, name: file };
-                let command = SendMode { is_queued, is_chained: false }.apply(command);
+                let command = SendMode { is_queued, ..SendMode::default() }.apply(command);
                 Step::Give(Parsed { command, name, id, typed: None })
             }
             None => Step::Answer(json::answer_line(name, id.as_deref(), &result)),

@@ -77,7 +77,15 @@ fn store(broker: &mut Broker, time_ms: u64) -> Message {
 }
 
 fn envelope(content: Content, time_ms: u64) -> Message {
-    Message { room: "den".parse().expect("a room"), author: None, nick: None, content, time_ms, id: [0; 32] }
+    Message {
+        room: "den".parse().expect("a room"),
+        author: None,
+        nick: None,
+        content,
+        time_ms,
+        id: [0; 32],
+        links: None,
+    }
 }
 
 /// Envelopes of another node: the payload of each is its number, and so is its time.

@@ -34,3 +34,8 @@ impl Interactive {
         match self {}
     }
 }
+
+/// No typed lines are kept.
+pub(crate) fn forget_withdrawn(_: Option<PathBuf>, _: &Handle) -> impl Future<Output = ()> + use<> {
+    std::future::ready(())
+}

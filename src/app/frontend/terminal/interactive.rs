@@ -12,7 +12,7 @@ use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 use smol::future;
 
-pub(crate) use self::history::history_file;
+pub(crate) use self::history::{forget_withdrawn, history_file};
 use self::{
     editor::{Edit, Editor},
     history::LineHistory,
@@ -274,10 +274,11 @@ impl<'a> Interactive<'a> {
         self.output.write_all(self.terminal.draw(text, &prompt, &self.editor).as_bytes()).await
     }
 
-    /// Remembers what words can be completed to.
+    /// Keeps up to date what words can be completed to, and which lines can be recalled.
     fn learn(&mut self, event: &Event) {
         match event {
             Event::Started(me) => me.rooms.iter().for_each(|room| self.words.learn_room(room)),
+            Event::Withdrawn(text) => self.editor.forget(&|line| history::betrays(line, text)),
             Event::RoomFounded(room) => self.words.learn_room(room),
             Event::MemberJoined { room, peer, nick } => {
                 self.words.learn_room(room);

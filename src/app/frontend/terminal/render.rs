@@ -66,7 +66,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         // The latest ones: a terminal has few lines, and /history shows more.
         Event::History(messages) => {
             let mut latest = messages.clone();
-            latest.retain(|message| message.content.is_conversation());
+            latest.retain(|message| message.content.is_conversation() && !is_redundant(message, messages));
             latest.drain(..latest.len().saturating_sub(limits::HISTORY_JOINED));
             style.answer(&Asked::history(), Answer::History(latest.first()?.room.clone(), latest))
         }
@@ -85,6 +85,10 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         Event::Mail(event) if features::MAIL.is_built => return mail(event, style),
         Event::Pairing(outcome) if features::PAIRING.is_built => paired(outcome),
         Event::Mail(_) | Event::Pairing(_) => return None,
+        Event::Withdrawn(text) if features::HAS_EDITING && style.terminal => {
+            format!("* the former text was: {}", printable(text))
+        }
+        Event::Withdrawn(_) => return None,
         Event::Problem(text) => format!("! {}", printable(text)),
         // These are for programs.
         Event::RoomTyping { .. }
@@ -111,7 +115,20 @@ fn said(message: &Message, author: Option<String>, style: Style<'_>) -> String {
     let mut lines = String::new();
     message.unpack(&mut |line| lines.extend([&heading, &printable(line.content.text().0), "\n"]));
     lines.pop();
+    if let Some(links) = message.links.as_ref().filter(|_| features::HAS_EDITING && style.terminal) {
+        let quote = links.quote.as_ref().and_then(|quote| {
+            Some((label(&quote.author?, quote.nick.as_ref(), style), quote.content.text().0))
+        });
+        lines += &text::links(links.revision > 0 && !message.is_deleted(), links.reply.is_some(), quote);
+    }
     lines
+}
+
+/// Whether a message is a correction that adds nothing to the lines that are shown with it.
+fn is_redundant(message: &Message, lines: &[Message]) -> bool {
+    message
+        .corrects()
+        .is_some_and(|line| message.is_deleted() || lines.iter().any(|other| other.id == line.id))
 }
 
 /// Whether an event is about the network, which `/status`, `/whoami` and `/peers` show when they are asked.
@@ -195,6 +212,7 @@ mod tests {
             content: Content::Text("hi".into()),
             time_ms: 0,
             id: [0; 32],
+            links: None,
         };
         let bus = EventBus::default();
         let (node, _inbox) = Handle::new(bus.clone());

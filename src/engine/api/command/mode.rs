@@ -1,6 +1,7 @@
 //! How a client wants its messages sent.
 
 use super::Command;
+use crate::base::model::links::LineRef;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SendMode {
@@ -9,6 +10,8 @@ pub(crate) struct SendMode {
     /// For [`Command::SendLines`]: none is sent unless the client's previous such command has sent all of its lines. So
     /// a client need not wait for that answer to keep its order.
     pub(crate) is_chained: bool,
+    /// The line that they answer.
+    pub(crate) reply: Option<LineRef>,
 }
 
 impl SendMode {

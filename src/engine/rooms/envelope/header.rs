@@ -26,6 +26,8 @@ pub(crate) struct Header {
     pub(crate) is_broker: bool,
     /// Of a retained value.
     pub(crate) version: Version,
+    /// Its links to other lines, as `links.rs` encodes them.
+    pub(crate) links: Vec<u8>,
 }
 
 impl Header {
@@ -64,6 +66,7 @@ impl Unverified {
             endings: content.endings.clone(),
             is_broker: content.kind == 3 && content.retain,
             version: Version(content.value_version),
+            links: if matches!(content.kind, 1 | 2) { content.links.clone() } else { Vec::new() },
         }
     }
 }

@@ -168,7 +168,11 @@ impl<A, W> Archive<A, W> {
             };
         }
         if self.is_writing {
-            let size = if let Write::Add(entry) | Write::Retain(entry) = &write { entry.size() } else { 0 };
+            let size = if let Write::Add(entry) | Write::Replace(entry) | Write::Retain(entry) = &write {
+                entry.size()
+            } else {
+                0
+            };
             let bytes = size + size_of::<Write>();
             writes.pending.push(write);
             writes.bytes += bytes;

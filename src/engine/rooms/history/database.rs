@@ -13,6 +13,7 @@ mod import;
 mod limits;
 mod lines;
 mod reading;
+mod replacing;
 mod rows;
 mod runs;
 mod space;

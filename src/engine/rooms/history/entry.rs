@@ -41,6 +41,8 @@ pub struct Entry {
     pub(crate) lead: u32,
     /// It refers to the body of a large value.
     pub(crate) is_large: bool,
+    /// The number of edits of its line, or [`DELETED`](crate::base::model::links::DELETED).
+    pub(crate) revision: u8,
     pub(crate) said: Dating,
     /// Its age in the history is counted from then.
     pub(crate) arrived: Steady,
@@ -85,6 +87,7 @@ impl Entry {
             lines: 1,
             lead: 0,
             is_large: false,
+            revision: 0,
             said: Dating::default(),
             arrived: 0,
             turn: None,
@@ -104,6 +107,25 @@ impl Entry {
 
     pub(crate) fn is_chat(&self) -> bool {
         self.author & 0b11 == Class::Chat as Author
+    }
+
+    /// Whether both are versions of one line.
+    pub(crate) fn is_same_line(&self, other: &Entry) -> bool {
+        let line =
+            |entry: &Entry| (entry.author(), entry.time, entry.place, entry.lead, entry.lines, entry.subject);
+        line(self) == line(other)
+    }
+
+    /// Whether it is a later version of the other one's line. IDs break a tie, so that the order of arrival decides nothing.
+    pub(crate) fn replaces(&self, other: &Entry) -> bool {
+        self.revision > 0 && self.is_same_line(other) && (self.revision, self.id) > (other.revision, other.id)
+    }
+
+    /// Brings a copy of an entry up to date. The copy keeps its ID, which is its position in a page.
+    pub(crate) fn update(&mut self, version: &Entry) {
+        if self.data.is_some() && version.replaces(self) {
+            (self.data, self.revision) = (version.data.clone(), version.revision);
+        }
     }
 
     pub(crate) fn run(&self) -> RunId {

@@ -206,6 +206,13 @@ pub(crate) const RETAINED_SAVE: Duration = Duration::from_secs(2);
 /// ... and the least time between two such writes: at most 8,640 a day, each of the new messages alone.
 pub(crate) const RETAINED_SAVE_EVERY: Duration = Duration::from_secs(10);
 
+/// Versions of one line whose IDs are remembered: twice what an honest author makes. In a private room any member can wrap a
+/// version anew, and those IDs count in the author's share.
+pub(crate) const VERSIONS: usize = 28;
+
+/// Bytes of replacements that wait for a disk that cannot be written: about a thousand deletions.
+pub(crate) const UNSTORED_REPLACEMENT_BYTES: usize = 1 << 20;
+
 /// Entries in a page of a query: as many as a reader decodes before other events have their turn.
 pub(crate) const QUERY_ENTRIES: usize = 256;
 

@@ -8,6 +8,7 @@
 mod answering;
 mod comparing;
 mod last;
+mod replacing;
 mod shares;
 
 use std::{

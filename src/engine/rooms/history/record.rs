@@ -14,6 +14,8 @@ use crate::base::model::{
 pub(crate) enum Write {
     /// A message. If the room has it already, only a missing turn is added.
     Add(Entry),
+    /// Another version of a line. It is dropped if the room does not have that line.
+    Replace(Entry),
     /// A message that waited has had its turn.
     Turn(Timestamp, MessageId, (u64, Origin)),
     /// The last value of its subject. It stays until it is replaced or released.

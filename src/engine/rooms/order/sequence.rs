@@ -183,6 +183,20 @@ impl Sequence {
         None
     }
 
+    pub(super) fn replace(&mut self, version: &Post) {
+        let line = |post: &Post| (post.time, post.place, post.lead, post.lines);
+        let rank = |post: &Post| post.message.as_ref().map(|message| (message.revision(), message.id));
+        for held in &mut self.held {
+            if line(&held.post) == line(version)
+                && rank(&held.post).is_some_and(|own| Some(own) < rank(version))
+            {
+                self.bytes -= held.bytes();
+                held.post.message.clone_from(&version.message);
+                self.bytes += held.bytes();
+            }
+        }
+    }
+
     /// Gives the first post its turn, if it follows the previous one or its wait `is_over`. Returns whether it has.
     pub(super) fn release(
         &mut self,

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use libp2p::PeerId;
+
 use super::{Context, Rooms, recovering::Received};
 use crate::{
     base::{
-        logs,
+        features, logs,
         metrics::Recall,
         model::{
             Room, Timestamp,
@@ -36,6 +38,12 @@ impl Rooms {
             let is_left = !self.joined.contains_key(&received.ended.room);
             if is_left || received.done == received.ended.envelopes.len() {
                 self.on_validated(received, cx);
+                continue;
+            }
+            if features::HAS_EDITING
+                && (self.preview(&mut received) || self.accept_previewed(&mut received, cx))
+            {
+                self.memory.received.push_front(received);
                 continue;
             }
             match self.accept_old(&mut received, cx) {
@@ -84,11 +92,13 @@ impl Rooms {
             return Ok(self.validate_kept(room, data, (id, Source::Neighbour), cx.stats).is_ok());
         }
 
+        let mut is_version = false;
         let opened = self.privacy.read(room, data, Source::Neighbour).and_then(|(message, admission)| {
             let (author, time, header) = (message.author(), message.time(), message.header());
             // A retained value that was dropped may come back.
             let was_here = self.has_had(room, &message, &id);
             if was_here && (!message.is_retained() || self.memory.history.is_last(room, time, &id)) {
+                is_version = message.may_have_versions() && (told.is_none() || header.revision() > 0);
                 return Ok(None);
             }
             let is_old = told.is_none() && time < self.memory.history.since(now);
@@ -107,16 +117,15 @@ impl Rooms {
                 message.verify_signature().map_err(|error| self.privacy.signature_error(room, error));
             Ok(Some((verified?, header, is_old || was_here)))
         });
+        if is_version {
+            self.accept_version(room, data, cx);
+        }
         let (envelope, header, is_last_only) = match opened {
             Ok(Some(opened)) if opened.0.body.is_said() => opened,
             Ok(_) => return Ok(false),
             // Other nodes may not know these keys, or may know later versions.
             Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
-                self.joined.get_mut(room).into_iter().for_each(|state| state.has_unread = true);
-                // A checkpoint keeps a neighbour that compares numbers from sending it again.
-                if told.is_none() {
-                    self.refuse(room, data, peer);
-                }
+                self.note_unread(room, data, peer, told.is_some());
                 return Ok(false);
             }
             Err(error) => {
@@ -128,6 +137,7 @@ impl Rooms {
                 return Err(error);
             }
         };
+        self.accept_replacements(room, &header, cx);
         let (author, time) = (&envelope.author, envelope.time);
         let may_send = *author == self.local
             || self.moderation.take_old(author, (time, envelope.body.lines()), paces, *began);
@@ -150,6 +160,15 @@ impl Rooms {
         Ok(self.post_recovered(room, post, entry, *lasted, cx))
     }
 
+    /// A neighbour has sent a message that this node cannot take now.
+    fn note_unread(&mut self, room: &Room, data: &[u8], peer: &PeerId, is_by_numbers: bool) {
+        self.joined.get_mut(room).into_iter().for_each(|state| state.has_unread = true);
+        // A checkpoint keeps a neighbour that compares numbers from sending it again.
+        if !is_by_numbers {
+            self.refuse(room, data, peer);
+        }
+    }
+
     /// Takes a retained value that has outlasted the messages around it, and so has no place in an order. Returns whether it wins.
     fn accept_last(&mut self, room: &Room, post: Post, mut entry: Entry, cx: &mut Context<'_>) -> bool {
         entry.turn = self.joined.get(room).map(|state| (state.order.ledger.counts.turns, Origin::Earlier));
@@ -162,7 +181,7 @@ impl Rooms {
     }
 
     /// Remembers and posts a valid message from an exchange that has `lasted` so long. Returns whether it is new.
-    fn post_recovered(
+    pub(super) fn post_recovered(
         &mut self,
         room: &Room,
         mut post: Post,

@@ -11,7 +11,7 @@ use crate::{
     base::{
         features,
         model::{
-            Timestamp,
+            Room, Timestamp,
             dating::{Steady, millis},
             post::{Origin, Post, Turn},
         },
@@ -39,6 +39,7 @@ use crate::{
 /// A part of the history for one reader.
 pub(super) struct Page {
     reader: Weak<()>,
+    room: Room,
     entries: VecDeque<Entry>,
     /// The turns of the room when it was asked for.
     turns: u64,
@@ -64,9 +65,17 @@ impl Page {
         Page { entries: found.entries.into(), has_more: found.next.is_some(), ..self }
     }
 
+    /// A line has a later version.
+    pub(super) fn update(&mut self, room: &Room, version: &Entry) {
+        if self.room == *room {
+            self.entries.iter_mut().for_each(|entry| entry.update(version));
+        }
+    }
+
     fn new(feed: &Feed, turns: u64) -> Self {
         Page {
             reader: Arc::downgrade(&feed.token),
+            room: feed.room.clone(),
             entries: VecDeque::new(),
             turns,
             has_more: false,

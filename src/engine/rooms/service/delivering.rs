@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use super::{Context, Rooms, privacy::recall_post};
 use crate::{
     base::{
-        logs,
+        features, logs,
         model::{
             Content, Message, Room, Timestamp,
             post::{Origin, Post, Turn},
@@ -216,6 +216,11 @@ impl Rooms {
         let is_earlier = post.is_earlier();
         if let Some(message) = &mut post.message {
             message.nick = post.nick.clone();
+            if let Some(links) = &mut message.links {
+                message.id = links.original.unwrap_or(message.id);
+                let reply = links.reply.filter(|_| features::HAS_EDITING);
+                links.quote = reply.and_then(|line| self.quote(room, line, post.time));
+            }
             if is_earlier {
                 self.update_retained(message, post.time);
             }
@@ -237,6 +242,9 @@ impl Rooms {
         };
         let (mut backlog, is_wanted) = (std::mem::take(&mut state.backlog), state.has_history);
         backlog.cut(self.clock.time());
+        if features::HAS_EDITING {
+            super::revising::quote_within(&mut backlog.messages);
+        }
         let (data, chat) = backlog.messages.into_iter().partition(|message| message.content.data().is_some());
         for messages in [chat, data] {
             if is_wanted && !Vec::is_empty(&messages) {
@@ -247,6 +255,22 @@ impl Rooms {
 }
 
 impl Backlog {
+    /// Takes a later version of a line, and drops the earlier text from corrections and quotes.
+    pub(super) fn replace(&mut self, version: &Message) {
+        for message in &mut self.messages {
+            let corrects = |message: &Message| message.links.as_ref()?.corrects;
+            let is_same = message.id == version.id
+                || message.time_ms == version.time_ms
+                    && corrects(version).is_some()
+                    && corrects(message) == corrects(version);
+            if is_same && message.author == version.author && message.revision() < version.revision() {
+                *message = version.clone();
+            } else if let Some(links) = &mut message.links {
+                links.quote.take_if(|quote| quote.id == version.id);
+            }
+        }
+    }
+
     fn push(&mut self, message: &Message, now: Timestamp) {
         let at = self.messages.partition_point(|other| other.time_ms <= message.time_ms);
         self.messages.insert(at, message.clone());

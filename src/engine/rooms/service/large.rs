@@ -6,6 +6,7 @@ use crate::{
         features,
         model::{
             MessageId, Room, Timestamp,
+            cursor::Author,
             dating::{Steady, millis},
             large::BodyId,
             post::{Origin, Post},
@@ -25,6 +26,9 @@ pub(crate) struct Reference {
     /// It was said a moment ago, so its body may still be on its way to the neighbours.
     pub(crate) is_young: bool,
 }
+
+/// The author and the timestamp of a line that may refer to a body.
+pub(crate) type Referrer = (Author, Timestamp);
 
 /// Names the message of a reference.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,6 +67,11 @@ impl Rooms {
 
     pub(crate) fn take_references(&mut self) -> Vec<Reference> {
         std::mem::take(&mut self.references)
+    }
+
+    /// The lines that were edited or deleted since the last call.
+    pub(crate) fn take_replaced(&mut self) -> Vec<(Room, Referrer)> {
+        std::mem::take(&mut self.replaced)
     }
 
     /// Whether a message is the last value of its subject.

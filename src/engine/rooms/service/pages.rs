@@ -5,7 +5,10 @@ use async_channel::Sender;
 
 use super::{Asker, Rooms, privacy::recall_post};
 use crate::{
-    base::model::{Data, Message, MessageId, Room, Timestamp, dating::Steady, post::Origin},
+    base::{
+        features,
+        model::{Data, Message, MessageId, Room, Timestamp, dating::Steady, post::Origin},
+    },
     engine::{
         api::{Answer, Earlier, Paging, Refusal, reply},
         rooms::history::{
@@ -107,6 +110,9 @@ impl Rooms {
         }
         listing.lines.retain(|line| line.time_ms >= listing.oldest_ms);
         listing.lines.reverse();
+        if features::HAS_EDITING {
+            super::revising::quote_within(&mut listing.lines);
+        }
         Some(std::mem::take(&mut listing.lines))
     }
 
@@ -142,7 +148,7 @@ impl Rooms {
             return lines;
         };
         self.present(room, &mut post);
-        let Some(message) = post.message else { return lines };
+        let Some(message) = post.message.filter(|message| message.corrects().is_none()) else { return lines };
         if has_attachments && message.content.attachment().is_some() {
             lines.push(*message);
         } else if message.content.is_chat() == matches!(wanted, Earlier::Conversation) {

@@ -11,7 +11,7 @@ use libp2p::{
 use super::{Context, joined::JoinedRoom, privacy::Privacy};
 use crate::{
     base::{
-        logs,
+        features, logs,
         model::{
             Collector, Content, MessageId, Nick, Room, Timestamp,
             cursor::Place,
@@ -26,7 +26,7 @@ use crate::{
             Settings,
             clock::PersistentClock,
             endings::Endings,
-            envelope::{self, Body, Header},
+            envelope::{self, Body, Header, links::Draft},
             limits,
             plain::Signer,
             private::Access,
@@ -49,6 +49,8 @@ pub(super) struct Publisher {
     pub(super) sending: Option<Box<Sending>>,
     /// The clients whose latest command has sent all of its lines, the latest first.
     pub(super) chains: Vec<u32>,
+    /// Counts the edits and deletions that this node has sent.
+    pub(super) corrections: u32,
     /// The rooms in which texts share envelopes.
     batch_texts: Vec<Room>,
     /// When a client of this node sent the latest message.
@@ -79,6 +81,8 @@ pub(super) struct Sending {
     pub(super) is_queued: bool,
     /// Those that are not sent yet.
     pub(super) lines: VecDeque<Line>,
+    /// Their links to another line.
+    pub(super) draft: Option<Draft>,
     /// The envelope of the first of them.
     pub(super) outgoing: Option<Outgoing>,
     pub(super) began: Instant,
@@ -149,6 +153,7 @@ impl Publisher {
             plain: settings.plain.then(|| Signer::new(key)),
             sending: None,
             chains: Vec::new(),
+            corrections: 0,
             batch_texts: settings.batch_texts.to_vec(),
             latest_sent: None,
             invitations: Collector::default(),
@@ -176,7 +181,7 @@ impl Publisher {
 
     /// Whether this node is an MQTT broker of a room.
     pub(super) fn is_broker(&self, room: &Room) -> bool {
-        crate::base::features::MQTT.is_built && self.mqtt_room.as_ref() == Some(room)
+        features::MQTT.is_built && self.mqtt_room.as_ref() == Some(room)
     }
 
     pub(super) fn announcement(&self, addrs: &[Multiaddr]) -> Body {
@@ -225,9 +230,10 @@ impl Publisher {
     }
 
     /// The next envelope for some lines, and how many it has.
-    pub(super) fn pack(&self, target: &Target<'_>, lines: &VecDeque<Line>) -> (Body, usize) {
+    pub(super) fn pack(&self, target: &Target<'_>, lines: &VecDeque<Line>, is_linked: bool) -> (Body, usize) {
         let first = &lines[0].0;
         let is_batched = lines.len() > 1
+            && !is_linked
             && (!first.is_chat() || !self.is_plain() && self.batch_texts.contains(target.room))
             // Readers at 0.2 lose what they cannot take at once. Only a signature for each line keeps their node slow enough.
             && !target.state.members.has_older(target.now);
@@ -249,6 +255,7 @@ impl Publisher {
         &self,
         target: &mut Target<'_>,
         body: &Body,
+        draft: Option<&Draft>,
     ) -> Result<Option<SealedMessage>, SendError> {
         let Target { room, state, privacy, clock, endings, steady, now } = target;
         let Some(topic) = privacy.topic(room) else { return Ok(None) };
@@ -276,6 +283,12 @@ impl Publisher {
         if state.place.number == 0 || !body.is_said() {
             header.endings = endings.encode(room, *steady);
         }
+        if let Some(draft) = draft.filter(|_| features::HAS_EDITING) {
+            header.links = draft.encode(time, &header, &|line, header| {
+                let data = envelope::seal_at(&self.key, &topic, &line.nick, (line.time, header), &line.body)?;
+                target.encrypt(&line.body, line.time, data)
+            })?;
+        }
         let data = match body {
             Body::Said(Content::Text(text)) if self.plain.is_some() => text.as_bytes().to_vec(),
             _ => envelope::seal_at(&self.key, &topic, &self.nick, (time, &header), body)?,
@@ -301,7 +314,7 @@ impl Publisher {
     /// Seals a retained value again if this node has learnt of a greater version while it waited.
     pub(super) fn refresh(&self, target: &mut Target<'_>, mut outgoing: Outgoing) -> Outgoing {
         if (1..=target.state.writer.seen.0).contains(&outgoing.sealed.header.version.0)
-            && let Ok(Some(sealed)) = self.seal(target, &outgoing.body)
+            && let Ok(Some(sealed)) = self.seal(target, &outgoing.body, None)
         {
             outgoing.sealed = sealed;
         }
@@ -312,7 +325,7 @@ impl Publisher {
     pub(super) fn reseal(&mut self, target: &mut Target<'_>) {
         let Some(mut sending) = self.sending.take_if(|sending| sending.room == *target.room) else { return };
         if let Some(outgoing) = &mut sending.outgoing
-            && let Ok(Some(sealed)) = self.seal(target, &outgoing.body)
+            && let Ok(Some(sealed)) = self.seal(target, &outgoing.body, sending.draft.as_ref())
         {
             outgoing.sealed = sealed;
         }

@@ -9,11 +9,14 @@ use super::{
     publisher::{Outgoing, Publisher, SealedMessage, SendError, Sending, Target},
 };
 use crate::{
-    base::model::{Content, MessageId, Room, post::Origin},
+    base::{
+        features,
+        model::{Content, MessageId, Room, post::Origin},
+    },
     engine::{
         api::{Answer, Event, Line, Refusal, SendMode, limits::SEND_LINES_TIME, line_id, reply},
         rooms::{
-            envelope::{Body, Envelope},
+            envelope::{Body, Envelope, links::Draft},
             history::Entry,
             limits,
         },
@@ -38,6 +41,18 @@ impl Rooms {
         &mut self,
         room: Option<Room>,
         lines: Vec<Line>,
+        mode: SendMode,
+        (client, answer): (u32, Option<Sender<Result<Answer, Refusal>>>),
+        cx: &mut Context<'_>,
+    ) {
+        self.send_linked(room, (lines, mode.reply.map(Draft::Reply)), mode, (client, answer), cx);
+    }
+
+    /// The same for lines with links to another one.
+    pub(super) fn send_linked(
+        &mut self,
+        room: Option<Room>,
+        (lines, draft): (Vec<Line>, Option<Draft>),
         mode: SendMode,
         (client, answer): (u32, Option<Sender<Result<Answer, Refusal>>>),
         cx: &mut Context<'_>,
@@ -71,6 +86,7 @@ impl Rooms {
             is_queued: mode.is_queued,
             began: self.now,
             lines: checked,
+            draft,
             outgoing: None,
             answer,
             ids: Vec::new(),
@@ -109,7 +125,7 @@ impl Rooms {
 
     /// Publishes an envelope, or keeps it for later if a peer has to take earlier ones first or is to come back.
     fn try_send(&mut self, sending: &mut Sending, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        let Sending { room, client, is_queued, lines, outgoing: kept, ids, .. } = sending;
+        let Sending { room, client, is_queued, lines, draft, outgoing: kept, ids, .. } = sending;
         let give_up = self.now + PUBLISH_PATIENCE;
         if lines.is_empty() {
             return Ok(());
@@ -120,8 +136,11 @@ impl Rooms {
         let outgoing = match kept.take() {
             Some(outgoing) => publisher.refresh(&mut target, outgoing),
             None => {
-                let (body, count) = publisher.pack(&target, lines);
-                match publisher.seal(&mut target, &body).map_err(|e| Refusal::Publish(e.to_string()))? {
+                let (body, count) = publisher.pack(&target, lines, draft.is_some());
+                match publisher
+                    .seal(&mut target, &body, draft.as_ref())
+                    .map_err(|e| Refusal::Publish(e.to_string()))?
+                {
                     Some(sealed) => Outgoing { body, count, sealed, give_up },
                     None => return Err(self.privacy.why_closed(room)),
                 }
@@ -165,6 +184,10 @@ impl Rooms {
             }
         };
         self.publisher.on_sent(self.now);
+        if let Some(Draft::Correction(change)) = draft.as_ref().filter(|_| features::HAS_EDITING) {
+            self.accept_replacements(room, &outgoing.sealed.header, cx);
+            self.on_corrected(room, change);
+        }
         self.on_sent(room, outgoing.body, &outgoing.sealed, (id, Origin::Client(*client)), cx);
         for (index, line) in lines.drain(..outgoing.count).enumerate() {
             match line.1 {
@@ -277,7 +300,7 @@ impl Rooms {
         cx: &mut Context<'_>,
     ) -> Result<(SealedMessage, MessageId), SendError> {
         let (publisher, mut target) = self.target(room).ok_or(SendError::NoPeers)?;
-        let sealed = publisher.seal(&mut target, body)?.ok_or(SendError::NoPeers)?;
+        let sealed = publisher.seal(&mut target, body, None)?.ok_or(SendError::NoPeers)?;
         publisher.hand_over(&target, &sealed, body, cx).map(|id| (sealed, id))
     }
 

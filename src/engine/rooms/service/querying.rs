@@ -36,11 +36,12 @@ impl Rooms {
         if let (Query::Runs(_), Some(found), Some(state)) = (query, &found, self.joined.get_mut(room)) {
             found.runs.iter().for_each(|run| state.order.ledger.merge(run.clone()));
         }
-        let found = match found {
+        let mut found = match found {
             Some(found) if store.archive.has_failed() => self.add_unstored(room, query, found, store),
             Some(found) => found,
             None => self.find(room, query, Steady::MIN),
         };
+        store.update(room, &mut found.entries);
         self.on_found(room, asker, found);
     }
 
@@ -102,6 +103,7 @@ impl Rooms {
                     self.memory.history.put(room, entry);
                 }
             }
+            Asker::Lookup(lookup) => self.on_lookup(room, lookup, &found),
             Asker::Ledger => {}
         }
     }

@@ -1,6 +1,9 @@
 //! Recovery: this node compares its history with its neighbours'.
 
-use std::time::{Duration, Instant};
+use std::{
+    cmp::Reverse,
+    time::{Duration, Instant},
+};
 
 use libp2p::PeerId;
 
@@ -37,6 +40,9 @@ use crate::{
     net::protocols::StreamEvent,
 };
 
+/// The timestamp, the revision and the data of a replacement.
+type Previewed = ((Timestamp, Reverse<u8>), Vec<u8>);
+
 /// An exchange whose envelopes are validated one after the other.
 pub(super) struct Received {
     pub(super) ended: Ended,
@@ -52,6 +58,10 @@ pub(super) struct Received {
     pub(super) lasted: Steady,
     /// Gossip is still spreading all of them.
     pub(super) is_spreading: bool,
+    /// How many of them were searched for replacements.
+    pub(super) previewed: usize,
+    /// Those replacements. The last one is due first.
+    pub(super) replacements: Vec<Previewed>,
 }
 
 impl Rooms {
@@ -175,6 +185,14 @@ impl Rooms {
         Terms { budget, is_keeper, since: Timestamp::default() }
     }
 
+    /// The timestamp that a message names, unchecked.
+    pub(super) fn time_of(&self, room: &Room, data: &[u8]) -> Timestamp {
+        match self.privacy.keys.has(room) {
+            true => self.privacy.keys.time_of(room, data).unwrap_or_default(),
+            false => envelope::time_of(data),
+        }
+    }
+
     pub(super) fn on_ended(&mut self, mut ended: Ended, cx: &mut Context<'_>) {
         let (room, peer) = (&ended.room, ended.peer);
         if ended.is_proven() && self.admits(room, &peer, None) {
@@ -182,10 +200,6 @@ impl Rooms {
         }
         self.on_progress(&ended);
         self.acknowledge_by_exchange(&ended, cx);
-        let time_of = |data: &[u8]| match self.privacy.keys.has(room) {
-            true => self.privacy.keys.time_of(room, data).unwrap_or_default(),
-            false => envelope::time_of(data),
-        };
         let (steady, lasted) = (self.steady(), millis(self.now - ended.began));
         let mut told = ended
             .by_numbers
@@ -193,7 +207,7 @@ impl Rooms {
             .flat_map(|outcome| &outcome.datings)
             .map(|word| numbers::decode_dating(*word, steady));
         let mut dated: Vec<_> =
-            ended.envelopes.drain(..).map(|data| (time_of(&data), (data, told.next()))).collect();
+            ended.envelopes.drain(..).map(|data| (self.time_of(room, &data), (data, told.next()))).collect();
         dated.sort_by_key(|(time, _)| *time);
         let latest = dated.last().map_or_else(Timestamp::default, |(time, _)| *time);
         let recent = self.clock.time().back(limits::SPREADING);
@@ -209,6 +223,8 @@ impl Rooms {
             lasted,
             paces: AuthorRates::default(),
             is_spreading,
+            previewed: 0,
+            replacements: Vec::new(),
         };
         match received.ended.envelopes.len() {
             0 => self.on_validated(received, cx),

@@ -25,7 +25,7 @@ use crate::{
                 database::Database,
                 disk,
                 ledger::{Counts, Ledger},
-                limits::{FIRST_EXPIRY, HISTORY_SAVE},
+                limits::{FIRST_EXPIRY, HISTORY_SAVE, UNSTORED_REPLACEMENT_BYTES},
                 query::Query,
                 record::{Import, Opened, StoredRoom, Write},
             },
@@ -50,6 +50,10 @@ pub(super) struct Store {
     pub(super) conversations: Vec<Room>,
     /// When messages first expire in this run of the node, unless they have.
     first_expiry: Option<Instant>,
+    /// Replacements that are not committed yet. The memory may not have their lines.
+    replacements: Vec<(Room, Entry)>,
+    /// The replacements within imported corrections, which an older version has not applied.
+    imported: Vec<(Room, Vec<u8>)>,
 }
 
 /// What is passed on when the messages so far are stored.
@@ -68,11 +72,14 @@ impl Store {
         history: &mut History,
         (time, now): (Timestamp, Instant),
     ) -> (Self, Steady) {
-        let (database, opened) =
-            match Database::open(dir, settings.disk, time, &mut |room, data| describe(privacy, room, data)) {
-                Ok((database, opened)) => (Ok(database), opened),
-                Err(e) => (Err(e), Opened { age: settings.keep.age, ..Opened::default() }),
-            };
+        let mut imported = Vec::new();
+        let mut import = |room: &Room, data: &[u8]| {
+            describe(privacy, room, data, &mut |data| imported.push((room.clone(), data.to_vec())))
+        };
+        let (database, opened) = match Database::open(dir, settings.disk, time, &mut import) {
+            Ok((database, opened)) => (Ok(database), opened),
+            Err(e) => (Err(e), Opened { age: settings.keep.age, ..Opened::default() }),
+        };
         *history = History::new(Keep { age: opened.age, ..settings.keep });
         if database.is_err() {
             read_unimported(dir, privacy, settings.deny, history);
@@ -85,12 +92,14 @@ impl Store {
             restored: Vec::new(),
             conversations: Vec::new(),
             first_expiry: Some(now + FIRST_EXPIRY),
+            replacements: Vec::new(),
+            imported,
         };
         for stored in opened.rooms {
             let StoredRoom { room, turns, changes, .. } = stored;
             for Entry { data, said, arrived, turn, .. } in stored.retained {
                 if let Some(Import::Message(mut entry, author, _)) =
-                    data.map(|data| describe(privacy, &room, &data))
+                    data.map(|data| describe(privacy, &room, &data, &mut |_| {}))
                     && !settings.deny.contains(&author)
                 {
                     (entry.said, entry.arrived, entry.turn) = (said, arrived, turn);
@@ -112,6 +121,23 @@ impl Store {
     pub(super) fn deny(&mut self, authors: &[PeerId], now: Instant) {
         for room in self.archive.rooms() {
             authors.iter().for_each(|author| self.archive.write(&room, Write::Deny(author_of(author)), now));
+        }
+    }
+
+    /// Writes another version of a line.
+    pub(super) fn replace(&mut self, room: &Room, version: &Entry, now: Instant) {
+        self.archive.write(room, Write::Replace(version.clone()), now);
+        self.replacements.retain(|(other, entry)| other != room || !version.replaces(entry));
+        let bytes: usize = self.replacements.iter().map(|(_, entry)| entry.size()).sum();
+        if version.revision > 0 && bytes < UNSTORED_REPLACEMENT_BYTES {
+            self.replacements.push((room.clone(), version.clone()));
+        }
+    }
+
+    /// Brings an answer of the disk up to date: a replacement may have come after the query, or may not be written.
+    pub(super) fn update(&self, room: &Room, entries: &mut [Entry]) {
+        for (_, version) in self.replacements.iter().filter(|(other, _)| other == room) {
+            entries.iter_mut().for_each(|entry| entry.update(version));
         }
     }
 
@@ -143,6 +169,7 @@ impl Store {
     pub(super) fn forget(&mut self, room: &Room, now: Instant) {
         self.parked.remove(room);
         self.unopened.remove(room);
+        self.replacements.retain(|(other, _)| other != room);
         self.conversations.retain(|other| other != room);
         self.archive.write(room, Write::Forget, now);
     }
@@ -243,7 +270,7 @@ impl Rooms {
         let (steady, now, history) = (self.steady(), self.now, &self.memory.history);
         let Some(Some(store)) = self.memory.store.get_mut() else { return };
         let archive = &mut store.archive;
-
+        store.replacements.retain(|(_, entry)| entry.arrived >= archive.committed);
         if archive.resume(is_last, now) {
             // Memory may also have messages from the files of 0.3.
             let has_had_data = archive.has_had_data;
@@ -256,6 +283,9 @@ impl Rooms {
                 let values = history.retained(&room).filter(is_new).cloned().map(Write::Retain);
                 let rule = store.conversations.contains(&room).then_some(Write::KeepConversation);
                 messages.chain(values).chain(rule).for_each(|write| archive.write(&room, write, now));
+            }
+            for (room, entry) in &store.replacements {
+                archive.write(room, Write::Replace(entry.clone()), now);
             }
             archive.has_had_data = has_had_data;
         }
@@ -292,6 +322,14 @@ impl Rooms {
                 self.post(room, post, true, cx);
             }
         }
+        let imported = self
+            .memory
+            .store_mut()
+            .into_iter()
+            .flat_map(|store| store.imported.extract_if(.., |(other, _)| other == room));
+        for (_, data) in imported.collect::<Vec<_>>().iter().rev() {
+            self.accept_version(room, data, cx);
+        }
     }
 }
 
@@ -300,7 +338,7 @@ fn read_unimported(dir: &Path, privacy: &Privacy, denied: &[PeerId], history: &m
     // The database's fault tells of a directory that cannot be read.
     for number in disk::own_files(dir).unwrap_or_default() {
         disk::decode(&disk::read(&disk::path(dir, number)).unwrap_or_default(), &mut |room, data| {
-            if let Import::Message(entry, author, _) = describe(privacy, &room, data)
+            if let Import::Message(entry, author, _) = describe(privacy, &room, data, &mut |_| {})
                 && !denied.contains(&author)
             {
                 if entry.subject != 0 {
@@ -312,11 +350,12 @@ fn read_unimported(dir: &Path, privacy: &Privacy, denied: &[PeerId], history: &m
     }
 }
 
-/// What the history has to know of a stored message.
-fn describe(privacy: &Privacy, room: &Room, data: &[u8]) -> Import {
+/// What the history has to know of a stored message. `carried` gets the replacements of a correction.
+fn describe(privacy: &Privacy, room: &Room, data: &[u8], carried: &mut dyn FnMut(&[u8])) -> Import {
     let id = message_id(data);
     if let Ok((message, _)) = privacy.read(room, data, Source::Memory) {
         let (header, envelope) = (message.header(), message.trust());
+        header.replacements().into_iter().for_each(carried);
         return Import::Message(
             Entry::of(&envelope, &header, id, data),
             envelope.author,

@@ -127,6 +127,8 @@ impl Rooms {
                 if let Body::Unknown(kind @ (marks::TYPING | marks::MISSING)) = envelope.body {
                     return self.on_mark(&envelope, &header, kind, &missing).map(|()| Some(author));
                 }
+                // Even above its rate, an author can take back a line.
+                self.accept_replacements(room, &header, cx);
                 if !self.moderation.take(&author, envelope.body.lines(), self.now) {
                     self.ignore(self.live_post(envelope, &header, id, Origin::Gossip), room, cx);
                     return Err(Validation::Ignored);
@@ -291,6 +293,7 @@ impl Rooms {
             content,
             time_ms: self.clock.header(time).shown(time).ms(),
             id,
+            links: None,
         };
         let said = Dating { at: self.steady(), is_exact: true, is_dated: true };
         let head = Post::head(author, None, time, Place::default());

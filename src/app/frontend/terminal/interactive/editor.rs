@@ -51,6 +51,12 @@ impl Editor {
         Editor { history: history.into_iter().collect(), ..Editor::default() }
     }
 
+    /// Removes earlier lines.
+    pub(super) fn forget(&mut self, is_unwanted: &dyn Fn(&str) -> bool) {
+        self.history.retain(|line| !is_unwanted(line));
+        self.recalled = None;
+    }
+
     /// What is typed so far.
     pub(super) fn text(&self) -> &str {
         &self.text

@@ -2,16 +2,17 @@
 
 use std::{
     fs,
-    io::{Read, Seek, SeekFrom, Write},
+    io::{self, Read, Seek, SeekFrom, Write},
     os::unix::fs::OpenOptionsExt,
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use rustix::fs::OFlags;
 
 use crate::{
     app::frontend::limits,
-    base::{files, model::Invitation},
+    base::{files, logs, model::Invitation},
+    engine::api::{Event, Handle, Item},
 };
 
 /// The path of the file. `former`: its path in 0.2, which `--history` may name as a directory. A file there is renamed; if
@@ -28,6 +29,43 @@ pub(crate) fn history_file(former: PathBuf) -> PathBuf {
     } else {
         path
     }
+}
+
+/// Removes from the file each text that the node edits or deletes, also while no terminal is there.
+pub(crate) fn forget_withdrawn(path: Option<PathBuf>, node: &Handle) -> impl Future<Output = ()> + use<> {
+    let (_, events) = node.subscribe_to(|event| matches!(event, Event::Withdrawn(_)));
+    async move {
+        while let Some(item) = events.recv().await {
+            if let (Item::Event(event), Some(path)) = (item, &path)
+                && let Event::Withdrawn(text) = &*event
+                && let Err(e) = forget(path, text)
+            {
+                logs::warn!("cannot remove a deleted text from '{}': {e}; delete that file", path.display());
+            }
+        }
+    }
+}
+
+/// Whether a typed line has sent a text, or may name it by one of its words.
+pub(super) fn betrays(line: &str, text: &str) -> bool {
+    let (line, text) = (line.trim(), text.trim());
+    let is_command = ["/me ", "/reply ", "/edit ", "//"].iter().any(|command| line.starts_with(command));
+    line == text || is_command && line.ends_with(text) || names_own_line(line)
+}
+
+fn names_own_line(line: &str) -> bool {
+    line.starts_with("/delete ") || line.starts_with("/edit ^")
+}
+
+fn forget(path: &Path, text: &str) -> io::Result<()> {
+    // Nothing was typed yet, or the path leads to /dev/null.
+    if !path.is_file() {
+        return Ok(());
+    }
+    let bytes = fs::read(path)?;
+    let before = String::from_utf8_lossy(&bytes);
+    let after: String = before.split_inclusive('\n').filter(|line| !betrays(line, text)).collect();
+    if after == before { Ok(()) } else { files::write_atomically(&path.canonicalize()?, after.as_bytes()) }
 }
 
 pub(super) struct LineHistory {
@@ -68,7 +106,11 @@ impl LineHistory {
     /// Adds a line. One that cannot be written is only in memory, and so are a paste of several and the key of a private room.
     pub(super) fn append(&self, line: &str) {
         let line = line.trim_end_matches('\n');
-        if !line.trim().is_empty() && !line.contains('\n') && Invitation::hide_secrets(line) == line {
+        if !line.trim().is_empty()
+            && !line.contains('\n')
+            && !names_own_line(line)
+            && Invitation::hide_secrets(line) == line
+        {
             self.write(line);
         }
     }

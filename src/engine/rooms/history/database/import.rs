@@ -136,11 +136,12 @@ impl Work<'_> {
 
     fn import(&mut self, Old { room, mut entry, data, author, nick }: Old<'_>) -> Result<()> {
         let room = self.books.find_or_add(&room);
-        if self.find(room, entry.time, &entry.id)?.is_some() {
+        entry.data = data.map(Into::into);
+        if self.find(room, entry.time, &entry.id)?.is_some() || self.replace(room, &entry)? {
             return Ok(());
         }
         let tally = self.books.edit(room);
-        (entry.data, entry.turn) = (data.map(Into::into), Some((tally.turns, Origin::Earlier)));
+        entry.turn = Some((tally.turns, Origin::Earlier));
         let (turns, changes) = (tally.turns + u64::from(entry.lines), tally.changes + 1);
         (tally.turns, tally.changes) = (turns, changes);
         self.add(room, &entry)?;

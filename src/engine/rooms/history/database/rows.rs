@@ -7,6 +7,7 @@
 //! | `wall` | The arrival in milliseconds since 1970, if the message is dated. |
 //! | `size` | Bytes of `data`, or null. |
 //! | `exact` | The start for which `said` is exact, or 0. |
+//! | `version` | Of an edited or deleted line, the negative of its revision. |
 //! | `start` | The start in which the message had its turn, and for which `origin` holds. |
 
 use std::{ops::Range, sync::Arc};
@@ -91,6 +92,10 @@ pub(super) fn lane_of(entry: &Entry) -> i64 {
     i64::from(!entry.is_chat()) * NOT_CHAT + i64::from(entry.said.is_dated) * DATED
 }
 
+pub(super) fn version_column(entry: &Entry) -> i64 {
+    if entry.revision > 0 { -i64::from(entry.revision) } else { entry.version.0 as i64 }
+}
+
 pub(super) fn origin_column(origin: Origin) -> i64 {
     match origin {
         Origin::Client(client) => client.into(),
@@ -156,7 +161,7 @@ impl Work<'_> {
             entry.turn.map(|(turn, _)| signed(turn)),
             entry.turn.map_or(0, |(_, origin)| origin_column(origin)),
             start,
-            entry.version.0 as i64,
+            version_column(entry),
             entry.data.as_deref(),
         ];
         self.sql.change(text, values)?;
@@ -217,6 +222,7 @@ fn decode(row: &Row<'_>, start: i64) -> Option<Entry> {
         lines: small(6)?,
         lead: small(7)?,
         is_large: number(8)? != 0,
+        revision: number(16)?.wrapping_neg().try_into().ok().filter(|_| number(3) == Some(0)).unwrap_or(0),
         said: Dating { at: number(9)?, is_exact: number(10)? == start, is_dated: number(11)? != 0 },
         arrived: number(12)?,
         turn: number(13).map(|turn| (turn as u64, origin)),

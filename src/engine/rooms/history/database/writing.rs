@@ -25,11 +25,19 @@ impl Work<'_> {
                 Write::Add(entry) => match (self.find(room, entry.time, &entry.id)?, entry.turn) {
                     (None, _) => {
                         self.make_room(entry.size())?;
-                        self.add(room, &entry)?;
+                        if !self.replace(room, &entry)? {
+                            self.add(room, &entry)?;
+                        }
                     }
                     (Some(_), Some(turn)) => self.set_turn(room, entry.time, &entry.id, turn)?,
                     (Some(_), None) => {}
                 },
+                Write::Replace(entry) => {
+                    if self.find(room, entry.time, &entry.id)?.is_none() {
+                        self.make_room(entry.size())?;
+                        self.replace(room, &entry)?;
+                    }
+                }
                 Write::Turn(time, id, turn) => self.set_turn(room, time, &id, turn)?,
                 Write::Retain(entry) => {
                     let text = "SELECT ifnull(size, 0) FROM retained WHERE room = ? AND subject = ?";

@@ -1,0 +1,105 @@
+//! The commands that answer, edit and delete a chat line. A shell names the line in an operand. A chat names it by a first word
+//! that begins with `^`, or else means the latest line.
+
+use super::{
+    row::{Row, command, operand, option, variant_of},
+    usage::first_word,
+};
+use crate::{
+    app::{
+        cli::{Spec, Times},
+        frontend::json::{BadLine, Fields, Reading, quote},
+    },
+    base::{
+        features::{self, HISTORY},
+        model::links::LineRef,
+    },
+    engine::api::{
+        Command, SendMode,
+        revising::{Deed, LineName, LineWish, parse_id},
+    },
+};
+
+const IN_ROOM: Spec = option("room", "name", "room (default: the node's first one)").fills("room");
+const LINE: Spec =
+    operand("message", "a word of the message, or its ID; the latest one that fits").fills("match");
+const TEXT: Spec = operand("text", "the new text").fills("text").times(Times::Many);
+const TYPED: Spec = operand("[^word] text", "").fills("text").times(Times::Many);
+
+pub(super) const REPLY: Row = command("reply", |f| wish(f, named(f)?, Deed::Reply(f.text("text")?.into())))
+    .takes(&[IN_ROOM, LINE, TEXT])
+    .shell("reply", "Answer a message of a room.")
+    .says("replied in {@room}")
+    .only_with(HISTORY);
+
+pub(super) const EDIT: Row = command("edit", |f| wish(f, named(f)?, Deed::Edit(f.text("text")?.into())))
+    .takes(&[IN_ROOM, LINE, TEXT])
+    .shell("edit", "Change the text of one of this node's messages.")
+    .says("edited in {@room}")
+    .only_with(HISTORY);
+
+pub(super) const DELETE: Row = command("delete", |f| wish(f, named(f)?, Deed::Delete))
+    .takes(&[IN_ROOM, LINE])
+    .shell("delete", "Delete one of this node's messages or attachments, also at the other members.")
+    .says("deleted in {@room}")
+    .only_with(HISTORY);
+
+pub(super) const TYPED_REPLY: Row = variant_of("reply", |f| typed(f, Deed::Reply))
+    .takes(&[TYPED])
+    .chat("reply", "answer the last line [with WORD]")
+    .only_with(HISTORY);
+
+pub(super) const TYPED_EDIT: Row = variant_of("edit", |f| typed(f, Deed::Edit))
+    .takes(&[TYPED])
+    .chat("edit", "change your last line [with WORD]")
+    .tells("edited")
+    .only_with(HISTORY);
+
+pub(super) const TYPED_DELETE: Row = variant_of("delete", |f| {
+    wish(f, if f.value.has("match") { named(f)? } else { LineName::Latest }, Deed::Delete)
+})
+.takes(&[operand("^word", "").fills("match").times(Times::Optional)])
+.chat("delete", "delete your last line [with WORD]")
+.tells("deleted")
+.only_with(HISTORY);
+
+/// The mode of `send`. To a program of 0.3, a field `replyTo` is its own, so only a message ID counts.
+pub(super) fn send_mode(fields: &Fields) -> SendMode {
+    let id = if features::HAS_EDITING { parse_id(fields.value.text("replyTo")) } else { None };
+    let reply = id.map(|id| LineRef { id, time_ms: fields.whole("replyTimeMs").unwrap_or(0) });
+    SendMode { reply, ..fields.mode() }
+}
+
+fn wish(fields: &Fields, name: LineName, deed: Deed) -> Result<Command, BadLine> {
+    Ok(fields.mode().apply(Command::Revise(Box::new(LineWish {
+        room: fields.room()?,
+        name,
+        deed,
+        found: None,
+    }))))
+}
+
+fn named(fields: &Fields) -> Result<LineName, BadLine> {
+    let bad =
+        |word, why| BadLine::new("bad_value", format!("'{}' names no message; give {why}", quote(word)));
+    match fields.optional("match")?.filter(|_| !fields.value.has("messageId")) {
+        Some(given) => match given.strip_prefix('^').unwrap_or(given).trim() {
+            "" => Err(bad(given, "a word of it, or its ID")),
+            word => Ok(LineName::of(word)),
+        },
+        None => {
+            let word = fields.text("messageId")?;
+            parse_id(word).map(LineName::Id).ok_or_else(|| bad(word, "the 64 digits of its messageId"))
+        }
+    }
+}
+
+fn typed(fields: &Fields, deed: fn(String) -> Deed) -> Result<Command, BadLine> {
+    let text = fields.text("text")?;
+    let (first, rest) = first_word(text);
+    // `^^` and `^_^` are text.
+    match first.strip_prefix('^').filter(|word| !word.is_empty() && !word.ends_with('^')) {
+        Some(word) => wish(fields, LineName::of(word), deed(rest.trim_start().into())),
+        None => wish(fields, LineName::Latest, deed(text.into())),
+    }
+}

@@ -1,0 +1,111 @@
+//! The commands that answer, edit or delete a chat line.
+
+use std::{fmt, sync::Arc};
+
+use crate::base::model::{Message, MessageId, Room, limits::NICK_BYTES, links::LineRef};
+
+/// What a user wants to do with a line. The node gets it twice: to find the line, and then to send.
+#[derive(Clone, Debug)]
+pub(crate) struct LineWish {
+    pub(crate) room: Option<Room>,
+    pub(crate) name: LineName,
+    pub(crate) deed: Deed,
+    /// The node's first answer, which a `Handle` fills in.
+    pub(crate) found: Option<Box<FoundLine>>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Deed {
+    Reply(String),
+    Edit(String),
+    Delete,
+}
+
+/// How a user names a line. Of several that fit, the latest one is meant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LineName {
+    /// For a reply the latest line of another member, and otherwise the latest own line.
+    Latest,
+    Id(MessageId),
+    /// Its [handle](Message::handle), or a part of its text. In lower case.
+    Word(String),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct FoundLine {
+    pub(crate) room: Room,
+    pub(crate) message: Message,
+    /// Its envelope, as the history has it.
+    pub(crate) data: Arc<[u8]>,
+    /// How many corrections the node had sent before the lookup. After another one, `data` may be outdated.
+    pub(crate) corrections: u32,
+}
+
+impl LineWish {
+    /// The text that the wish would send.
+    pub(crate) fn text(&self) -> &str {
+        if let Deed::Reply(text) | Deed::Edit(text) = &self.deed { text } else { "" }
+    }
+
+    /// The words behind "no message" in an error.
+    pub(crate) fn describe(&self) -> String {
+        match (&self.name, &self.deed) {
+            (LineName::Latest, Deed::Reply(_)) => "of another member".into(),
+            (LineName::Latest, _) => "of yours".into(),
+            (name, _) => format!("'{name}'"),
+        }
+    }
+}
+
+impl LineName {
+    /// A whole message ID, or else a word.
+    pub(crate) fn of(word: &str) -> Self {
+        parse_id(word).map_or_else(|| LineName::Word(lower_case(word)), LineName::Id)
+    }
+
+    pub(crate) fn fits(&self, line: &Message) -> bool {
+        match self {
+            LineName::Latest => !line.is_deleted(),
+            LineName::Id(id) => line.id == *id,
+            LineName::Word(word) => {
+                line.handle() == *word || !line.is_deleted() && lower_case(&line.words()).contains(word)
+            }
+        }
+    }
+}
+
+impl fmt::Display for LineName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            LineName::Latest => Ok(()),
+            LineName::Id(id) => id.iter().try_for_each(|byte| write!(f, "{byte:02x}")),
+            LineName::Word(word) => write!(f, "{:.NICK_BYTES$}", word.replace(char::is_control, " ")),
+        }
+    }
+}
+
+impl FoundLine {
+    pub(crate) fn line(&self) -> LineRef {
+        LineRef { id: self.message.id, time_ms: self.message.time_ms }
+    }
+}
+
+impl Message {
+    /// Its text, or the name of its attachment.
+    pub(crate) fn words(&self) -> String {
+        self.content.attachment().map_or_else(|| self.content.text().0.into(), |large| large.name)
+    }
+}
+
+/// A message ID in 64 hexadecimal digits.
+pub(crate) fn parse_id(word: &str) -> Option<MessageId> {
+    let (mut id, mut digits) = ([0; _], word.chars().map(|digit| digit.to_digit(16)));
+    for byte in &mut id {
+        *byte = (digits.next()?? << 4 | digits.next()??) as u8;
+    }
+    digits.next().is_none().then_some(id)
+}
+
+fn lower_case(text: &str) -> String {
+    text.chars().flat_map(char::to_lowercase).collect()
+}

@@ -1,0 +1,172 @@
+//! Field 22 of a text or an action: its [links](crate::base::model::links) to other lines. Pure.
+//!
+//! ```proto
+//! message Links {
+//!   bytes  reply       = 1;  // the line that it answers: ID (32 bytes) and shown time in milliseconds (8)
+//!   bytes  corrects    = 2;  // of a correction: the line that it changes, in the same form
+//!   uint32 revision    = 3;  // of a replacement: the number of the edit, or 255 if the line is deleted
+//!   bytes  original    = 4;  // of a replacement: the ID of the first version
+//!   bytes  corrections = 5;  // of an edit: timestamp (8), place (12) and lead (4) of each correction that has edited the line
+//!   repeated bytes replacements = 6;  // of a correction: envelopes, or frames in a private room
+//! }
+//! ```
+//! Numbers within bytes are big-endian. A malformed field counts as absent, because older nodes forward it.
+
+use super::{Body, Envelope, Header, Unverified};
+use crate::{
+    base::{
+        model::{
+            Content, Timestamp,
+            cursor::Place,
+            links::{DELETED, DELETED_TEXT, EDIT_TEXT, LineRef, Links},
+        },
+        protobuf::{Fields, Value, write_bytes, write_varints},
+    },
+    engine::rooms::limits,
+};
+
+const REPLY: u64 = 1;
+const CORRECTS: u64 = 2;
+const REVISION: u64 = 3;
+const ORIGINAL: u64 = 4;
+const CORRECTIONS: u64 = 5;
+const REPLACEMENTS: u64 = 6;
+
+/// Bytes of an item of `corrections`.
+const CORRECTION_BYTES: usize = 24;
+
+/// The links of a line that is yet to be sealed.
+pub(crate) enum Draft {
+    Reply(LineRef),
+    Correction(Box<Change>),
+}
+
+/// An edit or a deletion.
+pub(crate) struct Change {
+    pub(crate) line: LineRef,
+    /// The line's current version.
+    pub(crate) envelope: Envelope,
+    pub(crate) header: Header,
+    /// `None` deletes the line.
+    pub(crate) text: Option<String>,
+}
+
+/// Signs a replacement, and encrypts it in a private room.
+type Seal<'a, E> = &'a dyn Fn(&Envelope, &Header) -> Result<Vec<u8>, E>;
+
+impl Header {
+    /// 0 for the first version of a line. Only a numbered line can have another one.
+    pub(crate) fn revision(&self) -> u8 {
+        let number = Fields(&self.links).number(REVISION).filter(|_| self.place.run != 0);
+        number.and_then(|number| number.try_into().ok()).unwrap_or(0)
+    }
+
+    /// The replacements that a correction carries. They are not validated.
+    pub(crate) fn replacements(&self) -> Vec<&[u8]> {
+        let mut all = Vec::new();
+        for field in Fields(&self.links) {
+            if let (REPLACEMENTS, Value::Bytes(data)) = field
+                && all.len() <= usize::from(limits::EDITS)
+            {
+                all.push(data);
+            }
+        }
+        all
+    }
+
+    pub(super) fn decode_links(&self) -> Option<Box<Links>> {
+        let (fields, revision) = (Fields(&self.links), self.revision());
+        (!self.links.is_empty()).then(|| {
+            Box::new(Links {
+                reply: LineRef::decode(fields.bytes(REPLY)),
+                quote: None,
+                corrects: LineRef::decode(fields.bytes(CORRECTS)),
+                revision,
+                original: fields.bytes(ORIGINAL).try_into().ok().filter(|_| revision > 0),
+            })
+        })
+    }
+}
+
+impl Unverified {
+    /// Whether it is a numbered text, action or attachment.
+    pub(crate) fn may_have_versions(&self) -> bool {
+        self.place_of_lines().is_some()
+            && (self.content.kind != 5 || self.content.text == crate::base::model::large::ATTACHMENT)
+    }
+}
+
+impl Draft {
+    /// The field for a line with this timestamp and header.
+    pub(crate) fn encode<E>(
+        &self,
+        time: Timestamp,
+        header: &Header,
+        seal: Seal<'_, E>,
+    ) -> Result<Vec<u8>, E> {
+        let change = match self {
+            Draft::Reply(line) => return Ok(field(REPLY, &line.encode())),
+            Draft::Correction(change) => change,
+        };
+        let versions = match &change.text {
+            Some(text) => vec![change.edited(text, time, header)],
+            None => change.deleted(),
+        };
+        let mut links = field(CORRECTS, &change.line.encode());
+        for (envelope, header) in &versions {
+            write_bytes(&mut links, REPLACEMENTS, &seal(envelope, header)?);
+        }
+        Ok(links)
+    }
+}
+
+impl Change {
+    /// The replacement for an edit. It lists the correction that carries it, which has this timestamp and header.
+    fn edited(&self, text: &str, time: Timestamp, header: &Header) -> (Envelope, Header) {
+        let before = Fields(&self.header.links);
+        let mut links =
+            with_revision(field(ORIGINAL, &self.line.id), self.header.revision().saturating_add(1));
+        let (time, place, lead) =
+            (time.bits().to_be_bytes(), header.place.encode(), header.lead.to_be_bytes());
+        write_bytes(&mut links, CORRECTIONS, &[before.bytes(CORRECTIONS), &time, &place, &lead].concat());
+        if let reply @ [_, ..] = before.bytes(REPLY) {
+            write_bytes(&mut links, REPLY, reply);
+        }
+        let body = match self.envelope.body {
+            Body::Said(Content::Action(_)) => Body::Said(Content::Action(text.into())),
+            _ => Body::text(text),
+        };
+        (Envelope { body, ..self.envelope.clone() }, Header { links, ..self.header.clone() })
+    }
+
+    /// The replacements for the line, and for each correction that has one of its texts.
+    fn deleted(&self) -> Vec<(Envelope, Header)> {
+        let links = with_revision(field(ORIGINAL, &self.line.id), DELETED);
+        let line = Envelope { body: Body::text(DELETED_TEXT), ..self.envelope.clone() };
+        let mut versions = vec![(line, Header { links, ..self.header.clone() })];
+        let corrections = Fields(&self.header.links).bytes(CORRECTIONS).chunks_exact(CORRECTION_BYTES);
+        versions.extend(corrections.filter_map(|item| self.blank(item)));
+        versions
+    }
+
+    fn blank(&self, correction: &[u8]) -> Option<(Envelope, Header)> {
+        let (time, rest) = correction.split_first_chunk()?;
+        let (place, lead) = rest.split_last_chunk()?;
+        let time = Timestamp::from_bits(u64::from_be_bytes(*time));
+        let body = Body::Said(Content::Action(EDIT_TEXT.into()));
+        let links = with_revision(field(CORRECTS, &self.line.encode()), DELETED);
+        let header = Header { links, lead: u32::from_be_bytes(*lead), ..Place::decode(place).into() };
+        Some((Envelope { time, body, ..self.envelope.clone() }, header))
+    }
+}
+
+fn field(tag: u64, bytes: &[u8]) -> Vec<u8> {
+    let mut links = Vec::new();
+    write_bytes(&mut links, tag, bytes);
+    links
+}
+
+fn with_revision(mut links: Vec<u8>, revision: u8) -> Vec<u8> {
+    write_varints(&mut links, &[REVISION << 3, revision.into()]);
+    links
+}

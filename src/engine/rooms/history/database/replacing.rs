@@ -1,0 +1,57 @@
+//! Of the versions of a line, the database has the latest one, and only the IDs of the others.
+
+use super::{
+    Work,
+    books::Share,
+    failure::Result,
+    rows::{RoomId, ShareId, time_column, version_column},
+};
+use crate::engine::rooms::history::{Entry, limits::VERSIONS};
+
+impl Work<'_> {
+    /// Takes a message that the room does not have, if it is another version of a stored line. Returns whether it is.
+    pub(super) fn replace(&mut self, room: RoomId, entry: &Entry) -> Result<bool> {
+        let Some((seq, current, count)) = self.current_version(room, entry)? else { return Ok(false) };
+        let outdated = if entry.replaces(&current) {
+            // The row stays, so that the line keeps its turn and its age.
+            let text = "UPDATE messages SET id = ?, version = ?, large = 0, size = ?, data = ? WHERE seq = ?";
+            let (size, data) = (entry.size() as i64, entry.data.as_deref());
+            self.sql.change(text, &[&entry.id, &version_column(entry), &data.map(|_| size), &data, &seq])?;
+            let share = Share { id: entry.author as ShareId, count: 0, cost: size - current.size() as i64 };
+            self.books.count(&self.sql, room, share)?;
+            self.space.touch((entry.size() + current.size()) as u64);
+            self.space.wants_checkpoint = true;
+            &current
+        } else if current.replaces(entry) {
+            entry
+        } else {
+            return Ok(false);
+        };
+        if count < VERSIONS {
+            let Entry { id, revision, .. } = *outdated;
+            self.add(room, &Entry { id, revision, data: None, turn: None, ..current })?;
+        }
+        Ok(true)
+    }
+
+    /// The latest stored version of a line with its `seq`, and the number of versions.
+    fn current_version(&self, room: RoomId, line: &Entry) -> Result<Option<(i64, Entry, usize)>> {
+        if !line.is_chat() || line.place.run == 0 {
+            return Ok(None);
+        }
+        // Rows with data come first. An honest author has no other line with this timestamp.
+        let text = "SELECT * FROM messages INDEXED BY by_share WHERE room = ? AND share = ? AND time = ? \
+                    ORDER BY size DESC";
+        let (mut current, mut count) = (None::<(i64, Entry)>, 0);
+        self.sql.each(text, &[&room, &(line.author as ShareId), &time_column(line.time)], &mut |row| {
+            if let Some(other) = self.entry(room, row).filter(|other| other.is_same_line(line))
+                && current.as_ref().is_none_or(|(_, best)| other.replaces(best))
+            {
+                current = Some((row.get(0)?, other));
+            }
+            count += 1;
+            Ok(count < VERSIONS)
+        })?;
+        Ok(current.map(|(seq, entry)| (seq, entry, count)))
+    }
+}

@@ -1,0 +1,36 @@
+//! Of the versions of a line, the log has the latest one, and only the IDs of the others. Pure.
+
+use super::{Entry, History};
+use crate::{base::model::Room, engine::rooms::history::limits};
+
+impl History {
+    /// Takes another version of a line. Nothing changes if the log does not have that line.
+    pub(crate) fn replace(&mut self, room: &Room, mut entry: Entry) {
+        let Some(log) = self.logs.get_mut(room) else { return };
+        let (mut current, mut count) = (None::<(usize, &Entry)>, 0);
+        for (at, other) in (log.count_before(entry.time)..).zip(log.since(entry.time)) {
+            if other.time != entry.time {
+                break;
+            }
+            if other.is_same_line(&entry) {
+                current = current.filter(|(_, best)| !other.replaces(best)).or(Some((at, other)));
+                count += 1;
+            }
+        }
+        let Some((at, current)) = current else { return };
+        (entry.said, entry.arrived) = (current.said, current.arrived);
+        if entry.replaces(current) {
+            entry.turn = log.entries[at].turn.take();
+            log.drop_data(at);
+            if count >= limits::VERSIONS {
+                let id = log.entries[at].id;
+                log.remove_if(&mut |other, _| other.id == id);
+            }
+        } else if current.replaces(&entry) && count < limits::VERSIONS {
+            entry.data = None;
+        } else {
+            return;
+        }
+        self.put(room, entry);
+    }
+}
