@@ -141,7 +141,7 @@ test("a damaged outbox is not taken for an empty one", (t) => {
 });
 
 test("a page that was away gets what was said meanwhile, also with what 0.3 has stored", async (t) => {
-  const { phone: { saved }, other, settle, timers } = begin(t), { reach, outbox, ...old } = saved.rooms[0];
+  const { phone: { saved }, other, settle, timers } = begin(t), old = { ...saved.rooms[0], reach: undefined, outbox: undefined };
   timers.tick(DAY);
   await other.room.recover([seal(other.client.own, { topic: "garden", nick: "pi", time: BigInt(Date.now()) << 16n, kind: TEXT, text: "news" })]);
   timers.tick(13 * DAY);
