@@ -28,8 +28,8 @@ impl Work<'_> {
             return Ok(false);
         };
         if count < VERSIONS {
-            let Entry { id, revision, .. } = *outdated;
-            self.add(room, &Entry { id, revision, data: None, turn: None, ..current })?;
+            let Entry { id, revision, version, .. } = *outdated;
+            self.add(room, &Entry { id, revision, version, data: None, turn: None, ..current })?;
         }
         Ok(true)
     }
