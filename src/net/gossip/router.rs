@@ -440,6 +440,7 @@ impl Router {
     /// A recent message is no longer offered to peers, nor sent to those that ask.
     pub(crate) fn withdraw(&mut self, id: &MessageId) {
         self.store.remove(id);
+        self.overtaken.remove(short(id));
     }
 
     /// The cache of recent messages is to take no more than so many bytes.
