@@ -21,6 +21,7 @@ use self::table::TABLE;
 use super::{
     display::View,
     json::{self, BadLine, Fields, Object, Reading, quote},
+    limits::COMMAND_NAME_CHARS,
     privacy,
 };
 use crate::{
@@ -106,7 +107,9 @@ pub(super) fn named(name: &str) -> Result<&'static Row, BadLine> {
     let rows = || TABLE.iter().filter(|row| !row.is_variant);
     rows().find(|row| row.name == name).ok_or_else(|| {
         let names: Vec<&str> = rows().map(|row| row.name).collect();
-        let message = format!("unknown command '{}'; the commands are {}", quote(name), names.join(", "));
+        let given = quote(name);
+        let message =
+            format!("unknown command '{given:.COMMAND_NAME_CHARS$}'; the commands are {}", names.join(", "));
         BadLine::new("bad_command", message)
     })
 }
