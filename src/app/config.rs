@@ -1,7 +1,7 @@
 //! Turns options into settings: the command line and the configuration file go in, and a [`Config`] or one clear error
 //! comes out.
 
-mod file;
+pub(super) mod file;
 pub(crate) mod mainline;
 mod mqtt;
 pub(super) mod names;

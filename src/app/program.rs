@@ -1,5 +1,6 @@
 //! The subcommands: each runs with a valid configuration until it ends.
 
+mod attaching;
 pub(crate) mod backup;
 mod check;
 pub(crate) mod clients;
@@ -142,6 +143,9 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
     {
         let why = "it names no room; put a room or an invitation into it, or give --room".into();
         return Err(ConfigError::RoomFile { file: file.into(), why }.into());
+    }
+    if features::HAS_ATTACHING && attaching::chat(&config)? {
+        return Ok(());
     }
     node(config, trim, None)
 }

@@ -69,6 +69,13 @@ pub(crate) const HAS_LARGE: bool = HISTORY.is_built;
 /// Whether the users of this build can reply, edit and delete. Every build applies the edits and deletions of others.
 pub(crate) const HAS_EDITING: bool = HISTORY.is_built;
 
+/// The outbox for typed lines, in the builds that people type into.
+pub(crate) const OUTBOX: Feature =
+    Feature { name: "terminal", is_built: HAS_TERMINAL || WEB.is_built, noun: "the outbox" };
+
+/// Whether a terminal can attach to a running node.
+pub(crate) const HAS_ATTACHING: bool = HAS_TERMINAL && CONTROL.is_built;
+
 /// Whether this build has `warren backup` and `warren restore`.
 pub(crate) const HAS_BACKUPS: bool = CONTROL.is_built;
 

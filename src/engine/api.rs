@@ -15,6 +15,7 @@ mod large;
 pub(crate) mod limits;
 mod mail;
 mod mainline;
+mod outbox;
 pub(crate) mod outset;
 mod paging;
 mod pairing;
@@ -56,6 +57,7 @@ pub(crate) use self::{
     contacts::{ContactCommand, Holder},
     event::WholeEnvelope,
     mainline::MainlineStatus,
+    outbox::{LineState, OutboxLine},
     paging::Paging,
     pairing::{PairOutcome, PairWish},
     part::{Part, Upload},
@@ -70,7 +72,11 @@ pub use self::{
     status::{Diagnosis, PeerInfo, RoomInfo, Stats, WhoAmI},
 };
 use crate::{
-    base::{faults::FaultList, features, model::Room},
+    base::{
+        faults::FaultList,
+        features,
+        model::{Nick, Room},
+    },
     engine::limits::CONTROL_EVENT_BYTES,
 };
 
@@ -150,6 +156,11 @@ impl Handle {
     /// Whether the node is in a private room of this name.
     pub(crate) fn is_private(&self, room: &Room) -> bool {
         matches!(self.room(Some(room)), Some((_, true)))
+    }
+
+    /// The names by which members know this node's user. This does not wait for the node.
+    pub(crate) fn own_names(&self) -> [Option<Nick>; 2] {
+        self.event_bus.own_names()
     }
 
     /// Subscribes to all events from now on.

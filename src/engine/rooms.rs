@@ -15,6 +15,7 @@ pub(crate) mod members;
 mod muted;
 pub(crate) mod noted_names;
 pub(crate) mod order;
+mod outbox;
 pub(crate) mod plain;
 pub(crate) mod private;
 pub(crate) mod replay;

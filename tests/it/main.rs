@@ -5,6 +5,8 @@ mod access;
 #[cfg(feature = "control")]
 mod acknowledged;
 #[cfg(feature = "default")]
+mod attaching;
+#[cfg(feature = "default")]
 mod attachments;
 #[cfg(feature = "autonat")]
 mod autonat;
@@ -70,6 +72,8 @@ mod named;
 #[cfg(feature = "terminal")]
 mod names;
 mod net;
+#[cfg(feature = "default")]
+mod outbox;
 mod output;
 #[cfg(feature = "default")]
 mod pairing;

@@ -89,7 +89,7 @@ impl ConfigFile {
 }
 
 /// The rooms and invitations in a file.
-pub(super) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
+pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
     let error = |why: String| ConfigError::RoomFile { file: path.into(), why };
     let text = text_input::read(&crate::base::files::os_text::decode(path), limits::CONFIG_FILE_BYTES)
         .map_err(error)?;

@@ -6,6 +6,7 @@
 pub(super) mod chat;
 mod contacts;
 mod large;
+pub(super) mod outbox;
 pub(super) mod pairing;
 mod revising;
 pub(super) mod roster;
@@ -70,6 +71,8 @@ pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
             |line: &str| chat::parse(line.strip_prefix('/').unwrap_or(line), fields.optional("room")?);
         return match fields.text("slash").and_then(typed) {
             Ok(Order { command, asked }) => {
+                let command =
+                    if features::OUTBOX.is_built && fields.mode().is_kept { command.kept() } else { command };
                 Ok(Parsed { command, name: asked.row.name, id, typed: Some(asked) })
             }
             Err(bad) => Err(BadLine { id, ..bad }),

@@ -29,10 +29,11 @@ use smol::future;
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::{
-    json::{self, BadLine, Upgrade},
+    json::{self, BadLine, Reading, Upgrade},
     json_lines::{self, Carrier, LineSource},
     limits,
     stdio::{Line, Lines, Output},
+    terminal,
 };
 use crate::{
     base::{
@@ -189,8 +190,25 @@ struct Clients {
 /// A client that has left JSON lines.
 struct Upgraded(Wish, UnixStream, Handle);
 
-/// Its upgrade, and whether it offers the sockets for that.
-type Wish = (Result<Upgrade, BadLine>, bool);
+enum Wish {
+    /// An upgrade, and whether the client offers the sockets for that.
+    Tunnel(Result<Upgrade, BadLine>, bool),
+    /// The line with which a terminal attaches.
+    Chat(String),
+}
+
+impl Wish {
+    fn parse(line: &str) -> Option<Self> {
+        let upgrade = Upgrade::parse(line)?;
+        let is_chat =
+            features::HAS_ATTACHING && json::read(line).is_some_and(|line| line.text("upgrade") == "chat");
+        Some(if is_chat {
+            Wish::Chat(line.into())
+        } else {
+            Wish::Tunnel(upgrade, Upgrade::offers_sockets(line))
+        })
+    }
+}
 
 /// The commands of a client. They end at an upgrade, if it may ask for one.
 struct Commands<'a> {
@@ -204,7 +222,7 @@ impl LineSource for Commands<'_> {
         if let (true, Some(upgrade), Some(Line::Text(text))) =
             (features::HAS_TUNNELS, &mut self.upgrade, &line)
         {
-            **upgrade = Upgrade::parse(text).map(|upgrade| (upgrade, Upgrade::offers_sockets(text)));
+            **upgrade = Wish::parse(text);
             return Ok(line.filter(|_| upgrade.is_none()));
         }
         Ok(line)
@@ -217,9 +235,14 @@ impl LineSource for Commands<'_> {
 
 impl Upgraded {
     fn serve(self) -> future::Boxed<()> {
-        match features::HAS_TUNNELS {
-            true => Box::pin(upgraded::serve(self.0, self.1.into(), self.2)),
-            false => Box::pin(async {}),
+        match self.0 {
+            Wish::Tunnel(upgrade, has_sockets) if features::HAS_TUNNELS => {
+                Box::pin(upgraded::serve((upgrade, has_sockets), self.1.into(), self.2))
+            }
+            Wish::Chat(hello) if features::HAS_ATTACHING => {
+                Box::pin(terminal::serve_attached(hello, self.1, self.2))
+            }
+            _ => Box::pin(async {}),
         }
     }
 }

@@ -10,6 +10,7 @@ mod large;
 mod lines;
 mod mail;
 mod object;
+mod outbox;
 mod reading;
 mod roster;
 mod transfers;
@@ -137,6 +138,7 @@ pub(crate) fn event_line(event: &Event) -> String {
                 .text("message", &outcome.message)
                 .line()
         }
+        Event::Line(line) => outbox::line(Object::event("line_state"), line).line(),
         Event::Problem(text) => error(None, None, "trouble", text),
         Event::Stopped => Object::event("stopped").line(),
     }
@@ -172,9 +174,10 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         }
         Answer::Visiting(Ok(storage)) => ok.text("queue", self::storage(*storage)),
         Answer::Visiting(Err(why)) => ok.text("noQueue", why),
+        Answer::Line(_) | Answer::Outbox(_) => outbox::answer(ok, answer),
         Answer::Saved(path) => ok.text("path", path),
         Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),
-        Answer::Qr(rows) => ok.array("rows", rows.iter().map(|row| string(row))),
+        Answer::Qr(rows) => words(ok, "rows", rows),
         Answer::Peers { peers, traffic: bytes } => self::peers(ok, peers, bytes),
         Answer::Rooms { rooms, roles } => self::rooms(ok, rooms, roles),
         Answer::History(room, messages) if features::HAS_LARGE => {
@@ -223,9 +226,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
             let ok = ok.number("pairing", number).maybe("code", code.as_ref());
             ok.number("wait", wait.as_secs()).flag_if("founded", founded.is_some())
         }
-        Answer::Reloaded(changes) => ok
-            .array("changed", changes.live.iter().map(|option| string(option)))
-            .array("restart", changes.restart.iter().map(|option| string(option))),
+        Answer::Reloaded(changes) => words(words(ok, "changed", &changes.live), "restart", &changes.restart),
     }
     .line()
 }
@@ -338,6 +339,10 @@ fn who_am_i(object: Object, me: &WhoAmI) -> Object {
         .array("external", addresses(&me.external))
         .array("browsers", addresses(&me.browsers))
         .maybe("noWebTransport", me.no_webtransport.as_ref().filter(|_| features::WEBTRANSPORT.is_built))
+}
+
+fn words(object: Object, name: &str, words: &[String]) -> Object {
+    object.array(name, words.iter().map(|word| string(word)))
 }
 
 fn addresses(addrs: &[Multiaddr]) -> impl Iterator<Item = String> {
@@ -544,6 +549,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::TooManyRooms => "too_many_rooms",
         Refusal::TooLong(_) | Refusal::TooLarge { .. } => "too_long",
         Refusal::NoQueue(_) => "no_queue",
+        Refusal::NotWaiting(_) => "not_waiting",
         Refusal::NoBody(_) => "no_body",
         Refusal::NoSuchMessage(..) => "no_such_message",
         Refusal::NotAuthor(_) => "not_author",

@@ -25,6 +25,15 @@ const _: () = assert!((CURSOR_AUTHORS + 1) * CURSOR_WORD_CHARS < LINE_BYTES);
 /// Messages from before that a terminal shows after joining a room.
 pub const HISTORY_JOINED: usize = 20;
 
+/// How often an attached terminal looks for its node while that is stopped. A restart then seems immediate.
+pub(crate) const ATTACH_RETRY: Duration = Duration::from_millis(250);
+
+/// Typed lines that are on their way to the node. A pasted mail with an invitation fits, and a socket holds twice as many.
+pub(crate) const ATTACH_LINES: usize = 128;
+
+/// How long a node may take to answer a terminal. One that starts opens its history first.
+pub(crate) const ATTACH_PATIENCE: Duration = Duration::from_secs(30);
+
 /// How long a code works, and the longest time that any pairing waits.
 pub(crate) const PAIRING_CODE_AGE: Duration = Duration::from_secs(10 * 60);
 

@@ -19,7 +19,7 @@ use std::{
 use async_channel::{Receiver, Sender};
 use smol::future;
 
-pub(crate) use self::interactive::{forget_withdrawn, history_file};
+pub(crate) use self::interactive::{Attached, forget_withdrawn, history_file, serve_attached};
 use self::{
     input::{Input, Source},
     interactive::Interactive,
@@ -40,7 +40,9 @@ use crate::{
         limits::SILENT_WAIT,
         model::{Invitation, Room, limits::TEXT_BYTES},
     },
-    engine::api::{Answer, Command, EventReader, Handle, Item, MailCommand, Refusal, limits::SENDS},
+    engine::api::{
+        Answer, Chore, Command, EventReader, FileCommand, Handle, Item, MailCommand, Refusal, limits::SENDS,
+    },
 };
 
 /// What a command changes on the screen.
@@ -52,6 +54,28 @@ enum Shown {
     Asking(bool),
     /// A typed line that the editor may keep in its file.
     Keep(String),
+    /// The node has dealt with so many typed lines since the chat began.
+    Done(u32),
+}
+
+/// What differs in the chat of a terminal that has attached to a running node.
+struct Guest {
+    /// The room that typed lines go to at first.
+    room: Option<Room>,
+    /// The working directory of the terminal.
+    dir: String,
+}
+
+impl Guest {
+    /// Makes a relative path mean what it means at the terminal.
+    fn locate(&self, command: &mut Command) {
+        if let Command::Chore(Chore::Attach { path, .. } | Chore::Save { dir: path, .. })
+        | Command::File(FileCommand::Send { path, .. }, _) = command
+            && !path.starts_with('/')
+        {
+            *path = if path == "." { self.dir.clone() } else { format!("{}/{path}", self.dir) };
+        }
+    }
 }
 
 /// The format of the output.
@@ -84,6 +108,12 @@ impl Style<'_> {
         if text.is_empty() { text } else { format!("* {text}") }
     }
 
+    fn note_dial(self, command: &Command) {
+        if self.is_calm() && matches!(command, Command::Connect(_)) {
+            self.is_dialling.store(true, Ordering::Relaxed);
+        }
+    }
+
     fn is_calm(self) -> bool {
         features::EDITOR.is_built && self.is_calm
     }
@@ -105,7 +135,7 @@ pub(crate) async fn serve(
 ) -> io::Result<()> {
     events.want_chat();
     let terminal = output.is_terminal();
-    let colour = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    let colour = terminal && wants_colour();
     let (is_log, is_calm) = (input.is_none() && !terminal, is_calm && terminal);
     let style =
         Style { node: &handle, terminal, colour, is_log, is_calm, is_dialling: &AtomicBool::new(false) };
@@ -114,20 +144,32 @@ pub(crate) async fn serve(
     match Interactive::open(&input, output, style, history) {
         Ok(interactive) => {
             let (typed, lines) = async_channel::bounded(limits::COMMANDS);
-            let edit = interactive.run(handle.clone(), input, typed, events, shown);
+            let edit = interactive.run(input, typed, events, shown);
             let notice = notice_solitude(style, replies.clone());
-            future::or(edit, future::or(read(style, Source::Editor(lines), replies), notice)).await
+            future::or(edit, future::or(read(style, Source::Editor(lines), replies, None), notice)).await
         }
         Err(output) => {
-            future::or(write(style, events, shown, output), read(style, Source::Stdin(input), replies)).await
+            future::or(write(style, events, shown, output), read(style, Source::Stdin(input), replies, None))
+                .await
         }
     }
 }
 
-async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::Result<()> {
+fn wants_colour() -> bool {
+    std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
+}
+
+/// Carries out the lines of an input. Its end stops the node, unless the terminal is a `guest` there.
+async fn read(
+    style: Style<'_>,
+    source: Source,
+    replies: Sender<Shown>,
+    guest: Option<&Guest>,
+) -> io::Result<()> {
+    let guest = || guest.filter(|_| features::HAS_ATTACHING);
     let mut question = Question::new(matches!(source, Source::Editor(_)));
     let (handle, mut input) = (style.node, Input::new(source));
-    let mut current: Option<Room> = None;
+    let mut current = guest().and_then(|guest| guest.room.clone());
     let (mut shown, mut sent) = (Vec::new(), Vec::new());
     // An order that has succeeded. The inner `None` is the start of the node.
     let mut done = Some(None);
@@ -144,6 +186,7 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
         if features::MAINLINE.is_built && done.is_none() {
             question.news(&mut shown);
         }
+        shown.extend(guest().and(input.finished()).map(Shown::Done));
         for reply in shown.drain(..) {
             if replies.send(reply).await.is_err() {
                 return future::pending().await;
@@ -161,12 +204,8 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
                 parsed
             }
         };
-        if style.is_calm() && matches!(parsed, ParsedLine::Order(Order { command: Command::Connect(_), .. }))
-        {
-            style.is_dialling.store(true, Ordering::Relaxed);
-        }
         if let ParsedLine::Order(Order { command: command @ Command::Send { .. }, .. }) = parsed {
-            sent.extend(handle.enqueue(command).await);
+            sent.extend(handle.enqueue(input.in_mode(command)).await);
             continue;
         }
         await_sent(&mut sent, handle, &mut shown).await;
@@ -174,16 +213,16 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
         shown.push(Shown::Text(match parsed {
             ParsedLine::Nothing => continue,
             ParsedLine::Bad(why) => format!("! {}", Invitation::hide_secrets(&why)),
-            ParsedLine::Order(Order { command, asked }) => {
+            ParsedLine::Order(Order { command: Command::Quit, .. }) if guest().is_some() => break,
+            ParsedLine::Order(Order { mut command, asked }) => {
+                guest().inspect(|guest| guest.locate(&mut command));
+                style.note_dial(&command);
                 let (step, copy) = (Move::of(&command), features::MAINLINE.is_built.then(|| command.clone()));
-                match handle.request(command).await {
+                match handle.request(input.in_mode(command)).await {
                     Ok(answer) => {
                         input.is_astray &= matches!(step, Move::Stay | Move::Leave(_));
-                        let code = features::run_if(
-                            || features::PRIVATE.is_built,
-                            first_code(&step, &answer, style),
-                        )
-                        .await;
+                        let code = first_code(&step, &answer, style);
+                        let code = features::run_if(|| features::PRIVATE.is_built, code).await;
                         let mut text = answered(&step, &asked, answer, style, &mut current);
                         text.extend(code.flatten().as_deref());
                         done = copy.map(|command| Some(Order { command, asked }));
@@ -193,12 +232,18 @@ async fn read(style: Style<'_>, source: Source, replies: Sender<Shown>) -> io::R
                 }
             }
         }));
-        if current != before {
-            shown.push(Shown::Room(current.clone()));
-        }
+        shown.extend((current != before).then(|| Shown::Room(current.clone())));
     }
-    // End of input. Nothing waits for the answer.
-    let _ = handle.enqueue(Command::Quit).await;
+    end(handle, guest().and(Some(&replies))).await
+}
+
+/// The input has ended. That stops the node, or only closes the `replies` of a guest.
+async fn end(handle: &Handle, replies: Option<&Sender<Shown>>) -> io::Result<()> {
+    match replies {
+        Some(replies) => _ = replies.close(),
+        // Nothing waits for the answer.
+        None => _ = handle.enqueue(Command::Quit).await,
+    }
     future::pending().await
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 use super::{
-    Diagnosis, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
+    Diagnosis, OutboxLine, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
     body::Body,
     contacts::Holder,
     mail::Direct,
@@ -39,6 +39,10 @@ pub(crate) enum Answer {
     SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>> },
     /// To `Command::Revise`, before its line is known.
     Found(Box<FoundLine>),
+    /// To a message for the outbox, and to `Command::Unsend`.
+    Line(Box<OutboxLine>),
+    /// To `Command::Outbox`.
+    Outbox(Vec<OutboxLine>),
     /// To `Command::Body`.
     Body(Body),
     /// To `Chore::Save`: the path.

@@ -79,6 +79,10 @@ pub(crate) enum Command {
     Chore(Chore),
     /// Return this answer, which a frontend has made itself, in the order of all answers.
     Echo(Arc<Answer>),
+    /// List the lines that wait in the outbox.
+    Outbox,
+    /// Take a line out of the outbox: the one with this ID, or else the latest for a room.
+    Unsend { room: Option<Room>, id: Option<u64> },
     /// Tell a room that the user is typing.
     Typing(Room),
     /// Join a room.
@@ -211,6 +215,8 @@ impl Command {
                 | Command::SendLarge { .. }
                 | Command::Body(_)
                 | Command::Revise(_)
+                | Command::Outbox
+                | Command::Unsend { .. }
                 | Command::Typing(_)
                 | Command::Join(_)
                 | Command::Accept(_)

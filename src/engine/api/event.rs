@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{WhoAmI, mail::MailEvent, pairing::PairOutcome, transfers::Transfer};
+use super::{OutboxLine, WhoAmI, mail::MailEvent, pairing::PairOutcome, transfers::Transfer};
 use crate::{
     base::model::{Message, Nick, Room, cursor::Position},
     net::nat::report::{NatSummary, Reachability},
@@ -60,6 +60,8 @@ pub(crate) enum Event {
     Envelope(Box<WholeEnvelope>),
     /// For the MQTT server: a member of its room is a broker of this name, or is none.
     Broker(PeerId, Option<Nick>),
+    /// A line of the outbox is new, or in a new state.
+    Line(Box<OutboxLine>),
     /// An event about messages to one peer.
     Mail(Box<MailEvent>),
     /// A transfer is in a new state. `is_progress`: only its offset is new.

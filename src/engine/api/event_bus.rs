@@ -15,7 +15,10 @@ use super::{
     queue::{Item, Queue, size},
 };
 use crate::{
-    base::{model::Room, mutex::Mutex},
+    base::{
+        model::{Nick, Room},
+        mutex::Mutex,
+    },
     engine::limits,
 };
 
@@ -30,6 +33,8 @@ struct Readers {
     missed: u64,
     /// The rooms of the node in their order, each with whether it is private. Events name a room without that.
     rooms: Vec<(Room, bool)>,
+    /// The nickname, and the name of the user in the rosters.
+    own_names: [Option<Nick>; 2],
     /// What [`Queue::is_live`] is at first.
     is_live: bool,
     /// The node has ended.
@@ -203,6 +208,14 @@ impl EventBus {
         self.0.lock().rooms.iter().find(|(other, _)| room.is_none_or(|room| room == other)).cloned()
     }
 
+    pub(crate) fn set_own_names(&self, names: [Option<Nick>; 2]) {
+        self.0.lock().own_names = names;
+    }
+
+    pub(super) fn own_names(&self) -> [Option<Nick>; 2] {
+        self.0.lock().own_names.clone()
+    }
+
     /// Ends the stream of events of every reader.
     pub fn close(&self) {
         self.0.lock().is_closed = true;
@@ -260,6 +273,16 @@ impl EventBus {
         self.each(&mut |Reader { queue, .. }| {
             let is_here = queue.room.as_ref().map_or(!is_visited, |visited| visited == room);
             has_other |= queue.is_listening && is_here && (queue.client != client || queue.keeps);
+        });
+        has_other
+    }
+
+    /// Whether a program other than this client listens to a room. Terminals and pages show the outbox instead.
+    pub(crate) fn has_other_program(&self, client: u32, room: &Room) -> bool {
+        let mut has_other = false;
+        self.each(&mut |Reader { queue, .. }| {
+            let is_here = queue.room.as_ref().is_none_or(|visited| visited == room);
+            has_other |= queue.is_listening && queue.has_all && is_here && queue.client != client;
         });
         has_other
     }

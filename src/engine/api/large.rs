@@ -81,10 +81,11 @@ impl Handle {
                 let why = "operators cannot edit or delete messages; do that on the node's machine";
                 return Err(Refusal::NotChangeable(why.into()));
             }
-            let Answer::Found(found) = self.ask_node(Command::Revise(wish.clone())).await? else {
-                return Err(Refusal::Ended);
-            };
-            wish.found = Some(found);
+            match self.ask_node(Command::Revise(wish.clone())).await? {
+                Answer::Found(found) => wish.found = Some(found),
+                // The line had not left the outbox, and is changed there.
+                answer => return Ok(Command::Echo(answer.into())),
+            }
             Ok(Command::Revise(wish))
         })
     }

@@ -173,6 +173,7 @@ pub(super) fn size(event: &Event) -> usize {
             size_of_val(&**transfer) + transfer.name.len() + transfer.path.len() + transfer.cause.len()
         }
         Event::Problem(text) | Event::Withdrawn(text) => text.len(),
+        Event::Line(line) => size_of_val(&**line) + line.content.size(),
         Event::Pairing(outcome) => size_of_val(&**outcome) + outcome.message.len(),
         Event::At(event, _) => size(event),
         Event::Envelope(envelope) => size_of::<WholeEnvelope>() + envelope.message.content.size(),

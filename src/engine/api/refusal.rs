@@ -61,6 +61,9 @@ pub(crate) enum Refusal {
     Publish(String),
     #[error("nothing was queued: {0}")]
     NoQueue(&'static str),
+    /// To `Command::Unsend`.
+    #[error("{0}")]
+    NotWaiting(&'static str),
     /// To `Command::Confirm`.
     #[error("{0}")]
     Undelivered(String),

@@ -106,6 +106,6 @@ pub(crate) fn parse_id(word: &str) -> Option<MessageId> {
     digits.next().is_none().then_some(id)
 }
 
-fn lower_case(text: &str) -> String {
+pub(crate) fn lower_case(text: &str) -> String {
     text.chars().flat_map(char::to_lowercase).collect()
 }

@@ -48,6 +48,9 @@ impl Node {
             Command::Retained(..) | Command::Payloads(..) if !features::MQTT.is_built => {
                 Err(Refusal::NotBuilt(features::MQTT.noun))
             }
+            Command::Outbox | Command::Unsend { .. } if !features::OUTBOX.is_built => {
+                Err(Refusal::NotBuilt(features::OUTBOX.noun))
+            }
             Command::Mainline(is_on) => return self.choose_mainline(is_on, answer),
             Command::MainlineChoice => Ok(self.mainline_answer()),
             Command::Send { room, content } => {
@@ -80,6 +83,8 @@ impl Node {
             | Command::InMode(..)
             | Command::Chore(_)
             | Command::Echo(_) => Err(Refusal::LocalOnly),
+            Command::Outbox => Ok(self.rooms.list_outbox()),
+            Command::Unsend { room, id } => return self.rooms.unsend(room, id, answer),
             Command::Typing(room) => self.in_rooms(|rooms, cx| rooms.send_typing(room, cx)),
             Command::Join(room) => self.join_named(room),
             Command::Accept(_)

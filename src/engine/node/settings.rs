@@ -58,6 +58,7 @@ pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
         disk: disk(config),
         clock_file: kept.map(|kept| kept.clock.as_path()),
         runs_file: kept.map(|kept| kept.named("runs")),
+        outbox_file: kept.filter(|_| features::OUTBOX.is_built).map(|kept| kept.named("outbox")),
         muted_file: kept.map(|kept| kept.muted.as_path()),
         private_file: config.private_rooms.as_deref(),
         name_notes: config.name_notes.clone(),

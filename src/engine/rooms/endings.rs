@@ -114,6 +114,13 @@ impl Endings {
         }
     }
 
+    /// A run that has crashed had lines up to a place, although the history lacked them.
+    pub(super) fn extend(&mut self, place: Place) {
+        if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == place.run) {
+            ending.lines = ending.lines.max(place.number.into());
+        }
+    }
+
     pub(super) fn encode(&self, room: &Room, now: Steady) -> Vec<u8> {
         let (room, mut bytes) = (key_of(room), Vec::new());
         for ending in self.runs.iter().filter(|ending| ending.room == room && ending.flags & OPEN == 0) {

@@ -6,9 +6,11 @@
 mod accepting;
 mod acknowledging;
 mod aging;
+mod amending;
 mod catching_up;
 mod confidential;
 mod delivering;
+mod dispatching;
 mod exclusion;
 mod expiry;
 mod joined;
@@ -29,6 +31,7 @@ mod publishing;
 mod querying;
 mod queueing;
 mod reading;
+mod receipts;
 mod recovering;
 mod remembering;
 mod replacing;
@@ -70,12 +73,14 @@ use super::{
     endings::Endings,
     history::{disk::Saved, inquiry::Inquiries, ledger::Checkpoint, link::Errand, service::ExchangeResult},
     members::Members,
+    outbox::Outbox,
     private::Incoming,
     replay::{Replay, Seen},
 };
 use crate::{
     base::{
-        features, logs,
+        features::{self, Optional},
+        logs,
         metrics::Metrics,
         model::{Nick, Room},
     },
@@ -96,6 +101,7 @@ pub struct Rooms {
     privacy: Privacy,
     moderation: Moderation,
     publisher: Publisher,
+    outbox: Optional<Outbox, { features::OUTBOX.is_built as usize }>,
     memory: Memory,
     inquiries: Inquiries,
     /// What readers that are behind read next.
@@ -173,6 +179,7 @@ impl Rooms {
             privacy,
             moderation: Moderation::new(settings, local, &nick),
             publisher: Publisher::new(settings, key, nick),
+            outbox: Optional::new(|| Outbox::open(settings.outbox_file.as_deref(), key)),
             inquiries: Inquiries::new(streams, memory.history.is_on()),
             memory,
             pages: Vec::new(),
@@ -238,15 +245,16 @@ impl Rooms {
     pub fn set_nick(&mut self, nick: Nick) {
         self.moderation.set_nick(&nick);
         self.publisher.set_nick(nick);
+        self.show_own_names();
         self.announce_soon(self.now);
     }
 
     /// Waits for the next event of the rooms' own protocols, which is for [`Self::on_stream`].
     pub async fn next(&mut self) -> StreamResult {
-        let Self { memory, privacy, inquiries, .. } = self;
+        let Self { memory, privacy, inquiries, outbox, .. } = self;
         let private = async { StreamResult::Private(Box::new(privacy.keys.next().await)) };
         let inquiry = async {
-            inquiries.wait().await;
+            future::or(inquiries.wait(), outbox.next(Outbox::written)).await;
             // The released enum has no variant for it, so `on_stream` looks for it at each event.
             StreamResult::History(Box::new(StreamEvent::Done(ExchangeResult::Nothing)))
         };
@@ -302,6 +310,7 @@ impl Rooms {
             self.next_reading(),
             self.next_confirmation(),
             self.next_inquiry(),
+            self.outbox.get().and_then(Outbox::next_timeout),
             Some(self.joined.next_timeout()),
         ];
         announcements.chain(others.into_iter().flatten()).min()
@@ -322,6 +331,7 @@ impl Rooms {
         if self.publisher.next_timeout(now).is_some_and(|due| due <= now) {
             self.retry(cx);
         }
+        self.poll_outbox(cx);
         if !self.publisher.is_plain() {
             self.announce(addrs, now, cx);
         }
@@ -340,6 +350,7 @@ impl Rooms {
 
     /// Writes what is not written yet.
     pub async fn save(&mut self) {
+        features::run_if(|| features::OUTBOX.is_built, self.save_outbox()).await;
         self.moderation.file().flush().await;
         self.privacy.flush_names().await;
         features::run_if(|| features::HISTORY.is_built, self.save_history()).await;

@@ -20,6 +20,7 @@ pub(crate) struct Settings<'a> {
     pub(crate) clock_file: Option<&'a Path>,
     /// How this node's runs have ended.
     pub(crate) runs_file: Option<std::path::PathBuf>,
+    pub(crate) outbox_file: Option<std::path::PathBuf>,
     pub(crate) muted_file: Option<&'a Path>,
     /// The private rooms of this user. A node reads it even if another node owns it.
     pub(crate) private_file: Option<&'a Path>,
@@ -58,6 +59,7 @@ impl Settings<'_> {
             disk: Default::default(),
             clock_file: None,
             runs_file: None,
+            outbox_file: None,
             muted_file: None,
             private_file: None,
             name_notes: NameNotes::default(),

@@ -119,6 +119,8 @@ pub(super) static TABLE: &[Row] = &[
     revising::TYPED_REPLY,
     revising::TYPED_EDIT,
     revising::TYPED_DELETE,
+    super::outbox::OUTBOX.only_with(features::OUTBOX),
+    super::outbox::UNSEND.only_with(features::OUTBOX),
     command("send_large", super::large::begin).only_with(features::HISTORY),
     command("append", super::large::append).only_with(features::HISTORY),
     command("read", super::large::read).only_with(features::HISTORY),
@@ -352,7 +354,7 @@ pub(super) static TABLE: &[Row] = &[
     command("quit", |_| Ok(Command::Quit))
         .shell("quit", "Stop the node.")
         .says("the node ends")
-        .chat("quit q exit", "stop the node, as Ctrl-D does")
+        .chat("quit q exit", "end the chat, as Ctrl-D does")
         .tells(""),
 ];
 

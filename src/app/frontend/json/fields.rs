@@ -221,7 +221,12 @@ impl Fields {
     }
 
     pub(in crate::app::frontend) fn mode(&self) -> SendMode {
-        SendMode { is_queued: self.flag_if_any("queue") == Some(true), ..SendMode::default() }
+        SendMode {
+            is_queued: self.flag_if_any("queue") == Some(true),
+            is_chained: false,
+            reply: None,
+            is_kept: self.flag_if_any("outbox") == Some(true),
+        }
     }
 
     /// A [`Self::number`] that has to be there.

@@ -180,7 +180,7 @@ pub(super) fn brief(value: &JsonValue) -> String {
 }
 
 /// A string as JSON, on one line.
-pub(super) fn string(text: &str) -> String {
+pub(in crate::app::frontend) fn string(text: &str) -> String {
     let mut json = String::new();
     push_string(&mut json, text);
     json

@@ -1,8 +1,9 @@
 //! Replaces the line editor in a build without it: the terminal edits lines itself.
 
-use std::{io, path::PathBuf};
+use std::{io, os::unix::net::UnixStream, path::PathBuf};
 
 use async_channel::{Receiver, Sender};
+use libp2p::PeerId;
 
 use super::{Shown, Style};
 use crate::{
@@ -25,7 +26,6 @@ impl Interactive {
 
     pub(super) async fn run(
         self,
-        _: Handle,
         _: Lines,
         _: Sender<String>,
         _: EventReader,
@@ -39,3 +39,18 @@ impl Interactive {
 pub(crate) fn forget_withdrawn(_: Option<PathBuf>, _: &Handle) -> impl Future<Output = ()> + use<> {
     std::future::ready(())
 }
+
+/// No value has this type either: without the editor, no terminal attaches to a node.
+pub(crate) enum Attached {}
+
+impl Attached {
+    pub(crate) async fn find(_: Vec<PathBuf>, _: PeerId, _: &[String]) -> io::Result<Option<Self>> {
+        Ok(None)
+    }
+
+    pub(crate) async fn run(self, _: Option<PathBuf>) -> io::Result<()> {
+        match self {}
+    }
+}
+
+pub(crate) async fn serve_attached(_: String, _: UnixStream, _: Handle) {}

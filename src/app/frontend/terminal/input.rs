@@ -11,10 +11,12 @@ use crate::{
         stdio::{Line, Lines},
     },
     base::{
+        features,
         model::{Collector, Invitation, Room, limits::TEXT_BYTES},
         text_input::NOT_TEXT,
         timeout::timeout,
     },
+    engine::api::Command,
 };
 
 pub(super) enum Source {
@@ -34,6 +36,8 @@ pub(super) struct Input {
     waiting: Vec<String>,
     /// What was read behind those lines. The inner `None` is the end of the input.
     ahead: Option<Option<Line>>,
+    /// How many lines the editor has passed on.
+    taken: u32,
 }
 
 impl Input {
@@ -49,6 +53,21 @@ impl Input {
             invitations: Collector::default(),
             waiting: Vec::new(),
             ahead: None,
+            taken: 0,
+        }
+    }
+
+    /// How many lines of the editor have been returned, unless some wait here.
+    pub(super) fn finished(&self) -> Option<u32> {
+        (self.waiting.is_empty() && self.ahead.is_none()).then_some(self.taken)
+    }
+
+    /// What a person types waits in the outbox. A program is told at once that nobody is there.
+    pub(super) fn in_mode(&self, command: Command) -> Command {
+        if features::OUTBOX.is_built && matches!(self.source, Source::Editor(_)) {
+            command.kept()
+        } else {
+            command
         }
     }
 
@@ -123,7 +142,7 @@ impl Input {
 
     async fn line(&mut self) -> io::Result<Option<Line>> {
         match &mut self.source {
-            Source::Editor(lines) => Ok(lines.recv().await.ok().map(Line::Text)),
+            Source::Editor(lines) => Ok(lines.recv().await.ok().inspect(|_| self.taken += 1).map(Line::Text)),
             Source::Stdin(lines) => lines.next().await,
         }
     }

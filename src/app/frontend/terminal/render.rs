@@ -41,7 +41,6 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         Event::Transfer { transfer, is_progress: false } if features::TRANSFERS.is_built => {
             self::transfer(transfer, &display::transfer(&json::read(&json::event_line(event))?), style)
         }
-        Event::Transfer { .. } => return None,
         Event::Nat(_) if !features::STUN.is_built => return None,
         Event::RoomFounded(_) | Event::RoomOpened(_) if !features::PRIVATE.is_built => return None,
         Event::Nat(nat) => format!("* {}: {}", nat.family, nat.reach),
@@ -84,21 +83,20 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         }
         Event::Mail(event) if features::MAIL.is_built => return mail(event, style),
         Event::Pairing(outcome) if features::PAIRING.is_built => paired(outcome),
-        Event::Mail(_) | Event::Pairing(_) => return None,
+        Event::Mail(_) | Event::Pairing(_) | Event::Transfer { .. } => return None,
         Event::Withdrawn(text) if features::HAS_EDITING && style.terminal => {
             format!("* the former text was: {}", printable(text))
         }
-        Event::Withdrawn(_) => return None,
         Event::Problem(text) => format!("! {}", printable(text)),
+        // The line editor shows the outbox.
+        Event::Line(_) | Event::Withdrawn(_) => return None,
         // These are for programs.
         Event::RoomTyping { .. }
         | Event::At(..)
         | Event::RetainedEnd(_)
         | Event::Envelope(_)
         | Event::Broker(..)
-        | Event::Stopped => {
-            return None;
-        }
+        | Event::Stopped => return None,
     })
 }
 

@@ -12,6 +12,8 @@ pub(crate) struct SendMode {
     pub(crate) is_chained: bool,
     /// The line that they answer.
     pub(crate) reply: Option<LineRef>,
+    /// A person has typed them, so the outbox keeps them until another member has them.
+    pub(crate) is_kept: bool,
 }
 
 impl SendMode {
@@ -21,6 +23,12 @@ impl SendMode {
 }
 
 impl Command {
+    /// The same command with [`SendMode::is_kept`].
+    pub(crate) fn kept(self) -> Command {
+        let (command, mode) = self.take_mode();
+        SendMode { is_kept: true, ..mode }.apply(command)
+    }
+
     /// The inverse of [`SendMode::apply`].
     pub(crate) fn take_mode(self) -> (Command, SendMode) {
         match self {

@@ -37,7 +37,7 @@ pub(crate) struct Offered {
     pub(crate) id: RunId,
     pub(crate) began: Steady,
     bytes: [u64; 2],
-    had: Spans,
+    pub(crate) had: Spans,
 }
 
 /// Which lines of a run this node wants, if it has not had them.

@@ -134,6 +134,7 @@ impl Rooms {
     /// Leaves a room. A private one that is closed is forgotten with that, and any that this node does not own when it is left
     /// once more.
     pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        self.drop_lines(room);
         let left = self.part(room, cx);
         let left = if self.privacy.forget(room, left.is_ok()) { Ok(()) } else { left };
         left.inspect(|()| self.memory.forget(room, self.now))
@@ -253,6 +254,7 @@ impl Rooms {
             self.privacy.keys.on_heard(&room, &self.local, &self.nick().clone());
             self.fetch_unlocked(&room);
             self.review_hold(&room);
+            self.show_own_names();
             match event {
                 PrivateEvent::Opened => {
                     self.outlet.faces().emit(Event::RoomOpened(room.clone()));

@@ -5,7 +5,7 @@ use libp2p::PeerId;
 use super::{Context, RoomEvent, Rooms, joined::JoinedRoom};
 use crate::{
     base::{
-        logs,
+        features, logs,
         model::{Room, cursor::author_of, dating::LONGEST, spelling},
     },
     engine::{
@@ -222,5 +222,13 @@ impl Rooms {
             rooms.push((room.clone(), self.is_private(room)));
         }
         self.outlet.faces().set_rooms(rooms);
+        self.show_own_names();
+    }
+
+    /// Lets terminals know which words mention their user.
+    pub(super) fn show_own_names(&self) {
+        if features::EDITOR.is_built {
+            self.outlet.faces().set_own_names([Some(self.nick().clone()), self.person_of(&self.local)]);
+        }
     }
 }

@@ -18,7 +18,7 @@ use crate::{
         rooms::{
             envelope::{Body, Envelope, links::Draft},
             history::Entry,
-            limits,
+            limits, outbox,
         },
     },
     net::gossip::{limits::PUBLISH_PATIENCE, message_id},
@@ -65,6 +65,16 @@ impl Rooms {
                 return own.chain([answer]).for_each(|to| reply_if_asked(to, Err(refusal.clone())));
             }
         };
+        if features::OUTBOX.is_built && mode.is_kept && self.may_keep(&room, &lines) {
+            for (content, answer) in lines {
+                if let Some(answer) = answer {
+                    let mut line = outbox::Line::new(Some(client), self.clock.time().ms(), content);
+                    line.reply = mode.reply;
+                    self.keep_line(&room, line, answer, cx);
+                }
+            }
+            return;
+        }
         if mode.is_chained && !was_whole {
             return reply_if_asked(answer, Ok(Answer::SentLines { room, ids: Vec::new(), refusal: None }));
         }
@@ -84,6 +94,7 @@ impl Rooms {
             room,
             client,
             is_queued: mode.is_queued,
+            is_kept: false,
             began: self.now,
             lines: checked,
             draft,
@@ -116,6 +127,7 @@ impl Rooms {
             (sending.lines, sending.refusal) = Default::default();
         }
         if sending.lines.is_empty() {
+            self.outbox.with(|outbox| outbox.take_back(self.now));
             let Sending { room, answer, ids, refusal, .. } = *sending;
             let (is_empty, sent) = (ids.is_empty(), Ok(Answer::SentLines { room, ids, refusal }));
             return if is_empty { reply_if_asked(answer, sent) } else { self.answer_sent(answer, sent) };
@@ -154,6 +166,11 @@ impl Rooms {
         if let Some(exclusion) = exclusion {
             return Err(Refusal::NotAdmitted(exclusion.why(room)));
         }
+        if self.awaits_outbox(&outgoing) {
+            *kept = Some(outgoing);
+            return Ok(());
+        }
+        let (publisher, target) = self.target(room).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
         let Outgoing { body, sealed, .. } = &outgoing;
         let id = match publisher.hand_over(&target, sealed, body, cx) {
             Ok(id) => id,
@@ -188,6 +205,7 @@ impl Rooms {
             self.accept_replacements(room, &outgoing.sealed.header, cx);
             self.on_corrected(room, change);
         }
+        self.on_line_sent(&outgoing.sealed);
         self.on_sent(room, outgoing.body, &outgoing.sealed, (id, Origin::Client(*client)), cx);
         for (index, line) in lines.drain(..outgoing.count).enumerate() {
             match line.1 {
@@ -196,6 +214,12 @@ impl Rooms {
             }
         }
         Ok(())
+    }
+
+    /// Whether an envelope has to be stored before it leaves. A disk that hangs does not stop the chat.
+    fn awaits_outbox(&mut self, outgoing: &Outgoing) -> bool {
+        self.outbox.get_mut().is_some_and(|outbox| !outbox.has_stored(&outgoing.sealed.data))
+            && self.now < outgoing.give_up
     }
 
     /// An envelope is accepted although no neighbour gets it now. Returns its ID.
@@ -325,7 +349,7 @@ impl Rooms {
     }
 
     /// The publisher, and what it needs for a room that this node is in.
-    fn target<'a>(&'a mut self, room: &'a Room) -> Option<(&'a mut Publisher, Target<'a>)> {
+    pub(super) fn target<'a>(&'a mut self, room: &'a Room) -> Option<(&'a mut Publisher, Target<'a>)> {
         let (steady, Rooms { publisher, joined, privacy, clock, endings, now, .. }) = (self.steady(), self);
         Some((
             publisher,

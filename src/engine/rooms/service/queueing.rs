@@ -4,7 +4,7 @@ use super::Rooms;
 use crate::{
     base::model::Room,
     engine::{
-        api::{Refusal, SendMode},
+        api::{Line, Refusal, SendMode},
         rooms::limits,
     },
 };
@@ -21,6 +21,13 @@ impl Rooms {
         } else {
             Ok(())
         }
+    }
+
+    /// Whether messages can wait in the outbox. A keeper can never write, and receipts need a history.
+    pub(super) fn may_keep(&self, room: &Room, lines: &[Line]) -> bool {
+        lines.iter().all(|(content, answer)| content.is_chat() && answer.is_some())
+            && self.check_queue(room).is_ok()
+            && !self.privacy.is_kept(room)
     }
 
     /// The room for a client's messages.

@@ -308,6 +308,7 @@ impl Rooms {
         {
             store.archive.touch(&ended.room, self.now + store.archive.delay());
         }
+        self.note_exchanged(ended, has_served);
     }
 
     /// This node wants more than it did, and asks all neighbours again.

@@ -48,6 +48,16 @@ impl Rooms {
         (entry.said, entry.arrived) = (self.date_by_time(entry.shown_ms()), self.steady());
         let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
         self.replace(room, &post, &entry);
+        if entry.revision > 0
+            && !self
+                .memory
+                .history
+                .entries(room, time)
+                .take_while(|other| other.time == time)
+                .any(|other| other.replaces(&entry))
+        {
+            self.replace_sent(&post, data);
+        }
         for other in self.memory.history.entries(room, time).take_while(|other| other.time == time) {
             if entry.replaces(other) {
                 cx.mesh.withdraw(&other.id);

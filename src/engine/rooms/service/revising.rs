@@ -26,6 +26,7 @@ use crate::{
                 query::{Found, Query},
             },
             limits,
+            outbox::Line,
             private::Source,
         },
     },
@@ -54,6 +55,9 @@ impl Rooms {
         (client, answer): (u32, Reply),
         cx: &mut Context<'_>,
     ) {
+        if wish.found.is_none() && self.amend_unsent(&wish, &answer).is_some() {
+            return;
+        }
         let Some(found) = wish.found.take() else { return self.look_up(wish, answer) };
         let room = Some(found.room.clone());
         let (words, text) = match wish.deed {
@@ -74,6 +78,12 @@ impl Rooms {
             Ok(change) => Some(Draft::Correction(Box::new(change))),
             Err(refusal) => return reply(&answer, Err(refusal)),
         };
+        self.drop_correction(found.line());
+        if mode.is_kept && self.outbox.get().is_some() && self.check_queue(&found.room).is_ok() {
+            let mut line = Line::new(Some(client), self.clock.time().ms(), Content::Action(words));
+            (line.corrects, line.corrected) = (Some(found.line()), found.data.to_vec());
+            return self.keep_line(&found.room, line, answer, cx);
+        }
         // The text leaves this node now, even if no member is online.
         let mode = SendMode { is_queued: self.check_queue(&found.room).is_ok(), ..SendMode::default() };
         let lines = vec![(Content::Action(words), Some(answer))];

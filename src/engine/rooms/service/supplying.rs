@@ -85,7 +85,10 @@ impl Rooms {
                 supply.bytes = numbers::encode_runs(&supply.found, end, supply.now);
                 supply.found.runs = Vec::new();
             }
-            Need::Wants(runs) => supply.bytes = self.wants(&room, &peer, &runs).unwrap_or_default(),
+            Need::Wants(runs) => {
+                supply.bytes = self.wants(&room, &peer, &runs).unwrap_or_default();
+                self.note_listed(&room, &peer, &runs);
+            }
             Need::Lines(_, bytes) => {
                 supply.found = found.unwrap_or_default();
                 if let Some((first, until)) = supply.found.entries.first().zip(supply.found.next) {

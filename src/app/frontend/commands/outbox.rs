@@ -1,0 +1,44 @@
+//! The commands for the chat lines that wait.
+
+use tinyjson::JsonValue;
+
+use super::row::{Row, command};
+use crate::{
+    app::frontend::{
+        json::{BadLine, Reading, quote},
+        text,
+    },
+    engine::api::Command,
+};
+
+pub(super) const OUTBOX: Row = command("outbox", |_| Ok(Command::Outbox))
+    .lists(|view| view.each("lines", &line))
+    .shell("outbox", "List the typed lines that no other member has yet.")
+    .says("{@lines}|no line waits")
+    .chat("outbox", "list your lines that wait")
+    .tells("in the outbox:\n{@lines}|no line waits");
+
+pub(super) const UNSEND: Row = command("unsend", |f| {
+    let bad = |id| {
+        BadLine::new("bad_value", format!("'{}' is no outboxId; the command 'outbox' lists them", quote(id)))
+    };
+    let id = f.optional("outboxId")?.map(|id| id.parse().map_err(|_| bad(id))).transpose()?;
+    Ok(Command::Unsend { room: f.room()?, id })
+})
+.chat("unsend", "take back your latest waiting line");
+
+/// A line of the outbox with its state, for people.
+pub(in crate::app::frontend) fn line(line: &JsonValue) -> String {
+    let mark = match (line.text("state"), line.text("reason")) {
+        ("delivered", _) => "another member has it".into(),
+        ("dropped", _) => "taken out of the outbox".into(),
+        (_, "") => "waiting".into(),
+        (_, reason) => format!("waiting ({reason})"),
+    };
+    text::message(
+        &text::room_name(line.text("room"), Some(line.has("private"))),
+        Some(mark),
+        false,
+        line.text("text"),
+    )
+}

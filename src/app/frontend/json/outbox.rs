@@ -1,0 +1,37 @@
+//! The lines of the outbox in JSON.
+
+use super::{Object, content, hex};
+use crate::{
+    base::features,
+    engine::api::{Answer, LineState, OutboxLine},
+};
+
+pub(super) fn line(object: Object, line: &OutboxLine) -> Object {
+    if !features::OUTBOX.is_built {
+        return object;
+    }
+    let (state, reason) = match line.state {
+        LineState::Waiting(reason) => ("waiting", reason),
+        LineState::Delivered => ("delivered", None),
+        LineState::Dropped => ("dropped", None),
+    };
+    content(object.show("room", &line.room).flag_if("private", line.is_private), &line.content)
+        .show("outboxId", &line.id)
+        .text("state", state)
+        .number("timeMs", line.time_ms)
+        .maybe("messageId", line.message.map(|id| hex(&id)).as_ref())
+        .maybe("replyTo", line.reply.map(|other| hex(&other.id)).as_ref())
+        .maybe_number("replyTimeMs", line.reply.map(|other| other.time_ms as f64))
+        .maybe("corrects", line.corrects.map(|other| hex(&other.id)).as_ref())
+        .maybe("reason", reason.as_ref())
+}
+
+pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
+    match answer {
+        Answer::Line(one) => line(ok, one),
+        Answer::Outbox(all) if features::OUTBOX.is_built => {
+            ok.array("lines", all.iter().map(|one| line(Object::new(), one).line()))
+        }
+        _ => ok,
+    }
+}

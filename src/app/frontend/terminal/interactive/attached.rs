@@ -1,0 +1,287 @@
+//! A terminal that has attached to a running node. It edits lines and shows texts; `host` does the rest inside the node, and
+//! describes what the two exchange. While the node is stopped, typed lines wait here.
+
+use std::{collections::VecDeque, env, io, net::Shutdown, os::unix::net::UnixStream, path::PathBuf};
+
+use libp2p::PeerId;
+use smol::future;
+use tinyjson::JsonValue;
+
+use super::{
+    screen::{Screen, Typed},
+    terminal::Terminal,
+    words::Completions,
+};
+use crate::{
+    app::frontend::{
+        commands::chat,
+        json::{self, Object, Reading, value::string},
+        limits,
+        stdio::{Line, Lines, Output},
+        terminal::wants_colour,
+        text::printable,
+    },
+    base::{delay::Delay, files::os_text, model::limits::TEXT_BYTES, signals::Signals, timeout::timeout},
+    engine::api::{Command, Refusal},
+};
+
+pub(crate) struct Attached {
+    /// Where the node may listen, and its peer ID.
+    sockets: Vec<PathBuf>,
+    peer: PeerId,
+    node: Contact,
+    /// Typed lines that the node has not dealt with, the oldest first.
+    lines: VecDeque<String>,
+    /// The node's latest line about the prompt.
+    state: JsonValue,
+    /// The user has ended the input.
+    is_ending: bool,
+}
+
+enum Contact {
+    Linked(Box<Link>),
+    /// Completes when the node is back.
+    Lost(future::BoxedLocal<io::Result<Link>>),
+}
+
+struct Link {
+    socket: UnixStream,
+    input: Lines,
+    output: Output,
+    /// How many of the typed lines that wait were sent.
+    sent: usize,
+    /// How many lines the node has dealt with.
+    done: usize,
+    /// The parts of a long text so far.
+    text: String,
+}
+
+/// What happens next.
+enum Input {
+    Keys(Vec<u8>),
+    /// `None`: the node has ended.
+    Node(Option<JsonValue>),
+    Back(Box<Link>),
+}
+
+impl Attached {
+    /// Attaches to the node with this peer ID, if it listens at one of the sockets. `rooms`: names or invitations to join.
+    pub(crate) async fn find(
+        sockets: Vec<PathBuf>,
+        peer: PeerId,
+        rooms: &[String],
+    ) -> io::Result<Option<Self>> {
+        let hello = hello().array("join", rooms.iter().map(|room| string(room)));
+        Ok(Link::open(&sockets, peer, &hello).await?.map(|link| {
+            let node = Contact::Linked(Box::new(link));
+            Attached { sockets, peer, node, lines: VecDeque::new(), state: JsonValue::Null, is_ending: false }
+        }))
+    }
+
+    /// Chats until the user ends that. `history`: the file of typed lines.
+    pub(crate) async fn run(mut self, history: Option<PathBuf>) -> io::Result<()> {
+        let signals = Signals::stop(true)?;
+        let mut screen = Screen::new(Terminal::open()?, Output::stdout()?, history);
+        screen.draw("* attached to your running node; /quit leaves it running").await?;
+        let stop = async {
+            signals.next().await;
+            Ok(())
+        };
+        let result = future::or(stop, self.chat(&mut screen)).await;
+        let unsent = self.lines.range(if let Contact::Linked(link) = &self.node { link.sent } else { 0 }..);
+        let is_complete = unsent.len() == 0;
+        for line in unsent {
+            screen.draw(&format!("! not sent: {}", printable(line))).await?;
+        }
+        result?;
+        if is_complete {
+            Ok(())
+        } else {
+            Err(io::Error::other("the node has not got these lines; type them again when it runs"))
+        }
+    }
+
+    async fn chat(&mut self, screen: &mut Screen) -> io::Result<()> {
+        let mut keyboard = Lines::stdin()?;
+        while !self.is_ending || matches!(self.node, Contact::Linked(_)) {
+            // No line is taken before the prompt shows its room.
+            let takes_keys = !self.is_ending && self.state.has("prompt");
+            let keys = async {
+                if takes_keys { keyboard.bytes().await.map(Input::Keys) } else { future::pending().await }
+            };
+            let node = async {
+                match &mut self.node {
+                    Contact::Linked(link) => Ok(Input::Node(link.receive().await)),
+                    Contact::Lost(back) => back.await.map(|link| Input::Back(Box::new(link))),
+                }
+            };
+            match future::race(node, keys).await? {
+                Input::Keys(bytes) => self.on_keys(&bytes, screen).await?,
+                Input::Node(Some(line)) if line.has("end") => break,
+                Input::Node(Some(line)) => self.on_line(line, screen).await?,
+                Input::Node(None) => self.on_lost(screen).await?,
+                Input::Back(link) => {
+                    self.node = Contact::Linked(link);
+                    screen.draw("* the node is back").await?;
+                }
+            }
+            self.send_lines().await;
+        }
+        Ok(())
+    }
+
+    async fn on_keys(&mut self, bytes: &[u8], screen: &mut Screen) -> io::Result<()> {
+        let [rooms, nicks] =
+            ["rooms", "nicks"].map(|name| self.state.texts(name).into_iter().map(String::from).collect());
+        let words = Completions { rooms, nicks };
+        self.is_ending = bytes.is_empty();
+        screen.push(bytes)?;
+        while !self.is_ending
+            && let Some(typed) = screen.press(&words).await?
+        {
+            match typed {
+                Typed::Line(line) if Object::new().text("line", &line).line().len() > limits::LINE_BYTES => {
+                    screen.draw(&format!("! {}", Refusal::TooLong(line.len()))).await?;
+                }
+                Typed::Line(line) if !is_quit(&line) => self.lines.push_back(line),
+                _ => self.is_ending = true,
+            }
+        }
+        if let (Contact::Linked(link), Some(name)) = (&self.node, screen.addressee()) {
+            link.send(Object::new().text("typing", name)).await;
+        }
+        Ok(())
+    }
+
+    async fn on_line(&mut self, line: JsonValue, screen: &mut Screen) -> io::Result<()> {
+        let Contact::Linked(link) = &mut self.node else { return Ok(()) };
+        link.text += line.text("text");
+        screen.history.append(line.text("keep"));
+        if let Some(done) = line.number("done") {
+            let count = (done as usize).saturating_sub(link.done).min(link.sent);
+            self.lines.drain(..count);
+            (link.sent, link.done) = (link.sent - count, link.done + count);
+        } else if line.has("forget") {
+            screen.forget(line.text("forget"));
+        } else if line.has("prompt") {
+            (screen.status, screen.prompt) = (line.text("status").into(), line.text("prompt").into());
+            self.state = line;
+            screen.draw("").await?;
+        } else if line.has("text") && !line.has("more") {
+            screen.draw(&std::mem::take(&mut link.text)).await?;
+        }
+        Ok(())
+    }
+
+    /// The node has ended. A line that it may have taken is not sent twice.
+    async fn on_lost(&mut self, screen: &mut Screen) -> io::Result<()> {
+        if !self.state.has("prompt") {
+            return Err(io::Error::other("the node has just stopped; try again"));
+        }
+        let (sockets, peer) = (self.sockets.clone(), self.peer);
+        let hello =
+            hello().text("room", self.state.text("room")).flag_if("private", self.state.has("private"));
+        let back = Box::pin(async move {
+            loop {
+                Delay::new(limits::ATTACH_RETRY).await;
+                if let Some(link) = Link::open(&sockets, peer, &hello).await? {
+                    return Ok(link);
+                }
+            }
+        });
+        screen.status = "[node stopped] ".into();
+        // The lines behind a `/join` that is in doubt must not go to the room before it.
+        if matches!(std::mem::replace(&mut self.node, Contact::Lost(back)), Contact::Linked(link) if link.sent > 0)
+        {
+            for line in self.lines.drain(..) {
+                screen
+                    .draw(&format!("! not confirmed, so look in /outbox and /history: {}", printable(&line)))
+                    .await?;
+            }
+        }
+        screen.draw("! the node has stopped; what you type waits in this terminal until it is back").await
+    }
+
+    /// Sends no more than the socket holds: the node may be waiting for this terminal to read.
+    async fn send_lines(&mut self) {
+        let Contact::Linked(link) = &mut self.node else { return };
+        while let Some(line) = self.lines.get(link.sent) {
+            let bytes: usize = self.lines.range(..link.sent).map(String::len).sum();
+            if link.sent >= limits::ATTACH_LINES
+                || bytes >= TEXT_BYTES
+                || !link.send(Object::new().text("line", line)).await
+            {
+                return;
+            }
+            link.sent += 1;
+        }
+        if self.is_ending {
+            // It may be shut already.
+            let _ = link.socket.shutdown(Shutdown::Write);
+        }
+    }
+}
+
+impl Link {
+    /// `None`: no socket leads to this peer.
+    async fn open(sockets: &[PathBuf], peer: PeerId, hello: &Object) -> io::Result<Option<Self>> {
+        for socket in sockets.iter().filter_map(|path| UnixStream::connect(path).ok()) {
+            socket.set_nonblocking(true)?;
+            let (input, output) =
+                (Lines::new(socket.try_clone()?.into()), Output::non_blocking(socket.try_clone()?.into()));
+            let mut link = Link { socket, input, output, sent: 0, done: 0, text: String::new() };
+            let me = link.ask(Object::command("whoami").number("id", 0)).await;
+            if me.is_some_and(|me| me.text("peerId") == peer.to_base58())
+                && let Some(answer) = link.ask(hello.clone()).await
+            {
+                return match answer.text("error") {
+                    "" => Ok(Some(link)),
+                    "closed" | "too_many_clients" => Err(io::Error::other(answer.text("message"))),
+                    _ => Err(io::Error::new(
+                        io::ErrorKind::Unsupported,
+                        "the running node is an older or smaller warren, to which no terminal can attach; restart it with this one",
+                    )),
+                };
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the answer, and drops the events before it.
+    async fn ask(&mut self, command: Object) -> Option<JsonValue> {
+        self.send(command).await;
+        let answer = async {
+            loop {
+                let line = self.receive().await?;
+                if line.has("id") || line.has("error") && line.text("error") != "trouble" {
+                    return Some(line);
+                }
+            }
+        };
+        timeout(limits::ATTACH_PATIENCE, answer).await?
+    }
+
+    /// Returns `false` if the node has ended, which [`Self::receive`] then notices.
+    async fn send(&self, object: Object) -> bool {
+        self.output.write_all((object.line() + "\n").as_bytes()).await.is_ok()
+    }
+
+    /// `None`: the node has ended.
+    async fn receive(&mut self) -> Option<JsonValue> {
+        let Line::Text(line) = self.input.next().await.ok()?? else { return Some(JsonValue::Null) };
+        Some(json::read(&line).unwrap_or(JsonValue::Null))
+    }
+}
+
+fn hello() -> Object {
+    // A directory that was removed has no name, and paths below this one then fail as they should.
+    let dir =
+        env::current_dir().map_or_else(|_| format!("/proc/{}/cwd", std::process::id()), os_text::encode);
+    Object::new().text("upgrade", "chat").text("dir", &dir).flag_if("colour", wants_colour())
+}
+
+/// `/quit` has to work while the node is stopped, too.
+fn is_quit(line: &str) -> bool {
+    let order = line.trim_end().strip_prefix('/').and_then(|line| chat::parse(line, None).ok());
+    order.is_some_and(|order| matches!(order.command, Command::Quit))
+}

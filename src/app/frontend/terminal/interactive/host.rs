@@ -1,0 +1,252 @@
+//! The node's side of a terminal that has attached over the control socket. Commands are parsed and events are put into words
+//! here, so the chat is the same as at the node's own terminal. Both directions have JSON lines:
+//!
+//! ```text
+//! terminal  {"upgrade":"chat", dir, colour?, join: [room or invitation], room?, private?}    it waits for the `ok`
+//!           {line} | {typing: peer}                                    the end of its input ends the chat
+//! node      {text, more?}                                              a long text has several parts
+//!           {status, prompt, room?, private?, rooms, nicks}            when one of them has changed
+//!           {keep: line} | {forget: text} | {done: number of lines} | {end: true}
+//! ```
+//! A terminal that returns after a restart of the node gives the `room` that it was in.
+
+use std::{io, os::unix::net::UnixStream, sync::atomic::AtomicBool};
+
+use async_channel::{Receiver, Sender};
+use libp2p::PeerId;
+use smol::future;
+use tinyjson::JsonValue;
+
+use super::{mark_typing, view::View, withdrawn};
+use crate::{
+    app::frontend::{
+        commands::chat,
+        json::{self, Object, Reading, value::string},
+        limits,
+        stdio::{Line, Lines, Output},
+        terminal::{Guest, Shown, Style, input::Source, notice_solitude, read},
+    },
+    base::{
+        logs,
+        model::{PeerName, Room, limits::TEXT_BYTES},
+    },
+    engine::{
+        api::{
+            Answer, Command, Earlier, Event, EventReader, FileCommand, Handle, Item, MailCommand, MailEvent,
+            MailState, Paging, TransferState, UploadDetails,
+        },
+        limits::CONTROL_EVENT_BYTES,
+    },
+};
+
+struct Host<'a> {
+    view: View<'a>,
+    output: Output,
+    /// The latest line about the prompt.
+    state: String,
+}
+
+/// Serves a terminal until it leaves or the node ends. `hello`: its first line.
+pub(crate) async fn serve_attached(hello: String, stream: UnixStream, node: Handle) {
+    if let Err(e) = serve(&json::read(&hello).unwrap_or(JsonValue::Null), stream, &node).await {
+        logs::debug!("an attached terminal has failed: {e}");
+    }
+    // The node may have ended.
+    let _ = node.request(Command::Disconnected).await;
+}
+
+async fn serve(hello: &JsonValue, stream: UnixStream, node: &Handle) -> io::Result<()> {
+    let (input, output) = (Lines::throttled(stream.try_clone()?.into()), Output::non_blocking(stream.into()));
+    let (colour, is_dialling) = (hello.has("colour"), &AtomicBool::new(false));
+    let style = Style { node, terminal: true, colour, is_log: false, is_calm: true, is_dialling };
+    let mut host = Host { view: View::new(style), output, state: String::new() };
+    let events = node.subscribe_limited(CONTROL_EVENT_BYTES);
+    events.want_chat();
+    events.want_history();
+    events.listen();
+    host.view.room = match enter(hello, node).await {
+        Ok(room) => room,
+        Err(why) => return host.send(json::error(Some("upgrade"), Some("0"), "closed", &why)).await,
+    };
+    host.send(json::answer_line("upgrade", Some("0"), &Ok(Answer::Done))).await?;
+    host.greet().await?;
+    let guest = Guest { room: host.view.room.clone(), dir: hello.text("dir").into() };
+    let (replies, shown) = async_channel::bounded(limits::COMMANDS);
+    let (typed, lines) = async_channel::bounded(limits::COMMANDS);
+    let notice = notice_solitude(style, replies.clone());
+    let obey =
+        future::or(receive(input, typed, node), read(style, Source::Editor(lines), replies, Some(&guest)));
+    future::or(host.run(events, shown), future::or(obey, notice)).await
+}
+
+/// Joins the rooms that a terminal names, and returns the one for its lines.
+async fn enter(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String> {
+    let (mut names, mut first) = (hello.texts("join"), None);
+    if let Ok(room) = hello.text("room").parse::<Room>() {
+        let has_key =
+            matches!(node.request(Command::IsFounded(room.clone())).await, Ok(Answer::IsFounded(true)));
+        if hello.has("private") && !has_key && !node.is_private(&room) {
+            return Err(format!(
+                "the node no longer has the private room '{room}'; join it with a new invitation"
+            ));
+        }
+        names = vec![hello.text("room")];
+    }
+    for name in names {
+        let order = chat::parse(&format!("join {name}"), None).map_err(|bad| bad.message)?;
+        if let Answer::Joined { room, .. } =
+            node.request(order.command).await.map_err(|why| why.to_string())?
+        {
+            first.get_or_insert(room);
+        }
+    }
+    Ok(first)
+}
+
+/// Passes the terminal's lines on, and closes `typed` behind the last one.
+async fn receive(mut input: Lines, typed: Sender<String>, node: &Handle) -> io::Result<()> {
+    // A terminal that was killed resets the connection. The lines before that still count.
+    while let Ok(Some(Line::Text(line))) = input.next().await {
+        let line = json::read(&line).unwrap_or(JsonValue::Null);
+        mark_typing(node, line.text("typing")).await;
+        if line.has("line") && typed.send(line.text("line").into()).await.is_err() {
+            break;
+        }
+    }
+    typed.close();
+    future::pending().await
+}
+
+impl Host<'_> {
+    /// Shows what a terminal of the node's own would have shown by now. Unless a room is chosen, typed lines go to a private
+    /// one if there is any, and among equals to that in which the user has written last.
+    async fn greet(&mut self) -> io::Result<()> {
+        let node = self.view.style.node;
+        let Ok(Answer::WhoAmI(me)) = node.request(Command::WhoAmI).await else { return Ok(()) };
+        let Ok(Answer::Rooms { rooms, .. }) = node.request(Command::Rooms).await else { return Ok(()) };
+        let (own, mut events, mut best) = (Some(me.peer), vec![Event::Started(me)], None);
+        for info in rooms {
+            let (room, page) = (Some(info.room.clone()), Paging { has_attachments: true, is_exact: true });
+            let history = Command::History {
+                room,
+                before: None,
+                limit: limits::HISTORY_JOINED,
+                wanted: Earlier::Conversation,
+                page,
+            };
+            let Ok(Answer::History(room, messages)) = node.request(history).await else { continue };
+            let written =
+                messages.iter().rfind(|message| message.author == own).map(|message| message.time_ms);
+            if best.as_ref().is_none_or(|(rank, _)| *rank < (info.is_private, written)) {
+                best = Some(((info.is_private, written), room.clone()));
+            }
+            events.push(Event::History(messages));
+            for (peer, nick) in info.members {
+                events.push(Event::MemberJoined { room: room.clone(), peer, nick });
+            }
+        }
+        self.view.room = self.view.room.take().or(best.map(|(_, room)| room));
+        if let Ok(Answer::Outbox(lines)) = node.request(Command::Outbox).await {
+            lines.into_iter().for_each(|line| events.push(Event::Line(Box::new(line))));
+        }
+        if let Ok(Answer::Transfers(all)) =
+            node.request(Command::File(FileCommand::List, UploadDetails::default())).await
+        {
+            for transfer in all.into_iter().filter(|transfer| transfer.state == TransferState::Offered) {
+                events.push(Event::Transfer { transfer: Box::new(transfer), is_progress: false });
+            }
+        }
+        if let Ok(Answer::Inbox(all)) = node.request(inbox(None, true)).await
+            && let count @ 1.. = all.iter().filter(|direct| direct.state == MailState::Unread).count()
+        {
+            events.push(Event::Mail(Box::new(MailEvent::Unread(count))));
+        }
+        for event in events {
+            let text = self.view.on_event(&event).unwrap_or_default();
+            self.show(&text).await?;
+        }
+        Ok(())
+    }
+
+    async fn run(&mut self, events: EventReader, replies: Receiver<Shown>) -> io::Result<()> {
+        loop {
+            let reply = async { Next::Reply(replies.recv().await.ok()) };
+            let written = match future::or(reply, async { Next::Event(events.recv().await) }).await {
+                Next::Event(None) => return Ok(()),
+                Next::Reply(None) => return self.send(Object::new().flag("end", true).line()).await,
+                Next::Reply(Some(Shown::Keep(line))) => {
+                    self.send(Object::new().text("keep", &line).line()).await
+                }
+                Next::Reply(Some(Shown::Done(count))) => {
+                    self.send(Object::new().number("done", count).line()).await
+                }
+                Next::Reply(Some(reply)) => {
+                    let text = self.view.on_reply(reply);
+                    self.show(&text).await
+                }
+                Next::Event(Some(item)) => self.on_item(item).await,
+            };
+            // The terminal is gone. Its last lines are still carried out, and then the replies end.
+            if written.is_err() {
+                while replies.recv().await.is_ok() {}
+                return written;
+            }
+        }
+    }
+
+    async fn on_item(&mut self, item: Item) -> io::Result<()> {
+        if let Some(text) = withdrawn(&item) {
+            self.send(Object::new().text("forget", text).line()).await?;
+        }
+        // A service keeps a direct message as unread until a person has seen it. Unseen ones of its sender must stay so.
+        if let Item::Event(event) = &item
+            && let Event::Mail(event) = &**event
+            && let MailEvent::Direct(direct) = &**event
+            && let Ok(Answer::Inbox(all)) = self.view.style.node.request(inbox(Some(direct.peer), true)).await
+            && all.iter().all(|other| (other.state == MailState::Unread) == (other.id == direct.id))
+        {
+            // The node may have ended.
+            let _ = self.view.style.node.request(inbox(Some(direct.peer), false)).await;
+        }
+        let text = self.view.on_item(&item).unwrap_or_default();
+        self.show(&text).await
+    }
+
+    /// Sends the prompt if it has changed, and a text unless it is empty.
+    async fn show(&mut self, mut text: &str) -> io::Result<()> {
+        let (view, words) = (&self.view, self.view.words.completions());
+        let joined = view.style.node.room(view.room.as_ref());
+        let mut state = Object::new()
+            .text("status", &view.status())
+            .text("prompt", &view.prompt())
+            .maybe("room", view.room.as_ref().or(joined.as_ref().map(|(room, _)| room)))
+            // A room that could not be joined may be private.
+            .flag_if("private", joined.is_none_or(|(_, is_private)| is_private));
+        for (name, words) in [("rooms", words.rooms), ("nicks", words.nicks)] {
+            state = state.array(name, words.iter().map(|word| string(word)));
+        }
+        if std::mem::replace(&mut self.state, state.line()) != self.state {
+            self.send(self.state.clone()).await?;
+        }
+        while !text.is_empty() {
+            let part;
+            (part, text) = text.split_at(text.floor_char_boundary(TEXT_BYTES));
+            self.send(Object::new().text("text", part).flag_if("more", !text.is_empty()).line()).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&self, line: String) -> io::Result<()> {
+        self.output.write_all((line + "\n").as_bytes()).await
+    }
+}
+
+/// `None`: there are no more.
+enum Next {
+    Reply(Option<Shown>),
+    Event(Option<Item>),
+}
+
+fn inbox(peer: Option<PeerId>, peek: bool) -> Command {
+    Command::Mail(MailCommand::Inbox { peer: peer.map(PeerName::Id), peek })
+}

@@ -1,0 +1,209 @@
+//! What a chat shows of the node's events and answers, and what its prompt says.
+
+use std::time::SystemTime;
+
+use libp2p::PeerId;
+
+use super::words::Words;
+use crate::{
+    app::frontend::{
+        commands::outbox,
+        json, local_time,
+        terminal::{Shown, Style, render, shown},
+        text,
+    },
+    base::{features, model::Room},
+    engine::api::{Event, Item, LineState, MailEvent, OutboxLine, Transfer, TransferState},
+};
+
+const BELL: &str = "\x07";
+
+pub(super) struct View<'a> {
+    pub(super) style: Style<'a>,
+    /// The room that typed lines go to. `None`: the first one of the node.
+    pub(super) room: Option<Room>,
+    pub(super) words: Words,
+    /// The peer whose typing mark was shown since the last direct message.
+    typist: Option<PeerId>,
+    /// The next line may answer a question.
+    is_asking: bool,
+    /// The transfer whose bar is before the prompt, and that bar.
+    progress: Option<(u64, String)>,
+    /// The lines of the outbox, each with whether it was shown as waiting.
+    waiting: Vec<(u64, bool)>,
+}
+
+impl<'a> View<'a> {
+    pub(super) fn new(style: Style<'a>) -> Self {
+        View {
+            style,
+            room: None,
+            words: Words::default(),
+            typist: None,
+            is_asking: false,
+            progress: None,
+            waiting: Vec::new(),
+        }
+    }
+
+    /// What to show of a reply. With an empty text only the prompt may have changed.
+    pub(super) fn on_reply(&mut self, reply: Shown) -> String {
+        match reply {
+            Shown::Text(text) => return text,
+            Shown::Room(room) => self.room = room,
+            Shown::Asking(is_asking) => self.is_asking = is_asking,
+            Shown::Keep(_) | Shown::Done(_) => {}
+        }
+        String::new()
+    }
+
+    pub(super) fn on_item(&mut self, item: &Item) -> Option<String> {
+        match item {
+            Item::Event(event) => self.on_event(event),
+            Item::Missed(_) => {
+                // The receipts may be among them.
+                self.waiting.clear();
+                Some(shown(item, self.style))
+            }
+        }
+    }
+
+    /// What to show of an event. An empty text: only the prompt has changed.
+    pub(super) fn on_event(&mut self, event: &Event) -> Option<String> {
+        let text = match event {
+            _ if self.repeats_mark(event) => None,
+            Event::Line(line) => Some(self.on_line(line, event)),
+            Event::Transfer { transfer, .. } if features::TRANSFERS.is_built => {
+                self.on_transfer(transfer);
+                Some(
+                    render(event, self.style)
+                        .filter(|_| transfer.state != TransferState::Running)
+                        .unwrap_or_default(),
+                )
+            }
+            Event::Message(_) | Event::Said(_) | Event::Mail(_) => {
+                render(event, self.style).map(|text| local_time::stamp(SystemTime::now()) + &text)
+            }
+            // A member says its name a moment after it has come. One line for both is enough.
+            Event::MemberJoined { nick: None, .. } if self.style.is_calm => None,
+            Event::MemberRenamed { room, peer, nick }
+                if self.style.is_calm && self.words.nick_of(peer).is_none_or(|known| known == nick) =>
+            {
+                render(
+                    &Event::MemberJoined { room: room.clone(), peer: *peer, nick: Some(nick.clone()) },
+                    self.style,
+                )
+            }
+            Event::MemberLeft { peer, nick: None, .. }
+                if self.style.is_calm && self.words.nick_of(peer).is_none() =>
+            {
+                None
+            }
+            _ => render(event, self.style),
+        };
+        self.learn(event);
+        text.map(|text| if self.rings(event) { text + BELL } else { text })
+    }
+
+    /// The prompt has the bar of one running transfer, until that runs no more.
+    fn on_transfer(&mut self, transfer: &Transfer) {
+        let Transfer { number, offset, size, state, .. } = *transfer;
+        if self.progress.as_ref().is_none_or(|(shown, _)| *shown == number) {
+            let bar = || (number, format!("file {number} {} ", text::bar(offset, size)));
+            self.progress = (state == TransferState::Running).then(bar);
+        }
+    }
+
+    /// The prompt counts all lines that wait. Only one that is held up gets marks of its own.
+    fn on_line(&mut self, line: &OutboxLine, event: &Event) -> String {
+        let known = self.waiting.iter().position(|(id, _)| *id == line.id);
+        let was_shown = known.is_some_and(|at| self.waiting.remove(at).1);
+        let is_shown = match line.state {
+            LineState::Waiting(reason) => {
+                self.waiting.push((line.id, was_shown || reason.is_some()));
+                !was_shown && reason.is_some()
+            }
+            LineState::Delivered => was_shown,
+            LineState::Dropped => true,
+        };
+        let fields = is_shown.then(|| json::read(&json::event_line(event))).flatten();
+        fields.map(|fields| format!("* {}", outbox::line(&fields))).unwrap_or_default()
+    }
+
+    /// Whether an event is meant for the user in person. Messages from before are another kind of event.
+    fn rings(&self, event: &Event) -> bool {
+        match event {
+            Event::Mail(event) => matches!(&**event, MailEvent::Direct(direct) if direct.state.is_received()),
+            Event::Message(message) => {
+                let names = self.style.node.own_names();
+                names.iter().flatten().any(|name| mentions(message.content.text().0, name.as_str()))
+            }
+            _ => false,
+        }
+    }
+
+    /// A line stays on a terminal, so one typing mark for each message is enough.
+    fn repeats_mark(&mut self, event: &Event) -> bool {
+        let Event::Mail(event) = event else { return false };
+        let typist = if let MailEvent::Typing(peer, _) = **event { Some(peer) } else { None };
+        std::mem::replace(&mut self.typist, typist) == typist && typist.is_some()
+    }
+
+    pub(super) fn prompt(&self) -> String {
+        let first = self.style.node.room(None).map(|(first, _)| first);
+        let room = self.room.as_ref().or(first.as_ref()).map(|room| self.style.room(room));
+        format!("{}{}> ", if self.is_asking { "[yes/no] " } else { "" }, room.unwrap_or_default())
+    }
+
+    /// What stands before the prompt while it lasts, and is not repeated with a typed line.
+    pub(super) fn status(&self) -> String {
+        let bar = self.progress.as_ref().map_or("", |(_, bar)| bar);
+        match self.waiting.len() {
+            0 => bar.into(),
+            count => format!("{bar}[{count} waiting] "),
+        }
+    }
+
+    /// Remembers what words can be completed to.
+    fn learn(&mut self, event: &Event) {
+        match event {
+            Event::Started(me) => me.rooms.iter().for_each(|room| self.words.learn_room(room)),
+            Event::RoomFounded(room) => self.words.learn_room(room),
+            Event::MemberJoined { room, peer, nick } => {
+                self.words.learn_room(room);
+                self.words.learn_nick(peer, nick.as_ref());
+            }
+            Event::MemberRenamed { peer, nick, .. } => self.words.learn_nick(peer, Some(nick)),
+            Event::Message(message) => {
+                if let Some(author) = &message.author {
+                    self.words.learn_nick(author, message.nick.as_ref());
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Whether a text has a name as a whole word, in any case.
+fn mentions(text: &str, name: &str) -> bool {
+    let [text, name] = [text, name].map(|text| text.chars().flat_map(char::to_lowercase).collect::<String>());
+    // Scripts without case, such as Chinese, may have no spaces between their words.
+    let continues = |c: char| c.is_lowercase() || c.is_ascii_digit();
+    text.match_indices(&name)
+        .any(|(at, _)| !text[..at].ends_with(continues) && !text[at + name.len()..].starts_with(continues))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::mentions;
+
+    #[test]
+    fn a_mention_is_a_whole_word() {
+        for (text, name) in
+            [("ada: hi", "Ada"), ("Canada, @ADA?", "ada"), ("hi JÖRG", "jörg"), ("小明你好", "小明")]
+        {
+            assert!(mentions(text, name), "{text}");
+        }
+        assert!(["Canada", "adam", "ada2", "adaé", ""].iter().all(|text| !mentions(text, "ada")));
+    }
+}

@@ -1,0 +1,82 @@
+//! What Tab completes a word to. Pure.
+
+use libp2p::PeerId;
+
+use crate::{
+    app::frontend::{commands::chat, limits, text},
+    base::model::{Nick, Room, limits::ROOMS},
+};
+
+/// The rooms and the members that a chat has seen.
+#[derive(Default)]
+pub(super) struct Words {
+    rooms: Vec<Room>,
+    /// The latest first.
+    nicks: Vec<(PeerId, Nick)>,
+}
+
+/// Their names, as they are typed.
+#[derive(Default)]
+pub(super) struct Completions {
+    pub(super) rooms: Vec<String>,
+    pub(super) nicks: Vec<String>,
+}
+
+impl Words {
+    pub(super) fn learn_room(&mut self, room: &Room) {
+        if self.rooms.len() < ROOMS && !self.rooms.contains(room) {
+            self.rooms.push(room.clone());
+        }
+    }
+
+    pub(super) fn nick_of(&self, peer: &PeerId) -> Option<&Nick> {
+        self.nicks.iter().find(|(other, _)| other == peer).map(|(_, nick)| nick)
+    }
+
+    pub(super) fn learn_nick(&mut self, peer: &PeerId, nick: Option<&Nick>) {
+        let Some(nick) = nick else { return };
+        self.nicks.retain(|(other, _)| other != peer);
+        self.nicks.truncate(limits::COMPLETED_NICKS - 1);
+        self.nicks.insert(0, (*peer, nick.clone()));
+    }
+
+    pub(super) fn completions(&self) -> Completions {
+        Completions {
+            rooms: self.rooms.iter().map(ToString::to_string).collect(),
+            nicks: self.nicks.iter().map(|(_, nick)| text::name(nick.as_str())).collect(),
+        }
+    }
+}
+
+impl Completions {
+    /// What the word that begins at `start` can become: a command, a room, or a nickname.
+    pub(super) fn of(&self, text: &str, start: usize) -> Vec<String> {
+        let (before, word) = text.split_at(start);
+        let words: Vec<String> = match before.trim() {
+            "" if word.starts_with('/') => chat::names(),
+            "/join" | "/leave" => self.rooms.clone(),
+            // The line addresses a member.
+            "" => self.nicks.iter().map(|nick| format!("{nick}: ")).collect(),
+            _ => self.nicks.clone(),
+        };
+        let lowercase = |text: &str| text.chars().flat_map(char::to_lowercase).collect::<String>();
+        let word = lowercase(word);
+        words.into_iter().filter(|candidate| lowercase(candidate).starts_with(&word)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn words_are_completed_by_their_place() {
+        let mut words = Words::default();
+        words.learn_room(&"den".parse().expect("valid"));
+        words.learn_nick(&PeerId::random(), Some(&"Dora".parse().expect("valid")));
+        assert_eq!(words.completions().of("/j", 0), ["/join "]);
+        assert_eq!(words.completions().of("/join d", 6), ["den"]);
+        assert_eq!(words.completions().of("do", 0), ["Dora: "]);
+        assert_eq!(words.completions().of("hi d", 3), ["Dora"]);
+    }
+}

@@ -1,0 +1,88 @@
+//! `warren run` at a terminal, while a node with the same key runs: the terminal attaches to that node.
+
+use std::{env, io, path::PathBuf, time::Duration};
+
+use smol::future;
+
+use super::Fault;
+use crate::{
+    app::{
+        cli::{Needs, NodeOptions},
+        config::{file, reload::ReadOptions},
+        frontend::terminal::{self, Attached},
+    },
+    base::{
+        identity, on_thread,
+        standard_streams::{print_error, waiting},
+        store,
+    },
+    engine::settings::{Config, ControlSocket, IdentitySource, service::control_dirs},
+};
+
+/// The options that find the node, or that an attached terminal carries out.
+const APPLIED: [&str; 6] = ["config", "control", "identity", "room", "room-file", "state-dir"];
+
+/// Chats until the user ends that. Returns `false` at once if this process is to run a node of its own.
+pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
+    let (IdentitySource::File(key) | IdentitySource::State(key)) = &config.identity else { return Ok(false) };
+    let given = &ReadOptions::of(&config.source).given;
+    let is_chat = config.is_interactive && !config.is_relay && !given.plain && given.publish.is_empty();
+    if !is_chat
+        || given.control.as_deref() == Some("off")
+        || !key.is_file()
+        || store::lock(key, Duration::ZERO).is_ok()
+    {
+        return Ok(false);
+    }
+    // The start of a node reports what is wrong with the key.
+    let Ok(key) = identity::load(key) else { return Ok(false) };
+    on_thread::start_reactor().map_err(Fault::Threads)?;
+    let mut rooms = given.room.clone();
+    rooms.extend(given.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());
+    let failed = |e: io::Error| Fault::Ctl { code: 1, why: e.to_string() };
+    let found = {
+        let _waiting = waiting(&"the running node");
+        future::block_on(Attached::find(sockets(config), key.public().to_peer_id(), &rooms))
+    };
+    let attached = match found {
+        Ok(Some(attached)) => attached,
+        Ok(None) => return Ok(false),
+        Err(e) if e.kind() == io::ErrorKind::Unsupported => {
+            print_error(&e.to_string());
+            return Ok(false);
+        }
+        Err(e) => return Err(failed(e)),
+    };
+    tell_ignored(given);
+    let history = config.kept.as_ref().map(|kept| terminal::history_file(kept.history.clone()));
+    future::block_on(attached.run(history)).map(|()| true).map_err(failed)
+}
+
+/// Where this node would listen, and where other commands look for one.
+fn sockets(config: &Config) -> Vec<PathBuf> {
+    let mut sockets = match &config.control {
+        ControlSocket::At(path) => return vec![path.clone()],
+        ControlSocket::Usual(path) => vec![path.clone()],
+        ControlSocket::Off => Vec::new(),
+    };
+    let named = env::var_os("WARREN_CONTROL").map(PathBuf::from);
+    for path in named.into_iter().chain(control_dirs().map(|dir| dir.join("control"))) {
+        if !sockets.contains(&path) {
+            sockets.push(path);
+        }
+    }
+    sockets
+}
+
+fn tell_ignored(given: &NodeOptions) {
+    let none = NodeOptions::new(given.mode);
+    let mut names = given.differences(&none, Needs::Reload);
+    names.extend(given.differences(&none, Needs::Start));
+    names.retain(|name| !APPLIED.contains(&name.as_str()));
+    if !names.is_empty() {
+        print_error(&format!(
+            "ignored, because your node runs already: --{}; change its configuration, or give --state-dir for a second node",
+            names.join(", --")
+        ));
+    }
+}

@@ -1,0 +1,295 @@
+//! The chat lines of this node that no other member has yet. `service/dispatching.rs` sends them, and `service/receipts.rs`
+//! finds out when they have arrived.
+//!
+//! A line is signed only when a member is there. So it has the room's latest key, which a device that was removed meanwhile
+//! lacks, and it is never too old for a history. Its envelope is stored before it leaves. After a crash the same envelope
+//! goes out again, and a member that has it already drops the copy.
+
+mod file;
+pub(super) mod limits;
+
+use std::{io, path::Path, time::Instant};
+
+use async_channel::{Receiver, Sender};
+use libp2p::identity::Keypair;
+use smol::future;
+
+use crate::{
+    base::{
+        files,
+        model::{
+            Content, MessageId, Room, Timestamp,
+            cursor::Place,
+            links::{DELETED_TEXT, LineRef},
+        },
+        rate_limit::Bucket,
+        store::StateFile,
+    },
+    engine::api::{Answer, LineState, OutboxLine, Refusal, reply},
+    net::gossip::message_id,
+};
+
+pub(super) struct Outbox {
+    pub(super) trays: Vec<Tray>,
+    pub(super) file: StateFile,
+    /// The file is encrypted to this identity.
+    key: Keypair,
+    /// The line that the publisher has.
+    pub(super) current: Option<u64>,
+    /// Tells when the envelope of that line is stored.
+    pub(super) writing: Option<Receiver<io::Result<()>>>,
+    /// For [`limits::QUESTIONS`].
+    pub(super) questions: Option<Bucket>,
+}
+
+/// The room for which a line was typed. Its name alone may come to mean another room.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Destination {
+    pub(super) room: Room,
+    pub(super) is_private: bool,
+    /// Identifies a private room, unless the node had lost all of it but its name.
+    pub(super) meeting_point: Option<Room>,
+}
+
+/// The lines for one room.
+pub(super) struct Tray {
+    pub(super) to: Destination,
+    /// The oldest first.
+    pub(super) lines: Vec<Line>,
+    /// Why they wait, as frontends were last told.
+    pub(super) reason: Option<&'static str>,
+    /// Since when a member has been there.
+    pub(super) contact: Option<Instant>,
+    /// No line is signed before then.
+    pub(super) pause: Option<Instant>,
+    /// When to ask a neighbour which lines it has.
+    pub(super) question: Option<Instant>,
+    /// Questions since the latest receipt.
+    pub(super) asked: u32,
+}
+
+pub(super) struct Line {
+    pub(super) id: u64,
+    /// The client that has typed it, unless that was before a restart.
+    pub(super) client: Option<u32>,
+    pub(super) time_ms: u64,
+    pub(super) content: Content,
+    /// The line that it answers.
+    pub(super) reply: Option<LineRef>,
+    /// The line that it edits or deletes.
+    pub(super) corrects: Option<LineRef>,
+    /// The envelope of that line, until this one has left.
+    pub(super) corrected: Vec<u8>,
+    /// Its ID in the room, which an edit does not change.
+    message: Option<MessageId>,
+    /// Signed and encrypted. Empty: the line is not signed yet.
+    envelope: Vec<u8>,
+    /// `None`: this run has not put the envelope into the history yet.
+    pub(super) sent: Option<Sent>,
+    /// Its part of the file, so that a write encrypts only what has changed. Empty: that is outdated.
+    record: Vec<u8>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Sent {
+    pub(super) at: Instant,
+    pub(super) place: Place,
+    pub(super) time: Timestamp,
+    /// Complete exchanges that have brought no receipt.
+    pub(super) misses: u32,
+}
+
+impl Outbox {
+    pub(super) fn open(path: Option<&Path>, key: &Keypair) -> Self {
+        path.into_iter().for_each(files::remove_leftovers);
+        let (file, bytes) = StateFile::open(path, limits::FILE_BYTES);
+        let mut outbox = Outbox {
+            trays: Vec::new(),
+            file,
+            key: key.clone(),
+            current: None,
+            writing: None,
+            questions: None,
+        };
+        if bytes
+            .is_some_and(|bytes| !file::decode(&bytes, key, &mut |to, line| outbox.tray(to).lines.push(line)))
+        {
+            outbox.file.set_damaged();
+        }
+        outbox
+    }
+
+    /// The tray for a room, which may be new.
+    pub(super) fn tray(&mut self, to: Destination) -> &mut Tray {
+        let at = self.trays.iter().position(|tray| tray.to.allows(&to)).unwrap_or(self.trays.len());
+        match self.trays.get_mut(at) {
+            Some(tray) => tray.to = to,
+            None => self.trays.push(Tray {
+                to,
+                lines: Vec::new(),
+                reason: None,
+                contact: None,
+                pause: None,
+                question: None,
+                asked: 0,
+            }),
+        }
+        &mut self.trays[at]
+    }
+
+    /// The tray of a line, and its position there.
+    pub(super) fn find(&mut self, id: u64) -> Option<(&mut Tray, usize)> {
+        self.trays
+            .iter_mut()
+            .find_map(|tray| tray.lines.iter().position(|line| line.id == id).map(|at| (tray, at)))
+    }
+
+    pub(super) fn has_room(&self, content: &Content) -> bool {
+        let (mut count, mut bytes) = (1, content.size());
+        for line in self.trays.iter().flat_map(|tray| &tray.lines) {
+            (count, bytes) = (count + 1, bytes + line.content.size() + line.corrected.len());
+        }
+        count <= limits::LINES && bytes <= limits::BYTES
+    }
+
+    /// Begins to write the file.
+    pub(super) fn save(&mut self) {
+        if self.file.is_on_disk() {
+            self.file.write(file::encode(&mut self.trays, &self.key));
+        }
+    }
+
+    /// Answers a command when its change is stored. `needs_disk`: the command fails if the write does.
+    pub(super) fn answer_when_written(
+        &self,
+        line: Box<OutboxLine>,
+        needs_disk: bool,
+        answer: Sender<Result<Answer, Refusal>>,
+    ) {
+        self.file.when_written(Box::new(move |failure| {
+            let failure = failure.filter(|_| needs_disk);
+            reply(&answer, failure.map_or(Ok(Answer::Line(line)), |why| Err(Refusal::NotStored(why.into()))));
+        }));
+    }
+
+    /// Whether the current line may leave in this envelope. If that is not stored yet, this begins to store it.
+    pub(super) fn has_stored(&mut self, envelope: &[u8]) -> bool {
+        if let Some((tray, at)) = self.current.and_then(|id| self.find(id))
+            && tray.lines[at].envelope != envelope
+        {
+            tray.lines[at].set_envelope(envelope);
+            self.save();
+            self.writing = self.file.is_on_disk().then(|| self.file.written());
+        }
+        self.writing.is_none()
+    }
+
+    /// Waits until the envelope of the current line is stored.
+    pub(super) async fn written(&mut self) {
+        match &self.writing {
+            // A failure is a standing fault, and no reason to hold the line back.
+            Some(writing) => drop(writing.recv().await),
+            None => future::pending().await,
+        }
+        self.writing = None;
+    }
+
+    /// The current line, if there is one, has not left. It is signed again after a pause.
+    pub(super) fn take_back(&mut self, now: Instant) {
+        self.writing = None;
+        if let Some((tray, at)) = self.current.take().and_then(|id| self.find(id)) {
+            tray.pause = Some(now + limits::RETRY);
+            if !tray.lines[at].envelope.is_empty() {
+                tray.lines[at].set_envelope(&[]);
+                self.save();
+            }
+        }
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.trays.iter().flat_map(|tray| [tray.pause, tray.question]).flatten().min()
+    }
+}
+
+impl Destination {
+    /// Whether a line for this room may go to the room that has its name at present.
+    pub(super) fn allows(&self, present: &Destination) -> bool {
+        self.room == present.room
+            && self.is_private == present.is_private
+            && (self.meeting_point.is_none() || self.meeting_point == present.meeting_point)
+    }
+}
+
+impl Tray {
+    /// A line as frontends see it.
+    pub(super) fn view(&self, at: usize) -> OutboxLine {
+        let line = &self.lines[at];
+        OutboxLine {
+            id: line.id,
+            room: self.to.room.clone(),
+            is_private: self.to.is_private,
+            content: line.content.clone(),
+            time_ms: line.time_ms,
+            message: line.message,
+            reply: line.reply,
+            corrects: line.corrects,
+            state: LineState::Waiting(self.reason),
+        }
+    }
+
+    pub(super) fn ask_soon(&mut self, now: Instant) {
+        let soon = now + limits::FIRST_QUESTION;
+        self.question = self.contact.map(|_| self.question.map_or(soon, |due| due.min(soon)));
+    }
+
+    /// Notes whether a member is there. One that has just come gets the lines of an earlier contact before any new one.
+    pub(super) fn set_contact(&mut self, has_contact: bool, now: Instant) {
+        self.pause.take_if(|until| *until <= now);
+        if has_contact != self.contact.is_some() {
+            let is_behind = has_contact && self.lines.iter().any(|line| line.sent.is_some());
+            (self.contact, self.asked) = (has_contact.then_some(now), 0);
+            self.question = is_behind.then_some(now + limits::FIRST_QUESTION);
+            self.pause = is_behind.then_some(now + limits::ORDER_PATIENCE);
+        }
+    }
+}
+
+impl Line {
+    pub(super) fn new(client: Option<u32>, time_ms: u64, content: Content) -> Self {
+        let [corrected, envelope, record] = Default::default();
+        let (id, message, sent) = (fastrand::u64(..), None, None);
+        Line {
+            id,
+            client,
+            time_ms,
+            content,
+            reply: None,
+            corrects: None,
+            corrected,
+            message,
+            envelope,
+            sent,
+            record,
+        }
+    }
+
+    /// Whether it makes sense as a new line, if its envelope reaches nobody.
+    pub(super) fn can_be_repeated(&self) -> bool {
+        self.corrects.is_none() && self.content.text().0 != DELETED_TEXT
+    }
+
+    /// Takes another version of the same line.
+    pub(super) fn replace(&mut self, content: Content, envelope: &[u8]) {
+        (self.content, self.envelope, self.record) = (content, envelope.into(), Vec::new());
+    }
+
+    pub(super) fn envelope(&self) -> Option<&[u8]> {
+        (!self.envelope.is_empty()).then_some(&self.envelope)
+    }
+
+    /// With an empty one, the line is to be signed again.
+    pub(super) fn set_envelope(&mut self, envelope: &[u8]) {
+        (self.envelope, self.sent, self.record) = (envelope.into(), None, Vec::new());
+        self.message = self.envelope().map(message_id);
+    }
+}
