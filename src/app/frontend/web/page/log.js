@@ -202,7 +202,8 @@ async function follow() {
  */
 export async function jumpTo(room, wanted) {
   const jump = ++jumps;
-  const isWanted = (/** @type {Fields} */ item) => isSame(item, wanted);
+  /** @param {Fields} item */
+  const isWanted = (item) => isSame(item, wanted);
   if (room.items.some(isWanted)) room.past = undefined;
   else if (!room.past?.items.some(isWanted)) {
     const past = await around(room, wanted);

@@ -63,7 +63,8 @@ function open(room, line) {
 
 /** @type {(parent: any, selector: string) => void} */
 function walkByArrows(parent, selector) {
-  parent.onkeydown = (/** @type {KeyboardEvent} */ event) => {
+  /** @param {KeyboardEvent} event */
+  parent.onkeydown = (event) => {
     const step = { ArrowUp: -1, ArrowDown: 1 }[event.key];
     const all = [...parent.querySelectorAll(selector)];
     if (!step || !all.includes(event.target)) return;
@@ -76,8 +77,10 @@ walkByArrows(lines, ".dots");
 walkByArrows(menu, "button");
 // The text may be deleted next.
 menu.onclose = () => menu.open || write("menu-text", "");
-lines.onpointerdown = (/** @type {PointerEvent} */ { pointerType }) => void (isTouch = pointerType !== "mouse");
-lines.onclick = (/** @type {{target: Element}} */ { target }) => {
+/** @param {PointerEvent} event */
+lines.onpointerdown = ({ pointerType }) => void (isTouch = pointerType !== "mouse");
+/** @param {{target: Element}} event */
+lines.onclick = ({ target }) => {
   const line = target.closest(".said:has(.dots)");
   const isTap = isTouch && target.closest(".bubble") && !target.closest("a, button");
   if (app.room && line && (isTap || target.closest(".dots"))) open(app.room, line);

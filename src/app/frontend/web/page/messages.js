@@ -38,7 +38,8 @@ export const seen = batched(() => {
   if (unread.length) ask("inbox", { peerId: room.peer?.peerId });
   for (const item of unread) item.state = "read";
   room.unread = 0;
-  const latest = room.items.reduce((most, item) => Math.max(most, item.messageId ? item.timeMs : 0), 1);
+  // The history may not be loaded yet.
+  const latest = room.items.reduce((most, item) => Math.max(most, item.messageId ? item.timeMs : 0), +readTimes()[room.name] || 1);
   const others = Object.entries(readTimes()).filter(([name]) => name !== room.name).slice(1 - FEW);
   const times = Object.fromEntries([...others, [room.name, Math.min(latest, Date.now())]]);
   stored("read " + app.backend.kind, JSON.stringify(times));

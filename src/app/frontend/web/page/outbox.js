@@ -23,7 +23,8 @@ const waitingIn = (room) => [...waiting.values()].filter((line) => line.room ===
  */
 export function unsaid(room) {
   const { peerId, nick } = app.me;
-  const isSaid = (/** @type {Fields} */ { messageId }) => messageId && room?.items.some((item) => item.messageId === messageId);
+  /** @param {Fields} line */
+  const isSaid = ({ messageId }) => messageId && room?.items.some((item) => item.messageId === messageId);
   return waitingIn(room).filter((line) => !line.corrects && !isSaid(line))
     .map((line) => Object.assign(line, { peerId, nick, isOwn: true, dayMs: line.timeMs }));
 }

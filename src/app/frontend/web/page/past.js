@@ -15,7 +15,8 @@ const ENOUGH = 25;
  * @returns {Promise<{page?: Fields[], isLast?: boolean}>} No `page`: the history cannot be had.
  */
 async function pageAfter(past, timeMs, endMs) {
-  const isGapless = (/** @type {Fields[]} */ page) => page.length < PAGE || page[0].timeMs <= timeMs;
+  /** @param {Fields[]} page */
+  const isGapless = (page) => page.length < PAGE || page[0].timeMs <= timeMs;
   let beyond = await historyOf(past, endMs + 1);
   if (!beyond || isGapless(beyond)) return { page: beyond, isLast: true };
   /** @type {Fields[]} */

@@ -84,8 +84,8 @@ function drawHead() {
   write("text-label", ($("text").placeholder = room ? "Message to " + withKind(room) : "Message"));
   write("twin", kind === "public" ? lookAlikeWarning(name, privateNames) : "");
   write("held", room?.roster?.trouble ? sentence(room.roster.trouble) : "");
-  // A node that has peers lacks nothing but guests.
-  const isAlone = room && !peer && !members.length && me.advice && !me.connections && me.uptimeMs > ALONE;
+  // A node that has peers lacks nothing but guests, and a roster's other devices may just be off.
+  const isAlone = room && !peer && !members.length && !room.roster?.devices[1] && me.advice && !me.connections && me.uptimeMs > ALONE;
   write("advice", isAlone ? `You are alone here; ${me.advice}.` : "");
   reveal({ invite: can("invite") && (kind === "public" || isOwner), leave: room && !peer, attach: room });
 }
