@@ -19,7 +19,8 @@ A command that keeps running, such as `warren run`, gets a terminal of its own. 
 ends, and must still run when the page ends, unless `warren ctl quit` has stopped it. A `conf` block is saved under the
 name in its first line, as `# FILE` or `# FILE, on the Pi`. $ADA, $BOB and $PI are peer IDs, $INVITATION is the latest
 invitation that a command printed, and $CODE the code of the latest `warren pair --allow`. $STICK is a folder that all
-machines share. `cargo run --release --` starts the program of --warren instead of building one.
+machines share. `cargo run --release --` starts the program of --warren instead of building one. The lab has no
+systemd, so `systemctl --user enable --now warren` only runs the command line of that unit.
 
 Needs root, ip, nft, curl, OpenSSH and mosquitto's tools. Without namespaces it prints "skipped: ...". Exit code 0 or 1.
 """
@@ -116,6 +117,13 @@ def machine_called(words: str, place: str) -> str:
     return MACHINES[words]
 
 
+def user_service() -> str:
+    unit = ROOT / "cross/debian/warren-user.service"
+    if start := re.search(r"^ExecStart=.*/(warren run[^'\n]*)", unit.read_text(), re.MULTILINE):
+        return start[1]
+    raise Failed(f"{unit} does not start `warren run`")
+
+
 class Terminal(machines.Terminal):
     """A command that keeps running, and what it has printed."""
 
@@ -178,6 +186,8 @@ class Lab(machines.Lab):
             self.pair(command)
         elif CLIENT_THAT_STAYS.match(command.text):
             self.terminals.append(Terminal(self, command))
+        elif command.text == "systemctl --user enable --now warren":
+            self.run(replace(command, text=f"{user_service()} </dev/null 2>&1 | cat"))
         elif command.text == "warren ctl quit":
             self.stop_node(command)
         else:
