@@ -89,7 +89,7 @@ export class Connection {
       ensure(equal(await stream.read(PING_BYTES), sent), "the answer to a ping is wrong");
       this.rtt = performance.now() - began;
     };
-    this.ask(PING, ping, ms).catch((error) => error instanceof Unsupported || this.close(error));
+    return this.ask(PING, ping, ms).catch((error) => error instanceof Unsupported || this.close(error));
   }
 
   async #identify() {

@@ -25,7 +25,7 @@ const Subscription = message({ isOn: [1, explicit], topic: [2, string] });
 const Rpc = message({ subscriptions: [1, repeated(Subscription)], messages: [2, repeated(Message)], control: [3, Control] });
 
 export class Gossip {
-  /** Joined topics, each with `onNeighbour(connection)`, `onDuplicate(id, connection)` and `validate(message, connection)`: true to forward. */
+  /** Joined topics, each with `onNeighbour(connection)` and `validate(message, connection)`, which is true to forward. */
   #topics = new Map();
   /** By connection: `{ ready, stream, topics }`, and by each of the peer's topics `{ isMesh, backoff }`. */
   #links = new Map();
@@ -99,13 +99,6 @@ export class Gossip {
     for (const { stream } of this.#in(message.topic)) stream.send(Rpc, { messages: [message] });
   }
 
-  /** Asks a peer for recent messages. It sends only those that it has found valid. */
-  request(connection, ids) {
-    for (let at = 0; at < ids.length; at += limits.IDS_PER_REQUEST) {
-      this.#links.get(connection)?.stream?.send(Rpc, { control: { iwant: [{ ids: ids.slice(at, at + limits.IDS_PER_REQUEST) }] } });
-    }
-  }
-
   /** No peer gets this message any more by asking for its ID. */
   forget(id) {
     this.#stored.delete(hex(id));
@@ -153,8 +146,7 @@ export class Gossip {
 
   #onMessage(from, message) {
     const { topic } = message, id = hash(message.data);
-    if (this.#hasSeen(topic, id)) return this.#topics.get(topic)?.onDuplicate(id, from.connection);
-    if (!attempt(() => this.#topics.get(topic)?.validate(message, from.connection))) return;
+    if (this.#hasSeen(topic, id) || !attempt(() => this.#topics.get(topic)?.validate(message, from.connection))) return;
     this.#keep(message, id);
     for (const { connection, stream, topics } of this.#in(topic)) {
       if (connection.peer === from.connection.peer) continue;
@@ -162,14 +154,14 @@ export class Gossip {
     }
   }
 
-  #onControl({ connection, stream, topics }, { ihave, iwant, graft, prune }) {
+  #onControl({ stream, topics }, { ihave, iwant, graft, prune }) {
     const isShared = ({ topic }) => topics.has(topic) && this.#topics.has(topic);
     for (const { topic } of graft.filter(isShared)) topics.get(topic).isMesh = true;
     for (const { topic, backoff } of prune.filter(isShared)) {
       topics.set(topic, { isMesh: false, backoff: Date.now() + (backoff * 1000 || limits.PRUNE_BACKOFF) + limits.BACKOFF_SLACK });
     }
     const missing = ihave.filter(isShared).flatMap(({ topic, ids }) => ids.filter((id) => !this.#hasSeen(topic, id)));
-    this.request(connection, missing);
+    while (missing.length) stream.send(Rpc, { control: { iwant: [{ ids: missing.splice(0, limits.IDS_PER_REQUEST) }] } });
     for (const id of iwant.flatMap(({ ids }) => ids)) {
       const stored = this.#stored.get(hex(id));
       if (!stored || stored.askers.has(stream) || !isShared(stored.message)) continue;

@@ -99,6 +99,18 @@ export class Outbox {
   }
 
   /**
+   * Those of these lines that went out on a connection have reached its other end.
+   * @param {Signed[]} unconfirmed
+   * @param {object} connection
+   */
+  onPassed(unconfirmed, connection) {
+    for (const line of this.lines) {
+      const { signed } = line;
+      if (signed && unconfirmed.includes(signed) && this.#ways.get(signed)?.includes(connection)) this.remove(line, "delivered");
+    }
+  }
+
+  /**
    * A comparison has ended. A line that has become too old for nodes to take is signed anew; returns the former IDs of those.
    * @param {Signed[]} unconfirmed As it was when the comparison began.
    * @param {number} now

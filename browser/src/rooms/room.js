@@ -1,5 +1,5 @@
 // One room: it validates and publishes messages, knows the members, and keeps up with its neighbours.
-import { ensure, fromHex, hex, random, utf8 } from "../bytes.js";
+import { ensure, hex, random, utf8 } from "../bytes.js";
 import * as limits from "../limits.js";
 import * as address from "../net/address.js";
 import { addressesOf } from "../net/connection.js";
@@ -174,26 +174,27 @@ export class Room {
     }
   }
 
-  // Finds out whether a neighbour has the lines of the outbox. Gossip tells that cheaply, but only of the latest ones.
+  // Finds out whether a neighbour has the lines of the outbox, once gossip has had its time.
   #inquire(now) {
-    const { neighbours, outbox: { inDoubt } } = this, recent = inDoubt.filter(({ ms }) => Math.abs(now - ms) < limits.HISTORY_RETRY);
-    if (!inDoubt.length || !neighbours.length) return;
-    const next = (connections) => connections[this.#rounds++ % connections.length];
-    if (recent.length) this.#client.gossip.request(next(neighbours), recent.map(({ messageId }) => fromHex(messageId)));
-    if (recent.length === inDoubt.length || Math.abs(now - this.#inquired) < limits.HISTORY_RETRY) return;
+    const { neighbours } = this, isDue = this.outbox.inDoubt.some(({ ms }) => Math.abs(now - ms) >= limits.GAP_DELAY);
+    if (!isDue || !neighbours.length || Math.abs(now - this.#inquired) < limits.HISTORY_RETRY) return;
     this.#inquired = now;
     const able = neighbours.filter(({ protocols }) => protocols.includes(history.PROTOCOL));
-    if (able.length) this.#compare(next(able));
-    else this.#onCompared(this.outbox.unconfirmed);
+    if (able.length) this.#compare(able[this.#rounds++ % able.length]);
+    else this.#inquireByPing(neighbours[0]);
+  }
+
+  // A neighbour that keeps no history can only show that its connection has outlasted the lines.
+  async #inquireByPing(connection) {
+    const { unconfirmed } = this.outbox;
+    await connection.check(limits.PING_TIMEOUT);
+    if (!connection.isOpen) return;
+    this.outbox.onPassed(unconfirmed, connection);
+    this.#onCompared(unconfirmed);
   }
 
   #onCompared(unconfirmed) {
     for (const messageId of this.outbox.onCompared(unconfirmed, Date.now())) this.log.drop(messageId);
-  }
-
-  /** A peer has sent a message that this page has seen before. */
-  onDuplicate(id, from) {
-    if (this.outbox.lines.length && this.neighbours.includes(from)) this.outbox.confirm([id]);
   }
 
   #mustBeOpen() {
