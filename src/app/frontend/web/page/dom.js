@@ -97,6 +97,7 @@ const ICONS = {
   delete: "M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13",
   waiting: "M3 12a9 9 0 0 0 18 0 9 9 0 0 0-18 0M12 7v5l4 2",
   delivered: "M4 13l5 5L20 7",
+  search: "M4 10a6 6 0 0 0 12 0 6 6 0 0 0-12 0M15 15l5 5",
   back: "M15 5l-7 7 7 7",
   plus: "M12 5v14M5 12h14",
   close: "M6 6l12 12M18 6 6 18",

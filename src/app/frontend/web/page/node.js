@@ -2,6 +2,7 @@
 import { start } from "./app.js";
 import "./contacts.js";
 import "./meeting.js";
+import "./search.js";
 import { readParts, writeParts } from "./bytes.js";
 import { $, complain, stored, submit } from "./dom.js";
 import { sendFile } from "./files.js";
