@@ -25,6 +25,7 @@ mod refusal;
 mod requests;
 pub(crate) mod revising;
 pub(crate) mod roster;
+mod scanning;
 pub(crate) mod search;
 #[cfg_attr(not(feature = "metrics"), path = "api/inert/snapshot.rs")]
 pub(crate) mod snapshot;

@@ -1,9 +1,6 @@
-//! A search in the history of a room, from the latest message back.
-//!
-//! The node scans one slice for each command and returns the search, and the client's task gives it back until it is done. So
-//! other events have their turn between two slices, and a search ends with its client.
+//! A search in the history of a room, from the latest message back. `scanning.rs` runs it. Pure.
 
-use super::{Answer, Command, Handle, Refusal, limits};
+use super::limits;
 use crate::base::{
     base64,
     model::{Message, MessageId, Room, Timestamp, words::Words},
@@ -23,7 +20,7 @@ pub(crate) struct Search {
     /// The size of the hits' contents.
     bytes: usize,
     /// A further hit was found that the answer has no space for.
-    is_full: bool,
+    pub(super) is_full: bool,
 }
 
 /// A place between two lines of the history. Unlike a time, it can lie within a millisecond.
@@ -76,19 +73,5 @@ impl Bookmark {
             before: (u64::from_be_bytes(*shown), Timestamp::from_bits(u64::from_be_bytes(*time)), *id),
             lines: u32::from_be_bytes(lines.try_into().ok()?),
         })
-    }
-}
-
-impl Handle {
-    /// Has the node scan slices until the search is done.
-    pub(super) async fn search(&self, mut search: Box<Search>) -> Result<Answer, Refusal> {
-        while search.next.is_some() && !search.is_full {
-            match self.ask_node(Command::Scan(search)).await? {
-                Answer::Search(further) => search = further,
-                _ => return Err(Refusal::Ended),
-            }
-        }
-        search.hits.reverse();
-        Ok(Answer::Search(search))
     }
 }
