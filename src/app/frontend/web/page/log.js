@@ -236,7 +236,7 @@ export function toEnd() {
 }
 
 log.onscroll = follow;
-lines.addEventListener("focusin", ({ target }) => target.matches(".dots") && keepFocus(target.parentNode));
+$("talk").addEventListener("focusin", ({ target }) => keepFocus(target.closest(".said")));
 // The keyboard of a phone, a banner or a growing field must not hide the latest message.
 new ResizeObserver(() => reading.isBack || (log.scrollTop = log.scrollHeight)).observe(log);
 press("down", () => {
