@@ -51,6 +51,7 @@ export class Room {
   /** When histories were last compared for the sake of the outbox. */
   #inquired = 0;
   #saying = Promise.resolve();
+  #recovering = Promise.resolve();
   #asking = 0;
   #asked = 0;
   #announced = 0;
@@ -396,7 +397,13 @@ export class Room {
   }
 
   /** Takes messages that the browser remembers, or a neighbour: then the others may lack them, too. */
-  async recover(all, from) {
+  recover(all, from) {
+    if (!from || !all.length) return this.#recover(all, from);
+    // In turn, or the same messages from two exchanges would be verified twice.
+    return (this.#recovering = this.#recovering.catch(debug).then(() => this.#recover(all, from)));
+  }
+
+  async #recover(all, from) {
     const opened = [];
     let checked = 0;
     for (const data of all) {

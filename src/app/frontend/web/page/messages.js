@@ -109,7 +109,10 @@ export function quotedBy(room, { replyTo, replyTimeMs, quote }) {
 function add(room, item, readMs) {
   const { items } = room;
   const isLive = readMs === undefined;
-  if (item.messageId && items.some((other) => isSame(other, item))) return;
+  const known = item.messageId && items.find((other) => isSame(other, item));
+  redraw();
+  // The quoted message may have come after the reply.
+  if (known) return void (known.quote ||= item.quote);
   item.isOwn ??= item.peerId === app.me.peerId;
   // The day that it stands under. An author's clock may be wrong.
   item.dayMs = isLive ? Date.now() : item.timeMs;
@@ -127,7 +130,6 @@ function add(room, item, readMs) {
     room.hasMore = !room.peer;
   }
   seen();
-  redraw();
 }
 
 /** @param {Fields} item */
