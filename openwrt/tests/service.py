@@ -53,6 +53,7 @@ RUN = {
     "mdns_interface": (["br-lan"], ["mdns-interface br-lan"]),
     "portmap": ("false", ["no-portmap"]),
     "relaying": ("0", ["no-relaying"]),
+    "metered": ("1", ["metered"]),
     "ipv6": ("no", ["no-ipv6"]),
     "metrics": ("127.0.0.1:9464", ["metrics 127.0.0.1:9464"]),
     "web": ("127.0.0.1:8464", ["web 127.0.0.1:8464"]),

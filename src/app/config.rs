@@ -228,6 +228,7 @@ fn common(options: &NodeOptions) -> CommonSettings {
         no_discovery: options.no_discovery,
         no_portmap: options.no_portmap,
         no_relaying: options.no_relaying,
+        metered: options.metered,
     }
 }
 

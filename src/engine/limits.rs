@@ -119,6 +119,11 @@ pub const DHT_LOOKUP_FIRST: Duration = Duration::from_secs(2);
 /// ... up to this. Unit: time. A lookup asks about ten nodes, most of which have to be dialled for it: 60 kB.
 pub const DHT_LOOKUP_MOST: Duration = Duration::from_secs(10 * 60);
 
+/// The same on a metered line, and if the DHT is one relay at which this node can be reached. Unit: time.
+///
+/// A member that comes later finds this node by its own lookup.
+pub(crate) const DHT_LOOKUP_RARE: Duration = Duration::from_secs(60 * 60);
+
 /// A room that has enough neighbours is announced and looked up again no sooner than this, even if the number of known
 /// nodes has doubled or this node has new addresses. Unit: time; a random part of up to a half is added or taken off.
 ///

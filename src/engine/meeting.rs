@@ -59,6 +59,7 @@ pub(crate) struct Meeting {
     hosts: Vec<(Room, PeerId)>,
     /// An invitation has asked for the DHT, or an earlier run has used it.
     is_needed: bool,
+    pub(crate) is_metered: bool,
     /// While the DHT is silent.
     probe: Option<Probe>,
     /// What the user was last told.
@@ -85,6 +86,7 @@ impl Meeting {
             of_rooms,
             hosts: Vec::new(),
             is_needed: false,
+            is_metered: false,
             probe: None,
             told: None,
         }
@@ -94,7 +96,8 @@ impl Meeting {
     pub(crate) fn set_on(&mut self, is_on: bool) {
         match &mut self.mainline {
             Some(_) if is_on => {
-                self.schedule.get_or_insert_with(|| Schedule::new(self.key.clone(), Instant::now()));
+                let new = || Schedule::new(self.key.clone(), Instant::now());
+                self.schedule.get_or_insert_with(new).is_metered = self.is_metered;
             }
             Some(mainline) => {
                 mainline.stop();

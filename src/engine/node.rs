@@ -77,7 +77,7 @@ use crate::{
         protocols::{Streams, streams},
         relay::{Attestor, limits::NEGOTIATING_STREAMS},
         scope::peer_of,
-        transport::{self, Built},
+        transport::{self, Built, meter::Today},
     },
 };
 
@@ -131,6 +131,7 @@ struct Api {
     event_bus: EventBus,
     stats: Stats,
     metrics: Metrics,
+    today: Today,
     started: Instant,
     faults: FaultList,
     /// When the faults were last brought up to date.
@@ -143,7 +144,17 @@ impl Api {
     fn new(inbox: Inbox, event_bus: EventBus, started: Instant) -> Self {
         let (stats, metrics) = (Stats::default(), Metrics::default());
         let (faults, saved) = (FaultList::current(), Arc::default());
-        Api { inbox, event_bus, stats, metrics, started, faults, reviewed: started, saved }
+        Api {
+            inbox,
+            event_bus,
+            stats,
+            metrics,
+            today: Today::default(),
+            started,
+            faults,
+            reviewed: started,
+            saved,
+        }
     }
 }
 
@@ -192,8 +203,8 @@ impl Node {
         executor: Arc<Executor<'static>>,
     ) -> Result<(Self, Handle), StartFault> {
         let local = key.public().to_peer_id();
-        let built =
-            transport::build(&key, config.transports).map_err(|e| StartFault::Transport(e.to_string()))?;
+        let built = transport::build_for(&key, config.transports, config.is_metered)
+            .map_err(|e| StartFault::Transport(e.to_string()))?;
         let Built { transport, driver, circuits: mut relay_client, side, handshakes, traffic, budget } =
             built;
         task::spawn_boxed(&executor, Account::Transport, Box::pin(driver)).detach();
@@ -365,6 +376,7 @@ impl Node {
             self.traversal.port_mapping.on_wake();
         }
         self.renew_webtransport(self.timer.clocks.1);
+        self.api.today.update(self.timer.clocks.1);
         Account::Mail.switch();
         self.mail.with(|mail| mail.poll(&mut self.connections, &mut self.seen, now));
         Account::Connections.switch();

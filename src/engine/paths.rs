@@ -166,7 +166,7 @@ impl Paths {
                 self.dial(vec![proxied], Some(addr), network);
             }
         }
-        while let Some(due) = self.outages.poll(now) {
+        while let Some(due) = self.outages.poll(connections.book.is_metered, now) {
             match due {
                 Due::Dial(peer) => self.dial(connections.addresses_of(peer, now), None, network),
                 Due::Knock(peer, door) => {
@@ -190,7 +190,7 @@ impl Paths {
 
     /// A regular dial of a bootstrap peer or relay is under way.
     pub(crate) fn on_dialing(&mut self, id: ConnectionId, addrs: &[Multiaddr], now: Instant) {
-        self.detours.on_dial(id, addrs, now);
+        self.detours.on_dial(id, addrs, &self.outages, now);
     }
 
     /// There is a new connection. If it leads through the proxy, `addr` becomes the peer's own.

@@ -223,6 +223,7 @@ impl Connections {
     ) -> Self {
         let mut book = Book::new(local);
         book.set_access(settings.access);
+        book.is_metered = settings.is_metered;
         let (store, peers) = Store::load(settings.book_file, &mut book, now);
         Connections {
             local,
@@ -301,7 +302,7 @@ impl Connections {
         self.checks.poll();
         self.close_surplus(messages, network, now);
         let is_seeking = self.candidates.is_seeking(&self.view(rooms, now));
-        self.bootstraps.set_steady(!is_seeking, now);
+        self.bootstraps.set_steady(!is_seeking || self.book.is_metered, now);
         if !self.is_static {
             self.dial_candidates(rooms, network, now);
         }
@@ -336,22 +337,6 @@ impl Connections {
             }
             RoomEvent::Gone(room, peer) => self.candidates.gone(&room, &peer),
             RoomEvent::Card(..) => {}
-        }
-    }
-
-    /// A lookup found members of a room.
-    pub fn on_found(
-        &mut self,
-        room: &Room,
-        peers: Vec<(PeerId, Vec<Multiaddr>)>,
-        rooms: &Rooms,
-        network: &mut dyn Network,
-        now: Instant,
-    ) {
-        let local = self.local;
-        for (peer, addrs) in peers.into_iter().filter(|(peer, _)| *peer != local) {
-            self.book.learn(peer, addrs, Source::Dht, now);
-            self.add_candidate(room, peer, rooms, network, now);
         }
     }
 
@@ -594,6 +579,7 @@ pub(crate) struct Settings<'a> {
     pub(crate) lan: &'a [Prefix],
     /// Dial only the peers that the operator named.
     pub(crate) is_static: bool,
+    pub(crate) is_metered: bool,
     /// Where the address book is kept.
     pub(crate) book_file: Option<&'a Path>,
 }

@@ -32,6 +32,9 @@ pub struct Rendezvous {
     /// [`limits::DHT_STEADY`] with a random part, so that nodes that started together do not stay synchronised.
     steady_interval: Duration,
     pace: Option<Bucket>,
+    pub(crate) is_metered: bool,
+    /// This node has a reservation at a relay.
+    is_findable: bool,
 }
 
 /// The queries for one room.
@@ -108,7 +111,15 @@ impl Rendezvous {
     /// `jitter` is random in 0..1.
     pub fn new(jitter: f64) -> Self {
         let steady_interval = limits::DHT_STEADY.mul_f64(0.5 + jitter.clamp(0.0, 1.0));
-        Rendezvous { rooms: Box::default(), routes: 0, held_until: None, steady_interval, pace: None }
+        Rendezvous {
+            rooms: Box::default(),
+            routes: 0,
+            held_until: None,
+            steady_interval,
+            pace: None,
+            is_metered: false,
+            is_findable: false,
+        }
     }
 
     /// `key`: under which its members find each other.
@@ -168,6 +179,16 @@ impl Rendezvous {
         }
     }
 
+    /// Whether this node has a reservation at a relay. A change ends the rare lookups, since members may have missed it.
+    pub(crate) fn set_findable(&mut self, is_findable: bool, now: Instant) {
+        if std::mem::replace(&mut self.is_findable, is_findable) != is_findable {
+            for state in self.rooms.values_mut().filter(|state| !state.satisfied) {
+                state.lookup.delay = state.lookup.delay.min(limits::DHT_LOOKUP_MOST);
+                state.lookup.run_soon(now, limits::DHT_LOOKUP_MOST);
+            }
+        }
+    }
+
     /// An address that other peers can dial may come before this time.
     pub fn hold(&mut self, until: Instant) {
         self.held_until = Some(until);
@@ -210,6 +231,9 @@ impl Rendezvous {
             DhtQuery::Lookup(_) if state.satisfied => {
                 state.lookup.delay = limits::DHT_LOOKUP_SATISFIED;
                 (&mut state.lookup, limits::DHT_LOOKUP_SATISFIED)
+            }
+            DhtQuery::Lookup(_) if self.is_metered || self.is_findable && self.routes == 1 => {
+                (&mut state.lookup, limits::DHT_LOOKUP_RARE)
             }
             DhtQuery::Lookup(_) => (&mut state.lookup, limits::DHT_LOOKUP_MOST),
         };
@@ -307,6 +331,21 @@ mod tests {
         assert_eq!((rendezvous.next(now), rendezvous.next_due()), (None, None));
         rendezvous.routes(1, now);
         assert!(rendezvous.next(now).is_some());
+    }
+
+    #[test]
+    fn lookups_are_rare_while_newcomers_find_this_node_at_the_only_relay() {
+        for (routes, is_metered, most) in [(1, false, 3600), (2, false, 600), (2, true, 3600)] {
+            let (now, day) = (Instant::now(), Duration::from_secs(24 * 3600));
+            let mut rendezvous = Rendezvous { is_metered, ..joined(&["one"], now) };
+            rendezvous.routes(routes, now);
+            rendezvous.set_findable(true, now);
+            let mut done = run(&mut rendezvous, now, day);
+            done.retain(|(_, query)| matches!(query, DhtQuery::Lookup(_)));
+            assert_eq!(done.windows(2).map(|pair| pair[1].0 - pair[0].0).max(), Some(most));
+            rendezvous.set_findable(false, now + day);
+            assert!(rendezvous.rooms[&room("one")].lookup.due <= now + day + limits::DHT_LOOKUP_MOST);
+        }
     }
 
     #[test]

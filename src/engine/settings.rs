@@ -124,6 +124,8 @@ pub(crate) struct Config {
     pub(crate) mainline: MainlineConfig,
     /// Request port mappings from the router.
     pub(crate) portmap: bool,
+    /// Save bytes at rest, at the price of slower recovery.
+    pub(crate) is_metered: bool,
     /// Dial only the peers that the operator named.
     pub(crate) no_discovery: bool,
     /// If there are some, only these peers may connect, and those that the operator named.

@@ -34,6 +34,7 @@ pub(crate) mod handshakes;
 mod interfaces;
 pub(crate) mod limits;
 mod listeners;
+pub(crate) mod meter;
 pub(crate) mod nat64;
 pub(crate) mod netlink;
 mod noise;
@@ -182,9 +183,18 @@ impl Side {
 /// can do that.
 #[doc(hidden)]
 pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildError> {
+    build_for(key, transports, false)
+}
+
+/// The same for a line that may be metered.
+pub(crate) fn build_for(
+    key: &Keypair,
+    transports: TransportSet,
+    is_metered: bool,
+) -> Result<Built, BuildError> {
     let (relayed, circuits) = circuit::new(key.public().to_peer_id());
     let unread = UNREAD_BYTES.min(memory::budget() / memory::limits::UNREAD_PART);
-    let (mut stack, driver, side) = stack(key, transports, Some(relayed), unread)?;
+    let (mut stack, driver, side) = stack(key, transports, Some(relayed), unread, is_metered)?;
     let traffic = stack.traffic.insert(traffic::Traffic::default()).clone();
     let (handshakes, budget) = (stack.handshakes.clone(), Arc::clone(&stack.budget));
     let transport = with_quic::prefer(dns::Transport::system(stack, circuits.resolved_names())).boxed();
@@ -198,7 +208,7 @@ pub fn beside(
     key: &Keypair,
     transports: TransportSet,
 ) -> Result<(Authenticated, BoxFuture<'static, ()>), BuildError> {
-    stack(key, transports, None, UNREAD_BYTES_BESIDE).map(|(stack, driver, _)| (stack.boxed(), driver))
+    stack(key, transports, None, UNREAD_BYTES_BESIDE, false).map(|(stack, driver, _)| (stack.boxed(), driver))
 }
 
 /// QUIC, circuits and TCP, in that order. `unread`: the bytes that their connections may hold together.
@@ -207,8 +217,10 @@ fn stack(
     transports: TransportSet,
     relayed: Option<circuit::Transport>,
     unread: usize,
+    is_metered: bool,
 ) -> Result<(Stack, BoxFuture<'static, ()>, Option<Side>), BuildError> {
     let mut stack = Stack::new(noise::Config::new(key)?, Budget::new(unread));
+    stack.handshakes.set_metered(is_metered);
     let (driver, side) = with_quic::add(&mut stack, key, transports)?;
     if let Some(relayed) = relayed {
         stack.add(relayed, Making::stream);

@@ -241,6 +241,9 @@ options! {
     /// do not relay for the members of private rooms, as a node that peers can dial otherwise does
     no_relaying: bool = switch().only(Mode::Run).needs(CommonSettings::RELAYING);
 
+    /// send less while idle, as on a SIM card; the node notices a dead link later, and is found more slowly
+    metered: bool = switch().only(Mode::Run);
+
     ["Sockets"]
 
     /// address to listen on; may be repeated (default: all interfaces, at a free port or at the --port of a relay)

@@ -155,6 +155,10 @@ pub(super) fn status(view: &View<'_>) -> Vec<String> {
     }
     row("connected", format!("{}; in the address book: {}", count("connections"), count("knownPeers")));
     row("messages", format!("{} sent, {} received", count("sent"), count("delivered")));
+    if count("todayBytesOut") > 0.0 {
+        let (from, to) = (count("todayBytesIn"), count("todayBytesOut"));
+        row("today", format!("{from} bytes from the Internet, {to} to it"));
+    }
     row("not shown", or_none(not_shown(status)));
     if memory::IS_BUILT && status.has("memoryBytes") {
         row("memory", memory_usage(status));
@@ -493,6 +497,7 @@ mod tests {
                 stats: Box::new(stats),
                 diagnosis,
                 traffic: [0; 2],
+                today: [5_000_000_000, 133],
                 keep_bytes: None,
                 reaches: Vec::new(),
                 mainline: Some(Box::new(dht)),
@@ -508,6 +513,7 @@ mod tests {
             "relay       /ip4/192.0.2.1/tcp/1 down for 0 s, next try in 3 s: refused".into(),
             "advice      start it".into(),
             "7 sent, 4294967295 received".into(),
+            "today       5000000000 bytes from the Internet, 133 to it".into(),
             "not shown   2 forged".into(),
         ];
         parts.iter().for_each(|part| assert!(text.contains(part.as_str()), "{part} in {text}"));

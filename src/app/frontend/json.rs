@@ -194,9 +194,9 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),
         Answer::Stats { stats, traffic: bytes, .. } => traffic(self::stats(ok, stats), Some(bytes)),
-        Answer::Status { me, stats, diagnosis, traffic, keep_bytes, reaches, mainline, faults } => {
+        Answer::Status { me, stats, diagnosis, traffic, today, keep_bytes, reaches, mainline, faults } => {
             let ok = if features::MAINLINE.is_built { self::mainline(ok, mainline.as_deref()) } else { ok };
-            let ok = self::stats(who_am_i(memory_usage(ok), me), stats);
+            let ok = self::stats(who_am_i(memory_usage(bytes_today(ok, today)), me), stats);
             self::diagnosis(self::traffic(ok, Some(traffic)), diagnosis)
                 .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))
                 .array("histories", reaches.iter().map(reach))
@@ -375,6 +375,10 @@ fn invitation(object: Object, invitation: &Invitation, is_local: bool) -> Object
         return object.number("expiresMs", u64::from(seconds) * 1000);
     }
     object
+}
+
+fn bytes_today(object: Object, [from, to]: &[u64; 2]) -> Object {
+    object.number("todayBytesIn", *from).number("todayBytesOut", *to)
 }
 
 fn traffic(object: Object, bytes: Option<&[u64; 2]>) -> Object {

@@ -290,7 +290,8 @@ twins! {
         Stats(stats; traffic: [0; 2], lost: Vec::new(), reaches: Vec::new(), mainline: None),
         Status(
             me, stats, diagnosis;
-            traffic: [0; 2], keep_bytes: None, reaches: Vec::new(), mainline: None, faults: Vec::new()
+            traffic: [0; 2], today: [0; 2], keep_bytes: None, reaches: Vec::new(), mainline: None,
+            faults: Vec::new()
         ),
     ]
     lists History(room)

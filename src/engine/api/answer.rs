@@ -87,6 +87,8 @@ pub(crate) enum Answer {
         stats: Box<Stats>,
         diagnosis: Diagnosis,
         traffic: Bytes,
+        /// IP bytes from and to the Internet.
+        today: Bytes,
         /// Bytes that the history of all rooms may take.
         keep_bytes: Option<usize>,
         /// How far back the history of each room reaches.

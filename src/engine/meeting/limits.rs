@@ -40,6 +40,9 @@ pub(crate) const BELL_SLOW: Duration = Duration::from_secs(10);
 /// day. Unit: time.
 pub(crate) const BELL_CONTACTS: [Duration; 2] = [Duration::from_secs(6), Duration::from_secs(8)];
 
+/// [`BELL_QUICK`] and [`BELL_SLOW`] on a metered line. Unit: time. The second still keeps the NAT's mapping.
+pub(crate) const BELL_METERED: [Duration; 2] = [Duration::from_secs(6), Duration::from_secs(25)];
+
 /// Between the first two reads of a peer's card. The pause doubles up to one of the next three. Unit: time.
 pub(crate) const READ_FIRST: Duration = Duration::from_secs(1);
 
@@ -89,4 +92,6 @@ pub(crate) const MEETING_REVIEW: Duration = Duration::from_millis(250);
 
 const _: () = assert!(2 * CARD_REFRESH.as_secs() < CARD_AGE.as_secs());
 
-const _: () = assert!(BELL_SLOW.as_secs() < CALL_PATIENCE.as_secs());
+const _: () = assert!(
+    BELL_SLOW.as_secs() < BELL_METERED[1].as_secs() && BELL_METERED[1].as_secs() < CALL_PATIENCE.as_secs()
+);

@@ -99,6 +99,7 @@ pub(super) struct Schedule {
     quick: Instant,
     /// The DHT does not answer.
     is_silent: bool,
+    pub(super) is_metered: bool,
 }
 
 /// What the cards of this node say.
@@ -166,6 +167,7 @@ impl Schedule {
             needs_bells: false,
             quick: now,
             is_silent: false,
+            is_metered: false,
         }
     }
 
@@ -290,6 +292,7 @@ impl Schedule {
             let pause = match bell.called {
                 Some(called) if time.now < called + limits::CALL_PATIENCE => limits::BELL_CALLING,
                 _ if !is_listed => continue,
+                _ if self.is_metered => limits::BELL_METERED[usize::from(time.now >= self.quick)],
                 _ if time.now < self.quick => limits::BELL_QUICK,
                 _ if has_contacts && !is_open => limits::BELL_CONTACTS[usize::from(has_ipv6)],
                 _ => limits::BELL_SLOW,

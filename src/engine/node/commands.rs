@@ -226,6 +226,7 @@ impl Node {
         let now = Instant::now();
         self.connections.check_named(&self.swarm, now);
         self.review_faults(now);
+        self.api.today.update(SystemTime::now());
         let faults = self.api.faults.standing(now);
         let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.keep().bytes));
         Answer::Status {
@@ -233,6 +234,7 @@ impl Node {
             stats,
             diagnosis: self.diagnosis(faults.first()),
             traffic: self.bytes(),
+            today: self.api.today.bytes,
             keep_bytes: budget,
             reaches: self.rooms.reaches(),
             mainline: self.mainline_status(),

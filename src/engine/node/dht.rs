@@ -66,11 +66,13 @@ impl Dht {
             );
         }
         let protocol = Protocol::new(streams, kademlia::protocol(dht), limits::DHT_SERVED, false);
+        let mut rendezvous = Rendezvous::new(fastrand::f64());
+        rendezvous.is_metered = config.is_metered;
         Dht {
             kademlia: Kademlia::new(local, dht),
             is_on: config.dht.is_some(),
             is_server: false,
-            rendezvous: Rendezvous::new(fastrand::f64()),
+            rendezvous,
             routes: 0,
             protocol: protocol.with_share(limits::DHT_SERVED_PER_PEER),
             requests: 0,
@@ -167,6 +169,7 @@ impl Node {
             }
             rendezvous.routes(*routes, now);
         }
+        rendezvous.set_findable(self.connections.book.is_findable(), now);
         for room in self.rooms.order() {
             rendezvous.satisfied(room, self.rooms.receiving_neighbours(room) >= ROOM_NEIGHBOURS, now);
         }

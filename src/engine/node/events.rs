@@ -343,6 +343,8 @@ impl Node {
 
     pub(super) fn poll_connections(&mut self, now: Instant) {
         let messages = (self.api.stats.sent, self.api.stats.delivered);
+        let is_findable = self.swarm.behaviour().relay_client.reservations().held().next().is_some();
+        self.connections.set_findable(is_findable, now);
         self.connections.poll(&self.rooms, messages, &mut self.swarm, now);
     }
 

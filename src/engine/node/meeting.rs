@@ -35,6 +35,7 @@ pub(super) fn new(config: &Config, key: &Keypair, side: Option<&Side>) -> Meetin
     let peers = config.kept.as_ref().map(|kept| kept.peers.as_path());
     let mainline = side.map(|_| Mainline::new(side, &config.mainline.hosts, peers));
     let mut meeting = Meeting::new(key, mainline, Instant::now());
+    meeting.is_metered = config.is_metered;
     meeting.set_on(config.mainline.is_on);
     meeting
 }

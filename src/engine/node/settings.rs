@@ -19,6 +19,7 @@ pub(crate) fn connections(config: &Config) -> Settings<'_> {
         access: access(config),
         lan: &config.lan,
         is_static: config.no_discovery,
+        is_metered: config.is_metered,
         book_file: config.kept.as_ref().filter(|_| !config.no_discovery).map(|kept| kept.peers.as_path()),
     }
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol, swarm::ConnectionId};
 
-use super::limits;
+use super::{limits, outages::Outages};
 use crate::net::scope;
 
 #[derive(Default)]
@@ -32,7 +32,13 @@ pub(super) enum Step {
 
 impl Detours {
     /// A regular dial of one host at these addresses is under way. It may be reported any number of times.
-    pub(super) fn on_dial(&mut self, dial: ConnectionId, addrs: &[Multiaddr], now: Instant) {
+    pub(super) fn on_dial(
+        &mut self,
+        dial: ConnectionId,
+        addrs: &[Multiaddr],
+        outages: &Outages,
+        now: Instant,
+    ) {
         for addr in addrs {
             let is_over = |host: &Host| host.step.is_none() && host.due <= now;
             let known = self.0.iter().position(|host| host.addr == *addr || host.twin == *addr);
@@ -45,7 +51,7 @@ impl Detours {
                 let Some(at) = self.0.iter().position(is_over) else { return };
                 self.0.remove(at);
             }
-            let is_worth = !scope::is_quic(&twin)
+            let is_worth = !(scope::is_quic(&twin) || outages.is_knocking(addr))
                 || rounds < limits::QUIC_GUESS_ROUNDS
                 || rounds.is_multiple_of(limits::QUIC_GUESS_ROUNDS);
             let step =
@@ -121,7 +127,7 @@ mod tests {
         let named: Vec<_> = named.iter().copied().map(addr).collect();
         let step = |second: usize| {
             let now = start + Duration::from_secs(second as u64);
-            detours.on_dial(ConnectionId::new_unchecked(second / 60), &named, now);
+            detours.on_dial(ConnectionId::new_unchecked(second / 60), &named, &Outages::default(), now);
             detours.poll(now)
         };
         (0..60 * dials).filter_map(step).collect()
@@ -142,7 +148,7 @@ mod tests {
     #[test]
     fn a_connection_ends_the_round() {
         let (mut detours, now) = (Detours::default(), Instant::now());
-        detours.on_dial(ConnectionId::new_unchecked(1), &[addr(QUIC)], now);
+        detours.on_dial(ConnectionId::new_unchecked(1), &[addr(QUIC)], &Outages::default(), now);
         assert_eq!((detours.poll(now), detours.next_timeout()), (None, Some(now + limits::DETOUR_STEP)));
         detours.on_connected(PeerId::random(), &addr(TCP));
         assert_eq!(detours.next_timeout(), None);

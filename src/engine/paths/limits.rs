@@ -11,6 +11,7 @@ pub(super) const DETOUR_STEP: Duration = Duration::from_secs(3);
 pub(super) const DETOUR_REST: Duration = Duration::from_secs(8);
 
 /// After so many rounds, only one in so many guesses at QUIC, which costs 6 kB where nothing answers.
+/// The same holds for TCP while knocks show that it gets no answer.
 pub(super) const QUIC_GUESS_ROUNDS: u32 = 8;
 
 /// Entries of each table here: hosts with detours, lost hosts and neighbours, relayed peers and shunned addresses.
@@ -22,6 +23,9 @@ pub(super) const KNOCK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Later, the pause is this part of the outage so far.
 pub(super) const KNOCK_PART: u32 = 200;
+
+/// The same on a metered line: about 140 knocks.
+pub(super) const KNOCK_PART_METERED: u32 = 20;
 
 /// How long a host is knocked at: about 900 times. The pauses are then as long as those of the regular dials.
 pub(super) const KNOCKING: Duration = Duration::from_secs(2 * 3600);

@@ -58,17 +58,24 @@ impl Outages {
         }
     }
 
+    /// Whether the host at this address gets knocks, none of which it has answered.
+    pub(super) fn is_knocking(&self, addr: &Multiaddr) -> bool {
+        let is_there = |lost: &Lost| lost.door.as_ref().is_some_and(|(_, dialled)| dialled.starts_with(addr));
+        self.0.iter().any(|lost| lost.due.is_some() && is_there(lost))
+    }
+
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         self.0.iter().filter_map(|lost| lost.due).min()
     }
 
-    pub(super) fn poll(&mut self, now: Instant) -> Option<Due> {
+    pub(super) fn poll(&mut self, is_metered: bool, now: Instant) -> Option<Due> {
         let lost = self.0.iter_mut().find(|lost| lost.due.is_some_and(|due| due <= now))?;
         let outage = now.duration_since(lost.since);
         lost.tries = lost.tries.saturating_add(1);
         let (due, pause, goes_on) = match &lost.door {
             Some((door, _)) => {
-                let pause = limits::KNOCK_PAUSE.max(outage / limits::KNOCK_PART);
+                let part = if is_metered { limits::KNOCK_PART_METERED } else { limits::KNOCK_PART };
+                let pause = limits::KNOCK_PAUSE.max(outage / part);
                 (Due::Knock(lost.peer, *door), pause, outage < limits::KNOCKING)
             }
             None => (Due::Dial(lost.peer), limits::DETOUR_STEP, lost.tries < limits::REUNION_DIALS),
@@ -89,7 +96,7 @@ mod tests {
     }
 
     fn drain(outages: &mut Outages, most: usize) -> Vec<Due> {
-        std::iter::from_fn(|| outages.poll(outages.next_timeout()?)).take(most).collect()
+        std::iter::from_fn(|| outages.poll(false, outages.next_timeout()?)).take(most).collect()
     }
 
     #[test]

@@ -12,10 +12,11 @@ use libp2p::{
 
 use super::{Connections, Dial, Network, View, target};
 use crate::{
-    base::{features, flat::FlatSet, logs},
+    base::{features, flat::FlatSet, logs, model::Room},
     engine::rooms::Rooms,
     net::{
         connections::{
+            address_book::Source,
             dial_error::{describe, host_error},
             limits,
             table::ConnectionTable,
@@ -47,6 +48,34 @@ impl Connections {
                 Ok(())
             }
             Err(e) => Err(describe(&e)),
+        }
+    }
+
+    /// A lookup found members of a room.
+    pub fn on_found(
+        &mut self,
+        room: &Room,
+        peers: Vec<(PeerId, Vec<Multiaddr>)>,
+        rooms: &Rooms,
+        network: &mut dyn Network,
+        now: Instant,
+    ) {
+        let local = self.local;
+        for (peer, addrs) in peers.into_iter().filter(|(peer, _)| *peer != local) {
+            let shares_relay =
+                addrs.iter().filter_map(scope::relay_of).any(|relay| network.is_relay_in_use(&relay));
+            self.book.learn(peer, addrs, Source::Dht, now);
+            if shares_relay {
+                self.book.on_shared_relay(peer);
+            }
+            self.add_candidate(room, peer, rooms, network, now);
+        }
+    }
+
+    /// Whether this node has a reservation at a relay.
+    pub(crate) fn set_findable(&mut self, is_findable: bool, now: Instant) {
+        if features::KAD.is_built && self.book.set_findable(is_findable, now) {
+            self.schedule_dials(now);
         }
     }
 

@@ -32,6 +32,7 @@ pub(crate) struct CommonSettings {
     pub(crate) no_discovery: bool,
     pub(crate) no_portmap: bool,
     pub(crate) no_relaying: bool,
+    pub(crate) metered: bool,
 }
 
 impl CommonSettings {
@@ -79,6 +80,7 @@ impl CommonSettings {
             portmap: !self.no_portmap && is_on_network,
             dht: (!self.no_discovery).then_some(DhtNetwork::Private),
             no_discovery: self.no_discovery,
+            is_metered: self.metered,
             relays_for_members: !self.no_relaying,
             mainline: MainlineConfig::off(),
             mesh_sizes: limits::MESH,

@@ -61,6 +61,10 @@ pub struct Book {
     peers: FlatMap<PeerId, KnownPeer>,
     generation: u32,
     access: AccessLists,
+    /// All absent peers are seldom dialled.
+    pub(crate) is_metered: bool,
+    /// This node has a reservation at a relay.
+    is_findable: bool,
 }
 
 /// The size of the book.
@@ -81,6 +85,8 @@ impl Book {
             peers: FlatMap::default(),
             generation: 0,
             access: AccessLists::default(),
+            is_metered: false,
+            is_findable: false,
         }
     }
 
@@ -231,9 +237,33 @@ impl Book {
         for addr in tried {
             known.missed_at(&without_peer(addr.clone(), peer));
         }
+        if self.is_metered || self.is_findable && known.calls_back {
+            known.slow_down();
+        }
         let delay = known.failed(now, jitter);
         self.note_change(&peer, before);
         delay
+    }
+
+    /// The DHT has `peer` at a relay that this node uses, too.
+    pub(crate) fn on_shared_relay(&mut self, peer: PeerId) {
+        if let Some(known) = self.peers.get_mut(&peer) {
+            known.calls_back = true;
+        }
+    }
+
+    pub(crate) fn is_findable(&self) -> bool {
+        self.is_findable
+    }
+
+    /// Whether this node has a reservation at a relay. Without one, a peer that returns may call in vain.
+    /// Returns whether that has changed, and with it the times of dials.
+    pub(crate) fn set_findable(&mut self, is_findable: bool, now: Instant) -> bool {
+        let has_changed = std::mem::replace(&mut self.is_findable, is_findable) != is_findable;
+        if has_changed {
+            self.peers.values_mut().filter(|known| known.calls_back).for_each(|known| known.hurry(now));
+        }
+        has_changed
     }
 
     /// This node could not dial `peer` now, which says nothing of the peer: it may be dialled after the same delay again.

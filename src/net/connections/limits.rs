@@ -22,7 +22,7 @@ pub const BROWSER_PING_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Longest time between two dials of a bootstrap peer while every room has neighbours. Unit: time.
 ///
-/// An unanswered QUIC dial is five datagrams of 1,200 bytes: every minute, that was half of an idle node's traffic.
+/// It also holds on a metered line. An unanswered QUIC dial may cost a datagram of 1,200 bytes.
 pub const REDIAL_STEADY: Duration = Duration::from_secs(10 * 60);
 
 const _: () = assert!(REDIAL_STEADY.as_secs() > REDIAL_MOST.as_secs());
@@ -41,6 +41,9 @@ pub const CLOSING_CONNECTIONS: usize = 32;
 /// detect dead links, see `DEAD_LINK`; later pings detect a peer whose program hangs while its machine still
 /// acknowledges what TCP sends. With the pong and what QUIC adds, a ping wakes each end three times, so they are rare.
 pub const PING_INTERVAL: Duration = Duration::from_secs(120);
+
+/// The same over QUIC, whose keep-alive detects a program that hangs, and on a metered line. Unit: time.
+pub(crate) const RARE_PING_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// How long a ping may take.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -130,6 +133,9 @@ pub const BOOK_DEMOTE_AFTER: u32 = 3;
 
 /// The delay between dials of a peer in the book starts with [`REDIAL_FIRST`], doubles, and ends with this. Unit: time.
 pub const BOOK_REDIAL_MOST: Duration = Duration::from_secs(5 * 60);
+
+/// The delay after [`BOOK_TRIES`] failed dials of a peer that calls by itself when it returns, or on a metered line. Unit: time.
+pub(crate) const BOOK_REDIAL_ABSENT: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// A new address from the operator or from the LAN cuts a delay short, but not below this time after the last try.
 /// Unit: time. It limits how often a malicious machine in the LAN can make us dial the neighbours.

@@ -2,6 +2,7 @@
 //!
 //! - A peer is asked who it is at once, and then every [`limits::IDENTIFY_INTERVAL`]. It is told of a change in this
 //!   node's protocols or in the addresses at which it listens.
+//! - Two warrens of 0.4 or later do not ask again. At that interval, each pushes its message if it has changed.
 //! - Peers learn only the best addresses of this node: rust-libp2p does not read a message that is longer than
 //!   [`limits::IDENTIFY_BYTES`], and then knows neither its protocols nor its addresses.
 //! - A browser is pinged only at first, since a hidden page does not answer.
@@ -41,7 +42,7 @@ use crate::{
         introduction::Introduction,
         own_addresses::OwnAddresses,
         protocols::preferred::Preferred,
-        scope::{Networks, is_for_browsers},
+        scope::{Networks, is_circuit, is_for_browsers, is_quic},
         transport::handshakes::Handshakes,
     },
 };
@@ -85,17 +86,22 @@ type Shared = Arc<Mutex<Facts>>;
 struct Facts {
     /// The fields of this node's message that are the same on each connection.
     message: Vec<u8>,
+    /// Counts their changes.
+    edition: u32,
+    handshakes: Handshakes,
     /// They decide which of a peer's addresses come first.
     networks: Networks,
 }
 
 impl Behaviour {
     pub(crate) fn new(key: &PublicKey, agent: &str, handshakes: Handshakes) -> Self {
+        let mut name = info::name(key, agent);
+        info::add_line(&mut name, handshakes.is_metered());
         let mut behaviour = Behaviour {
             own: OwnAddresses::new(usize::MAX, limits::IDENTIFY_ADDRESS_BYTES),
             browsers: BrowserAddresses::default(),
-            name: info::name(key, agent),
-            shared: Shared::default(),
+            name,
+            shared: Arc::new(Mutex::new(Facts { handshakes: handshakes.clone(), ..Facts::default() })),
             connections: Preferred::default(),
             handshakes,
             events: VecDeque::new(),
@@ -119,6 +125,11 @@ impl Behaviour {
         }
     }
 
+    fn ping_interval(&self, addr: &Multiaddr) -> Duration {
+        let is_rare = self.handshakes.is_metered() || is_quic(addr) && !is_circuit(addr);
+        if is_rare { limits::RARE_PING_INTERVAL } else { limits::PING_INTERVAL }
+    }
+
     /// This node's addresses may have changed. `has_moved`: so have those at which it listens.
     fn on_addresses(&mut self, mut has_moved: bool) {
         if features::HAS_BROWSERS {
@@ -126,7 +137,9 @@ impl Behaviour {
         }
         let mut message = self.name.clone();
         self.own.iter().chain(&self.browsers.own).for_each(|addr| info::add_address(&mut message, addr));
-        self.shared.lock().message = message;
+        let mut facts = self.shared.lock();
+        facts.edition = facts.edition.wrapping_add((facts.message != message).into());
+        facts.message = message;
         if has_moved {
             self.uninformed = self.connections.peers().copied().collect();
         }
@@ -184,12 +197,12 @@ impl NetworkBehaviour for Behaviour {
         &mut self,
         _: ConnectionId,
         peer: PeerId,
-        _: &Multiaddr,
+        local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<Handler, ConnectionDenied> {
         let is_browser = features::HAS_BROWSERS && self.handshakes.is_browser(remote);
-        let interval = if is_browser { limits::BROWSER_PING_INTERVAL } else { limits::PING_INTERVAL };
-        Ok(Handler::new(self.shared.clone(), peer, remote.clone(), interval))
+        let interval = if is_browser { limits::BROWSER_PING_INTERVAL } else { self.ping_interval(local) };
+        Ok(Handler::new(self.shared.clone(), peer, remote.clone(), interval, is_circuit(local)))
     }
 
     fn handle_established_outbound_connection(
@@ -204,7 +217,7 @@ impl NetworkBehaviour for Behaviour {
         if matches!(remote.iter().last(), Some(Protocol::P2p(_))) {
             remote.pop();
         }
-        Ok(Handler::new(self.shared.clone(), peer, remote, limits::PING_INTERVAL))
+        Ok(Handler::new(self.shared.clone(), peer, remote, self.ping_interval(addr), is_circuit(addr)))
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {

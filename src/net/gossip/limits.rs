@@ -255,6 +255,9 @@ pub const SCORE_DECAY: Duration = Duration::from_secs(10);
 /// Subscriptions and mesh are confirmed after this.
 pub const GREETING: Duration = Duration::from_secs(5 * 60);
 
+/// On a stream that lasts, they are confirmed again only in one of so many rounds: nothing is lost there.
+pub(crate) const GREETING_ROUNDS: u8 = 6;
+
 /// Peers that are remembered after they disconnected, with their scores and subscriptions. About 500 bytes each.
 pub const FORMER_PEERS: usize = 64;
 

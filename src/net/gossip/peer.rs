@@ -53,6 +53,8 @@ pub(super) struct Peer {
     pub(super) outbox: Outbox,
     /// The state of both ends is to be compared: subscriptions and the mesh.
     pub(super) is_greeted: bool,
+    /// Rounds of greetings that leave it out.
+    pub(super) ungreeted: u8,
     /// It has opened a stream since it is connected.
     pub(super) has_opened: bool,
     /// It may lack the messages since then, which it gets offered.
@@ -163,6 +165,7 @@ impl Peer {
             queue: Queue::default(),
             outbox: Outbox::default(),
             is_greeted: false,
+            ungreeted: 0,
             has_opened: false,
             lacks_since: None,
             is_back: false,
@@ -190,7 +193,7 @@ impl Peer {
     /// Another stream is used from now on. What an older one has taken since a time may be lost.
     pub(super) fn restart(&mut self, lacks_since: Option<Instant>) {
         (self.is_greeted, self.is_stalled, self.in_flight, self.own_in_flight) = (false, false, 0, 0);
-        (self.has, self.lacks_since) = (Latest::default(), lacks_since);
+        (self.has, self.lacks_since, self.ungreeted) = (Latest::default(), lacks_since, 0);
     }
 
     /// No connection is left. Subscriptions, mesh and score are kept in case that the peer comes back.

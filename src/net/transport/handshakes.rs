@@ -16,7 +16,7 @@ use futures::{
     FutureExt,
     future::{AbortHandle, Abortable, BoxFuture},
 };
-use libp2p::Multiaddr;
+use libp2p::{Multiaddr, PeerId};
 
 use super::{handover::Handover, limits};
 use crate::{
@@ -56,6 +56,10 @@ struct State {
     handover: Handover,
     /// QUIC has proved far worse than TCP with these, so its handshakes are refused in both directions.
     shunned: Vec<IpAddr>,
+    /// This node asks its peers for rare keep-alives.
+    is_metered: bool,
+    /// The latest peers to which a dial of QUIC offers rare keep-alives.
+    patient: Vec<PeerId>,
 }
 
 impl Handshakes {
@@ -70,6 +74,30 @@ impl Handshakes {
 
     pub(super) fn is_shunned(&self, ip: IpAddr) -> bool {
         self.0.lock().shunned.contains(&ip.to_canonical())
+    }
+
+    /// Call it before a transport is made.
+    pub(crate) fn set_metered(&self, is_metered: bool) {
+        self.0.lock().is_metered = is_metered;
+    }
+
+    pub(crate) fn is_metered(&self) -> bool {
+        self.0.lock().is_metered
+    }
+
+    pub(crate) fn set_patient(&self, peer: PeerId, is_patient: bool) {
+        let patient = &mut self.0.lock().patient;
+        let oldest = (is_patient && patient.len() == limits::PATIENT_PEERS).then_some(0);
+        if let Some(at) = patient.iter().position(|other| *other == peer).or(oldest) {
+            patient.remove(at);
+        }
+        if is_patient {
+            patient.push(peer);
+        }
+    }
+
+    pub(crate) fn is_patient(&self, peer: &PeerId) -> bool {
+        self.0.lock().patient.contains(peer)
     }
 
     pub fn set_web_origins(&self, origins: &[String]) {

@@ -103,7 +103,7 @@ pub(crate) const WEBTRANSPORT_LINGERING: usize = 8;
 /// Bytes of a datagram frame. WebTransport requires that they are accepted; they are discarded at once.
 pub const WEBTRANSPORT_DATAGRAM_BYTES: usize = 1500;
 
-/// [`QUIC_IDLE`] as a listener offers it. The shorter time of both ends counts, so nothing changes between warrens.
+/// [`QUIC_IDLE`] at a listener. The shorter time of both ends counts, so nothing changes between warrens.
 /// Chromium gives up a second early, which would be before [`QUIC_KEEP_ALIVE_ACCEPTED`].
 /// A dead link to a browser, or to another program that offers as much, can take longer than `DEAD_LINK` to be noticed.
 pub const WEBTRANSPORT_IDLE: Duration = Duration::from_secs(30);
@@ -152,6 +152,9 @@ pub const TCP_ACCEPT_SKIPS: usize = 64;
 ///
 /// It wakes no task. It costs both ends about 100 bytes, and each end sends its own.
 pub const TCP_KEEP_IDLE: Duration = Duration::from_secs(9);
+
+/// Bytes in a full segment of TCP on Ethernet, from which the meter estimates the headers.
+pub(crate) const TCP_SEGMENT_BYTES: usize = 1448;
 
 /// It repeats an unanswered keep-alive after this: three times before [`TCP_UNACKED`] ends the connection. Unit: time.
 pub const TCP_KEEP_INTERVAL: Duration = Duration::from_secs(2);
@@ -393,6 +396,63 @@ pub const QUIC_KEEP_ALIVE: Duration = Duration::from_secs(13);
 /// It is longer, so that the dialer's keep-alive arrives before ours is due: one of the two is enough, and each wakes
 /// both ends twice. The dialer has to keep the NAT mapping open: outbound packets refresh it.
 pub const QUIC_KEEP_ALIVE_ACCEPTED: Duration = Duration::from_millis(14_500);
+
+/// The idle timeouts that stand for the slower rhythms of keep-alives. Unit: time. Peers compare them, so they never change.
+pub(crate) const QUIC_IDLE_PUNCHED: Duration = Duration::from_millis(120_001);
+pub(crate) const QUIC_IDLE_METERED: Duration = Duration::from_millis(120_002);
+
+/// [`QUIC_KEEP_ALIVE`] on a punched path. Unit: time.
+pub(crate) const QUIC_KEEP_ALIVE_PUNCHED: Duration = Duration::from_secs(19);
+
+/// The time for its answer. Unit: time. A dead link is noticed as soon as with [`QUIC_KEEP_ALIVE`].
+pub(crate) const QUIC_GRACE_PUNCHED: Duration =
+    QUIC_KEEP_ALIVE.saturating_add(QUIC_IDLE).saturating_sub(QUIC_KEEP_ALIVE_PUNCHED);
+
+/// Between its repetitions, and between the first two knocks of a dial. Unit: time. QUIC begins with the same pause.
+pub(crate) const QUIC_PING_AGAIN: Duration = Duration::from_secs(1);
+
+// A punched path survives an outage of half the idle time, too.
+const _: () =
+    assert!(QUIC_GRACE_PUNCHED.as_millis() - QUIC_PING_AGAIN.as_millis() > QUIC_IDLE.as_millis() / 2);
+
+/// Round trips that an answer may always take: about three probe timeouts, as RFC 9000, section 10.1, requires.
+pub(crate) const QUIC_GRACE_ROUND_TRIPS: u32 = 6;
+
+/// [`QUIC_KEEP_ALIVE`] on a metered line. Unit: time. A ping and its answer have 133 bytes.
+pub(crate) const QUIC_KEEP_ALIVE_METERED: Duration = Duration::from_secs(100);
+
+/// An end of such a connection sends a nudge when it has sent nothing for this long. Unit: time. Many NATs forget after
+/// 30 s. The fourth nudge would come just after the ping.
+pub(crate) const QUIC_NUDGE: Duration = Duration::from_secs(26);
+
+/// Bytes of a nudge. Some firewalls drop an empty datagram.
+pub(crate) const QUIC_NUDGE_BYTES: usize = 1;
+
+const _: () = assert!(QUIC_KEEP_ALIVE_METERED.as_secs() + QUIC_IDLE.as_secs() < QUIC_IDLE_PUNCHED.as_secs());
+
+/// The time at which a peer was last heard is this exact. Unit: time. A fast flow does not pay for each packet.
+pub(crate) const QUIC_HEARD_STEP: Duration = Duration::from_millis(20);
+
+/// A packet that leaves later than this after the peer's latest one is no mere acknowledgement, which takes 25 ms. Unit: time.
+pub(crate) const QUIC_ACKNOWLEDGED: Duration = Duration::from_millis(200);
+
+/// Peers that are remembered because they accept a slower rhythm. Unit: peers. The dial follows within seconds.
+pub(crate) const PATIENT_PEERS: usize = 16;
+
+/// Addresses of ended connections and unanswered dials that a socket remembers. Unit: addresses, of 48 bytes.
+pub(crate) const QUIC_SILENT_ADDRESSES: usize = 32;
+
+/// Unanswered dials in a row after which an address counts as silent. Unit: dials. They take a minute or more.
+pub(crate) const QUIC_SILENT_DIALS: u32 = 6;
+
+/// One in so many dials of a silent address is a real one, since a node with another key answers no knock. Unit: dials.
+pub(crate) const QUIC_KNOCKING_DIALS: u32 = 16;
+
+/// Bytes of a knock. The stateless reset that answers it has to be shorter, and has at least 21 (RFC 9000, section 10.3).
+pub(crate) const QUIC_KNOCK_BYTES: usize = 24;
+
+/// Between two searches for a larger MTU. Unit: time. On a line with a small one, each loses several full datagrams.
+pub(crate) const QUIC_MTU_SEARCH: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// How long a QUIC handshake may take, dialled or accepted. Unit: time. As long as a TCP dial.
 pub const QUIC_HANDSHAKE_TIMEOUT: Duration = TCP_DIAL_TIMEOUT;

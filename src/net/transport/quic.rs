@@ -44,6 +44,7 @@ mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod listener;
+mod rhythm;
 mod session;
 mod side;
 mod socket;
@@ -119,15 +120,19 @@ impl Transport {
     /// # Errors
     /// If the key cannot sign, or the system has no random numbers.
     pub fn new(key: &Keypair) -> Result<(Self, Driver), Error> {
-        Transport::with_budget(key, Budget::new(limits::UNREAD_BYTES))
+        Transport::with_budget(key, Budget::new(limits::UNREAD_BYTES), Handshakes::default())
     }
 
-    /// The same with a budget of unread bytes that other transports use, too.
-    pub(super) fn with_budget(key: &Keypair, budget: Arc<Budget>) -> Result<(Self, Driver), Error> {
+    /// The same with a budget of unread bytes and a pace of handshakes that other transports use, too.
+    pub(super) fn with_budget(
+        key: &Keypair,
+        budget: Arc<Budget>,
+        handshakes: Handshakes,
+    ) -> Result<(Self, Driver), Error> {
         // Unbounded: one for each listener and each dial with its own port, both limited by the swarm.
         let (sender, receiver) = async_channel::unbounded();
         let transport = Transport {
-            setup: Setup::new(key, budget)?,
+            setup: Setup::new(key, budget, handshakes)?,
             driver: sender,
             listeners: Listeners::default(),
             dialers: [None, None],
@@ -136,11 +141,6 @@ impl Transport {
             webtransport: None,
         };
         Ok((transport, Driver::new(receiver)))
-    }
-
-    /// Counts inbound handshakes together with those of other transports. For the sockets that are opened afterwards.
-    pub(super) fn set_handshakes(&mut self, handshakes: Handshakes) {
-        self.setup.handshakes = handshakes;
     }
 
     /// Accepts WebTransport, too, on the sockets that are opened afterwards.

@@ -485,3 +485,17 @@ fn an_idle_node_answers_a_contact_within_seven_seconds() {
         assert!(world.have_met(0, 1), "{phase}");
     }
 }
+
+#[test]
+fn a_metered_node_polls_seldom_and_is_still_found() {
+    let mut world = World::invited(2);
+    world.start(0);
+    world.nodes[0].schedule.is_metered = true;
+    world.run(limits::MEETING_QUICK.as_secs());
+    world.nodes[0].gets = 0;
+    world.run(1000);
+    assert!((19..=21).contains(&world.nodes[0].gets), "{}", world.nodes[0].gets);
+    world.start(1);
+    world.run(30);
+    assert!(world.have_met(0, 1));
+}

@@ -164,8 +164,12 @@ pub const HISTORY_TRIES: u32 = 12;
 /// The first of them follow eight times as soon if messages wait for the exchange.
 pub(crate) const HISTORY_QUICK_TRIES: u32 = 2;
 
-/// How often a room's history is compared with any neighbour's. It costs 500 bytes if they are equal.
+/// How often a room's history is compared with any neighbour's. It costs 2 to 4 kB if they are equal.
 pub const HISTORY_INTERVAL: Duration = Duration::from_secs(10 * 60);
+
+/// While no message and no neighbour comes, only one in so many of these comparisons is made. A missed message still
+/// shows in the number that its author's next announcement has.
+pub(crate) const HISTORY_IDLE_ROUNDS: u8 = 18;
 
 /// How far behind a time may be that is taken from a neighbour's message: so long can that wait for this node after it was dated.
 pub(crate) const BORROWED_TIME_LAG: Duration = PUBLISH_PATIENCE;

@@ -34,8 +34,8 @@ use crate::{
             history::{
                 Entry, Exchanges, History, Key,
                 limits::{
-                    CACHE_BYTES, HISTORY_INTERVAL, HISTORY_RECEIVED, HISTORY_SECOND, HISTORY_SPARE,
-                    RETAINED_REPORT, RETAINED_SUBJECTS, RUN_BYTES, RUNS,
+                    CACHE_BYTES, HISTORY_IDLE_ROUNDS, HISTORY_INTERVAL, HISTORY_RECEIVED, HISTORY_SECOND,
+                    HISTORY_SPARE, RETAINED_REPORT, RETAINED_SUBJECTS, RUN_BYTES, RUNS,
                 },
                 link::Errand,
                 query::Query,
@@ -68,6 +68,9 @@ pub(super) struct Memory {
     /// When to compare with any neighbour.
     due: Instant,
 
+    /// The messages that were sent and delivered until the latest regular comparison, and the rounds left out since.
+    compared: u32,
+    idle_rounds: u8,
     /// When the latest neighbour came.
     met: Instant,
     /// No warning about retained values is logged before.
@@ -108,6 +111,8 @@ impl Memory {
             errands: async_channel::unbounded(),
             errand: None,
             due: started + HISTORY_INTERVAL,
+            compared: 0,
+            idle_rounds: 0,
             met: started,
             quiet: started,
         }
@@ -119,6 +124,14 @@ impl Memory {
         let are_few = self.history.retained(room).len() <= RETAINED_SUBJECTS;
         window.terms.is_some()
             || window.from == Timestamp::default() && (are_few || now < self.met + HISTORY_YOUNG)
+    }
+
+    /// Whether to make the regular comparison that is due. `messages`: those sent and delivered so far.
+    fn is_worth_comparing(&mut self, messages: u32, now: Instant) -> bool {
+        let is_idle =
+            std::mem::replace(&mut self.compared, messages) == messages && now > self.met + HISTORY_INTERVAL;
+        self.idle_rounds = if is_idle { (self.idle_rounds + 1) % HISTORY_IDLE_ROUNDS } else { 0 };
+        self.idle_rounds == 0
     }
 
     /// A message has its turn.
@@ -260,7 +273,9 @@ impl Rooms {
         if now >= self.memory.due {
             self.memory.due = now + HISTORY_INTERVAL;
             self.expire();
-            for (room, state) in self.joined.iter() {
+            let is_worth =
+                self.memory.is_worth_comparing(cx.stats.sent.wrapping_add(cx.stats.delivered), now);
+            for (room, state) in self.joined.iter().filter(|_| is_worth) {
                 let any = fastrand::usize(..state.members.neighbours().max(1));
                 if let Some(peer) = state.members.iter_neighbours().nth(any) {
                     self.memory.exchanges.request(room, *peer, now + delay());

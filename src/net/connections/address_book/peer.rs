@@ -36,6 +36,8 @@ pub(super) struct KnownPeer {
     left: Instant,
     /// The peer was in a room of this node.
     pub(super) is_member: bool,
+    /// The peer looks for its rooms at a relay of this node, so it finds this node when it returns.
+    pub(super) calls_back: bool,
     /// Starts of this node since it was last connected.
     pub(super) missed: u32,
 }
@@ -60,6 +62,7 @@ impl KnownPeer {
             latest_news: now,
             left: now,
             is_member: false,
+            calls_back: false,
             missed: 0,
         }
     }
@@ -107,6 +110,20 @@ impl KnownPeer {
         self.failed = Some(now);
         self.failures = self.failures.saturating_add(1);
         Some(self.back_off(now, jitter))
+    }
+
+    /// Lengthens the next delay of a peer that has been away for minutes.
+    pub(super) fn slow_down(&mut self) {
+        if self.failures >= limits::BOOK_TRIES {
+            self.delay = limits::BOOK_REDIAL_ABSENT;
+        }
+    }
+
+    /// Ends such a delay. The peer gets its tries again.
+    pub(super) fn hurry(&mut self, now: Instant) {
+        if let (DialState::Waiting(at), limits::BOOK_TRIES..) = (&mut self.state, self.failures) {
+            (*at, self.failures) = (now.min(*at), 1);
+        }
     }
 
     /// Whether the record contains nothing to remember.

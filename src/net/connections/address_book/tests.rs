@@ -547,3 +547,22 @@ fn few_of_the_peers_that_are_long_gone_stay() {
     assert_eq!(book.len(), limits::SAVED_PEERS + 4);
     assert!([named, friend, bogus(200), bogus(201)].iter().all(|peer| !book.dialable(*peer).is_empty()));
 }
+
+#[test]
+fn an_absent_peer_is_seldom_dialled_if_it_can_call_back_or_the_line_is_metered() {
+    for case in 0..8 {
+        let [shares_relay, is_findable, is_metered] = [1, 2, 4].map(|bit| case & bit != 0);
+        let ((mut book, now), p) = (book(), peer(1));
+        reach(&mut book, p, "/ip4/203.0.113.1/tcp/1", now);
+        book.is_metered = is_metered;
+        book.set_findable(is_findable, now);
+        if shares_relay {
+            book.on_shared_relay(p);
+        }
+        let tries = (0..20).position(|_| book.failed(p, [], now, 0.0) > Some(limits::BOOK_REDIAL_MOST));
+        let is_rare = is_metered || shares_relay && is_findable;
+        assert_eq!(tries, is_rare.then_some(limits::BOOK_TRIES as usize), "{case}");
+        book.set_findable(!is_findable, now);
+        assert_eq!(book.due(p, now).is_some(), shares_relay, "it may have called in vain: {case}");
+    }
+}

@@ -28,7 +28,7 @@ use super::{
     info::{self, Info},
 };
 use crate::{
-    base::{bell::Bell, delay::Delay, logs, timeout::io_timeout},
+    base::{bell::Bell, delay::Delay, features, logs, timeout::io_timeout},
     net::{connections::limits, protocols::frame},
 };
 
@@ -70,6 +70,9 @@ pub(crate) struct Handler {
     protocols: Vec<StreamProtocol>,
     /// The peer has asked who this node is, so it has to be told of changes.
     has_answered: bool,
+    /// The edition of this node's message that the peer has. `None`: it may have missed a push.
+    told: Option<u32>,
+    is_relayed: bool,
     /// What the peer has said, since a push may leave out what is unchanged. `None` before its first answer.
     known: Option<Info>,
     ping_interval: Duration,
@@ -88,6 +91,8 @@ pub(crate) struct Handler {
 /// How a task ends.
 enum Outcome {
     Done,
+    /// This node's message could not be sent.
+    Untold,
     /// It is time to open a stream.
     Due(Kind),
     Pinged(Stream, io::Result<Duration>),
@@ -103,13 +108,21 @@ struct Reading {
 }
 
 impl Handler {
-    pub(super) fn new(shared: Shared, peer: PeerId, remote: Multiaddr, ping_interval: Duration) -> Self {
+    pub(super) fn new(
+        shared: Shared,
+        peer: PeerId,
+        remote: Multiaddr,
+        ping_interval: Duration,
+        is_relayed: bool,
+    ) -> Self {
         Handler {
             shared,
             peer,
             remote,
             protocols: Vec::new(),
             has_answered: false,
+            told: None,
+            is_relayed,
             known: None,
             ping_interval,
             has_failed: false,
@@ -139,6 +152,7 @@ impl Handler {
     }
 
     fn push(&mut self) {
+        self.told = None;
         if !std::mem::replace(&mut self.is_pushing, true) {
             self.wanted.push(Kind::Push);
         }
@@ -149,16 +163,17 @@ impl Handler {
             (Kind::Identify, true) | (Kind::Push, false) => {
                 self.has_answered |= is_inbound;
                 self.is_pushing &= is_inbound;
+                self.told = Some(self.shared.lock().edition);
                 let message = self.shared.lock().message.clone();
                 let frame = info::frame(message, &self.protocols, &self.remote);
                 let send = async move {
                     stream.write_all(&frame).await?;
                     stream.close().await
                 };
-                // A peer that misses this asks again, or learns of the next change.
+                let outcome = |sent: io::Result<()>| sent.map_or(Outcome::Untold, |()| Outcome::Done);
                 self.start(
                     Some(Kind::Identify),
-                    io_timeout(limits::IDENTIFY_TIMEOUT, send).map(|_| Outcome::Done).boxed(),
+                    io_timeout(limits::IDENTIFY_TIMEOUT, send).map(outcome).boxed(),
                 );
             }
             (Kind::Identify | Kind::Push, _) => {
@@ -203,6 +218,15 @@ impl Handler {
         }
         if let Some(known) = self.known.as_mut().filter(|_| has_news || is_answer && reading.messages == 1) {
             known.update(&reading.info);
+            let is_metered = known.is_metered == Some(true);
+            if is_metered {
+                self.ping_interval = self.ping_interval.max(limits::RARE_PING_INTERVAL);
+            }
+            if features::QUIC.is_built {
+                // The next dial of a relayed peer is a hole punch.
+                let is_patient = is_metered || self.is_relayed && known.is_metered.is_some();
+                self.shared.lock().handshakes.set_patient(self.peer, is_patient);
+            }
             if let Some(addr) =
                 reading.info.observed.take().filter(|addr| known.observed.as_ref() != Some(addr))
             {
@@ -251,7 +275,7 @@ impl Handler {
         };
         match kind {
             Kind::Identify => self.on_unidentified(&error),
-            // The peer learns it when it asks again.
+            // The peer learns it at the next interval.
             Kind::Push => self.is_pushing = false,
             Kind::Ping => self.on_ping_failure(error, Duration::ZERO),
         }
@@ -264,6 +288,15 @@ impl Handler {
     fn on_outcome(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Done => {}
+            Outcome::Untold => self.told = None,
+            Outcome::Due(Kind::Identify)
+                if self.known.as_ref().is_some_and(|known| known.is_metered.is_some()) =>
+            {
+                self.open_later(Kind::Identify, limits::IDENTIFY_INTERVAL);
+                if self.told != Some(self.shared.lock().edition) {
+                    self.push();
+                }
+            }
             Outcome::Due(kind) => self.wanted.push(kind),
             Outcome::Pinged(stream, Ok(rtt)) => {
                 self.has_failed = false;

@@ -4,9 +4,11 @@
 //!   message Identify {
 //!     bytes publicKey = 1; repeated bytes listenAddrs = 2; repeated string protocols = 3; bytes observedAddr = 4;
 //!     string protocolVersion = 5; string agentVersion = 6;
+//!     bytes line = 1000;
 //!   }
 //! ```
 //! A peer's key and its signed record are not read: the connection has proved who sends the message.
+//! `line` is warren's own, from 0.4 on: one byte, which is 1 on a metered line, and otherwise 0.
 
 use libp2p::{Multiaddr, PeerId, StreamProtocol, identity::PublicKey, multiaddr::Protocol};
 
@@ -18,6 +20,8 @@ use crate::{
     net::{connections::limits, introduction::Introduction, scope::Networks},
 };
 
+const LINE: u64 = 1000;
+
 /// The fields that say who this node is.
 pub(super) fn name(key: &PublicKey, agent: &str) -> Vec<u8> {
     let mut message = Vec::new();
@@ -25,6 +29,10 @@ pub(super) fn name(key: &PublicKey, agent: &str) -> Vec<u8> {
     write_bytes(&mut message, 5, b"/warren/1.0.0");
     write_bytes(&mut message, 6, agent.as_bytes());
     message
+}
+
+pub(super) fn add_line(message: &mut Vec<u8>, is_metered: bool) {
+    write_bytes(message, LINE, &[is_metered.into()]);
 }
 
 pub(super) fn add_address(message: &mut Vec<u8>, addr: &Multiaddr) {
@@ -47,6 +55,8 @@ pub(super) struct Info {
     pub(super) introduction: Introduction,
     /// Where the peer sees this node.
     pub(super) observed: Option<Multiaddr>,
+    /// A peer that says this also pushes each change of its message, and knows the slower keep-alives of QUIC.
+    pub(super) is_metered: Option<bool>,
 }
 
 impl Info {
@@ -66,6 +76,7 @@ impl Info {
                 3 => protocols.extend(StreamProtocol::try_from_owned(text()).ok()),
                 4 => self.observed = addr(),
                 6 => *agent_version = text(),
+                LINE => self.is_metered = Some(bytes == [1]),
                 _ => continue,
             }
             has_news = true;
@@ -86,6 +97,7 @@ impl Info {
 
     /// Takes over what a newer one says.
     pub(super) fn update(&mut self, newer: &Info) {
+        self.is_metered = newer.is_metered.or(self.is_metered);
         let (known, newer) = (&mut self.introduction, newer.introduction.clone());
         if !newer.agent_version.is_empty() {
             known.agent_version = newer.agent_version;

@@ -337,3 +337,16 @@ fn an_observed_address_gets_the_listeners_ports_unless_it_has_one() {
         );
     }
 }
+
+#[test]
+fn a_metered_peer_says_so_and_is_offered_rare_keep_alives() {
+    for is_metered in [false, true] {
+        let handshakes = Handshakes::default();
+        handshakes.set_metered(is_metered);
+        let mut theirs = swarm(|key| Behaviour::new(&key, "theirs", handshakes));
+        let mut ours = dial(&mut theirs);
+        until(&mut ours, &mut theirs, introduction);
+        let is_patient = ours.behaviour().upkeep.handshakes.is_patient(theirs.local_peer_id());
+        assert_eq!(is_patient, is_metered && features::QUIC.is_built);
+    }
+}

@@ -73,7 +73,10 @@ impl Router {
         self.store.expire(now);
         if self.greeting <= now {
             self.greeting = now + limits::GREETING;
-            self.peers.values_mut().for_each(|peer| peer.is_greeted &= peer.mesh.is_empty());
+            for peer in self.peers.values_mut().filter(|peer| !peer.mesh.is_empty()) {
+                peer.is_greeted &= peer.ungreeted > 0;
+                peer.ungreeted = peer.ungreeted.checked_sub(1).unwrap_or(limits::GREETING_ROUNDS - 1);
+            }
         }
         // Times that ended above may change what is read and sent.
         self.is_dirty = true;

@@ -46,6 +46,8 @@ pub struct Client {
     number: u32,
     /// The bytes sent to servers as data, and since when they are counted.
     data_sent: Option<(Instant, u32)>,
+    /// Nothing suggests that a port is open, or is going to be.
+    pub(super) expects_closed: bool,
 }
 
 type Servers = LinearMap<PeerId, KnownServer, { limits::AUTONAT_SERVERS }>;
@@ -294,6 +296,10 @@ impl Client {
         let candidate = &mut self.candidates[index];
         let before = candidate.reachable;
         candidate.conclude(now, jitter);
+        self.expects_closed &= candidate.reachable != Some(true);
+        if self.expects_closed && before == Some(false) && candidate.confirmations > 0 {
+            candidate.due = now + backoff::shorten(limits::AUTONAT_REST_CLOSED, 0.25, jitter);
+        }
         if candidate.reachable != before {
             let found = if candidate.reachable == Some(true) { "can" } else { "cannot" };
             logs::debug!("peers {found} dial this node at {}", candidate.addr);

@@ -27,6 +27,9 @@ pub const AUTONAT_REST: Duration = Duration::from_secs(10 * 60);
 /// ... up to this. Unit: time. A test is a connection of about 6 kB, or two of them until the result is confirmed.
 pub const AUTONAT_REST_MOST: Duration = Duration::from_secs(60 * 60);
 
+/// The delay for an address that is closed as expected: no test has ever reached it, and nobody has opened a port. Unit: time.
+pub(crate) const AUTONAT_REST_CLOSED: Duration = Duration::from_secs(6 * 60 * 60);
+
 /// Delay of the next round after one that contradicts the verdict, or that had fewer votes than there are servers.
 pub const AUTONAT_AGAIN: Duration = Duration::from_secs(15);
 

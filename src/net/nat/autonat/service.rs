@@ -128,13 +128,15 @@ pub enum Event {
 
 impl AutoNat {
     pub(crate) fn from_settings(settings: &Settings<'_>, key: &Keypair, streams: &Streams) -> Self {
+        let mut client = Client::default();
+        client.expects_closed = !settings.is_relay && settings.external.is_empty();
         AutoNat {
             streams: streams.clone(),
             key: key.clone(),
             transports: settings.transports,
             is_relay: settings.is_relay,
             named: settings.external.to_vec(),
-            client: Client::default(),
+            client,
             pending: Vec::new(),
             inbound: Box::default(),
             dial_backs: Protocol::new(
@@ -197,6 +199,9 @@ impl AutoNat {
         }
         if self.mapped.contains(&addr) {
             return;
+        }
+        if std::mem::take(&mut self.client.expects_closed) && self.client.is_reachable(&addr) == Some(false) {
+            self.client.invalidate(Instant::now());
         }
         // This node requests no more mappings than fit.
         let _ = self.mapped.push(addr);

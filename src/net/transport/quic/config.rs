@@ -10,12 +10,12 @@ use std::{
 use libp2p::{PeerId, identity::Keypair};
 use quinn_proto::{
     AckFrequencyConfig, ClientConfig, ConnectionIdGenerator, EndpointConfig, HashedConnectionIdGenerator,
-    IdleTimeout, ServerConfig, TimeSource, TransportConfig, VarInt,
+    IdleTimeout, MtuDiscoveryConfig, ServerConfig, TimeSource, TransportConfig, VarInt,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use ring::{hkdf, hmac};
 
-use super::{Error, WebTransport, congestion::Factory, tls, webtransport};
+use super::{Error, WebTransport, congestion::Factory, rhythm::Rhythm, tls, webtransport};
 use crate::{
     base::{features, mutex::Mutex, random},
     net::{
@@ -34,8 +34,6 @@ pub(super) const LOSS_ROUND_TRIPS: f32 = 1.5;
 pub(super) struct Setup {
     pub(super) keys: Keys,
     credentials: tls::Credentials,
-    /// For connections that we dial.
-    transport: Arc<TransportConfig>,
     server: Arc<ServerConfig>,
     congestion: Arc<Factory>,
     pub(super) handshakes: Handshakes,
@@ -44,22 +42,22 @@ pub(super) struct Setup {
 }
 
 impl Setup {
-    pub(super) fn new(key: &Keypair, budget: Arc<Budget>) -> Result<Self, Error> {
-        Ok(Setup { budget, ..Setup::with_keys(key, Keys::new(key)?)? })
+    pub(super) fn new(key: &Keypair, budget: Arc<Budget>, handshakes: Handshakes) -> Result<Self, Error> {
+        Ok(Setup { budget, ..Setup::with_keys(key, Keys::new(key)?, handshakes)? })
     }
 
-    pub(super) fn with_keys(key: &Keypair, keys: Keys) -> Result<Self, Error> {
+    pub(super) fn with_keys(key: &Keypair, keys: Keys, handshakes: Handshakes) -> Result<Self, Error> {
         let credentials = tls::Credentials::new(key).map_err(Error::tls)?;
         let congestion = Arc::default();
-        let transport = Arc::new(transport_config(limits::QUIC_KEEP_ALIVE, &congestion, tls::has_aes()));
         let server = Arc::new(server_config(
             credentials.server_config().map_err(Error::tls)?,
             &keys,
             &congestion,
+            listeners_offer(&handshakes),
             false,
         )?);
-        let (handshakes, budget) = (Handshakes::default(), Budget::new(UNREAD_BYTES));
-        Ok(Setup { keys, credentials, transport, server, congestion, handshakes, budget })
+        let budget = Budget::new(UNREAD_BYTES);
+        Ok(Setup { keys, credentials, server, congestion, handshakes, budget })
     }
 
     pub(super) fn add_webtransport(&mut self, key: &Keypair) -> Result<Arc<WebTransport>, Error> {
@@ -67,7 +65,13 @@ impl Setup {
         let server = Arc::new(WebTransport::new(key, self.handshakes.clone(), tls.cert_resolver));
         tls.cert_resolver = server.clone();
         tls.alpn_protocols.push(webtransport::ALPN.to_vec());
-        self.server = Arc::new(server_config(tls, &self.keys, &self.congestion, true)?);
+        self.server = Arc::new(server_config(
+            tls,
+            &self.keys,
+            &self.congestion,
+            listeners_offer(&self.handshakes),
+            true,
+        )?);
         Ok(server)
     }
 
@@ -76,28 +80,41 @@ impl Setup {
     }
 
     /// For a dial of `expected`, or of any peer.
-    pub(super) fn client(&self, expected: Option<PeerId>) -> Result<ClientConfig, Error> {
+    pub(super) fn client(&self, expected: Option<PeerId>) -> Result<DialConfig, Error> {
         let tls = self.credentials.client_config(expected).map_err(Error::tls)?;
         let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).map_err(Error::tls)?));
-        config.transport_config(Arc::clone(&self.transport));
-        Ok(config)
+        let offer = match expected {
+            _ if self.handshakes.is_metered() => Rhythm::Metered,
+            Some(peer) if self.handshakes.is_patient(&peer) => Rhythm::Punched,
+            _ => Rhythm::Usual,
+        };
+        config.transport_config(Arc::new(transport_config(offer, &self.congestion, tls::has_aes())));
+        Ok(DialConfig { quic: config, offer })
     }
+}
+
+pub(super) struct DialConfig {
+    pub(super) quic: ClientConfig,
+    pub(super) offer: Rhythm,
+}
+
+/// A listener can always wait, so the dialler decides whether the rhythm is the usual one.
+pub(super) fn listeners_offer(handshakes: &Handshakes) -> Rhythm {
+    if handshakes.is_metered() { Rhythm::Metered } else { Rhythm::Punched }
 }
 
 impl fmt::Debug for Setup {
     /// Without the keys.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Setup").field("transport", &self.transport).finish_non_exhaustive()
+        f.debug_struct("Setup").finish_non_exhaustive()
     }
 }
 
 /// `is_fast`: the processor has instructions for AES, which those of small routers lack.
-pub(super) fn transport_config(
-    keep_alive: Duration,
-    congestion: &Arc<Factory>,
-    is_fast: bool,
-) -> TransportConfig {
+pub(super) fn transport_config(offer: Rhythm, congestion: &Arc<Factory>, is_fast: bool) -> TransportConfig {
     let mut config = TransportConfig::default();
+    let mut mtu_search = MtuDiscoveryConfig::default();
+    mtu_search.interval(limits::QUIC_MTU_SEARCH);
     config
         .max_concurrent_bidi_streams(limits::QUIC_STREAMS.into())
         // libp2p uses no unidirectional streams. Datagrams are for forwarded UDP ports.
@@ -111,8 +128,8 @@ pub(super) fn transport_config(
         .time_threshold(LOSS_ROUND_TRIPS)
         .packet_threshold(u32::MAX)
         .crypto_buffer_size(limits::QUIC_CRYPTO_BUFFER)
-        .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(millis(limits::QUIC_IDLE)))))
-        .keep_alive_interval(Some(keep_alive))
+        .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(millis(offer.offer())))))
+        .mtu_discovery_config(Some(mtu_search))
         .ack_frequency_config((!is_fast).then(few_acknowledgements));
     // Defaults that are kept: an initial round-trip time of 333 ms (RFC 9002, section 6.2.2), MTU discovery up
     // to 1452 bytes.
@@ -133,12 +150,13 @@ fn server_config(
     tls: rustls::ServerConfig,
     keys: &Keys,
     congestion: &Arc<Factory>,
+    offer: Rhythm,
     has_http3: bool,
 ) -> Result<ServerConfig, Error> {
     let crypto = Arc::new(QuicServerConfig::try_from(tls).map_err(Error::tls)?);
     let token_key = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(&keys.token);
     let mut config = ServerConfig::new(crypto, Arc::new(token_key));
-    let mut transport = transport_config(limits::QUIC_KEEP_ALIVE_ACCEPTED, congestion, tls::has_aes());
+    let mut transport = transport_config(offer, congestion, tls::has_aes());
     transport.receive_window(limits::QUIC_WINDOW_ACCEPTED.into());
     if has_http3 {
         // The parameters are chosen before the ALPN is known.
@@ -146,8 +164,7 @@ fn server_config(
             .max_concurrent_uni_streams(limits::WEBTRANSPORT_UNI_STREAMS.into())
             .datagram_receive_buffer_size(Some(
                 limits::WEBTRANSPORT_DATAGRAM_BYTES.max(limits::CARRIER_PACKET_BYTES),
-            ))
-            .max_idle_timeout(Some(VarInt::from_u32(millis(limits::WEBTRANSPORT_IDLE)).into()));
+            ));
     }
     let time_source: Arc<TokenClock> = Arc::clone(&keys.token_clock);
     config

@@ -13,6 +13,7 @@
 
 mod connection;
 mod filter;
+mod silent;
 mod unread;
 
 use std::{
@@ -24,13 +25,12 @@ use std::{
 
 use bytes::BytesMut;
 use quinn_proto::{
-    ClientConfig, ConnectError, ConnectionHandle, DatagramEvent, EcnCodepoint, Endpoint, Incoming,
-    ServerConfig, Transmit,
+    ConnectError, ConnectionHandle, DatagramEvent, EcnCodepoint, Endpoint, Incoming, ServerConfig, Transmit,
 };
 
 pub(super) use self::connection::ConnectionState;
-use self::filter::Filter;
-use super::config::{Keys, TokenClock};
+use self::{connection::Silence, filter::Filter, silent::SilentAddresses};
+use super::config::{DialConfig, Keys, TokenClock, listeners_offer};
 use crate::{
     base::logs,
     net::{
@@ -92,6 +92,7 @@ pub(super) struct Core {
     /// Inbound connections still in their handshake.
     half_open: usize,
     filter: Filter,
+    silent: SilentAddresses,
     token_clock: Arc<TokenClock>,
     /// The pace of inbound handshakes, which other sockets and TCP share.
     handshakes: Handshakes,
@@ -112,6 +113,7 @@ impl Core {
             arrivals: VecDeque::new(),
             half_open: 0,
             filter: Filter::new(keys),
+            silent: SilentAddresses::default(),
             token_clock: Arc::clone(&keys.token_clock),
             handshakes: Handshakes::default(),
             drops: Drops::default(),
@@ -131,15 +133,26 @@ impl Core {
     pub(super) fn connect(
         &mut self,
         now: Instant,
-        config: ClientConfig,
+        config: DialConfig,
         remote: SocketAddr,
     ) -> Result<Id, ConnectError> {
         // libp2p sends no server name; the rustls API requires one, and the TLS configuration omits it.
-        let (handle, quic) = self.endpoint.connect(now, config, remote, "libp2p")?;
-        Ok(self.insert(ConnectionState::dialled(handle, quic, now)))
+        let (handle, quic) = self.endpoint.connect(now, config.quic, remote, "libp2p")?;
+        let silence = Silence::new(config.offer, self.silent.restraint(remote, now));
+        Ok(self.insert(ConnectionState::dialled(handle, quic, silence, now)))
     }
 
     pub(super) fn handle_datagram(&mut self, now: Instant, meta: Meta, bytes: &[u8]) {
+        if self.silent.on_datagram(meta.from) {
+            for (id, dial) in &mut self.connections {
+                if dial.remote() == meta.from
+                    && dial.end_restraint()
+                    && !std::mem::replace(&mut dial.is_ready, true)
+                {
+                    self.ready.push_back(*id);
+                }
+            }
+        }
         let is_known = || self.connections.values().any(|connection| connection.remote() == meta.from);
         if !self.filter.is_plausible(bytes, is_known) {
             self.drops.garbage = self.drops.garbage.wrapping_add(1);
@@ -235,6 +248,7 @@ impl Core {
     /// The caller does not use this connection any more. It is closed if it still exists.
     pub(super) fn release(&mut self, id: Id) {
         if let Some(connection) = self.connections.get_mut(&id) {
+            connection.note_end(&mut self.silent);
             connection.release();
             self.mark_ready(id);
             self.process_events(id);
@@ -305,7 +319,8 @@ impl Core {
         let (remote, local_ip) = (incoming.remote_address(), incoming.local_ip());
         match self.endpoint.accept(incoming, now, &mut answer, None) {
             Ok((handle, quic)) => {
-                let id = self.insert(ConnectionState::accepted(handle, quic, now));
+                let silence = Silence::new(listeners_offer(&self.handshakes), None);
+                let id = self.insert(ConnectionState::accepted(handle, quic, silence, now));
                 self.half_open += 1;
                 self.arrivals.push_back(PendingInbound { id, remote, local_ip });
                 self.process_events(id);

@@ -4,12 +4,12 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::poll_fn;
 use libp2p::PeerId;
-use quinn_proto::ClientConfig;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, connect, socket_with};
 use smol::future;
 
 use super::{
     Connecting, Connection, Error,
+    config::DialConfig,
     endpoint::{ConnectionGuard, Endpoint, Lease},
 };
 use crate::{
@@ -43,7 +43,7 @@ impl DialSocket {
 pub(super) async fn dial(
     source: DialSocket,
     target: address::Endpoint,
-    config: ClientConfig,
+    config: DialConfig,
 ) -> Result<(PeerId, Connection), Error> {
     let remote = resolve(&target)?;
     let connection = source

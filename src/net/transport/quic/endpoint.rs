@@ -12,11 +12,11 @@ use std::{
     time::Instant,
 };
 
-use quinn_proto::{ClientConfig, ConnectError};
+use quinn_proto::ConnectError;
 
 use self::demux::Sockets;
 use super::{
-    config::Setup,
+    config::{DialConfig, Setup},
     core::{ConnectionState, Core, Id, PendingInbound},
     socket::Socket,
 };
@@ -104,7 +104,7 @@ impl Endpoint {
     /// Dials a connection.
     pub(super) fn connect(
         self: &Arc<Self>,
-        config: ClientConfig,
+        config: DialConfig,
         remote: SocketAddr,
     ) -> Result<ConnectionGuard, ConnectError> {
         let mut state = self.lock();

@@ -95,7 +95,7 @@ impl Party {
         let setups = SETUPS.get_or_init(|| {
             [1, 101].map(|seed| {
                 let key = Keypair::ed25519_from_bytes([seed; 32]).ok()?;
-                Setup::with_keys(&key, Keys::from_seed(seed)).ok()
+                Setup::with_keys(&key, Keys::from_seed(seed), Default::default()).ok()
             })
         });
         let setup = setups[index].as_ref()?;

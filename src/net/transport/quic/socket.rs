@@ -20,6 +20,7 @@ use crate::{
     net::transport::{
         egress::{self, Egress},
         limits,
+        meter::{self, Way},
         readiness::Polled,
     },
 };
@@ -110,7 +111,10 @@ impl Socket {
             segment_size: transmit.segment_size,
             src_ip: transmit.src_ip,
         };
-        egress::on_sent(transmit.destination.ip());
+        // A nudge gets no answer, which is no sign of a dead uplink.
+        if transmit.contents.len() > limits::QUIC_NUDGE_BYTES {
+            egress::on_sent(transmit.destination.ip());
+        }
         match self.try_send(&transmit) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
             // This is how MTU discovery finds the interface's own limit.
@@ -148,6 +152,13 @@ impl Socket {
     }
 
     fn try_send(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
+        self.route(transmit)?;
+        let (to, bytes) = (transmit.destination.ip(), transmit.contents.len());
+        meter::count(Way::Out, to, meter::UDP, bytes, transmit.segment_size.unwrap_or(bytes));
+        Ok(())
+    }
+
+    fn route(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
         let to = transmit.destination;
         let is_free = self.local.ip().is_unspecified();
         match (egress::lookup(to.ip(), transmit.src_ip), to.ip()) {
@@ -159,7 +170,7 @@ impl Socket {
             ),
             (Egress::Nat64(prefix), IpAddr::V4(ip)) if is_free => {
                 let destination = (prefix.embed(ip), to.port()).into();
-                let sent = self.translated()?.try_send(&quinn_udp::Transmit { destination, ..*transmit });
+                let sent = self.translated()?.route(&quinn_udp::Transmit { destination, ..*transmit });
                 // Callers would wait for the wrong socket, so a full one loses the datagram.
                 sent.map_err(io::Error::other)
             }
@@ -254,6 +265,7 @@ impl Receiver {
                 Some(None) => continue,
             };
             egress::on_received(from.ip(), local_ip);
+            meter::count(Way::In, from.ip(), meter::UDP, meta.len, meta.stride);
             let meta_of_each = Meta { from, local_ip, ecn };
             // An empty datagram has no stride, and is ignored.
             for datagram in buffer[..meta.len.min(self.each)].chunks(meta.stride.max(1)) {

@@ -2,6 +2,7 @@ mod bulk;
 mod core;
 mod hostile;
 mod pair;
+mod silence;
 mod transport;
 #[cfg(feature = "web")]
 mod webtransport;

@@ -16,7 +16,11 @@ use crate::{
     base::mutex::Mutex,
     net::{
         address, scope,
-        transport::{limits, readiness::Polled},
+        transport::{
+            limits,
+            meter::{self, Way},
+            readiness::Polled,
+        },
     },
 };
 
@@ -42,11 +46,13 @@ pub(crate) fn give_up(addr: &Multiaddr) {
 #[derive(Debug)]
 pub struct Stream {
     io: Polled<TcpStream>,
+    /// For the meter. It is known once the socket is connected.
+    peer: Option<IpAddr>,
 }
 
 impl Stream {
     pub(crate) fn new(socket: TcpStream) -> io::Result<Self> {
-        Ok(Stream { io: Polled::new(socket)? })
+        Ok(Stream { io: Polled::new(socket)?, peer: None })
     }
 
     /// Begins a connection that is none of libp2p. The first write waits for it, and has its error.
@@ -83,6 +89,16 @@ impl Stream {
         let peeked = self.io.poll_read(cx, |socket| socket.peek(&mut byte));
         peeked.map_ok(|count| (count > 0).then_some(byte[0]))
     }
+
+    fn count(&mut self, way: Way, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(Ok(bytes)) = result {
+            self.peer = self.peer.or_else(|| Some(self.get_ref().peer_addr().ok()?.ip()));
+            if let Some(peer) = self.peer {
+                meter::count(way, peer, meter::TCP, bytes, limits::TCP_SEGMENT_BYTES);
+            }
+        }
+        result
+    }
 }
 
 impl Drop for Stream {
@@ -101,7 +117,8 @@ impl Drop for Stream {
 
 impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        self.io.poll_read(cx, |mut socket| socket.read(buf))
+        let result = self.io.poll_read(cx, |mut socket| socket.read(buf));
+        self.get_mut().count(Way::In, result)
     }
 
     fn poll_read_vectored(
@@ -109,13 +126,15 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         bufs: &mut [IoSliceMut<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.io.poll_read(cx, |mut socket| socket.read_vectored(bufs))
+        let result = self.io.poll_read(cx, |mut socket| socket.read_vectored(bufs));
+        self.get_mut().count(Way::In, result)
     }
 }
 
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        self.io.poll_write(cx, |mut socket| socket.write(buf))
+        let result = self.io.poll_write(cx, |mut socket| socket.write(buf));
+        self.get_mut().count(Way::Out, result)
     }
 
     fn poll_write_vectored(
@@ -123,7 +142,8 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.io.poll_write(cx, |mut socket| socket.write_vectored(bufs))
+        let result = self.io.poll_write(cx, |mut socket| socket.write_vectored(bufs));
+        self.get_mut().count(Way::Out, result)
     }
 
     /// Nothing to do: the kernel has all written data already.

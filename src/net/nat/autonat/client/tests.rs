@@ -344,3 +344,14 @@ fn an_address_without_a_result_is_tested_soon_by_a_new_server() {
     world.run(limits::AUTONAT_SETTLE * 2, always(TestOutcome::Reached));
     assert_eq!(world.client.verdict(), Reachability::Reachable);
 }
+
+#[test]
+fn an_address_that_is_closed_as_expected_rests_until_the_network_changes() {
+    let mut world = World::new(&[GOOD]);
+    world.client.expects_closed = true;
+    world.server([198, 51, 1, 1]);
+    assert_eq!(world.minutes(240, always(TestOutcome::Unreached)), 2);
+    world.client.invalidate(world.now);
+    assert_eq!(world.minutes(1, always(TestOutcome::Reached)), 1);
+    assert!(world.minutes(240, always(TestOutcome::Unreached)) > 5, "a port that was open may open again");
+}

@@ -2,6 +2,7 @@
 
 mod datagrams;
 mod http3;
+mod silence;
 mod strain;
 mod windows;
 
@@ -18,6 +19,7 @@ use quinn_proto::{
 };
 use rustls::pki_types::CertificateDer;
 
+pub(super) use self::silence::Silence;
 use self::windows::Bulk;
 use super::unread::Unread;
 use crate::{
@@ -64,6 +66,7 @@ pub(in crate::net::transport::quic) struct ConnectionState {
     /// The size of the latest datagram, and when it was received.
     datagram: usize,
     received: Instant,
+    silence: Silence,
     unread: Unread,
     unreliable: datagrams::Unreliable,
     bulk: Bulk,
@@ -103,7 +106,12 @@ struct Waiters {
 }
 
 impl ConnectionState {
-    pub(super) fn dialled(handle: ConnectionHandle, quic: Connection, now: Instant) -> Self {
+    pub(super) fn dialled(
+        handle: ConnectionHandle,
+        quic: Connection,
+        silence: Silence,
+        now: Instant,
+    ) -> Self {
         ConnectionState {
             handle,
             remote: quic.remote_address(),
@@ -120,6 +128,7 @@ impl ConnectionState {
             has_moved: false,
             datagram: 0,
             received: now,
+            silence,
             unread: Unread::default(),
             unreliable: Default::default(),
             bulk: Bulk::default(),
@@ -131,8 +140,13 @@ impl ConnectionState {
         }
     }
 
-    pub(super) fn accepted(handle: ConnectionHandle, quic: Connection, now: Instant) -> Self {
-        ConnectionState { is_half_open: true, ..ConnectionState::dialled(handle, quic, now) }
+    pub(super) fn accepted(
+        handle: ConnectionHandle,
+        quic: Connection,
+        silence: Silence,
+        now: Instant,
+    ) -> Self {
+        ConnectionState { is_half_open: true, ..ConnectionState::dialled(handle, quic, silence, now) }
     }
 
     pub(in crate::net::transport::quic) fn remote(&self) -> SocketAddr {
@@ -378,6 +392,7 @@ impl ConnectionState {
     pub(super) fn handle_datagram(&mut self, now: Instant, event: ConnectionEvent, bytes: usize) {
         (self.received, self.datagram) = (now, bytes);
         self.quic.handle_event(event);
+        self.listen(now);
     }
 
     pub(super) fn handle_event(&mut self, event: ConnectionEvent) {
@@ -387,6 +402,7 @@ impl ConnectionState {
     pub(super) fn handle_timeout(&mut self, now: Instant) {
         self.deadline = None;
         self.quic.handle_timeout(now);
+        self.poll_keep_alive(now);
         if self.handshake_by.is_some_and(|by| by <= now) {
             self.set_lost(ConnectionError::TimedOut);
             self.close();
@@ -410,7 +426,7 @@ impl ConnectionState {
     ) -> Option<Transmit> {
         self.read_gauge(now);
         loop {
-            if let Some(transmit) = self.quic.poll_transmit(now, segments, buf) {
+            if let Some(transmit) = self.next_datagrams(now, segments, buf) {
                 return Some(transmit);
             }
             match self.close {
@@ -458,10 +474,15 @@ impl ConnectionState {
     /// The deadline that the core knows, and the current one.
     pub(super) fn next_deadline(&mut self) -> (Option<Instant>, Option<Instant>) {
         let before = self.deadline;
-        let handshake = self.handshake_by.filter(|_| self.lost.is_none());
+        let own = self
+            .handshake_by
+            .into_iter()
+            .chain(self.silence_deadline())
+            .min()
+            .filter(|_| self.lost.is_none());
         self.deadline = match self.is_drained {
             true => None,
-            false => self.quic.poll_timeout().into_iter().chain(handshake).min(),
+            false => self.quic.poll_timeout().into_iter().chain(own).min(),
         };
         (before, self.deadline)
     }
@@ -500,6 +521,7 @@ impl ConnectionState {
             _ if features::WEBTRANSPORT.is_built && self.discard_http3(&event) => {}
             Event::Connected => {
                 self.handshake_by = None;
+                self.begin_keep_alive();
                 wake(&mut self.waiters.change);
             }
             Event::ConnectionLost { reason } => self.on_lost(reason),

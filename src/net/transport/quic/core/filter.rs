@@ -11,7 +11,7 @@ const INITIAL_BYTES: usize = 1200;
 const SHORTEST: usize = 21;
 
 /// Bytes of our connection IDs.
-const ID_BYTES: usize = 8;
+pub(super) const ID_BYTES: usize = 8;
 
 /// Distinguishes noise from datagrams that may be QUIC for this endpoint, by the version-independent header (RFC 8999)
 /// alone. Our connection IDs contain a keyed hash of 40 bits, so noise also differs from packets of a connection that a

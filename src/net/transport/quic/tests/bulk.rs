@@ -109,7 +109,7 @@ fn a_slow_machine_gets_few_acknowledgements_and_sends_as_fast() {
         let mut pair = Pair::new(CLEAN, 1);
         pair.is_prompt = true;
         let mut config = pair.client.setup.client(None).expect("TLS");
-        config.transport_config(transport_config(limits::QUIC_KEEP_ALIVE, &Arc::default(), is_fast).into());
+        config.quic.transport_config(transport_config(config.offer, &Arc::default(), is_fast).into());
         let client = pair.client.core.connect(pair.now, config, pair.server.addr).expect("a connection");
         let server = pair.arrival();
         pair.until("the handshake", |pair| pair.server.is_connected(server));

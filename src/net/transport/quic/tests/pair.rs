@@ -52,13 +52,23 @@ pub(super) struct Side {
 impl Side {
     fn new(seed: u8, addr: &str) -> Self {
         let key = Keypair::ed25519_from_bytes([seed; 32]).expect("a key");
-        let setup = Setup::with_keys(&key, Keys::from_seed(seed)).expect("TLS");
+        let setup = Setup::with_keys(&key, Keys::from_seed(seed), Default::default()).expect("TLS");
         Side {
             core: Core::new(&setup.keys, Some(setup.server()), true),
             addr: addr.parse().expect("an address"),
             peer: key.public().to_peer_id(),
             setup,
         }
+    }
+
+    /// Before its first connection.
+    pub(super) fn meter(&mut self) {
+        let (key, handshakes) = (Keypair::generate_ed25519(), self.setup.handshakes.clone());
+        handshakes.set_metered(true);
+        self.setup = Setup::with_keys(&key, self.setup.keys.clone(), handshakes.clone()).expect("TLS");
+        self.peer = key.public().to_peer_id();
+        self.restart();
+        self.core.set_handshakes(handshakes);
     }
 
     /// Restarts the node on the same machine.
@@ -182,7 +192,10 @@ impl Pair {
 
     /// A pair with a connection: its ID on the client and on the server.
     pub(super) fn connected(wire: Wire, seed: u64) -> (Self, Id, Id) {
-        let mut pair = Pair::new(wire, seed);
+        Pair::shake_hands(Pair::new(wire, seed))
+    }
+
+    pub(super) fn shake_hands(mut pair: Pair) -> (Self, Id, Id) {
         let client = pair.connect();
         let server = pair.arrival();
         pair.until("the handshake", |pair| {

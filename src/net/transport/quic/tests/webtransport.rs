@@ -15,7 +15,7 @@ use rustls::{
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
 
-use super::super::{Stream, Transport};
+use super::super::{Stream, Transport, config::DialConfig, rhythm::Rhythm};
 use crate::net::{address::Endpoint, transport::limits};
 
 #[derive(Debug)]
@@ -75,6 +75,7 @@ fn refusal(alpn: &[u8], streams: &[&[u8]]) -> String {
             poll_fn(|cx| Pin::new(&mut transport).poll(cx)).await.into_new_address().expect("its address");
         let remote = Endpoint::from_quic(&addr).expect("QUIC").resolve().expect("no zone");
         let socket = transport.open(([127, 0, 0, 1], 0).into(), false).expect("a port");
+        let config = DialConfig { quic: config, offer: Rhythm::Usual };
         let connection = socket.endpoint().connect(config, remote).expect("a dial");
         let (upgrade, _) =
             poll_fn(|cx| Pin::new(&mut transport).poll(cx)).await.into_incoming().expect("the dial");

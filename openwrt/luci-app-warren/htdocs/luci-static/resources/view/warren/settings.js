@@ -87,6 +87,8 @@ const NETWORK = [
 		{ 'default': '1' } ],
 	[ form.Flag, 'relaying', _('Relay for members'), _('Of private rooms, if peers can dial this node.'),
 		{ 'default': '1', depends: { mode: 'run' } } ],
+	[ form.Flag, 'metered', _('Metered line'), _('Sends less while idle, and notices a dead link later.'),
+		{ depends: { mode: 'run' } } ],
 	[ form.Flag, 'ipv6', _('IPv6'), '', { 'default': '1' } ],
 	[ form.DynamicList, 'listen', _('Listening addresses'), _('Without one, all interfaces.'), { validate: isAddress } ],
 	[ form.DynamicList, 'external', _('External addresses'), _('Where peers reach the node, besides its own addresses.'),
