@@ -60,7 +60,10 @@ use crate::{
         node::{Node, StartFault},
         ports,
         settings::{self, Config, ConfigError, IdentitySource, name_notes::NameNotes},
-        state_dir::{NoKey, token_rights},
+        state_dir::{
+            NoKey,
+            token_rights::{self, TokenRights},
+        },
     },
 };
 
@@ -340,15 +343,18 @@ fn run_node(
 /// The handle of the node's page, with the rights of its token.
 fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let has_grants = config.source.has_web_grants;
-    let limited = config.kept.as_ref().filter(|kept| !has_grants && token_rights::is_limited(kept));
-    if let Some(kept) = limited {
+    let handle = handle.clone().granting(has_grants);
+    let Some(kept) = config.kept.as_ref().filter(|_| features::WEB.is_built) else { return handle };
+    let rights = token_rights::of(kept);
+    let is_limited = rights == TokenRights::Limited && !has_grants;
+    if is_limited {
         logs::warn!(
             "the page's token may be from warren 0.2, so the page cannot pair, grant rights or download files; for that, \
              delete '{}' and restart",
             kept.web_token.display()
         );
     }
-    handle.clone().granting(has_grants).limited(limited.is_some())
+    handle.limited(is_limited).editing(rights == TokenRights::Editing)
 }
 
 /// Starts the MQTT server, if there is one.

@@ -98,6 +98,8 @@ pub struct Handle {
     may_grant: bool,
     /// Its client may have got its rights under 0.2, which let it neither grant rights nor download files.
     is_limited: bool,
+    /// Its client may edit, delete and take back the node's lines. No right from before 0.4 includes that.
+    may_edit: bool,
     /// Bytes of the largest body that the node holds.
     largest_body: usize,
 }
@@ -127,6 +129,7 @@ impl Handle {
                 is_operator: false,
                 may_grant: false,
                 is_limited: false,
+                may_edit: true,
                 largest_body: 0,
             },
             inbox,
@@ -178,7 +181,12 @@ impl Handle {
 impl Handle {
     /// The handle of an operator on another machine, as its clones are.
     pub(crate) fn for_operator(self) -> Self {
-        Handle { is_operator: true, ..self }
+        Handle { is_operator: true, may_edit: false, ..self }
+    }
+
+    /// The handle of a page that may change the node's lines only if `may_edit`.
+    pub(crate) fn editing(self, may_edit: bool) -> Self {
+        Handle { may_edit, ..self }
     }
 
     /// The handle of a page that may pair and grant rights, if `may_grant` or if it could before.
@@ -227,13 +235,12 @@ impl Handle {
         is_remote: bool,
     ) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
         let (answer, receiver) = async_channel::bounded(1);
-        if features::MAINLINE.is_built && self.is_operator && matches!(command, Command::Mainline(_)) {
-            let why = "operators cannot turn the mainline DHT on or off; do that on the node's machine";
+        let (command, mode) = command.take_mode();
+        if let Some(refusal) = self.missing_right(&command) {
             // The channel is new, so it has room.
-            let _ = answer.try_send(Err(Refusal::Mainline(why)));
+            let _ = answer.try_send(Err(refusal));
             return Ok(receiver);
         }
-        let (command, mode) = command.take_mode();
         let command = match features::HAS_LARGE && command.is_large() {
             false => command,
             true => match self.prepare(command, is_remote).await {
@@ -248,6 +255,28 @@ impl Handle {
         let is_remote = is_remote && !(self.may_grant && command.grants());
         self.requests.send(command, mode, answer, is_remote).await?;
         Ok(receiver)
+    }
+
+    /// Why this client may not give a command that is open to other remote clients.
+    fn missing_right(&self, command: &Command) -> Option<Refusal> {
+        match command {
+            Command::Mainline(_) if features::MAINLINE.is_built && self.is_operator => {
+                Some(Refusal::Mainline(
+                    "operators cannot turn the mainline DHT on or off; do that on the node's machine",
+                ))
+            }
+            Command::Revise(wish) if matches!(wish.deed, revising::Deed::Reply(_)) => None,
+            Command::Revise(_) | Command::Unsend { .. } if features::HAS_EDITING && !self.may_edit => {
+                let why = if self.is_operator {
+                    "operators cannot edit or delete messages; do that on the node's machine"
+                } else {
+                    "a token from before warren 0.4 cannot edit or delete messages; delete the file web-token, \
+                     restart the node, and open the URL that it logs"
+                };
+                Some(Refusal::NotChangeable(why.into()))
+            }
+            _ => None,
+        }
     }
 }
 

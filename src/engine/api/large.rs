@@ -9,7 +9,7 @@ use super::{
     Answer, Command, Handle, Refusal, SendMode,
     body::{Body, BodyCommand, Pieces, cipher},
     limits,
-    revising::{Deed, LineWish},
+    revising::LineWish,
 };
 use crate::{
     base::{
@@ -76,11 +76,6 @@ impl Handle {
     /// Has the node find the line of a wish, and returns the command that fulfils the wish.
     fn find_line(&self, mut wish: Box<LineWish>) -> BoxFuture<'_, Result<Command, Refusal>> {
         Box::pin(async move {
-            // Operators have got their right when it changed nothing at other members.
-            if self.is_operator && !matches!(wish.deed, Deed::Reply(_)) {
-                let why = "operators cannot edit or delete messages; do that on the node's machine";
-                return Err(Refusal::NotChangeable(why.into()));
-            }
             match self.ask_node(Command::Revise(wish.clone())).await? {
                 Answer::Found(found) => wish.found = Some(found),
                 // The line had not left the outbox, and is changed there.

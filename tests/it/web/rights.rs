@@ -25,3 +25,23 @@ fn a_token_of_0_2_gains_no_rights_and_a_later_one_loses_none() {
     std::fs::remove_file(token).expect("removed");
     assert_eq!([rights(&old, &[]), rights(&old, &[])], [[true; 2]; 2]);
 }
+
+#[test]
+fn only_a_token_of_0_4_changes_lines() {
+    let dir = Dir::new();
+    let errors = || {
+        let (_node, page) = served("ada", &["--state-dir", &dir.path(""), "--web-grants"]);
+        let mut client = Client::of_page(&page);
+        ["reply", "edit", "delete", "unsend"].map(|cmd| {
+            client.say(&format!(r#"{{"cmd":"{cmd}","match":"pizza","text":"pasta"}}"#));
+            client.until(|event| event.text("cmd") == cmd).text("error").to_owned()
+        })
+    };
+    let token = dir.file("web-token", "a".repeat(40), 0o600);
+    dir.file("remembered", "warren remembered 1\n", 0o600);
+    let refused = ["no_such_message", "not_changeable", "not_changeable", "not_changeable"];
+    assert_eq!([errors(), errors()], [refused; 2]);
+    std::fs::remove_file(token).expect("removed");
+    let allowed = ["no_such_message", "no_such_message", "no_such_message", "not_waiting"];
+    assert_eq!([errors(), errors()], [allowed; 2]);
+}
