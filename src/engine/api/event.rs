@@ -41,8 +41,10 @@ pub(crate) enum Event {
     Message(Message),
     /// Data was received, or another client of this node sent it.
     Data(Message),
-    /// Messages of one room, either chat or data, from before this node joined it, or from while it had no connection; the
-    /// oldest first. A reader that is too slow for them does not get them, and can ask for them (`Command::History`).
+    /// Messages of one room, either chat with its attachments or other data, from before this node joined it, or from while it
+    /// had no connection; the oldest first.
+    ///
+    /// A reader that is too slow for them does not get them, and can ask for them (`Command::History`).
     History(Vec<Message>),
     /// A chat message was sent by another client of this node, or by this one, if it wants to receive its own.
     Said(Message),

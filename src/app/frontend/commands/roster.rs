@@ -88,9 +88,12 @@ pub(super) fn guest(fields: &Fields) -> Result<Option<RosterName>, BadLine> {
     is_given.then(|| fields.parsed("as")).transpose()
 }
 
-/// Moves `--as NAME` or `--force` from the words of a chat into the call, if the row takes it. Returns the other words.
+/// Moves `--as NAME`, `--force` or `--count N` from the words of a chat into the call, if the row takes it.
+/// Returns the other words.
 pub(super) fn take_option(row: &Row, mut call: Object, rest: &str) -> Result<(Object, String), BadLine> {
-    let Some(option) = row.arguments.iter().find(|spec| spec.key == AS.key || spec.key == FORCE.key) else {
+    let is_typed =
+        |spec: &&Spec| spec.key == AS.key || spec.key == FORCE.key || row.name == "history" && spec.is_number;
+    let Some(option) = row.arguments.iter().find(is_typed) else {
         return Ok((call, rest.into()));
     };
     let (mut words, mut others) = (rest.split_whitespace(), Vec::new());

@@ -59,7 +59,7 @@ pub(super) const HISTORY: Row = command("history", |f| {
 .takes(&[option("count", "n", "how many messages, the latest ones (default: 50)").counts("limit"), ANY_ROOM])
 .lists(display::history)
 .shell("history", "List what was said in a room lately, also while this node was away.")
-.chat("history", "list what was said lately")
+.chat("history", "list what was said [--count N]")
 .tells("said before in {@room}:\n{@lines}|nothing was said in {@room} lately");
 
 /// In the order of the help.

@@ -15,7 +15,7 @@ use crate::{
         features,
         model::{Message, Nick},
     },
-    engine::api::{Answer, Event, MailEvent, Transfer, TransferState},
+    engine::api::{Answer, Event, MailEvent, Transfer, TransferState, limits::HISTORY_SHOWN_MOST},
 };
 
 /// Formats an event; `None` if it is not shown.
@@ -62,13 +62,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
             let author = message.author.as_ref().map(|peer| label(peer, message.nick.as_ref(), style));
             said(message, author, style)
         }
-        // The latest ones: a terminal has few lines, and /history shows more.
-        Event::History(messages) => {
-            let mut latest = messages.clone();
-            latest.retain(|message| message.content.is_conversation() && !is_redundant(message, messages));
-            latest.drain(..latest.len().saturating_sub(limits::HISTORY_JOINED));
-            style.answer(&Asked::history(), Answer::History(latest.first()?.room.clone(), latest))
-        }
+        Event::History(messages) => return earlier(messages, style),
         Event::Data(_) if !features::HAS_LARGE => return None,
         Event::Data(message) => {
             let large = message.content.attachment()?;
@@ -120,6 +114,25 @@ fn said(message: &Message, author: Option<String>, style: Style<'_>) -> String {
         lines += &text::links(links.revision > 0 && !message.is_deleted(), links.reply.is_some(), quote);
     }
     lines
+}
+
+/// The latest messages from before, since a terminal has few lines. No correction is left out: the screen may show its line.
+fn earlier(messages: &[Message], style: Style<'_>) -> Option<String> {
+    let mut shown = messages.to_vec();
+    shown.retain(|message| message.content.is_conversation() && !is_redundant(message, messages));
+    let (count, mut behind) = (shown.len(), shown.len());
+    shown.retain(|message| {
+        behind -= 1;
+        behind < limits::HISTORY_JOINED || message.corrects().is_some()
+    });
+    let (room, hidden) = (shown.first()?.room.clone(), count - shown.len());
+    let mut text = style.answer(&Asked::history(), Answer::History(room.clone(), shown));
+    if features::HAS_EDITING && style.terminal && hidden > 0 {
+        text += &format!(
+            "\n* {hidden} or more earlier lines are not shown: /history --count {HISTORY_SHOWN_MOST} {room}"
+        );
+    }
+    Some(text)
 }
 
 /// Whether a message is a correction that adds nothing to the lines that are shown with it.
@@ -199,6 +212,37 @@ mod tests {
         base::model::{Content, Message},
         engine::api::{EventBus, Handle},
     };
+
+    #[test]
+    #[cfg(all(feature = "history", feature = "private"))]
+    fn a_long_absence_shows_its_corrections_and_the_command_for_the_rest() {
+        use crate::{
+            app::frontend::commands::chat,
+            base::model::links::{LineRef, Links},
+            engine::api::Command,
+        };
+        let line = |number: u8| Message {
+            room: "den".parse().expect("valid"),
+            author: Some(PeerId::random()),
+            nick: None,
+            content: Content::Text(format!("<{number}>")),
+            time_ms: 0,
+            id: [number; 32],
+            links: None,
+        };
+        let mut missed: Vec<_> = (1..=30).map(line).collect();
+        let corrects = Some(LineRef { id: [0; 32], time_ms: 0 });
+        missed[0].links =
+            Some(Box::new(Links { reply: None, quote: None, corrects, revision: 0, original: None }));
+        let ((node, _inbox), is_dialling) = (Handle::new(EventBus::default()), &false.into());
+        let style =
+            Style { node: &node, terminal: true, colour: false, is_log: false, is_calm: true, is_dialling };
+        let shown = earlier(&missed, style).expect("shown");
+        assert_eq!(["<1>", "<10>", "<11>"].map(|text| shown.contains(text)), [true, false, true]);
+        let (_, hint) = shown.split_once("* 9 or more earlier lines are not shown: /").expect("a hint");
+        let command = chat::parse(hint, None).ok().map(|order| order.command);
+        assert!(matches!(command, Some(Command::History { limit: 1000, room: Some(_), .. })));
+    }
 
     #[test]
     fn a_message_shows_its_author_and_room() {

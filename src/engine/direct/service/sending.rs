@@ -187,6 +187,9 @@ impl Mail {
             }
             Ok(Verdict::Full) => &"it has no room for more",
             Ok(Verdict::Refused) => &"it takes none from this node",
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                &"that device has no direct messages; the member page and small builds lack them"
+            }
             Err(error) => error,
         };
         if route.on_failure(now) {

@@ -245,7 +245,8 @@ impl Rooms {
         if features::HAS_EDITING {
             super::revising::quote_within(&mut backlog.messages);
         }
-        let (data, chat) = backlog.messages.into_iter().partition(|message| message.content.data().is_some());
+        let (chat, data) =
+            backlog.messages.into_iter().partition(|message| message.content.is_conversation());
         for messages in [chat, data] {
             if is_wanted && !Vec::is_empty(&messages) {
                 self.outlet.faces().emit(Event::History(messages));
@@ -289,7 +290,7 @@ impl Backlog {
         self.messages.retain(|message| {
             let data = message.content.data();
             let is_ahead = message.time_ms > now.ahead(limits::CLOCK_FOLLOWED).ms();
-            let left = &mut left[2 * usize::from(data.is_some()) + usize::from(is_ahead)];
+            let left = &mut left[2 * usize::from(!message.content.is_conversation()) + usize::from(is_ahead)];
             *left = left.saturating_sub(size(message));
             last = last.saturating_sub(usize::from(*left == 0 && data.is_some_and(|data| data.is_retained)));
             *left > 0 || last > 0 && data.is_some_and(|data| data.is_retained)
