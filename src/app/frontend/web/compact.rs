@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn the_page_has_no_code_behind_a_comment_and_no_string_of_several_lines() {
-        for (path, _, served) in super::super::FILES {
+        // Icons and manifests are served as they are.
+        for (path, _, served) in super::super::FILES.iter().filter(|(_, kind, _)| kind.starts_with("text/")) {
             let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/app/frontend/web/page");
             let path = if *path == "/" { "/index.html" } else { path };
             let source = std::fs::read_to_string(format!("{folder}{path}")).expect("a served file");
