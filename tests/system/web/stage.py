@@ -4,6 +4,7 @@ import contextlib
 import functools
 import os
 import re
+import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -41,10 +42,16 @@ class Peer(Node):
     def knows(self, word: str) -> bool:
         """Whether a word is anywhere in the memory that it can write."""
         proc = Path(f"/proc/{self.process.pid}")
-        pairs = re.findall(r"^(\w+)-(\w+) rw", (proc / "maps").read_text(), re.MULTILINE)
-        ranges = [[int(at, 16) for at in pair] for pair in pairs]
-        with open(proc / "mem", "rb", 0) as memory:
-            return any(word.encode() in os.pread(memory.fileno(), end - begin, begin) for begin, end in ranges)
+        # A process that runs may unmap a range before it is read.
+        self.process.send_signal(signal.SIGSTOP)
+        try:
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+            pairs = re.findall(r"^(\w+)-(\w+) rw", (proc / "maps").read_text(), re.MULTILINE)
+            ranges = [[int(at, 16) for at in pair] for pair in pairs]
+            with open(proc / "mem", "rb", 0) as memory:
+                return any(word.encode() in os.pread(memory.fileno(), end - begin, begin) for begin, end in ranges)
+        finally:
+            self.process.send_signal(signal.SIGCONT)
 
 
 def command(warren: str, folder: str | Path, name: str, mode: str = "run") -> list[str]:
