@@ -14,8 +14,9 @@ async function register() {
   const createScriptURL = () => "/worker.js";
   const policy = Object(window).trustedTypes?.createPolicy("worker", { createScriptURL }) ?? { createScriptURL };
   serviceWorker.onmessage = ({ data }) => emit("show", data);
+  // After a reload the worker is ready at once, while registering it again can take seconds.
+  serviceWorker.ready.then((ready) => (worker = ready));
   await serviceWorker.register(policy.createScriptURL(""));
-  worker = await serviceWorker.ready;
 }
 
 /**
