@@ -130,7 +130,8 @@ impl Host<'_> {
             let history = Command::History {
                 room,
                 before: None,
-                limit: limits::HISTORY_JOINED,
+                // One more than is shown, so that the terminal can say that there are earlier lines.
+                limit: limits::HISTORY_JOINED + 1,
                 wanted: Earlier::Conversation,
                 page,
             };
