@@ -50,6 +50,9 @@ pub(crate) struct Args {
     /// packets that are lost, in percent (default 1)
     #[argh(option, default = "1.0")]
     loss: f64,
+    /// lost packets are repeated as late as by TCP (default: as by QUIC)
+    #[argh(switch)]
+    tcp: bool,
     /// what a node can send, in Mbit/s (default 0: everything at once)
     #[argh(option, default = "0.0")]
     uplink: f64,
@@ -122,6 +125,7 @@ impl Args {
             delay: (self.delay * 1000.0) as Micros,
             jitter: (self.jitter * 1000.0) as Micros,
             loss: self.loss / 100.0,
+            is_tcp: self.tcp,
             uplink: self.uplink,
             work: self.work_us,
             talkers: self.talkers.max(1),

@@ -124,6 +124,9 @@ pub(crate) struct Args {
     /// leave upstream libp2p and mosquitto out
     #[argh(switch)]
     no_baselines: bool,
+    /// leave only mosquitto out
+    #[argh(switch)]
+    no_broker: bool,
     /// leave the cells without impairment out
     #[argh(switch)]
     impaired_only: bool,
@@ -221,6 +224,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
     }
     let report = report::write(&args.out, &setting, &done)?;
     println!("{report}");
+    print!("{}", report::tails(&done));
     println!("{} cells in {:.0} s", done.len(), setting.start.elapsed().as_secs_f64());
     let failures: Vec<String> = done.iter().flat_map(failures).collect();
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
@@ -313,6 +317,7 @@ impl Args {
             };
             subjects.extend(carriers.iter().map(|carrier| Subject::Reference(*carrier)));
             match mosquitto() {
+                _ if self.no_broker => {}
                 Some(_) => subjects.push(Subject::Broker),
                 None => remarks.push(
                     "skipped: mosquitto is not installed (Debian has it in the package mosquitto)".to_owned(),

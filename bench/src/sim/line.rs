@@ -30,9 +30,13 @@ impl Line {
             delays: quantiles().into_iter().map(|quantile| delay(quantile).max(LEAST_DELAY)).collect(),
             lost_below: (plan.loss * 2f64.powi(52)) as u64,
             round_trip,
-            // A probe after the round trip, four times its deviation and 25 ms of delayed acknowledgement (RFC 9002,
-            // section 6.2.1).
-            patience: round_trip + (4 * plan.jitter).max(1000) + 25_000,
+            patience: match plan.is_tcp {
+                // Linux adds at least `tcp_rto_min_us` to the round trip.
+                true => round_trip + (4 * plan.jitter).max(200_000),
+                // A probe after the round trip, four times its deviation and 25 ms of delayed acknowledgement (RFC 9002,
+                // section 6.2.1).
+                false => round_trip + (4 * plan.jitter).max(1000) + 25_000,
+            },
         }
     }
 

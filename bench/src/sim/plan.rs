@@ -15,6 +15,8 @@ pub(crate) struct Plan {
     pub(crate) jitter: Micros,
     /// Of packets: 0..1.
     pub(crate) loss: f64,
+    /// A lost packet is repeated as late as by TCP, and otherwise as by QUIC.
+    pub(crate) is_tcp: bool,
     /// What a node can send, in Mbit/s; 0: everything at once.
     pub(crate) uplink: f64,
     /// How long a node works on a message that is new to it; meanwhile others wait.

@@ -10,12 +10,13 @@ use super::world::World;
 pub(super) fn heading(plan: &Plan) -> String {
     let ms = |micros: u64| micros as f64 / 1000.0;
     format!(
-        "sim: {} members, {} ms +- {} ms each way, {} % lost; {} talk {} times a second, {} bytes; {} join each second{}; \
+        "sim: {} members, {} ms +- {} ms each way, {} % lost{}; {} talk {} times a second, {} bytes; {} join each second{}; \
          fan-out {}, {} to {} connections; seed {}",
         plan.nodes,
         ms(plan.delay),
         ms(plan.jitter),
         plan.loss * 100.0,
+        if plan.is_tcp { " over TCP" } else { "" },
         plan.talkers.min(plan.nodes),
         (1000.0 * plan.rate).round() / 1000.0,
         plan.size,

@@ -9,6 +9,7 @@ pub(super) fn plan(nodes: usize, seed: u64) -> Plan {
         delay: 45_000,
         jitter: 10_000,
         loss: 0.01,
+        is_tcp: false,
         uplink: 0.0,
         work: 300,
         talkers: 5,

@@ -20,6 +20,9 @@ const MEDIAN: f64 = 1.0;
 const RSS: f64 = 0.6;
 const LINKS: f64 = 1.3;
 
+/// Aim: p99 latency of warren divided by upstream's.
+const TAIL: f64 = 1.0;
+
 /// Aim: copies beyond the first, per delivery.
 const DUPLICATES: f64 = 1.0;
 
@@ -35,6 +38,21 @@ pub(super) fn line(figures: &Figures) -> String {
         figures.rss_mb,
         100.0 * figures.busy
     )
+}
+
+/// A line for each cell of warren that has one of upstream: the ratio of their p99 latencies, and that of their bytes.
+pub(super) fn tails(done: &[Done]) -> String {
+    let cells: Vec<&Figures> = done.iter().map(|done| &done.figures).collect();
+    let line = |(ours, theirs): (&Figures, &Figures)| {
+        let (own, other) = (ours.percentile(0.99), theirs.percentile(0.99));
+        format!(
+            "{}: p99 ratio {:.2} ({own:.0} ms beside upstream's {other:.0} ms), with {:.2} of its bytes\n",
+            ours.cell,
+            own / other,
+            ours.bytes_per_delivery() / theirs.bytes_per_delivery()
+        )
+    };
+    pairs(&cells).into_iter().map(line).collect()
 }
 
 /// Writes report.md and returns its text.
@@ -178,18 +196,22 @@ fn costs(text: &mut String, cells: &[&Figures]) -> std::fmt::Result {
     Ok(())
 }
 
+/// Each cell of warren with that of upstream on the same transport and network.
+fn pairs<'a>(cells: &[&'a Figures]) -> Vec<(&'a Figures, &'a Figures)> {
+    let find = |wanted: Cell| cells.iter().find(|cell| cell.cell == wanted);
+    cells.iter().filter_map(|ours| Some((*ours, *find(ours.cell.counterpart()?)?))).collect()
+}
+
 /// warren beside upstream with the same transport, and beside the broker.
 fn beside(text: &mut String, cells: &[&Figures]) -> std::fmt::Result {
-    let find = |wanted: Cell| cells.iter().find(|cell| cell.cell == wanted);
-    let pairs: Vec<(&Figures, &Figures)> =
-        cells.iter().filter_map(|ours| Some((*ours, *find(ours.cell.counterpart()?)?))).collect();
+    let pairs = pairs(cells);
     if pairs.is_empty() {
         return Ok(());
     }
     writeln!(
         text,
         "## Beside upstream on tokio\n\nwarren divided by upstream; aims: CPU at most {CPU}, RSS at most {RSS}, p50 at most \
-         {MEDIAN}, bytes at most {BYTES}; and at most {DUPLICATES} duplicate per delivery.\n"
+         {MEDIAN}, p99 at most {TAIL}, bytes at most {BYTES}; and at most {DUPLICATES} duplicate per delivery.\n"
     )?;
     writeln!(
         text,
@@ -204,7 +226,7 @@ fn beside(text: &mut String, cells: &[&Figures]) -> std::fmt::Result {
         let ratio = |of: &dyn Fn(&Figures) -> f64| number(of(ours) / of(theirs), 2);
         writeln!(
             text,
-            "| {} | {cpu:.2} | {rss:.2} | {} | {} | {} | {} | {} | {:.2} beside {:.2} | {:.1} beside {:.1} | {}, {}, {}, {}, {} |",
+            "| {} | {cpu:.2} | {rss:.2} | {} | {} | {} | {} | {} | {:.2} beside {:.2} | {:.1} beside {:.1} | {}, {}, {}, {}, {}, {} |",
             ours.cell,
             ratio(&|cell| cell.anonymous_mb),
             ratio(&|cell| cell.percentile(0.5)),
@@ -218,6 +240,7 @@ fn beside(text: &mut String, cells: &[&Figures]) -> std::fmt::Result {
             verdict("CPU", cpu, CPU),
             verdict("RSS", rss, RSS),
             verdict("p50", ours.percentile(0.5) / theirs.percentile(0.5), MEDIAN),
+            verdict("p99", ours.percentile(0.99) / theirs.percentile(0.99), TAIL),
             verdict("bytes", ours.bytes_per_delivery() / theirs.bytes_per_delivery(), BYTES),
             verdict("duplicates", ours.duplicates, DUPLICATES),
         )?;
