@@ -9,4 +9,6 @@ pub(crate) struct Introduction {
     /// Those that this node may dial come first.
     pub(crate) listen_addrs: Vec<Multiaddr>,
     pub(crate) protocols: Vec<libp2p::StreamProtocol>,
+    /// It pays for its bytes.
+    pub(crate) is_metered: bool,
 }

@@ -110,7 +110,7 @@ impl AutoNat {
 
 fn introduction(info: &identify::Info) -> Introduction {
     let identify::Info { agent_version, listen_addrs, protocols, .. } = info.clone();
-    Introduction { agent_version, listen_addrs, protocols }
+    Introduction { agent_version, listen_addrs, protocols, is_metered: false }
 }
 
 impl PortMapping {

@@ -63,9 +63,11 @@ impl Behaviour {
         }
         let mut admission = Admission::new(handshakes.clone(), most_connections(config));
         admission.set_access(super::settings::access(config));
+        let mut mesh = gossip::Behaviour::new(config.plain).with_mesh_sizes(config.mesh_sizes);
+        mesh.set_metered(config.is_metered);
         Self {
             admission,
-            mesh: gossip::Behaviour::new(config.plain).with_mesh_sizes(config.mesh_sizes),
+            mesh,
             upkeep: upkeep::Behaviour::new(&key.public(), &agent, handshakes),
             relay_client,
             streams,

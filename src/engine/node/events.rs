@@ -291,6 +291,7 @@ impl Node {
         // It changes with each start of a warren.
         if info.agent_version.starts_with(AGENT) {
             behaviour.mesh.on_program(&peer, id, &info.agent_version);
+            behaviour.mesh.set_peer_metered(&peer, info.is_metered);
         }
         self.traverse(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
         self.dht_on_identified(peer, info, now);

@@ -8,6 +8,8 @@ use super::{seen::Latest, topics::TopicId, wire::Note};
 pub(super) struct Branch {
     /// The peer has shown that it knows notes.
     pub(super) is_known: bool,
+    /// It pays for its bytes, and so is no spare parent.
+    pub(super) is_metered: bool,
     /// The authors whose messages it gets from another peer, each with its topic.
     pub(super) choked: Latest,
     /// They ride along with the next bytes for the peer.

@@ -58,7 +58,7 @@ const _: () = assert!(served(MESH[0]) == ROOM_LINKS && MESH_SOURCES + MESH_DIALL
 /// How long an author pushes to its mesh only, after all peers of it were slow: that is its own uplink.
 pub(crate) const NARROW: Duration = Duration::from_secs(10 * 60);
 
-/// Authors of all rooms for which a node remembers its parent, 40 bytes each. A peer can choke [`PEER_IDS`] of them. The messages of
+/// Authors of all rooms for which a node remembers its parent, about 64 bytes each. A peer can choke [`PEER_IDS`] of them. The messages of
 /// others go to the whole mesh.
 pub(crate) const ROUTES: usize = 2 * PEER_IDS;
 
@@ -87,6 +87,38 @@ pub(crate) const AWAITED_AGAIN: Duration = Duration::from_secs(1);
 
 /// Announced messages of one peer that are waited for, 32 bytes each. With more, the oldest are asked for at once.
 pub(crate) const AWAITED_IDS: usize = 128;
+
+/// A parent's copy that comes this long after another peer had the message was probably lost once. Jitter stays below this, and a
+/// repetition on a line of 45 ms above: see `router/spares.rs`.
+pub(crate) const LATE: Duration = Duration::from_millis(75);
+
+/// A copy that is this late has waited in a full queue, which spare copies would fill further. A packet that was lost twice is faster.
+pub(crate) const CONGESTED: Duration = Duration::from_millis(1500);
+
+/// Messages that may come twice for each late one. Spares therefore stay while more than 0.4 % are late.
+pub(crate) const SPARED: u16 = 256;
+
+/// The most that can be saved up: losses come at random. Unit: messages.
+pub(crate) const MOST_SPARED: u16 = 3 * SPARED;
+
+/// Bytes of the largest message that may come twice: one packet.
+pub(crate) const SPARED_BYTES: usize = 1200;
+
+/// Bytes from one peer within a heartbeat above which traffic is bulk. There the next packets soon reveal a lost one.
+pub(crate) const BULK_BYTES: usize = 32 * 1024;
+
+/// How long there are no spares after bulk traffic or congestion.
+pub(crate) const SPARES_SUSPENDED: Duration = Duration::from_secs(10);
+
+/// An author gets a spare if its messages follow each other within this. Finding one costs a copy from each peer of the mesh, which
+/// a member that only announces itself is not worth.
+pub(crate) const BUSY_AUTHOR: Duration = Duration::from_secs(12);
+
+/// Another spare is sought at this message in a row that came only once ...
+pub(crate) const SPARE_MISSED: u8 = 4;
+
+/// ... and again after so many, since there may be no second path. Unit: messages.
+pub(crate) const SPARE_SOUGHT: u8 = 32;
 
 /// Messages from a history for which it is noted whether a peer has them, too; 16 bytes each. With more, it counts as lacking some.
 pub(crate) const UNCONFIRMED: usize = 32;

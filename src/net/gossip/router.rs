@@ -9,6 +9,7 @@ mod control;
 mod heartbeat;
 mod pace;
 mod senders;
+mod spares;
 mod tree;
 
 use std::{collections::VecDeque, sync::Arc, time::Instant};
@@ -16,7 +17,10 @@ use std::{collections::VecDeque, sync::Arc, time::Instant};
 use fastrand::Rng;
 use libp2p::{PeerId, swarm::ConnectionId};
 
-use self::tree::{Route, tag_of};
+use self::{
+    spares::Allowance,
+    tree::{Route, tag_of},
+};
 use super::{
     Message, MessageId, limits,
     message::{message_id, short},
@@ -47,6 +51,7 @@ pub struct Router {
     wanted: Vec<u64>,
     /// The parents of this node in the authors' trees, the one that was chosen last at the end.
     routes: Vec<Route>,
+    allowance: Allowance,
     /// When to send the notes that wait.
     noting: Option<Instant>,
     /// Until then the messages of this node go to its mesh only: its uplink is too narrow for more.
@@ -148,6 +153,7 @@ impl Router {
             inbox: VecDeque::new(),
             wanted: Vec::new(),
             routes: Vec::new(),
+            allowance: Allowance::new(now),
             noting: None,
             narrow: now,
             left: Vec::new(),
@@ -288,7 +294,9 @@ impl Router {
         let number = self.peers.get(&from).map_or(0, |peer| peer.number);
         let tag = author.map_or(0, tag_of);
         let source = Origin::Peer(number);
-        let entry = StoredMessage { author: tag, from: source, ..StoredMessage::new(topic, message, now) };
+        let mut entry =
+            StoredMessage { author: tag, from: source, ..StoredMessage::new(topic, message, now) };
+        self.plan_spare(&from, &mut entry, now);
         let is_parent = self.choose_parent(&from, author == Some(&from), &entry, now);
         let (mut is_congested, mut is_overfull, mut is_noted, mut is_idle) = (false, false, false, false);
         for (peer_id, peer) in self.peers.iter_mut() {
@@ -297,7 +305,7 @@ impl Router {
             } else if Some(peer_id) != author {
                 let is_target = peer.is_in_mesh(topic) && peer.lacks(topic, &entry.message);
                 // Its copy has come while this one was validated.
-                if is_parent && !is_target && peer.is_in_mesh(topic) {
+                if is_parent && !is_target && !entry.wants_copy && peer.is_in_mesh(topic) {
                     peer.note(Note::Choke, topic, tag, entry.message.size(), &self.topics);
                 }
                 is_idle |= is_target && peer.score.on_silence();

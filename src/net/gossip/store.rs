@@ -27,11 +27,24 @@ pub(super) struct StoredMessage {
     /// What stands for its author in notes. 0: this node, or one that it cannot tell.
     pub(super) author: u64,
     pub(super) from: Origin,
+    /// A second copy is welcome, and has not come: see `router/spares.rs`.
+    pub(super) wants_copy: bool,
+    /// The number of the parent, if the spare has brought the message first. Otherwise 0.
+    pub(super) overdue: u32,
 }
 
 impl StoredMessage {
     pub(super) fn new(topic: TopicId, message: Arc<Message>, at: Instant) -> Self {
-        StoredMessage { short: short(message.id()), topic, message, at, author: 0, from: Origin::Own }
+        StoredMessage {
+            short: short(message.id()),
+            topic,
+            message,
+            at,
+            author: 0,
+            from: Origin::Own,
+            wants_copy: false,
+            overdue: 0,
+        }
     }
 
     /// See [`TopicId::key`].
@@ -86,8 +99,8 @@ impl MessageCache {
         self.iter().find(|entry| entry.short == short(id) && entry.message.id() == id)
     }
 
-    pub(super) fn find(&self, key: u64) -> Option<&StoredMessage> {
-        self.iter().find(|entry| entry.key() == key)
+    pub(super) fn find(&mut self, key: u64) -> Option<&mut StoredMessage> {
+        self.entries.iter_mut().rfind(|entry| entry.key() == key)
     }
 
     /// All messages, the latest first.

@@ -62,7 +62,7 @@ pub(super) struct Info {
 impl Info {
     /// Adds a message of `peer`. Returns whether it has anything that is read, or `None` if it is malformed.
     pub(super) fn add(&mut self, message: &[u8], peer: &PeerId, networks: &Networks) -> Option<bool> {
-        let Introduction { agent_version, listen_addrs, protocols } = &mut self.introduction;
+        let Introduction { agent_version, listen_addrs, protocols, .. } = &mut self.introduction;
         let mut has_news = false;
         for (tag, value) in Fields::read(message)? {
             let Value::Bytes(bytes) = value else { continue };
@@ -98,6 +98,7 @@ impl Info {
     /// Takes over what a newer one says.
     pub(super) fn update(&mut self, newer: &Info) {
         self.is_metered = newer.is_metered.or(self.is_metered);
+        self.introduction.is_metered = self.is_metered == Some(true);
         let (known, newer) = (&mut self.introduction, newer.introduction.clone());
         if !newer.agent_version.is_empty() {
             known.agent_version = newer.agent_version;

@@ -345,7 +345,7 @@ fn a_metered_peer_says_so_and_is_offered_rare_keep_alives() {
         handshakes.set_metered(is_metered);
         let mut theirs = swarm(|key| Behaviour::new(&key, "theirs", handshakes));
         let mut ours = dial(&mut theirs);
-        until(&mut ours, &mut theirs, introduction);
+        assert_eq!(until(&mut ours, &mut theirs, introduction).is_metered, is_metered);
         let is_patient = ours.behaviour().upkeep.handshakes.is_patient(theirs.local_peer_id());
         assert_eq!(is_patient, is_metered && features::QUIC.is_built);
     }

@@ -2,6 +2,7 @@
 
 mod hostile;
 mod pace;
+mod spares;
 mod tree;
 
 use std::{
@@ -21,6 +22,8 @@ struct Network {
     /// Connections: both ends, and whether bytes still pass.
     links: Vec<Link>,
     latency: Duration,
+    /// How much longer than that the next bytes take from one node to another.
+    delay: Box<dyn FnMut(usize, usize) -> Duration>,
     said: usize,
 }
 
@@ -31,6 +34,8 @@ struct Node {
     program: String,
     /// Messages shown, by topic and text.
     shown: Vec<(String, String)>,
+    /// When each of them was shown.
+    times: Vec<Instant>,
     subscribed: Vec<(PeerId, String)>,
     /// It forwards nothing.
     withholds: bool,
@@ -59,13 +64,21 @@ impl Network {
                 router,
                 program,
                 shown: Vec::new(),
+                times: Vec::new(),
                 subscribed: Vec::new(),
                 withholds: false,
                 is_plain: false,
             }
         };
         let nodes = (0..count).map(node).collect();
-        Network { now, nodes, links: Vec::new(), latency: Duration::from_millis(20), said: 0 }
+        Network {
+            now,
+            nodes,
+            links: Vec::new(),
+            latency: Duration::from_millis(20),
+            delay: Box::new(|_, _| Duration::ZERO),
+            said: 0,
+        }
     }
 
     /// Every node is in these topics, and connected to every other.
@@ -167,7 +180,7 @@ impl Network {
                     if link.is_open[to] {
                         node.router.on_sent(&peer, id, bytes.len(), now);
                     }
-                    link.bytes[to].push_back((now + self.latency, bytes));
+                    link.bytes[to].push_back((now + self.latency + (self.delay)(at, link.ends[to]), bytes));
                 }
                 Action::Read { .. } => {}
                 Action::Report(Event::Received) => {
@@ -182,6 +195,7 @@ impl Network {
                                     .strip_prefix('@')
                                     .and_then(|text| text.split(' ').next()?.parse().ok());
                                 node.shown.push((topic, text));
+                                node.times.push(now);
                                 if !node.withholds {
                                     node.router.accept(received, author.map(id_of).as_ref(), now);
                                 }

@@ -10,13 +10,15 @@
 //!   slow or hostile delays it by [`limits::NOTE_PACE`], [`limits::NOTE_DELAY`] and [`limits::AWAITED`] at most.
 //! - Now and then a message is pushed in spite of a choke. If it wins, its sender becomes the parent.
 //!
+//! Where packets get lost, a second peer stays unchoked: see `spares.rs`.
+//!
 //! Pushed messages wait in the same queues as ever, so a slow member holds its parent back, and that one the author.
 
 use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::Router;
+use super::{Router, spares::Spare};
 use crate::net::gossip::{
     MessageId,
     branch::Awaited,
@@ -39,11 +41,18 @@ pub(super) struct Route {
     pub(super) topic: TopicId,
     author: u64,
     /// The number of the peer.
-    parent: u32,
+    pub(super) parent: u32,
     /// The parent is the author, which need not be in the mesh.
-    is_direct: bool,
+    pub(super) is_direct: bool,
     /// Until then it stays the parent: in a burst, each message may come first on another path.
     held: Instant,
+    pub(super) spare: Spare,
+}
+
+impl Route {
+    pub(super) fn carries(&self, entry: &StoredMessage) -> bool {
+        self.topic == entry.topic && self.author == entry.author
+    }
 }
 
 impl Router {
@@ -56,7 +65,7 @@ impl Router {
         now: Instant,
     ) -> bool {
         let StoredMessage { topic, author, from: Origin::Peer(parent), .. } = *entry else { return false };
-        let at = self.routes.iter().position(|route| route.topic == topic && route.author == author);
+        let at = self.routes.iter().position(|route| route.carries(entry));
         if let Some(route) = at.and_then(|at| self.routes.get(at))
             && (route.parent == parent || !is_direct && now < route.held)
         {
@@ -66,14 +75,20 @@ impl Router {
         let has_won = author != 0 && !self.wanted.contains(&entry.key());
         let is_fit = |peer: &&mut Peer| has_won && (is_direct || peer.mesh.contains(topic));
         let Some(peer) = self.peers.get_mut(from).filter(is_fit) else { return false };
-        if !is_direct && at.is_some() {
+        // Parent and spare both push already, and only change places.
+        let is_swap = entry.overdue != 0;
+        if !is_direct && !is_swap && at.is_some() {
             peer.note(Note::Unchoke, topic, author, AT_ONCE, &self.topics);
         }
-        if let Some(at) = at.or((self.routes.len() >= limits::ROUTES).then_some(0)) {
-            self.routes.remove(at);
+        let mut spare = at.map_or(Spare::NONE, |at| self.routes.remove(at).spare);
+        if is_swap {
+            spare.peer = entry.overdue;
         }
-        self.routes.push(Route { topic, author, parent, is_direct, held: now + limits::PARENT_HELD });
-        if is_direct {
+        if self.routes.len() >= limits::ROUTES {
+            self.routes.remove(0);
+        }
+        self.routes.push(Route { topic, author, parent, is_direct, held: now + limits::PARENT_HELD, spare });
+        if is_direct && !is_swap {
             // This node may now be a better parent than those that its peers have.
             for peer in self.peers.values_mut() {
                 peer.branch.choked.remove(topic.key(author));
@@ -82,19 +97,36 @@ impl Router {
         true
     }
 
-    /// A peer has pushed a message that the parent had brought before.
+    /// A peer has pushed a message that another one had brought before. It is choked, unless it is the parent or the spare.
     pub(super) fn on_duplicate(&mut self, from: &PeerId, key: u64, now: Instant) {
         let Some(peer) = self.peers.get_mut(from).filter(|peer| peer.branch.is_known) else { return };
         let Some(entry) = peer.may_name(limits::PEER_ID_BUDGET, now).then(|| self.store.find(key)).flatten()
         else {
             return;
         };
-        let is_served = |route: &Route| {
-            (route.topic, route.author, Origin::Peer(route.parent)) == (entry.topic, entry.author, entry.from)
-                && route.parent != peer.number
-        };
-        if entry.author != tag_of(from) && self.routes.iter().any(is_served) {
-            peer.note(Note::Choke, entry.topic, entry.author, entry.message.size(), &self.topics);
+        let Some(route) = self.routes.iter_mut().find(|route| route.carries(entry)) else { return };
+        let delay = now.duration_since(entry.at);
+        if entry.overdue == peer.number {
+            self.allowance.on_delay(delay, now);
+        }
+        let is_author = entry.author == tag_of(from);
+        let is_fit = is_author || peer.may_be_spare(entry) && delay < limits::CONGESTED;
+        let is_second = is_fit && std::mem::take(&mut entry.wants_copy);
+        if is_second {
+            route.spare.single = 0;
+        }
+        if entry.from != Origin::Peer(route.parent) || route.parent == peer.number {
+            return;
+        }
+        let was_spare = route.spare.peer == peer.number;
+        if is_second != was_spare {
+            route.spare.peer = if is_second { peer.number } else { 0 };
+        }
+        if !(is_author || is_second && was_spare) {
+            // A new spare may have been choked, and have pushed this message as a probe.
+            let (note, weight) =
+                if is_second { (Note::Unchoke, AT_ONCE) } else { (Note::Choke, entry.message.size()) };
+            peer.note(note, entry.topic, entry.author, weight, &self.topics);
             self.is_dirty = true;
             self.expect_notes(now);
         }

@@ -11,7 +11,7 @@ const REPAIRED: Duration = Duration::from_millis(
 
 impl Network {
     /// All are in one topic.
-    fn of(count: usize, links: &[(usize, usize)]) -> Self {
+    pub(super) fn of(count: usize, links: &[(usize, usize)]) -> Self {
         let mut network = Self::new(count);
         (0..count).for_each(|node| _ = network.join(node, "den"));
         links.iter().for_each(|(one, other)| _ = network.connect(*one, *other));
@@ -20,7 +20,7 @@ impl Network {
     }
 
     /// Each node has dialled five others.
-    fn sparse(count: usize) -> Self {
+    pub(super) fn sparse(count: usize) -> Self {
         let mut rng = fastrand::Rng::with_seed(7);
         let mut links = Vec::new();
         for node in 0..count {
@@ -32,7 +32,7 @@ impl Network {
     }
 
     /// 0 reaches 3 through 1 or 2. Returns the network, and the one of them that is the parent of 3.
-    fn diamond() -> (Self, usize) {
+    pub(super) fn diamond() -> (Self, usize) {
         let mut network = Self::of(4, &[(0, 1), (0, 2), (1, 3), (2, 3)]);
         network.talk(&[0], 3, Duration::from_secs(3));
         let is_choked = |node: usize| {
@@ -45,7 +45,7 @@ impl Network {
         (network, parent)
     }
 
-    fn say(&mut self, author: usize) -> String {
+    pub(super) fn say(&mut self, author: usize) -> String {
         self.said += 1;
         let text = format!("@{author} {}", self.said);
         self.publish(author, "den", &text).expect("published");
@@ -53,7 +53,7 @@ impl Network {
     }
 
     /// The authors take turns. Returns the copies that arrived for each message that was shown.
-    fn talk(&mut self, authors: &[usize], rounds: usize, pause: Duration) -> f64 {
+    pub(super) fn talk(&mut self, authors: &[usize], rounds: usize, pause: Duration) -> f64 {
         let count = |network: &Self| {
             let copies = |node: &Node| node.router.received(node.router.find("den").expect("joined")).0;
             let shown: usize = network.nodes.iter().map(|node| node.shown.len()).sum();
@@ -69,7 +69,7 @@ impl Network {
         (after.0 - before.0) / (after.1 - before.1)
     }
 
-    fn has_all(&self, node: usize) -> bool {
+    pub(super) fn has_all(&self, node: usize) -> bool {
         self.nodes[node].shown.len() == self.said
     }
 
