@@ -121,6 +121,7 @@ impl MqttServer {
     /// Serves clients until the node ends. `retained_bytes`: what a room has for retained values.
     pub fn serve(self, config: MqttConfig, retained_bytes: usize, node: Handle) -> impl Future<Output = ()> {
         let mut broker = Broker::new(config.users, retained_bytes, fastrand::u32(..));
+        broker.outbox.may_linger = self.stored.as_ref().is_some_and(|stored| !stored.syncs());
         broker.began = boot::BootTime::now();
         broker.bodies.node = Some((node.clone(), config.room.clone()));
         let mut server = Server {

@@ -142,6 +142,7 @@ impl Broker {
     pub(super) fn begin(&mut self, now: Uptime, wall_ms: u64) {
         (self.now, self.wall_ms, self.work) = (now, wall_ms, 0);
         self.users.poll(now);
+        self.outbox.begin(now);
         self.losses.report(now);
         for slot in 0..self.sessions.len() {
             self.report_dropped(slot);
@@ -180,6 +181,7 @@ impl Broker {
     pub(super) fn rest(&mut self) -> Option<Uptime> {
         let mut due = Uptime::first(self.users.pardon, self.losses.report(self.now));
         due = Uptime::first(due, self.stop.map(|(until, _)| until));
+        due = Uptime::first(due, self.outbox.lingers_until());
         for session in &mut self.sessions {
             session.queue.shrink();
             due = Uptime::first(due, session.due());

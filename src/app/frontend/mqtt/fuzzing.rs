@@ -62,7 +62,7 @@ pub(crate) fn clients(script: &[u8]) -> bool {
             let Some(data) = broker.outbox.next(0) else { panic!("the outbox is stuck") };
             let own = message(data, 1, now);
             assert!(own.content.size() <= TEXT_BYTES);
-            broker.outbox.on_stored();
+            broker.outbox.on_stored(broker.now);
             broker.on_message(&own, now.0, Duration::ZERO);
         }
         for client in &mut clients {

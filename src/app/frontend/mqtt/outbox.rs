@@ -1,9 +1,13 @@
 //! Messages on their way into the room. Those that arrive while the node signs and stores one envelope share the next one.
 //! Envelopes that take no more messages do not wait for each other, so that they share a commit. Pure.
+//!
+//! A publisher that waits for each receipt would pay for two signatures a message. So if no disk has to have them first, the
+//! messages that follow an envelope within the same millisecond *linger*: they have their receipts at once, and share an envelope
+//! in the next millisecond. A lone message does not linger, nor does a retained or a large one.
 
 use std::sync::Arc;
 
-use super::publication::Publication;
+use super::{Uptime, publication::Publication};
 use crate::{
     app::frontend::limits,
     base::model::{
@@ -29,6 +33,10 @@ pub(super) struct Outbox {
     pub(super) unstored: Vec<u32>,
     /// Envelopes that the journal has, and needs no longer.
     pub(super) settled: Vec<Position>,
+    /// A receipt says no more than that the node has the message in memory.
+    pub(super) may_linger: bool,
+    /// The end of the millisecond in which the room has taken an envelope, until that has come.
+    lingering: Option<Uptime>,
 }
 
 #[derive(Default)]
@@ -50,7 +58,27 @@ struct Batch {
 impl Outbox {
     pub(super) fn new(series: u32) -> Self {
         let (position, batches) = (Position { series, number: 0 }, Vec::new());
-        Outbox { position, batches, given: 0, bytes: 0, unstored: Vec::new(), settled: Vec::new() }
+        let (unstored, settled) = Default::default();
+        Outbox {
+            position,
+            batches,
+            given: 0,
+            bytes: 0,
+            unstored,
+            settled,
+            may_linger: false,
+            lingering: None,
+        }
+    }
+
+    /// A turn begins.
+    pub(super) fn begin(&mut self, now: Uptime) {
+        self.lingering.take_if(|until| *until <= now);
+    }
+
+    /// Until when its only envelope waits for more messages.
+    pub(super) fn lingers_until(&self) -> Option<Uptime> {
+        self.lingering.filter(|_| matches!(&self.batches[..], [only] if only.is_open))
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -106,7 +134,8 @@ impl Outbox {
 
     /// The next envelope to give the node. `passed`: the latest commit of the journal that nothing has to wait for.
     pub(super) fn next(&mut self, passed: u64) -> Option<Data> {
-        let is_gathering = self.given > 0 && self.given + 1 == self.batches.len();
+        let is_gathering =
+            self.given > 0 && self.given + 1 == self.batches.len() || self.lingers_until().is_some();
         let batch = self.batches.get(self.given)?;
         if batch.is_open && is_gathering || batch.commit > Some(passed) {
             return None;
@@ -117,7 +146,8 @@ impl Outbox {
     }
 
     /// The room has the first envelope.
-    pub(super) fn on_stored(&mut self) {
+    pub(super) fn on_stored(&mut self, now: Uptime) {
+        self.lingering = self.may_linger.then_some(Uptime(now.0 + 1));
         self.remove(0);
     }
 

@@ -214,7 +214,7 @@ impl RoomLink {
 
     fn on_sent(&mut self, answer: Result<Answer, Refusal>, broker: &mut Broker) {
         match answer {
-            Ok(_) => broker.outbox.on_stored(),
+            Ok(_) => broker.outbox.on_stored(broker.now),
             Err(refusal @ Refusal::NotStored(_)) => {
                 if broker.may_warn() {
                     broker.report(format_args!("messages are delivered, but not acknowledged: {refusal}"));

@@ -62,6 +62,11 @@ impl SessionFile {
         }
     }
 
+    /// Whether the node syncs a message before it acknowledges it.
+    pub(super) fn syncs(&self) -> bool {
+        self.history.is_some() && !self.is_lazy
+    }
+
     pub(super) fn is_on_disk(&self) -> bool {
         self.file.is_on_disk()
     }

@@ -72,7 +72,7 @@ fn connect(broker: &mut Broker, packets: &[Vec<u8>]) -> Connection {
 /// The room takes the next envelope.
 fn store(broker: &mut Broker, time_ms: u64) -> Message {
     let content = Content::Data(broker.outbox.next(broker.commits.passed()).expect("an envelope"));
-    broker.outbox.on_stored();
+    broker.outbox.on_stored(broker.now);
     envelope(content, time_ms)
 }
 
@@ -99,6 +99,35 @@ fn envelopes<const N: usize>(flags: u8) -> [Message; N] {
 
 fn numbers(numbers: &[u8]) -> Result<Vec<u8>, Reason> {
     Ok(numbers.iter().flat_map(|n| publish(0, "t", &[*n])).collect())
+}
+
+#[test]
+fn a_stream_shares_envelopes_although_it_waits_for_each_receipt() {
+    let broker = &mut broker(1);
+    broker.outbox.may_linger = true;
+    let (client, receipt) = (&mut connect(broker, &[hello("a")]), Ok(vec![0x40, 2, 0, 1]));
+    assert_eq!(talk(broker, client, &publish(QOS_1, "t", b"lone")), Ok(vec![]));
+    store(broker, 0);
+    assert_eq!(talk(broker, client, &[]), receipt);
+    for _ in 0..3 {
+        assert_eq!(talk(broker, client, &publish(QOS_1, "t", b"x")), receipt);
+        assert!(broker.outbox.next(0).is_none() && !broker.is_drained());
+    }
+    assert!(broker.rest() == Some(Uptime(1)));
+    broker.begin(Uptime(1), 0);
+    assert_eq!(store(broker, 1).content.lines(), 3);
+}
+
+#[test]
+fn nothing_lingers_that_is_retained_or_has_to_be_synced() {
+    for (flags, may_linger) in [(QOS_1 | RETAIN, true), (QOS_1, false)] {
+        let broker = &mut broker(1);
+        broker.outbox.may_linger = may_linger;
+        let client = &mut connect(broker, &[hello("a"), publish(0, "t", b"first")]);
+        store(broker, 0);
+        assert_eq!(talk(broker, client, &publish(flags, "t", b"x")), Ok(vec![]));
+        assert_eq!(store(broker, 0).content.lines(), 1);
+    }
 }
 
 #[test]

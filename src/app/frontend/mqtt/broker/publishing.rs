@@ -153,7 +153,7 @@ impl Broker {
     /// Writes the receipts that are due, in the order of their messages (4.6).
     pub(super) fn send_receipts(&mut self, to: &mut Connection) {
         let mut ended = self.uploads.ended.iter().find(|(connection, ..)| *connection == to.number);
-        let mut is_due = true;
+        let (mut is_due, lingers) = (true, self.outbox.lingers_until().is_some());
         for mut receipt in std::mem::take(&mut to.receipts) {
             if let Some((_, envelope, code)) = ended.take_if(|_| receipt.envelope.is_none()) {
                 (receipt.envelope, receipt.commit, receipt.code) =
@@ -169,7 +169,7 @@ impl Broker {
             // After a refusal the client may use the identifier again, so the journal should no longer have it.
             is_due &= receipt.commit
                 <= if receipt.code == SUCCESS { self.commits.stored } else { self.commits.passed() };
-            is_due &= receipt.envelope.is_some_and(|envelope| self.outbox.is_answered(envelope));
+            is_due &= receipt.envelope.is_some_and(|envelope| lingers || self.outbox.is_answered(envelope));
             let code = &[receipt.code][..usize::from(receipt.code != SUCCESS)];
             match is_due {
                 true => packet::write(&mut to.output, receipt.kind, &[&receipt.id.to_be_bytes(), code]),

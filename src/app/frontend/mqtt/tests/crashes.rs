@@ -128,7 +128,7 @@ fn retained_values_are_in_flight_together_and_other_messages_gather_meanwhile() 
     let client = &mut connect(broker, &[hello("p"), burst, publish(0, "t", b"x")]);
     assert_eq!(std::iter::from_fn(|| broker.outbox.next(0)).count(), 50);
     assert_eq!(talk(broker, client, &publish(0, "t", b"y")), Ok(vec![]));
-    (0..49).for_each(|_| broker.outbox.on_stored());
+    (0..49).for_each(|_| broker.outbox.on_stored(broker.now));
     assert_eq!(talk(broker, client, &[]), Ok([0x40, 2, 0, 1].repeat(49)));
     broker.outbox.rewind();
     let counts = [0, 1].map(|time| store(broker, time).content.lines());
@@ -233,7 +233,7 @@ fn in_a_thousand_stories_of_power_cuts_qos_2_is_neither_lost_nor_doubled() {
                 1..7 => writer.turn(&mut home),
                 7..11 => reader.turn(&mut home),
                 11..18 if home.unsynced.is_some() || home.broker.commits.is_demanded() => home.step(),
-                _ if std::mem::take(&mut is_synced) => home.broker.outbox.on_stored(),
+                _ if std::mem::take(&mut is_synced) => home.broker.outbox.on_stored(home.broker.now),
                 _ if sent.is_some() => {
                     log.extend(sent.take());
                     is_synced = true;
