@@ -6,10 +6,11 @@ pub(crate) fn plain_length(bytes: &[u8], [a, b, c]: [u8; 3], is_word: bool) -> u
     let (a, b, c) = (EACH * u64::from(a), EACH * u64::from(b), EACH * u64::from(c));
     let (mut rest, high) = (bytes, if is_word { u64::MAX } else { 0 });
     loop {
-        let word = u64::from_le_bytes(match rest {
-            [a, b, c, d, e, f, g, h, ..] => [*a, *b, *c, *d, *e, *f, *g, *h],
-            _ => std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0)),
-        });
+        // Zeros follow the last byte, and end the search.
+        let (word, later) = match rest.split_first_chunk() {
+            Some((word, later)) => (u64::from_le_bytes(*word), later),
+            None => (rest.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)), rest),
+        };
         // The highest bit of the first byte that is below a bound is set, and that of no earlier one.
         let below = |word: u64, bound: u64| word.wrapping_sub(EACH * bound) & !word;
         let found = below(word, 0x20 + u64::from(is_word))
@@ -20,7 +21,7 @@ pub(crate) fn plain_length(bytes: &[u8], [a, b, c]: [u8; 3], is_word: bool) -> u
         if found & EACH << 7 != 0 {
             return bytes.len() - rest.len() + (found & EACH << 7).trailing_zeros() as usize / 8;
         }
-        rest = &rest[8..];
+        rest = later;
     }
 }
 
