@@ -167,10 +167,9 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Muted(_) if !features::MODERATION.is_built => ok,
         Answer::Removed { .. } | Answer::Roster(_) if !features::PRIVATE.is_built => ok,
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
-        Answer::SentLines { room, ids, refusal } => {
-            let ids: Vec<String> = ids.iter().map(|id| hex(id)).collect();
+        Answer::SentLines { room, ids, refusal, is_brief } => {
             let head = refusal.as_deref().map_or(ok, |why| Object::continued(refused(why)));
-            head.show("room", room).raw("messageIds", &["\"", &ids.join(" "), "\""].concat())
+            lines::sent(head.show("room", room), ids, *is_brief)
         }
         Answer::Visiting(Ok(storage)) => ok.text("queue", self::storage(*storage)),
         Answer::Visiting(Err(why)) => ok.text("noQueue", why),

@@ -36,7 +36,7 @@ pub(crate) enum Answer {
     /// To `Command::Visit`: where the node queues messages for the room, or why it does not.
     Visiting(Result<Storage, &'static str>),
     /// To `Command::SendLines`: the IDs of those that were sent, and why the next one was not.
-    SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>> },
+    SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>>, is_brief: bool },
     /// To `Command::Revise`, before its line is known.
     Found(Box<FoundLine>),
     /// To a message for the outbox, and to `Command::Unsend`.

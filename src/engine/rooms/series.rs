@@ -55,8 +55,8 @@ impl<'a> Value<'a> {
     /// Appends its record. It must fit into an envelope.
     pub fn write(&self, records: &mut Vec<u8>) {
         let parts = [self.subject.as_bytes(), self.properties, self.bytes];
-        records.push(self.qos);
-        parts.iter().for_each(|part| records.extend_from_slice(&(part.len() as u16).to_be_bytes()));
+        let [[a, b], [c, d], [e, f]] = parts.map(|part| (part.len() as u16).to_be_bytes());
+        records.extend_from_slice(&[self.qos, a, b, c, d, e, f]);
         parts.iter().for_each(|part| records.extend_from_slice(part));
     }
 
@@ -86,7 +86,7 @@ impl<'a> Iterator for Values<'a> {
 impl Content {
     /// The envelope for the first of some lines, at most `most`, and how many it has. `None`: the first one has to go alone.
     pub(crate) fn batch_of(lines: &mut dyn Iterator<Item = &Content>, most: usize) -> Option<(Self, usize)> {
-        let (mut bytes, mut count, mut kind) = (Vec::new(), 0, None);
+        let (mut values, mut size, mut kind) = (Vec::new(), 0, None);
         for line in lines {
             let (subject, value) = match line {
                 Content::Text(text) => ("", text.as_bytes()),
@@ -97,13 +97,15 @@ impl Content {
             };
             let (value, is_text) =
                 (Value { subject, qos: 1, properties: &[], bytes: value }, subject.is_empty());
-            let fits = BATCH.len() + bytes.len() + value.size() < limits::TEXT_BYTES;
-            if count == most || !fits || *kind.get_or_insert(is_text) != is_text {
+            let fits = BATCH.len() + size + value.size() < limits::TEXT_BYTES;
+            if values.len() == most || !fits || *kind.get_or_insert(is_text) != is_text {
                 break;
             }
-            value.write(&mut bytes);
-            count += 1;
+            size += value.size();
+            values.push(value);
         }
+        let (mut bytes, count) = (Vec::with_capacity(size), values.len());
+        values.iter().for_each(|value| value.write(&mut bytes));
         let (series, subject) = (vec![kind.filter(|_| count > 1)?.into()], BATCH.parse().ok()?);
         Some((Content::Data(Data { subject, bytes, is_retained: false, series }), count))
     }

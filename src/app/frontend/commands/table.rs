@@ -172,6 +172,7 @@ pub(super) static TABLE: &[Row] = &[
     command("send_lines", |f| {
         let mut mode = f.mode();
         mode.is_chained = f.flag_if_any("chained") == Some(true);
+        mode.is_brief = f.flag_if_any("brief") == Some(true);
         Ok(mode.apply(Command::SendLines { room: f.room()?, lines: f.lines()? }))
     }),
     command("confirm", |f| {

@@ -79,8 +79,8 @@ pub const FLEET_TIMEOUT: Duration = Duration::from_millis(2500);
 /// it is parsed.
 pub const FLEET_LINE_BYTES: usize = 1024 * 1024;
 
-/// Commands with lines that `warren pub` has in flight, so that they share a sync of the disk. The node reads so many even
-/// while nobody reads its answers.
+/// Commands with lines that `warren pub` has in flight, so that the node need not wait for the next one, and they share a sync
+/// of the disk. The node reads so many even while nobody reads its answers.
 pub(crate) const PUBLISH_FLIGHTS: usize = crate::app::frontend::limits::CONTROL_ANSWERS + 1;
 
 /// After an answer that took longer, a slow member sets the pace, and more commands would only keep other clients waiting.

@@ -86,7 +86,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         has_large: false,
         is_older: false,
         is_queued: args.queue,
-        syncs: visit.text("queue") == "disk",
+        can_chain: visit.has("queue") || visit.has("noQueue"),
         flights: VecDeque::new(),
         window: 1,
     };
@@ -157,8 +157,8 @@ struct Publisher {
     /// The node is of 0.2, and takes one line at a time.
     is_older: bool,
     is_queued: bool,
-    /// Each answer of the node waits for its disk.
-    syncs: bool,
+    /// The node keeps the order of several commands in flight, as one of 0.3 does not.
+    can_chain: bool,
     /// The number of lines in each command that has no answer yet.
     flights: VecDeque<usize>,
     /// How many such commands there may be.
@@ -252,6 +252,7 @@ impl Publisher {
         let command =
             Object::command("send_lines").show("room", &self.room).maybe("subject", self.subject.as_ref());
         let command = command.flag_if("queue", self.is_queued).flag_if("chained", flying > 0);
+        let command = command.flag_if("brief", self.can_chain && !self.is_json);
         self.client.tell(command.text("text", &texts.join("\n")).number("id", 0))?;
         self.flights.push_back(texts.len());
         Ok(true)
@@ -272,7 +273,7 @@ impl Publisher {
             Err(e) => return Err(e),
         };
         // It prints what the node would have answered to each line.
-        let mut printed = String::new();
+        let (mut printed, mut sent) = (String::new(), answer.number("sent").unwrap_or_default() as usize);
         for id in answer.text("messageIds").split_terminator(' ') {
             if self.is_json {
                 let ok = Object::event("ok")
@@ -283,11 +284,12 @@ impl Publisher {
                     &(ok.text("messageId", id).flag_if("private", answer.has("private")).line() + "\n");
                 self.client.asked += 1;
             }
-            ready.pop_front();
-            self.sent += 1;
+            sent += 1;
         }
+        ready.drain(..sent.min(count));
+        self.sent += sent;
         let is_brisk = self.sent == expected && began.elapsed() < PUBLISH_BRISK;
-        self.window = if self.syncs && is_brisk { PUBLISH_FLIGHTS } else { 1 };
+        self.window = if self.can_chain && is_brisk { PUBLISH_FLIGHTS } else { 1 };
         write(printed).map_err(CtlError::Stdio)?;
         // The node sends nothing of the commands that are chained to one that fell short. Only a failure of its disk comes
         // too late for that, and ends this program.
@@ -298,7 +300,7 @@ impl Publisher {
             }
         }
         let (Some(mut refusal), code) = (refusal, answer.text("error")) else {
-            return Ok(answer.has("messageIds"));
+            return Ok(answer.has("messageIds") || answer.has("sent"));
         };
         self.is_older = code == "bad_command";
         if self.is_older || code == "no_peers" {

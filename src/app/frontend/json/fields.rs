@@ -224,6 +224,7 @@ impl Fields {
         SendMode {
             is_queued: self.flag_if_any("queue") == Some(true),
             is_chained: false,
+            is_brief: false,
             reply: None,
             is_kept: self.flag_if_any("outbox") == Some(true),
         }

@@ -9,7 +9,7 @@ use crate::{
     base::{
         features,
         model::{
-            Content, Data, Message,
+            Content, Data, Message, MessageId,
             cursor::Position,
             links::{DELETION_TEXT, LineRef, Links},
         },
@@ -91,6 +91,15 @@ pub(super) fn body(head: Object, message: &Message) -> Object {
     }
 }
 
+/// Adds which lines of a command were sent, or only how many.
+pub(super) fn sent(answer: Object, ids: &[MessageId], is_brief: bool) -> Object {
+    if is_brief {
+        return answer.number("sent", ids.len());
+    }
+    let ids: Vec<String> = ids.iter().map(|id| hex(id)).collect();
+    answer.text("messageIds", &ids.join(" "))
+}
+
 /// The fields of a reply.
 pub(super) fn reply(object: Object, line: Option<LineRef>) -> Object {
     let Some(line) = line else { return object };
@@ -116,8 +125,9 @@ fn linked(object: Object, message: &Message, links: &Links) -> Object {
 
 /// The lines of a batch as one text, if they have one subject, and are texts without line breaks.
 fn join(content: &Content) -> Option<Content> {
-    let (mut bytes, mut subject) = (Vec::new(), None);
-    for value in content.batch()?.values() {
+    let batch = content.batch()?;
+    let (mut bytes, mut subject) = (Vec::with_capacity(batch.bytes.len()), None);
+    for value in batch.values() {
         if *subject.get_or_insert(value.subject) != value.subject || value.bytes.contains(&b'\n') {
             return None;
         }

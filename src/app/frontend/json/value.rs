@@ -187,7 +187,8 @@ pub(in crate::app::frontend) fn string(text: &str) -> String {
 }
 
 pub(super) fn push_string(json: &mut String, mut text: &str) {
-    json.reserve(text.len() + 2);
+    // A long text leaves space for some escapes and the fields behind it, so that it is not copied again.
+    json.reserve(text.len() + text.len() / 16 + 2);
     json.push('"');
     loop {
         let (plain, rest) = text.split_at(plain_length(text));

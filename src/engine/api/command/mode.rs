@@ -10,6 +10,8 @@ pub(crate) struct SendMode {
     /// For [`Command::SendLines`]: none is sent unless the client's previous such command has sent all of its lines. So
     /// a client need not wait for that answer to keep its order.
     pub(crate) is_chained: bool,
+    /// For [`Command::SendLines`]: the client wants to know how many were sent, and not their IDs.
+    pub(crate) is_brief: bool,
     /// The line that they answer.
     pub(crate) reply: Option<LineRef>,
     /// A person has typed them, so the outbox keeps them until another member has them.

@@ -190,6 +190,7 @@ impl Rooms {
             room,
             client: line.client.unwrap_or(NO_CLIENT),
             is_queued: true,
+            is_brief: false,
             is_kept: true,
             lines: [(line.content.clone(), None)].into(),
             draft,

@@ -79,6 +79,8 @@ pub(super) struct Sending {
     pub(super) client: u32,
     /// They need no receiver.
     pub(super) is_queued: bool,
+    /// The client wants no IDs.
+    pub(super) is_brief: bool,
     /// It is the current line of the outbox.
     pub(super) is_kept: bool,
     /// Those that are not sent yet.

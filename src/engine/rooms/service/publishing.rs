@@ -76,7 +76,8 @@ impl Rooms {
             return;
         }
         if mode.is_chained && !was_whole {
-            return reply_if_asked(answer, Ok(Answer::SentLines { room, ids: Vec::new(), refusal: None }));
+            let none = Answer::SentLines { room, ids: Vec::new(), refusal: None, is_brief: mode.is_brief };
+            return reply_if_asked(answer, Ok(none));
         }
         let (mut checked, mut refusal) = (VecDeque::with_capacity(lines.len()), None);
         let Some((publisher, target)) = self.target(&room) else { return };
@@ -94,13 +95,14 @@ impl Rooms {
             room,
             client,
             is_queued: mode.is_queued,
+            is_brief: mode.is_brief,
             is_kept: false,
             began: self.now,
+            ids: Vec::with_capacity(checked.len()),
             lines: checked,
             draft,
             outgoing: None,
             answer,
-            ids: Vec::new(),
             refusal,
         };
         self.publisher.sending = Some(Box::new(sending));
@@ -128,8 +130,8 @@ impl Rooms {
         }
         if sending.lines.is_empty() {
             self.outbox.with(|outbox| outbox.take_back(self.now));
-            let Sending { room, answer, ids, refusal, .. } = *sending;
-            let (is_empty, sent) = (ids.is_empty(), Ok(Answer::SentLines { room, ids, refusal }));
+            let Sending { room, answer, ids, refusal, is_brief, .. } = *sending;
+            let (is_empty, sent) = (ids.is_empty(), Ok(Answer::SentLines { room, ids, refusal, is_brief }));
             return if is_empty { reply_if_asked(answer, sent) } else { self.answer_sent(answer, sent) };
         }
         self.publisher.sending = Some(sending);
