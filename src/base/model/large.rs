@@ -68,7 +68,7 @@ impl Large {
 
     /// The inverse of [`Self::of`]. It means nothing to another process.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        [&mark()[..], &self.encode()].concat()
+        [&mark().to_ne_bytes()[..], &self.encode()].concat()
     }
 
     pub(crate) fn id(&self) -> BodyId {
@@ -131,12 +131,13 @@ pub(crate) fn read_short<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 /// The encoded reference in the bytes of a [`Data`].
 pub(crate) fn reference_in(bytes: &[u8]) -> Option<&[u8]> {
-    if features::HAS_LARGE { bytes.strip_prefix(mark()) } else { None }
+    let (first, rest) = bytes.split_first_chunk().filter(|_| features::HAS_LARGE)?;
+    (u128::from_ne_bytes(*first) == mark()).then_some(rest)
 }
 
-fn mark() -> &'static [u8; 16] {
-    static MARK: OnceLock<[u8; 16]> = OnceLock::new();
+fn mark() -> u128 {
+    static MARK: OnceLock<u128> = OnceLock::new();
     // Its keys are random numbers of the system.
     let half = || u128::from(RandomState::new().hash_one(0_u8));
-    MARK.get_or_init(|| (half() << 64 | half()).to_ne_bytes())
+    *MARK.get_or_init(|| half() << 64 | half())
 }

@@ -61,13 +61,13 @@ impl<'a> Value<'a> {
     }
 
     /// The first record, and the rest.
+    #[inline(always)]
     fn read(records: &'a [u8]) -> Option<(Self, &'a [u8])> {
-        let (head, rest) = records.split_first_chunk::<7>()?;
-        let length = |at: usize| usize::from(u16::from_be_bytes([head[at], head[at + 1]]));
-        let (subject, rest) = rest.split_at_checked(length(1))?;
-        let (properties, rest) = rest.split_at_checked(length(3))?;
-        let (bytes, rest) = rest.split_at_checked(length(5))?;
-        Some((Value { subject: str::from_utf8(subject).ok()?, qos: head[0], properties, bytes }, rest))
+        let (&[qos, a, b, c, d, e, f], rest) = records.split_first_chunk()?;
+        let (subject, rest) = rest.split_at_checked(u16::from_be_bytes([a, b]).into())?;
+        let (properties, rest) = rest.split_at_checked(u16::from_be_bytes([c, d]).into())?;
+        let (bytes, rest) = rest.split_at_checked(u16::from_be_bytes([e, f]).into())?;
+        Some((Value { subject: str::from_utf8(subject).ok()?, qos, properties, bytes }, rest))
     }
 }
 
@@ -75,11 +75,9 @@ impl<'a> Iterator for Values<'a> {
     type Item = Value<'a>;
 
     fn next(&mut self) -> Option<Value<'a>> {
-        self.single.take().or_else(|| {
-            let (value, rest) = Value::read(self.records)?;
-            self.records = rest;
-            Some(value)
-        })
+        let Some((value, rest)) = Value::read(self.records) else { return self.single.take() };
+        self.records = rest;
+        Some(value)
     }
 }
 

@@ -223,6 +223,9 @@ impl Publisher {
         if self.plain.is_some() && !matches!(content, Content::Text(_)) {
             return Err(Refusal::TextOnly);
         }
+        if target.privacy.is_private(target.room) {
+            return Ok(());
+        }
         let text = match content.data() {
             // A series that lacks a message would stall, and only a private room has one by default.
             Some(data) if data.series.is_empty() && !data.is_large() => {
