@@ -128,3 +128,14 @@ fn chained_lines_follow_only_a_command_that_sent_all() {
         assert_eq!(ask(&mut ada, &fields).text("messageIds").split_terminator(' ').count(), sent, "{text}");
     }
 }
+
+#[test]
+fn a_brief_answer_counts_the_lines_before_a_refusal() {
+    let mut ada = Node::start("ada", &[]);
+    for (text, event, sent) in [(r"a\nb\nc", "ok", 3.0), (r"d\ne\n\nf", "error", 2.0)] {
+        let answer =
+            ask(&mut ada, &format!(r#""cmd":"send_lines","queue":true,"brief":true,"text":"{text}""#));
+        assert_eq!((answer.text("event"), answer.number("sent")), (event, sent));
+        assert!(!answer.has("messageIds"));
+    }
+}
