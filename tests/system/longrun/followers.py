@@ -5,12 +5,16 @@ from pathlib import Path
 from ledger import Reader
 from pylab.checks import until
 from pylab.nodes import Control, Json
+from pylab.spaces import Socket
 
 
 class Follower(Control):
     """It passes the lines of the rooms that it follows to a reader of the ledger."""
 
-    def __init__(self, name: str, control: Path, trace: Path, reader: Reader) -> None:
+    # Whether a line may be late if the node marks it so, as after a crash of its author.
+    takes_unordered = False
+
+    def __init__(self, name: str, control: Path | Socket, trace: Path, reader: Reader) -> None:
         self.reader = reader
         self.attachments: list[Json] = []
         self.gaps: list[Json] = []
@@ -24,10 +28,10 @@ class Follower(Control):
         if event.get("cmd") == "follow" and event["event"] == "ok" and self.followed is not None:
             self.followed.add(event["room"])
         is_counted = self.followed is None or event.get("room") in self.followed
-        if event["event"] == "message" and is_counted:
+        if event["event"] in ("message", "said", "data") and "text" in event and is_counted:
             # What was under way before `follow` comes again.
             if self.followed is None or "position" in event or "unordered" in event:
-                self.reader.read(event["text"])
+                self.reader.read(event["text"], self.takes_unordered and "unordered" in event)
         elif event["event"] == "large" and event.get("subject") == "attachment":
             self.attachments.append(event)
         elif event["event"] in ("gap", "lagged"):

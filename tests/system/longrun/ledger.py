@@ -6,6 +6,7 @@ import re
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
+from pathlib import Path
 
 LINE = re.compile(r"(.+ to .+) (\d+)")
 WRONGS = ("lost", "doubled", "out of order")
@@ -31,6 +32,15 @@ class Ledger:
         self.readers.append(reader := Reader(self, name, channels, judged))
         return reader
 
+    def save(self, path: Path) -> None:
+        """For each line: when it was accepted, in seconds since 1970, its text, and the readers that lack it."""
+        missing = [(reader.name, set(reader.missing())) for reader in self.readers]
+        epoch = time.time() - time.monotonic()
+        with path.open("w") as file:
+            for _, accepted, _, text in sorted(itertools.chain(*self.lines.values())):
+                lacking = [name for name, texts in missing if text in texts]
+                print(f"{epoch + accepted:.3f}", text, *lacking, sep="\t", file=file)
+
     def report(self) -> list[str]:
         """Prints a table, and returns what is wrong."""
         rows: dict[tuple[str, str], Counter[str]] = defaultdict(Counter)
@@ -53,6 +63,8 @@ class Reader:
     def __init__(self, ledger: Ledger, name: str, channels: list[str], judged: Sequence[str]) -> None:
         self.ledger, self.name, self.channels, self.judged = ledger, name, channels, judged
         self.until = math.inf
+        # Lines that the manual does not promise to this reader.
+        self.excused: set[str] = set()
         self.ever: set[str] = set()
         self.doubled: list[str] = []
         self.late: list[str] = []
@@ -64,10 +76,10 @@ class Reader:
         # By author and channel.
         self.highest: dict[str, int] = {}
 
-    def read(self, text: str) -> None:
+    def read(self, text: str, may_be_late: bool = False) -> None:
         if text in self.shown:
             note(self.doubled, text)
-        elif line := LINE.fullmatch(text):
+        elif not may_be_late and (line := LINE.fullmatch(text)):
             if int(line[2]) < self.highest.get(line[1], 0):
                 note(self.late, text)
             else:
@@ -87,7 +99,7 @@ class Reader:
         return [
             text
             for began, accepted, author, text in lines
-            if author != own and began <= before and accepted <= self.until
+            if author != own and began <= before and accepted <= self.until and text not in self.excused
         ]
 
     def missing(self, before: float = math.inf) -> list[str]:

@@ -18,8 +18,10 @@ SHOWS = "return [...document.images].some(image => image.alt == arguments[0] && 
 
 
 class Phone:
-    def __init__(self, lab: Town, invitation: str, friend: Follower) -> None:
-        self.lab, self.friend = lab, friend
+    """It reads and writes in both rooms."""
+
+    def __init__(self, lab: Town, invitation: str) -> None:
+        self.lab = lab
         self.folder = lab.folder / "phone"
         self.folder.mkdir()
         driver = lab.enter_context(Driver(*find_chromium(), lab.homes["flat"].lan.host()))
@@ -32,8 +34,7 @@ class Phone:
         page.enter(invitation)
         page.shows("#h-talk", "family")
         self.reader = lab.ledger.reader("phone", ROOMS)
-        self.seen = lab.ledger.reader("phone", ["pictures"])
-        self.next_pictures = self.next_lines = 0.0
+        self.next_lines = 0.0
         lab.repeat("the phone", PAUSE, self.use)
         lab.looks.append(self.look)
 
@@ -58,6 +59,18 @@ class Phone:
                     "the page takes a line", lambda: not self.page.run("return document.querySelector('#text').value")
                 )
         self.look()
+
+
+class CameraPhone(Phone):
+    """It also exchanges pictures with a friend."""
+
+    def __init__(self, lab: Town, invitation: str, friend: Follower) -> None:
+        super().__init__(lab, invitation)
+        self.friend, self.seen, self.next_pictures = friend, lab.ledger.reader("phone", ["pictures"]), 0.0
+
+    def use(self) -> None:
+        super().use()
+        lab = self.lab
         if time.monotonic() > self.next_pictures:
             self.next_pictures = time.monotonic() + lab.seconds / 24
             lab.ledger.write("pictures", "phone", self.send_photo)

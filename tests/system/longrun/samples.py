@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from pylab.checks import expect
 from pylab.machines import kilobytes
-from pylab.nodes import Lines
+from pylab.nodes import Json, Lines
 from pylab.spaces import Process
 
 Row = dict[str, int]
@@ -37,13 +37,15 @@ class Samples:
         self.nodes.append((node, process, state))
 
     def take(self, seconds: float, guests: int) -> None:
+        for node, process, state in self.nodes:
+            self.add(seconds, node.name, guests, sample(node, process, state))
+
+    def add(self, seconds: float, name: str, guests: int, row: Row) -> None:
         with self.csv.open("a") as file:
-            for node, process, state in self.nodes:
-                row = sample(node, process, state)
-                if not self.rows:
-                    print("seconds", "node", "guests", *row, sep=",", file=file)
-                print(round(seconds), node.name, guests, *row.values(), sep=",", file=file)
-                self.rows.setdefault(node.name, []).append(row)
+            if not self.rows:
+                print("seconds", "node", "guests", *row, sep=",", file=file)
+            print(round(seconds), name, guests, *row.values(), sep=",", file=file)
+        self.rows.setdefault(name, []).append(row)
 
     def growth(self, levels: dict[str, Level]) -> list[str]:
         """Prints all figures by quarters, and returns those of `levels` that are not level."""
@@ -73,18 +75,23 @@ class Samples:
 
 def sample(node: Lines, process: Process, state: Path) -> Row:
     stats, resident, sizes = node.ok("stats"), kilobytes(process) * 1024, []
-    expect("heap" in stats, "this warren does not count its heap: it needs the feature `metrics`")
     for folder, _, names in os.walk(state):
         for name in names:
             # The node may just have replaced it.
             with contextlib.suppress(FileNotFoundError):
                 sizes.append(Path(folder, name).lstat().st_size)
+    return figures(stats, resident, len(os.listdir(f"/proc/{process.pid}/fd")), sizes)
+
+
+def figures(stats: Json, resident: int, descriptors: int, sizes: list[int]) -> Row:
+    """`sizes` are those of the node's files."""
+    expect("heap" in stats, "this warren does not count its heap: it needs the feature `metrics`")
     return {
         "resident": resident,
         "resident_less_history": resident - stats["heap"]["history"],
         "heap": stats["heapBytes"],
         "heap_less_history": stats["heapBytes"] - stats["heap"]["history"],
-        "descriptors": len(os.listdir(f"/proc/{process.pid}/fd")),
+        "descriptors": descriptors,
         "files": len(sizes),
         "disk": sum(sizes),
         "connections": stats["connections"],

@@ -24,7 +24,7 @@ from typing import NamedTuple
 import packages
 import uses
 from followers import Follower
-from phone import ROOMS, WEB_PORT, Phone, albums
+from phone import ROOMS, WEB_PORT, CameraPhone, albums
 from pylab import house, mqtt, script
 from pylab.checks import expect
 from pylab.machines import Machine
@@ -105,7 +105,7 @@ def story(lab: Town, supplies: Supplies, seed: int) -> None:
     uses.laptop(lab, ada, seed)
     uses.guests(lab, seed)
     uses.house(lab, flat, cabin, supplies.house)
-    Phone(lab, ada.invite("family"), pi)
+    CameraPhone(lab, ada.invite("family"), pi)
     albums(lab, ["ada", "pi", "desk", "laptop"])
     lab.repeat("the books", lab.seconds / 12, lab.progress)
     lab.say(f"all are there; the run takes {lab.seconds / 60:g} minutes")

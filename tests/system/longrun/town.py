@@ -1,9 +1,9 @@
-"""The three homes of the mode `together`."""
+"""The homes of the modes `together` and `mishaps`."""
 
 import functools
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from followers import Follower
@@ -13,7 +13,7 @@ from pylab.internet import Internet
 from pylab.machines import Machine
 from pylab.mainline import Dht
 from pylab.script import ROOT
-from pylab.spaces import Process, Space
+from pylab.spaces import Process, Socket, Space
 from world import World
 
 KINDS = {"flat": "port-restricted", "cabin": "random", "office": "masquerade"}
@@ -24,23 +24,25 @@ ALARMS = re.compile(r"the same key|panicked|\[ERROR|\.damaged|Main process exite
 
 
 class Town(World):
-    def __init__(self, folder: Path, warren: Path, seconds: float) -> None:
+    def __init__(self, folder: Path, warren: Path, seconds: float, kinds: dict[str, str] = KINDS) -> None:
         super().__init__(folder, warren, seconds)
         self.nodes: list[Follower] = []
         # Each brings a reader up to date that is told nothing unasked.
         self.looks: list[Callable[[], object]] = []
         self.dht = Dht(Internet())
-        self.homes = {name: self.dht.home(kind, is_recorded=False) for name, kind in KINDS.items()}
+        self.homes = {name: self.dht.home(kind, is_recorded=False) for name, kind in kinds.items()}
 
-    def attach(self, machine: Machine[Space], control: Path, reader: Reader) -> Follower:
+    def attach(self, machine: Machine[Space], control: Path | Socket, reader: Reader) -> Follower:
         self.nodes.append(node := Follower(machine.name, control, machine.folder / "events", reader))
         return node
 
-    def start(self, machine: Machine[Space], reader: Reader, *options: str) -> tuple[Follower, Process]:
+    def start(
+        self, machine: Machine[Space], reader: Reader, *options: str, variables: Sequence[str] = ()
+    ) -> tuple[Follower, Process]:
         machine.environment["WARREN_PAGE"] = str(ROOT / "browser/peer.html")
         control = machine.folder / "control"
         words = ["run", "--no-stdin", "--log-format", "timed", "--nick", machine.name, "--room", "garden"]
-        program = machine.spawn("node", self.warren, *words, "--control", control, *options)
+        program = machine.spawn("node", "env", *variables, machine.warren, *words, "--control", control, *options)
         return self.attach(machine, control, reader), program
 
     def line(self, node: Follower, room: str) -> None:
@@ -65,6 +67,6 @@ class Town(World):
         self.say(f"{sum(map(len, list(self.ledger.lines.values()))):,} lines; overdue: {'; '.join(late) or 'none'}")
 
     def read_logs(self) -> None:
-        for log in sorted(self.folder.glob("*/node.log")):
+        for log in sorted([*self.folder.glob("*/node.log"), *self.folder.glob("*/console.log")]):
             alarms = [line for line in log.read_text(errors="replace").splitlines() if ALARMS.search(line)]
             self.check(not alarms, f"the log of {log.parent.name} has: {alarms[:3]}")

@@ -57,11 +57,7 @@ def house(lab: Town, flat: Machine[Space], cabin: Machine[Space], programs: Path
     """Home Assistant in the flat switches a lamp in the cabin, and shows the snapshots of a camera there."""
     hass, zigbee = HomeAssistant(flat, programs), Zigbee(cabin, programs, DEVICES)
     hass.add_camera(cabin)
-
-    def is_whole() -> bool:
-        return 0 < zigbee.entities() == sum(state != "unavailable" for state in hass.states().values())
-
-    until("Home Assistant has all entities", is_whole, pause=2)
+    until("Home Assistant has all entities", lambda: hass.has_all_of(zigbee), pause=2)
     lamp, snapshots = lab.ledger.reader("zigbee2mqtt", ["lamp"]), lab.ledger.reader("Home Assistant", ["camera"])
 
     def switch(text: str) -> None:
@@ -76,7 +72,7 @@ def house(lab: Town, flat: Machine[Space], cabin: Machine[Space], programs: Path
     def snap(text: str) -> None:
         hass.show_snapshot(cabin, SNAPSHOT_BYTES)
         snapshots.read(text)
-        until("Home Assistant still has all entities", is_whole, pause=2)
+        until("Home Assistant still has all entities", lambda: hass.has_all_of(zigbee), pause=2)
 
     lab.repeat("the lamp", 1, lambda: lab.ledger.write("lamp", "hass", switch))
     lab.repeat("the camera", lab.seconds / 24, lambda: lab.ledger.write("camera", "door", snap))

@@ -103,4 +103,5 @@ class World(Lab):
                 self.faults += self.ledger.report() if self.is_open.is_set() else []
             finally:
                 self.is_over.set()
+                self.ledger.save(self.folder / "ledger.tsv")
         return self.faults

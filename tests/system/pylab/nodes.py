@@ -182,10 +182,12 @@ def control_socket(path: str | Path) -> socket.socket:
 
 
 class Control(Lines):
-    """A connection to a control socket."""
+    """A connection to a control socket, by its path or by a socket that leads there."""
 
-    def __init__(self, name: str, path: str | Path, hear: Hear | None = None, trace: Path | None = None) -> None:
-        client = control_socket(path)
+    def __init__(
+        self, name: str, path: str | Path | socket.socket, hear: Hear | None = None, trace: Path | None = None
+    ) -> None:
+        client = path if isinstance(path, socket.socket) else control_socket(path)
         client.settimeout(None)
         super().__init__(name, client.makefile("rb"), client.makefile("wb"), hear, trace)
 

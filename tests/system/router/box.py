@@ -4,13 +4,16 @@
 """
 
 import argparse
+import contextlib
 import fcntl
 import os
 import re
 import shlex
+import socket
 import struct
 import subprocess
 import time
+import weakref
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -19,7 +22,7 @@ import firmware
 from boards import BOARDS, SECTOR_BYTES
 from pylab import checks
 from pylab.checks import Failed, expect, until
-from pylab.internet import TUNSETIFF
+from pylab.internet import TUNSETIFF, Internet, Line, packed
 from pylab.machines import Lab
 from pylab.script import ROOT
 from pylab.spaces import Lan, Socket, Space
@@ -27,9 +30,11 @@ from pylab.spaces import Lan, Socket, Space
 LAN = "192.168.77"
 ADDRESS = f"{LAN}.1"
 SHELL_PORT = 23
+CONTROL = "/var/run/warren/control"
 UP = "The router is up."
 # A boot takes a quarter of a minute of CPU, of which a busy host may give it little.
 BOOT_SECONDS = 600
+NICE = -10
 IFF_TAP_NO_PI = 0x1002
 # Self-tests and tracing would take a third of the boot.
 KERNEL_OPTIONS = "loglevel=4 panic=-1 cryptomgr.notests initcall_blacklist=tracer_init_tracefs,trace_eval_init"
@@ -59,6 +64,7 @@ class Box:
         self.pc = lab.machine("pc", self.lan.host())
         self.taps = [self.tap(self.lan), self.tap(self.wan)]
         self.pid = 0
+        self.shells: weakref.WeakSet[Socket] = weakref.WeakSet()
         tree = Path(last_line(firmware.HERE / "fetch", *self.board.debian))
         warren = getattr(arguments, bundle)
         warren = warren or last_line(ROOT / "cross/build", self.board.target, bundle).rpartition(" ")[0]
@@ -82,7 +88,11 @@ class Box:
             # As qemu does for Malta. The kernel would otherwise spin for entropy.
             self.host.run("fdtput", "--type=bx", "dtb", "/chosen", "rng-seed", *os.urandom(32).hex(" ").split())
         boots = self.console().count(UP)
-        self.qemu = self.host.spawn("console", self.board.qemu, *words, "-append", kernel, pass_fds=self.taps)
+        words = [self.board.qemu, *words, "-append", kernel]
+        self.qemu = self.host.spawn("console", *words, pass_fds=self.taps, start_new_session=True)
+        # A real router has a CPU of its own. Linux shares a busy one among sessions, if it has this file.
+        with contextlib.suppress(OSError):
+            Path(f"/proc/{self.qemu.pid}/autogroup").write_text(str(NICE))
         until("the router boots", lambda: self.is_on() and self.console().count(UP) > boots, BOOT_SECONDS, pause=0.2)
         until("the router has a shell", lambda: self.pc.space.listens(SHELL_PORT, ADDRESS))
         expect(self.sh("date +%Y") == "1970", "the router knows the time when it boots")
@@ -92,6 +102,10 @@ class Box:
         """The kernel gets no notice. Unlike SIGKILL, this lets qemu store what the flash has already confirmed."""
         self.qemu.terminate()
         self.qemu.wait()
+        # Their readers would wait in vain. Some are closed already.
+        for shell in list(self.shells):
+            with contextlib.suppress(OSError):
+                shell.shutdown(socket.SHUT_RD)
 
     def is_on(self) -> bool:
         """Fails if it is not."""
@@ -104,7 +118,7 @@ class Box:
 
     def open(self, script: str, seconds: float | None = None) -> Socket:
         """Runs it as root in a new shell. The socket has its output, and then a line with its exit code."""
-        shell = self.pc.space.connect(SHELL_PORT, ADDRESS, seconds)
+        self.shells.add(shell := self.pc.space.connect(SHELL_PORT, ADDRESS, seconds))
         shell.sendall(f"({script}\n) </dev/null 2>&1; printf '\\n%s' $?; exit\n".encode())
         return shell
 
@@ -134,10 +148,22 @@ class Box:
         self.sh("/etc/init.d/warren start")
         refused = re.findall(r".* is left out: .*", self.console())
         expect(not refused, f"the service refuses options: {refused}")
+        return self.find_node()
+
+    def find_node(self) -> str:
+        """Waits until the service answers, also after a boot. Returns its peer ID."""
         tries = f"$(seq {checks.patience // 4:.0f})"
         answer = self.sh(f"for _ in {tries}; do sleep 1; warren ctl --json status && exit; done")
         self.pid = int(self.sh("for pid in $(pidof warren); do [ -O /proc/$pid ] || echo $pid; done"))
         return re.findall(r'"peerId":"(\w+)"', answer)[0]
+
+    def control(self) -> Socket:
+        """A connection to the node's control socket."""
+        self.shells.add(shell := self.pc.space.connect(SHELL_PORT, ADDRESS))
+        shell.sendall(f"echo; exec /lab/nc.openbsd -U {CONTROL}\n".encode())
+        # Until then, the shell would read what is meant for the node.
+        shell.recv(1)
+        return shell
 
     def set_clock(self) -> None:
         """As ntpd does."""
@@ -163,6 +189,17 @@ class Box:
         # The kernel adds to this count in steps of 1 MB, so it can be less than what the queues hold.
         pages = sum(map(int, re.findall(r" mem (\d+)", text)))
         return Memory(node, sizes["Rss"], max(4 * pages, queued), queued, sizes["MemAvailable"])
+
+
+def online(lab: Lab, arguments: argparse.Namespace, bundle: str, internet: Internet) -> tuple[Box, Line]:
+    """A router with a public address, and the line of its provider."""
+    provider = Space()
+    line = internet.connect(provider, is_recorded=False)
+    provider.forward()
+    provider.ip("route add default dev wan")
+    box = Box(lab, arguments, bundle, Lan(provider, internet.networks()[0].rstrip(".")))
+    internet.routes[packed(box.public)] = line
+    return box, line
 
 
 def last_line(*command: str | Path) -> str:

@@ -52,6 +52,8 @@ def make(host: Machine[Network], board: Board, tree: Path, warren: str, openwrt:
     install(HERE / "guest/init", root / "lab/init")
     for program in ("nft", "dropbear"):
         add_linked(host, tree, root, tree / "usr/sbin" / program, f"lab/{program}")
+    # Unlike busybox's, it connects to Unix sockets.
+    add_linked(host, tree, root, tree / "bin/nc.openbsd", "lab/nc.openbsd")
     host.run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "ssh-key")
     install(folder / "ssh-key.pub", root / "root/.ssh/authorized_keys")
     add_package(root, warren)

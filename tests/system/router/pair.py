@@ -4,15 +4,14 @@ import argparse
 import re
 import time
 
-from box import Box
+from box import Box, online
 from pylab import script
 from pylab.checks import check, expect, until
 from pylab.homes import Home
-from pylab.internet import Internet, packed
+from pylab.internet import Internet
 from pylab.machines import CARRIERS
 from pylab.mainline import Dht
 from pylab.nodes import Node
-from pylab.spaces import Lan, Space
 
 ROOM = "family"
 # For so long after a boot, the node is online in 1970.
@@ -20,13 +19,9 @@ NTP_SECONDS = 15
 
 
 def play(arguments: argparse.Namespace) -> bool:
-    internet, provider = Internet(), Space()
-    line = internet.connect(provider, is_recorded=False)
-    provider.forward()
-    provider.ip("route add default dev wan")
+    internet = Internet()
     with script.lab(arguments) as lab:
-        box = Box(lab, arguments, "router", Lan(provider, internet.networks()[0].rstrip(".")))
-        internet.routes[packed(box.public)] = line
+        box, line = online(lab, arguments, "router", internet)
         home = Home(internet, "port-restricted", is_recorded=False)
         if arguments.through == "dht":
             dht = Dht(internet)

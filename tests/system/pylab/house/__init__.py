@@ -89,6 +89,14 @@ class HomeAssistant:
     def state(self, entity: str) -> str | None:
         return (self.ask(f"api/states/{entity}") or {}).get("state")
 
+    def switch(self, state: str) -> bool:
+        """A lamp's state changes only when zigbee2mqtt says so."""
+        self.ask(f"api/services/light/turn_{state}", {"entity_id": LAMP})
+        return self.state(LAMP) == state
+
+    def has_all_of(self, zigbee: "Zigbee") -> bool:
+        return 0 < zigbee.entities() == sum(state != "unavailable" for state in self.states().values())
+
     def add_camera(self, machine: Machine[Network], seconds: float | None = None) -> None:
         """Announces a camera at the broker of that machine."""
         topic, camera = "homeassistant/image/door/config", json.dumps({"name": "door", "image_topic": "camera/door"})

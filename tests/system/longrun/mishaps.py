@@ -1,0 +1,244 @@
+"""Three homes go through upgrades, pulled plugs and wrong clocks. Nothing acknowledged is lost, and memory is level.
+
+  home    NAT                    nodes                    beside them
+  flat    port-restricted        ada, nas (first 0.2)     Home Assistant, a phone with the member page
+  cabin   random ports           pi and shed (first 0.3)  zigbee2mqtt
+  office  the router in qemu     router, desk
+
+They have no relay, and meet in the lab's mainline DHT. README.md beside this file says what happens to them, what is
+judged, and what the run needs.
+"""
+
+import argparse
+import functools
+import itertools
+import os
+import random
+import shutil
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import drives
+import errands
+from clock import DAY, HOUR
+from ledger import Reader
+from phone import ROOMS, WEB_PORT
+from pylab import house, mqtt, script
+from pylab.checks import expect, soon
+from pylab.spaces import Space
+from residents import CHANNELS, FAKETIME, Computer, Resident, Router
+from router import box, firmware
+from router.boards import BOARDS
+from samples import Level
+from town import KINDS, Town
+from uses import DEVICES
+
+NEEDED = ["npm", "micromamba", "chromedriver", "chromium", "mosquitto_pub", *firmware.TOOLS]
+RELEASES = {"v02": "ade20ac", "v03": "05a555ea"}
+# In seconds. The last one counts as a clock that is not set.
+OFFSETS = [3 * HOUR, -3 * HOUR, 400 * DAY, -20 * DAY, -3650 * DAY]
+# The least and the most seconds for which a plug is out, a clock is wrong, and nothing happens.
+SPELL = (20, 60)
+SAMPLE_SECONDS = 30
+# In a shorter run, bounded tables are still filling.
+LEVEL_SECONDS = 2 * HOUR
+LEVELS = {"heap_less_history": Level(), "descriptors": Level(slack=1), "files": Level(is_peak=True, slack=1)}
+
+Mishap = Callable[[], None]
+
+
+class Mishaps(Town):
+    def __init__(self, folder: Path, arguments: argparse.Namespace) -> None:
+        super().__init__(folder, arguments.warren, 60 * arguments.minutes, {n: KINDS[n] for n in ("flat", "cabin")})
+        self.arguments, self.chance = arguments, random.Random(arguments.seed)
+        self.offsets = itertools.cycle(self.chance.sample(OFFSETS, len(OFFSETS)))
+        # Overdue lines, for which the run does not wait a second time.
+        self.reported: set[str] = set()
+
+    def move_in(self) -> None:
+        """0.2 founds the room `family`."""
+        arguments, (flat, cabin), dht = self.arguments, self.homes.values(), self.dht.options(False)
+        office, line = box.online(self, arguments, "full", self.dht.internet)
+        line.unreachable |= self.dht.dead
+        office.pc.space.ip(f"route add default via {box.ADDRESS}")
+        office.boot()
+        office.set_clock()
+
+        def computer(name: str, space: Space, warren: str | None, *options: str) -> Computer:
+            return Computer(self, self.machine(name, space, warren), *options)
+
+        broker = [*dht, *mqtt.broker("homes")]
+        self.ada = ada = computer("ada", flat.host, None, *broker, "--web", f"0.0.0.0:{WEB_PORT}")
+        self.nas = nas = computer("nas", flat.lan.host(), arguments.v02)
+        self.pi = pi = computer("pi", cabin.host, arguments.v03, *broker)
+        self.shed = shed = computer("shed", cabin.lan.host(), arguments.v03, *dht)
+        self.desk = desk = computer("desk", office.pc.space, None, *broker)
+        self.router = router = Router(self, office)
+        self.residents: list[Resident] = [ada, nas, pi, shed, desk, router]
+        # These run through the second half, in which their memory is judged.
+        self.lasting: list[Resident] = [ada, pi, desk, router]
+        nas.move_in()
+        ada.move_in(nas.node.ok("invite", room="family", role="owner")["invitation"])
+        ada.node.meet("family", nas.node)
+        for guest in pi, desk, shed, router:
+            guest.move_in(*map(ada.node.invite, ["family", "homes"] if guest in (pi, desk) else ["family"]))
+        for room in ROOMS:
+            ada.node.meet(room, *(resident.node for resident in self.residents[1:]))
+        ada.node.meet("homes", pi.node, desk.node)
+
+    def furnish(self) -> None:
+        brokers, programs = [self.ada, self.pi, self.desk], house.installed()
+        for broker in brokers:
+            errands.session(self, broker)
+        errands.cursor(self, self.ada)
+        os.nice(-box.NICE)
+        self.hass = house.HomeAssistant(self.ada.machine, programs)
+        self.zigbee = house.Zigbee(self.pi.machine, programs, DEVICES)
+        errands.switch_lamp(self.hass, self.zigbee)
+        phone = errands.ScrollingPhone(self, self.ada.node.invite("family"))
+        os.nice(box.NICE)
+        self.errands = {one: errands.Errands(self, one, self.residents, phone) for one in self.residents}
+        self.retained = errands.Retained(self, brokers)
+        self.repeat("the samples", SAMPLE_SECONDS, self.sample)
+
+    def sample(self) -> None:
+        for resident in self.lasting:
+            if resident.is_up and not resident.is_old:
+                with resident.unless_off():
+                    self.samples.add(self.now(), resident.name, 0, resident.sample())
+
+    def pause(self) -> None:
+        time.sleep(self.chance.uniform(*SPELL))
+
+    def upgrade(self) -> None:
+        for computer in self.chance.sample([self.nas, self.pi, self.shed], 3):
+            time.sleep(max(self.seconds / 36, errands.PAUSE))
+            self.say(f"{computer.name} is upgraded")
+            computer.upgrade()
+            errands.cursor(self, computer)
+
+    def cut(self, *residents: Resident) -> None:
+        """Each loses its power right after acknowledgements of which no other node has heard."""
+        for resident in residents:
+            own, brokers = self.errands[resident], [one for one in self.retained.brokers if one is resident]
+            kinds = [*own.kinds, *(functools.partial(self.retained.write_at, broker) for broker in brokers)]
+            self.say(f"{resident.name} loses its power")
+            resident.pull_cable()
+            self.attempt("last words", functools.partial(own.run, *self.chance.sample(kinds, len(kinds))))
+            resident.pull_plug()
+        self.pause()
+        for resident in residents:
+            if isinstance(resident, Computer) and self.chance.random() < 0.5:
+                resident.set_clock(next(self.offsets))
+            resident.boot()
+            self.say(f"{resident.name} is back, and its clock is off by {resident.offset / HOUR:+,.0f} h")
+        self.correct_clocks()
+
+    def mislead(self, resident: Resident) -> None:
+        resident.set_clock(next(self.offsets))
+        self.say(f"the clock of {resident.name} jumps by {resident.offset / HOUR:+,.0f} h")
+        self.correct_clocks()
+
+    def correct_clocks(self) -> None:
+        for resident in self.residents:
+            if resident.offset:
+                self.pause()
+                resident.set_clock(0)
+                self.say(f"the clock of {resident.name} is right")
+
+    def mishaps(self) -> Iterator[Mishap]:
+        """The first five happen even in the shortest run."""
+        cut, mislead = (functools.partial(functools.partial, mishap) for mishap in (self.cut, self.mislead))
+        homes = [cut(self.pi, self.shed), cut(self.ada, self.nas), cut(self.router)]
+        always = [cut(self.nas), cut(self.shed), *map(mislead, self.residents)]
+        early = [*homes, cut(self.ada), cut(self.pi)]
+        yield self.upgrade
+        yield from self.chance.sample([*homes, mislead(self.chance.choice(self.residents))], 4)
+        while self.now() < self.seconds:
+            # The last restart of a lasting node has to be over at half time.
+            yield self.chance.choice(always + 3 * early if self.now() < 0.42 * self.seconds else always)
+
+    def recover(self) -> None:
+        """All has to arrive before the next mishap, whose restart could hide that something was stuck."""
+        began, readers = time.monotonic(), [reader for reader in self.ledger.readers if reader.judged]
+        self.attempt("the lamp", lambda: errands.switch_lamp(self.hass, self.zigbee))
+
+        def overdue() -> dict[Reader, list[str]]:
+            lacks = {one: [text for text in one.missing(began) if text not in self.reported] for one in readers}
+            return {reader: texts for reader, texts in lacks.items() if texts}
+
+        if soon(lambda: not overdue(), self.arguments.patience, pause=3):
+            self.say(f"all has arrived after {time.monotonic() - began:.0f} s")
+            return
+        for reader, texts in overdue().items():
+            self.check(False, f"after {time.monotonic() - began:.0f} s, {reader.name} lacks {len(texts)}: {texts[:4]}")
+            self.reported.update(texts)
+
+    def audit(self) -> None:
+        """Each node still has every line, also its own, and also those that it has shown before."""
+        for resident in self.residents:
+            reader = self.ledger.reader(f"history of {resident.name}", CHANNELS, ["lost", "doubled"])
+            resident.connect(reader).follow(*ROOMS)
+
+    def story(self) -> None:
+        self.move_in()
+        self.say("the homes have met")
+        self.furnish()
+        self.say(f"all are there; the run takes at least {self.seconds / 60:g} minutes")
+        self.open()
+        for mishap in self.mishaps():
+            mishap()
+            self.recover()
+            time.sleep(self.seconds / 120)
+        self.fall_silent()
+        self.audit()
+        readers = [reader for reader in self.ledger.readers if reader.judged]
+        self.settle(readers, self.arguments.patience, lambda: [look() for look in self.looks])
+        for node in self.nodes:
+            # A crash may have lost lines that were never acknowledged, so a gap without a count is right.
+            gaps = [gap for gap in node.gaps if node.reader.judged and not gap.get("unknown")]
+            self.check(not gaps, f"{node.name} has reported {gaps[:3]}")
+        if self.seconds < LEVEL_SECONDS:
+            print(f"skipped: whether memory is level, which needs {LEVEL_SECONDS // 60} minutes")
+        self.faults += self.samples.growth(LEVELS if self.seconds >= LEVEL_SECONDS else {})
+        self.faults += self.samples.excess("resident_less_history", idle="resident")
+
+
+def add_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--minutes", type=float, default=120, help="after which no mishap begins (default: 120)")
+    parser.add_argument("--seed", type=int, default=1, help="of the mishaps (default: 1)")
+    parser.add_argument("--patience", type=float, default=300, help="seconds for all to arrive (default: 300)")
+    parser.add_argument("--machine", choices=BOARDS, default="arm", help="the router (default: arm)")
+    programs = {"full": "the router's bundle `full`", "v02": "warren 0.2", "v03": "warren 0.3"}
+    for name, text in programs.items():
+        parser.add_argument(f"--{name}", type=script.program, metavar="PATH", help=f"{text} (default: it is built)")
+
+
+def release(commit: str) -> str:
+    older = [str(script.ROOT / "tests/system/interop/older"), "--print"]
+    said = subprocess.check_output(older, env=os.environ | {"WARREN_OLDER": commit}, text=True).strip()
+    if said.startswith("skipped: "):
+        raise script.Skipped(said.removeprefix("skipped: "))
+    return said
+
+
+def run(arguments: argparse.Namespace, folder: Path) -> list[str]:
+    expect(arguments.minutes >= 1, "--minutes must be at least 1")
+    script.need_namespaces(BOARDS[arguments.machine].qemu, *NEEDED)
+    if not FAKETIME:
+        raise script.Skipped("wrong clocks need libfaketime")
+    subprocess.run([script.ROOT / "browser/build"], check=True)
+    drives.keep_mounts_private()
+    # The service's user has to read the firmware.
+    os.umask(0o022)
+    for name in "warren", *RELEASES:
+        # A copy, which no other build replaces during the run.
+        setattr(arguments, name, shutil.copy(getattr(arguments, name) or release(RELEASES[name]), f"{folder}/{name}"))
+    # Nodes close a connection that is silent for seconds, so they and the Internet come before the large programs.
+    os.nice(box.NICE)
+    lab = Mishaps(folder, arguments)
+    lab.play(lab.story)
+    lab.read_logs()
+    return lab.faults
