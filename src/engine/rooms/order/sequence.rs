@@ -227,8 +227,12 @@ impl Sequence {
         !self.held.is_empty()
     }
 
+    /// Whether it begins with a post from before, for which the history of one neighbour is enough. That does not hold for the
+    /// last lines of a run that this node has heard: after a power cut, only their author has them.
     pub(super) fn is_unknown(&self) -> bool {
-        self.next.is_none() && self.held.front().is_some_and(|held| held.post.is_earlier())
+        let lacks_end = |held: &Held| held.post.is_goodbye && held.is_heard && held.missing() > 0;
+        self.next.is_none()
+            && self.held.front().is_some_and(|held| held.post.is_earlier() && !lacks_end(held))
     }
 
     /// Whether a round that began at a time has asked for what the first post waits for: it or a later one was here by then.

@@ -127,6 +127,26 @@ fn all_holes_are_given_up_when_the_author_does_not_have_them() {
 }
 
 #[test]
+fn after_a_restart_the_end_of_a_run_is_not_given_up_because_another_neighbour_lacks_it() {
+    for (has_lines, expected) in [(true, "1 2"), (false, "gap:2")] {
+        let mut before = Test::settled();
+        before.say(START + 1, &[0]);
+        let mut test = Test { author: before.author, ..Test::new() };
+        test.order.ledger = before.order.ledger;
+        let began = Timestamp::from_ms(START + 1);
+        let end = Post::head(test.author, None, began, Place { run: began.bits(), number: 3 });
+        test.order.push(Post { is_goodbye: true, ..end }, false, test.now);
+        test.order.on_compared(Timestamp::END, test.now);
+        assert_eq!(test.turns(), "");
+        match has_lines {
+            true => test.say(START + 1, &[1, 2]),
+            false => test.answer(true),
+        }
+        assert_eq!(test.turns(), expected);
+    }
+}
+
+#[test]
 fn without_the_author_a_hole_is_waited_for_and_longer_while_the_node_is_alone() {
     let mut test = Test::settled();
     test.say(START + 1, &[0, 2]);
