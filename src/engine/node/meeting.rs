@@ -209,14 +209,14 @@ impl Node {
         Some(Place { nat, ipv6, addrs, is_dialable })
     }
 
-    /// Dials a peer where that needs no punch, and begins the punch. A card is hearsay, as an announcement is.
+    /// Dials a peer where that needs no punch, and begins the punch.
     fn reach(&mut self, Reach { peer, place, stage, token, is_trusted }: Reach, now: Instant) {
         let Place { nat: other, ipv6, addrs, .. } = place;
         let own = self.meeting.nat();
         let is_possible = Nat::can_punch(own, other) == Some(true);
         let ipv4 = other.filter(|_| is_possible).map(|nat| quic_multiaddr((nat.ip(), 1).into()));
         let mut punched = vec![ipv4, ipv6];
-        self.connections.on_card(peer, addrs, &mut punched, &mut self.swarm, now);
+        self.connections.on_card(peer, addrs, &mut punched, is_trusted, &mut self.swarm, now);
         let ipv6 = punched[1].as_ref().and_then(|addr| Endpoint::from_quic(addr)?.resolve().ok());
         let other = other.filter(|_| punched[0].is_some());
         logs::debug!("the mainline DHT has a card of {peer}");

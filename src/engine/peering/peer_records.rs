@@ -10,7 +10,11 @@ use super::{
 };
 use crate::{
     base::logs,
-    net::{connections::address_book::Source, scope},
+    net::{
+        connections::address_book::{Book, Source},
+        discovery::hearsay::Hearsay,
+        scope,
+    },
 };
 
 impl Connections {
@@ -27,27 +31,21 @@ impl Connections {
         }
     }
 
-    /// Dials the addresses on a peer's card. Of those to be `punched`, it leaves the ones that may get packets. All are
-    /// hearsay, and count as one dial.
+    /// Dials the addresses on a peer's card. Of those to be `punched`, it leaves the ones that may get packets.
     pub(crate) fn on_card(
         &mut self,
         peer: PeerId,
         addrs: Vec<Multiaddr>,
         punched: &mut [Option<Multiaddr>],
+        is_trusted: bool,
         network: &mut dyn Network,
         now: Instant,
     ) {
         self.book.learn(peer, addrs.iter().cloned(), Source::Dht, now);
-        let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
-        let mut all: Vec<Multiaddr> = punched.iter().flatten().filter(is_public).cloned().collect();
         let mut addrs: Vec<Multiaddr> =
             addrs.into_iter().filter_map(|addr| addr.with_p2p(peer).ok()).collect();
         one_circuit_each(&mut addrs, &self.table);
-        // The first two of a network are left in, and a router may forward only TCP.
-        let at = addrs.iter().position(|addr| !scope::is_quic(addr));
-        all.extend(at.into_iter().chain(0..addrs.len()).map(|at| addrs[at].clone()));
-        all.retain(|addr| self.book.networks().may_dial_peer(addr));
-        self.hearsay.limit(&mut all, |addr| self.book.is_confirmed(peer, addr), now);
+        let all = allowed(&self.book, &self.hearsay, peer, &addrs, punched, is_trusted, now);
         punched.iter_mut().for_each(|addr| drop(addr.take_if(|addr| !all.contains(addr))));
         addrs.retain(|addr| all.contains(addr));
         if !addrs.is_empty()
@@ -55,5 +53,49 @@ impl Connections {
         {
             logs::debug!("{peer} is not dialled at {addrs:?}: {e}");
         }
+    }
+}
+
+/// The addresses of a card that may get packets now. They are hearsay, and count as one dial.
+///
+/// The punch of a member or a contact is exempt. No dial is answered by a home behind a NAT, so dials use up the budget of its
+/// network within a minute, and only a punch can end that.
+fn allowed(
+    book: &Book,
+    hearsay: &Hearsay,
+    peer: PeerId,
+    dialled: &[Multiaddr],
+    punched: &[Option<Multiaddr>],
+    is_trusted: bool,
+    now: Instant,
+) -> Vec<Multiaddr> {
+    let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
+    let mut all: Vec<Multiaddr> = punched.iter().flatten().filter(is_public).cloned().collect();
+    // The first two of a network are left in, and a router may forward only TCP.
+    let at = dialled.iter().position(|addr| !scope::is_quic(addr));
+    all.extend(at.into_iter().chain(0..dialled.len()).map(|at| dialled[at].clone()));
+    all.retain(|addr| book.networks().may_dial_peer(addr));
+    let is_exempt = |addr: &Multiaddr| is_trusted && punched.iter().flatten().any(|one| one == addr);
+    hearsay.limit(&mut all, |addr| is_exempt(addr) || book.is_confirmed(peer, addr), now);
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{net::discovery::limits::HEARSAY_BURST, tests::addr};
+
+    #[test]
+    fn only_a_trusted_punch_goes_on_when_the_dials_of_a_network_are_used_up() {
+        let (peer, now) = (PeerId::random(), Instant::now());
+        let (book, hearsay) = (Book::new(PeerId::random()), Hearsay::default());
+        let (dial, punch) = (addr("/ip4/45.1.1.1/tcp/4001"), addr("/ip4/45.1.1.1/udp/1/quic-v1"));
+        let (dialled, punched) = ([dial.clone()], [Some(punch.clone())]);
+        let card = |is_trusted| allowed(&book, &hearsay, peer, &dialled, &punched, is_trusted, now);
+        for _ in 0..HEARSAY_BURST {
+            assert!(card(true).contains(&dial));
+        }
+        assert_eq!(card(true), [punch]);
+        assert_eq!(card(false), []);
     }
 }

@@ -42,6 +42,15 @@ pub(crate) const GUESS_ROUND: Duration = Duration::from_secs(12);
 /// How long a guess may take. Unit: time. Two rounds of probes, and three from the opened sockets.
 pub(crate) const GUESS_PATIENCE: Duration = Duration::from_secs(30);
 
+/// How long a guess may take while another peer waits for one. Unit: time. Its second round is over by then, and the other
+/// guess can still begin. Calls are repeated in step, so a guess that always misses would otherwise keep the others out.
+pub(crate) const GUESS_TURN: Duration = Duration::from_secs(14);
+
+const _: () = assert!(
+    GUESS_ROUND.as_millis() + PUNCH_PROBING.as_millis() < GUESS_TURN.as_millis()
+        && GUESS_TURN.as_millis() < (APPROACH_GO - APPROACH_OWN_DIAL) as u128 * APPROACH_TICK.as_millis()
+);
+
 const _: () = assert!(
     GUESS_PATIENCE.as_millis() <= (APPROACH_END - APPROACH_GO) as u128 * APPROACH_TICK.as_millis()
         && (APPROACH_GO as u128) * APPROACH_TICK.as_millis() < PUNCH_BACKOFF.as_millis()

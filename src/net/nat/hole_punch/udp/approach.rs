@@ -159,8 +159,13 @@ impl Approaches {
         if let Some(at) = self.0.iter().position(|attempt| attempt.approach.peer == approach.peer) {
             let attempt = &mut self.0[at];
             if attempt.approach.targets().eq(approach.targets()) {
+                approach.may_guess |= attempt.approach.may_guess;
                 attempt.approach = approach;
                 return attempt.schedule.enter(approach.stage);
+            }
+            // A member may also ring as a stranger does, and that card may have lost its addresses as hearsay.
+            if attempt.approach.may_guess && !approach.may_guess {
+                return;
             }
             self.0.remove(at);
         }

@@ -49,7 +49,9 @@ pub struct UdpPunch {
     /// A proposal that waits for the NAT to be known, and until when.
     waiting: Option<(PeerId, Stream, Instant)>,
     /// Peers that are backed off after a punch, and until when.
-    backed_off: FlatMap<PeerId, Instant>,
+    pub(super) backed_off: FlatMap<PeerId, Instant>,
+    /// When the latest guess gives way to another one. Closing the channel ends it.
+    pub(super) turn: Option<(Instant, async_channel::Receiver<()>)>,
     pub(super) budget: PunchBudget,
 }
 
@@ -91,6 +93,7 @@ impl UdpPunch {
             nat: None,
             waiting: None,
             backed_off: FlatMap::default(),
+            turn: None,
             budget: PunchBudget::default(),
         }
     }

@@ -18,7 +18,8 @@ use crate::{
 };
 
 impl UdpPunch {
-    /// Begins a guess, if there is a plan and the budgets allow it now. It ends when the result is dropped.
+    /// Begins a guess, if there is a plan and the budgets allow it now. It ends when the result is dropped, or when
+    /// its turn is over and another peer waits.
     pub(super) fn guess(
         &mut self,
         approach: &Approach,
@@ -28,12 +29,21 @@ impl UdpPunch {
         let (peer, token, own, other) = (approach.peer, approach.token, approach.own?, approach.other?);
         let draw = move || plan(own, other, fastrand::u64(..));
         let Plan { kind, part } = draw().filter(|plan| !matches!(plan.part, Part::Search { .. }))?;
-        let datagrams = self.take_datagrams(peer, now)?;
+        let Some(datagrams) = self.take_datagrams(peer, now) else {
+            if let Some((end, running)) = &self.turn
+                && *end <= now
+                && !self.backed_off.contains_key(&peer)
+            {
+                running.close();
+            }
+            return None;
+        };
         let mappings = match part {
             Part::Open { sockets, .. } => sockets.min(self.budget.allowance(self.nat, now).other),
             _ => 0,
         };
         let (stop, stopped) = async_channel::bounded::<()>(1);
+        self.turn = Some((now + limits::GUESS_TURN, stopped.clone()));
         logs::debug!("punching a path to {peer}");
         self.protocol.spawn(async move {
             let guess = async {

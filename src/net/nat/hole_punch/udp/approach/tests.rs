@@ -1,6 +1,10 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use super::*;
+use crate::net::{
+    protocols::{Streams, streams::Behaviour},
+    transport::quic::{DatagramKind, Transport},
+};
 
 const HOME: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
@@ -70,6 +74,35 @@ fn approaches_are_bounded_and_follow_a_peer_that_moves() {
     assert!(approaches.0.iter().all(|attempt| attempt.approach.peer != all[0].peer));
     let moved = approaches.0.last().expect("an attempt");
     assert_eq!((moved.approach.peer, moved.schedule.go), (all[1].peer, None));
+}
+
+#[test]
+fn a_card_without_trust_does_not_end_the_guess_of_a_member() {
+    let (mut approaches, now) = (Approaches::default(), Instant::now());
+    let trusted = approach(None, independent(HOME, 7));
+    approaches.add(trusted, now);
+    for other in [trusted.other, None] {
+        approaches.add(Approach { other, may_guess: false, ..trusted }, now);
+        let kept = approaches.0.first().map(|attempt| (attempt.approach.other, attempt.approach.may_guess));
+        assert_eq!(kept, Some((trusted.other, true)));
+    }
+}
+
+#[test]
+fn a_guess_gives_way_to_another_peer_after_its_turn() {
+    let (transport, _driver) = Transport::new(&libp2p::identity::Keypair::generate_ed25519()).expect("TLS");
+    // Its tasks are never polled, so it sends nothing.
+    let streams = Streams::new(Behaviour::default().control(), Default::default());
+    let mut udp = UdpPunch::new(&streams, Some(transport.datagrams(DatagramKind::Punch)));
+    let [first, second] =
+        [7, 8].map(|port| approach(Some(Nat::Random { ip: HOME }), independent(Ipv4Addr::LOCALHOST, port)));
+    let now = Instant::now();
+    let running = udp.guess(&first, limits::OPENER_HOPS, now).expect("a guess");
+    let (round, turn) = (limits::GUESS_ROUND, limits::GUESS_TURN);
+    for (asking, later, has_ended) in [(second, round, false), (first, turn, false), (second, turn, true)] {
+        assert!(udp.guess(&asking, limits::OPENER_HOPS, now + later).is_none());
+        assert_eq!(running.is_closed(), has_ended);
+    }
 }
 
 #[test]
