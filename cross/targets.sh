@@ -5,6 +5,7 @@
 #
 # thumb-mode: every armv7 has Thumb-2; the same in ARM code is 38 % larger, and no smaller when packed.
 # -d32: some have only 16 floating point registers, and LLVM would use 32.
+# execute-only: constants stand in the instructions, which repeat, and not in pools at ever different distances.
 # cpubits: on armv7, k256 would compute with words of 64 bits and inline each product, which packs to 4 % more.
 # mips32 instead of mips32r2: Broadcom's and Lantiq's older routers have no more.
 # pre-RA-sched=source: LLVM's scheduler for MIPS makes 4 % more of what packs.
@@ -16,7 +17,7 @@ MIPS='-Ctarget-cpu=mips32 -Ctarget-feature=-mips32r2 -Cllvm-args=-pre-RA-sched=s
 # the padding as a timeout.
 MIPS+=' --cfg=fix_y2038'
 TARGETS="
-armv7-unknown-linux-musleabihf|-Ctarget-feature=+thumb-mode,-d32 --cfg=cpubits=\"32\"|qemu-arm-static -cpu cortex-a7|32-bit ARM routers, Raspberry Pi 2
+armv7-unknown-linux-musleabihf|-Ctarget-feature=+thumb-mode,-d32,+execute-only --cfg=cpubits=\"32\"|qemu-arm-static -cpu cortex-a7|32-bit ARM routers, Raspberry Pi 2
 aarch64-unknown-linux-musl||qemu-aarch64-static -cpu cortex-a53|64-bit ARM routers, Raspberry Pi 3
 arm-unknown-linux-musleabihf||qemu-arm-static -cpu arm1176|Raspberry Pi Zero and 1
 armv5te-unknown-linux-musleabi|-Ctarget-cpu=arm926ej-s|qemu-arm-static -cpu arm926|ARM routers and NAS without FPU
@@ -29,7 +30,7 @@ BUNDLES='minimal router full'
 # Passes of LLVM that shuffle what could stand as it was written, or keep a value in several places. Without them
 # code is no larger, packs 6 % better, and is as fast within the noise.
 LLVM_ARGS='disable-machine-licm disable-machine-cse disable-lsr disable-post-ra grow-region-complexity-budget=0
-split-spill-mode=size disable-constant-hoisting'
+split-spill-mode=default disable-constant-hoisting'
 # A function with more than so many bytes of variables is not inlined. Frames would grow to tens of kilobytes, and the
 # instructions that reach far into a frame are long, and all differ.
 LLVM_ARGS+=' inline-max-stacksize=64'
