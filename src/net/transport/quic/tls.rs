@@ -47,6 +47,7 @@ mod provider;
 #[cfg(test)]
 mod tests;
 mod verifier;
+mod x25519;
 
 use std::sync::Arc;
 
