@@ -21,7 +21,7 @@ pub(super) struct Books {
     committed: Head,
     rooms: BTreeMap<RoomId, Tally>,
     /// The tallies that the open transaction has touched, as they were before.
-    before: BTreeMap<RoomId, Option<Tally>>,
+    before: Vec<(RoomId, Option<Tally>)>,
     /// The open transaction has changed a row of any table.
     pub(super) is_changed: bool,
     /// The file has other options than the head.
@@ -194,13 +194,15 @@ impl Books {
     }
 
     pub(super) fn edit(&mut self, room: RoomId) -> &mut Tally {
-        self.before.entry(room).or_insert_with(|| self.rooms.get(&room).cloned());
+        if !self.before.iter().any(|(touched, _)| *touched == room) {
+            self.before.push((room, self.rooms.get(&room).cloned()));
+        }
         self.rooms.entry(room).or_default()
     }
 
     pub(super) fn remove(&mut self, room: RoomId) {
-        let tally = self.rooms.remove(&room);
-        self.before.entry(room).or_insert(tally);
+        self.edit(room);
+        self.rooms.remove(&room);
     }
 
     pub(super) fn share(&self, sql: &Sql<'_>, room: RoomId, id: ShareId) -> Result<Share> {

@@ -1,6 +1,6 @@
 //! The runs of authors, which outlive their messages.
 
-use std::collections::BTreeSet;
+use std::collections::BinaryHeap;
 
 use libp2p::PeerId;
 
@@ -78,7 +78,7 @@ impl Work<'_> {
                                  WHERE room = ? AND changed > ? ORDER BY changed";
         const BY_PERIOD: &str =
             "SELECT changed, said, author, run FROM runs INDEXED BY by_period WHERE room = ? AND period >= ?";
-        let (after, mut page) = (signed(after), BTreeSet::new());
+        let (after, mut page) = (signed(after), BinaryHeap::new());
         let (mut patience, mut is_sorted) = (2 * QUERY_RUNS as u64, true);
         loop {
             let (text, from) = if is_sorted { (BY_CHANGE, after) } else { (BY_PERIOD, period_of(since)) };
@@ -87,10 +87,10 @@ impl Work<'_> {
             self.sql.each(text, &[&room, &from], &mut |row| {
                 let [changed, said, author, run] = numbers_of(row)?;
                 if changed > after && said >= since {
-                    page.insert([changed, author, run]);
+                    page.push([changed, author, run]);
                 }
                 if page.len() > QUERY_RUNS + 1 {
-                    page.pop_last();
+                    page.pop();
                 }
                 left -= 1;
                 Ok(left > 0 && !(is_sorted && page.len() > QUERY_RUNS))
@@ -101,6 +101,7 @@ impl Work<'_> {
             (patience, is_sorted) = (2 * patience, !is_sorted);
         }
         let next = (page.len() > QUERY_RUNS).then(Timestamp::default);
+        let page = page.into_sorted_vec();
         let mut ids = page.into_iter().take(QUERY_RUNS).map(|[_, author, run]| (author as u64, run as u64));
         Ok(Found { runs: self.runs(room, &mut ids)?, next, ..Found::default() })
     }
