@@ -210,7 +210,7 @@ impl Invitation {
         let parameters = decode_percent(parameters).unwrap_or_else(|| parameters.into());
         // Its end is lost: it must not become an invitation to a public room of that name.
         let is_private =
-            |parameter: &str| parameter.split(|c: char| !c.is_alphanumeric()).next() == Some("p");
+            |parameter: &str| parameter.split(|c: char| !c.is_ascii_alphanumeric()).next() == Some("p");
         if secret.is_none()
             && (public.ends_with('?') && parameters.is_empty() || parameters.split('&').any(is_private))
         {

@@ -27,7 +27,7 @@ pub struct ConfigSource {
 }
 
 /// The options of the program. A node cannot read them, but it can have them turned into settings again.
-pub(crate) trait Options: Any + fmt::Debug + Send + Sync + RefUnwindSafe {
+pub(crate) trait Options: Any + Send + Sync + RefUnwindSafe {
     /// Reads the files from the disk again. The command line still takes precedence.
     fn read_again(&self) -> Result<Config, ConfigError>;
 
@@ -37,6 +37,13 @@ pub(crate) trait Options: Any + fmt::Debug + Send + Sync + RefUnwindSafe {
 
     /// Gives the names in the options the meaning that they have in this list. Returns whether there are any.
     fn set_contacts(&self, list: &ContactList, config: &mut Config) -> bool;
+}
+
+/// The `Config` shows what the options mean. As a supertrait, `Debug` would be in every program, although none calls it.
+impl fmt::Debug for dyn Options {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Options").finish_non_exhaustive()
+    }
 }
 
 impl ConfigSource {
