@@ -50,7 +50,7 @@ class Tables(unittest.TestCase):
 
     def test_each_mode_has_its_options_and_each_option_of_warren_is_there_or_left_out_by_name(self):
         for mode in ("run", "relay"):
-            text = subprocess.run([WARREN, mode, "--help"], capture_output=True, text=True, check=True).stdout
+            text = subprocess.run([WARREN, mode, "--help-all"], capture_output=True, text=True, check=True).stdout
             options = set(re.findall(r"^\s+(?:-\w, )?--([a-z0-9-]+)", text, re.M))
             self.assertGreater(len(options), 20, text)
             written = {name for modes, names in table().values() if modes in ("both", mode) for name in names}

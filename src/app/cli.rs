@@ -71,7 +71,7 @@ fn part_ssh(args: &[String]) -> (Vec<String>, Vec<String>) {
     let (mut ours, mut theirs, mut rest) = (args[..1].to_vec(), vec!["--".to_owned()], &args[1..]);
     while let Some(word) = rest.first() {
         let (list, count) = match word.as_str() {
-            "-h" | "--help" | "--mainline" => (&mut ours, 1),
+            "-h" | "--help" | "--help-all" | "--mainline" => (&mut ours, 1),
             long if long.starts_with("--") && long.len() > 2 => {
                 (&mut ours, if long.contains('=') { 1 } else { 2 })
             }

@@ -77,7 +77,7 @@ const CTL: Grammar = Grammar {
     ..Ctl::GRAMMAR
 };
 
-/// What the help has first. The others follow in the order of their tables.
+/// What the man page and each group of the help have first. The others follow in the order of their tables.
 const EVERYDAY: [&str; 10] =
     ["run", "invite", "join", "pair", "allow", "ssh", "send-file", "files", "msg", "status"];
 

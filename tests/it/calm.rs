@@ -62,6 +62,16 @@ fn a_file_has_a_bar_while_it_is_sent() {
 fn the_help_begins_with_the_everyday_commands() {
     let help = finish(&Dir::new(), &["--help"]).stdout;
     let (_, commands) = help.split_once("\nCommands:\n").expect("a list");
-    let names: Vec<&str> = commands.lines().filter_map(|line| line.split_whitespace().next()).collect();
-    assert_eq!(names[..3], ["run", "invite", "join"]);
+    let words: Vec<&str> = commands.split_whitespace().collect();
+    assert_eq!(words[..4], ["Rooms", "run,", "invite,", "join,"]);
+}
+
+#[test]
+fn the_help_of_a_node_has_only_the_everyday_options() {
+    let help = finish(&Dir::new(), &["run", "--help"]).stdout;
+    for option in ["--room", "--nick", "--state-dir", "--help-all"] {
+        assert!(help.contains(option), "{help}");
+    }
+    assert_eq!(help.contains("--mainline"), cfg!(feature = "mainline"), "{help}");
+    assert!(!help.contains("--mesh-degree"), "{help}");
 }

@@ -281,17 +281,22 @@ fn help_mentions_every_option() {
         for help in &["--help", "-h", "help"][..helps] {
             let ended = finish(&dir, &[&subcommand, help]);
             assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""), "{subcommand} {help}");
-            for option in &options {
-                assert!(ended.stdout.contains(&format!("--{option}")), "{subcommand} {help}: {option}");
-            }
+            assert!(ended.stdout.starts_with(&format!("Usage: warren {subcommand} ")), "{subcommand} {help}");
+        }
+        let ended = finish(&dir, &[&subcommand, "--help-all"]);
+        assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""), "{subcommand}");
+        for option in &options {
+            assert!(ended.stdout.contains(&format!("--{option}")), "{subcommand}: {option}");
         }
     }
-    for words in [&["--help"][..], &["help"], &["-h"]] {
-        let ended = finish(&dir, words);
-        assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""), "{words:?}");
+    for word in ["--help", "help", "-h", "--help-all"] {
+        let ended = finish(&dir, &[word]);
+        assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""), "{word}");
         for subcommand in ["run", "relay", "id", "nat", "ctl"] {
-            let is_row = |line: &str| line.trim_start().starts_with(subcommand);
-            assert!(ended.stdout.lines().any(is_row), "{words:?}: {subcommand}");
+            assert!(
+                ended.stdout.split([' ', ',', '\n']).any(|name| name == subcommand),
+                "{word}: {subcommand}"
+            );
         }
     }
 }

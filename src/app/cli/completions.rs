@@ -58,7 +58,7 @@ pub(crate) fn proposals(root: Grammar, words: &[String]) -> String {
     for option in line.grammar.options().filter(|option| option.missing.is_none()) {
         lines += &format!("--{}\t{}\n", option.name(), brief(option.help));
     }
-    lines + "--help\tshow the options\n"
+    lines + "--help\tshow the everyday options\n--help-all\tshow all options\n"
 }
 
 fn values(spec: &Spec, grammar: &Grammar) -> String {

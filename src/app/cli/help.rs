@@ -13,17 +13,38 @@ const INDENT: usize = 26;
 /// Columns of the help.
 const WIDTH: usize = 80;
 
+/// Lines of `--help`. A terminal has 24, and the next prompt takes one.
+const HEIGHT: usize = 23;
+
+/// The headings of the commands of `warren` and `warren ctl`. The last group has all that no other group names.
+const GROUPS: [(&str, &str); 6] = [
+    ("Rooms", "run invite join leave rooms nick page"),
+    ("Messages", "send reply edit delete outbox attach save history search export msg inbox mute"),
+    ("Private rooms", "members rename remove recovery-code recover"),
+    ("Other machines", "pair allow contacts ssh forward send-file files whois"),
+    ("Scripts", "pub sub listen serve ask ctl completions"),
+    ("Node and network", ""),
+];
+
 /// What the program's own help ends with.
 const EXAMPLES: &str = "
 Examples:
   warren run --nick ada   chat; /private family makes a room, and invites to it
   warren run --room 'warren:family?p&...'
                           join by that invitation, on another machine
+  warren status           show what works, and what to do
   warren ssh --help       more about a command
 ";
 
+/// The whole help if it fits a screen or `wants_all`, and otherwise its everyday part.
+///
 /// `name`: the words that lead to the subcommand, as `warren ctl send`.
-pub(super) fn text(name: &str, grammar: &Grammar) -> String {
+pub(super) fn text(name: &str, grammar: &Grammar, wants_all: bool) -> String {
+    let whole = page(name, grammar, true);
+    if wants_all || whole.lines().count() <= HEIGHT { whole } else { page(name, grammar, false) }
+}
+
+fn page(name: &str, grammar: &Grammar, is_whole: bool) -> String {
     let commands = (grammar.commands)();
     let mut text = format!("Usage: {name} [options]");
     for operand in grammar.operands() {
@@ -40,22 +61,51 @@ pub(super) fn text(name: &str, grammar: &Grammar) -> String {
     for operand in grammar.operands() {
         row(&mut text, &mut heading, operand.field, operand.help);
     }
-    heading = "Options";
+    list_options(&mut text, grammar, is_whole);
+    list_commands(&mut text, &commands, is_whole);
+    if grammar.name.is_empty() { text + EXAMPLES } else { text }
+}
+
+/// The short help has the options that are marked as everyday ones, or all if none is marked.
+fn list_options(text: &mut String, grammar: &Grammar, is_whole: bool) {
+    let has_all = is_whole || grammar.specs.iter().all(|spec| !spec.is_everyday);
+    let mut heading = "Options";
     for spec in grammar.specs.iter().chain(grammar.shared) {
-        if !spec.heading.is_empty() {
+        if is_whole && !spec.heading.is_empty() {
             heading = spec.heading;
         }
-        if !spec.is_hidden && !spec.is_operand && spec.is_in(grammar.mode) {
+        if (has_all || spec.is_everyday) && !spec.is_hidden && !spec.is_operand && spec.is_in(grammar.mode) {
             let short = spec.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
             let value = spec.value.map(|name| format!(" <{name}>")).unwrap_or_default();
-            row(&mut text, &mut heading, &format!("{short}--{}{value}", spec.name()), spec.help);
+            let help = if is_whole { spec.help } else { brief(spec.help) };
+            row(text, &mut heading, &format!("{short}--{}{value}", spec.name()), help);
         }
     }
-    heading = "Commands";
-    for command in &commands {
-        row(&mut text, &mut heading, command.name, brief(command.about));
+    if !is_whole {
+        row(text, &mut heading, "--help-all", "show the whole help, with all options and details");
     }
-    if grammar.name.is_empty() { text + EXAMPLES } else { text }
+}
+
+/// The short help has a row for each group, with the names of the commands that this build has.
+fn list_commands(text: &mut String, commands: &[Grammar], is_whole: bool) {
+    let group = |command: &Grammar| {
+        let named = GROUPS.iter().position(|(_, names)| names.split(' ').any(|name| name == command.name));
+        named.unwrap_or(GROUPS.len() - 1)
+    };
+    let mut heading = "Commands";
+    for (at, &(mut title, _)) in GROUPS.iter().enumerate() {
+        let mut names = Vec::new();
+        for command in commands.iter().filter(|command| group(command) == at) {
+            if is_whole {
+                row(text, &mut title, command.name, brief(command.about));
+            } else if command.missing.is_none() {
+                names.push(command.name);
+            }
+        }
+        if !names.is_empty() {
+            row(text, &mut heading, title, &names.join(", "));
+        }
+    }
 }
 
 /// A description up to its first aside: what stands in brackets, or after a semicolon, a colon or a full stop.

@@ -12,9 +12,7 @@ use crate::engine::settings::error::NotBuilt;
 /// `warren run` or `warren relay`.
 pub(crate) const fn node_grammar(mode: Mode) -> Grammar {
     let (name, about) = match mode {
-        Mode::Run => {
-            ("run", "Join rooms and chat: each line you type is sent to the room, /help lists the commands.")
-        }
+        Mode::Run => ("run", "Join rooms and chat. Type a line to send it, or /help for the commands."),
         Mode::Relay => (
             "relay",
             "Run a public node that helps others connect: it is a bootstrap peer, a STUN server, and a relay \

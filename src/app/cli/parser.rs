@@ -44,7 +44,7 @@ macro_rules! parser {
     (@[$([$field:ident [$($type:tt)+] $($attribute:tt)+])*] [$($greedy:tt)?]) => {
         |words| {
             #[derive(argh::FromArgs)]
-            #[argh(description = "", help_triggers("-h", "--help"))]
+            #[argh(description = "", help_triggers("-h", "--help", "--help-all"))]
             struct Arguments {
                 $(#[argh($($attribute)+, hidden_help)] $field: $($type)+,)*
                 #[argh(positional, hidden_help, $($greedy)?)]

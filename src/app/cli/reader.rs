@@ -19,7 +19,13 @@ impl Grammar {
         let mut line = CommandLine::new(self);
         let why = match line.read(words).and_then(|()| line.check_complete().map_err(Stop::Wrong)) {
             Ok(()) => return Ok(line.into_given()),
-            Err(Stop::Help) => return Err(Exit::Help(help::text(&line.name(), &line.grammar))),
+            Err(Stop::Help) => {
+                return Err(Exit::Help(help::text(
+                    &line.name(),
+                    &line.grammar,
+                    words.contains(&"--help-all"),
+                )));
+            }
             Err(Stop::NoValue(_, why) | Stop::Wrong(why)) => why,
         };
         Err(Exit::Usage(format!("{why}; see '{} --help'", line.name())))
@@ -96,7 +102,8 @@ impl CommandLine {
 
     /// The help is that of the subcommand that the words name, as in `warren help ctl send`.
     fn help(&mut self, words: &[&str]) -> Stop {
-        let mut names = words.iter().skip_while(|word| !matches!(**word, "-h" | "--help" | "help"));
+        let mut names =
+            words.iter().skip_while(|word| !matches!(**word, "-h" | "--help" | "--help-all" | "help"));
         let entered =
             names.try_for_each(|name| self.grammar.command(name).map_or(Ok(()), |next| self.enter(next)));
         entered.err().unwrap_or(Stop::Help)

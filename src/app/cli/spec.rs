@@ -41,6 +41,7 @@ pub(crate) struct Spec {
     pub(super) value: Option<&'static str>,
     pub(super) short: Option<char>,
     pub(super) is_hidden: bool,
+    pub(super) is_everyday: bool,
     only: Option<Mode>,
     pub(super) needs: Needs,
     /// The noun of the feature that this build lacks for it.
@@ -65,6 +66,7 @@ pub(crate) const fn switch() -> Spec {
         value: None,
         short: None,
         is_hidden: false,
+        is_everyday: false,
         only: None,
         needs: Needs::Start,
         missing: None,
@@ -143,7 +145,12 @@ impl Spec {
         if feature.is_built { self } else { Spec { missing: Some(feature.noun), ..self.hidden() } }
     }
 
-    /// The man page lists the option, and `--help` does not.
+    /// `--help` lists the option even where it leaves others to `--help-all`.
+    pub(super) const fn everyday(self) -> Self {
+        Spec { is_everyday: true, ..self }
+    }
+
+    /// The man page lists the option, and the help does not.
     pub(super) const fn hidden(self) -> Self {
         Spec { is_hidden: true, ..self }
     }

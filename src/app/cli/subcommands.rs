@@ -144,10 +144,10 @@ arguments! {
     /// print the node's JSON lines
     json: bool = switch();
 
-    /// contact, nickname or peer ID of another node to ask, whose operator this one is
+    /// ask another node, as its operator; give a contact, a nickname or a peer ID
     peer: Option<String> = value("peer");
 
-    /// ask all nodes of the fleet, and name those that do not answer
+    /// ask all nodes of the fleet; those that do not answer are named
     all: bool = switch();
 
     /// how long to wait for an answer (default: 30 s; with --all 2.5 s)
@@ -164,25 +164,25 @@ arguments_with_peers! {
     room: Option<String> = value("name");
 
     /// let members keep the message for as long as it is the last one of its subject; an empty one deletes it
-    retain: bool = switch();
+    retain: bool = switch().everyday();
 
     /// send what is in this file, or with - in standard input, as one message; with a subject up to 16 MiB
-    file: Option<String> = value("path");
+    file: Option<String> = value("path").everyday();
 
     /// how long to wait until a peer, or another client of the same node, is in the room (default: 30 s)
-    wait: Option<String> = value("seconds");
+    wait: Option<String> = value("seconds").everyday();
 
-    /// wait for no receiver: the running node keeps the messages, and members fetch them later
-    queue: bool = switch();
+    /// leave the messages with the running node; it waits for no receiver, and members fetch them later
+    queue: bool = switch().everyday();
 
-    /// report each line that cannot be sent, and go on with the next one
-    keep_going: bool = switch();
+    /// report each line that cannot be sent, and go on
+    keep_going: bool = switch().everyday();
 
     /// read the lines as `warren sub --escape` prints them
     escape: bool = switch();
 
     /// print the node's answers as JSON lines
-    json: bool = switch();
+    json: bool = switch().everyday();
 
     ..PEER_OPTIONS;
 
@@ -206,31 +206,31 @@ arguments_with_peers! {
     room: Option<String> = value("name");
 
     /// end after so many messages
-    count: Option<String> = value("count").short('n');
+    count: Option<String> = value("count").short('n').everyday();
 
     /// end after this time; the exit code is 1 if fewer messages than --count came
-    timeout: Option<String> = value("seconds");
+    timeout: Option<String> = value("seconds").everyday();
 
     /// begin with what was said since then, as 2h, 3d or 30m ago
-    since: Option<String> = value("time");
+    since: Option<String> = value("time").everyday();
 
     /// begin with the last message of each subject, if it was sent with --retain
-    last: bool = switch();
+    last: bool = switch().everyday();
 
     /// note in this file what was printed, and go on from there if it exists; then --since and --last have no effect
-    cursor: Option<String> = value("path");
+    cursor: Option<String> = value("path").everyday();
 
-    /// print room and author even if the output is not a terminal
-    names: bool = switch();
+    /// print room and author, even into a pipe or a file
+    names: bool = switch().everyday();
 
-    /// print only what was sent, byte for byte, without line ends
-    raw: bool = switch();
+    /// print exactly the bytes that were sent; no line ends are added
+    raw: bool = switch().everyday();
 
     /// print each message as a line that loses nothing, with the backslash escapes of `printf %b`
     escape: bool = switch();
 
-    /// print JSON lines, with the texts as their authors wrote them
-    json: bool = switch();
+    /// print JSON lines; the texts are as their authors wrote them
+    json: bool = switch().everyday();
 
     ..PEER_OPTIONS;
 
@@ -278,25 +278,25 @@ arguments! {
     struct Pair = subcommand("pair").needs(features::PAIRING).with_help_word();
 
     /// what to call the other machine (default: its nickname or host name)
-    name: Option<String> = value("name");
+    name: Option<String> = value("name").everyday();
 
-    /// what it may use here: a port as 22 or 53/udp, files, or operator; may be repeated
-    allow: Vec<String> = value("right");
+    /// give it a right, as 22, 53/udp, files or operator; may be repeated
+    allow: Vec<String> = value("right").everyday();
 
     /// also admit it to this private room, which is made if there is none of that name
-    room: Option<String> = value("name");
+    room: Option<String> = value("name").everyday();
 
-    /// its name in that room: a person, as ada, or a device, as ada/phone
-    r#as: Option<String> = value("name");
+    /// its name in that room, as ada or ada/phone
+    r#as: Option<String> = value("name").everyday();
 
     /// how long to wait for it, at most 600 (default: 600; with a code 60)
     wait: Option<String> = value("seconds");
 
     /// address of a peer to connect to, such as a relay that both use; may be repeated
-    bootstrap: Vec<String> = value("multiaddr");
+    bootstrap: Vec<String> = value("multiaddr").everyday();
 
     /// find the other machine through BitTorrent's mainline DHT, now and later, without being asked
-    mainline: bool = switch().needs(features::MAINLINE);
+    mainline: bool = switch().needs(features::MAINLINE).everyday();
 
     /// if this command runs a node, enter that DHT by this node instead of the built-in ones; may be repeated
     mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);

@@ -10,20 +10,19 @@ options! {
     ["Common options"]
 
     /// port to listen on, at all interfaces (default: 4001)
-    port: Option<String> = value("port").short('p').only(Mode::Relay);
+    port: Option<String> = value("port").short('p').only(Mode::Relay).everyday();
 
     /// room to join, or an invitation; may be repeated, typed lines go to the first (default: lobby; none for a relay)
-    room: Vec<String> = value("name").short('c').reloads();
+    room: Vec<String> = value("name").short('c').reloads().everyday();
 
     /// nickname (default: the end of the peer ID)
-    nick: Option<String> = value("name").reloads();
+    nick: Option<String> = value("name").reloads().everyday();
 
-    /// address of a bootstrap peer, to connect and reconnect to; may be repeated
-    bootstrap: Vec<String> = value("multiaddr").short('b').reloads();
+    /// address of a peer to connect and reconnect to; may be repeated
+    bootstrap: Vec<String> = value("multiaddr").short('b').reloads().everyday();
 
-    /// IP address and port at which to serve a web page that shows and controls this node, as 127.0.0.1:8080 (default:
-    /// none)
-    web: Option<String> = value("addr").needs(features::WEB);
+    /// serve the node's web page there, as 127.0.0.1:8080; the page shows and controls this node (default: none)
+    web: Option<String> = value("addr").needs(features::WEB).everyday();
 
     /// host name of that page, as raspberrypi.local, or the URL of a proxy in front of it; may be repeated
     web_host: Vec<String> = value("name").needs(features::WEB);
@@ -31,21 +30,21 @@ options! {
     /// let that page pair and grant rights from other machines, too (default: only from loopback)
     web_grants: bool = switch().needs(features::PAIRING);
 
-    /// do not read standard input: run until a signal stops the node
-    no_stdin: bool = switch();
+    /// run as a service, until a signal stops the node; standard input is not read
+    no_stdin: bool = switch().everyday();
 
-    /// keep nickname, rooms and conversation for the next start (default: only at a terminal)
-    remember: bool = switch().only(Mode::Run).needs(features::HISTORY);
+    /// keep nickname, rooms and conversation over restarts (default: only at a terminal)
+    remember: bool = switch().only(Mode::Run).needs(features::HISTORY).everyday();
 
     /// do not keep or use them, even at a terminal
     no_remember: bool = switch().only(Mode::Run);
 
     /// directory for persistent state (default: $XDG_STATE_HOME/warren or ~/.local/state/warren)
-    state_dir: Option<String> = value("dir");
+    state_dir: Option<String> = value("dir").everyday();
 
-    /// file with more options, one per line as `room home`; the command line takes precedence (default of `warren run`:
+    /// file with more options, one a line as `room home`; the command line takes precedence (default of `warren run`:
     /// ~/.config/warren/warren.conf, if it exists)
-    config: Option<String> = value("file");
+    config: Option<String> = value("file").everyday();
 
     /// check the options, the configuration file and the paths in them, report what is wrong, and exit
     check: bool = switch();
@@ -77,15 +76,15 @@ options! {
     /// others can read
     room_file: Option<String> = value("path").reloads();
 
-    /// how long to remember what is said in rooms, for members that were away: as 72h, 3d, 30m, forever or off, which
-    /// keeps 2 minutes for connections that die (default: 72h, or what the history on disk had before)
-    keep: Option<String> = value("time");
+    /// how long to keep messages, as 72h, 90d or forever; members that were away fetch them; even off keeps them
+    /// for 2 minutes, to bridge a broken connection (default: 72h, or what the history on disk had before)
+    keep: Option<String> = value("time").everyday();
 
     /// memory for the history of rooms, as 4M or 512K (default: a 32nd of the memory, from 4M to 256M)
     keep_bytes: Option<String> = value("size");
 
-    /// directory in which the history of rooms outlasts a restart of all members (default: in memory only)
-    history: Option<String> = value("dir").needs(features::HISTORY);
+    /// store the history of rooms in this directory (default: in memory only)
+    history: Option<String> = value("dir").needs(features::HISTORY).everyday();
 
     /// disk space for the history, as 500M or 20G; large values may take as much again (default: as before, or 1G)
     keep_disk: Option<String> = value("size").needs(features::HISTORY);
@@ -154,8 +153,8 @@ options! {
 
     ["Programs and monitoring"]
 
-    /// JSON lines: commands on standard input, events on standard output
-    json: bool = switch();
+    /// read commands and print events as JSON lines; they use standard input and output
+    json: bool = switch().everyday();
 
     /// show only messages that arrive live, none from the history; for bots, on standard output and the
     /// control socket
@@ -177,8 +176,8 @@ options! {
 
     ["MQTT"]
 
-    /// IP address and port at which to serve MQTT, also over WebSocket, as 127.0.0.1:1883 (default: none)
-    mqtt: Option<String> = value("addr").only(Mode::Run).needs(features::MQTT);
+    /// serve MQTT there, as 127.0.0.1:1883; also over WebSocket (default: none)
+    mqtt: Option<String> = value("addr").only(Mode::Run).needs(features::MQTT).everyday();
 
     /// private room whose subjects are the topics of MQTT
     mqtt_room: Option<String> = value("name").only(Mode::Run).needs(features::MQTT);
@@ -200,9 +199,9 @@ options! {
 
     ["Finding and reaching peers"]
 
-    /// find peers through BitTorrent's mainline DHT, so that two homes need no relay; its nodes see this machine's IP
-    /// address
-    mainline: bool = switch().needs(features::MAINLINE);
+    /// find peers in other homes by BitTorrent's public DHT; two homes then need no relay, but the nodes of that
+    /// mainline DHT see this machine's IP address
+    mainline: bool = switch().needs(features::MAINLINE).everyday();
 
     /// node by which to enter that DHT instead of the built-in ones; implies --mainline; may be repeated
     mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
@@ -242,7 +241,7 @@ options! {
     no_relaying: bool = switch().only(Mode::Run).needs(CommonSettings::RELAYING);
 
     /// send less while idle, as on a SIM card; the node notices a dead link later, and is found more slowly
-    metered: bool = switch().only(Mode::Run);
+    metered: bool = switch().only(Mode::Run).everyday();
 
     ["Sockets"]
 
@@ -286,5 +285,5 @@ options! {
     log_format: Option<String> = value("kind").one_of("full timed plain journal").reloads();
 
     /// log more to standard error: -v info, -vv debug, -vvv trace; RUST_LOG takes precedence
-    verbose: u8 = switch().short('v').reloads();
+    verbose: u8 = switch().short('v').reloads().everyday();
 }

@@ -47,7 +47,7 @@ fn later_options_replace_values_and_extend_lists() {
 #[test]
 fn the_help_of_a_node_fits_a_terminal_and_has_only_its_own_sections() {
     for mode in [Mode::Run, Mode::Relay] {
-        let Err(Exit::Help(help)) = NodeOptions::parse(mode, &["-h"]) else { panic!("no help") };
+        let Err(Exit::Help(help)) = NodeOptions::parse(mode, &["--help-all"]) else { panic!("no help") };
         assert!(help.lines().all(|line| line.len() <= 80), "{help}");
         assert_eq!(help.contains("Limits of the relay:"), mode == Mode::Relay);
         assert!(!help.contains("--secret-key-seed"));
@@ -57,7 +57,7 @@ fn the_help_of_a_node_fits_a_terminal_and_has_only_its_own_sections() {
 #[test]
 fn the_help_of_a_command_that_may_run_a_node_says_how_to_find_peers() {
     for grammar in [Publish::GRAMMAR, Subscribe::GRAMMAR, Forward::GRAMMAR, Ssh::GRAMMAR, Ask::GRAMMAR] {
-        let help = help::text(grammar.name, &grammar);
+        let help = help::text(grammar.name, &grammar, true);
         let (control, mainline) = (features::CONTROL.is_built, features::MAINLINE.is_built);
         assert_eq!(help.contains("--bootstrap"), control, "{help}");
         for option in ["--mainline ", "--mainline-node"] {

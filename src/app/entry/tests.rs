@@ -120,7 +120,7 @@ fn words_for_a_room_or_another_program_are_not_interpreted() {
     assert_eq!(ssh.peer, words("-vv -l --x -tp 22 pi rsync --control d"));
     let serve = Serve::new(&given("serve up --from a --from b -- uptime -p").own);
     assert_eq!((serve.name.as_str(), serve.from, serve.command), ("up", words("a b"), words("uptime -p")));
-    for line in ["help pub", "pub den -h", "--help pub", "pub -h --json", "-h -V pub"] {
+    for line in ["help pub", "pub den -h", "--help pub", "pub -h --json", "-h -V pub", "--help-all pub"] {
         assert!(help(line).starts_with("Usage: warren pub "), "{line}");
     }
 }
@@ -130,7 +130,7 @@ fn each_help_fits_a_terminal_and_has_all_options() {
     let all = all("", WARREN);
     assert!(all.len() > 40);
     for (path, grammar) in all {
-        let (help, info) = (help(&format!("{path} --help")), grammar.info());
+        let (help, info) = (help(&format!("{path} --help-all")), grammar.info());
         assert!(help.lines().all(|line| line.len() <= 80), "{help}");
         let mut names: Vec<&str> = info.flags.iter().map(|flag| flag.long).collect();
         names.extend(info.commands.iter().map(|command| command.name));
@@ -144,6 +144,20 @@ fn each_help_fits_a_terminal_and_has_all_options() {
             from_first_operand.all(|spec| spec.is_operand),
             "warren{path} has an option behind an operand"
         );
+    }
+}
+
+#[test]
+fn each_short_help_fits_a_screen_and_names_all_commands() {
+    for (path, grammar) in all("", WARREN) {
+        let (short, whole) = (help(&format!("{path} --help")), help(&format!("{path} --help-all")));
+        assert!(short.lines().count() < 24 && short.lines().all(|line| line.len() <= 80), "{short}");
+        assert_eq!(short.contains("--help-all"), short != whole, "{short}");
+        let groups = short.split("\n\n").find(|part| part.starts_with("Commands:")).unwrap_or_default();
+        for command in (grammar.commands)().iter().filter(|command| command.missing.is_none()) {
+            let is_named = groups.split([' ', ',', '\n']).any(|word| word == command.name);
+            assert!(is_named, "'{}' in {short}", command.name);
+        }
     }
 }
 

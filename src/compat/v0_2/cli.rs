@@ -64,7 +64,7 @@ pub enum Subcommand {
 #[derive(Debug)]
 pub struct NodeCommand<const IS_RELAY: bool>(pub Box<NodeOptions>);
 
-/// The options of a node, as they were given. `warren run --help` and `warren relay --help` describe them.
+/// The options of a node, as they were given. `warren run --help-all` and `warren relay --help-all` describe them.
 #[derive(Clone, Debug, Default)]
 pub struct NodeOptions {
     pub mode: Mode,

@@ -49,22 +49,24 @@ def flags(warren: Warren, facts: Facts) -> None:
         if warren.run(*words, "--help").returncode == 0:
             facts.note(subject, "--help")
             unlisted = UNLISTED_FLAGS if words in (["run"], ["relay"]) else []
-            facts.note(
-                subject, *filter(None, (probe(warren, words, name) for name in {"-h", *names, *unlisted} - {"--help"}))
-            )
+            names = {"-h", "--help-all", *names, *unlisted} - {"--help"}
+            facts.note(subject, *filter(None, (probe(warren, words, name) for name in names)))
 
 
 def listed(warren: Warren, words: list[str]) -> Iterator[tuple[str, set[str]]]:
-    options, _, commands = warren.run(*words, "--help").stdout.partition("\nCommands:\n")
-    found = re.findall(r"^  (?:(-\w), )?(--[\w-]+)", options, re.MULTILINE)
+    """Up to 0.3, `--help` was the whole help."""
+    text = warren.run(*words, "--help-all").stdout or warren.run(*words, "--help").stdout
+    found = re.findall(r"^  (?:(-\w), )?(--[\w-]+)", text, re.MULTILINE)
     yield " ".join(["warren", *words]), {name for names in found for name in names if name}
-    for command in re.findall(r"^  ([a-z][\w-]*)", commands.split("\n\n")[0], re.MULTILINE):
-        yield from listed(warren, [*words, command])
+    for section in text.split("\n\n"):
+        if not re.match(r".*(Arguments|Options|Examples):", section):
+            for command in re.findall(r"^  ([a-z][\w-]*)", section, re.MULTILINE):
+                yield from listed(warren, [*words, command])
 
 
 def probe(warren: Warren, words: list[str], flag: str) -> str | None:
     """Two unknown flags follow. The parser stumbles over the first after a switch, and else takes it as a value."""
-    if flag == "-h":
+    if flag in ("-h", "--help-all"):
         return flag if warren.run(*words, flag).returncode == 0 else None
     errors = warren.run(*words, flag, "--first", "--second").stderr
     if "--second" in errors or ("--first" in errors and flag in errors.split("--first")[0]):
