@@ -54,7 +54,9 @@ fn options_in(file: &str) -> BTreeMap<String, Vec<String>> {
 /// `src/app/frontend/json.rs` is the one module that knows the schema, so it knows all the names.
 #[test]
 fn the_readme_names_all_of_the_json_schema() {
-    let readme = read("docs/json.md") + &read("docs/json-errors.md") + &read("docs/monitoring.md");
+    let readme = ["docs/json.md", "docs/json-commands.md", "docs/json-errors.md", "docs/monitoring.md"]
+        .map(read)
+        .concat();
     let source = read("src/app/frontend/json/mail.rs") + &read("src/app/frontend/json.rs");
     let source = source.split("#[cfg(test)]").next().expect("what comes before the tests");
     let mut names = Vec::new();

@@ -22,11 +22,14 @@ fn no_name_has_two_rows() {
 
 #[test]
 fn the_docs_have_each_command() {
-    let (_, commands) =
-        include_str!("../../../../docs/json.md").split_once("## Commands").expect("a section");
+    let commands = include_str!("../../../../docs/json-commands.md");
     let names: String = commands.lines().filter_map(|line| line.split('|').nth(1)).collect();
     for row in TABLE {
-        assert!(names.contains(&format!("`{}`", row.name)), "docs/json.md has no row for '{}'", row.name);
+        assert!(
+            names.contains(&format!("`{}`", row.name)),
+            "docs/json-commands.md has no row for '{}'",
+            row.name
+        );
     }
 }
 
