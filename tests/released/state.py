@@ -14,6 +14,7 @@ from pathlib import Path
 
 import sandbox
 import state_0_3
+import state_0_4
 from pylab.checks import Failed, until
 from pylab.nodes import Json
 from sandbox import FOLDER, Node, Warren, at, control
@@ -21,7 +22,7 @@ from scenes.servers import token_of
 
 FIXTURES = Path(__file__).resolve().with_name("state")
 PORTS = {"ada": 4101, "bob": 4102}
-NAMES = [*PORTS, *state_0_3.NAMES]
+NAMES = [*PORTS, *state_0_3.NAMES, *state_0_4.NAMES]
 TEXTS = ["first", "zweite: grüße", "third"]
 RETAINED = {"cellar/temp": "4.5", "door/photo": "/wD/"}
 FILES = {"received.txt": b"it is here\n", "offered.txt": b"it waits for acceptance\n"}
@@ -55,6 +56,8 @@ def make(warren: Warren, fixture: str) -> None:
         node.stop()
     if warren.release >= (0, 3):
         known |= state_0_3.make(warren)
+    if warren.release >= (0, 4):
+        known |= state_0_4.make(warren)
     keep(Path(fixture), known)
 
 
@@ -168,6 +171,8 @@ def find_all(warren: Warren, fixture: Path) -> Iterator[str]:
         node.stop()
     if warren.release >= (0, 3):
         yield from (expect(*finding) for finding in state_0_3.find(warren, known))
+    if warren.release >= (0, 4):
+        yield from (expect(*finding) for finding in state_0_4.find(warren, known))
     for log in FOLDER.glob("*.log"):
         complaints = re.findall(r".*(?:damaged|malformed|cannot be read).*", log.read_text())
         expect(f"complaints of {log.stem}", complaints, [])

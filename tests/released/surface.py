@@ -8,7 +8,20 @@ import facts as fact_files
 import sandbox
 from facts import Facts
 from sandbox import Warren
-from scenes import command_line, contacts, delivery, json_lines, mqtt, mqtt_sessions, networks, servers, tunnels
+from scenes import (
+    command_line,
+    contacts,
+    conversation,
+    delivery,
+    json_lines,
+    members,
+    mqtt,
+    mqtt_sessions,
+    networks,
+    servers,
+    storage,
+    tunnels,
+)
 
 RECORDS = Path(__file__).resolve().with_name("surface")
 
@@ -41,6 +54,14 @@ SCENES: dict[Callable[[Warren, Facts], None], str] = {
     delivery.short_commands: "0.3",
     mqtt_sessions.mqtt_clients: "0.3",
     mqtt_sessions.mqtt_tls: "0.3",
+    conversation.editing: "0.4",
+    conversation.outbox: "0.4",
+    conversation.search: "0.4",
+    members.roster: "0.4",
+    servers.web_hosts: "0.4",
+    storage.queue: "0.4",
+    storage.backups: "0.4",
+    storage.faults: "0.4",
 }
 
 # Scenes mostly wait for their nodes.

@@ -33,7 +33,9 @@ secret-key-seed 1; state-dir /run/state; stun-server stun.example.net:3478; udp-
 batch-texts den; bootstrap meet.example.net:4001; bootstrap quic://192.0.2.7:4001; forward 2222 PEER:22;
 forward 5353/udp PEER:53/udp; keep 1h30m; keep 3 days; keep-bytes 1.5 MB; listen 4001;
 mainline-node dht.example.org:6881; mesh-degree 4; metrics 9464; mqtt 1883 & mqtt-room homes;
-stun-server public; stun-server stun.example.net; web *:8080
+stun-server public; stun-server stun.example.net; web *:8080;
+keep forever; keep 2y; keep-disk 20G; sync always; sync lazy; web 8080 & web-host raspberrypi.local;
+web 8080 & web-host https://chat.example.org
 """
 
 

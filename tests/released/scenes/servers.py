@@ -77,6 +77,21 @@ def web(warren: Warren, facts: Facts) -> None:
     facts.note("web GET /ws on loopback without the token", request(WEB + 1, "/ws", without_token)[0])
 
 
+def web_hosts(warren: Warren, facts: Facts) -> None:
+    site = "https://chat.example.org"
+    ada = Node(warren, "ada", "--web", f"127.0.0.1:{WEB}", "--web-host", site, "--web-host", "pi.local")
+    bearer = {"Authorization": f"Bearer {token_of(ada)}"}
+    hosts = {"of a proxy": "chat.example.org", "in the LAN": f"pi.local:{WEB}", "of others": "a.example"}
+    for case, host in hosts.items():
+        facts.note(f"web GET / with --web-host, by a name {case}", request(WEB, "/", {"Host": host})[0])
+    status, body = request(WEB, "/sites", bearer)
+    facts.note("web GET /sites", status, *body.split())
+    facts.note("web GET /sites without the token", request(WEB, "/sites")[0])
+    proxied = UPGRADE | bearer | {"Host": "chat.example.org", "Origin": site}
+    facts.note("web GET /ws through a proxy", request(WEB, "/ws", proxied)[0])
+    facts.fields("command pair() through a proxy", over_websocket(proxied, b'{"cmd":"pair"}'))
+
+
 def over_websocket(headers: dict[str, str], command: bytes) -> dict[str, object]:
     """The answer to a command of less than 126 bytes."""
     client = connect(WEB)
