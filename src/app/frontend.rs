@@ -7,6 +7,8 @@ pub(crate) mod control;
 pub(crate) mod ctl;
 mod display;
 pub(crate) mod fleet;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 #[cfg(any(feature = "metrics", feature = "web"))]
 pub(crate) mod http;
 #[cfg(not(all(feature = "metrics", feature = "mqtt", feature = "web")))]

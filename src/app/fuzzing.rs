@@ -1,13 +1,16 @@
-//! What `tests/fuzz` calls: the protocols between two peers, lookups, MQTT and backups.
+//! What `tests/fuzz` calls: the parsers of network input, of stored files, and of what users write.
+
+mod settings;
 
 pub use crate::engine::blobs::fuzzing::peer as bodies;
 pub use crate::engine::direct::fuzzing::mail;
 pub use crate::engine::transfers::fuzzing::{archive, file};
 pub use crate::engine::tunnels::session::fuzzing::tunnel;
 use crate::{
+    app::frontend,
     base::model::large,
-    engine::{backup, rooms},
-    net::{self, connections::upkeep, gossip},
+    engine::{backup, node, rooms, transfers},
+    net::{self, connections::upkeep, fuzzing::system, gossip},
 };
 
 /// Parsers that share a target. The first byte of an input selects one.
@@ -22,7 +25,7 @@ pub const BACKUP: Target = Target(&[(backup::fuzzing::read, backup::fuzzing::sam
 /// Streams of gossipsub, with receipts and notes.
 pub const GOSSIP: Target = Target(&[(gossip::fuzzing::streams, gossip::fuzzing::samples)]);
 
-/// What name servers, gateways and the machines of the local network answer.
+/// What name servers, gateways, proxies, the kernel and the machines of the local network answer.
 pub const LOOKUPS: Target = Target(&[
     (net::fuzzing::address, net::fuzzing::samples),
     #[cfg(feature = "dns")]
@@ -31,14 +34,19 @@ pub const LOOKUPS: Target = Target(&[
     (net::discovery::mdns::fuzzing::datagram, net::discovery::mdns::fuzzing::samples),
     #[cfg(feature = "portmap")]
     (net::nat::portmap::upnp::fuzzing::answer, net::nat::portmap::upnp::fuzzing::samples),
+    (system::http_proxy, system::http_proxies),
+    (system::nat64_option, system::nat64_options),
+    (net::transport::netlink::fuzzing::dump, net::transport::netlink::fuzzing::samples),
 ]);
 
-/// The broker's clients, and their WebSocket.
+/// The broker's clients, their WebSocket, and its files.
 #[cfg(feature = "mqtt")]
 pub const MQTT: Target = Target(&[
-    (crate::app::frontend::mqtt::fuzzing::clients, crate::app::frontend::mqtt::fuzzing::samples),
+    (frontend::mqtt::fuzzing::clients, frontend::mqtt::fuzzing::samples),
     #[cfg(feature = "web")]
     (net::transport::websocket::fuzzing::stream, net::transport::websocket::fuzzing::samples),
+    (frontend::mqtt::fuzzing::files::sessions, frontend::mqtt::fuzzing::files::stored_sessions),
+    (frontend::mqtt::fuzzing::files::access, frontend::mqtt::fuzzing::files::access_files),
 ]);
 
 /// The small protocols between peers.
@@ -60,6 +68,39 @@ pub const ROOMS: Target = Target(&[
     (rooms::history::fuzzing::stream, rooms::history::fuzzing::samples),
     (rooms::private::fuzzing::theft, rooms::private::fuzzing::thefts),
     (rooms::private::fuzzing::word, rooms::private::fuzzing::words),
+    (rooms::history::fuzzing::numbered::part, rooms::history::fuzzing::numbered::parts),
+]);
+
+/// Command lines, configuration files and the values in them.
+pub const SETTINGS: Target = Target(&[
+    (settings::command_line, settings::command_lines),
+    (settings::configuration, settings::configurations),
+    (settings::word, settings::words),
+    #[cfg(feature = "dns")]
+    (net::transport::dns::fuzzing::settings, net::transport::dns::fuzzing::files),
+]);
+
+/// The files of the state directory.
+pub const STATE: Target = Target(&[
+    (backup::fuzzing::key_or_places, backup::fuzzing::keys_and_places),
+    (node::fuzzing::contacts, node::fuzzing::contact_files),
+    (node::fuzzing::rooms, node::fuzzing::room_files),
+    (rooms::fuzzing::stored::list, rooms::fuzzing::stored::lists),
+    (rooms::fuzzing::stored::ending, rooms::fuzzing::stored::endings),
+    (rooms::fuzzing::stored::outbox::record, rooms::fuzzing::stored::outbox::records),
+    (rooms::private::fuzzing::file::read, rooms::private::fuzzing::file::samples),
+    (system::address_book, system::address_books),
+    (transfers::fuzzing::stored::read, transfers::fuzzing::stored::samples),
+    #[cfg(feature = "mainline")]
+    (net::discovery::mainline::fuzzing::saved, net::discovery::mainline::fuzzing::files),
+]);
+
+/// Lines of a chat, of the control socket, and of `pub` and `sub`.
+pub const TYPED: Target = Target(&[
+    (frontend::fuzzing::chat, frontend::fuzzing::chats),
+    (frontend::fuzzing::json_line, frontend::fuzzing::json_lines),
+    (frontend::fuzzing::escaped, frontend::fuzzing::escapes),
+    (frontend::fuzzing::cursor_file, frontend::fuzzing::cursor_files),
 ]);
 
 impl Target {
@@ -100,6 +141,9 @@ mod tests {
             MQTT,
             PEERS,
             ROOMS,
+            SETTINGS,
+            STATE,
+            TYPED,
         ] {
             for sample in target.samples() {
                 assert!(target.run(&sample), "not taken: {}", sample.escape_ascii());

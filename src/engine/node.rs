@@ -13,6 +13,8 @@ mod contacts;
 mod dht;
 mod diagnosis;
 mod events;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 pub(crate) mod limits;
 mod listening;
 #[cfg_attr(not(feature = "mainline"), path = "node/inert/meeting.rs")]

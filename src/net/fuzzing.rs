@@ -1,6 +1,14 @@
 //! What `tests/fuzz` gives the readers of addresses and keys, and what the `fuzzing` modules of all layers share.
 
-use std::{fmt::Debug, io, str::FromStr};
+pub(crate) mod system;
+
+use std::{
+    env,
+    fmt::{Debug, Display},
+    fs, io,
+    path::Path,
+    str::FromStr,
+};
 
 use futures::io::AllowStdIo;
 use libp2p::{
@@ -69,6 +77,37 @@ pub(crate) fn peer(number: u8) -> PeerId {
 /// For the texts of samples.
 pub(crate) fn parsed<T: FromStr<Err: Debug>>(text: &str) -> T {
     text.parse().unwrap_or_else(|e| panic!("{text}: {e:?}"))
+}
+
+pub(crate) fn texts(samples: &[&str]) -> Vec<Vec<u8>> {
+    samples.iter().map(|text| text.replace("PEER", &peer(1).to_string()).into()).collect()
+}
+
+/// Returns whether `rewrite` can read the input, which it then writes again.
+///
+/// # Panics
+/// If what it has written cannot be read, or changes when it is written once more.
+pub(crate) fn round_trip(input: &[u8], rewrite: &dyn Fn(&[u8]) -> Option<Vec<u8>>) -> bool {
+    let Some(written) = rewrite(input) else { return false };
+    let shown = |bytes: &[u8]| bytes.escape_ascii().to_string();
+    assert_eq!(rewrite(&written).as_deref().map(shown), Some(shown(&written)), "from {}", shown(input));
+    true
+}
+
+/// The same for a value that is written as text.
+pub(crate) fn value<T: FromStr + Display>(input: &[u8]) -> bool {
+    round_trip(input, &|bytes| Some(str::from_utf8(bytes).ok()?.parse::<T>().ok()?.to_string().into()))
+}
+
+/// For a parser that takes a path: calls `read` with a temporary directory that has one file.
+pub(crate) fn with_file<T>(name: &str, bytes: &[u8], read: impl FnOnce(&Path) -> T) -> T {
+    let dir = env::temp_dir().join(format!("warren-fuzz-{}-{}", std::process::id(), fastrand::u64(..)));
+    let made = fs::create_dir(&dir).and_then(|()| fs::write(dir.join(name), bytes));
+    assert!(made.is_ok(), "{}: {made:?}", dir.display());
+    let result = read(&dir);
+    // A directory that stays behind is no finding.
+    let _ = fs::remove_dir_all(&dir);
+    result
 }
 
 /// A peer that sends these bytes, whatever it is told.

@@ -22,7 +22,7 @@ use crate::{
 
 /// The text of a configuration file. The default is no file.
 #[derive(Default)]
-pub(super) struct ConfigFile {
+pub(in crate::app) struct ConfigFile {
     path: PathBuf,
     text: String,
 }
@@ -30,7 +30,7 @@ pub(super) struct ConfigFile {
 impl ConfigFile {
     /// Reads the file that a command line names, and returns its options, too. Each line is checked by itself, so that an error
     /// has a line number.
-    pub(super) fn read(given: &NodeOptions) -> Result<(Self, NodeOptions), ConfigError> {
+    pub(in crate::app) fn read(given: &NodeOptions) -> Result<(Self, NodeOptions), ConfigError> {
         let (mut file, mut values) = (ConfigFile::default(), Values::new());
         if let Some(path) = &given.config {
             file.path = crate::base::files::os_text::decode(path);

@@ -4,8 +4,8 @@
 
 mod client;
 mod contacts;
-mod cursor_file;
-mod escape;
+pub(super) mod cursor_file;
+pub(super) mod escape;
 mod export;
 mod fleet;
 mod forward;

@@ -6,7 +6,7 @@
 mod input;
 #[cfg_attr(not(feature = "terminal"), path = "terminal/inert.rs")]
 mod interactive;
-mod parse;
+pub(super) mod parse;
 mod question;
 mod render;
 

@@ -6,8 +6,15 @@ use std::{
     path::{Component, Path},
 };
 
-use super::format::{Reader, Writer};
-use crate::base::{files::traits::Traits, hash::sha256, identity};
+use super::{
+    format::{Reader, Writer},
+    places::Places,
+};
+use crate::{
+    base::{files::traits::Traits, hash::sha256, identity},
+    engine::settings::Kept,
+    net::fuzzing::{key, round_trip, with_file},
+};
 
 /// The input lacks the hash, which a fuzzer could not find.
 pub(crate) fn read(input: &[u8]) -> bool {
@@ -28,6 +35,20 @@ pub(crate) fn read(input: &[u8]) -> bool {
 
 pub(crate) fn samples() -> Vec<Vec<u8>> {
     backup().split_last_chunk::<32>().map(|(start, _)| start.to_vec()).into_iter().collect()
+}
+
+/// The files `identity.key` and `places`.
+pub(crate) fn key_or_places(input: &[u8]) -> bool {
+    let places = with_file("places", input, |dir| Places::read(&Kept::in_dir(dir)));
+    round_trip(input, &|bytes| {
+        Some(identity::encode(&identity::decode(bytes, Path::new("key")).ok()?)?.to_vec())
+    }) || places != Places::default()
+}
+
+pub(crate) fn keys_and_places() -> Vec<Vec<u8>> {
+    let keys =
+        [identity::from_seed(1), key(1)].map(|key| identity::encode(&key).unwrap_or_default().to_vec());
+    [&keys[..], &[b"warren places 1\n/etc/key\0/srv/history".to_vec()]].concat()
 }
 
 pub(super) fn backup() -> Vec<u8> {

@@ -28,7 +28,7 @@ const HEADER: &str = "warren paired rooms 1";
 pub(super) struct PairedRooms {
     pub(super) file: StateFile,
     /// The oldest first.
-    rooms: Vec<Room>,
+    pub(super) rooms: Vec<Room>,
 }
 
 impl PairedRooms {

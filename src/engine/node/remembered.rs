@@ -30,7 +30,7 @@ const HEADER: &str = "warren remembered 1";
 pub(super) struct Remembered {
     pub(super) file: StateFile,
     /// What the file has. Flash is not written for nothing.
-    text: String,
+    pub(super) text: String,
     /// `None`: the user was never asked.
     pub(super) mainline: Option<bool>,
     /// Without an answer: the node has run with `--mainline`.
@@ -65,7 +65,7 @@ impl Remembered {
     }
 
     /// Reads what it can of the text, and returns whether that is all.
-    fn read(&mut self) -> bool {
+    pub(super) fn read(&mut self) -> bool {
         let mut is_whole = self.text.starts_with(HEADER);
         for line in self.text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
             let understood = match line.split_once(' ').unwrap_or_default() {
@@ -166,7 +166,7 @@ impl Remembered {
         }
     }
 
-    fn save(&mut self) {
+    pub(super) fn save(&mut self) {
         let mut text = format!("{HEADER}\n");
         let mut line = |name: &str, value: &str| text.extend([name, value, "\n"]);
         match self.mainline {

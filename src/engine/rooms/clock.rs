@@ -17,7 +17,7 @@
 mod neighbours;
 mod ntp;
 mod persistent;
-mod reserve;
+pub(super) mod reserve;
 #[cfg(test)]
 mod tests;
 

@@ -1,5 +1,7 @@
 //! What `tests/fuzz` says in a room, as a member whose signatures are valid.
 
+pub(crate) mod stored;
+
 use std::{
     sync::LazyLock,
     time::{Duration, Instant},
@@ -59,6 +61,7 @@ pub(crate) fn envelopes(script: &[u8]) -> bool {
                 assert!(header.replacements().concat().len() < content.len());
                 let origin = [Origin::Gossip, Origin::Recovered, Origin::Earlier][tag as usize % 3];
                 let post = Post::new(envelope, &header, message_id(&data), origin);
+                assert!(super::endings::goodbyes(&post, &header.endings).iter().all(|post| post.is_goodbye));
                 order.replace(&post);
                 order.push(post, true, now);
                 is_taken = true;

@@ -78,7 +78,7 @@ impl Muted {
 }
 
 /// The peers in a text, and the numbers and beginnings of the lines that are none, or too many.
-fn parse(text: &str) -> (FlatSet<PeerId>, Vec<(usize, String)>) {
+pub(super) fn parse(text: &str) -> (FlatSet<PeerId>, Vec<(usize, String)>) {
     let (mut peers, mut damaged) = (FlatSet::default(), Vec::new());
     for (number, line) in text_input::entries(text) {
         let line = text_input::without_comment(line);

@@ -6,6 +6,8 @@
 //! goes out again, and a member that has it already drops the copy.
 
 mod file;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 pub(super) mod limits;
 
 use std::{io, path::Path, time::Instant};

@@ -1,5 +1,7 @@
 //! What `tests/fuzz` gives the receiver of files.
 
+pub(crate) mod stored;
+
 use std::{
     fs::{self, File},
     io::{self, Read, Write},

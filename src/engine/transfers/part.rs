@@ -216,7 +216,7 @@ impl PartialFile {
 }
 
 /// Returns the state at a checkpoint, its offset, and how many bytes of the next piece are now in `buffer`. `None`: it is damaged.
-fn read_checkpoint(bytes: &[u8], size: u64, buffer: &mut [u8]) -> Option<(Unpacker, u64, usize)> {
+pub(super) fn read_checkpoint(bytes: &[u8], size: u64, buffer: &mut [u8]) -> Option<(Unpacker, u64, usize)> {
     let (mut rest, count) =
         bytes.strip_prefix(CHECKPOINT).zip(Some(6)).or(bytes.strip_prefix(CHECKPOINT_1).zip(Some(3)))?;
     let (mut numbers, mut unpacker) = ([0; 6], Unpacker::default());

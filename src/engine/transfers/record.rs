@@ -83,7 +83,7 @@ impl Record {
     }
 
     /// Fields end with NUL, which no path has.
-    fn decode(bytes: &[u8], file: &str) -> Option<Self> {
+    pub(super) fn decode(bytes: &[u8], file: &str) -> Option<Self> {
         let mut fields = bytes.split(|byte| *byte == 0).map(|field| os_text::with_mark(field, os_text::MARK));
         let mut numbers = [0; 6];
         for number in &mut numbers {

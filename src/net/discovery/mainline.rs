@@ -8,7 +8,7 @@ mod client;
 mod contacts;
 mod flows;
 #[cfg(any(test, feature = "fuzzing"))]
-pub(super) mod fuzzing;
+pub(crate) mod fuzzing;
 mod item;
 mod krpc;
 pub(crate) mod limits;

@@ -7,6 +7,8 @@
 //! something changes.
 
 mod addresses;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod links;
 mod message;
 pub(crate) mod routes;

@@ -26,7 +26,7 @@ use crate::base::{
 };
 
 /// A cursor file, which no other process uses.
-pub(super) struct CursorFile {
+pub(in crate::app::frontend) struct CursorFile {
     path: PathBuf,
     /// It holds the lock.
     file: File,
@@ -38,7 +38,10 @@ pub(super) struct CursorFile {
 
 impl CursorFile {
     /// Returns the file, and its cursor unless it was missing or empty.
-    pub(super) fn open(path: String, room: &Room) -> Result<(Self, Option<Cursor>), CtlError> {
+    pub(in crate::app::frontend) fn open(
+        path: String,
+        room: &Room,
+    ) -> Result<(Self, Option<Cursor>), CtlError> {
         let path = os_text::decode(path);
         let file = open_locked(&path).map_err(|e| failure(&path, &e))?;
         // The file is replaced from time to time, and a link to it must stay one.

@@ -12,7 +12,7 @@ const EMPTY: &[u8] = br"\c";
 
 /// Adds a text for a pipe. A line break becomes a space, so that JSON stays what it was. Other control characters but the tab
 /// become U+FFFD, since the pipe may lead to a terminal.
-pub(super) fn flatten(text: &str, line: &mut Vec<u8>) {
+pub(in crate::app::frontend) fn flatten(text: &str, line: &mut Vec<u8>) {
     // All control characters begin with one of these bytes.
     if scan::plain_length(text.as_bytes(), [0x7f, 0xc2, 0xc2], false) == text.len() {
         return line.extend_from_slice(text.as_bytes());
@@ -28,7 +28,7 @@ pub(super) fn flatten(text: &str, line: &mut Vec<u8>) {
 }
 
 /// Adds any bytes as printable text, from which [`read`] gets them back.
-pub(super) fn write(bytes: &[u8], line: &mut Vec<u8>) {
+pub(in crate::app::frontend) fn write(bytes: &[u8], line: &mut Vec<u8>) {
     if bytes.is_empty() {
         line.extend_from_slice(EMPTY);
     }
@@ -46,7 +46,7 @@ pub(super) fn write(bytes: &[u8], line: &mut Vec<u8>) {
 }
 
 /// Replaces `bytes` by those that a line stands for. `None`: a backslash in it means nothing.
-pub(super) fn read(line: &[u8], bytes: &mut Vec<u8>) -> Option<()> {
+pub(in crate::app::frontend) fn read(line: &[u8], bytes: &mut Vec<u8>) -> Option<()> {
     bytes.clear();
     let mut rest = if line == EMPTY { &[] } else { line }.iter().copied();
     let digit = |byte: Option<u8>| char::from(byte?).to_digit(16);

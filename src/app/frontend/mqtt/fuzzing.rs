@@ -1,5 +1,7 @@
 //! What `tests/fuzz` sends to the broker: the packets of several clients, and the envelopes of another member.
 
+pub(crate) mod files;
+
 use std::time::Duration;
 
 use super::{
@@ -30,6 +32,11 @@ const RESTART: u64 = 12;
 /// # Panics
 /// If a client gets a malformed packet, the room gets an envelope that it would refuse, or stored sessions do not open.
 pub(crate) fn clients(script: &[u8]) -> bool {
+    play(script).1
+}
+
+/// Returns the broker after the script, and whether it has delivered a message.
+fn play(script: &[u8]) -> (Broker, bool) {
     let (mut broker, mut clients) = start();
     let mut has_delivered = false;
     for (tag, value) in Fields(script).take(100) {
@@ -71,7 +78,7 @@ pub(crate) fn clients(script: &[u8]) -> bool {
         }
         broker.rest();
     }
-    has_delivered
+    (broker, has_delivered)
 }
 
 fn start() -> (Broker, [Connection; 4]) {

@@ -1,7 +1,7 @@
 //! The file in which sessions outlast a crash: the commits of `broker/commits.rs`, which a thread appends and syncs one at a
 //! time. What changes meanwhile shares the next one.
 
-mod frames;
+pub(super) mod frames;
 
 use std::{
     io,

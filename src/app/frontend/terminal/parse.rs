@@ -15,7 +15,7 @@ use crate::{
 
 /// A parsed line.
 #[allow(clippy::large_enum_variant, reason = "there is one at a time, and nearly all are commands")]
-pub(super) enum ParsedLine {
+pub(in crate::app::frontend) enum ParsedLine {
     /// A command for the node.
     Order(Order),
     /// Nothing.
@@ -31,7 +31,7 @@ const HAS_CODE: &str = "not sent: this looks like a pairing code. /pair CODE pai
 
 /// What to do with lines that arrived together, if they have an invitation or a part of one. The text around it is dropped.
 /// `is_typed`: they come from a terminal.
-pub(super) fn invitation(
+pub(in crate::app::frontend) fn invitation(
     text: &str,
     current: Option<&Room>,
     is_typed: bool,
@@ -52,7 +52,7 @@ pub(super) fn invitation(
 }
 
 /// Parses a line in which [`invitation`] has found nothing, or a paste of several. `current`: the room that typed lines go to.
-pub(super) fn parse(line: &str, current: Option<&Room>, is_typed: bool) -> ParsedLine {
+pub(in crate::app::frontend) fn parse(line: &str, current: Option<&Room>, is_typed: bool) -> ParsedLine {
     // A slip of the finger must not make a direct message public.
     let line = if is_typed && line.trim_start().starts_with("/msg ") { line.trim() } else { line.trim_end() };
     if line.trim_start().is_empty() {

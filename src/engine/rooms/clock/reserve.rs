@@ -174,14 +174,14 @@ fn boot_id() -> String {
     String::from_utf8_lossy(id.unwrap_or_default().trim_ascii()).into()
 }
 
-fn to_text(Bound { until, lead, passed }: Bound, boot_id: &str) -> String {
+pub(in crate::engine::rooms) fn to_text(Bound { until, lead, passed }: Bound, boot_id: &str) -> String {
     let lead = lead.map(|lead| format!("{} {} {boot_id}\n", lead.since.ms(), lead.most.as_millis() as u64));
     // Rounded up.
     let until = until.ms().saturating_add(1);
     format!("{HEADER}\n{EXPLANATION}{until}\n{}passed {}\n", lead.unwrap_or_default(), passed.ms())
 }
 
-fn from_text(text: &str, boot_id: &str) -> Option<(Bound, bool)> {
+pub(in crate::engine::rooms) fn from_text(text: &str, boot_id: &str) -> Option<(Bound, bool)> {
     let mut lines = text.lines();
     if lines.next()?.trim_end() != HEADER {
         return None;

@@ -1,5 +1,7 @@
 //! The interface of `tests/fuzz` to private code.
 
+pub(crate) mod numbered;
+
 use std::time::{Duration, Instant};
 
 use prost::Message as _;

@@ -1,6 +1,8 @@
 //! What a thief with the owners' key can send to a member: any state and any lineage. Whatever they are, the recovery code
 //! regains the room, and no key but those of the devices that stay has a box.
 
+pub(crate) mod file;
+
 use prost::Message as _;
 
 use super::{

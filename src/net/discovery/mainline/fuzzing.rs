@@ -4,7 +4,11 @@ use std::{net::SocketAddr, time::Instant};
 
 use libp2p::identity::Keypair;
 
-use super::{Event, Slot, Urgency, bencode::Value, client::Client, krpc::Answer, limits};
+use super::{
+    Event, Slot, Urgency, bencode::Value, client::Client, contacts::Contacts, krpc::Answer, limits,
+    saved::Saved,
+};
+use crate::net::fuzzing::{texts, with_file};
 
 /// Reads the input as one message. Then each of its lines answers a query of a put and a get: a line is a dictionary without
 /// its transaction and its end.
@@ -35,6 +39,22 @@ pub fn answers(input: &[u8]) {
         assert!(!client.events.drain(..).any(|event| matches!(event, Event::Value(..))), "a forged value");
         now += limits::MAINLINE_LATE[0] / 2;
     }
+}
+
+/// The file `peers.mainline`.
+pub(crate) fn saved(input: &[u8]) -> bool {
+    let mut contacts = Contacts::new([0; 20]);
+    with_file("peers.mainline", input, |dir| {
+        Saved::new(Some(&dir.join("peers")), &[]).load(&mut contacts, Instant::now())
+    });
+    let mut seeds = 0;
+    contacts.for_each_seed(Instant::now(), &mut |_, _| seeds += 1);
+    assert!(contacts.good().is_empty(), "a saved node has yet to answer");
+    seeds > 0
+}
+
+pub(crate) fn files() -> Vec<Vec<u8>> {
+    texts(&["warren mainline nodes 1\nhosts\n192.0.2.1:6881 AQEBAQEBAQEBAQEBAQEBAQEBAQE=\n"])
 }
 
 #[cfg(test)]

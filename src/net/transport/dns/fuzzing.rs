@@ -5,7 +5,10 @@ use simple_dns::{
     rdata::{A, AAAA, CNAME, RData, TXT},
 };
 
-use super::message::{ParsedResponse, Query, Record, RecordType};
+use super::{
+    message::{ParsedResponse, Query, Record, RecordType},
+    system::{ResolvConf, hosts},
+};
 
 const NAME: &str = "host.example";
 
@@ -44,4 +47,18 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
     [RData::A(A { address: 0xc000_0201 }), RData::AAAA(AAAA { address: 1 }), RData::TXT(text)]
         .map(sample)
         .into()
+}
+
+/// Reads the input as `resolv.conf` and as the hosts file. Whatever they say, the name is tried at some server.
+pub(crate) fn settings(input: &[u8]) -> bool {
+    let conf = ResolvConf::parse(&String::from_utf8_lossy(input));
+    assert!(!conf.servers.is_empty() && conf.tries > 0 && conf.names(NAME).contains(&NAME.into()));
+    hosts(input, NAME).is_ok_and(|addresses| !addresses.is_empty()) || conf != ResolvConf::parse("")
+}
+
+pub(crate) fn files() -> Vec<Vec<u8>> {
+    crate::net::fuzzing::texts(&[
+        "nameserver fe80::1%eth0\nsearch lan home\noptions ndots:2 timeout:1 attempts:3\n",
+        "192.0.2.1 host host.example # at home\n",
+    ])
 }

@@ -138,7 +138,7 @@ fn server(word: &str) -> Option<Endpoint> {
 }
 
 /// The addresses of a name in hosts(5): `ADDRESS NAME ALIAS... # comment`.
-fn hosts(lines: impl BufRead, name: &str) -> io::Result<Vec<IpAddr>> {
+pub(super) fn hosts(lines: impl BufRead, name: &str) -> io::Result<Vec<IpAddr>> {
     let name = name.strip_suffix('.').unwrap_or(name);
     let mut addresses: Vec<IpAddr> = Vec::new();
     for line in lines.split(b'\n') {

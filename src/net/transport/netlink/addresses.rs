@@ -93,7 +93,7 @@ fn dump_addresses() -> io::Result<Vec<u8>> {
 }
 
 /// The message for an address with these flags.
-fn encoded(entry: &Assignment, flags: u8) -> Vec<u8> {
+pub(super) fn encoded(entry: &Assignment, flags: u8) -> Vec<u8> {
     // AF_INET and AF_INET6 of Linux.
     let (family, ip) = match entry.ip {
         IpAddr::V4(ip) => (2, ip.octets().to_vec()),
@@ -205,7 +205,7 @@ impl Addresses {
 }
 
 /// The addresses in a dump.
-fn listed(dump: &[u8]) -> FlatSet<Assignment> {
+pub(super) fn listed(dump: &[u8]) -> FlatSet<Assignment> {
     let addresses = messages(dump).filter(|message| message.kind == RTM_NEWADDR);
     let assigned = addresses.filter_map(|message| assignment(message.payload));
     assigned.filter(|(_, lifecycle)| *lifecycle != Lifecycle::Unusable).map(|(entry, _)| entry).collect()

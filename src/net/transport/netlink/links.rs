@@ -32,7 +32,7 @@ pub(crate) fn link_uses() -> io::Result<Vec<(u32, LinkUse)>> {
 }
 
 /// Pure.
-fn uses(dump: &[u8]) -> Vec<(u32, LinkUse)> {
+pub(super) fn uses(dump: &[u8]) -> Vec<(u32, LinkUse)> {
     let routes = messages(dump).filter(|message| message.kind == RTM_NEWROUTE);
     let mut uses: Vec<_> = routes.filter_map(|route| use_of(route.payload)).collect();
     uses.sort_unstable();

@@ -256,3 +256,15 @@ impl Pair {
         }
     }
 }
+
+/// Returns whether the frames of HTTP/3 ask for a session of WebTransport.
+///
+/// # Panics
+/// If later bytes change the headers that were found.
+#[cfg(feature = "web")]
+pub fn request(bytes: &[u8]) -> bool {
+    use super::session::{has_path, headers};
+
+    assert!(headers(&bytes[..bytes.len() / 2]).is_none_or(|early| headers(bytes) == Some(early)));
+    headers(bytes).is_some_and(has_path)
+}

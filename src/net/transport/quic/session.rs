@@ -79,7 +79,7 @@ pub(super) async fn accept(
 }
 
 /// The payload of the first HEADERS frame, once it is complete. Other frames are skipped (section 9).
-fn headers(mut bytes: &[u8]) -> Option<&[u8]> {
+pub(super) fn headers(mut bytes: &[u8]) -> Option<&[u8]> {
     loop {
         let (kind, length) = (varint(&mut bytes)?, varint(&mut bytes)?);
         let payload = bytes.split_off(..usize::try_from(length).ok()?)?;
@@ -96,7 +96,7 @@ fn varint(bytes: &mut &[u8]) -> Option<u64> {
     Some(rest.iter().fold(u64::from(first & 0x3f), |number, byte| number << 8 | u64::from(*byte)))
 }
 
-fn has_path(headers: &[u8]) -> bool {
+pub(super) fn has_path(headers: &[u8]) -> bool {
     PATHS.iter().any(|path| headers.windows(path.len()).any(|part| part == *path))
 }
 

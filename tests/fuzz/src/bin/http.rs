@@ -1,9 +1,12 @@
-//! The heads of HTTP requests, one behind the other.
+//! The heads of HTTP requests, one behind the other, and a browser's request in HTTP/3.
 #![no_main]
 
 use warren::face::http::take_request;
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| take_all(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    take_all(bytes);
+    warren::transport::quic::fuzzing::request(bytes);
+});
 
 /// Takes requests from the front of `bytes` until there is none, and calls each method that a handler uses.
 fn take_all(bytes: &[u8]) {

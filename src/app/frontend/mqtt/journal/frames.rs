@@ -23,7 +23,7 @@ const HEAD_BYTES: usize = 8;
 const HOLE: [u8; 8] = [0; _];
 
 /// The frames of one file.
-pub(super) struct Frames {
+pub(in crate::app::frontend::mqtt) struct Frames {
     keys: Derivation,
     salt: [u8; 32],
     /// Of all frames so far.
@@ -32,7 +32,7 @@ pub(super) struct Frames {
 
 impl Frames {
     /// `salt`: random for each file. `None`: the identity cannot be exported.
-    pub(super) fn new(key: &Keypair, salt: [u8; 32]) -> Option<Self> {
+    pub(in crate::app::frontend::mqtt) fn new(key: &Keypair, salt: [u8; 32]) -> Option<Self> {
         Some(Frames {
             keys: Derivation::new(b"warren-mqtt-journal", &identity::encode(key)?),
             salt,
@@ -41,7 +41,7 @@ impl Frames {
     }
 
     /// The next bytes of the file.
-    pub(super) fn seal(&mut self, mut commit: Vec<u8>) -> Option<Vec<u8>> {
+    pub(in crate::app::frontend::mqtt) fn seal(&mut self, mut commit: Vec<u8>) -> Option<Vec<u8>> {
         self.cipher()?.seal_in_place_append_tag(nonce(), Aad::empty(), &mut commit).ok()?;
         let start = if self.bytes == 0 { [FIRST_LINE, &self.salt].concat() } else { Vec::new() };
         let length = commit.len() as u32;
@@ -64,7 +64,7 @@ impl Frames {
 
 /// The commits of a file up to the first that does not open, and whether the file is damaged. A last frame that was not written
 /// to its end is no damage: nothing has been acknowledged for it.
-pub(super) fn read(key: &Keypair, file: &[u8]) -> (Vec<Vec<u8>>, bool) {
+pub(in crate::app::frontend::mqtt) fn read(key: &Keypair, file: &[u8]) -> (Vec<Vec<u8>>, bool) {
     let parts = file.strip_prefix(FIRST_LINE).and_then(<[u8]>::split_first_chunk);
     let Some((mut frames, all)) = parts.and_then(|(salt, all)| Some((Frames::new(key, *salt)?, all))) else {
         return (Vec::new(), file != FIRST_LINE);

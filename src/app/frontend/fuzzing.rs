@@ -1,0 +1,94 @@
+//! What `tests/fuzz` types at a terminal, and gives to the commands and the control socket.
+
+use tinyjson::JsonValue;
+
+use super::{
+    commands,
+    ctl::{cursor_file::CursorFile, escape},
+    json::{self, Reading, Upgrade},
+    terminal::parse::{self, ParsedLine},
+};
+use crate::{
+    base::{files::os_text, model::Collector},
+    net::fuzzing::{parsed, round_trip, texts, with_file},
+};
+
+/// An invitation to a private room that does not exist.
+pub(crate) const INVITATION: &str = "warren:family?p&a=BH8AAAEGEAWlAycAJQgCEiEDPF04j2LHo0dyT8dxwR8xB1opkJkNIiZTqYLp0wlzmII\
+    #AWswMqZ6qz3oAv0bZCI0a8Yy6ldvvgmATk4lM2kIOMCFqSADMlwY5enfIoRrWUY_tBWFvxG_";
+
+/// Lines of a chat, typed and piped. A line that is refused gets a reason.
+pub(crate) fn chat(input: &[u8]) -> bool {
+    let (room, mut is_taken) = (parsed("den"), false);
+    for is_typed in [true, false] {
+        let mut collector = Collector::default();
+        for line in String::from_utf8_lossy(input).split('\r') {
+            let invitation = parse::invitation(line, Some(&room), is_typed, &mut collector);
+            match invitation.unwrap_or_else(|| parse::parse(line, Some(&room), is_typed)) {
+                ParsedLine::Order(_) => is_taken = true,
+                ParsedLine::Bad(why) => assert!(!why.is_empty()),
+                ParsedLine::Nothing => {}
+            }
+        }
+    }
+    is_taken
+}
+
+pub(crate) fn chats() -> Vec<Vec<u8>> {
+    texts(&[
+        "hello\nworld\r//help\r/me waves\r/msg bob hi\r/history --count 5",
+        "/reply ^pizza Yes\r/edit ^3fa9c1 No\r/delete\r/search key mat\r/unsend",
+        "/invite --as ada/phone\r/rename PEER bob\r/pair --allow 22 --name pi\r/send bob 'a b'",
+        INVITATION,
+        &format!("> {}\n> {}", &INVITATION[..70], &INVITATION[70..]),
+    ])
+}
+
+/// A line on the control socket, in either direction. Our reader of flat objects agrees with tinyjson.
+pub(crate) fn json_line(input: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(input);
+    if let Some(ours) = json::read(&text) {
+        assert_eq!(text.parse::<JsonValue>().ok(), Some(ours));
+    }
+    // Events and the lines of an export are written this way.
+    let written = json::read(&format!("{{\"text\":{}}}", json::value::string(&text)));
+    assert_eq!(written.as_ref().map(|object| object.text("text")), Some(&*text));
+    let is_upgrade =
+        round_trip(input, &|line| Some(Upgrade::parse(str::from_utf8(line).ok()?)?.ok()?.line().into()));
+    commands::parse_line(&text).is_ok() || is_upgrade
+}
+
+pub(crate) fn json_lines() -> Vec<Vec<u8>> {
+    texts(&[
+        r#"{"cmd":"send","text":"a\n\u00e9","outbox":true,"replyTo":"3fa9","replyTimeMs":5,"id":1}"#,
+        r#"{"cmd":"search","words":"key mat","limit":5,"before":1e3}"#,
+        r#"{"cmd":"edit","match":"key","text":"new","own":[{},null]}"#,
+        r#"{"cmd":"rename","peerId":"PEER","name":"ada/phone"}"#,
+        r#"{"slash":"/mute bob","room":"den"}"#,
+        r#"{"upgrade":"resolve","peer":"pi"}"#,
+    ])
+}
+
+/// Any bytes become one line, from which `--escape` restores them.
+pub(crate) fn escaped(input: &[u8]) -> bool {
+    let (mut line, mut bytes) = (Vec::new(), Vec::new());
+    escape::write(input, &mut line);
+    assert!(escape::read(&line, &mut bytes).is_some() && bytes == input);
+    escape::flatten(&String::from_utf8_lossy(input), &mut line);
+    assert!(!line.iter().any(|byte| b"\n\r\x1b".contains(byte)));
+    escape::read(input, &mut bytes).is_some()
+}
+
+pub(crate) fn escapes() -> Vec<Vec<u8>> {
+    texts(&[r"grüße\n\t\\\xff", r"\c"])
+}
+
+pub(crate) fn cursor_file(input: &[u8]) -> bool {
+    with_file("cursor", input, |dir| {
+        CursorFile::open(os_text::encode(dir.join("cursor")), &parsed("den")).is_ok()
+    })
+}
+
+pub(crate) fn cursor_files() -> Vec<Vec<u8>> {
+    texts(&["warren cursor 1 den\n7\n4.9.1.1f\n4.9.1.2"])
+}

@@ -1,0 +1,41 @@
+//! What `tests/fuzz` puts into the files with a user's choices.
+
+use super::{paired_rooms::PairedRooms, remembered::Remembered};
+use crate::{
+    base::{model::limits, text_input},
+    engine::settings::{Kept, contacts::ContactList},
+    net::fuzzing::{round_trip, texts, with_file},
+};
+
+pub(crate) fn contacts(input: &[u8]) -> bool {
+    round_trip(input, &|bytes| Some(ContactList::parse(bytes).0.text().into()))
+        && !ContactList::parse(input).1
+}
+
+pub(crate) fn contact_files() -> Vec<Vec<u8>> {
+    let contact = format!("contact pi PEER {} /ip4/192.0.2.1/tcp/1", "A".repeat(43));
+    texts(&[&format!(
+        "warren contacts 1\n{contact}\nformer nas PEER\nallow 53/udp PEER\nallow files room family\n"
+    )])
+}
+
+/// The files `remembered` and `paired-rooms`.
+pub(crate) fn rooms(input: &[u8]) -> bool {
+    let paired = with_file("paired-rooms", input, |dir| PairedRooms::open(Some(&Kept::in_dir(dir))).rooms);
+    assert!(paired.len() <= limits::ROOMS);
+    let is_remembered = round_trip(input, &|bytes| {
+        let mut remembered = Remembered::default();
+        remembered.text = text_input::decode(bytes);
+        let is_whole = remembered.read();
+        remembered.save();
+        is_whole.then(|| remembered.text.into())
+    });
+    is_remembered || !paired.is_empty()
+}
+
+pub(crate) fn room_files() -> Vec<Vec<u8>> {
+    texts(&[
+        "warren remembered 1\nmainline on\nnick Ada L.\nroom den\ninviter den PEER\n",
+        "warren paired rooms 1\nfamily\n",
+    ])
+}

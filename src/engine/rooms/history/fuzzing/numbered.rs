@@ -1,0 +1,38 @@
+//! What `tests/fuzz` sends when members compare the numbers of their lines, and stores as the state of a ledger.
+
+use crate::{
+    engine::rooms::history::{
+        ledger::{Counts, Ledger},
+        numbers::{self, Interest},
+        query::Query,
+    },
+    net::fuzzing::round_trip,
+};
+
+/// Reads the input as each part of the exchange. A node wants only lines that were offered.
+pub(crate) fn part(input: &[u8]) -> bool {
+    let ledger = Ledger::restore(Counts::default(), input, Vec::new());
+    assert_eq!(ledger.writes(Counts::default()).count(), 1);
+    let (request, runs) = (numbers::decode_request(input, &ledger, 0), numbers::decode_runs(input, 0));
+    let wants = numbers::wants(&runs, 1000, &|_| Interest { had: None, needed: 5, since: 0 });
+    for want in &wants {
+        let mut offered = runs.iter().filter(|run| run.id == want.run).flat_map(|run| run.had.iter());
+        assert!(
+            offered
+                .any(|span| span.numbers().start <= want.numbers.start
+                    && want.numbers.end <= span.numbers().end)
+        );
+    }
+    let has_wants = round_trip(input, &|bytes| match numbers::decode_wants(bytes, 1000, 0)? {
+        Query::Lines { wants, after, .. } if !wants.is_empty() => {
+            Some(numbers::encode_wants(&wants, after, 0))
+        }
+        _ => None,
+    });
+    request.is_some() && (has_wants || !wants.is_empty())
+}
+
+pub(crate) fn parts() -> Vec<Vec<u8>> {
+    let (runs, wants) = (vec![1, 2, 0, 7, 9, 50, 0xff, 0x7f, 20, 2, 0, 4, 6, 9], vec![0, 7, 9, 0, 4, 1, 50]);
+    vec![runs, wants, vec![0x0a, 3, 1, 2, 3, 0x12, 3, 4, 5, 6, 0x18, 2]]
+}

@@ -1,0 +1,32 @@
+//! What `tests/fuzz` puts into the file `outbox`.
+
+use super::{Outbox, file};
+use crate::{
+    base::protobuf::{write_bytes, write_varint},
+    engine::rooms::private::sealed,
+    net::fuzzing::{key, round_trip},
+};
+
+/// Reads the input as the file, and as a record behind its encryption, which a fuzzer could not pass.
+pub(crate) fn record(input: &[u8]) -> bool {
+    let key = &key(1);
+    file::decode(input, key, &mut |_, _| panic!("a line that nobody has sealed"));
+    round_trip(input, &|record| {
+        let (mut outbox, mut bytes) = (Outbox::open(None, key), file::encode(&mut [], key));
+        let record = sealed::seal(key, &sealed::public_key(key)?, record)?;
+        write_varint(&mut bytes, record.len() as u64);
+        bytes.extend(record);
+        file::decode(&bytes, key, &mut |to, line| outbox.tray(to).lines.push(line));
+        outbox.trays.first_mut()?.lines[0].record.clear();
+        file::encode(&mut outbox.trays, key);
+        sealed::open(key, &outbox.trays[0].lines[0].record)
+    })
+}
+
+pub(crate) fn records() -> Vec<Vec<u8>> {
+    let fields: [&[u8]; _] =
+        [&[1, 2, 1, 0], b"den", b"point", b"hello", b"", &[6; 32], &[7; 40], &[8; 40], b"old"];
+    let mut record = Vec::new();
+    (1..).zip(fields).for_each(|(tag, field)| write_bytes(&mut record, tag, field));
+    vec![record]
+}

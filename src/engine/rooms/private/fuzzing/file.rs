@@ -1,0 +1,38 @@
+//! What `tests/fuzz` puts into the file `private-rooms`, and sends as a frame or a notice without a valid signature.
+
+use super::{TIME, first_state, identity, lineage, notice};
+use crate::{
+    base::flat::FlatMap,
+    engine::rooms::private::{
+        Access,
+        frame::Frame,
+        known::{Entrance, Known},
+        notice::Notice,
+        stored,
+    },
+    net::fuzzing::parsed,
+};
+
+/// Each room that is read keeps its name and its key when the file is written again.
+pub(crate) fn read(input: &[u8]) -> bool {
+    let Some(own) = identity(3) else { return false };
+    let (rooms, is_whole, _) = stored::decode(input, &own);
+    let (again, is_whole_again, _) = stored::decode(&stored::encode(&rooms), &own);
+    assert!(is_whole_again && again.len() == rooms.len());
+    for (name, known) in rooms.iter() {
+        assert!(again.get(name).is_some_and(|same| same.notice() == known.notice()), "{name}");
+    }
+    assert!(Frame::read(input).and_then(|frame| frame.verify(&parsed("den"))).is_err());
+    Notice::read(input).is_some() || is_whole && rooms.values().any(|known| known.access().is_some())
+}
+
+pub(crate) fn samples() -> Vec<Vec<u8>> {
+    let make = || {
+        let (own, notice, mut rooms) = (identity(3)?, notice(first_state()?, 1, TIME)?, FlatMap::default());
+        let mut access = Access::open(&notice, &own, None).ok()?;
+        access.restore(lineage()?, &[], &own);
+        rooms.insert(parsed("family"), Known::new(Entrance::Open(Box::new(access))));
+        Some(vec![stored::encode(&rooms), notice])
+    };
+    make().unwrap_or_else(|| unreachable!("the keys are valid"))
+}
