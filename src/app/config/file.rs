@@ -134,7 +134,11 @@ fn unwrapped<'a>(first: &str, behind: impl Iterator<Item = &'a str>) -> Option<(
     None
 }
 
-fn check_alone(options: NodeOptions) -> Result<(), String> {
+fn check_alone(mut options: NodeOptions) -> Result<(), String> {
+    if features::WEB.is_built && !options.web_host.is_empty() {
+        // It needs `web`, which is in another line or on the command line. The check of all options sees if that is missing.
+        options.web = Some("8080".into());
+    }
     let options = if features::PAIRING.is_built { super::names::without(options) } else { options };
     match check(options) {
         // It needs other lines, and is checked with all of them.

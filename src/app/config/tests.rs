@@ -81,6 +81,25 @@ fn an_ambiguous_value_is_quoted_with_what_to_write() {
 }
 
 #[test]
+fn a_host_name_in_a_file_finds_the_address_of_the_page_in_another_line() {
+    let hosts = |text: &str| {
+        crate::net::fuzzing::with_file("conf", text.as_bytes(), |dir| {
+            let config = Some(dir.join("conf").display().to_string());
+            let read = Config::new(NodeOptions { config, ..NodeOptions::new(Mode::Run) });
+            read.map(|config| config.web_hosts.len()).map_err(|e| e.to_string())
+        })
+    };
+    assert_eq!(hosts("web-host pi.local\nweb 8080\nweb-host https://chat.example.org\n"), Ok(2));
+    for (text, hint) in [("web-host pi.local\n", "needs --web"), ("web-host a/b\nweb 8080\n", "'a/b'")] {
+        assert!(
+            hosts(text).is_err_and(|why| why.contains("line 1") && why.contains(hint)),
+            "{:?}",
+            hosts(text)
+        );
+    }
+}
+
+#[test]
 fn the_public_stun_servers_have_one_name() {
     let stun_server = ["public", "public:1"].map(String::from).to_vec();
     let config = Config::new(NodeOptions { stun_server, ..NodeOptions::default() }).expect("valid");
