@@ -211,10 +211,10 @@ arguments_with_peers! {
     /// end after this time; the exit code is 1 if fewer messages than --count came
     timeout: Option<String> = value("seconds").everyday();
 
-    /// begin with what was said since then, as 2h, 3d or 30m ago
+    /// begin this far in the past, as 2h, 3d or 30m
     since: Option<String> = value("time").everyday();
 
-    /// begin with the last message of each subject, if it was sent with --retain
+    /// begin with the retained value of each subject; see `warren pub --retain`
     last: bool = switch().everyday();
 
     /// note in this file what was printed, and go on from there if it exists; then --since and --last have no effect
