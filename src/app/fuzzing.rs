@@ -22,8 +22,11 @@ type Parser = (fn(&[u8]) -> bool, fn() -> Vec<Vec<u8>>);
 /// The file that `warren restore` reads.
 pub const BACKUP: Target = Target(&[(backup::fuzzing::read, backup::fuzzing::samples)]);
 
-/// Streams of gossipsub, with receipts and notes.
-pub const GOSSIP: Target = Target(&[(gossip::fuzzing::streams, gossip::fuzzing::samples)]);
+/// Streams of gossipsub, with receipts, notes and records.
+pub const GOSSIP: Target = Target(&[
+    (gossip::fuzzing::streams, gossip::fuzzing::samples),
+    (rooms::private::abridging::fuzzing::records, rooms::private::abridging::fuzzing::samples),
+]);
 
 /// What name servers, gateways, proxies, the kernel and the machines of the local network answer.
 pub const LOOKUPS: Target = Target(&[

@@ -271,6 +271,7 @@ impl Node {
             api: Api::new(inbox, event_bus, now),
             timer: Timer::new(now),
         };
+        node.swarm.behaviour_mut().mesh.abridge(local, node.rooms.abridgers());
         node.begin(config)?;
         let handle = handle.with_largest_body(node.large.largest());
         Ok((node, handle))

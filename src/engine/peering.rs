@@ -63,6 +63,16 @@ pub trait Network {
     fn is_heard(&self, _: &PeerId) -> bool {
         false
     }
+    /// Asks a peer for a sign of life on its gossip stream, which costs less than a check. Returns whether that is possible.
+    #[doc(hidden)]
+    fn ask(&mut self, _: PeerId) -> bool {
+        false
+    }
+    /// The peers that have sent nothing since they were asked.
+    #[doc(hidden)]
+    fn take_silent(&mut self) -> Vec<PeerId> {
+        Vec::new()
+    }
     /// Whether this node has a reservation at a relay, or has requested one.
     fn is_relay_in_use(&self, peer: &PeerId) -> bool;
     /// Whether a peer has a reservation or a circuit at this relay.
@@ -123,8 +133,10 @@ struct Talk {
     /// How many there were at the last check.
     sent: u32,
     checked: Option<Instant>,
-    /// When to check again, if there are new ones.
+    /// When to check again, if there are new ones, or when to look for answers.
     due: Option<Instant>,
+    /// Peers were asked for a sign of life at the last check.
+    has_asked: bool,
 }
 
 /// What tasks of the manager bring.

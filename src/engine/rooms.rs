@@ -2,6 +2,7 @@
 //! the [`history`] that members keep and compare, the stage that restores each author's order, [`private`] rooms
 //! and [`plain`] rooms. [`Rooms`] is all of them, over [`crate::net::gossip`].
 
+mod abridging;
 mod authors;
 pub(crate) mod clock;
 mod endings;

@@ -5,7 +5,7 @@
 //! connection handler that moves bytes.
 //!
 //! Among nodes of warren that know *notes*, a message is pushed along a tree of the mesh, and announced on the other links:
-//! see `router/tree.rs`.
+//! see `router/tree.rs`. Their connections also leave out what the other end knows: see `link.rs`.
 //!
 //! # Memory
 //! A message is stored once, as the bytes that go to each peer. All queues share it, and so does the store that
@@ -26,6 +26,7 @@ mod branch;
 pub(crate) mod fuzzing;
 mod handler;
 pub(crate) mod limits;
+pub(crate) mod link;
 mod message;
 mod peer;
 mod queue;

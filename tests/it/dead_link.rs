@@ -1,4 +1,4 @@
-//! What a connection took along when it died is heard afterwards.
+//! What a connection took along when it died is heard afterwards, and the next connection abridges messages again.
 
 use std::{
     io::{Read, Write},
@@ -24,11 +24,13 @@ struct State {
     is_dead: AtomicBool,
     /// Bytes that got nowhere, from the dialler and to it.
     swallowed: [AtomicUsize; 2],
+    /// Bytes from the dialler.
+    sent: AtomicUsize,
     streams: Mutex<Vec<TcpStream>>,
 }
 
 /// A message of a room is longer than this, and a keep-alive shorter.
-const MESSAGE_BYTES: usize = 150;
+const MESSAGE_BYTES: usize = 100;
 
 impl Link {
     fn new(to: u16) -> Self {
@@ -46,6 +48,7 @@ impl Link {
                     thread::spawn(move || {
                         let mut buf = [0; 4096];
                         while let Ok(count @ 1..) = from.read(&mut buf) {
+                            state.sent.fetch_add(if way == 0 { count } else { 0 }, Ordering::SeqCst);
                             if state.is_dead.load(Ordering::SeqCst) {
                                 state.swallowed[way].fetch_add(count, Ordering::SeqCst);
                             } else if to.write_all(&buf[..count]).is_err() {
@@ -78,8 +81,8 @@ impl Link {
     }
 }
 
-#[test]
-fn messages_lost_in_a_dead_connection_are_recovered() {
+/// ada, and bob, who has dialled her through the link.
+fn linked() -> (Node, Node, Link) {
     let quiet = ["--tcp-only", "--no-discovery"];
     let mut ada = Node::start("ada", &quiet);
     let port = ada.addr.split('/').nth(4).and_then(|port| port.parse().ok()).expect("/ip4/IP/tcp/PORT");
@@ -89,6 +92,12 @@ fn messages_lost_in_a_dead_connection_are_recovered() {
     let mut bob = Node::with_words("bob", &words);
     ada.meets(&bob);
     bob.meets(&ada);
+    (ada, bob, link)
+}
+
+#[test]
+fn messages_lost_in_a_dead_connection_are_recovered() {
+    let (mut ada, mut bob, link) = linked();
     ada.say("before");
     bob.hear("before");
 
@@ -102,4 +111,38 @@ fn messages_lost_in_a_dead_connection_are_recovered() {
     bob.hear("from ada");
     ada.hear("from bob");
     assert_eq!((ada.stat("delivered"), bob.stat("delivered")), (1.0, 2.0), "once each");
+}
+
+#[test]
+#[cfg(feature = "private")]
+fn private_lines_are_abridged_also_under_a_new_key_and_on_a_new_connection() {
+    let (mut ada, mut bob, link) = linked();
+    let invited = ada.done("invite", &[("room", "den"), ("role", "member")]);
+    // Her addresses would lead around the link.
+    let (_, secret) = invited.text("invitation").split_once('#').expect("a secret");
+    bob.done("join", &[("room", &format!("warren:den?p#{secret}"))]);
+    bob.wait("ada in den", |event| event.text("event") == "member_joined" && event.text("room") == "den");
+    let mut texts = (0..).map(|number| format!("line {number}"));
+    // Other protocols share the connection now and then. A whole frame has more than 700 bytes.
+    let mut until_abridged = |ada: &mut Node, bob: &mut Node| {
+        until("a line of less than 300 bytes", || {
+            let (text, before) = (texts.next()?, link.state.sent.load(Ordering::SeqCst));
+            bob.done("send", &[("room", "den"), ("text", &text)]);
+            ada.hear(&text);
+            (200..300).contains(&(link.state.sent.load(Ordering::SeqCst) - before)).then_some(())
+        });
+    };
+    until_abridged(&mut ada, &mut bob);
+    ada.done("revoke", &[("room", "den")]);
+    ada.done("send", &[("room", "den"), ("text", "new key")]);
+    bob.hear("new key");
+    until_abridged(&mut ada, &mut bob);
+
+    link.die();
+    ada.done("send", &[("room", "den"), ("text", "from ada")]);
+    bob.done("send", &[("room", "den"), ("text", "from bob")]);
+    link.come_back();
+    bob.hear("from ada");
+    ada.hear("from bob");
+    until_abridged(&mut ada, &mut bob);
 }

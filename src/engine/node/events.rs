@@ -558,6 +558,15 @@ impl Network for Swarm<Behaviour> {
         self.behaviour().mesh.is_heard(peer)
     }
 
+    fn ask(&mut self, peer: PeerId) -> bool {
+        self.behaviour_mut().mesh.ask(peer);
+        true
+    }
+
+    fn take_silent(&mut self) -> Vec<PeerId> {
+        self.behaviour_mut().mesh.take_silent()
+    }
+
     fn is_taking(&self, peer: &PeerId, connection: ConnectionId) -> bool {
         self.behaviour().mesh.is_taking(peer, connection, Instant::now())
     }

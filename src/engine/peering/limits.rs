@@ -58,6 +58,10 @@ pub const CHECK_SETTLE: Duration = Duration::from_millis(250);
 /// transports may take `DEAD_LINK` to notice that nothing arrives any more; with this it is half as long.
 pub const TALK_CHECK: Duration = Duration::from_secs(12);
 
+/// How long such a check waits for a sign of life on the gossip stream, before it sends a ping, which costs 650 bytes. Unit: time.
+/// It is longer than a round trip over a mobile network. The ping has that much less time, so a dead link is noticed as soon.
+pub(crate) const TALK_ANSWER: Duration = Duration::from_millis(500);
+
 /// The least time between two checks of bootstrap peers and relays while a user asks for their state. Unit: time.
 pub const NAMED_CHECK: Duration = Duration::from_secs(2);
 

@@ -11,7 +11,7 @@ use libp2p::{
 };
 
 use super::{Connections, Network, dialer::one_circuit_each, limits};
-use crate::net::{connections::limits::DIAL_ADDRESSES, scope};
+use crate::net::{connections::limits::DIAL_ADDRESSES, gossip::link, scope};
 
 /// A connection to a relay has moved to another uplink. A relay attests only the address at which a connection began, which
 /// the handshake has validated, so a new connection replaces it.
@@ -132,7 +132,18 @@ impl Connections {
     }
 
     /// Checks the connections that carry the messages of this node, `sent` so far, now and then while there are new ones.
-    pub(super) fn check_mesh(&mut self, sent: u32, network: &dyn Network, now: Instant) {
+    pub(super) fn check_mesh(&mut self, sent: u32, network: &mut dyn Network, now: Instant) {
+        if link::IS_BUILT && self.talk.has_asked {
+            if self.talk.due.take_if(|due| *due <= now).is_none() {
+                return;
+            }
+            self.talk.has_asked = false;
+            for peer in network.take_silent() {
+                if let Some(entry) = self.table.peers.get(&peer) {
+                    self.checks.request_late(peer, entry, limits::TALK_ANSWER);
+                }
+            }
+        }
         if sent == self.talk.sent {
             return;
         }
@@ -144,7 +155,12 @@ impl Connections {
         (self.talk.sent, self.talk.checked) = (sent, Some(now));
         for peer in network.mesh() {
             if let Some(entry) = self.table.peers.get(&peer).filter(|_| !network.is_heard(&peer)) {
-                self.checks.request_all(peer, entry);
+                // An answer does not say which of several connections work.
+                if link::IS_BUILT && entry.connections.len() == 1 && network.ask(peer) {
+                    (self.talk.has_asked, self.talk.due) = (true, Some(now + limits::TALK_ANSWER));
+                } else {
+                    self.checks.request_all(peer, entry);
+                }
             }
         }
     }

@@ -81,6 +81,15 @@ pub const FRAME_MESSAGE_BYTES: usize = ENVELOPE_BYTES - 160;
 /// Bytes of padded messages of a private room. Each is padded to the next size: most lines of chat look the same.
 pub const FRAME_SIZES: [usize; 5] = [512, 1024, 4096, 16 * 1024, FRAME_MESSAGE_BYTES];
 
+/// The step in which a link pads the subject and value of a private room's data. Unit: bytes. A sensor pays for each of them.
+pub(crate) const DATA_PADDING: usize = 32;
+
+/// The same for all other messages: most lines of chat stay within the first step.
+pub(crate) const TEXT_PADDING: usize = 64;
+
+/// Bytes of an Ed25519 signature. A link abridges no envelope with a shorter one.
+pub(crate) const LEAST_SIGNATURE_BYTES: u8 = 64;
+
 /// Edits of one line. Its deletion carries a replacement for the line and for each edit, and has to fit into one envelope.
 pub(crate) const EDITS: u8 = 12;
 

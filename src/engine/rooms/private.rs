@@ -9,6 +9,7 @@
 //! - The `lineage` says which key the owners have, since that changes when one of them is removed.
 //! - [`Access`] is what one node knows of one room, and [`PrivateRooms`] all of them.
 
+pub(crate) mod abridging;
 mod access;
 mod admission;
 mod boxes;

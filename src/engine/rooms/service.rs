@@ -40,6 +40,7 @@ mod revising;
 mod roster;
 mod searching;
 mod storing;
+mod subscribing;
 mod supplying;
 #[cfg(test)]
 mod tests;
@@ -86,7 +87,7 @@ use crate::{
     },
     engine::api::{Answer, Event, EventBus, Refusal, Stats, search::Search},
     net::{
-        gossip::{self, Router, TopicId},
+        gossip::{self, Router, TopicId, link::Abridgers},
         protocols::{StreamEvent, Streams},
     },
 };
@@ -99,6 +100,7 @@ pub struct Rooms {
     clock: PersistentClock,
     joined: JoinedRooms,
     privacy: Privacy,
+    abridgers: Abridgers,
     moderation: Moderation,
     publisher: Publisher,
     outbox: Optional<Outbox, { features::OUTBOX.is_built as usize }>,
@@ -177,6 +179,7 @@ impl Rooms {
             clock,
             joined: JoinedRooms::new(now),
             privacy,
+            abridgers: Abridgers::default(),
             moderation: Moderation::new(settings, local, &nick),
             publisher: Publisher::new(settings, key, nick),
             outbox: Optional::new(|| Outbox::open(settings.outbox_file.as_deref(), key)),

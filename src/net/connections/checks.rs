@@ -106,6 +106,13 @@ impl Checks {
         entry.connections.keys().for_each(|id| self.request(peer, *id, entry.rtt));
     }
 
+    /// The same for a peer that has already had so long to answer in another way.
+    pub(crate) fn request_late(&mut self, peer: PeerId, entry: &ConnectedPeer, spent: Duration) {
+        let earlier = self.queue.len();
+        self.request_all(peer, entry);
+        self.queue.iter_mut().skip(earlier).for_each(|(.., time)| *time = time.saturating_sub(spent));
+    }
+
     /// Pings a peer over each connection behind what was sent before, however long that takes.
     pub(crate) fn follow(&mut self, peer: PeerId, entry: &ConnectedPeer) {
         let pings = entry.connections.keys().map(|id| (peer, *id, limits::DELIVERY_PING));

@@ -19,6 +19,7 @@ use libp2p::{
 use super::{
     Action, Event, Router,
     handler::{Handler, HandlerCommand, HandlerEvent},
+    link::{self, Abridgers, Link},
 };
 use crate::{
     base::{accounts::Account, delay::Delay, logs},
@@ -31,17 +32,43 @@ pub struct Behaviour {
     /// Peers that this node may not hear. With a connection: its stream cannot be read. Without: the peer had several
     /// connections a moment ago, and has one now.
     unheard: Vec<(PeerId, Option<ConnectionId>)>,
+    /// This node and its abridgers. `None`: connections carry ordinary gossipsub only.
+    abridging: Option<(PeerId, Abridgers)>,
+    /// Peers that are yet to be asked for a sign of life, and those that have given none since [`Self::ask`].
+    unasked: Vec<PeerId>,
+    silent: Vec<PeerId>,
 }
 
 impl Behaviour {
     /// `is_signed`: see [`Router::with_signatures`].
     pub fn new(is_signed: bool) -> Self {
         let router = Router::new(fastrand::u64(..), Instant::now()).with_signatures(is_signed);
-        Behaviour { router, timer: Delay::never(), unheard: Vec::new() }
+        let (unheard, unasked, silent) = Default::default();
+        Behaviour { router, timer: Delay::never(), unheard, abridging: None, unasked, silent }
     }
 
     pub(crate) fn with_mesh_sizes(self, mesh_sizes: [usize; 3]) -> Self {
         Behaviour { router: self.router.with_mesh_sizes(mesh_sizes), ..self }
+    }
+
+    /// Lets later connections abridge messages.
+    pub(crate) fn abridge(&mut self, local: PeerId, abridgers: Abridgers) {
+        self.abridging = link::IS_BUILT.then_some((local, abridgers));
+    }
+
+    /// Asks a peer for a sign of life, behind the messages that wait for it. A peer that reads no records is only listened to.
+    pub(crate) fn ask(&mut self, peer: PeerId) {
+        self.unasked.push(peer);
+        self.silent.push(peer);
+    }
+
+    /// The peers that have sent nothing since they were asked.
+    pub(crate) fn take_silent(&mut self) -> Vec<PeerId> {
+        std::mem::take(&mut self.silent)
+    }
+
+    fn handler(&self, peer: PeerId) -> Handler {
+        Handler::new(self.abridging.clone().map(|(local, abridgers)| Link::new(local, peer, abridgers)))
     }
 }
 
@@ -67,22 +94,22 @@ impl NetworkBehaviour for Behaviour {
     fn handle_established_inbound_connection(
         &mut self,
         _: ConnectionId,
-        _: PeerId,
+        peer: PeerId,
         _: &Multiaddr,
         _: &Multiaddr,
     ) -> Result<Handler, ConnectionDenied> {
-        Ok(Handler::new())
+        Ok(self.handler(peer))
     }
 
     fn handle_established_outbound_connection(
         &mut self,
         _: ConnectionId,
-        _: PeerId,
+        peer: PeerId,
         _: &Multiaddr,
         _: Endpoint,
         _: PortUse,
     ) -> Result<Handler, ConnectionDenied> {
-        Ok(Handler::new())
+        Ok(self.handler(peer))
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
@@ -119,7 +146,10 @@ impl NetworkBehaviour for Behaviour {
     fn on_connection_handler_event(&mut self, peer: PeerId, connection: ConnectionId, event: HandlerEvent) {
         let _entered = Account::Mesh.enter();
         match event {
-            HandlerEvent::Received(bytes) => self.router.on_bytes(&peer, &bytes, Instant::now()),
+            HandlerEvent::Received(bytes) => {
+                self.silent.retain(|other| *other != peer);
+                self.router.on_bytes(&peer, &bytes, Instant::now());
+            }
             HandlerEvent::Sent(bytes) => self.router.on_sent(&peer, connection, bytes, Instant::now()),
             HandlerEvent::Open { knows_idontwant } => {
                 self.router.on_open(&peer, knows_idontwant);
@@ -157,6 +187,10 @@ impl NetworkBehaviour for Behaviour {
                 }
                 Some(Action::Report(event)) => return Poll::Ready(ToSwarm::GenerateEvent(event)),
                 None => {
+                    if let Some(peer_id) = self.unasked.pop() {
+                        let (handler, event) = (NotifyHandler::Any, HandlerCommand::Ask);
+                        return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event });
+                    }
                     self.timer.set(self.router.next_timeout());
                     if self.timer.poll_unpin(cx).is_pending() {
                         return Poll::Pending;
@@ -172,3 +206,6 @@ impl NetworkBehaviour for Behaviour {
         }
     }
 }
+
+#[cfg(all(test, feature = "private"))]
+mod tests;

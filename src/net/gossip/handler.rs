@@ -20,7 +20,11 @@ use libp2p::{
     },
 };
 
-use super::{limits, wire::Splitter};
+use super::{
+    limits,
+    link::{self, Link},
+    wire::Splitter,
+};
 use crate::base::{delay::Delay, logs};
 
 /// The versions of gossipsub, the latest first.
@@ -31,6 +35,7 @@ const VERSIONS: [StreamProtocol; 3] = [
 ];
 
 pub struct Handler {
+    link: Option<Link>,
     inbound: Option<Stream>,
     /// What was read of the inbound stream and is not reported yet.
     received: Splitter,
@@ -38,11 +43,11 @@ pub struct Handler {
     is_reset: bool,
     is_reading: bool,
     outbound: Outbound,
-    /// Bytes for the outbound stream.
-    pending: VecDeque<Vec<u8>>,
+    /// Bytes for the outbound stream, each with the number of the router's bytes that they still stand for.
+    pending: VecDeque<(Vec<u8>, usize)>,
     /// How many bytes of the first of them are sent.
     offset: usize,
-    /// Bytes that were sent and are not reported yet.
+    /// Bytes of the router that were sent and are not reported yet.
     sent: usize,
     /// Outbound streams that failed soon after they were opened, in a row.
     failures: u8,
@@ -66,6 +71,8 @@ pub enum HandlerCommand {
     /// The peer has lost its other connections. If it opens no stream on this one, replace the outbound stream: js-libp2p opens
     /// one only in answer to a new stream or connection, and would stay silent.
     ExpectStream,
+    /// Ask the peer for a sign of life, if it reads records.
+    Ask,
 }
 
 /// What the handler reports.
@@ -88,8 +95,9 @@ pub enum HandlerEvent {
 }
 
 impl Handler {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(link: Option<Link>) -> Self {
         Handler {
+            link,
             inbound: None,
             received: Splitter::default(),
             is_reset: false,
@@ -101,6 +109,17 @@ impl Handler {
             failures: 0,
             expected: None,
             events: VecDeque::new(),
+        }
+    }
+
+    fn link(&mut self) -> Option<&mut Link> {
+        self.link.as_mut().filter(|_| link::IS_BUILT)
+    }
+
+    /// Sends bytes of which the router knows nothing. They are not worth opening a stream.
+    fn signal(&mut self, bytes: &[u8]) {
+        if matches!(self.outbound, Outbound::Open(..)) {
+            self.pending.push_back((bytes.to_vec(), 0));
         }
     }
 
@@ -118,6 +137,7 @@ impl Handler {
     fn close_outbound(&mut self, why: HandlerEvent) {
         self.outbound = Outbound::Closed;
         self.pending.clear();
+        self.link().map(Link::restart_outbound);
         (self.offset, self.sent) = (0, 0);
         self.events.push_back(why);
     }
@@ -126,11 +146,16 @@ impl Handler {
     fn write(&mut self, cx: &mut Context<'_>) {
         let before = self.sent;
         let mut result = Ok(());
-        while let (Outbound::Open(stream, _), Some(bytes)) = (&mut self.outbound, self.pending.front()) {
+        while let (Outbound::Open(stream, _), Some((bytes, owed))) =
+            (&mut self.outbound, self.pending.front_mut())
+        {
             match Pin::new(stream).poll_write(cx, &bytes[self.offset..]) {
                 Poll::Ready(Ok(0)) => result = Err(io::ErrorKind::WriteZero.into()),
                 Poll::Ready(Ok(count)) => {
-                    (self.sent, self.offset) = (self.sent + count, self.offset + count);
+                    self.offset += count;
+                    // The last of the router's bytes count only when the last of these are sent.
+                    let left = (bytes.len() - self.offset).min(*owed);
+                    self.sent += std::mem::replace(owed, left) - left;
                     if self.offset == bytes.len() {
                         self.pending.pop_front();
                         self.offset = 0;
@@ -179,6 +204,13 @@ impl Handler {
             (self.inbound, self.received) = (None, Splitter::default());
         }
         if !rpcs.is_empty() {
+            if let Some(link) = self.link() {
+                rpcs = link.restore(rpcs);
+                // Any bytes that wait are an answer, too.
+                if std::mem::take(&mut link.is_asked) && self.pending.is_empty() {
+                    self.signal(link::ANSWER);
+                }
+            }
             self.events.push_back(HandlerEvent::Received(rpcs));
         }
         if !is_readable {
@@ -230,7 +262,18 @@ impl ConnectionHandler for Handler {
     /// The swarm polls a handler after each event, so a wake-up would only poll the whole connection twice.
     fn on_behaviour_event(&mut self, command: HandlerCommand) {
         match command {
-            HandlerCommand::Send(bytes) => self.pending.push_back(bytes),
+            HandlerCommand::Send(mut bytes) => {
+                let owed = bytes.len();
+                if let Some(link) = self.link() {
+                    bytes = link.abridge(bytes, Instant::now());
+                }
+                self.pending.push_back((bytes, owed));
+            }
+            HandlerCommand::Ask => {
+                if self.link().is_some_and(|link| link.reads_records()) {
+                    self.signal(link::QUESTION);
+                }
+            }
             HandlerCommand::Read(is_reading) => self.is_reading = is_reading,
             HandlerCommand::ExpectStream => self.expected = Some(Delay::new(limits::STREAM_EXPECTED)),
         }
@@ -243,6 +286,7 @@ impl ConnectionHandler for Handler {
                 protocol: (stream, _), ..
             }) => {
                 (self.inbound, self.received, self.is_reset) = (Some(stream), Splitter::default(), false);
+                self.link().map(Link::restart_inbound);
                 self.events.push_back(HandlerEvent::Accepted);
             }
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {

@@ -1,6 +1,7 @@
 //! What a node knows of one private room: it reads and writes there, changes the room as an owner, or keeps it unread. Pure,
 //! but for random keys.
 
+mod abridger;
 mod amendment;
 mod forks;
 mod lasting;
@@ -393,7 +394,7 @@ impl Access {
         }
         let mut epochs = [&keys.epoch].into_iter().chain(&keys.past);
         let epoch = epochs.find(|epoch| epoch.is_key_of(&frame)).ok_or(FrameError::Unknown)?;
-        let frame = if source == Source::Memory { frame } else { frame.verify(epoch.topic())? };
+        let frame = if source == Source::Memory { frame } else { epoch.verify(frame)? };
         let time = frame.time();
         let letter = epoch.open(frame)?;
         let Letter { envelope, admission } = Letter::decode(&*letter).map_err(|_| FrameError::Sealed)?;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use libp2p::identity::Keypair;
+use libp2p::{PeerId, identity::Keypair};
 use zeroize::Zeroizing;
 
 use super::{
@@ -15,6 +15,7 @@ use crate::{
         model::{Room, Timestamp},
     },
     engine::rooms::limits,
+    net::gossip::link::Proof,
 };
 
 /// The key of an epoch. Any peer that has it reads and writes.
@@ -61,6 +62,20 @@ impl Epoch {
     /// # Errors
     /// It has more than [`limits::FRAME_MESSAGE_BYTES`], or the system has no random numbers.
     pub(super) fn seal(&self, time: Timestamp, keep: bool, message: &[u8]) -> Result<Vec<u8>, FrameError> {
+        let salt: [u8; SALT_BYTES] = random()?;
+        let sealed = self.encrypt(time, &salt, message)?;
+        let seal = Seal { time, salt: &salt, sealed: &sealed, keep };
+        let signature = self.sign(&seal.signed(&self.topic))?;
+        Ok(seal.encode(&self.topic, signature))
+    }
+
+    /// Pads and encrypts a message. With a salt that is not new, the result must stay here until its signature is verified.
+    pub(super) fn encrypt(
+        &self,
+        time: Timestamp,
+        salt: &[u8],
+        message: &[u8],
+    ) -> Result<Vec<u8>, FrameError> {
         let size = limits::FRAME_SIZES
             .into_iter()
             .find(|size| message.len() + 2 <= *size)
@@ -69,11 +84,17 @@ impl Epoch {
         padded.extend((message.len() as u16).to_be_bytes());
         padded.extend_from_slice(message);
         padded.resize(size, 0);
-        let salt: [u8; SALT_BYTES] = random()?;
-        let sealed = encrypt(&self.keys.cipher(b"frame", &frame_info(time, &salt))?, padded)?;
-        let seal = Seal { time, salt: &salt, sealed: &sealed, keep };
-        let signature = self.sign(&seal.signed(&self.topic))?;
-        Ok(seal.encode(&self.topic, signature))
+        encrypt(&self.keys.cipher(b"frame", &frame_info(time, salt))?, padded)
+    }
+
+    /// Shows `verifier` that `prover` has this key. Connections authenticate both, so it is of no use to anybody else.
+    pub(super) fn link_proof(&self, prover: &PeerId, verifier: &PeerId) -> Result<Proof, FrameError> {
+        Ok(*self.keys.bytes(&[b"link", &prover.to_bytes(), &verifier.to_bytes()])?)
+    }
+
+    /// Checks that a member made a frame with this key.
+    pub(super) fn verify(&self, frame: Frame) -> Result<Frame, FrameError> {
+        frame.verify_by(&self.signer.public(), &self.topic)
     }
 
     /// Decrypts a verified frame.

@@ -25,7 +25,7 @@ use crate::{
 
 pub(super) const SALT_BYTES: usize = 16;
 
-const SIGNATURE_BYTES: usize = 64;
+pub(super) const SIGNATURE_BYTES: usize = 64;
 
 /// A frame. Each function says whether its signature must have been checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -124,7 +124,11 @@ impl Frame {
     /// # Errors
     /// [`FrameError::Forged`].
     pub fn verify(self, topic: &Room) -> Result<Self, FrameError> {
-        let key = public_key(topic).ok_or(FrameError::Key)?;
+        self.verify_by(&public_key(topic).ok_or(FrameError::Key)?, topic)
+    }
+
+    /// The same with the key that the topic names, which is costly to decode.
+    pub(super) fn verify_by(self, key: &PublicKey, topic: &Room) -> Result<Self, FrameError> {
         let Wire { salt, sealed, keep, .. } = &self.0;
         let signed = Seal { time: self.time(), salt, sealed, keep: *keep }.signed(topic);
         if !self.is_for(topic) || !key.verify(&signed, &self.0.signature) {
@@ -148,6 +152,10 @@ impl Frame {
 
     pub(super) fn salt(&self) -> &[u8] {
         &self.0.salt
+    }
+
+    pub(super) fn signature(&self) -> &[u8] {
+        &self.0.signature
     }
 
     pub(super) fn into_sealed(self) -> Vec<u8> {

@@ -9,7 +9,7 @@ use std::{
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 
-use super::{Context, Rooms, validation::reject};
+use super::{Context, Rooms, subscribing::unsubscribe, validation::reject};
 use crate::{
     base::{
         logs,
@@ -282,7 +282,7 @@ impl Rooms {
         }
         for state in self.joined.values_mut() {
             if let Some((topic, _)) = state.former.take_if(|(_, until)| *until <= now) {
-                cx.mesh.unsubscribe(topic, now);
+                unsubscribe(topic, &self.abridgers, cx.mesh, now);
             }
         }
     }
@@ -291,7 +291,12 @@ impl Rooms {
     fn on_closed(&mut self, room: &Room, now: Instant, cx: &mut Context<'_>) {
         let Some(state) = self.joined.get_mut(room) else { return };
         let former = state.former.take().map(|(topic, _)| topic);
-        state.topic.take().into_iter().chain(former).for_each(|topic| cx.mesh.unsubscribe(topic, now));
+        state
+            .topic
+            .take()
+            .into_iter()
+            .chain(former)
+            .for_each(|topic| unsubscribe(topic, &self.abridgers, cx.mesh, now));
         let members: Vec<PeerId> = state.members.iter().map(|(peer, _)| *peer).collect();
         members.into_iter().for_each(|peer| self.remove_member(room.clone(), peer));
     }
@@ -303,22 +308,24 @@ impl Rooms {
         };
         let mut topic = cx.mesh.subscribe(name.as_str(), now);
         if topic.is_some() && topic == state.topic {
-            return;
+            // A keeper may have become a member.
+            return self.offer_abridging(room, topic, cx.mesh);
         }
         // Those that have no new key yet still use the former topic.
         if let Some((former, _)) = state.former.take().filter(|(former, _)| Some(*former) != topic) {
-            cx.mesh.unsubscribe(former, now);
+            unsubscribe(former, &self.abridgers, cx.mesh, now);
         }
         if let Some(former) = state.topic.take() {
             if topic.is_some() {
                 state.former = Some((former, now + EPOCH_OVERLAP));
             } else {
-                cx.mesh.unsubscribe(former, now);
+                unsubscribe(former, &self.abridgers, cx.mesh, now);
                 topic = cx.mesh.subscribe(name.as_str(), now);
             }
         }
         state.topic = topic;
         state.announcer = Announcer::new(now);
+        self.offer_abridging(room, topic, cx.mesh);
         logs::info!("the private room '{room}' has a new key");
         self.drop_removed(room);
         // Members have no need to prove anything to a keeper.

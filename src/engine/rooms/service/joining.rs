@@ -2,7 +2,7 @@
 
 use libp2p::PeerId;
 
-use super::{Context, RoomEvent, Rooms, joined::JoinedRoom};
+use super::{Context, RoomEvent, Rooms, joined::JoinedRoom, subscribing::unsubscribe};
 use crate::{
     base::{
         features, logs,
@@ -57,6 +57,7 @@ impl Rooms {
             Some(topic) => Some(cx.mesh.subscribe(topic.as_str(), now).ok_or(Refusal::TooManyRooms)?),
             None => None,
         };
+        self.offer_abridging(&room, topic, cx.mesh);
         let mut members = Members::default();
         // In a private room a neighbour has to prove first that it is a member.
         let open = topic.filter(|_| !self.privacy.is_confidential(&room));
@@ -139,7 +140,7 @@ impl Rooms {
         self.end_order(room, cx);
         if let Some(left) = self.joined.remove(room) {
             for topic in left.topic.into_iter().chain(left.former.map(|(topic, _)| topic)) {
-                cx.mesh.unsubscribe(topic, self.now);
+                unsubscribe(topic, &self.abridgers, cx.mesh, self.now);
             }
             match self.memory.store_mut().filter(|_| left.order.ledger.joined.is_some()) {
                 Some(store) => store.park(room, left.order.ledger),

@@ -1,0 +1,83 @@
+//! Takes an envelope apart for a [link](crate::net::gossip::link), which then leaves out what the other end knows. Pure.
+//!
+//! ```text
+//! content  = names (fields 1 to 4), stamp (5 and 6), said (7 to 12), numbers (13, and the start of 15), others
+//! counters = stamp, numbers
+//! rest     = length of said u16 (big-endian), length of the signature u8, signature, said, others
+//! ```
+
+use libp2p::PeerId;
+
+use super::limits;
+use crate::{
+    base::{
+        model::Timestamp,
+        protobuf::{Fields, take, write_bytes},
+    },
+    net::gossip::link::{Abridger, Parts, Proof},
+};
+
+/// Bytes of the fields `time` and `kind`.
+const STAMP_BYTES: usize = 11;
+
+/// Bytes of the field `place`, and of `series` up to its number. MQTT's properties, which follow, are a user's.
+const NUMBER_BYTES: usize = 24;
+
+const KIND_DATA: u8 = 5;
+
+/// The abridger of a public room.
+pub(super) struct Envelopes;
+
+impl Abridger for Envelopes {
+    /// Anybody may read a public room.
+    fn proof(&self, _: &PeerId, _: &PeerId) -> Option<Proof> {
+        Some(Proof::default())
+    }
+
+    fn split(&self, data: &[u8]) -> Option<Parts> {
+        let (mut content, signature) = (Fields(data).bytes(1), Fields(data).bytes(2));
+        let names = take_fields(&mut content, &[1, 2, 3, 4], usize::MAX)?;
+        let stamp = take_fields(&mut content, &[5, 6], STAMP_BYTES)?;
+        let said = take_fields(&mut content, &[7, 8, 9, 10, 11, 12], usize::MAX)?;
+        let numbers = take_fields(&mut content, &[13, 15], NUMBER_BYTES)?;
+        let [high, low] = (said.len() as u16).to_be_bytes();
+        let rest = [&[high, low, signature.len() as u8], signature, said, content].concat();
+        Some(Parts { names: names.to_vec(), counters: [stamp, numbers].concat(), rest })
+    }
+
+    fn join(&self, parts: &Parts) -> Option<Vec<u8>> {
+        let (stamp, numbers) = parts.counters.split_at_checked(STAMP_BYTES)?;
+        let (&[high, low, length], mut rest) = parts.rest.split_first_chunk()?;
+        // Without a signature, a few bytes could stand for a hundred times as many.
+        let signature = take(&mut rest, length.into()).filter(|_| length >= limits::LEAST_SIGNATURE_BYTES)?;
+        let said = take(&mut rest, u16::from_be_bytes([high, low]).into())?;
+        let mut data = Vec::new();
+        write_bytes(&mut data, 1, &[&parts.names, stamp, said, numbers, rest].concat());
+        write_bytes(&mut data, 2, signature);
+        Some(data)
+    }
+}
+
+/// The time of the envelope with these parts.
+pub(super) fn time_of(parts: &Parts) -> Option<Timestamp> {
+    Some(Timestamp::from_bits(u64::from_le_bytes(*parts.counters.get(1..)?.first_chunk()?)))
+}
+
+/// The number of zeros that hide the length of what the author has said. The signature does not count: its length varies by
+/// chance, and many messages would so show where in a step they lie.
+pub(super) fn padding_of(parts: &Parts) -> Option<usize> {
+    let is_data = *parts.counters.get(STAMP_BYTES - 1)? == KIND_DATA;
+    let step = if is_data { limits::DATA_PADDING } else { limits::TEXT_PADDING };
+    let (&[.., signature_length], rest) = parts.rest.split_first_chunk::<3>()?;
+    let length = rest.len().checked_sub(signature_length.into())?;
+    Some(length.max(1).next_multiple_of(step) - length)
+}
+
+/// Splits off the first fields while they have one of these tags, but `most` bytes at most.
+fn take_fields<'a>(content: &mut &'a [u8], tags: &[u64], most: usize) -> Option<&'a [u8]> {
+    let (mut fields, mut length) = (Fields(content), 0);
+    while fields.next().is_some_and(|(tag, _)| tags.contains(&tag)) {
+        length = content.len() - fields.0.len();
+    }
+    take(content, length.min(most))
+}

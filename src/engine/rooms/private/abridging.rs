@@ -1,0 +1,57 @@
+//! Takes a frame apart for a [link](crate::net::gossip::link) to a peer that has proved to have the epoch's key. Pure.
+//!
+//! The parts are those of the envelope inside, so only the connection encrypts them. The receiver encrypts the envelope again
+//! with the frame's salt. That gives the same bytes, or else the frame's signature is invalid.
+//!
+//! ```text
+//! rest = keep u8, number of zeros u8, salt, signature of the frame, zeros, rest of the envelope
+//! ```
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
+
+use libp2p::PeerId;
+
+use super::{
+    epoch::Epoch,
+    frame::{Frame, SALT_BYTES, SIGNATURE_BYTES, Seal},
+};
+use crate::{
+    base::protobuf::{Fields, take, write_bytes},
+    engine::rooms::abridging::{Envelopes, padding_of, time_of},
+    net::gossip::link::{Abridger, Parts, Proof},
+};
+
+/// The field of a frame's plaintext that has the envelope. A frame that also has an admission travels whole.
+const ENVELOPE: u64 = 1;
+
+impl Abridger for Epoch {
+    fn proof(&self, prover: &PeerId, verifier: &PeerId) -> Option<Proof> {
+        self.link_proof(prover, verifier).ok()
+    }
+
+    fn split(&self, data: &[u8]) -> Option<Parts> {
+        let frame = Frame::read(data).ok()?;
+        let mut rest = [&[frame.is_kept().into(), 0], frame.salt(), frame.signature()].concat();
+        let parts = Envelopes.split(Fields(&self.open(frame).ok()?).bytes(ENVELOPE))?;
+        let zeros = padding_of(&parts)?;
+        rest[1] = zeros as u8;
+        rest.resize(rest.len() + zeros, 0);
+        rest.extend_from_slice(&parts.rest);
+        Some(Parts { rest, ..parts })
+    }
+
+    fn join(&self, parts: &Parts) -> Option<Vec<u8>> {
+        let (&[keep, zeros], mut rest) = parts.rest.split_first_chunk()?;
+        let (salt, signature) = (take(&mut rest, SALT_BYTES)?, take(&mut rest, SIGNATURE_BYTES)?);
+        let rest = rest.get(zeros.into()..)?.to_vec();
+        let parts = Parts { names: parts.names.clone(), counters: parts.counters.clone(), rest };
+        let (time, mut message) = (time_of(&parts)?, Vec::new());
+        write_bytes(&mut message, ENVELOPE, &Envelopes.join(&parts)?);
+        let sealed = self.encrypt(time, salt, &message).ok()?;
+        Some(Seal { time, salt, sealed: &sealed, keep: keep != 0 }.encode(self.topic(), signature.to_vec()))
+    }
+}
+
+#[cfg(test)]
+mod tests;
