@@ -323,6 +323,7 @@ fn a_function_is_counted_from_its_name_to_its_end() {
     );
     assert_eq!(functions(&code), [("a".to_owned(), 3), ("b".to_owned(), 4)]);
     assert_eq!(functions("fn a() -> [u8; 3] {\n}"), [("a".to_owned(), 2)]);
+    assert_eq!(functions("fn a(B { c, .. }: B) {\n  d(|| {\n  })\n}"), [("a".to_owned(), 4)]);
     assert_eq!(functions("trait T { fn a(&self); fn b(&self) {\n} }"), [("b".to_owned(), 2)]);
 }
 
@@ -468,6 +469,8 @@ fn functions(code: &str) -> Vec<(String, usize)> {
             match c {
                 '[' | '(' => brackets += 1,
                 ']' | ')' => brackets -= 1,
+                // A pattern among the parameters, or a constant in the type of an array.
+                '{' | '}' if brackets > 0 => {}
                 '{' => depth += 1,
                 '}' if depth == 1 => {
                     functions.push((name.to_owned(), lines));

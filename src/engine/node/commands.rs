@@ -19,40 +19,95 @@ use crate::{
 };
 
 impl Node {
-    pub(super) fn on_request(&mut self, Request { command, mode, answer, client, is_remote }: Request) {
+    pub(super) fn on_request(&mut self, request: Request) {
         self.renew_webtransport(SystemTime::now());
-        if is_remote && let Some(refusal) = self.refuse_remote(&command) {
-            return reply(&answer, Err(refusal));
+        if request.is_remote
+            && let Some(refusal) = self.refuse_remote(&request.command)
+        {
+            return reply(&request.answer, Err(refusal));
         }
-        let result = match command {
+        let is_given_up = request.answer.is_closed();
+        let result = match request.command {
             // The caller has given up, and would never learn of the effect.
-            Command::Found(_) | Command::TakeUnread | Command::OpenStream(..) if answer.is_closed() => return,
-            Command::Mute(_) | Command::Unmute(_) | Command::Muted if !features::MODERATION.is_built => {
-                Err(Refusal::NotBuilt(features::MODERATION.noun))
-            }
+            Command::Found(_) | Command::TakeUnread | Command::OpenStream(..) if is_given_up => return,
+            Command::Send { .. }
+            | Command::SendLines { .. }
+            | Command::SendLarge { .. }
+            | Command::Revise(..)
+            | Command::Body(..)
+            | Command::Outbox
+            | Command::Unsend { .. }
+            | Command::History { .. }
+            | Command::Follow { .. }
+            | Command::Scan(..)
+            | Command::Retained(..)
+            | Command::Payloads(..)
+            | Command::Confirm { .. } => return self.on_message_request(request),
+            Command::Join(..)
+            | Command::Accept(..)
+            | Command::Invite { .. }
+            | Command::Revoke { .. }
+            | Command::Remove { .. }
+            | Command::Roster(..)
+            | Command::Found(..)
+            | Command::IsFounded(..)
+            | Command::Leave(..)
+            | Command::Visit { .. }
+            | Command::Mute(..)
+            | Command::Unmute(..)
+            | Command::Muted
+            | Command::Nick(..)
+            | Command::Rooms => return self.on_room_request(request),
+            Command::Pair(..)
+            | Command::Contact(..)
+            | Command::Connect(..)
+            | Command::Disconnect(..)
+            | Command::Mail(..)
+            | Command::Typing(..)
+            | Command::TakeUnread
+            | Command::File(..)
+            | Command::Tunnel(..)
+            | Command::OpenStream(..)
+            | Command::ServeStreams { .. }
+            | Command::IsNewcomer
+            | Command::WhoIs(..) => return self.on_peer_request(request),
             Command::Mainline(_) | Command::MainlineChoice if !features::MAINLINE.is_built => {
                 Err(Refusal::NotBuilt(features::MAINLINE.noun))
             }
-            Command::Pair(_) | Command::Contact(_) if !features::PAIRING.is_built => {
-                Err(Refusal::NotBuilt(features::PAIRING.noun))
+            Command::Mainline(is_on) => return self.choose_mainline(is_on, request.answer),
+            Command::MainlineChoice => Ok(self.mainline_answer()),
+            Command::Echo(answer) if features::HAS_LARGE || features::QR.is_built => {
+                Ok(Arc::unwrap_or_clone(answer))
             }
-            Command::Mail(_) | Command::Typing(_) if !features::MAIL.is_built => {
-                Err(Refusal::NotBuilt(features::MAIL.noun))
+            Command::Part(_) | Command::InMode(..) | Command::Chore(_) | Command::Echo(_) => {
+                Err(Refusal::LocalOnly)
             }
-            Command::File(..) if !features::TRANSFERS.is_built => {
-                Err(Refusal::NotBuilt(features::TRANSFERS.noun))
+            Command::Listen { own, live, keep } => Ok(self.add_listener(request.client, own, live, keep)),
+            Command::Disconnected => {
+                self.withdraw_pairing(request.client);
+                self.in_rooms(|rooms, cx| rooms.end_visits(request.client, cx));
+                Ok(Answer::Done)
             }
-            Command::Tunnel(_) | Command::OpenStream(..) | Command::IsNewcomer if !features::HAS_TUNNELS => {
-                Err(Refusal::NotBuilt(features::REQUESTS.noun))
-            }
+            Command::Peers => Ok(self.peers()),
+            Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
+            Command::Stats => Ok(self.counters()),
+            Command::Status => Ok(self.status()),
+            Command::Nat => Ok(Answer::Nat(self.nat_info())),
+            Command::Reload => return self.reload(request.answer),
+            Command::Quit => Ok(Answer::Done),
+        };
+        reply(&request.answer, result);
+    }
+
+    /// Sends messages of rooms, or reads them.
+    fn on_message_request(&mut self, Request { command, mode, answer, client, .. }: Request) {
+        let result = match command {
             Command::Retained(..) | Command::Payloads(..) if !features::MQTT.is_built => {
                 Err(Refusal::NotBuilt(features::MQTT.noun))
             }
             Command::Outbox | Command::Unsend { .. } if !features::OUTBOX.is_built => {
                 Err(Refusal::NotBuilt(features::OUTBOX.noun))
             }
-            Command::Mainline(is_on) => return self.choose_mainline(is_on, answer),
-            Command::MainlineChoice => Ok(self.mainline_answer()),
             Command::Send { room, content } => {
                 let mut lines = vec![(content, Some(answer))];
                 while lines.len() < limits::BATCH_LINES
@@ -75,17 +130,28 @@ impl Node {
                 return self.on_body_command(command, mode, client, answer);
             }
             Command::Body(_) | Command::SendLarge { .. } => Err(Refusal::NotBuilt("large values")),
-            Command::Echo(answer) if features::HAS_LARGE || features::QR.is_built => {
-                Ok(Arc::unwrap_or_clone(answer))
-            }
-            Command::Part(_)
-            | Command::Revise(_)
-            | Command::InMode(..)
-            | Command::Chore(_)
-            | Command::Echo(_) => Err(Refusal::LocalOnly),
             Command::Outbox => Ok(self.rooms.list_outbox()),
             Command::Unsend { room, id } => return self.rooms.unsend(room, id, answer),
-            Command::Typing(room) => self.in_rooms(|rooms, cx| rooms.send_typing(room, cx)),
+            Command::History { room, before, limit, wanted, page } => {
+                return self.rooms.list_history(room, before, limit, (&wanted, page), answer);
+            }
+            Command::Follow { room, start, has_last, .. } => self.rooms.follow(room, start, has_last, client),
+            Command::Scan(_) if !features::HISTORY.is_built => Err(Refusal::NotBuilt(features::HISTORY.noun)),
+            Command::Scan(search) => return self.rooms.scan(search, answer),
+            Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),
+            Command::Payloads(room, subjects) => Ok(self.rooms.payloads(&room, &subjects)),
+            Command::Confirm { room, lines } => return self.confirm(room, lines, answer),
+            _ => Err(Refusal::LocalOnly),
+        };
+        reply(&answer, result);
+    }
+
+    /// Joins and leaves rooms, and changes who is in them.
+    fn on_room_request(&mut self, Request { command, answer, client, is_remote, .. }: Request) {
+        let result = match command {
+            Command::Mute(_) | Command::Unmute(_) | Command::Muted if !features::MODERATION.is_built => {
+                Err(Refusal::NotBuilt(features::MODERATION.noun))
+            }
             Command::Join(room) => self.join_named(room),
             Command::Accept(_)
             | Command::Invite { .. }
@@ -110,13 +176,38 @@ impl Node {
                 self.in_rooms(|rooms, cx| rooms.visit_room(room.clone(), client, sends_only, cx))
                     .map(|()| Answer::Visiting(self.rooms.check_queue(&room).map(|()| self.large.storage())))
             }
-            Command::Listen { own, live, keep } => Ok(self.add_listener(client, own, live, keep)),
-            Command::Pair(wish) => return self.pair(wish, client, answer),
-            Command::Disconnected => {
-                self.withdraw_pairing(client);
-                self.in_rooms(|rooms, cx| rooms.end_visits(client, cx));
+            Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
+            Command::Nick(nick) => {
+                self.remembered.set_nick(Some(&nick));
+                self.rooms.set_nick(nick);
                 Ok(Answer::Done)
             }
+            Command::Rooms => Ok(Answer::Rooms {
+                rooms: self.rooms.infos(&self.swarm.behaviour().mesh),
+                roles: self.rooms.roles(),
+            }),
+            _ => Err(Refusal::LocalOnly),
+        };
+        reply(&answer, result);
+    }
+
+    /// Reaches single peers: contacts, direct messages, files and tunnels.
+    fn on_peer_request(&mut self, Request { command, answer, client, .. }: Request) {
+        let result = match command {
+            Command::Pair(_) | Command::Contact(_) if !features::PAIRING.is_built => {
+                Err(Refusal::NotBuilt(features::PAIRING.noun))
+            }
+            Command::Mail(_) | Command::Typing(_) if !features::MAIL.is_built => {
+                Err(Refusal::NotBuilt(features::MAIL.noun))
+            }
+            Command::File(..) if !features::TRANSFERS.is_built => {
+                Err(Refusal::NotBuilt(features::TRANSFERS.noun))
+            }
+            Command::Tunnel(_) | Command::OpenStream(..) | Command::IsNewcomer if !features::HAS_TUNNELS => {
+                Err(Refusal::NotBuilt(features::REQUESTS.noun))
+            }
+            Command::Typing(room) => self.in_rooms(|rooms, cx| rooms.send_typing(room, cx)),
+            Command::Pair(wish) => return self.pair(wish, client, answer),
             Command::Connect(addr) => self.connect(addr).map(|()| Answer::Done),
             Command::Disconnect(peer) => match self.swarm.disconnect_peer_id(peer) {
                 Ok(()) => Ok(Answer::Done),
@@ -129,7 +220,6 @@ impl Node {
                     .with(|mail| mail.on_command(command, answer, &mut self.rooms, &mut self.seen));
             }
             Command::Contact(command) => return self.on_contact_command(command, answer),
-            Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
             Command::Tunnel(command) => {
                 Account::Tunnels.switch();
                 let directory = &mut Directory::new(&self.rooms, &mut self.seen);
@@ -153,25 +243,6 @@ impl Node {
                 let nick = |peer| self.rooms.name_of(&peer).or_else(|| directory.nick_of(&peer));
                 directory.recipient(&name).map(|peer| Answer::Peer(peer, nick(peer)))
             }
-            Command::Nick(nick) => {
-                self.remembered.set_nick(Some(&nick));
-                self.rooms.set_nick(nick);
-                Ok(Answer::Done)
-            }
-            Command::Peers => Ok(self.peers()),
-            Command::History { room, before, limit, wanted, page } => {
-                return self.rooms.list_history(room, before, limit, (&wanted, page), answer);
-            }
-            Command::Follow { room, start, has_last, .. } => self.rooms.follow(room, start, has_last, client),
-            Command::Scan(_) if !features::HISTORY.is_built => Err(Refusal::NotBuilt(features::HISTORY.noun)),
-            Command::Scan(search) => return self.rooms.scan(search, answer),
-            Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),
-            Command::Payloads(room, subjects) => Ok(self.rooms.payloads(&room, &subjects)),
-            Command::Confirm { room, lines } => return self.confirm(room, lines, answer),
-            Command::Rooms => Ok(Answer::Rooms {
-                rooms: self.rooms.infos(&self.swarm.behaviour().mesh),
-                roles: self.rooms.roles(),
-            }),
             Command::File(command, details) => {
                 Account::Transfers.switch();
                 let directory = &mut Directory::new(&self.rooms, &mut self.seen);
@@ -179,18 +250,7 @@ impl Node {
                     .transfers
                     .with(|transfers| transfers.on_command(command, details, answer, directory));
             }
-            Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
-            Command::Stats => Ok(Answer::Stats {
-                stats: Box::new(self.stats()),
-                traffic: self.bytes(),
-                lost: self.api.metrics.losses(),
-                reaches: self.rooms.reaches(),
-                mainline: self.mainline_status(),
-            }),
-            Command::Status => Ok(self.status()),
-            Command::Nat => Ok(Answer::Nat(self.nat_info())),
-            Command::Reload => return self.reload(answer),
-            Command::Quit => Ok(Answer::Done),
+            _ => Err(Refusal::LocalOnly),
         };
         reply(&answer, result);
     }
@@ -220,6 +280,16 @@ impl Node {
 
     fn bytes(&self) -> [u64; 2] {
         if features::WEB.is_built { self.traffic.of(None) } else { [0; 2] }
+    }
+
+    fn counters(&mut self) -> Answer {
+        Answer::Stats {
+            stats: Box::new(self.stats()),
+            traffic: self.bytes(),
+            lost: self.api.metrics.losses(),
+            reaches: self.rooms.reaches(),
+            mainline: self.mainline_status(),
+        }
     }
 
     fn status(&mut self) -> Answer {
