@@ -39,7 +39,7 @@ use crate::{
         },
         discovery::hearsay::Hearsay,
         introduction::Introduction,
-        protocols::{Leases, Streams},
+        protocols::Streams,
         relay,
         scope::{self, Networks, Prefix, peer_of},
         transport::{egress, tcp},
@@ -119,7 +119,7 @@ pub struct Connections {
     comebacks: comebacks::Comebacks,
     talk: Talk,
     same_key: SameKey,
-    leases: Leases,
+    streams: Streams,
     /// When to dial a leased peer.
     lease_due: Option<Instant>,
 }
@@ -260,7 +260,7 @@ impl Connections {
             comebacks: comebacks::Comebacks::default(),
             talk: Talk::default(),
             same_key: SameKey::new(streams),
-            leases: streams.leases.clone(),
+            streams: streams.clone(),
             lease_due: None,
         }
     }
@@ -453,8 +453,8 @@ impl Connections {
 
     /// Waits for the next event, which is for [`Self::on_event`].
     pub async fn next(&mut self) -> Event {
-        let Self { checks, network, same_key, leases, .. } = self;
-        let leased = future::poll_fn(|cx| leases.poll_changed(cx).map(|()| Event::Lease));
+        let Self { checks, network, same_key, streams, .. } = self;
+        let leased = future::poll_fn(|cx| streams.leases.poll_changed(cx).map(|()| Event::Lease));
         let checked = async { Event::Checked(checks.next().await) };
         let same_key = async { Event::SameKey(same_key.next().await) };
         let changed = async {

@@ -5,6 +5,7 @@
 //!
 //! A protocol that moves much data calls `mark_bulk` for its stream, at both ends, once the peer's right is known.
 
+mod exchanges;
 pub(crate) mod frame;
 mod lease;
 mod place;
@@ -82,6 +83,11 @@ impl Streams {
     /// The same without dials, for the end that serves: the peer comes back by itself.
     pub fn keep(&self, peer: PeerId) -> Lease {
         Lease::new(peer, false, self.leases.clone(), self.control.clone())
+    }
+
+    /// Whether a task of a [`Protocol`] may have a stream on this connection.
+    pub(crate) fn has_exchange_on(&self, connection: ConnectionId) -> bool {
+        self.control.has_exchange_on(connection)
     }
 
     /// Runs a task that has no result.
@@ -165,7 +171,7 @@ impl<T: Send + 'static> Protocol<T> {
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.0.running == 0 && self.0.serving.is_empty()
+        self.0.is_idle()
     }
 
     /// Runs a task that this node begins. Its result is a [`StreamEvent::Done`].
@@ -238,12 +244,17 @@ impl Runner {
         }
     }
 
+    fn is_idle(&self) -> bool {
+        self.running == 0 && self.serving.is_empty()
+    }
+
     fn spawn(&mut self, task: BoxFuture<'static, Erased>) {
         self.running += 1;
         self.start(None, task);
     }
 
     fn start(&self, slot: Option<SlotId>, task: BoxFuture<'static, Erased>) {
+        self.streams.control.set_busy(&self.name, true);
         let (sender, bell) = (self.sender.clone(), self.bell.waker.clone());
         self.streams.spawn(async move {
             let result = (slot, task.await);
@@ -286,6 +297,8 @@ impl Runner {
         {
             StreamEvent::Inbound(caller, Box::new(stream))
         } else {
+            // Not earlier, since the subsystem may pass the stream of one task on to the next.
+            self.streams.control.set_busy(&self.name, !self.is_idle());
             return Poll::Pending;
         };
         // There may be more.

@@ -21,7 +21,7 @@ impl Connections {
             return;
         }
         self.lease_due = None;
-        for leased in &mut self.leases.lock().peers {
+        for leased in &mut self.streams.leases.lock().peers {
             let connected = self.table.peers.get(&leased.peer);
             let best = connected.and_then(|peer| peer.best());
             leased.set_connection(best);
@@ -70,14 +70,14 @@ impl Connections {
     /// A peer has announced its addresses, so it is probably there.
     pub(super) fn hurry_lease(&self, peer: &PeerId) {
         if features::HAS_LEASES
-            && let Some(leased) = self.leases.lock().get(peer)
+            && let Some(leased) = self.streams.leases.lock().get(peer)
         {
             leased.hurry();
         }
     }
 
     pub(crate) fn is_leased(&self, peer: &PeerId) -> bool {
-        features::HAS_LEASES && self.leases.lock().get(peer).is_some()
+        features::HAS_LEASES && self.streams.leases.lock().get(peer).is_some()
     }
 
     /// Those of the book, and circuits through connected relays: two peers with the same relay need no room to find each other.

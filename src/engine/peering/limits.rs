@@ -44,6 +44,10 @@ pub const SURPLUS_GRACE: Duration = Duration::from_secs(5);
 /// cannot be asked for the messages lost by that: longer than any message is in flight.
 pub const SURPLUS_QUIET: Duration = Duration::from_secs(2);
 
+/// How long two connections to one peer are both kept while the worse one carries an exchange. A pairing or a direct message
+/// takes at most 10 s for each step. Longer exchanges, such as that of a history, go on over the better connection.
+pub(crate) const SURPLUS_EXCHANGE: Duration = Duration::from_secs(30);
+
 /// A second connection that carries circuits stays. This is how often a node looks whether they have ended.
 pub const SURPLUS_CIRCUIT: Duration = Duration::from_secs(30);
 

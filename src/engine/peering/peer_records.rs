@@ -20,7 +20,7 @@ use crate::{
 impl Connections {
     /// Whether a lease waits for a connection to a peer.
     pub(crate) fn awaits(&self, peer: &PeerId) -> bool {
-        self.leases.lock().get(peer).is_some_and(|leased| leased.due().is_some())
+        self.streams.leases.lock().get(peer).is_some_and(|leased| leased.due().is_some())
     }
 
     /// Checks the connections to a peer.

@@ -113,7 +113,8 @@ impl Connections {
     /// Closes the connections to a peer that has a better one. Messages in transit on a closed connection are lost, and
     /// gossip does not always repeat them: the peers compare what they remember ([`crate::engine::rooms::history`]). A peer
     /// without that protocol, which is another program or version 0.1, keeps both connections until no message was sent or received for a
-    /// while. A connection that may carry a circuit stays: the relayed connection would end with it.
+    /// while. A connection that may carry a circuit stays: the relayed connection would end with it. One that
+    /// carries an exchange stays until that has ended, within [`limits::SURPLUS_EXCHANGE`].
     pub(super) fn close_surplus(&mut self, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
         let Some(surplus) = self.table.surplus.as_mut().filter(|surplus| surplus.due <= now) else { return };
         let messages = Some(messages);
@@ -137,6 +138,10 @@ impl Connections {
                 continue;
             }
             for id in surplus {
+                if now < entry.latest + limits::SURPLUS_EXCHANGE && self.streams.has_exchange_on(id) {
+                    is_left = true;
+                    continue;
+                }
                 logs::debug!("closing the second connection to {peer}");
                 network.close(id);
             }

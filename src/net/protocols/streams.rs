@@ -23,12 +23,12 @@ use libp2p::{
     swarm::{
         ConnectionDenied, ConnectionHandler, ConnectionHandlerEvent, ConnectionId, FromSwarm,
         NetworkBehaviour, NotifyHandler, StreamUpgradeError, SubstreamProtocol, ToSwarm,
-        behaviour::ConnectionClosed,
         handler::{ConnectionEvent, DialUpgradeError, FullyNegotiatedInbound, FullyNegotiatedOutbound},
     },
 };
 
 use super::{
+    exchanges::Exchanges,
     place::Place,
     preferred::Preferred,
     slots::{Caller, Slots},
@@ -46,19 +46,27 @@ type Reply = oneshot::Sender<io::Result<Stream>>;
 pub(crate) struct OpenStream {
     name: StreamProtocol,
     reply: Reply,
+    /// The peer seems to have refused it once.
+    is_repeated: bool,
 }
 
 /// A request whose protocol is being negotiated.
 pub(crate) struct Opening {
-    reply: Reply,
+    request: OpenStream,
     deadline: Instant,
 }
 
 impl Opening {
-    /// A peer that could not answer in time closes the stream, which libp2p reports as a refusal.
-    fn fail(self, error: StreamUpgradeError<Infallible>, now: Instant) {
+    /// Returns the request if it has to be repeated.
+    ///
+    /// A peer ends the stream if it could not answer in time, or is closing the connection. libp2p reports that as a refusal,
+    /// which callers take as final. So only a second refusal counts: a connection that is closing gives none.
+    fn fail(self, error: StreamUpgradeError<Infallible>, now: Instant) -> Option<OpenStream> {
         let error = match error {
             StreamUpgradeError::NegotiationFailed if now < self.deadline => {
+                if !self.request.is_repeated {
+                    return Some(OpenStream { is_repeated: true, ..self.request });
+                }
                 io::Error::new(io::ErrorKind::Unsupported, "the peer does not support this protocol")
             }
             StreamUpgradeError::Timeout | StreamUpgradeError::NegotiationFailed => {
@@ -67,7 +75,8 @@ impl Opening {
             StreamUpgradeError::Io(e) => e,
         };
         // The caller may not wait any more.
-        let _ = self.reply.send(Err(error));
+        let _ = self.request.reply.send(Err(error));
+        None
     }
 }
 
@@ -95,6 +104,7 @@ struct Offered {
     networks: Networks,
     /// Connected peers that the operator named, which are exempt, too.
     named: FlatSet<PeerId>,
+    exchanges: Exchanges,
 }
 
 struct OfferedProtocol {
@@ -115,8 +125,9 @@ impl Control {
     /// [`io::ErrorKind::NotConnected`]; [`io::ErrorKind::Unsupported`] if the peer does not support the protocol.
     pub(super) async fn open(mut self, target: StreamTarget, name: StreamProtocol) -> io::Result<Stream> {
         let (reply, result) = oneshot::channel();
+        let request = OpenStream { name, reply, is_repeated: false };
         // A cloned sender always has room for one more.
-        self.requests.try_send((target, OpenStream { name, reply })).map_err(io::Error::other)?;
+        self.requests.try_send((target, request)).map_err(io::Error::other)?;
         result.await.unwrap_or(Err(io::ErrorKind::NotConnected.into()))
     }
 
@@ -132,6 +143,15 @@ impl Control {
 
     pub(super) fn withdraw(&self, name: &StreamProtocol) {
         self.offers.lock().protocols.retain(|offer| offer.name != *name);
+    }
+
+    /// Says whether a protocol has tasks.
+    pub(super) fn set_busy(&self, name: &StreamProtocol, is_busy: bool) {
+        self.offers.lock().exchanges.set_busy(name, is_busy);
+    }
+
+    pub(super) fn has_exchange_on(&self, connection: ConnectionId) -> bool {
+        self.offers.lock().exchanges.uses(connection)
     }
 
     /// The next inbound stream of an offered protocol.
@@ -189,30 +209,33 @@ impl NetworkBehaviour for Behaviour {
 
     fn handle_established_inbound_connection(
         &mut self,
-        _: ConnectionId,
+        id: ConnectionId,
         peer: PeerId,
         local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<Handler, ConnectionDenied> {
-        Ok(Handler::new(peer, Place::new(local, remote), self.control.offers.clone()))
+        Ok(Handler::new(peer, id, Place::new(local, remote), self.control.offers.clone()))
     }
 
     fn handle_established_outbound_connection(
         &mut self,
-        _: ConnectionId,
+        id: ConnectionId,
         peer: PeerId,
         addr: &Multiaddr,
         _: Endpoint,
         _: PortUse,
     ) -> Result<Handler, ConnectionDenied> {
-        Ok(Handler::new(peer, Place::new(addr, addr), self.control.offers.clone()))
+        Ok(Handler::new(peer, id, Place::new(addr, addr), self.control.offers.clone()))
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         self.connections.on_swarm_event(&event);
-        if let FromSwarm::ConnectionClosed(ConnectionClosed { peer_id, remaining_established: 0, .. }) = event
-        {
-            self.control.offers.lock().named.remove(&peer_id);
+        if let FromSwarm::ConnectionClosed(closed) = event {
+            let mut offers = self.control.offers.lock();
+            offers.exchanges.on_closed(closed.connection_id);
+            if closed.remaining_established == 0 {
+                offers.named.remove(&closed.peer_id);
+            }
         }
     }
 
@@ -224,6 +247,7 @@ impl NetworkBehaviour for Behaviour {
         while let Poll::Ready(Some((target, request))) = self.requests.poll_next_unpin(cx) {
             // Otherwise the request is dropped, which its caller notices.
             if let Some((peer_id, id)) = self.find(target) {
+                self.control.offers.lock().exchanges.on_stream(&request.name, id);
                 let handler = NotifyHandler::One(id);
                 return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event: request });
             }
@@ -235,14 +259,15 @@ impl NetworkBehaviour for Behaviour {
 /// The part in each connection.
 pub(crate) struct Handler {
     peer: PeerId,
+    connection: ConnectionId,
     place: Place,
     offers: Offers,
     requests: VecDeque<OpenStream>,
 }
 
 impl Handler {
-    fn new(peer: PeerId, place: Place, offers: Offers) -> Self {
-        Handler { peer, place, offers, requests: VecDeque::new() }
+    fn new(peer: PeerId, connection: ConnectionId, place: Place, offers: Offers) -> Self {
+        Handler { peer, connection, place, offers, requests: VecDeque::new() }
     }
 
     fn on_inbound(&mut self, stream: Stream, name: &StreamProtocol) {
@@ -253,7 +278,11 @@ impl Handler {
         // that this one is dropped.
         let Some(offer) = offers.find(name) else { return };
         match offer.waiting.take(caller, stream, limits::STREAM_PATIENCE, Instant::now()) {
-            Some(_) => offer.signal.wake_by_ref(),
+            Some(_) => {
+                offer.signal.wake_by_ref();
+                offers.exchanges.set_busy(name, true);
+                offers.exchanges.on_stream(name, self.connection);
+            }
             None => logs::debug!("refused a stream of {name} from {}", self.peer),
         }
     }
@@ -276,10 +305,10 @@ impl ConnectionHandler for Handler {
         &mut self,
         _: &mut Context<'_>,
     ) -> Poll<ConnectionHandlerEvent<ReadyUpgrade<StreamProtocol>, Opening, Infallible>> {
-        if let Some(OpenStream { name, reply }) = self.requests.pop_front() {
-            let protocol = SubstreamProtocol::new(ReadyUpgrade::new(name), reply);
+        if let Some(request) = self.requests.pop_front() {
+            let protocol = SubstreamProtocol::new(ReadyUpgrade::new(request.name.clone()), request);
             let deadline = Instant::now() + *protocol.timeout();
-            let protocol = protocol.map_info(|reply| Opening { reply, deadline });
+            let protocol = protocol.map_info(|request| Opening { request, deadline });
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
         }
         Poll::Pending
@@ -302,10 +331,12 @@ impl ConnectionHandler for Handler {
             }) => self.on_inbound(stream, &name),
             // The caller may not wait any more.
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound { protocol, info }) => {
-                let _ = info.reply.send(Ok(protocol));
+                let _ = info.request.reply.send(Ok(protocol));
             }
             ConnectionEvent::DialUpgradeError(DialUpgradeError { info, error }) => {
-                info.fail(error, Instant::now());
+                if let Some(request) = info.fail(error, Instant::now()) {
+                    self.on_behaviour_event(request);
+                }
             }
             _ => {}
         }
@@ -341,12 +372,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_negotiation_that_fails_after_its_time_is_no_refusal() {
+    fn only_a_negotiation_that_fails_twice_in_time_is_a_refusal() {
         let began = Instant::now();
         let deadline = began + Duration::from_secs(10);
         for (now, kind) in [(began, io::ErrorKind::Unsupported), (deadline, io::ErrorKind::TimedOut)] {
             let (reply, result) = oneshot::channel();
-            Opening { reply, deadline }.fail(StreamUpgradeError::NegotiationFailed, now);
+            let fail =
+                |request, now| Opening { request, deadline }.fail(StreamUpgradeError::NegotiationFailed, now);
+            let request = OpenStream { name: StreamProtocol::new("/any"), reply, is_repeated: false };
+            assert!(fail(fail(request, began).expect("a second try"), now).is_none());
             let result = smol::future::block_on(result).expect("a reply");
             assert_eq!(result.err().map(|e| e.kind()), Some(kind));
         }

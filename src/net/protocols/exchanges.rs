@@ -1,0 +1,37 @@
+//! Which connections may carry an exchange that is under way. Pure.
+//!
+//! libp2p does not report the end of a stream. So a connection counts as used from the opening of a stream until the
+//! stream's protocol has no task left.
+
+use libp2p::{StreamProtocol, swarm::ConnectionId};
+
+/// The protocols that have tasks, each with the open connections that it has used since it was last idle.
+#[derive(Default)]
+pub(super) struct Exchanges(Vec<(StreamProtocol, Vec<ConnectionId>)>);
+
+impl Exchanges {
+    pub(super) fn set_busy(&mut self, name: &StreamProtocol, is_busy: bool) {
+        match self.0.iter().position(|(other, _)| other == name) {
+            None if is_busy => self.0.push((name.clone(), Vec::new())),
+            Some(at) if !is_busy => drop(self.0.swap_remove(at)),
+            _ => {}
+        }
+    }
+
+    /// A stream of a protocol without tasks does not count: tunnels and files move to the best connection by themselves.
+    pub(super) fn on_stream(&mut self, name: &StreamProtocol, connection: ConnectionId) {
+        for (other, used) in &mut self.0 {
+            if other == name && !used.contains(&connection) {
+                used.push(connection);
+            }
+        }
+    }
+
+    pub(super) fn on_closed(&mut self, connection: ConnectionId) {
+        self.0.iter_mut().for_each(|(_, used)| used.retain(|other| *other != connection));
+    }
+
+    pub(super) fn uses(&self, connection: ConnectionId) -> bool {
+        self.0.iter().any(|(_, used)| used.contains(&connection))
+    }
+}
