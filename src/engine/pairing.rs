@@ -11,15 +11,17 @@ mod wire;
 use std::{
     io,
     sync::{Arc, Weak},
-    time::{Instant, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
-use async_channel::Receiver;
+use async_channel::{Receiver, Sender};
 use libp2p::{PeerId, Stream};
+use smol::future;
 
 use self::wire::{End, Met, PROTOCOL};
 use crate::{
     base::{
+        delay::Delay,
         flat::FlatMap,
         model::{
             Room,
@@ -61,6 +63,10 @@ pub(crate) struct Open {
     until: (Instant, SystemTime),
     /// Peers that may be the host, and when to ask each. `None`: it is being asked, or has no such code.
     peers: FlatMap<PeerId, Option<Instant>>,
+    /// The greeting of the first exchange. A guest that repeats the exchange cannot name another room.
+    greeting: Option<String>,
+    /// A message cancels the task that confirms the latest exchange.
+    confirming: Option<Sender<()>>,
 }
 
 /// The other end has proved the code.
@@ -76,9 +82,9 @@ pub(crate) struct Partner {
 
 /// What the node has to do.
 pub(crate) enum Event {
-    /// Store the contact of the pairing with this number, and call [`Pairing::confirm`].
-    Met(u32, Box<Partner>),
-    /// Tell the frontends.
+    /// Store the contact of the pairing with this number, and call [`Pairing::confirm`]. A host may meet its guest again.
+    Met(u32, Box<PairWish>, Box<Partner>),
+    /// Close the pairing, and tell the frontends.
     Ended(PairOutcome),
     /// [`Pairing::poll`] may have something to do.
     Changed,
@@ -119,9 +125,9 @@ impl Pairing {
         (others >= limits::PAIRINGS).then_some("too many pairings are open; end one first")
     }
 
-    /// `greeting`: what the other end is told when it has proved the code.
+    /// `greeting`: the three lines that the other end is told when it has proved the code.
     pub(crate) fn open(&mut self, code: &Code, wish: PairWish, greeting: String, client: u32) -> &Open {
-        let end = End::new(code, greeting);
+        let end = End::new(code, greeting + "\n" + wire::RECEIPT);
         let with = if wish.code.is_some() { With::Host } else { With::Guests };
         self.count = self.count.wrapping_add(1);
         self.open.push(Open {
@@ -129,8 +135,10 @@ impl Pairing {
             client,
             meeting_point: Room::of_key(&end.derive("kademlia", &[])),
             relation: Relation { secret: meeting_secret(&end), with },
-            until: (Instant::now() + wish.wait, SystemTime::now() + wish.wait),
+            until: after(wish.wait),
             peers: FlatMap::default(),
+            greeting: None,
+            confirming: None,
             wish,
             end,
         });
@@ -204,8 +212,13 @@ impl Pairing {
             }
         };
         match step {
-            Step::Met(end, partner) => {
-                self.find(&end).map_or(Event::Changed, |open| Event::Met(open.number, partner))
+            Step::Met(end, mut partner) => {
+                let Some(open) = self.find(&end) else { return Event::Changed };
+                if !open.has_met() {
+                    open.until = after(limits::PAIRING_RECEIPT);
+                }
+                partner.greeting = open.greeting.get_or_insert(partner.greeting).clone();
+                Event::Met(open.number, Box::new(open.wish.clone()), partner)
             }
             Step::Missed(end, peer) => {
                 if let Some(open) = self.find(&end) {
@@ -218,16 +231,28 @@ impl Pairing {
         }
     }
 
-    /// Waits until the contact is `stored`, and a host until it has told its guest so. Only then does the outcome come back
+    /// Waits until the contact is `stored`, and a host until its guest knows that. Only then does the outcome come back
     /// as an event, since a node may end with its pairing.
     pub(crate) fn confirm(
         &mut self,
         mut partner: Box<Partner>,
-        is_host: bool,
         stored: Vec<Receiver<io::Result<()>>>,
         mut outcome: PairOutcome,
     ) {
-        self.protocol.spawn(async move {
+        let Some(open) = self.open.iter_mut().find(|open| open.number == outcome.number) else { return };
+        let (is_host, until, (cancel, cancelled)) = (open.is_host(), open.until.0, async_channel::bounded(1));
+        if let Some(earlier) = open.confirming.replace(cancel) {
+            // That task may have ended.
+            let _ = earlier.try_send(());
+        }
+        let cancelled = async move {
+            // A pairing that is closed meanwhile still has its outcome.
+            if cancelled.recv().await.is_err() {
+                future::pending::<()>().await;
+            }
+            Step::Nothing
+        };
+        self.protocol.spawn(future::or(cancelled, async move {
             for file in stored {
                 if let Ok(Err(e)) = file.recv().await {
                     outcome.message += &format!("\n{}", Refusal::NotStored(e.to_string()));
@@ -236,11 +261,15 @@ impl Pairing {
             }
             if is_host {
                 let told = wire::confirm(&mut partner.stream, Some(outcome.contact.is_some()));
-                // It ends when the guest closes the stream, which is an error, too.
-                let _ = io_timeout(limits::PAIRING_EXCHANGE, told).await;
+                let has_receipts = partner.greeting.split('\n').nth(3) == Some(wire::RECEIPT);
+                if io_timeout(limits::PAIRING_EXCHANGE, told).await.is_err() && has_receipts {
+                    Delay::new(until.saturating_duration_since(Instant::now())).await;
+                    outcome.message +=
+                        "\nthe other end has not confirmed this; if it reports a failure, pair again";
+                }
             }
             Step::Confirmed(outcome)
-        });
+        }));
     }
 
     fn find(&mut self, end: &Weak<End>) -> Option<&mut Open> {
@@ -251,6 +280,11 @@ impl Pairing {
 impl Open {
     pub(crate) fn is_host(&self) -> bool {
         self.wish.code.is_none()
+    }
+
+    /// Whether the other end has proved the code. The outcome then comes from [`Pairing::confirm`].
+    pub(crate) fn has_met(&self) -> bool {
+        self.greeting.is_some()
     }
 
     pub(crate) fn has_expired(&self, now: Instant) -> bool {
@@ -266,6 +300,10 @@ impl Open {
     fn next_ask(&self) -> Option<(Instant, PeerId)> {
         self.peers.iter().filter_map(|(peer, due)| Some(((*due)?, *peer))).min_by_key(|(due, _)| *due)
     }
+}
+
+fn after(wait: Duration) -> (Instant, SystemTime) {
+    (Instant::now() + wait, SystemTime::now() + wait)
 }
 
 fn meeting_secret(end: &End) -> [u8; 32] {

@@ -53,6 +53,8 @@ mod history;
 mod home;
 mod hostile;
 mod id;
+#[cfg(feature = "default")]
+mod interrupted;
 mod layers;
 mod life;
 mod lines;

@@ -57,6 +57,9 @@ impl Node {
             return;
         }
         while let Some(open) = self.close_pairing(&|open| open.has_expired(now)) {
+            if open.has_met() {
+                continue;
+            }
             let seconds = open.wish.wait.as_secs();
             let message = match open.is_host() {
                 _ if open.is_cut_short(now) => {
@@ -97,8 +100,7 @@ impl Node {
             return;
         }
         match event {
-            pairing::Event::Met(number, partner) => {
-                let Some(open) = self.close_pairing(&|open| open.number == number) else { return };
+            pairing::Event::Met(number, wish, partner) => {
                 let mut outcome = PairOutcome {
                     number,
                     contact: None,
@@ -106,7 +108,7 @@ impl Node {
                     is_incomplete: false,
                     message: String::new(),
                 };
-                if let Err(refusal) = self.take_partner(&open.wish, &partner, &mut outcome) {
+                if let Err(refusal) = self.take_partner(&wish, &partner, &mut outcome) {
                     outcome.message += &refusal.to_string();
                     outcome.is_incomplete = true;
                 }
@@ -115,9 +117,12 @@ impl Node {
                     stored.extend(self.rooms.keys_written());
                     stored.extend(self.paired_rooms.get().map(|paired| paired.file.written()));
                 }
-                self.pairing.with(|pairing| pairing.confirm(partner, open.is_host(), stored, outcome));
+                self.pairing.with(|pairing| pairing.confirm(partner, stored, outcome));
             }
-            pairing::Event::Ended(outcome) => self.tell(outcome),
+            pairing::Event::Ended(outcome) => {
+                self.close_pairing(&|open| open.number == outcome.number);
+                self.tell(outcome);
+            }
             pairing::Event::Changed => {}
         }
     }
@@ -142,6 +147,7 @@ impl Node {
         let founded = wish.room.clone().filter(|room| !self.rooms.is_founded(room));
         let mut greeting = self.own_name() + "\n";
         wish.rights.iter().for_each(|right| greeting += &format!("{right} "));
+        greeting += "\n";
         if let Some(room) = &wish.room {
             // Two ends that both name a new room would found one each.
             if made.is_none() && !self.rooms.is_private(room) {
@@ -151,7 +157,7 @@ impl Node {
             }
             let invitation =
                 self.invite(Some(room.clone()), Some(Role::Member), wish.roster_name.as_ref(), client)?;
-            greeting += &format!("\n{invitation}");
+            greeting += &invitation.to_string();
         }
         let wait = wish.wait;
         self.withdraw_pairing(client);

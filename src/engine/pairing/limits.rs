@@ -13,6 +13,12 @@ pub(crate) const PAIRING_EXCHANGE: Duration = Duration::from_secs(10);
 /// The time after which a peer whose exchange broke off is asked again.
 pub(crate) const PAIRING_RETRY: Duration = Duration::from_secs(2);
 
+/// How long a host that has stored the contact waits for its guest's receipt. A guest whose exchange has timed out can
+/// make another one in that time.
+pub(crate) const PAIRING_RECEIPT: Duration = Duration::from_secs(30);
+
+const _: () = assert!(2 * PAIRING_EXCHANGE.as_secs() + PAIRING_RETRY.as_secs() < PAIRING_RECEIPT.as_secs());
+
 /// Exchanges that a node begins at once, and that it serves.
 pub(crate) const PAIRING_EXCHANGES: usize = 16;
 

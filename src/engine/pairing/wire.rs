@@ -7,14 +7,16 @@
 //!                                     ◀──      proof, or its nonce again if it has no such code
 //!     greeting                        ◀─▶      greeting
 //!                                     ◀──      one byte: 1 if it has stored the contact
+//!     receipt: one byte               ──▶
 //! ```
 //! Nonces and proofs have 32 bytes. A proof is an HMAC-SHA-256 under the code, of the sender's part, both peer IDs and both
 //! nonces. So it is worth nothing in another exchange, or between other peers. The lasting secret is made in the same way:
 //! only the two ends have seen the nonces. A stranger that plays the guest gets a nonce, and one that plays the host a
 //! proof, against which it would have to try 2⁷⁵ codes in ten minutes.
 //!
-//! A greeting is a protobuf string behind its length, with a line each for the sender's name, the rights that it grants, and
-//! an invitation. Further lines are ignored.
+//! A greeting is a protobuf string behind its length, with a line each for the sender's name, the rights that it grants, an
+//! invitation, and the word `receipt`. Further lines are ignored. A guest of 0.3 has neither that word nor the last step.
+//! Until the host has the receipt, the same guest may repeat the exchange, and both ends keep the secret of the last one.
 
 use std::{
     io,
@@ -32,6 +34,9 @@ use crate::{
 };
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/pair/1.0.0");
+
+/// The fourth line of a greeting.
+pub(super) const RECEIPT: &str = "receipt";
 
 type Bytes = [u8; 32];
 
@@ -115,8 +120,8 @@ pub(super) async fn exchange(
     Ok(Met { end, secret, greeting: frame::read(stream, limits::PAIRING_GREETING_BYTES).await? })
 }
 
-/// The last step. The host sends its `verdict`, whether it has the contact, and waits until the guest has read that and
-/// closes the stream. The guest has none, and returns the host's.
+/// The last step. The host sends its `verdict`, whether it has the contact, and waits for the guest's
+/// receipt. The guest has none, and returns the host's.
 ///
 /// # Errors
 /// Those of the stream.
@@ -128,7 +133,12 @@ pub(super) async fn confirm(
         send(stream, &[verdict.into()]).await?;
     }
     let mut byte = [0];
-    stream.read_exact(&mut byte).await.map(|()| byte == [1])
+    stream.read_exact(&mut byte).await?;
+    if verdict.is_none() {
+        // The verdict holds without it.
+        let _ = send(stream, &[1]).await;
+    }
+    Ok(byte == [1])
 }
 
 async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
