@@ -161,6 +161,11 @@ impl RefusedCommand {
         let refusal = self.line.as_deref().and_then(json::read);
         refusal.is_some_and(|refusal| refusal.text("error") == code)
     }
+
+    /// Whether a private room is closed only because the node has not reached a member yet.
+    fn is_opening(&self) -> bool {
+        self.line.as_deref().and_then(json::read).is_some_and(|refusal| refusal.has("opening"))
+    }
 }
 
 impl CtlError {

@@ -151,10 +151,10 @@ pub fn lagged(missed: usize) -> String {
 
 /// Encodes the answer to a command as one line.
 pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, Refusal>) -> String {
-    let refused = |why: &Refusal| error(Some(name), id, code(why), &why.to_string());
+    let refused = |why| refusal(name, id, why);
     let answer = match result {
         Ok(answer) => answer,
-        Err(refusal) => return refused(refusal),
+        Err(refusal) => return refused(refusal).line(),
     };
     let ok = Object::event("ok").text("cmd", name).id(id);
     match answer {
@@ -168,7 +168,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Removed { .. } | Answer::Roster(_) if !features::PRIVATE.is_built => ok,
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
         Answer::SentLines { room, ids, refusal, is_brief } => {
-            let head = refusal.as_deref().map_or(ok, |why| Object::continued(refused(why)));
+            let head = refusal.as_deref().map_or(ok, refused);
             lines::sent(head.show("room", room), ids, *is_brief)
         }
         Answer::Visiting(Ok(storage)) => ok.text("queue", self::storage(*storage)),
@@ -542,6 +542,11 @@ fn storage(storage: Storage) -> &'static str {
 
 fn direction(inbound: bool) -> &'static str {
     if inbound { "inbound" } else { "outbound" }
+}
+
+fn refusal(name: &str, id: Option<&str>, why: &Refusal) -> Object {
+    Object::continued(error(Some(name), id, code(why), &why.to_string()))
+        .flag_if("opening", features::PRIVATE.is_built && matches!(why, Refusal::Closed(_)))
 }
 
 /// The error code for programs.

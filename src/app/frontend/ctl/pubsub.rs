@@ -85,6 +85,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         sent: 0,
         has_large: false,
         is_older: false,
+        was_closed: false,
         is_queued: args.queue,
         can_chain: visit.has("queue") || visit.has("noQueue"),
         flights: VecDeque::new(),
@@ -156,6 +157,8 @@ struct Publisher {
     has_large: bool,
     /// The node is of 0.2, and takes one line at a time.
     is_older: bool,
+    /// The room did not open in time for the previous line. With `--keep-going`, the next one does not wait again.
+    was_closed: bool,
     is_queued: bool,
     /// The node keeps the order of several commands in flight, as one of 0.3 does not.
     can_chain: bool,
@@ -303,7 +306,7 @@ impl Publisher {
             return Ok(answer.has("messageIds") || answer.has("sent"));
         };
         self.is_older = code == "bad_command";
-        if self.is_older || code == "no_peers" {
+        if self.is_older || code == "no_peers" || refusal.is_opening() {
             return Ok(false);
         }
         refusal.line =
@@ -353,7 +356,8 @@ impl Publisher {
                 }
             };
             let is_alone = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("no_peers"));
-            if is_alone && Instant::now() < give_up {
+            let is_opening = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is_opening());
+            if (is_alone || is_opening && !self.was_closed) && Instant::now() < give_up {
                 let (room, seconds) = (&self.room, self.wait.as_secs());
                 alone.get_or_insert_with(|| {
                     waiting(&format_args!("a member of '{room}', for up to {seconds} s"))
@@ -370,6 +374,7 @@ impl Publisher {
                     has_more: false,
                 });
             }
+            self.was_closed = is_opening;
             self.sent += usize::from(answer.is_ok());
             return if self.is_json { print_json(answer) } else { answer.map(drop) };
         }
