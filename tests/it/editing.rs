@@ -177,3 +177,12 @@ fn a_terminal_names_a_line_by_a_word_and_forgets_what_it_deletes() {
     ada.press("\u{1b}[A\u{1b}[A\r");
     bob.hear("^^ no");
 }
+
+#[test]
+fn a_word_names_a_line_in_any_case_as_in_a_search() {
+    let (mut ada, mut bob) = pair();
+    ada.say("Don’t cross the Straße");
+    ada.done("edit", &[("match", "don't cross the STRASSE"), ("text", "wait")]);
+    until_history(&mut bob, "lobby", &["wait"]);
+    assert_eq!(ada.ask("delete", &[("match", "it wa")]).text("error"), "no_such_message");
+}

@@ -1,7 +1,7 @@
 //! The words of a search. They are plain text: no character has a special meaning. Pure.
 
 /// Words in one case. A text matches if it contains each of them, so without words every text matches.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Words(Vec<String>);
 
 impl Words {
@@ -12,6 +12,11 @@ impl Words {
             words.push(folded(word.as_bytes()));
         }
         Words(words)
+    }
+
+    /// One word, which may contain white space.
+    pub(crate) fn phrase(typed: &str) -> Self {
+        Words(vec![folded(typed.as_bytes())])
     }
 
     pub(crate) fn is_empty(&self) -> bool {

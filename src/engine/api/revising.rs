@@ -2,7 +2,9 @@
 
 use std::{fmt, sync::Arc};
 
-use crate::base::model::{Message, MessageId, Room, limits::NICK_BYTES, links::LineRef};
+use data_encoding::HEXLOWER_PERMISSIVE;
+
+use crate::base::model::{Message, MessageId, Room, limits::NICK_BYTES, links::LineRef, words::Words};
 
 /// What a user wants to do with a line. The node gets it twice: to find the line, and then to send.
 #[derive(Clone, Debug)]
@@ -27,8 +29,8 @@ pub(crate) enum LineName {
     /// For a reply the latest line of another member, and otherwise the latest own line.
     Latest,
     Id(MessageId),
-    /// Its [handle](Message::handle), or a part of its text. In lower case.
-    Word(String),
+    /// Its [handle](Message::handle), or a part of its text: as it was typed, and for the search.
+    Word(String, Words),
 }
 
 #[derive(Clone, Debug)]
@@ -60,15 +62,16 @@ impl LineWish {
 impl LineName {
     /// A whole message ID, or else a word.
     pub(crate) fn of(word: &str) -> Self {
-        parse_id(word).map_or_else(|| LineName::Word(lower_case(word)), LineName::Id)
+        parse_id(word).map_or_else(|| LineName::Word(word.into(), Words::phrase(word)), LineName::Id)
     }
 
     pub(crate) fn fits(&self, line: &Message) -> bool {
         match self {
             LineName::Latest => !line.is_deleted(),
             LineName::Id(id) => line.id == *id,
-            LineName::Word(word) => {
-                line.handle() == *word || !line.is_deleted() && lower_case(&line.words()).contains(word)
+            LineName::Word(word, phrase) => {
+                line.handle().eq_ignore_ascii_case(word)
+                    || !line.is_deleted() && phrase.are_in(line.words().as_bytes())
             }
         }
     }
@@ -78,8 +81,8 @@ impl fmt::Display for LineName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             LineName::Latest => Ok(()),
-            LineName::Id(id) => id.iter().try_for_each(|byte| write!(f, "{byte:02x}")),
-            LineName::Word(word) => write!(f, "{:.NICK_BYTES$}", word.replace(char::is_control, " ")),
+            LineName::Id(id) => f.write_str(&HEXLOWER_PERMISSIVE.encode(id)),
+            LineName::Word(word, _) => write!(f, "{:.NICK_BYTES$}", word.replace(char::is_control, " ")),
         }
     }
 }
@@ -99,13 +102,5 @@ impl Message {
 
 /// A message ID in 64 hexadecimal digits.
 pub(crate) fn parse_id(word: &str) -> Option<MessageId> {
-    let (mut id, mut digits) = ([0; _], word.chars().map(|digit| digit.to_digit(16)));
-    for byte in &mut id {
-        *byte = (digits.next()?? << 4 | digits.next()??) as u8;
-    }
-    digits.next().is_none().then_some(id)
-}
-
-pub(crate) fn lower_case(text: &str) -> String {
-    text.chars().flat_map(char::to_lowercase).collect()
+    HEXLOWER_PERMISSIVE.decode(word.as_bytes()).ok()?.try_into().ok()
 }

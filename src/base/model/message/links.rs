@@ -68,6 +68,11 @@ impl Message {
 
     /// The text that a correction gives to its line.
     pub(crate) fn new_text(&self) -> Option<&str> {
-        self.corrects().and(self.content.text().0.strip_prefix(EDIT_TEXT)?.strip_prefix(": "))
+        self.corrects().and(edited_text(self.content.text().0))
     }
+}
+
+/// The new text of a line, within the text of its correction. `None`: the line is deleted.
+pub(crate) fn edited_text(correction: &str) -> Option<&str> {
+    correction.strip_prefix(EDIT_TEXT)?.strip_prefix(": ")
 }

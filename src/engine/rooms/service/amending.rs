@@ -8,7 +8,7 @@ use crate::{
     engine::{
         api::{
             Answer, Event, LineState, Refusal, reply,
-            revising::{Deed, LineName, LineWish, lower_case},
+            revising::{Deed, LineName, LineWish},
         },
         rooms::outbox::Line,
     },
@@ -25,7 +25,7 @@ impl Rooms {
         let (room, outbox) = (self.joined.named(wish.room.clone()).ok()?, self.outbox.get()?);
         let fits = |line: &Line| match &wish.name {
             LineName::Latest => true,
-            LineName::Word(word) => lower_case(line.content.text().0).contains(word),
+            LineName::Word(_, phrase) => phrase.are_in(line.content.text().0.as_bytes()),
             LineName::Id(_) => false,
         };
         let mut lines = outbox.trays.iter().filter(|tray| tray.to.room == room).flat_map(|tray| &tray.lines);

@@ -12,7 +12,7 @@ use crate::{
         model::{
             Room,
             cursor::author_of,
-            links::EDIT_TEXT,
+            links::edited_text,
             post::{Origin, Post},
         },
     },
@@ -173,9 +173,7 @@ impl Rooms {
         {
             None => line.reply.map(Draft::Reply),
             Some((of, Ok((read, _)))) => {
-                let text =
-                    line.content.text().0.strip_prefix(EDIT_TEXT).and_then(|rest| rest.strip_prefix(": "));
-                let (header, text) = (read.header(), text.map(String::from));
+                let (header, text) = (read.header(), edited_text(line.content.text().0).map(String::from));
                 Some(Draft::Correction(Box::new(Change { line: of, header, envelope: read.trust(), text })))
             }
             // The node no longer has the key of the line to correct.
