@@ -55,6 +55,8 @@ pub(crate) struct Spec {
     pub(crate) is_operand: bool,
     /// Its field in JSON is a number.
     pub(crate) is_number: bool,
+    /// The option can also be typed behind a slash command.
+    pub(crate) is_in_chat: bool,
 }
 
 /// An option without a value.
@@ -75,6 +77,7 @@ pub(crate) const fn switch() -> Spec {
         times: Times::Many,
         is_operand: false,
         is_number: false,
+        is_in_chat: false,
     }
 }
 
@@ -124,6 +127,11 @@ impl Spec {
     /// The same as a number.
     pub(crate) const fn counts(self, key: &'static str) -> Self {
         Spec { key, is_number: true, ..self }
+    }
+
+    /// A chat takes this option, too. A command has at most one such option.
+    pub(crate) const fn in_chat(self) -> Self {
+        Spec { is_in_chat: true, ..self }
     }
 
     pub(crate) const fn short(self, letter: char) -> Self {

@@ -35,7 +35,7 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
     let mut operands = operands(row).peekable();
     let others;
     if features::PRIVATE.is_built {
-        (call, others) = super::roster::take_option(row, call, rest)?;
+        (call, others) = take_option(row, call, rest)?;
         rest = &others;
     }
     rest = rest.trim();
@@ -55,6 +55,23 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
         }
     }
     Asked::new(row, &call.maybe("room", room.as_ref())).order()
+}
+
+/// Moves the option that a row has marked for chats, such as `--as NAME`, into the call. Returns the other words.
+fn take_option(row: &Row, mut call: Object, rest: &str) -> Result<(Object, String), BadLine> {
+    let Some(option) = row.arguments.iter().find(|spec| spec.is_in_chat) else {
+        return Ok((call, rest.into()));
+    };
+    let (mut words, mut others) = (rest.split_whitespace(), Vec::new());
+    while let Some(word) = words.next() {
+        if word.strip_prefix("--") == Some(option.field) {
+            let value = if option.is_switch() { None } else { words.next() };
+            call = super::add(call, option, value.unwrap_or_default())?;
+        } else {
+            others.push(word);
+        }
+    }
+    Ok((call, others.join(" ")))
 }
 
 /// The first name of each command with its slash, and with a space if an operand has to follow.

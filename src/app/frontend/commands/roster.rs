@@ -8,7 +8,7 @@ use crate::{
         cli::{Spec, Times},
         frontend::{
             display::View,
-            json::{self, BadLine, Fields, Object, Reading},
+            json::{self, BadLine, Fields, Reading},
             local_time, text,
         },
     },
@@ -29,9 +29,9 @@ use crate::{
 pub(in crate::app::frontend) const HAS_CODE: &str =
     "not sent: this has a recovery code, which is only for 'warren recover'";
 
-pub(super) const AS: Spec = option("as", "name", "").fills("as");
+pub(super) const AS: Spec = option("as", "name", "").fills("as").in_chat();
 pub(super) const FORCE: Spec =
-    switch("force", "act although members with warren 0.2 or 0.3 cannot follow").fills("force");
+    switch("force", "act although members with warren 0.2 or 0.3 cannot follow").fills("force").in_chat();
 pub(super) const MEMBER: Spec =
     operand("peer", "name in the room, contact, nickname or peer ID").fills("nick");
 
@@ -86,26 +86,6 @@ pub(super) const RECOVER: Row = command("recover", recover)
 pub(super) fn guest(fields: &Fields) -> Result<Option<RosterName>, BadLine> {
     let is_given = features::PRIVATE.is_built && matches!(fields.optional("as"), Ok(Some(_)));
     is_given.then(|| fields.parsed("as")).transpose()
-}
-
-/// Moves `--as NAME`, `--force` or `--count N` from the words of a chat into the call, if the row takes it.
-/// Returns the other words.
-pub(super) fn take_option(row: &Row, mut call: Object, rest: &str) -> Result<(Object, String), BadLine> {
-    let is_typed =
-        |spec: &&Spec| spec.key == AS.key || spec.key == FORCE.key || row.name == "history" && spec.is_number;
-    let Some(option) = row.arguments.iter().find(is_typed) else {
-        return Ok((call, rest.into()));
-    };
-    let (mut words, mut others) = (rest.split_whitespace(), Vec::new());
-    while let Some(word) = words.next() {
-        if word.strip_prefix("--") == Some(option.field) {
-            let value = if option.is_switch() { None } else { words.next() };
-            call = super::add(call, option, value.unwrap_or_default())?;
-        } else {
-            others.push(word);
-        }
-    }
-    Ok((call, others.join(" ")))
 }
 
 /// Refuses chat that has a recovery code.

@@ -22,7 +22,7 @@ pub(crate) struct Row {
     /// Another row has the same `cmd`, and reads it.
     pub(super) is_variant: bool,
     pub(super) build: Build,
-    /// What people give. A shell has all of them, a chat only the operands, `--as` and `--force`.
+    /// What people give. A shell has all of them, a chat only the operands and an option with [`Spec::in_chat`].
     pub(in crate::app::frontend) arguments: &'static [Spec],
     /// Its name behind `warren ctl`.
     pub(in crate::app::frontend) shell: &'static str,

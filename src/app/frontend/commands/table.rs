@@ -56,7 +56,10 @@ pub(super) const HISTORY: Row = command("history", |f| {
     let most = if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { limits::HISTORY_SHOWN_MOST };
     Ok(Command::History { room, limit: limit.min(most as u64) as usize, before, wanted, page: f.paging() })
 })
-.takes(&[option("count", "n", "how many messages, the latest ones (default: 50)").counts("limit"), ANY_ROOM])
+.takes(&[
+    option("count", "n", "how many messages, the latest ones (default: 50)").counts("limit").in_chat(),
+    ANY_ROOM,
+])
 .lists(display::history)
 .shell("history", "List what was said in a room lately, also while this node was away.")
 .chat("history", "list what was said [--count N]")
