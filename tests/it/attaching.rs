@@ -135,3 +135,19 @@ fn a_mention_and_a_direct_message_ring_the_bell() {
         chat.shows("[to you] bob");
     }
 }
+
+#[test]
+fn a_terminal_is_told_when_there_are_more_earlier_lines_than_it_shows() {
+    let (mut ada, mut bob) = family();
+    let most = warren::limits::HISTORY_JOINED;
+    for count in 1..=most + 1 {
+        let text = format!("line {count}.");
+        bob.say(&text);
+        ada.hear(&text);
+        if count >= most {
+            let shown = terminal(&ada.dir, &RUN).shows("is in family");
+            assert!(shown.contains("line 2.") && shown.contains(&text), "{shown}");
+            assert_eq!(shown.contains("earlier lines are not shown"), count > most, "{shown}");
+        }
+    }
+}

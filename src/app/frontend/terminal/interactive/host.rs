@@ -42,7 +42,7 @@ use crate::{
 struct Host<'a> {
     view: View<'a>,
     output: Output,
-    /// The latest line about the prompt.
+    /// The latest line about the prompt, without the completions.
     state: String,
 }
 
@@ -215,7 +215,7 @@ impl Host<'_> {
 
     /// Sends the prompt if it has changed, and a text unless it is empty.
     async fn show(&mut self, mut text: &str) -> io::Result<()> {
-        let (view, words) = (&self.view, self.view.words.completions());
+        let (has_new_words, view) = (self.view.words.take_change(), &self.view);
         let joined = view.style.node.room(view.room.as_ref());
         let mut state = Object::new()
             .text("status", &view.status())
@@ -223,11 +223,12 @@ impl Host<'_> {
             .maybe("room", view.room.as_ref().or(joined.as_ref().map(|(room, _)| room)))
             // A room that could not be joined may be private.
             .flag_if("private", joined.is_none_or(|(_, is_private)| is_private));
-        for (name, words) in [("rooms", words.rooms), ("nicks", words.nicks)] {
-            state = state.array(name, words.iter().map(|word| string(word)));
-        }
-        if std::mem::replace(&mut self.state, state.line()) != self.state {
-            self.send(self.state.clone()).await?;
+        if std::mem::replace(&mut self.state, state.clone().line()) != self.state || has_new_words {
+            let words = view.words.completions();
+            for (name, words) in [("rooms", words.rooms), ("nicks", words.nicks)] {
+                state = state.array(name, words.iter().map(|word| string(word)));
+            }
+            self.send(state.line()).await?;
         }
         while !text.is_empty() {
             let part;

@@ -13,6 +13,8 @@ pub(super) struct Words {
     rooms: Vec<Room>,
     /// The latest first.
     nicks: Vec<(PeerId, Nick)>,
+    /// The names or their order have changed since [`Self::take_change`].
+    is_changed: bool,
 }
 
 /// Their names, as they are typed.
@@ -26,6 +28,7 @@ impl Words {
     pub(super) fn learn_room(&mut self, room: &Room) {
         if self.rooms.len() < ROOMS && !self.rooms.contains(room) {
             self.rooms.push(room.clone());
+            self.is_changed = true;
         }
     }
 
@@ -35,9 +38,18 @@ impl Words {
 
     pub(super) fn learn_nick(&mut self, peer: &PeerId, nick: Option<&Nick>) {
         let Some(nick) = nick else { return };
+        if self.nicks.first().is_some_and(|(latest, name)| latest == peer && name == nick) {
+            return;
+        }
+        self.is_changed = true;
         self.nicks.retain(|(other, _)| other != peer);
         self.nicks.truncate(limits::COMPLETED_NICKS - 1);
         self.nicks.insert(0, (*peer, nick.clone()));
+    }
+
+    /// Whether the completions are others than at the last call.
+    pub(super) fn take_change(&mut self) -> bool {
+        std::mem::take(&mut self.is_changed)
     }
 
     pub(super) fn completions(&self) -> Completions {
@@ -68,6 +80,17 @@ impl Completions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn another_line_of_the_same_member_changes_nothing() {
+        let (mut words, [dora, emil]) = (Words::default(), crate::tests::peers());
+        let changes = [(dora, "Dora"), (dora, "Dora"), (emil, "Emil"), (emil, "E.")].map(|(peer, nick)| {
+            words.learn_room(&"den".parse().expect("valid"));
+            words.learn_nick(&peer, Some(&nick.parse().expect("valid")));
+            words.take_change()
+        });
+        assert_eq!(changes, [true, false, true, true]);
+    }
 
     #[test]
     fn words_are_completed_by_their_place() {
