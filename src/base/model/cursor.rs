@@ -137,11 +137,34 @@ impl Cursor {
         Cursor { start, ..Cursor::default() }
     }
 
+    /// `visit` gets each word behind the start.
+    fn read(text: &str, visit: &mut dyn FnMut(Position)) -> Result<Self, CursorError> {
+        let mut words = text.split_whitespace();
+        let start = words.next().unwrap_or_default();
+        let start = hexadecimal(start).ok_or_else(|| CursorError::new(start))?;
+        let mut cursor = Cursor::new(Timestamp::from_bits(start));
+        let now = Timestamp::from_wall(std::time::SystemTime::now());
+        for word in words {
+            let position @ Position { author, time, next, .. } = word.parse()?;
+            visit(position);
+            let log = author & !0b11;
+            match author - log {
+                1 => cursor.reach(Mark { log, turn: next.run }),
+                2 => {
+                    cursor.beginning = Some(Beginning { log, start: time, steady: next.run.cast_signed() });
+                    cursor.is_partial = next.number != 0;
+                }
+                _ => cursor.advance(position, now),
+            }
+        }
+        Ok(cursor)
+    }
+
     /// The cursor of a JSON client, which may append only the last position of each author to the node's answer. If that
     /// position begins a run, the client may have read the author's other runs further than the answer says.
     pub(crate) fn of_client(text: &str) -> Result<Self, CursorError> {
-        let mut cursor: Cursor = text.parse()?;
-        let words: Vec<Position> = text.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+        let mut words = Vec::new();
+        let mut cursor = Self::read(text, &mut |word| words.push(word))?;
         // Only the position of an event has a mark behind it.
         let appended = || words.windows(2).filter(|pair| pair[1].author & 0b11 == 1).map(|pair| pair[0]);
         for last in cursor.positions.clone() {
@@ -260,24 +283,7 @@ impl FromStr for Cursor {
     type Err = CursorError;
 
     fn from_str(text: &str) -> Result<Self, CursorError> {
-        let mut words = text.split_whitespace();
-        let start = words.next().unwrap_or_default();
-        let start = hexadecimal(start).ok_or_else(|| CursorError::new(start))?;
-        let mut cursor = Cursor::new(Timestamp::from_bits(start));
-        let now = Timestamp::from_wall(std::time::SystemTime::now());
-        for word in words {
-            let position @ Position { author, time, next, .. } = word.parse()?;
-            let log = author & !0b11;
-            match author - log {
-                1 => cursor.reach(Mark { log, turn: next.run }),
-                2 => {
-                    cursor.beginning = Some(Beginning { log, start: time, steady: next.run.cast_signed() });
-                    cursor.is_partial = next.number != 0;
-                }
-                _ => cursor.advance(position, now),
-            }
-        }
-        Ok(cursor)
+        Self::read(text, &mut drop)
     }
 }
 
