@@ -12,6 +12,7 @@ use crate::{
             roster::{Device, Recovery, Roster, RosterAnswer, RosterChange, RosterCommand, if_private},
         },
         directory::{Directory, only},
+        rooms::Stored,
         settings::Grantee,
     },
 };
@@ -161,17 +162,10 @@ impl Node {
             Err(refusal) => return reply(&asker, Err(refusal)),
         };
         sort(&mut answer.roster.devices);
-        let send = move |why: Option<&str>| {
-            match (&mut answer.change, why) {
-                (RosterChange::Code { failure, .. }, _) => *failure = why.map(String::from),
-                (_, Some(why)) => return reply(&asker, Err(Refusal::NotStored(why.into()))),
-                _ => {}
-            }
-            reply(&asker, Ok(Answer::Roster(if_private(answer))));
-        };
-        match is_change.then(|| self.rooms.private_file()).flatten() {
-            Some(file) => file.when_written(Box::new(send)),
-            None => send(None),
+        let result = Ok(Answer::Roster(if_private(answer)));
+        match is_change {
+            true => self.rooms.answer_when_stored(Stored::PrivateRooms, result, asker),
+            false => reply(&asker, result),
         }
     }
 }

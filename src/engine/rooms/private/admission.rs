@@ -5,8 +5,8 @@ use libp2p::PeerId;
 use super::{
     FrameError,
     boxes::is_recipient,
-    frame::verifier,
     keys::{Party, public},
+    lineage::is_signed,
     notice::{Invited, Member, State, number},
 };
 use crate::base::model::{Role, invitation::secret::RoomId};
@@ -53,7 +53,7 @@ impl Admission {
         let is_it = |invited: &&Invited| {
             invited.number() == self.invitation
                 && !invited.is(Role::Keeper)
-                && verifier(&invited.sign).is_some_and(|key| key.verify(&signed, &self.signature))
+                && is_signed(&invited.sign, &signed, &self.signature)
         };
         state.invitations.iter().find(is_it).filter(|_| is_sealable(&self.seal))
     }

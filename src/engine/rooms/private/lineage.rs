@@ -240,7 +240,7 @@ impl Link {
     }
 }
 
-fn is_signed(key: &[u8], bytes: &[u8], signature: &[u8]) -> bool {
+pub(super) fn is_signed(key: &[u8], bytes: &[u8], signature: &[u8]) -> bool {
     verifier(key).is_some_and(|key| key.verify(bytes, signature))
 }
 

@@ -3,6 +3,7 @@
 
 use std::{
     io,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -18,7 +19,7 @@ use crate::{
         store::StateFile,
     },
     engine::{
-        api::{Answer, Event, Refusal, Stats},
+        api::{Answer, Event, Refusal, Stats, roster::RosterChange},
         rooms::{
             history::Key,
             limits,
@@ -386,7 +387,22 @@ impl Rooms {
         };
         file.when_written(Box::new(move |failure| {
             // The client may be gone.
-            let _ = asker.try_send(failure.map_or(result, |why| Err(Refusal::NotStored(why.into()))));
+            let _ = asker.try_send(match failure {
+                Some(why) => not_stored(result, why),
+                None => result,
+            });
         }));
     }
+}
+
+/// The answer to a command whose change is not on the disk. A recovery code is shown all the same.
+fn not_stored(mut result: Result<Answer, Refusal>, why: &str) -> Result<Answer, Refusal> {
+    if let Ok(Answer::Roster(answer)) = &mut result
+        && let Some(answer) = answer.get_mut().and_then(Arc::get_mut)
+        && let RosterChange::Code { failure, .. } = &mut answer.change
+    {
+        *failure = Some(why.into());
+        return result;
+    }
+    Err(Refusal::NotStored(why.into()))
 }

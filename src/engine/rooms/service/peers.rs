@@ -40,12 +40,6 @@ impl Rooms {
         &self.privacy.keys
     }
 
-    /// Their file, after all changes were given to it.
-    pub(crate) fn private_file(&mut self) -> Option<&crate::base::store::StateFile> {
-        self.privacy.save_names();
-        self.privacy.keys.store()
-    }
-
     /// Visits the authors of the latest messages, with the nicknames that they had then.
     pub(crate) fn visit_authors(&self, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
         let paging = Paging { has_attachments: false, is_exact: true };
@@ -71,9 +65,11 @@ impl Rooms {
     pub fn peers_of(&self, grantee: &Grantee) -> Vec<PeerId> {
         match grantee {
             Grantee::Peer(peer) => vec![*peer],
-            Grantee::Room(room) => {
-                self.listed(room).into_iter().flatten().filter(|peer| self.includes(grantee, peer)).collect()
-            }
+            Grantee::Room(room) => self
+                .members(room)
+                .and(self.privacy.keys.get(room))
+                .map(|access| access.grantees())
+                .unwrap_or_default(),
         }
     }
 

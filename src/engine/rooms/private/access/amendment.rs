@@ -4,9 +4,11 @@ use libp2p::PeerId;
 use prost::Message as _;
 use zeroize::Zeroizing;
 
-use super::{Access, Change, Denied, MemberKeys, next, seconds};
+use super::{Access, Change, Denied, MemberKeys, next, relations::seed, seconds};
 use crate::{
-    base::model::{Nick, Role, Timestamp, limits::PEER_ID_END, roster_name::RosterName},
+    base::model::{
+        Nick, Role, Timestamp, invitation::secret::Seed, limits::PEER_ID_END, roster_name::RosterName,
+    },
     engine::rooms::private::{
         FrameError,
         keys::{CodeKeys, Derivation, Identity, KeyBytes, Party, public, random, signer},
@@ -101,8 +103,9 @@ impl Access {
 }
 
 impl Amendment<'_> {
-    pub(in crate::engine::rooms::private) fn time(&self) -> Timestamp {
-        self.time
+    /// The seed for an invitation in this notice, which this node can derive again.
+    pub(in crate::engine::rooms::private) fn invitation_seed(&self) -> Option<Seed> {
+        seed(self.own, &self.access.id, self.time)
     }
 
     /// `name`: for the holders of an invitation.

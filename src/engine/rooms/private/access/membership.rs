@@ -117,6 +117,11 @@ impl Access {
             .is_some_and(|keys| self.lists(peer) || keys.owner.is_some() && keys.newcomers.contains_key(peer))
     }
 
+    /// The listed peers that have the rights of a member.
+    pub(crate) fn grantees(&self) -> Vec<PeerId> {
+        if self.member().is_some_and(MemberKeys::is_undisputed) { self.listed() } else { Vec::new() }
+    }
+
     /// The peers that may speak and came by the same invitation as another one. `None`: that one may not.
     pub fn companions(&self, peer: &PeerId) -> Option<Vec<PeerId>> {
         let keys = self.member()?;

@@ -17,11 +17,7 @@ use crate::{
 };
 
 /// The seed of the invitation that a member adds to a room at a time. The member can derive it again, so it needs no file.
-pub(in crate::engine::rooms::private) fn seed(
-    own: &Identity,
-    room: &RoomId,
-    changed: Timestamp,
-) -> Option<Seed> {
+pub(super) fn seed(own: &Identity, room: &RoomId, changed: Timestamp) -> Option<Seed> {
     let keys = keys::Derivation::new(b"warren-seed", &*Party::of_member(own, room).ok()?.seal);
     keys.secret(b"invitation", &changed.bits().to_be_bytes()).ok()?.first_chunk().copied()
 }

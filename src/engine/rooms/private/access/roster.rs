@@ -7,7 +7,7 @@ use crate::{
     base::model::{Role, Room, roster_name::RosterName},
     engine::{
         api::roster::{Device, OpenInvitation, Roster},
-        rooms::private::{frame::verifier, sightings::Sightings},
+        rooms::private::{lineage::is_signed, sightings::Sightings},
     },
 };
 
@@ -61,8 +61,9 @@ impl Access {
         peer: &PeerId,
         proof: &[u8],
     ) -> Option<u32> {
-        let is_signer =
-            |key: &[u8]| verifier(key).is_some_and(|key| key.verify(&self.passed(peer, own), proof));
-        self.keepers().find(|invited| is_signer(&invited.sign)).map(|invited| invited.number())
+        let passed = self.passed(peer, own);
+        self.keepers()
+            .find(|invited| is_signed(&invited.sign, &passed, proof))
+            .map(|invited| invited.number())
     }
 }

@@ -328,8 +328,8 @@ fn relations_outlast_a_restart_and_a_new_key_but_no_removal() {
     let (owner, mut access) = found();
     let lasting_invitation = |access: &Access| {
         let mut secret = access.invitation(Role::Member, TIME).expect("an owner");
-        let changed = access.amend(&owner, TIME, &|_| None).expect("an owner").time();
-        secret.seed = relations::seed(&owner, access.id(), changed).expect("a key");
+        let amendment = access.amend(&owner, TIME, &|_| None).expect("an owner");
+        secret.seed = amendment.invitation_seed().expect("a key");
         secret
     };
     let invitation = lasting_invitation(&access);

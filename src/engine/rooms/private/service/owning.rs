@@ -12,7 +12,7 @@ use crate::{
         api::Refusal,
         rooms::private::{
             Access, Amendment, Change, Denied,
-            access::{News, relations::seed},
+            access::News,
             keys::{CodeKeys, random},
             known::{Known, Lock},
             limits,
@@ -41,16 +41,15 @@ impl PrivateRooms {
             return Err(Refusal::TooManyInvitations);
         }
         let mut secret = access.invitation(role, time).map_err(refusal)?;
-        if features::MAINLINE.is_built {
-            let changed = access.amend(&self.own, time, &|_| None).map_err(refusal)?.time();
-            secret.seed = seed(&self.own, access.id(), changed).unwrap_or(secret.seed);
-        }
         let nick = self.known(name).and_then(|known| known.sightings.nick(&own));
         let is_own = |guest: &&RosterName| {
             nick.is_some_and(|nick| guest.is_of(nick.as_str())) && access.name_of(&own).is_none()
         };
         let own_name = guest.filter(is_own).and_then(|guest| guest.person().as_str().parse().ok());
         self.edit(name, time, &mut |amendment| {
+            if features::MAINLINE.is_built {
+                secret.seed = amendment.invitation_seed().unwrap_or(secret.seed);
+            }
             own_name.iter().for_each(|name| amendment.name(&own, name, None));
             amendment.apply(&Change::Invite(secret.clone()), guest)
         })?;
