@@ -99,7 +99,7 @@ impl Node {
         let Recovery { code, renews_code, is_forced, .. } = recovery;
         self.in_rooms(|rooms, cx| rooms.open_by_code(&room, code, cx))?;
         self.remembered.on_joined(&room, self.rooms.order());
-        let mut roster = self.rooms.roster(&room)?;
+        let roster = self.rooms.roster(&room)?;
         let remove = self.all_named(&roster, &recovery.remove, false)?;
         let mut keep = self.all_named(&roster, &recovery.keep, true)?;
         keep.retain(|peer| !remove.contains(peer));
@@ -111,28 +111,7 @@ impl Node {
             let code = self.rooms.recover(&room, code, &remove, &keep, *renews_code, *is_forced)?;
             return self.roster_after(&room, code.map_or(RosterChange::None, shown));
         }
-        if listed(&roster, &local).is_err() {
-            roster.devices.push(Device {
-                peer: local,
-                name: None,
-                nick: Some(self.rooms.nick().clone()),
-                role: Role::Owner,
-                is_removed: false,
-                is_local: true,
-                is_online: true,
-                last_seen: None,
-                is_old: false,
-            });
-        }
-        for device in &mut roster.devices {
-            let is_pardoned = device.is_local || keep.contains(&device.peer);
-            device.is_removed = device.is_removed && !is_pardoned || remove.contains(&device.peer);
-            if device.is_local {
-                device.role = Role::Owner;
-            }
-        }
-        roster.invitations.retain(|invitation| invitation.role == Role::Keeper);
-        roster.trouble = None;
+        let roster = self.rooms.roster_after_recovery(&room, code, [&remove, &keep])?;
         Ok(RosterAnswer { roster, change: RosterChange::Planned { remove, keep } })
     }
 

@@ -142,8 +142,8 @@ fn only_a_terminal_gets_the_code_of_a_new_room_and_no_chat_sends_or_keeps_it() {
     assert!(script.stdout.lines().count() == 1 && !script.stderr.contains("recovery"), "{script:?}");
     assert!(output(&node, "members den").contains("no recovery code"));
     output(&node, "ctl mainline off");
-    for words in [["invite", "--private", "family"], ["pair", "--room", "club"]] {
-        assert_eq!(shown_code(&mut terminal(&node.dir, &words)).len(), 69);
+    for words in [&["invite", "--private", "family"][..], &["pair", "--room", "club", "--wait", "1"]] {
+        assert_eq!(shown_code(&mut terminal(&node.dir, words)).len(), 69);
         assert_eq!(run(&node, &format!("recovery-code {}", words[2])).code, Some(1));
     }
 
@@ -161,4 +161,20 @@ fn only_a_terminal_gets_the_code_of_a_new_room_and_no_chat_sends_or_keeps_it() {
     let has = |text| is_stored(dir.path("").as_ref(), text);
     until("the typed lines", || has("/nick last").then_some(()));
     assert!(!has(&code[1..]));
+}
+
+#[test]
+fn a_device_that_no_owner_has_listed_keeps_the_name_of_its_invitation_when_it_recovers() {
+    let mut laptop = Node::called("laptop", &[]);
+    let mut bob = admit(&mut laptop, "pc", "--private --as bob");
+    let invitation = output(&laptop, "invite --as ada family");
+    let code = make_code(&laptop, &[&bob]);
+    drop(laptop);
+    let mut phone = Node::called("phone", &["--room", &invitation, "--bootstrap", &bob.addr]);
+    tell(&mut phone, &mut bob, "hello");
+    let done = with_input(&phone, "recover family --yes", &code);
+    assert!(done.code == Some(0) && done.stdout.contains("ada/phone ("), "the preview: {done:?}");
+    until("the name", || {
+        (listed(&mut bob, "devices", &phone.peer).text("name") == "ada/phone").then_some(())
+    });
 }

@@ -47,7 +47,7 @@ fn recover_from(Input { state, lineage: offered, epoch, time }: Input) -> Option
         access.receive(News { notice: &stolen, lineage: &offered, ..News::default() }, &own).is_ok();
 
     let mut amendment = access.amend(&own, TIME, &|_| None).ok()?;
-    amendment.recover(&code, &[]).ok()?;
+    amendment.recover(&code, [&[], &[]]).ok()?;
     access.listed().iter().for_each(|peer| amendment.remove(peer));
     let issued = amendment.issue().ok()??;
     let news = News { notice: &issued.notice, lineage: &issued.lineage, ..News::default() };

@@ -18,16 +18,32 @@ impl Rooms {
     /// For a room that has shut this node out, it is the last one that the node could read.
     pub(crate) fn roster(&self, room: &Room) -> Result<Roster, Refusal> {
         let mut roster = self.privacy.keys.roster(room).ok_or_else(|| self.why_no_roster(room))?;
+        self.add_presence(&mut roster);
+        roster.trouble =
+            self.exclusion(room).map(|why| why.why(room)).or(self.privacy.keys.why_refused(room));
+        Ok(roster)
+    }
+
+    /// The roster that [`Self::recover`] would make. `devices`: those to remove, and those to keep.
+    pub(crate) fn roster_after_recovery(
+        &mut self,
+        room: &Room,
+        code: &RecoveryCode,
+        devices: [&[PeerId]; 2],
+    ) -> Result<Roster, Refusal> {
+        let mut roster = self.privacy.keys.roster_after_recovery(room, code, devices, self.clock.tick())?;
+        self.add_presence(&mut roster);
+        Ok(roster)
+    }
+
+    fn add_presence(&self, roster: &mut Roster) {
+        let members = self.members(&roster.room);
         for device in &mut roster.devices {
-            device.is_online |=
-                self.members(room).is_some_and(|members| members.member(&device.peer).is_some());
+            device.is_online |= members.is_some_and(|members| members.member(&device.peer).is_some());
             if device.is_local {
                 device.nick = Some(self.nick().clone());
             }
         }
-        roster.trouble =
-            self.exclusion(room).map(|why| why.why(room)).or(self.privacy.keys.why_refused(room));
-        Ok(roster)
     }
 
     fn why_no_roster(&self, room: &Room) -> Refusal {
@@ -126,6 +142,8 @@ impl Rooms {
         })?;
         let was_keyless = self.is_keyless(name);
         self.privacy.keys.open_by_code(name, code)?;
+        // The nickname may become a part of the name of this device.
+        self.privacy.keys.on_heard(name, &self.local, &self.nick().clone());
         self.join_private(name, was_keyless, cx)
     }
 

@@ -7,14 +7,18 @@ use zeroize::Zeroizing;
 use super::{Access, Change, Denied, MemberKeys, next, relations::seed, seconds};
 use crate::{
     base::model::{
-        Nick, Role, Timestamp, invitation::secret::Seed, limits::PEER_ID_END, roster_name::RosterName,
+        Nick, Role, Room, Timestamp, invitation::secret::Seed, limits::PEER_ID_END, roster_name::RosterName,
     },
-    engine::rooms::private::{
-        FrameError,
-        keys::{CodeKeys, Derivation, Identity, KeyBytes, Party, public, random, signer},
-        limits,
-        lineage::Lineage,
-        notice::{Draft, Invited, Member, State},
+    engine::{
+        api::roster::Roster,
+        rooms::private::{
+            FrameError,
+            keys::{CodeKeys, Derivation, Identity, KeyBytes, Party, public, random, signer},
+            limits,
+            lineage::Lineage,
+            notice::{Draft, Invited, Member, State},
+            sightings::Sightings,
+        },
     },
 };
 
@@ -79,6 +83,10 @@ impl Access {
         }
         for (peer, newcomer) in keys.newcomers.iter() {
             amendment.list(peer, Member { changed: listed.bits(), ..newcomer.clone() }, nick_of(peer));
+        }
+        // A guest that is no owner is not among its own newcomers. It makes a notice only when it recovers the room.
+        if let Some(proof) = keys.admission.as_ref().filter(|_| keys.owner.is_none()) {
+            amendment.list(&own.peer, proof.member(&own.peer, false, listed.bits()), nick_of(&own.peer));
         }
         Ok(amendment)
     }
@@ -171,11 +179,11 @@ impl Amendment<'_> {
         Ok(self.lineage.set_code(&self.access.id, &from, code)?)
     }
 
-    /// Makes this node an owner under a new key, and pardons it and some other devices.
+    /// Makes this node an owner under a new key, pardons it and some other devices, and removes some.
     pub(in crate::engine::rooms::private) fn recover(
         &mut self,
         code: &CodeKeys,
-        pardoned: &[PeerId],
+        [removed, pardoned]: [&[PeerId]; 2],
     ) -> Result<(), Denied> {
         let key = self.change_owners_key(Zeroizing::new(random()?))?;
         self.lineage.recover(&self.access.id, code, &key)?;
@@ -189,7 +197,13 @@ impl Amendment<'_> {
                 member.pardoned = self.lineage.recovery_number();
             }
         }
+        removed.iter().for_each(|peer| self.remove(peer));
         Ok(())
+    }
+
+    /// The roster with the changes so far.
+    pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, seen: &Sightings) -> Roster {
+        self.access.roster_of(room, &self.state, &Default::default(), seen)
     }
 
     /// Signs, with a succession if an owner is removed or a dispute ends. `None`: there is nothing to change.

@@ -4,10 +4,17 @@ use libp2p::PeerId;
 
 use super::Access;
 use crate::{
-    base::model::{Role, Room, roster_name::RosterName},
+    base::{
+        flat::FlatMap,
+        model::{Role, Room, roster_name::RosterName},
+    },
     engine::{
         api::roster::{Device, OpenInvitation, Roster},
-        rooms::private::{lineage::is_signed, sightings::Sightings},
+        rooms::private::{
+            lineage::is_signed,
+            notice::{Member, State},
+            sightings::Sightings,
+        },
     },
 };
 
@@ -18,14 +25,28 @@ impl Access {
 
     /// Without who is online. `None`: this node is a keeper.
     pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, seen: &Sightings) -> Option<Roster> {
-        let (keys, mut devices) = (self.member()?, Vec::new());
-        for member in keys.newcomers.values().chain(&keys.roster().members) {
+        let keys = self.member()?;
+        let mut roster = self.roster_of(room, keys.roster(), &keys.newcomers, seen);
+        roster.devices.iter_mut().for_each(|device| device.name = self.name_of(&device.peer).cloned());
+        Some(roster)
+    }
+
+    /// The same for any state, with only the names that its entries have.
+    pub(super) fn roster_of(
+        &self,
+        room: &Room,
+        state: &State,
+        newcomers: &FlatMap<PeerId, Member>,
+        seen: &Sightings,
+    ) -> Roster {
+        let mut devices = Vec::new();
+        for member in newcomers.values().chain(&state.members) {
             if let Ok(peer) = PeerId::from_bytes(&member.peer)
                 && devices.iter().all(|device: &Device| device.peer != peer)
             {
                 let role = if member.is_owner { Role::Owner } else { Role::Member };
                 devices.push(Device {
-                    name: self.name_of(&peer).cloned(),
+                    name: member.name.parse().ok(),
                     is_removed: member.is_removed,
                     ..seen.device(peer, role)
                 });
@@ -33,19 +54,19 @@ impl Access {
         }
         let keepers = self.keepers().flat_map(|invited| seen.keepers(invited.number()));
         devices.extend(keepers.map(|peer| seen.device(peer, Role::Keeper)));
-        let invitations = keys.roster().open_invitations().map(|invited| OpenInvitation {
+        let invitations = state.open_invitations().map(|invited| OpenInvitation {
             role: Role::ALL.into_iter().find(|role| invited.is(*role)).unwrap_or(Role::Member),
             name: invited.name.parse().ok(),
             expires: Some(invited.expires).filter(|expires| *expires != 0),
         });
         let has_recovery_code = self.lineage.code().is_some();
-        Some(Roster {
+        Roster {
             room: room.clone(),
             devices,
             invitations: invitations.collect(),
             has_recovery_code,
             trouble: None,
-        })
+        }
     }
 
     /// Whether the roster has a peer, also as a newcomer or as removed.

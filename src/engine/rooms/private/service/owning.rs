@@ -9,7 +9,7 @@ use crate::{
         model::{Role, Room, Secret, Timestamp, recovery_code::RecoveryCode, roster_name::RosterName},
     },
     engine::{
-        api::Refusal,
+        api::{Refusal, roster::Roster},
         rooms::private::{
             Access, Amendment, Change, Denied,
             access::News,
@@ -98,12 +98,12 @@ impl PrivateRooms {
         self.lock(name, Lock::of_code(code.room, &CodeKeys::new(code).map_err(|e| refusal(e.into()))?))
     }
 
-    /// Makes this node an owner. Returns the next code, if it `renews_code`.
+    /// Makes this node an owner. `devices`: those to remove, and those to pardon. Returns the next code, if it `renews_code`.
     pub(crate) fn recover(
         &mut self,
         name: &Room,
         code: &RecoveryCode,
-        [removed, pardoned]: [&[PeerId]; 2],
+        devices: [&[PeerId]; 2],
         renews_code: bool,
         time: Timestamp,
     ) -> Result<Option<RecoveryCode>, Refusal> {
@@ -114,11 +114,23 @@ impl PrivateRooms {
             if renews_code {
                 amendment.set_code(&keys, Some(&present))?;
             }
-            amendment.recover(&keys, pardoned)?;
-            removed.iter().for_each(|peer| amendment.remove(peer));
-            Ok(())
+            amendment.recover(&keys, devices)
         })?;
         Ok(next)
+    }
+
+    /// The roster that [`Self::recover`] would make.
+    pub(crate) fn roster_after_recovery(
+        &self,
+        name: &Room,
+        code: &RecoveryCode,
+        devices: [&[PeerId]; 2],
+        time: Timestamp,
+    ) -> Result<Roster, Refusal> {
+        let ((_, keys), (known, mut amendment)) =
+            (self.check_code(name, code)?, self.begin_amendment(name, time)?);
+        amendment.recover(&keys, devices).map_err(refusal)?;
+        Ok(self.with_presence(amendment.roster(name, &known.sightings)))
     }
 
     /// A room that this node can change.
@@ -154,11 +166,14 @@ impl PrivateRooms {
         Ok((access, keys))
     }
 
-    fn issue(&mut self, name: &Room, time: Timestamp, edit: Edit<'_>) -> Result<(), Refusal> {
+    fn begin_amendment(&self, name: &Room, time: Timestamp) -> Result<(&Known, Amendment<'_>), Refusal> {
         let known = self.known(name).ok_or_else(|| Refusal::NotPrivate(name.clone()))?;
         let access = known.last_access().ok_or_else(|| Refusal::Closed(name.clone()))?;
-        let mut amendment =
-            access.amend(&self.own, time, &|peer| known.sightings.nick(peer)).map_err(refusal)?;
+        Ok((known, access.amend(&self.own, time, &|peer| known.sightings.nick(peer)).map_err(refusal)?))
+    }
+
+    fn issue(&mut self, name: &Room, time: Timestamp, edit: Edit<'_>) -> Result<(), Refusal> {
+        let (_, mut amendment) = self.begin_amendment(name, time)?;
         edit(&mut amendment).map_err(refusal)?;
         let Some(issued) = amendment.issue().map_err(refusal)? else { return Ok(()) };
         if issued.notice.len() > limits::NOTICE_BYTES {

@@ -15,13 +15,16 @@ impl PrivateRooms {
     /// The last roster that this node could read. Of the devices that are online, it knows only keepers and this one.
     pub(crate) fn roster(&self, name: &Room) -> Option<Roster> {
         let known = self.known(name)?;
-        let mut roster = known.last_access()?.roster(name, &known.sightings)?;
+        Some(self.with_presence(known.last_access()?.roster(name, &known.sightings)?))
+    }
+
+    pub(super) fn with_presence(&self, mut roster: Roster) -> Roster {
         for device in &mut roster.devices {
             device.is_local = device.peer == self.own.peer;
             device.is_online =
                 device.is_local || device.role == Role::Keeper && self.questions.has(&device.peer);
         }
-        Some(roster)
+        roster
     }
 
     /// A device that may speak has done so.
