@@ -11,8 +11,9 @@ use std::{
 use rustix::process::Signal;
 
 use crate::{
+    home::RUN,
     net::{Dir, Ended, Json, LOOPBACK, Node, PATIENCE, Program, finish, object, until, warren},
-    pty::Pty,
+    pty::{Pty, terminal},
 };
 
 /// A user's home, whose nodes stay on loopback and have these further options.
@@ -243,10 +244,7 @@ fn a_service_that_is_killed_returns_to_its_paired_room_until_it_leaves() {
         }
         assert_eq!(restart(&mut pi, &dir, &[]), [first, "family"]);
         // The kill may come when only the invitation is stored, and then the room opens when ada is reached.
-        let said = until("the open room", || {
-            Some(order(&dir, "pub", &["family", "back again"]))
-                .filter(|said| !said.stderr.contains("not open yet"))
-        });
+        let said = order(&dir, "pub", &["family", "back again"]);
         assert_eq!(said.code, Some(0), "{said:?}");
         assert_eq!(ada.hear("back again").text("room"), "family");
         assert_eq!(restart(&mut pi, &dir, &["--no-remember"]), [first]);
@@ -267,4 +265,19 @@ fn a_service_returns_neither_to_a_room_of_its_former_options_nor_to_a_public_one
     dir.file("service/paired-rooms", "warren paired rooms 1\nkeyless\nno name\nfamily\n", 0o600);
     assert_eq!(restart(&mut pi, &dir, &[]), ["lobby", "family"]);
     pi.until_logged("paired-rooms' is damaged");
+}
+
+#[test]
+fn the_recovery_code_of_a_new_room_is_not_shown_beside_the_code_to_read_out() {
+    let mut pi = Node::called("pi", &[]);
+    let mut ada = beside(&mut pi, "ada", &[]);
+    pi.done("mainline", &[("state", "off")]);
+    let mut shell = terminal(&pi.dir, &["pair", "--room", "family"]);
+    assert!(!shell.shows("type: warren pair ").contains("shown only now"));
+    ada.done("pair", &[("code", shell.shows("\n").trim())]);
+    shell.shows("the recovery code of family is shown only now");
+    let mut chat = terminal(&pi.dir, &RUN);
+    chat.shows("> ");
+    chat.press("/pair --room club\r");
+    assert!(!chat.shows("/recovery-code club").contains("shown only now"));
 }

@@ -273,8 +273,11 @@ impl Move {
 async fn first_code(step: &Move, answer: &Answer, style: Style<'_>) -> Option<String> {
     let room = match (step, answer) {
         _ if !style.terminal => return None,
-        (Move::Found(Some(room)), Answer::Invitation { is_old: false, .. })
-        | (_, Answer::Pairing { founded: Some(room), .. }) => room,
+        (Move::Found(Some(room)), Answer::Invitation { is_old: false, .. }) => room,
+        // The user might read it out in place of the pairing code.
+        (_, Answer::Pairing { founded: Some(room), .. }) => {
+            return Some(format!("\n* the room is new; after the pairing, type /recovery-code {room}"));
+        }
         _ => return None,
     };
     let Order { command, asked } = chat::parse("recovery-code", Some(room.as_str())).ok()?;

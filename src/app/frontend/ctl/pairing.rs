@@ -1,7 +1,7 @@
 //! `warren pair`: opens a pairing at a node, and waits for its outcome.
 
 use std::{
-    io,
+    io::{self, IsTerminal},
     os::{fd::AsFd, unix::net::UnixStream},
     time::Instant,
 };
@@ -50,8 +50,12 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     let has_mainline = choose_mainline(&mut client, args)?;
     super::check_names(&mut client, args.r#as.as_ref())?;
     let opened = client.ask(&call(args)?)?.value;
-    if let Some(room) = args.room.as_ref().filter(|_| opened.has("founded")) {
-        super::recovery::show_first_code(&mut client, room)?;
+    let founded = args.room.as_ref().filter(|_| opened.has("founded") && io::stderr().is_terminal());
+    if let Some(room) = founded {
+        print_error(&format!(
+            "the room is new, and its recovery code follows after the pairing; if you interrupt that, run \
+            'warren recovery-code {room}'"
+        ));
     }
     let mut notice = None;
     match opened.text("code") {
@@ -74,6 +78,10 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
             None => return Err(CtlError::Failed("the output was closed, so the pairing has ended".into())),
         }
     };
+    // Not earlier, or the user might read it out in place of the pairing code.
+    if let Some(room) = founded {
+        super::recovery::show_first_code(&mut client, room)?;
+    }
     let message = outcome.text("message");
     if !outcome.has("peerId") {
         return Err(CtlError::Failed(message.into()));
