@@ -6,7 +6,8 @@ use std::{fs::File, sync::Arc};
 
 use crate::{
     home::{echo, stop},
-    net::{Dir, Ended, Json, Node, finish, finish_command, object, until, warren},
+    net::{Dir, Ended, Json, Node, PATIENCE, Program, finish, finish_command, object, until, warren},
+    pty::terminal,
 };
 
 const FAMILY: (&str, &str) = ("room", "family");
@@ -112,7 +113,7 @@ fn a_person_has_one_name_and_gets_a_direct_message_on_each_device() {
     });
     listed(&mut bob, "devices", &eve.peer);
     output(&bob, "allow --undo ada/phone");
-    assert!(!output(&bob, "allow").contains(&peer));
+    assert!(!output(&bob, "allow").contains(&peer[peer.len() - 6..]));
 }
 
 #[test]
@@ -197,4 +198,35 @@ fn an_operator_lists_members_but_gives_no_name_makes_no_code_and_removes_no_owne
         assert!(ended.code == Some(1) && ended.stderr.contains("node's machine"), "{line}: {ended:?}");
     }
     assert!(run(&bob, "recover --peer home family").stderr.contains("another machine"));
+}
+
+#[test]
+fn the_list_of_rights_names_a_device_that_is_no_contact() {
+    let mut pi = Node::called("pi", &[]);
+    let _phone = admit(&mut pi, "phone", "--private --as ada");
+    output(&pi, "allow ada/phone 22");
+    assert!(output(&pi, "allow").starts_with("ada/phone (…"));
+    assert!(
+        !pi.done("allow", &[]).list("peers")[0].has("name"),
+        "to programs, that is the name of a contact"
+    );
+}
+
+#[test]
+fn pub_waits_until_a_room_that_was_just_joined_is_open() {
+    let mut bob = Node::called("bob", &[]);
+    let invitation = bob.invitation("family");
+    let (home, ada) = (stop(bob), Node::called("ada", &["--room", &invitation]));
+    let in_vain = run(&ada, "pub --wait 1 family early");
+    assert!(in_vain.code == Some(1) && in_vain.stderr.contains("not open yet"), "{in_vain:?}");
+    let mut lines = Program::start("pub", &ada.dir, &["pub", "family"]);
+    lines.write("one\ntwo\n");
+    lines.close_input();
+    let mut word = terminal(&ada.dir, &["pub", "family", "three"]);
+    word.shows("a member of 'family'");
+    let mut bob = restart(&home, "bob", Some(&ada));
+    assert_eq!(lines.ends_within(PATIENCE), Some(0));
+    for text in ["one", "two", "three"] {
+        bob.hear(text);
+    }
 }

@@ -26,6 +26,8 @@ pub(crate) struct Holder {
     pub(crate) grantee: Grantee,
     /// Only a contact has one.
     pub(crate) name: Option<Nick>,
+    /// Its name in the roster of a private room.
+    pub(crate) device: Option<Nick>,
     pub(crate) is_connected: bool,
     /// The stored rights.
     pub(crate) rights: Vec<String>,

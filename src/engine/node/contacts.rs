@@ -201,13 +201,15 @@ impl Node {
         if let Some(rule) = config.file_rules.iter().find(|rule| rule.from == grantee) {
             configured.push(if rule.is_automatic { "files" } else { "offers" }.into());
         }
-        let (name, is_connected) = match &grantee {
-            Grantee::Peer(peer) => {
-                (list.get(peer).map(|contact| contact.name.clone()), self.connections.table.has(peer))
-            }
-            Grantee::Room(_) => (None, false),
+        let (name, device, is_connected) = match &grantee {
+            Grantee::Peer(peer) => (
+                list.get(peer).map(|contact| contact.name.clone()),
+                self.rooms.device_name(peer).map(|name| name.whole().clone()),
+                self.connections.table.has(peer),
+            ),
+            Grantee::Room(_) => (None, None, false),
         };
-        Holder { grantee, name, is_connected, rights, configured }
+        Holder { grantee, name, device, is_connected, rights, configured }
     }
 }
 

@@ -112,7 +112,8 @@ fn rights(fields: &Fields) -> Result<Vec<Right>, BadLine> {
 /// As `pi (…RzfL4S), connected: may use 22, files; by the configuration: operator`.
 fn holders(view: &View<'_>) -> Vec<String> {
     view.each("peers", &|one| {
-        let mut line = match (one.text("name"), one.text("room")) {
+        let name = one.text(if one.has("name") { "name" } else { "device" });
+        let mut line = match (name, one.text("room")) {
             ("", "") => one.text("peerId").into(),
             ("", room) => format!("room {room}"),
             (name, _) => text::label(&one.text("peerId"), name, false),

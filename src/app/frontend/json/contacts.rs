@@ -8,7 +8,7 @@ pub(super) fn holder(holder: &Holder) -> String {
         Grantee::Peer(peer) => Object::new().show("peerId", peer),
         Grantee::Room(room) => Object::new().show("room", room),
     };
-    let mut object = object.maybe("name", holder.name.as_ref());
+    let mut object = object.maybe("name", holder.name.as_ref()).maybe("device", holder.device.as_ref());
     for (name, rights) in [("rights", &holder.rights), ("configured", &holder.configured)] {
         object = object.array(name, rights.iter().map(|right| string(right)));
     }

@@ -73,7 +73,7 @@ impl Rooms {
 
     /// The name of a device in the first room that has one for it.
     #[inline]
-    pub(super) fn device_name(&self, peer: &PeerId) -> Option<&RosterName> {
+    pub(crate) fn device_name(&self, peer: &PeerId) -> Option<&RosterName> {
         if !features::PRIVATE.is_built {
             return None;
         }
