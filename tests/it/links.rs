@@ -237,3 +237,16 @@ fn a_second_connection_to_a_relay_does_not_cut_its_circuits() {
         assert_eq!(next.text("event"), "message", "{next:?}");
     }
 }
+
+#[test]
+fn a_bootstrap_peer_that_stays_down_gets_one_short_warning() {
+    let peer = libp2p::PeerId::random();
+    let [one, other] = [(); 2].map(|()| format!("/ip4/127.0.0.1/tcp/{}/p2p/{peer}", free_port()));
+    let ada = Node::start("ada", &["--bootstrap", &one, "--bootstrap", &other]);
+    let log =
+        until("three dials", || Some(ada.program.log()).filter(|log| log.matches("next try").count() > 2));
+    let is_warning = |line: &&str| line.contains("next try") && line.to_lowercase().contains("warn");
+    let warnings: Vec<_> = log.lines().filter(is_warning).collect();
+    assert_eq!(warnings.len(), 1, "{log}");
+    assert_eq!(["/p2p/", "refused"].map(|part| warnings[0].matches(part).count()), [1, 1], "{log}");
+}

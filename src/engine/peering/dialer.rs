@@ -92,7 +92,8 @@ impl Connections {
                     None => self.bootstraps.failed_at_once(i, now, fastrand::f64()),
                 },
                 Err(e) => {
-                    logs::warn!("cannot dial {list}: {}", describe(&e));
+                    let level = self.bootstraps.report_failure(id);
+                    logs::at!(level, "cannot dial {list}: {}", describe(&e));
                     self.bootstraps.on_error(id, &|| host_error(&e), now);
                     self.bootstraps.failed_at_once(i, now, fastrand::f64());
                 }
@@ -195,7 +196,7 @@ impl Connections {
             log::Level::Debug
         } else {
             self.bootstraps.on_error(id, &|| host_error(error), now);
-            log::Level::Warn
+            self.bootstraps.report_failure(id)
         };
         if let Some((addrs, delay)) = self.bootstraps.failed(id, now, fastrand::f64()) {
             let (list, delay) = (list(addrs), delay.as_secs_f64());
@@ -256,6 +257,11 @@ pub(super) fn dial_opts(addrs: &[Multiaddr]) -> DialOpts {
     }
 }
 
+/// The addresses of one peer, for a log line. `status` shows them all.
 fn list(addrs: &[Multiaddr]) -> String {
-    addrs.iter().map(Multiaddr::to_string).collect::<Vec<_>>().join(" or ")
+    match addrs {
+        [] => String::new(),
+        [only] => only.to_string(),
+        [first, others @ ..] => format!("{first} (and {} more)", others.len()),
+    }
 }

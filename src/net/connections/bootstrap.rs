@@ -33,6 +33,8 @@ struct BootstrapPeer {
     /// The delay before the next dial, if this one fails.
     delay: Duration,
     health: Health,
+    /// A failed dial was reported since the last connection.
+    is_reported: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -59,6 +61,7 @@ impl BootstrapPeers {
                     state: DialState::Waiting(now),
                     delay: REDIAL_FIRST,
                     health: Health::new(now),
+                    is_reported: false,
                 }),
             }
         }
@@ -157,6 +160,14 @@ impl BootstrapPeers {
         }
     }
 
+    /// The level at which to log that the dial with this ID has failed. Only the first failure of an outage is a warning,
+    /// since a chat shows those. Call it before [`Self::failed`] or [`Self::failed_at_once`].
+    pub(crate) fn report_failure(&mut self, id: ConnectionId) -> log::Level {
+        let target = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id));
+        let is_reported = target.is_some_and(|target| std::mem::replace(&mut target.is_reported, true));
+        if is_reported { log::Level::Info } else { log::Level::Warn }
+    }
+
     /// The dial with this ID led to this node itself, which is no fault: a group may be given one list of names. Later
     /// the name may lead elsewhere. Call it instead of [`Self::on_error`].
     pub fn on_itself(&mut self, id: ConnectionId, cause: HostError, now: Instant) {
@@ -244,6 +255,7 @@ impl BootstrapPeers {
 impl BootstrapPeer {
     fn connected(&mut self, now: Instant) {
         self.state = DialState::Connected(now);
+        self.is_reported = false;
         self.health.on_success(now);
     }
 

@@ -58,7 +58,12 @@ pub fn detail(error: &TransportError<io::Error>) -> String {
 pub fn describe(error: &DialError) -> String {
     match error {
         DialError::Transport(attempts) => {
-            let each: Vec<_> = attempts.iter().map(|(_, e)| detail(e)).collect();
+            let mut each = Vec::new();
+            for why in attempts.iter().map(|(_, e)| detail(e)) {
+                if !each.contains(&why) {
+                    each.push(why);
+                }
+            }
             if each.is_empty() { "no address to dial".into() } else { each.join("; ") }
         }
         DialError::WrongPeerId { obtained, .. } => format!("the peer there is {obtained}"),
