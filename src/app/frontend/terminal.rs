@@ -177,13 +177,13 @@ async fn read(
         if sent.len() >= SENDS || !input.is_ready() {
             await_sent(&mut sent, handle, &mut shown).await;
         }
-        if features::MAINLINE.is_built
+        if Question::IS_BUILT
             && let Some(order) = done.take()
         {
-            let raised = features::run_if(|| features::MAINLINE.is_built, question.raise(order, handle));
+            let raised = features::run_if(|| Question::IS_BUILT, question.raise(order, handle));
             shown.extend(raised.await.flatten());
         }
-        if features::MAINLINE.is_built && done.is_none() {
+        if Question::IS_BUILT && done.is_none() {
             question.news(&mut shown);
         }
         shown.extend(guest().and(input.finished()).map(Shown::Done));
@@ -192,7 +192,7 @@ async fn read(
                 return future::pending().await;
             }
         }
-        let parsed = match question.repeated.take_if(|_| features::MAINLINE.is_built) {
+        let parsed = match question.repeated.take_if(|_| Question::IS_BUILT) {
             Some(order) => ParsedLine::Order(order),
             None => {
                 let Some((parsed, line)) = input.next(current.as_ref()).await? else { break };
@@ -217,7 +217,7 @@ async fn read(
             ParsedLine::Order(Order { mut command, asked }) => {
                 guest().inspect(|guest| guest.locate(&mut command));
                 style.note_dial(&command);
-                let (step, copy) = (Move::of(&command), features::MAINLINE.is_built.then(|| command.clone()));
+                let (step, copy) = (Move::of(&command), Question::IS_BUILT.then(|| command.clone()));
                 match handle.request(input.in_mode(command)).await {
                     Ok(answer) => {
                         input.is_astray &= matches!(step, Move::Stay | Move::Leave(_));

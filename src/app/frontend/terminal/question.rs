@@ -31,6 +31,9 @@ pub(super) struct Question {
 }
 
 impl Question {
+    /// Whether this build ever asks.
+    pub(super) const IS_BUILT: bool = features::MAINLINE.is_built && features::EDITOR.is_built;
+
     pub(super) fn new(has_user: bool) -> Self {
         Question { has_user, ..Question::default() }
     }
@@ -39,7 +42,7 @@ impl Question {
     pub(super) async fn raise(&mut self, after: Option<Order>, node: &Handle) -> Option<Shown> {
         let mut is_pairing = false;
         let is_invite = match after.as_ref().map(|order| &order.command) {
-            _ if !(features::MAINLINE.is_built && features::EDITOR.is_built && self.has_user) => return None,
+            _ if !(Self::IS_BUILT && self.has_user) => return None,
             Some(Command::Invite { .. }) => true,
             Some(Command::Accept(invitation)) if invitation.has_mark() => false,
             Some(Command::Pair(Some(_))) => {
@@ -81,7 +84,7 @@ impl Question {
 
     /// What a typed line means, now that it may be an answer.
     pub(super) fn close(&mut self, parsed: ParsedLine, line: &str) -> ParsedLine {
-        if !features::MAINLINE.is_built || matches!(parsed, ParsedLine::Nothing) || !self.is_open {
+        if !Self::IS_BUILT || matches!(parsed, ParsedLine::Nothing) || !self.is_open {
             return parsed;
         }
         self.is_open = false;
