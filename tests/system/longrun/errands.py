@@ -111,15 +111,16 @@ class Retained:
         self.readers = [lab.ledger.reader(f"subscribers at {one.name}", ["retained"], ["lost"]) for one in brokers]
         # By topic. A topic has no value here while its latest write is not acknowledged.
         self.values: dict[int, str] = {}
-        self.writes, self.lock = [0] * TOPICS, threading.RLock()
+        self.used: set[int] = set()
+        self.writes, self.lock = [0] * TOPICS, threading.Lock()
         lab.repeat("retained values", PAUSE, self.step)
         lab.looks.append(self.look)
 
     def step(self) -> None:
-        with self.lock:
+        if self.used:
             self.look()
-            for broker in self.brokers:
-                self.write_at(broker)
+        for broker in self.brokers:
+            self.write_at(broker)
 
     def write_at(self, broker: Computer) -> None:
         def is_due(topic: int) -> bool:
@@ -131,6 +132,7 @@ class Retained:
                 return
 
             def send(text: str) -> None:
+                self.used.add(topic)
                 self.values.pop(topic, None)
                 publish(broker, text, f"values/{topic}", "-r")
                 self.values[topic] = text
@@ -142,7 +144,7 @@ class Retained:
         """A present value that a broker had, and has no longer, counts as lost again."""
         for broker, reader in zip(self.brokers, self.readers, strict=True):
             with self.lock:
-                words = [*SUBSCRIBE, "-t", "values/#", "--retained-only", "-W", "2"]
+                words = [*SUBSCRIBE, "-t", "values/#", "--retained-only", "-C", str(len(self.used)), "-W", "10"]
                 texts = broker.machine.spawn("values", *words, stdout=PIPE).communicate()[0].decode().splitlines()
                 reader.ever = (reader.ever - set(self.values.values())) | set(texts)
 

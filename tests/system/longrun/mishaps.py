@@ -123,7 +123,8 @@ class Mishaps(Town):
         """Each loses its power right after acknowledgements of which no other node has heard."""
         for resident in residents:
             own, brokers = self.errands[resident], [one for one in self.retained.brokers if one is resident]
-            kinds = [*own.kinds, *(functools.partial(self.retained.write_at, broker) for broker in brokers)]
+            kinds = own.kinds.copy()
+            kinds.extend(functools.partial(self.retained.write_at, broker) for broker in brokers)
             self.say(f"{resident.name} loses its power")
             resident.pull_cable()
             self.attempt("last words", functools.partial(own.run, *self.chance.sample(kinds, len(kinds))))
