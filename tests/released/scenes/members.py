@@ -30,6 +30,7 @@ def roster(warren: Warren, facts: Facts) -> None:
     facts.answer(ada, "send", "of a recovery code", text=code)
     admit(ada, Node(warren, "phone", "--listen", at(0), "--bootstrap", at(4101)), "bob/phone")
     facts.answer(ada, "members", room="family")
+    facts.answer(ada, "allow", "to a device", peer="bob/phone", rights="22")
     facts.answer(ada, "direct", "to a person", nick="bob", text="hello", open_to_chance="state")
     facts.answer(ada, "remove", "of an owner", room="family", nick="bob/pc", force=True, open_to_chance=HEARD)
     wish = {"room": "family", "code": code, "remove": "bob/phone", "keep": "bob/pc"}
@@ -41,3 +42,7 @@ def roster(warren: Warren, facts: Facts) -> None:
     note_exits(warren, facts, "members", "members den", "recovery-code family", "invite --as cy/pc family")
     note_exits(warren, facts, "ctl rename bob/pc bob/desk", "remove --room family bob", "remove --room family nobody")
     facts.answer(ada, "pair", room="family", **{"as": "dan"})
+    invitation = ada.invite("attic")
+    ada.stop()
+    bob.ok("join", room=invitation)
+    facts.answer(bob, "send", "before a member is reached", room="attic", text="early")
