@@ -559,8 +559,12 @@ impl Network for Swarm<Behaviour> {
     }
 
     fn ask(&mut self, peer: PeerId) -> bool {
-        self.behaviour_mut().mesh.ask(peer);
-        true
+        // Older versions and other programs do not know the question, and keep the whole time for their ping.
+        let is_asked = self.behaviour().mesh.acknowledges(&peer);
+        if is_asked {
+            self.behaviour_mut().mesh.ask(peer);
+        }
+        is_asked
     }
 
     fn take_silent(&mut self) -> Vec<PeerId> {
