@@ -93,12 +93,10 @@ class Mishaps(Town):
         for broker in brokers:
             errands.session(self, broker)
         errands.cursor(self, self.ada)
-        os.nice(-box.NICE)
         self.hass = house.HomeAssistant(self.ada.machine, programs)
         self.zigbee = house.Zigbee(self.pi.machine, programs, DEVICES)
         errands.switch_lamp(self.hass, self.zigbee)
         phone = errands.ScrollingPhone(self, self.ada.node.invite("family"))
-        os.nice(box.NICE)
         self.errands = {one: errands.Errands(self, one, self.residents, phone) for one in self.residents}
         self.retained = errands.Retained(self, brokers)
         self.repeat("the samples", SAMPLE_SECONDS, self.sample)
@@ -237,8 +235,6 @@ def run(arguments: argparse.Namespace, folder: Path) -> list[str]:
     for name in "warren", *RELEASES:
         # A copy, which no other build replaces during the run.
         setattr(arguments, name, shutil.copy(getattr(arguments, name) or release(RELEASES[name]), f"{folder}/{name}"))
-    # Nodes close a connection that is silent for seconds, so they and the Internet come before the large programs.
-    os.nice(box.NICE)
     lab = Mishaps(folder, arguments)
     lab.play(lab.story)
     lab.read_logs()
