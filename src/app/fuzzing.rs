@@ -1,6 +1,7 @@
 //! What `tests/fuzz` calls: the parsers of network input, of stored files, and of what users write.
 
 mod settings;
+mod system;
 
 pub use crate::engine::blobs::fuzzing::peer as bodies;
 pub use crate::engine::direct::fuzzing::mail;
@@ -10,7 +11,7 @@ use crate::{
     app::frontend,
     base::model::large,
     engine::{backup, node, rooms, transfers},
-    net::{self, connections::upkeep, fuzzing::system, gossip},
+    net::{self, connections::upkeep, gossip},
 };
 
 /// Parsers that share a target. The first byte of an input selects one.

@@ -1,7 +1,5 @@
 //! What `tests/fuzz` gives the readers of addresses and keys, and what the `fuzzing` modules of all layers share.
 
-pub(crate) mod system;
-
 use std::{
     env,
     fmt::{Debug, Display},

@@ -88,7 +88,7 @@ pub(super) async fn connect(target: ServerName) -> io::Result<Unsecured> {
 }
 
 /// Reads the head and not a byte more: what follows is the peer's.
-pub(in crate::net) async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
+pub(crate) async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
     let (mut head, mut byte) = (Vec::new(), [0]);
     while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") && head.len() < limits::PROXY_HEAD_BYTES {
         stream.read_exact(&mut byte).await?;
@@ -109,7 +109,7 @@ pub(in crate::net) async fn read_answer(stream: &mut Unsecured) -> io::Result<()
 }
 
 /// The proxy, and the header lines for it. The error has no password.
-pub(in crate::net) fn parse(url: &str) -> Result<(ServerName, String), String> {
+pub(crate) fn parse(url: &str) -> Result<(ServerName, String), String> {
     let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
     let (user, place) = rest.rsplit_once('@').unwrap_or(("", rest));
     let proxy = spelling::host_and_port(place)
@@ -126,7 +126,7 @@ pub(in crate::net) fn parse(url: &str) -> Result<(ServerName, String), String> {
 }
 
 /// `exempt`: `*`, or domains, addresses and networks with commas between them.
-pub(in crate::net) fn is_proxied(host: &str, exempt: &str) -> bool {
+pub(crate) fn is_proxied(host: &str, exempt: &str) -> bool {
     let (ip, dotted) = (host.parse::<IpAddr>().ok(), format!(".{host}").to_ascii_lowercase());
     let covers = |entry: &str| match ip {
         _ if entry == "*" => true,

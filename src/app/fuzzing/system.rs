@@ -2,14 +2,14 @@
 
 use std::net::Ipv4Addr;
 
-use super::{round_trip, script, texts};
 use crate::net::{
     connections::address_book::file,
+    fuzzing::{round_trip, script, texts},
     transport::{Unsecured, nat64, proxy},
 };
 
 /// Reads the input as `https_proxy`, as a host, as `no_proxy`, and as the answer to CONNECT. None may add a line to a request.
-pub(crate) fn http_proxy(input: &[u8]) -> bool {
+pub(super) fn http_proxy(input: &[u8]) -> bool {
     let text = String::from_utf8_lossy(input);
     let (host, exempt) = text.split_once(',').unwrap_or((&text, ""));
     assert!(!proxy::is_proxied(host, exempt) || !host.contains([' ', '\r', '\n']));
@@ -17,7 +17,7 @@ pub(crate) fn http_proxy(input: &[u8]) -> bool {
     smol::future::block_on(proxy::read_answer(&mut Unsecured::new(script(input)))).is_ok() || is_url
 }
 
-pub(crate) fn http_proxies() -> Vec<Vec<u8>> {
+pub(super) fn http_proxies() -> Vec<Vec<u8>> {
     texts(&[
         "http://ada:p%40ss@proxy.example:3128/",
         "[2001:db8::1]:8080",
@@ -26,7 +26,7 @@ pub(crate) fn http_proxies() -> Vec<Vec<u8>> {
 }
 
 /// An address that is put behind the prefix of a NAT64 comes out again.
-pub(crate) fn nat64_option(input: &[u8]) -> bool {
+pub(super) fn nat64_option(input: &[u8]) -> bool {
     let (Some((prefix, _)), ip) = (nat64::Prefix::of_option(input), Ipv4Addr::new(192, 0, 2, 1)) else {
         return false;
     };
@@ -34,18 +34,18 @@ pub(crate) fn nat64_option(input: &[u8]) -> bool {
     true
 }
 
-pub(crate) fn nat64_options() -> Vec<Vec<u8>> {
+pub(super) fn nat64_options() -> Vec<Vec<u8>> {
     vec![[&[38, 2, 1, 0, 0, 0x64, 0xff, 0x9b][..], &[0; 8]].concat()]
 }
 
-pub(crate) fn address_book(input: &[u8]) -> bool {
+pub(super) fn address_book(input: &[u8]) -> bool {
     round_trip(input, &|bytes| {
         let peers = file::from_text(&String::from_utf8_lossy(bytes)).peers;
         (!peers.is_empty()).then(|| file::to_text(&peers).into())
     })
 }
 
-pub(crate) fn address_books() -> Vec<Vec<u8>> {
+pub(super) fn address_books() -> Vec<Vec<u8>> {
     texts(&[
         "# warren address book 1\n/ip4/192.0.2.1/tcp/1/p2p/PEER missed=1\n/dns/a.example/tcp/2/p2p/PEER missed=1\n",
     ])
