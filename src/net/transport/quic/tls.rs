@@ -47,7 +47,6 @@ mod provider;
 #[cfg(test)]
 mod tests;
 mod verifier;
-mod x25519;
 
 use std::sync::Arc;
 

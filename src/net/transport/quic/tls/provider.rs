@@ -9,7 +9,7 @@ use rustls::{
         CryptoProvider, GetRandomFailed, KeyProvider, SecureRandom, WebPkiSupportedAlgorithms,
         ring::{
             cipher_suite::{TLS13_AES_128_GCM_SHA256, TLS13_CHACHA20_POLY1305_SHA256},
-            kx_group::SECP256R1,
+            kx_group::{SECP256R1, X25519},
         },
     },
     pki_types::{
@@ -19,7 +19,6 @@ use rustls::{
 };
 use webpki::ring::ECDSA_P256_SHA256;
 
-use super::x25519::X25519;
 use crate::base::random;
 
 /// The accepted keys and signatures of a certificate.
@@ -56,7 +55,7 @@ impl SignatureVerificationAlgorithm for Ed25519 {
 pub(super) fn provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: cipher_suites(),
-        kx_groups: vec![&X25519, SECP256R1],
+        kx_groups: vec![X25519, SECP256R1],
         signature_verification_algorithms: SIGNATURES,
         secure_random: &Ring,
         key_provider: &Ring,
