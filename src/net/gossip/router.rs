@@ -17,10 +17,7 @@ use std::{collections::VecDeque, sync::Arc, time::Instant};
 use fastrand::Rng;
 use libp2p::{PeerId, swarm::ConnectionId};
 
-use self::{
-    spares::Allowance,
-    tree::{Route, tag_of},
-};
+use self::{spares::Allowance, tree::Route};
 use super::{
     Message, MessageId, limits,
     message::{message_id, short},
@@ -569,6 +566,11 @@ const RPC_COST: usize = 4;
 
 /// Above the numbers of peers.
 const ANY_RANK: u32 = 1 << 31;
+
+/// What stands for an author in notes: the end of its peer ID, which is that of a key or of its hash. Never 0.
+fn tag_of(author: &PeerId) -> u64 {
+    author.as_ref().digest().iter().fold(0, |tag, byte| tag << 8 | u64::from(*byte)) | 1 << 63
+}
 
 #[cfg(test)]
 mod tests;

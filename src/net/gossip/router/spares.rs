@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
-use super::{Router, tree::tag_of};
+use super::{Router, tag_of};
 use crate::net::gossip::{limits, peer::Peer, store::StoredMessage, wire::Note};
 
 /// What this node may spend on spare copies.

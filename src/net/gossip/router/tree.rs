@@ -18,7 +18,7 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::{Router, spares::Spare};
+use super::{Router, spares::Spare, tag_of};
 use crate::net::gossip::{
     MessageId,
     branch::Awaited,
@@ -350,9 +350,4 @@ impl Peer {
         budget.ids += usize::from(is_admitted);
         is_admitted
     }
-}
-
-/// What stands for an author in notes: the end of its peer ID, which is that of a key or of its hash. Never 0.
-pub(super) fn tag_of(author: &PeerId) -> u64 {
-    author.as_ref().digest().iter().fold(0, |tag, byte| tag << 8 | u64::from(*byte)) | 1 << 63
 }
