@@ -172,7 +172,7 @@ arguments_with_peers! {
     /// how long to wait until a peer, or another client of the same node, is in the room (default: 30 s)
     wait: Option<String> = value("seconds").everyday();
 
-    /// leave the messages with the running node; it waits for no receiver, and members fetch them later
+    /// succeed even if no receiver is online; the running node keeps the messages, and members fetch them later
     queue: bool = switch().everyday();
 
     /// report each line that cannot be sent, and go on

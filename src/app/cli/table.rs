@@ -180,7 +180,7 @@ options! {
     mqtt: Option<String> = value("addr").only(Mode::Run).needs(features::MQTT).everyday();
 
     /// private room whose subjects are the topics of MQTT
-    mqtt_room: Option<String> = value("name").only(Mode::Run).needs(features::MQTT);
+    mqtt_room: Option<String> = value("name").only(Mode::Run).needs(features::MQTT).everyday();
 
     /// file with the users of MQTT, from mosquitto_passwd; needed beyond loopback
     mqtt_users: Option<String> = value("file").only(Mode::Run).reloads().needs(features::MQTT);
