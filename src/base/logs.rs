@@ -3,10 +3,9 @@
 pub(crate) mod targets;
 
 use std::{
-    env, fmt,
+    env,
     io::{self, Write},
     os::fd::AsFd,
-    panic::Location,
     sync::{PoisonError, RwLock},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -17,16 +16,9 @@ use log::{Level, LevelFilter, Log, Metadata, Record};
 
 use crate::base::model::{Invitation, unprintable};
 
-/// Like the macros of the crate `log`, with the caller's [target](targets).
+/// The macros of the crate `log`, with the caller's [target](targets).
 macro_rules! at {
-    ($level:expr, $($text:tt)+) => {{
-        const SOURCE: $crate::base::logs::Source =
-            $crate::base::logs::Source { target: $crate::base::logs::targets::target!(), module: module_path!() };
-        let level: ::log::Level = $level;
-        if level <= ::log::STATIC_MAX_LEVEL && level <= ::log::max_level() {
-            SOURCE.log(level, format_args!($($text)+));
-        }
-    }};
+    ($level:expr, $($text:tt)+) => { ::log::log!(target: $crate::base::logs::targets::target!(), $level, $($text)+) };
 }
 macro_rules! warning {
     ($($text:tt)+) => { $crate::base::logs::at!(::log::Level::Warn, $($text)+) };
@@ -41,23 +33,6 @@ macro_rules! trace {
     ($($text:tt)+) => { $crate::base::logs::at!(::log::Level::Trace, $($text)+) };
 }
 pub(crate) use {at, debug, info, trace, warning as warn};
-
-/// The module that writes a log line. It is a constant, whereas `log::log!` has code at each call that puts it together.
-pub(crate) struct Source {
-    pub(crate) target: &'static str,
-    pub(crate) module: &'static str,
-}
-
-impl Source {
-    #[inline(never)]
-    #[track_caller]
-    pub(crate) fn log(&self, level: Level, text: fmt::Arguments<'_>) {
-        let (mut record, caller) = (Record::builder(), Location::caller());
-        record.level(level).target(self.target).module_path_static(Some(self.module));
-        record.file_static(Some(caller.file())).line(Some(caller.line()));
-        log::logger().log(&record.args(text).build());
-    }
-}
 
 /// Log level and format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
