@@ -156,17 +156,21 @@ fn after_scheme(line: &str) -> Option<&str> {
 
 impl fmt::Display for Invitation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(SCHEME)?;
+        let mut start = String::from(SCHEME);
         for byte in self.room.as_str().bytes() {
             match byte {
                 b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                    write!(f, "{}", byte as char)?
+                    start.push(byte.into())
                 }
-                _ => write!(f, "%{byte:02X}")?,
+                _ => start += &format!("%{byte:02X}"),
             }
         }
+        f.write_str(&start)?;
         if self.secret.is_some() {
             f.write_str("?p")?;
+        } else if self.addrs.is_empty() && url::decoded(start.clone()) != start {
+            // The name looks like an encoded invitation. A parameter without a meaning shows where it ends.
+            f.write_str("?n")?;
         }
         for (number, addr) in self.addrs.iter().enumerate() {
             let separator = if number == 0 && self.secret.is_none() { '?' } else { '&' };
@@ -187,6 +191,10 @@ impl FromStr for Invitation {
 
     /// Takes an invitation that is wrapped, quoted or among other text, too.
     fn from_str(text: &str) -> Result<Self, InvitationError> {
+        // A line that is as warren writes it needs no repair, whatever its room is called.
+        if let Some(exact) = Self::from_line(text).ok().filter(|read| read.to_string() == text.trim()) {
+            return Ok(exact);
+        }
         let Some((mut line, is_public)) = wrapped::find(text) else {
             return Self::from_line(&url::decoded(unframed(text)));
         };
@@ -253,6 +261,17 @@ mod tests {
             assert!(line.is_ascii() && !line.contains(' ') && line.len() < 200, "{line}");
             assert_eq!(format!(" {line}\n").parse(), Ok(invitation.clone()));
             assert_eq!(line.replace('?', "?later=1&").parse(), Ok(invitation));
+        }
+    }
+
+    #[test]
+    fn a_name_that_looks_like_an_invitation_stays_the_name() {
+        let addr = crate::tests::addr("/ip4/192.0.2.7/tcp/4001").with(Protocol::P2p(PeerId::random()));
+        for room in ["f?m=", "den?p", "den?a=x", "warren:%41", "warren:den?p#x"] {
+            for addrs in [vec![], vec![addr.clone()]] {
+                let invitation = Invitation { room: room.parse().expect("valid"), addrs, secret: None };
+                assert_eq!(invitation.to_string().parse(), Ok(invitation));
+            }
         }
     }
 
