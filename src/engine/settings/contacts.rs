@@ -84,7 +84,7 @@ impl ContactList {
         let mut text = String::from(HEAD);
         for Contact { name, peer, secret, addrs } in &self.contacts {
             text += &format!("contact {name} {peer} {}", base64::encode_url(secret));
-            addrs.iter().for_each(|addr| text += &format!(" {addr}"));
+            addrs.iter().filter(|addr| is_word(addr)).for_each(|addr| text += &format!(" {addr}"));
             text.push('\n');
         }
         self.former.iter().for_each(|(name, peer)| text += &format!("former {name} {peer}\n"));
@@ -123,7 +123,10 @@ impl ContactList {
             "former" if self.former.len() < limits::CONTACTS => self.former.push((name, peer)),
             "contact" if self.contacts.len() < limits::CONTACTS => {
                 let secret = base64::decode_url(words.next()?)?.try_into().ok()?;
-                let addrs = words.take(limits::CONTACT_ADDRESSES).filter_map(|addr| addr.parse().ok());
+                let addrs = words
+                    .filter_map(|addr| addr.parse().ok())
+                    .filter(is_word)
+                    .take(limits::CONTACT_ADDRESSES);
                 self.contacts.push(Contact { name, peer, secret, addrs: addrs.collect() });
             }
             _ => return None,
@@ -181,6 +184,11 @@ impl fmt::Display for Right {
     }
 }
 
+/// Whether an address is one word in a line. An empty text is a valid address, and a name in one may have any character.
+fn is_word(addr: &Multiaddr) -> bool {
+    !addr.is_empty() && !addr.to_string().contains(|c: char| c.is_whitespace() || c.is_control())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -214,6 +222,15 @@ mod tests {
             let (list, is_damaged) = ContactList::parse(bytes);
             assert_eq!((list.text(), is_damaged), (text.clone(), is_doubted));
         }
+    }
+
+    #[test]
+    fn an_address_is_one_word_of_its_line() {
+        let text = format!("{HEAD}contact pi {} {} /ip4/192.0.2.1/tcp/1\n", PeerId::random(), "A".repeat(43));
+        let (mut list, _) = ContactList::parse(text.replace(" /ip4", "   /ip4").as_bytes());
+        assert_eq!(list.contacts[0].addrs.len(), 1);
+        list.contacts[0].addrs.extend(["", "/dns/a\nallow files room den"].map(crate::tests::addr));
+        assert_eq!(list.text(), text);
     }
 
     #[test]
