@@ -13,7 +13,7 @@ use data_encoding::BASE32HEX_NOPAD;
 use zeroize::Zeroizing;
 
 use super::code::{ALPHABET, GROUP};
-use crate::base::hash::sha256;
+use crate::base::hash::sha256_of_secret;
 
 const CHECK_BYTES: usize = 3;
 const GROUPS: usize = 14;
@@ -84,7 +84,7 @@ impl RecoveryCode {
 
     fn bytes(&self) -> Zeroizing<Vec<u8>> {
         let secret = Zeroizing::new([self.room, *self.seed].concat());
-        Zeroizing::new([&secret, &sha256(&secret)[..CHECK_BYTES]].concat())
+        Zeroizing::new([&secret, &sha256_of_secret(&secret)[..CHECK_BYTES]].concat())
     }
 }
 

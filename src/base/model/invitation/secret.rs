@@ -15,7 +15,7 @@ use std::{fmt, str::FromStr};
 use super::InvitationError;
 use crate::base::{
     base64, features,
-    hash::sha256,
+    hash::sha256_of_secret,
     model::{Role, limits},
 };
 
@@ -75,7 +75,7 @@ impl Secret {
 
 fn fingerprint<const LENGTH: usize>(bytes: &[u8]) -> [u8; LENGTH] {
     let mut first = [0; LENGTH];
-    first.copy_from_slice(&sha256(bytes)[..LENGTH]);
+    first.copy_from_slice(&sha256_of_secret(bytes)[..LENGTH]);
     first
 }
 

@@ -8,7 +8,7 @@ use std::time::Instant;
 use super::{Invitation, SCHEME, letters, url};
 use crate::base::{
     base64::decode_url,
-    hash::sha256,
+    hash::sha256_of_secret,
     model::{limits, unprintable},
     scan,
 };
@@ -235,7 +235,7 @@ fn has_head(letters: &[u8]) -> bool {
 fn is_secret(word: &str) -> bool {
     let bytes = if word.len() == LETTERS { decode_url(word) } else { None };
     let parts = bytes.as_ref().and_then(|bytes| bytes.split_last_chunk::<3>());
-    parts.is_some_and(|(all, sum)| sha256(all).starts_with(sum))
+    parts.is_some_and(|(all, sum)| sha256_of_secret(all).starts_with(sum))
 }
 
 /// The letters that a secret at the beginning of a text would have, and the bytes of the text up to the last of them.

@@ -8,7 +8,7 @@ use super::{MqttPaths, MqttUser};
 use crate::{
     base::{
         base64,
-        hash::sha256,
+        hash::sha256_of_secret,
         model::{Pattern, spelling::is_quote},
         mutex::Mutex,
         standard_streams::print_error,
@@ -141,7 +141,7 @@ fn read_file<T>(
     parse: impl FnOnce(&str) -> Result<T, String>,
 ) -> Result<T, String> {
     text_input::read(&crate::base::files::os_text::decode(path), limits::MQTT_USERS_BYTES)
-        .inspect(|text| hashes.push((option, sha256(text))))
+        .inspect(|text| hashes.push((option, sha256_of_secret(text))))
         .and_then(|text| parse(&text))
         .map_err(|why| format!("--{option} '{path}' cannot be used: {why}"))
 }

@@ -14,7 +14,7 @@ const MARKS: [(&str, &str); 6] =
 fn secret(random: &mut fastrand::Rng) -> String {
     let mut bytes = vec![random.u8(1..=3), random.u8(0x69..0x90)];
     bytes.extend((0..49).map(|_| random.u8(..)));
-    bytes.extend_from_slice(&sha256(&bytes)[..3]);
+    bytes.extend_from_slice(&sha256_of_secret(&bytes)[..3]);
     encode_url(&bytes)
 }
 
