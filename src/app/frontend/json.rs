@@ -287,14 +287,7 @@ fn router(report: &RouterReport) -> String {
 
 /// Bytes in lower-case hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut hex = vec![0; 2 * bytes.len()];
-    let (mut bytes, mut rest) = (bytes, &mut hex[..]);
-    while let ([byte, more @ ..], [high, low, later @ ..]) = (bytes, rest) {
-        (*high, *low) = (DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]);
-        (bytes, rest) = (more, later);
-    }
-    String::from_utf8(hex).unwrap_or_default()
+    data_encoding::HEXLOWER.encode(bytes)
 }
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
