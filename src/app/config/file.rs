@@ -135,9 +135,9 @@ fn unwrapped<'a>(first: &str, behind: impl Iterator<Item = &'a str>) -> Option<(
 }
 
 fn check_alone(mut options: NodeOptions) -> Result<(), String> {
-    if features::WEB.is_built && !options.web_host.is_empty() {
+    if features::WEB.is_built {
         // It needs `web`, which is in another line or on the command line. The check of all options sees if that is missing.
-        options.web = Some("8080".into());
+        super::web_hosts(&std::mem::take(&mut options.web_host), true).map_err(|e| e.to_string())?;
     }
     let options = if features::PAIRING.is_built { super::names::without(options) } else { options };
     match check(options) {
