@@ -58,8 +58,8 @@ impl Connections {
 
 /// The addresses of a card that may get packets now. They are hearsay, and count as one dial.
 ///
-/// The punch of a member or a contact is exempt. No dial is answered by a home behind a NAT, so dials use up the budget of its
-/// network within a minute, and only a punch can end that.
+/// The punch of a member or a contact has a budget of its own. No dial is answered by a home behind a NAT, so dials use up
+/// the budget of its network within a minute, and only a punch can end that.
 fn allowed(
     book: &Book,
     hearsay: &Hearsay,
@@ -71,19 +71,23 @@ fn allowed(
 ) -> Vec<Multiaddr> {
     let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
     let mut all: Vec<Multiaddr> = punched.iter().flatten().filter(is_public).cloned().collect();
+    let mut trusted = all.clone();
+    trusted.retain(|addr| is_trusted && scope::ip_of(addr).is_some_and(|ip| hearsay.take_punch(ip, now)));
     // The first two of a network are left in, and a router may forward only TCP.
     let at = dialled.iter().position(|addr| !scope::is_quic(addr));
     all.extend(at.into_iter().chain(0..dialled.len()).map(|at| dialled[at].clone()));
     all.retain(|addr| book.networks().may_dial_peer(addr));
-    let is_exempt = |addr: &Multiaddr| is_trusted && punched.iter().flatten().any(|one| one == addr);
-    hearsay.limit(&mut all, |addr| is_exempt(addr) || book.is_confirmed(peer, addr), now);
+    hearsay.limit(&mut all, |addr| trusted.contains(addr) || book.is_confirmed(peer, addr), now);
     all
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{net::discovery::limits::HEARSAY_BURST, tests::addr};
+    use crate::{
+        net::discovery::limits::{HEARSAY_BURST, HEARSAY_PUNCH_BURST, HEARSAY_PUNCH_PACE},
+        tests::addr,
+    };
 
     #[test]
     fn only_a_trusted_punch_goes_on_when_the_dials_of_a_network_are_used_up() {
@@ -95,7 +99,14 @@ mod tests {
         for _ in 0..HEARSAY_BURST {
             assert!(card(true).contains(&dial));
         }
-        assert_eq!(card(true), [punch]);
         assert_eq!(card(false), []);
+        for _ in HEARSAY_BURST..HEARSAY_PUNCH_BURST {
+            assert_eq!(card(true), std::slice::from_ref(&punch));
+        }
+        assert_eq!(card(true), []);
+        assert_eq!(
+            allowed(&book, &hearsay, peer, &dialled, &punched, true, now + HEARSAY_PUNCH_PACE),
+            [punch]
+        );
     }
 }

@@ -22,6 +22,9 @@ use crate::{
 /// Dials at one network that never answered.
 const DIALS: Rate = Rate { burst: limits::HEARSAY_BURST, interval: limits::HEARSAY_PACE };
 
+/// Punches there for members and contacts.
+const PUNCHES: Rate = Rate { burst: limits::HEARSAY_PUNCH_BURST, interval: limits::HEARSAY_PUNCH_PACE };
+
 /// Which networks have answered, and how often the others were dialled. Everything that dials received addresses shares it.
 #[derive(Clone, Debug, Default)]
 pub struct Hearsay(Arc<Mutex<Dials>>);
@@ -36,6 +39,13 @@ impl Hearsay {
         if let Some(ip) = scope::ip_of(addr) {
             self.0.lock().answered(Prefix::of_owner(ip), now);
         }
+    }
+
+    /// Counts a punch for a member or a contact, unless the network has had too many.
+    pub(crate) fn take_punch(&self, ip: IpAddr, now: Instant) -> bool {
+        let mut dials = self.0.lock();
+        dials.is_free(ip)
+            || PUNCHES.admit_key(&mut dials.punched, limits::HEARSAY_NETWORKS, Prefix::of_owner(ip), now)
     }
 
     /// Leaves out the addresses that must not be dialled now, and counts one dial for each network of the others. `addrs`: of
@@ -86,6 +96,8 @@ struct Dials {
     answered: FlatMap<Prefix, Instant>,
     /// The dials at others, as many.
     unanswered: FlatMap<Prefix, Bucket>,
+    /// The punches at them, as many.
+    punched: FlatMap<Prefix, Bucket>,
 }
 
 impl Dials {

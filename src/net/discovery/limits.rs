@@ -11,7 +11,14 @@ pub const HEARSAY_BURST: u32 = 7;
 /// ... and one more after this: ten in the first hour. Unit: time.
 pub const HEARSAY_PACE: Duration = Duration::from_secs(20 * 60);
 
-/// Addresses that such a dial tries there: QUIC and TCP. Unit: addresses.
+/// Punches at such a network for members and contacts. Nothing else gets an answer from a home behind a NAT, and several of
+/// them may restart there at once. Unit: punches.
+pub(crate) const HEARSAY_PUNCH_BURST: u32 = 30;
+
+/// ... and one more after this, so that a member cannot aim this node at a third party without end. Unit: time.
+pub(crate) const HEARSAY_PUNCH_PACE: Duration = Duration::from_secs(60);
+
+/// Addresses that one dial tries there: QUIC and TCP. Unit: addresses.
 pub const HEARSAY_ADDRESSES: usize = 2;
 
 /// Networks that are remembered because they have answered, and as many because they have not. Unit: networks, of 40 bytes.
