@@ -41,6 +41,8 @@ pub const LOOKUPS: Target = Target(&[
     (system::http_proxy, system::http_proxies),
     (system::nat64_option, system::nat64_options),
     (net::transport::netlink::fuzzing::dump, net::transport::netlink::fuzzing::samples),
+    (net::transport::netlink::fuzzing::table, net::transport::netlink::fuzzing::tables),
+    (system::machine, system::machines),
 ]);
 
 /// The broker's clients, their WebSocket, and its files.
@@ -64,6 +66,8 @@ pub const PEERS: Target = Target(&[
     ),
     (crate::engine::pairing::fuzzing::guest, crate::engine::pairing::fuzzing::samples),
     (crate::engine::tunnels::endpoint::fuzzing::stream, crate::engine::tunnels::endpoint::fuzzing::samples),
+    #[cfg(feature = "stun")]
+    (net::nat::hole_punch::udp::fuzzing::message, net::nat::hole_punch::udp::fuzzing::samples),
 ]);
 
 /// Envelopes behind their signatures, the comparison of histories, and the rosters of private rooms.
@@ -97,6 +101,8 @@ pub const STATE: Target = Target(&[
     (transfers::fuzzing::stored::read, transfers::fuzzing::stored::samples),
     #[cfg(feature = "mainline")]
     (net::discovery::mainline::fuzzing::saved, net::discovery::mainline::fuzzing::files),
+    #[cfg(feature = "history")]
+    (rooms::history::database::fuzzing::damaged, rooms::history::database::fuzzing::samples),
 ]);
 
 /// Lines of a chat, of the control socket, and of `pub` and `sub`.

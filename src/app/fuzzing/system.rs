@@ -1,11 +1,14 @@
-//! What `tests/fuzz` gives in place of a proxy, a router's advertisement and the address book.
+//! What `tests/fuzz` gives in place of a proxy, a router's advertisement, `/proc` and the address book.
 
 use std::net::Ipv4Addr;
 
-use crate::net::{
-    connections::address_book::file,
-    fuzzing::{round_trip, script, texts},
-    transport::{Unsecured, nat64, proxy},
+use crate::{
+    base::{files::mounts::Mount, memory::machine::Machine},
+    net::{
+        connections::address_book::file,
+        fuzzing::{round_trip, script, texts},
+        transport::{Unsecured, nat64, proxy},
+    },
 };
 
 /// Reads the input as `https_proxy`, as a host, as `no_proxy`, and as the answer to CONNECT. None may add a line to a request.
@@ -36,6 +39,19 @@ pub(super) fn nat64_option(input: &[u8]) -> bool {
 
 pub(super) fn nat64_options() -> Vec<Vec<u8>> {
     vec![[&[38, 2, 1, 0, 0, 0x64, 0xff, 0x9b][..], &[0; 8]].concat()]
+}
+
+/// Reads the input as the list of mounts, and as each file that tells the limits of memory.
+pub(super) fn machine(input: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(input);
+    Machine::read(&|_| text.to_string()).total > 0 || Mount::find("/mnt/usb disk".as_ref(), &text).is_some()
+}
+
+pub(super) fn machines() -> Vec<Vec<u8>> {
+    texts(&[
+        "MemTotal: 65536 kB\nMax data size 8192 8192 bytes\n0::/a/b\n",
+        "/dev/sda1 /mnt/usb\\040disk vfat rw 0 0\n",
+    ])
 }
 
 pub(super) fn address_book(input: &[u8]) -> bool {

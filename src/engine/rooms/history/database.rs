@@ -9,6 +9,8 @@ mod evicting;
 mod expiring;
 mod failure;
 mod file;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod import;
 mod limits;
 mod lines;

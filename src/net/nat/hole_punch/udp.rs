@@ -17,6 +17,8 @@
 pub(crate) mod approach;
 mod budget;
 mod coordinator;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 pub(crate) mod plan;
 mod search;
 mod wire;

@@ -48,7 +48,7 @@ pub(crate) fn source(destination: SocketAddr) -> io::Result<IpAddr> {
     Ok(connect_udp(destination)?.local_addr()?.ip())
 }
 
-struct Route<'a> {
+pub(super) struct Route<'a> {
     interface: &'a str,
     to: IpAddr,
     prefix: u8,
@@ -62,7 +62,7 @@ const RTF_REJECT: u32 = 0x0200;
 
 impl<'a> Route<'a> {
     /// A line of `/proc/net/route`: interface, destination, gateway, flags, two counters, metric, mask.
-    fn v4(line: &'a str) -> Option<Self> {
+    pub(super) fn v4(line: &'a str) -> Option<Self> {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         let [interface, to, gateway, flags, _, _, metric, mask, ..] = fields[..] else { return None };
         // Numbers in the byte order of this machine, made from those of the network.
@@ -78,7 +78,7 @@ impl<'a> Route<'a> {
 
     /// A line of `/proc/net/ipv6_route`: destination and its length, source and its length, gateway, metric, two
     /// counters, flags, interface.
-    fn v6(line: &'a str) -> Option<Self> {
+    pub(super) fn v6(line: &'a str) -> Option<Self> {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         let [to, len, _, from_len, gateway, metric, _, _, flags, interface] = fields[..] else { return None };
         (from_len == "00").then_some(())?;
@@ -114,7 +114,7 @@ fn best<'a>(routes: impl Iterator<Item = Route<'a>>) -> Option<Gateway> {
 }
 
 /// A line of `/proc/net/if_inet6`: address, number of the interface, length of the prefix, scope, flags, interface.
-fn v6_address(line: &str) -> Option<(Assignment, u8)> {
+pub(super) fn v6_address(line: &str) -> Option<(Assignment, u8)> {
     let fields: Vec<&str> = line.split_ascii_whitespace().collect();
     let [ip, index, prefix, _, flags, _] = fields[..] else { return None };
     let number = |hex| u32::from_str_radix(hex, 16).ok();

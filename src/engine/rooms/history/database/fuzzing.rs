@@ -1,0 +1,72 @@
+//! What `tests/fuzz` does to `history.db`. SQLite reads the pages, so the input only says which bytes of a valid file change.
+
+use std::{fs, io, path::Path, sync::LazyLock};
+
+use super::{Database, DiskKeep, Import, Query, Tidy, Timestamp, Write, file};
+use crate::{
+    base::{
+        faults::FaultList,
+        hash::sha256,
+        model::{cursor::Place, post::Origin},
+    },
+    engine::rooms::history::{Entry, Key, runs::Run},
+    net::fuzzing::{parsed, peer, with_file},
+};
+
+const NOW: Timestamp = Timestamp::from_ms(1_800_000_000_000);
+
+/// Longer than messages are kept, so that tidying has work. Unit: milliseconds.
+const YEAR: i64 = 365 * 24 * 60 * 60 * 1000;
+
+/// A valid file, and the places in it that are not padding.
+static VALID: LazyLock<(Vec<u8>, Vec<usize>)> = LazyLock::new(|| {
+    let bytes = with_file(file::NAME, &[], |dir| {
+        let mut database = open(dir)?;
+        (0..8).try_for_each(|number| add(&mut database, number))?;
+        drop(database);
+        fs::read(dir.join(file::NAME))
+    });
+    let bytes = bytes.unwrap_or_else(|e| panic!("no valid database: {e}"));
+    let used = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
+    (bytes, used)
+});
+
+/// Each three bytes of the input are a place and the bits that flip there. No message that is read has changed.
+pub(crate) fn damaged(input: &[u8]) -> bool {
+    let (mut bytes, used) = (VALID.0.clone(), &VALID.1);
+    for [high, low, bits] in input.as_chunks().0 {
+        bytes[used[usize::from(u16::from_be_bytes([*high, *low])) % used.len()]] ^= bits;
+    }
+    let read = with_file(file::NAME, &bytes, |dir| {
+        let mut database = open(dir)?;
+        let entries = database.query(&parsed("den"), &Query::Turns(0))?.entries;
+        assert!(entries.iter().all(|entry| entry.data.as_ref().is_none_or(|data| sha256(data) == entry.id)));
+        add(&mut database, 8)?;
+        database.tidy(&Tidy { steady: YEAR, confirmed_ms: None, joined: Vec::new() })?;
+        io::Result::Ok(entries)
+    });
+    read.is_ok_and(|entries| !entries.is_empty())
+}
+
+pub(crate) fn samples() -> Vec<Vec<u8>> {
+    vec![vec![0; 6]]
+}
+
+fn open(dir: &Path) -> io::Result<Database> {
+    FaultList::default().make_current();
+    Ok(Database::open(dir, DiskKeep::default(), NOW, &mut |_, _| Import::Never)?.0)
+}
+
+/// Stores a line of another author for each number.
+fn add(database: &mut Database, number: u8) -> io::Result<()> {
+    let (author, data) = (peer(number), [number; 8]);
+    let entry = Entry {
+        place: Place { run: 1, number: number.into() },
+        turn: Some((number.into(), Origin::Gossip)),
+        ..Entry::new(Key::new(&author, NOW, sha256(data)), Some(data.into()))
+    };
+    let mut run = Run::new(author, entry.place.run, entry.said.at);
+    run.add(&entry, u64::from(number) + 1);
+    database.write(&parsed("den"), vec![Write::Add(entry), Write::Run(run.into())])?;
+    database.commit(0)
+}
