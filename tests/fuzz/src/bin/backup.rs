@@ -3,9 +3,9 @@
 
 use warren::fuzzing::BACKUP;
 
-#[path = "../samples.rs"]
-mod samples;
+#[path = "../parsers.rs"]
+mod parsers;
 
-libfuzzer_sys::fuzz_target!(init: samples::write(&BACKUP), |input: &[u8]| {
-    BACKUP.run(input);
+libfuzzer_sys::fuzz_target!(init: parsers::write_samples(&BACKUP), |input: &[u8]| {
+    parsers::run(&BACKUP, input);
 });

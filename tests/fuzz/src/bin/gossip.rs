@@ -3,9 +3,9 @@
 
 use warren::fuzzing::GOSSIP;
 
-#[path = "../samples.rs"]
-mod samples;
+#[path = "../parsers.rs"]
+mod parsers;
 
-libfuzzer_sys::fuzz_target!(init: samples::write(&GOSSIP), |input: &[u8]| {
-    GOSSIP.run(input);
+libfuzzer_sys::fuzz_target!(init: parsers::write_samples(&GOSSIP), |input: &[u8]| {
+    parsers::run(&GOSSIP, input);
 });

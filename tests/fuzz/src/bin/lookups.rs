@@ -3,9 +3,9 @@
 
 use warren::fuzzing::LOOKUPS;
 
-#[path = "../samples.rs"]
-mod samples;
+#[path = "../parsers.rs"]
+mod parsers;
 
-libfuzzer_sys::fuzz_target!(init: samples::write(&LOOKUPS), |input: &[u8]| {
-    LOOKUPS.run(input);
+libfuzzer_sys::fuzz_target!(init: parsers::write_samples(&LOOKUPS), |input: &[u8]| {
+    parsers::run(&LOOKUPS, input);
 });

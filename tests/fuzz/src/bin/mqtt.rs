@@ -3,9 +3,9 @@
 
 use warren::fuzzing::MQTT;
 
-#[path = "../samples.rs"]
-mod samples;
+#[path = "../parsers.rs"]
+mod parsers;
 
-libfuzzer_sys::fuzz_target!(init: samples::write(&MQTT), |input: &[u8]| {
-    MQTT.run(input);
+libfuzzer_sys::fuzz_target!(init: parsers::write_samples(&MQTT), |input: &[u8]| {
+    parsers::run(&MQTT, input);
 });

@@ -3,9 +3,9 @@
 
 use warren::fuzzing::PEERS;
 
-#[path = "../samples.rs"]
-mod samples;
+#[path = "../parsers.rs"]
+mod parsers;
 
-libfuzzer_sys::fuzz_target!(init: samples::write(&PEERS), |input: &[u8]| {
-    PEERS.run(input);
+libfuzzer_sys::fuzz_target!(init: parsers::write_samples(&PEERS), |input: &[u8]| {
+    parsers::run(&PEERS, input);
 });

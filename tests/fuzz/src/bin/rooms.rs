@@ -3,9 +3,9 @@
 
 use warren::fuzzing::ROOMS;
 
-#[path = "../samples.rs"]
-mod samples;
+#[path = "../parsers.rs"]
+mod parsers;
 
-libfuzzer_sys::fuzz_target!(init: samples::write(&ROOMS), |input: &[u8]| {
-    ROOMS.run(input);
+libfuzzer_sys::fuzz_target!(init: parsers::write_samples(&ROOMS), |input: &[u8]| {
+    parsers::run(&ROOMS, input);
 });

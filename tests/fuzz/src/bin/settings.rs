@@ -3,9 +3,9 @@
 
 use warren::fuzzing::SETTINGS;
 
-#[path = "../samples.rs"]
-mod samples;
+#[path = "../parsers.rs"]
+mod parsers;
 
-libfuzzer_sys::fuzz_target!(init: samples::write(&SETTINGS), |input: &[u8]| {
-    SETTINGS.run(input);
+libfuzzer_sys::fuzz_target!(init: parsers::write_samples(&SETTINGS), |input: &[u8]| {
+    parsers::run(&SETTINGS, input);
 });

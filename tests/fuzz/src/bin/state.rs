@@ -3,9 +3,9 @@
 
 use warren::fuzzing::STATE;
 
-#[path = "../samples.rs"]
-mod samples;
+#[path = "../parsers.rs"]
+mod parsers;
 
-libfuzzer_sys::fuzz_target!(init: samples::write(&STATE), |input: &[u8]| {
-    STATE.run(input);
+libfuzzer_sys::fuzz_target!(init: parsers::write_samples(&STATE), |input: &[u8]| {
+    parsers::run(&STATE, input);
 });

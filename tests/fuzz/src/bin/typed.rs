@@ -3,9 +3,9 @@
 
 use warren::fuzzing::TYPED;
 
-#[path = "../samples.rs"]
-mod samples;
+#[path = "../parsers.rs"]
+mod parsers;
 
-libfuzzer_sys::fuzz_target!(init: samples::write(&TYPED), |input: &[u8]| {
-    TYPED.run(input);
+libfuzzer_sys::fuzz_target!(init: parsers::write_samples(&TYPED), |input: &[u8]| {
+    parsers::run(&TYPED, input);
 });
