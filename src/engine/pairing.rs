@@ -3,6 +3,7 @@
 //! The *host* makes the code and waits. The *guest* is given it, and asks every peer that may be the host: those that are
 //! connected, those of the local network, and those that Kademlia has under a key that follows from the code.
 
+mod at_servers;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 pub(crate) mod limits;
@@ -35,7 +36,10 @@ use crate::{
         api::{PairOutcome, PairWish, Refusal},
         peering::limits::CANDIDATES,
     },
-    net::protocols::{Protocol, StreamEvent, Streams},
+    net::{
+        discovery::kademlia::Contact,
+        protocols::{Protocol, StreamEvent, Streams},
+    },
 };
 
 /// The open pairings of a node.
@@ -47,6 +51,7 @@ pub(crate) struct Pairing {
     open: Vec<Open>,
     /// How many were opened.
     count: u32,
+    servers_due: Instant,
 }
 
 /// A pairing that waits for its other end.
@@ -86,6 +91,8 @@ pub(crate) enum Event {
     Met(u32, Box<PairWish>, Box<Partner>),
     /// Close the pairing, and tell the frontends.
     Ended(PairOutcome),
+    /// A server has these peers under the meeting point of a pairing.
+    Found(Room, Vec<Contact>),
     /// [`Pairing::poll`] may have something to do.
     Changed,
 }
@@ -96,6 +103,7 @@ enum Step {
     /// An exchange of this guest's broke off, so the peer may still be the host.
     Missed(Weak<End>, PeerId),
     Confirmed(PairOutcome),
+    Found(Room, Vec<Contact>),
     Nothing,
 }
 
@@ -107,7 +115,14 @@ pub(crate) fn new_code() -> Option<Code> {
 impl Pairing {
     pub(crate) fn new(local: PeerId, streams: &Streams) -> Self {
         let protocol = Protocol::new(streams, PROTOCOL, limits::PAIRING_EXCHANGES, false);
-        Pairing { local, streams: streams.clone(), protocol, open: Vec::new(), count: 0 }
+        Pairing {
+            local,
+            streams: streams.clone(),
+            protocol,
+            open: Vec::new(),
+            count: 0,
+            servers_due: Instant::now(),
+        }
     }
 
     /// The secrets under which the two ends of each open pairing meet.
@@ -174,7 +189,12 @@ impl Pairing {
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         let asks = self.open.iter().filter(|_| self.protocol.has_room()).filter_map(Open::next_ask);
-        self.open.iter().map(|open| open.until.0).chain(asks.map(|(due, _)| due)).min()
+        self.open
+            .iter()
+            .map(|open| open.until.0)
+            .chain(asks.map(|(due, _)| due))
+            .chain(self.servers_due())
+            .min()
     }
 
     /// Asks the peers that are due.
@@ -227,6 +247,7 @@ impl Pairing {
                 Event::Changed
             }
             Step::Confirmed(outcome) => Event::Ended(outcome),
+            Step::Found(point, peers) => Event::Found(point, peers),
             Step::Nothing => Event::Changed,
         }
     }

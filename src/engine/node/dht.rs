@@ -194,8 +194,7 @@ impl Node {
             Event::Kademlia(kademlia::Event::Found(key, peers)) => {
                 let Some(room) = self.dht.rendezvous.room(&key).cloned() else { return };
                 logs::debug!("the DHT has {} peers in room '{room}'", peers.len());
-                self.on_providers(&room, &peers, now);
-                self.connections.on_found(&room, peers, &self.rooms, &mut self.swarm, now);
+                self.on_providers(&room, peers, now);
             }
             Event::Kademlia(kademlia::Event::Done(query, succeeded)) => {
                 logs::debug!("{query} has {}", if succeeded { "ended" } else { "failed" });

@@ -17,6 +17,7 @@ use crate::{
         rooms::Stored,
         settings::{Grantee, contacts::Right},
     },
+    net::scope,
 };
 
 impl Node {
@@ -87,12 +88,30 @@ impl Node {
             }
             pairing.poll(now);
         }
+        self.ask_servers(now);
     }
 
-    /// Kademlia has these peers under a name, which may be the meeting point of a pairing.
-    pub(super) fn on_providers(&mut self, name: &Room, peers: &[(PeerId, Vec<Multiaddr>)], now: Instant) {
+    fn ask_servers(&mut self, now: Instant) {
         let Some(pairing) = self.pairing.get_mut() else { return };
-        peers.iter().for_each(|(peer, _)| pairing.suspect(*peer, Some(name), now));
+        if features::KAD.is_built || pairing.servers_due().is_none_or(|due| now < due) {
+            return;
+        }
+        let reservations = self.swarm.behaviour().relay_client.reservations();
+        let is_server = |peer: &PeerId| {
+            self.reloads.now.dht.is_some()
+                && (self.connections.bootstraps.has(peer) || reservations.held().any(|relay| relay == *peer))
+        };
+        let servers: Vec<PeerId> = self.connections.table.peers.keys().copied().filter(is_server).collect();
+        let circuits = self.swarm.listeners().filter(|addr| scope::is_circuit(addr));
+        let own: Vec<Multiaddr> = self.swarm.external_addresses().chain(circuits).cloned().collect();
+        pairing.ask_servers(&servers, &own, self.connections.book.networks(), now);
+    }
+
+    /// Kademlia has these peers under a name, which is a room or the meeting point of a pairing.
+    pub(super) fn on_providers(&mut self, name: &Room, peers: Vec<(PeerId, Vec<Multiaddr>)>, now: Instant) {
+        self.pairing
+            .with(|pairing| peers.iter().for_each(|(peer, _)| pairing.suspect(*peer, Some(name), now)));
+        self.connections.on_found(name, peers, &self.rooms, &mut self.swarm, now);
     }
 
     pub(super) fn on_pairing(&mut self, event: pairing::Event) {
@@ -123,6 +142,7 @@ impl Node {
                 self.close_pairing(&|open| open.number == outcome.number);
                 self.tell(outcome);
             }
+            pairing::Event::Found(point, peers) => self.on_providers(&point, peers, Instant::now()),
             pairing::Event::Changed => {}
         }
     }

@@ -13,6 +13,10 @@ pub(crate) const PAIRING_EXCHANGE: Duration = Duration::from_secs(10);
 /// The time after which a peer whose exchange broke off is asked again.
 pub(crate) const PAIRING_RETRY: Duration = Duration::from_secs(2);
 
+/// How often a build without Kademlia announces or looks up a pairing at its relays, and how long it waits for each. A user
+/// waits meanwhile, and a request costs less than 1 kB.
+pub(crate) const PAIRING_SERVERS_PACE: Duration = Duration::from_secs(5);
+
 /// How long a host that has stored the contact waits for its guest's receipt. A guest whose exchange has timed out can
 /// make another one in that time.
 pub(crate) const PAIRING_RECEIPT: Duration = Duration::from_secs(30);

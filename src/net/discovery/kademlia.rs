@@ -17,6 +17,7 @@ pub(crate) mod fuzzing;
 pub(crate) mod limits;
 mod query;
 pub(crate) mod records;
+pub(crate) mod single;
 mod table;
 #[cfg(test)]
 mod tests;

@@ -127,6 +127,20 @@ impl Scene {
 }
 
 #[test]
+fn a_single_request_finds_what_a_single_request_has_announced() {
+    let (mut scene, host) = (Scene::new(&[]), contact(1));
+    let mut ask = |peer, announced| {
+        let (caller, request) = (Caller { peer, origin: None }, decode(single::request(key(), announced)));
+        let answer = scene.node.on_request(caller, request, &scene.outside, scene.now).expect("it is taken");
+        smol::block_on(single::ask(Loop(Cursor::new(answer)), Vec::new(), Networks::default()))
+            .expect("reads")
+    };
+    assert_eq!(ask(PeerId::random(), None), []);
+    assert_eq!(ask(host.0, Some(host.clone())), []);
+    assert_eq!(ask(PeerId::random(), None), [host]);
+}
+
+#[test]
 fn an_announcement_reaches_the_closest_of_many_servers() {
     let mut servers: Vec<Contact> = (0..300).map(contact).collect();
     servers.sort_by_key(|(peer, _)| distance(peer));

@@ -1,0 +1,53 @@
+//! How a build without Kademlia finds the other end: the host announces itself at its relays and bootstrap peers, and the
+//! guest asks there. They use Kademlia's key and messages, so the other end may have any build.
+
+use std::time::Instant;
+
+use libp2p::{Multiaddr, PeerId};
+
+use super::{Pairing, Step, limits};
+use crate::{
+    base::{features, timeout::io_timeout},
+    net::{
+        discovery::{
+            dht_query::{DhtNetwork, RoomKey},
+            kademlia::{self, single},
+        },
+        scope::Networks,
+    },
+};
+
+impl Pairing {
+    /// When to call [`Self::ask_servers`].
+    pub(crate) fn servers_due(&self) -> Option<Instant> {
+        (!features::KAD.is_built && !self.open.is_empty()).then_some(self.servers_due)
+    }
+
+    /// `own`: the addresses of this node.
+    pub(crate) fn ask_servers(
+        &mut self,
+        servers: &[PeerId],
+        own: &[Multiaddr],
+        networks: &Networks,
+        now: Instant,
+    ) {
+        self.servers_due = now + limits::PAIRING_SERVERS_PACE;
+        for open in self.open.iter().filter(|open| !open.has_met()) {
+            let announced = open.is_host().then(|| (self.local, own.to_vec()));
+            let request = single::request(RoomKey::new(&open.meeting_point), announced);
+            for server in servers {
+                if !self.protocol.has_room() {
+                    return;
+                }
+                let stream = self.streams.open(*server, kademlia::protocol(DhtNetwork::Private));
+                let (request, networks, point) =
+                    (request.clone(), networks.clone(), open.meeting_point.clone());
+                self.protocol.spawn(async move {
+                    let ask = async { single::ask(stream.await?, request, networks).await };
+                    let found = io_timeout(limits::PAIRING_SERVERS_PACE, ask).await;
+                    found.map_or(Step::Nothing, |peers| Step::Found(point, peers))
+                });
+            }
+        }
+    }
+}
