@@ -61,11 +61,13 @@ pub(super) struct Gauge {
     /// The slow periods in a row so far, and when the latest one ended.
     slow: u8,
     slow_at: Instant,
+    /// In that one, it was the received data that trickled.
+    is_inbound: bool,
 }
 
 impl Gauge {
     pub(super) fn new(now: Instant) -> Self {
-        Gauge { since: now + limits::GAUGE_WARM_UP, before: [0; _], slow: 0, slow_at: now }
+        Gauge { since: now + limits::GAUGE_WARM_UP, before: [0; _], slow: 0, slow_at: now, is_inbound: false }
     }
 
     pub(super) fn is_due(&self, now: Instant) -> bool {
@@ -93,11 +95,16 @@ impl Gauge {
                 && bytes.saturating_sub(lost) / seconds < limits::SLOW_RATE
                 && bytes / limits::GAUGE_DATAGRAM_BYTES >= datagrams
         };
-        let is_slow = trickles(sent, lost, datagrams_sent) || trickles(received, 0, datagrams_received);
-        let goes_on = (is_low || is_slow) && now <= self.slow_at + limits::GAUGE_PAUSE;
+        let is_inbound = trickles(received, 0, datagrams_received);
+        let is_slow = trickles(sent, lost, datagrams_sent) || is_inbound;
+        // While this node sends fast, the many small acknowledgements hide a trickle that comes in.
+        let is_hidden = self.is_inbound && received / seconds < limits::SLOW_RATE;
+        let goes_on = (is_low || is_slow || is_hidden) && now <= self.slow_at + limits::GAUGE_PAUSE;
         let slow = u8::from(is_slow).saturating_add(if goes_on { self.slow } else { 0 });
-        *self =
-            Gauge { since: now, before: counters, slow, slow_at: if is_slow { now } else { self.slow_at } };
+        (self.since, self.before, self.slow) = (now, counters, slow);
+        if is_slow {
+            (self.slow_at, self.is_inbound) = (now, is_inbound);
+        }
         // Acknowledgements get none in return, and they may be all that the receiver of a fast flow sends.
         let is_unanswered = acks == 0 && received / seconds < limits::SLOW_RATE;
         if sent >= limits::GAUGE_BYTES && (is_unanswered || is_low && lost > sent / 2) {
@@ -145,6 +152,17 @@ mod tests {
     #[test]
     fn a_fast_direction_does_not_hide_a_throttled_one() {
         assert!(matches!(symptoms::<5>([90_000, 16_000, 0, 65, 14, 9]), [.., None, Some(Symptom::Trickle)]));
+    }
+
+    #[test]
+    fn the_acknowledgements_of_a_burst_do_not_end_a_trickle_that_comes_in() {
+        let (mut gauge, mut counters) = (Gauge::new(Instant::now()), [0; _]);
+        let (trickle, burst) = ([400, 16_000, 0, 9, 13, 1], [139_000, 6500, 0, 111, 26, 11]);
+        let symptoms = [trickle, trickle, burst, trickle, trickle, burst, trickle].map(|period| {
+            counters = std::array::from_fn(|at| counters[at] + period[at]);
+            gauge.read(counters, gauge.since + limits::GAUGE_PERIOD)
+        });
+        assert!(matches!(symptoms, [.., None, Some(Symptom::Trickle)]), "{symptoms:?}");
     }
 
     #[test]
