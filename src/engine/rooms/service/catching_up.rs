@@ -4,6 +4,7 @@ use std::{
     collections::VecDeque,
     ops::Range,
     sync::{Arc, Weak},
+    time::Duration,
 };
 
 use super::{Asker, Rooms, privacy::recall_post};
@@ -251,6 +252,9 @@ impl Rooms {
             && (outset.is_resumed || run.said >= order.listening.start);
         let is_begun = feed.cursor().position(run.id().0, run.id().1).is_some();
         let mut head = (is_begun || is_news).then(|| run.head())?;
+        // Its age counts lines that still wait for their turns, and its time does not. The run must not seem to begin earlier.
+        head.time =
+            head.time.max(head.place.began().ahead(Duration::from_millis(head.run_age.unsigned_abs())));
         if features::HISTORY.is_built && head.nick.is_none() {
             // The disk has no names of a private room's members.
             head.nick = self.nick_of(&run.author).or_else(|| "a member".parse().ok());

@@ -27,6 +27,12 @@ fn with_a_small_budget_the_gaps_add_up_to_what_is_missing() {
 }
 
 #[test]
+fn a_cursor_is_told_of_evicted_lines_while_later_ones_of_their_run_wait() {
+    let setting = Setting { is_tight: true, ..Setting::default() };
+    assert_eq!(check(&Story::play(20, setting), setting), Ok(()));
+}
+
+#[test]
 fn with_kills_during_other_faults_only_the_tail_of_a_run_is_late() {
     check_seeds(0..3, Setting { has_late_tails: true, ..Setting::default() });
 }
@@ -109,11 +115,14 @@ fn check_whole(reader: &Reader, author: usize, survived: &Lines, told: usize) ->
 }
 
 /// Lines are in order, and the gaps between two of them are what is missing there. Only the tail of a run that has ended may go
-/// untold, since no later message says how long that run was. Unless `is_whole`, such a line may come later, marked as unordered.
+/// untold, since no later message says how long that run was. Unless `is_whole`, such a line may come later, marked as unordered,
+/// or a later gap may tell of it.
 fn check_follower(network: &Network, reader: &Reader, wanted: usize, is_whole: bool) -> Result<(), String> {
     let machine = &network.machines[wanted];
     let runs = &machine.speaker.runs;
-    let (mut next, mut told, mut untold) = (0, 0, Vec::new());
+    let (mut next, mut told, mut untold) = (0, 0_usize, Vec::new());
+    // Untold lines that the reader never gets.
+    let (got, mut lost) = (reader.lines_of(wanted), 0);
     let end = Read::Line { author: wanted, index: runs.len(), is_earlier: false };
     for read in reader.log.iter().chain([&end]) {
         match *read {
@@ -122,6 +131,8 @@ fn check_follower(network: &Network, reader: &Reader, wanted: usize, is_whole: b
                     runs.get(next..index).ok_or_else(|| format!("{index} comes after {}", next - 1))?;
                 let run = runs.get(index).unwrap_or(&machine.run);
                 let tail = missing.iter().filter(|other| *other != run).count();
+                let told_late = if is_whole { 0 } else { told.saturating_sub(missing.len()).min(lost) };
+                (told, lost) = (told - told_late, lost - told_late);
                 if !(missing.len() - tail..=missing.len()).contains(&told) {
                     return Err(format!(
                         "{next}..{index} of {} are missing, and gaps tell of {told}",
@@ -129,6 +140,7 @@ fn check_follower(network: &Network, reader: &Reader, wanted: usize, is_whole: b
                     ));
                 }
                 untold.extend((next..next + tail).filter(|_| told < missing.len()));
+                lost += (next..index).filter(|index| !got.contains(index)).count().saturating_sub(told);
                 (next, told) = (index + 1, 0);
             }
             Read::Gap { peer: Some(peer), count } if peer == machine.id => told += count,
