@@ -113,6 +113,14 @@ test("lines from the future keep their author's order", () => {
   assert.deepEqual(reader.final, ["line 0", "line 1", 1, "line 3"]);
 });
 
+test("a new line stands last, although earlier ones of its author have later timestamps", () => {
+  const afterPowerCut = line(0, { run: START + 6 * HOUR, lead: 6 * 3600, text: "first" });
+  const others = line(0, { run: START + HOUR, author: "bob", text: "second" });
+  const corrected = line(0, { run: START + 2 * HOUR, text: "third" });
+  const reader = new Reader().take([afterPowerCut, others, corrected], START + 2 * HOUR);
+  assert.deepEqual(reader.final, ["first", "second", "third"]);
+});
+
 test("neighbours are asked after a delay and at a pace, and time alone does not count", () => {
   const { order } = new Reader().take([line(0)], START, false).take([line(2)]);
   const isDue = (ms) => order.poll(START + ms, true).isDue;

@@ -137,7 +137,12 @@ export class Order {
     const all = [...notices, ...messages.filter(({ kind }) => kind !== DATA)].sort((a, b) => Number(a.time - b.time));
     // A late line from the future would else stand below its author's later ones.
     const later = new Map();
-    for (const line of [...all].reverse()) later.set(line.author, (line.shownAt = Math.min(line.shownAt, later.get(line.author) ?? Infinity)));
+    for (const line of [...all].reverse()) {
+      const next = later.get(line.author) ?? Infinity, isFromFuture = line.shownAt < shownMs(line.time, line.lead);
+      // A larger step is a clock that was set back. It must not take all other lines of its author into the past.
+      if (isFromFuture || line.shownAt - next <= limits.CLOCK_FOLLOWED) line.shownAt = Math.min(line.shownAt, next);
+      later.set(line.author, line.shownAt);
+    }
     /** @type {Line[]} */
     const lines = [];
     for (const line of all.sort((a, b) => a.shownAt - b.shownAt)) {
