@@ -6,6 +6,7 @@ import "./face.test.js";
 import "./order.test.js";
 import "./outbox.test.js";
 import "./privacy.test.js";
+import "./reading.test.js";
 import "./revisions.test.js";
 import "./succession.test.js";
 import { base58, base64url, bigEndian, concat, delimited, fromBase58, hex, littleEndian, random } from "./src/bytes.js";

@@ -184,14 +184,16 @@ const readUntil = (room) => +readTimes()[room.name] || Infinity;
  * @param {Past} room
  */
 export async function readBack(room) {
-  const oldest = room.items.find((item) => item.messageId)?.timeMs;
   // Several items may share a millisecond. Only if they fill a whole page is the rest of it skipped.
-  for (const before of [oldest + 1, oldest]) {
+  let before = room.items.find((item) => item.messageId)?.timeMs + 1;
+  for (let read = 0; read < KEPT_MOST; read += PAGE) {
     const page = (await historyOf(room, before || undefined)) || [];
     const earlier = lacking(room.items, page);
     room.items.unshift(...earlier);
     room.hasMore = page.length >= PAGE && room.items.length < KEPT_MOST;
     if (earlier.length || !room.hasMore) return;
+    // The first item may be of an author whose clock was ahead.
+    before = Math.min(before - 1, ...page.map(({ timeMs }) => timeMs + 1));
   }
   room.hasMore = false;
 }
