@@ -329,8 +329,12 @@ impl Feed {
             queue.push_post(delivery);
             return self.pass(line.end, now);
         };
-        let end =
-            Position { mark: Mark { log, turn: delivery.mark }, is_late: self.is_late(line.end), ..line.end };
+        // After a power cut and a wrong clock, timestamps can go back by hours. Of a live line, the node knows better.
+        let is_in_turn = self.bookmark.is_none()
+            && !delivery.turn.is_late
+            && !matches!(post.origin, Origin::Recovered | Origin::Earlier);
+        let is_late = !is_in_turn && self.is_late(line.end);
+        let end = Position { mark: Mark { log, turn: delivery.mark }, is_late, ..line.end };
         self.give_gap(post, end.before(post.lines).mark.turn, now, queue);
         let wants_last = self.follower.as_ref().is_some_and(|follower| follower.walk.is_some());
         let is_unread = |end: Position| self.wants(&Sighting { end, ..line });

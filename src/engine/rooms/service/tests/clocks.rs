@@ -39,6 +39,28 @@ fn wrong_clocks_and_power_cuts_lose_nothing_untold_and_the_retained_values_agree
     assert!(failures.is_empty(), "{} seeds fail:\n{}", failures.len(), failures.join("\n"));
 }
 
+#[test]
+fn live_lines_are_in_order_after_a_power_cut_and_a_start_in_the_future() {
+    fastrand::seed(1);
+    let mut network = Network::new(&[64 << 20; 2], &[[0, 1]], false);
+    network.machines[0].has_clock_file = true;
+    network.machines[0].node.rooms.clock = PersistentClock::after(None, wall(network.elapsed()), network.now);
+    network.machines[0].node.rooms.begin();
+    for (is_cut, hours) in [(true, 0), (true, -3), (true, 9600), (false, 0), (false, 0)] {
+        network.machines[0].error = hours * 60 * 60;
+        if is_cut {
+            network.kill(0, false);
+            network.start(0);
+        }
+        network.run(QUIET);
+        network.machines[0].speaker.backlog.push_back(1);
+        network.run(QUIET);
+    }
+    let follower = &network.machines[1].follower;
+    assert_eq!(follower.lines_of(0), [0, 1, 2, 3, 4]);
+    assert!(!follower.log.iter().any(|read| matches!(read, Read::Unordered { .. })), "{:?}", follower.log);
+}
+
 impl Story {
     fn play(seed: u64) -> Self {
         fastrand::seed(seed);
