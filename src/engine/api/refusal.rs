@@ -70,7 +70,7 @@ pub(crate) enum Refusal {
     #[error("not reloaded, and nothing has changed: {0}")]
     Reload(String),
     #[error(
-        "'{0}' is another room here already; choose another name, which an invitation has behind 'warren:'"
+        "'{0}' is another room here already; leave that one, or choose another name, which an invitation has behind 'warren:'"
     )]
     NameTaken(Room),
     #[error("'{0}' is not a private room")]
