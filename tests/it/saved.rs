@@ -93,7 +93,10 @@ fn what_may_be_meant_otherwise_is_kept_with_a_warning() {
         ("--config", "room den\nbatch-texts “den”\n", "if you mean 'den'"),
         ("--config", "history C:\\Users\\ada\n", "is one name in the working directory"),
     ] {
-        let ended = finish(&dir, &["run", "--check", option, &dir.file("odd", content, 0o600)]);
+        let mut command = warren(&dir);
+        // The check wants to write to the working directory.
+        command.current_dir(dir.path("")).args(["run", "--check", option, &dir.file("odd", content, 0o600)]);
+        let ended = finish_command(&dir, command);
         assert!(ended.code == Some(0) && ended.stderr.contains(warning), "{ended:?}");
     }
 }
