@@ -180,9 +180,12 @@ pub const ANSWER_BYTES: usize = 256 * 1024;
 /// That is the time of two receipts and a repeated packet, and of the 32 KiB by which QUIC's window moves at 64 kbit/s.
 pub const STALLED: Duration = Duration::from_secs(5);
 
-/// The same for a peer that has shown to be slow. As long as TCP waits itself: the queue of a slow link can hold seconds of data,
-/// and the acknowledgements of the peer's receipts wait in it.
+/// The same for a peer that was still alive when it lagged. As long as TCP waits itself: the queue of a slow link can hold seconds
+/// of data, and the acknowledgements of the peer's receipts wait in it. That queue fills before [`SLOW_HEARTBEATS`] have passed.
 pub(crate) const STALLED_IF_SLOW: Duration = TCP_UNACKED;
+
+/// How long a fast peer can seem alive after it has stopped, because its last packets are still on their way.
+pub(crate) const LAST_SIGNS: Duration = Duration::from_millis(250);
 
 /// A peer is slow after so many heartbeats in which it was alive, was waited for, and took less than a window (1 Mbit/s). A
 /// fast one that stops has two of them at most.

@@ -81,6 +81,8 @@ pub(super) struct Peer {
     /// Bytes that it has taken since the last heartbeat, and the heartbeats that count for [`limits::SLOW_HEARTBEATS`].
     pub(super) moved: usize,
     pub(super) slow: u8,
+    /// The first of the heartbeats in a row at which it was waited for and had taken less than a window.
+    pub(super) lags_since: Option<Instant>,
     /// Heartbeats at which it is still told that this node takes its data.
     pub(super) receipts: u8,
     /// Heartbeats that it was waited for since the latest message of this node entered its queue.
@@ -180,6 +182,7 @@ impl Peer {
             credit: limits::CREDIT_BYTES,
             moved: 0,
             slow: 0,
+            lags_since: None,
             receipts: 0,
             waited: 0,
             is_stalled: false,

@@ -94,16 +94,20 @@ impl Peer {
             self.credit = self.credit.saturating_sub(limits::STALLED_BYTES);
         }
         if std::mem::take(&mut self.moved) >= YAMUX_WINDOW as usize || !self.is_blocked() {
-            self.slow = 0;
-        } else if now < self.progress + limits::GOSSIP_HEARTBEAT {
-            self.slow = self.slow.saturating_add(1);
+            (self.slow, self.lags_since) = (0, None);
+        } else {
+            self.lags_since.get_or_insert(now);
+            if now < self.progress + limits::GOSSIP_HEARTBEAT {
+                self.slow = self.slow.saturating_add(1);
+            }
         }
         is_waited_for || self.receipts > 0
     }
 
     /// How long the peer may take nothing and be silent.
     pub(super) fn patience(&self) -> Duration {
-        if self.is_slow() { limits::STALLED_IF_SLOW } else { limits::STALLED }
+        let lags_alive = self.lags_since.is_some_and(|since| self.progress > since + limits::LAST_SIGNS);
+        if lags_alive { limits::STALLED_IF_SLOW } else { limits::STALLED }
     }
 
     pub(super) fn is_slow(&self) -> bool {

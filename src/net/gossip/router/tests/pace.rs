@@ -205,6 +205,19 @@ fn a_peer_that_stands_still_is_left_behind_and_its_forwarder_is_not() {
 }
 
 #[test]
+fn a_slow_peer_is_waited_for_when_its_first_receipts_are_held_up() {
+    let mut room = Room::new(2, &[(0, 1, 27_000)]);
+    room.flood(2_000, 5);
+    for stream in &mut room.streams {
+        stream.rate = 0;
+    }
+    room.flood(2_000, limits::STALLED.as_secs() + 3);
+    assert_eq!(room.stalled, []);
+    room.flood(2_000, limits::STALLED_IF_SLOW.as_secs());
+    assert_eq!(room.stalled, [(0, room.nodes[1].id)]);
+}
+
+#[test]
 fn a_fast_peer_that_stands_still_is_left_behind_soon() {
     let mut room = Room::new(2, &[(0, 1, 200_000)]);
     room.flood(2_000, 10);
