@@ -2,16 +2,39 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-test("all earlier lines can be read, although the first one in sight is from the future", async () => {
-  globalThis.location = new URL("file:///peer.html");
-  const { readBack } = await import("../src/app/frontend/web/page/messages.js");
-  const { app } = await import("../src/app/frontend/web/page/state.js");
-  delete globalThis.location;
-  const lines = Array.from({ length: 450 }, (_, at) => ({ messageId: `line ${at}`, timeMs: 1000 + at }));
-  const ask = async ({ before, limit }) => ({ messages: lines.filter(({ timeMs }) => timeMs < before).slice(-limit) });
-  app.backend = { can: () => true, ask };
+const lines = Array.from({ length: 450 }, (_, at) => ({ messageId: `line ${at}`, timeMs: 1000 + at }));
+const ids = (items) => items.map(({ messageId }) => messageId);
+
+/** The modules of the interface, on a backend whose history has `lines`. */
+async function page(t) {
+  const before = { location: globalThis.location, document: globalThis.document };
+  t.after(() => Object.assign(globalThis, before));
+  Object.assign(globalThis, { location: new URL("file:///peer.html"), document: { hidden: true } });
+  const modules = {};
+  for (const name of ["messages", "past", "state"]) Object.assign(modules, await import(`../src/app/frontend/web/page/${name}.js`));
+  const ask = async ({ before = Infinity, limit }) => ({ messages: lines.filter(({ timeMs }) => timeMs < before).slice(-limit) });
+  modules.app.backend = { can: () => true, ask };
+  return modules;
+}
+
+test("all earlier lines can be read, although the first one in sight is from the future", async (t) => {
+  const { readBack } = await page(t);
   const room = { name: "garden", items: [{ messageId: "ahead", timeMs: 9000 }, ...lines.slice(200)], hasMore: true };
   while (room.hasMore) await readBack(room);
-  const ids = (items) => items.map(({ messageId }) => messageId);
   assert.deepEqual(ids(room.items), ids(lines).toSpliced(200, 0, "ahead"));
+});
+
+test("what the user reads stays in sight when more history arrives, and leads on to the latest line", async (t) => {
+  const { app, readOn, reading, remember, roomOf, showPast } = await page(t);
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  reading.isBack = true;
+  for (const count of [50, 400]) {
+    const room = (app.room = Object.assign(roomOf(`garden ${count}`), { items: lines.slice(0, count) }));
+    remember(room);
+    t.mock.timers.runAll();
+    await new Promise(setImmediate);
+    assert.deepEqual(room.past.items, lines.slice(0, count));
+    while (room.past && (await readOn(room, room.past))) showPast(room, room.past);
+    assert.deepEqual(ids(room.items), ids(lines));
+  }
 });

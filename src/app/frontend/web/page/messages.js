@@ -30,6 +30,9 @@ function readTimes() {
 /** @param {Room} room */
 const isInSight = (room) => room === app.room && !document.hidden && document.body.dataset.view === "talk";
 
+/** @param {Room} room */
+const isReadBack = (room) => room === app.room && reading.isBack;
+
 /** Counts the room in sight as read. */
 export const seen = batched(() => {
   const { room } = app;
@@ -125,7 +128,7 @@ function add(room, item, readMs) {
     if (isLive && document.hidden) notify(withKind(room), `${label(item)}: ${summary(item)}`, room.name);
   }
   emit("item", { room, item, isLive });
-  if (items.length > (room === app.room && reading.isBack ? KEPT_MOST : KEPT)) {
+  if (items.length > (isReadBack(room) ? KEPT_MOST : KEPT)) {
     items.splice(0, PAGE);
     room.hasMore = !room.peer;
   }
@@ -162,11 +165,12 @@ export function remember(room) {
   room.refresh ||= batched(async () => {
     const page = await historyOf(room);
     if (!page) return;
-    const [first] = page;
-    const isJoined = room.items.some(({ messageId }) => messageId === first?.messageId);
-    if (page.length >= PAGE && !(isJoined && room === app.room && reading.isBack)) {
+    if (page.length >= PAGE) {
+      const { name, items, hasMore } = room;
+      // What the user is reading stays in sight.
+      if (isReadBack(room)) room.past ||= { name, items, hasMore };
       // Something may be missing before this page. What is dropped here comes again when the user reads back.
-      room.items = room.items.filter(({ timeMs }) => timeMs >= first.timeMs);
+      room.items = items.filter(({ timeMs }) => timeMs >= page[0].timeMs);
       room.hasMore = true;
     }
     const readMs = readUntil(room);
