@@ -58,6 +58,13 @@ test("a late line is told as history, which has it at its place", async (t) => {
   assert.deepEqual([await texts(), await texts({ limit: 2 }), await texts({ before: START + 2 })], ["012", "12", "01"]);
 });
 
+test("a new line is told as such, although its author's clock is behind", (t) => {
+  const { hear, told } = page(t, ada);
+  hear(ada, { kind: TEXT, text: "in time", place: place(0) });
+  hear(cyd, { kind: TEXT, text: "behind", place: place(0), time: BigInt(START - 5 * limits.CLOCK_FOLLOWED) << 16n });
+  assert.deepEqual([told("message", "text"), told("message", "history")], [["in time", "behind"], [undefined, undefined]]);
+});
+
 test("typing marks are spaced, take no number, and make nobody a member", async (t) => {
   const { backend, room, hear, pass, told, sent } = page(t, ada);
   hear(cyd, { kind: TYPING });

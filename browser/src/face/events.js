@@ -143,7 +143,10 @@ export class Events {
         yield noteOf(room, line);
         continue;
       }
-      const isLate = at < last || line.revision > 0 || (line.isRecovered && shownMs(line.time, line.lead) < told.since);
+      const timeMs = shownMs(line.time, line.lead);
+      // A new line of an author whose clock is behind would else appear where nobody looks.
+      const isBehind = !line.isRecovered && timeMs < Date.now() - limits.CLOCK_FOLLOWED;
+      const isLate = (at < last && !isBehind) || line.revision > 0 || (line.isRecovered && timeMs < told.since);
       const event = line.author === this.#client.own.peer && !line.isRecovered ? "said" : "message";
       yield { event, ...fieldsOf(room, line), ...(isLate && { history: true }) };
     }
