@@ -17,11 +17,13 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_warren");
 
 #[test]
 fn a_wrong_setting_is_quoted() {
-    let wrong: [(Builder, &str); 8] = [
+    let wrong: [(Builder, &str); 10] = [
         (builder("a\nb"), "nickname"),
         (builder("ada").bootstrap("nowhere"), "bootstrap 'nowhere' is not a multiaddr"),
         (builder("ada").relay("/ip4/127.0.0.1/tcp/4001"), "must end with /p2p/PEER"),
         (builder("ada").mailbox("/ip4/127.0.0.1/tcp/4001"), "must end with /p2p/PEER"),
+        (builder("ada").relay("localhost"), "like /ip4/192.0.2.1/tcp/4001/p2p/PEER"),
+        (builder("ada").mailbox("localhost"), "like /ip4/192.0.2.1/tcp/4001/p2p/PEER"),
         (builder("ada").state_dir(""), "state_dir '' is empty"),
         (builder("ada").state_dir("unused").key(Keypair::generate_ed25519()), "not both"),
         (builder("ada").history(Duration::MAX, usize::MAX), "too long"),

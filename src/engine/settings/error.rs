@@ -14,7 +14,7 @@ use crate::{
 pub enum ConfigError {
     #[error("--{option} {0}", AddressError::new(value, why))]
     Address { option: &'static str, value: String, why: String },
-    #[error("--{option} '{value}' cannot be used ({why}); write it like /ip4/192.0.2.1/tcp/4001")]
+    #[error("--{option} '{value}' cannot be used ({why}); write it like {}", example_of(option))]
     Unusable { option: &'static str, value: String, why: &'static str },
     #[error("{0}")]
     Name(#[from] NameError),
@@ -114,5 +114,13 @@ impl fmt::Display for AddressError {
         }
         let value = spelling::shortened(value);
         write!(f, "'{value}' is not a multiaddr ({why}); write it like /ip4/192.0.2.1/tcp/4001 or HOST:PORT")
+    }
+}
+
+/// An address that the option accepts.
+fn example_of(option: &str) -> &'static str {
+    match option {
+        "relay" | "mailbox" => "/ip4/192.0.2.1/tcp/4001/p2p/PEER",
+        _ => "/ip4/192.0.2.1/tcp/4001",
     }
 }
