@@ -80,5 +80,5 @@ pub(crate) const CURSOR_MARKS: usize = 64;
 /// Two clocks that differ by less agree.
 pub(crate) const CLOCKS_AGREE: Duration = Duration::from_secs(60);
 
-/// An author's timestamps never go back by less than this.
+/// A timestamp that is this far before an earlier one of its author is taken for a clock that was set back.
 pub(crate) const SET_BACK: Duration = Duration::from_secs(24 * 60 * 60);
