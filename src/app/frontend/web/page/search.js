@@ -83,7 +83,8 @@ function find() {
   findMore();
 }
 
-$("find").onsubmit = (/** @type {Event} */ event) => {
+/** @param {Event} event */
+$("find").onsubmit = (event) => {
   event.preventDefault();
   find();
 };
