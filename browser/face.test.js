@@ -58,6 +58,15 @@ test("a late line is told as history, which has it at its place", async (t) => {
   assert.deepEqual([await texts(), await texts({ limit: 2 }), await texts({ before: START + 2 })], ["012", "12", "01"]);
 });
 
+test("a page of the history has all of its oldest millisecond", async (t) => {
+  const { backend, hear } = page(t, ada);
+  for (const [at, ms] of [0, 1, 1, 1, 2].entries()) {
+    hear(ada, { kind: TEXT, text: `${at}`, place: place(at), time: (BigInt(START + ms) << 16n) + BigInt(at) });
+  }
+  const { messages } = await backend.ask({ cmd: "history", limit: 2 });
+  assert.deepEqual(messages.map(({ text }) => text), ["1", "2", "3", "4"]);
+});
+
 test("a new line is told as such, although its author's clock is behind", (t) => {
   const { hear, told } = page(t, ada);
   hear(ada, { kind: TEXT, text: "in time", place: place(0) });

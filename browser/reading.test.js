@@ -38,3 +38,15 @@ test("what the user reads stays in sight when more history arrives, and leads on
     assert.deepEqual(ids(room.items), ids(lines));
   }
 });
+
+test("lines of one millisecond get the order of the history", async (t) => {
+  const { app, remember, roomOf } = await page(t);
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const messages = lines.slice(0, 6).map((line) => ({ ...line, timeMs: 1000 }));
+  app.backend.ask = async () => ({ messages });
+  const room = Object.assign(roomOf("burst"), { items: [4, 5, 1, 3].map((at) => messages[at]) });
+  remember(room);
+  t.mock.timers.runAll();
+  await new Promise(setImmediate);
+  assert.deepEqual(ids(room.items), ids(messages));
+});

@@ -122,7 +122,11 @@ export const COMMANDS = {
     /** @type {Fields[]} */
     const all = room.lines();
     const wanted = all.filter(({ time, lead, large, missing }) => !missing && shownMs(time, lead) < before && (attachments || !large));
-    const latest = wanted.slice(Math.max(0, wanted.length - Math.min(limit, limits.HISTORY_LINES_MOST)));
+    const times = wanted.map(({ time, lead }) => shownMs(time, lead));
+    let first = Math.max(0, wanted.length - Math.min(limit, limits.HISTORY_LINES_MOST));
+    // As at a node, a page has all of its oldest millisecond: the next one ends before that.
+    while (first > 0 && times[first - 1] === times[first]) first--;
+    const latest = wanted.slice(first);
     const messages = latest.filter(({ large }) => !large).map((line) => fieldsOf(room, line));
     const large = latest.flatMap((line, index) => (line.large ? { ...fieldsOf(room, line), index } : []));
     return { ...inRoom(room), messages, large };

@@ -158,6 +158,20 @@ export async function historyOf(room, before) {
 }
 
 /**
+ * Gives items that share a millisecond the order that they have in a page of the history.
+ * @param {Fields[]} items
+ * @param {Fields[]} page
+ */
+function orderTies(items, page) {
+  let last = -1;
+  for (const item of page) {
+    const at = items.findIndex((other) => isSame(other, item));
+    if (at >= 0 && at < last && items[last].timeMs === item.timeMs) items.splice(last, 0, ...items.splice(at, 1));
+    else last = at;
+  }
+}
+
+/**
  * Adds what was said before this page was open, or while it was not connected.
  * @param {Room} room
  */
@@ -176,6 +190,7 @@ export function remember(room) {
     const readMs = readUntil(room);
     for (const item of page) if (item.edited || item.deleted) revise(room, item);
     for (const item of page) add(room, item, readMs);
+    orderTies(room.items, page);
   }, 50);
   if (!room.peer) room.refresh();
 }
@@ -188,7 +203,7 @@ const readUntil = (room) => +readTimes()[room.name] || Infinity;
  * @param {Past} room
  */
 export async function readBack(room) {
-  // Several items may share a millisecond. Only if they fill a whole page is the rest of it skipped.
+  // Earlier items may share the millisecond of the first one.
   let before = room.items.find((item) => item.messageId)?.timeMs + 1;
   for (let read = 0; read < KEPT_MOST; read += PAGE) {
     const page = (await historyOf(room, before || undefined)) || [];
