@@ -64,6 +64,10 @@ pub(crate) const CURSOR_WORD_CHARS: usize = 60;
 /// until the history fills the hole.
 pub(crate) const SPANS: usize = 16;
 
+/// The same for lines that wait for their turn. A peer that compares by time sends the messages of one millisecond in any
+/// order, so every second one of the 5,000 that it compares may be missing for a moment.
+pub(crate) const WAITING_SPANS: usize = 2500 + SPANS;
+
 /// Retained values may take `--keep-bytes` less a quarter, or less these bytes. A router then has 3 MB for them, of which an MQTT
 /// server holds a copy. A machine with 512 MB has 12 MB or more: 2,800 values that a private room pads to 4 kB.
 pub(crate) const RETAINED_SPARED_BYTES: usize = 1024 * 1024;

@@ -56,11 +56,24 @@ impl Spans {
         }
     }
 
-    /// The same for a set that must forget no line: with too many ranges it closes the earliest hole between two.
-    pub(crate) fn cover(&mut self, span: Span) {
+    /// The same for a set that must forget no line: see [`Self::close_holes`].
+    pub(crate) fn cover(&mut self, span: Span, awaited: u32) {
         self.unite(span);
-        if self.ranges.len() > limits::SPANS {
-            self.ranges[0].end = self.ranges.remove(1).end;
+        self.close_holes(awaited);
+    }
+
+    /// With too many ranges, the lines of the earliest holes count as present. That spares the lines from the number `awaited`
+    /// on, up to [`limits::WAITING_SPANS`] ranges.
+    pub(crate) fn close_holes(&mut self, awaited: u32) {
+        let given_up = self.ranges.partition_point(|range| range.start <= awaited);
+        let surplus = self.ranges.len().saturating_sub(limits::WAITING_SPANS);
+        let closed = given_up.saturating_sub(limits::SPANS).max(surplus);
+        if closed > 0 {
+            self.ranges[0].end = self.ranges[closed].end;
+            self.ranges.drain(1..=closed);
+        }
+        if self.ranges.len() <= limits::SPANS {
+            self.ranges.shrink_to(2 * limits::SPANS);
         }
     }
 
@@ -113,6 +126,21 @@ mod tests {
         assert_eq!([span(7, 0, 10), span(7, 7, 3), span(8, 0, 2)].map(|one| spans.missing(one)), [4, 0, 2]);
         spans.insert(span(7, 2, 4));
         assert!(spans.iter().eq([span(7, 0, 10)]));
+    }
+
+    #[test]
+    fn holes_stay_open_while_their_lines_are_awaited() {
+        let mut spans = Spans::default();
+        spans.set_run(7);
+        (0..100).for_each(|number| spans.cover(span(7, 2 * number, 1), 1));
+        assert_eq!(spans.missing(span(7, 0, 200)), 100);
+        spans.close_holes(101);
+        assert_eq!([span(7, 0, 101), span(7, 101, 99)].map(|one| spans.missing(one)), [15, 50]);
+        (100..3000).for_each(|number| spans.cover(span(7, 2 * number, 1), 101));
+        assert_eq!(spans.iter().count(), limits::WAITING_SPANS);
+        spans.close_holes(u32::MAX);
+        assert_eq!(spans.iter().count(), limits::SPANS);
+        assert!((0..3000).all(|number| spans.missing(span(7, 2 * number, 1)) == 0));
     }
 
     #[test]

@@ -128,6 +128,7 @@ impl Ledger {
             let run = self.run_of(post);
             (run.next, run.turn, run.nick) = (run.next.max(next.number), turns, post.nick.clone());
             (run.time, run.said) = (run.time.max(post.time), run.said.max(post.said.at));
+            run.had.close_holes(run.next);
             if post.is_goodbye {
                 run.end = if post.is_cut { End::Unknown } else { End::Known };
             }

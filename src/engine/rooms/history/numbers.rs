@@ -69,13 +69,11 @@ pub(crate) fn encode_runs(found: &Found, end: Checkpoint, now: Steady) -> Vec<u8
     write_varints(&mut bytes, &[end.id, latest.unwrap_or(end.changes), latest.is_some().into()]);
     for run in &found.runs {
         let ((author, id), [chat, data]) = (run.id(), run.bytes);
-        write_varints(
-            &mut bytes,
-            &[author, id, age(run.began, now), chat, data, run.had.iter().count() as u64],
-        );
-        run.had
-            .iter()
-            .for_each(|span| write_varints(&mut bytes, &[span.first.number.into(), span.lines.into()]));
+        // All runs have to fit into one step.
+        let mut had = run.had.clone();
+        had.close_holes(u32::MAX);
+        write_varints(&mut bytes, &[author, id, age(run.began, now), chat, data, had.iter().count() as u64]);
+        had.iter().for_each(|span| write_varints(&mut bytes, &[span.first.number.into(), span.lines.into()]));
     }
     bytes
 }
@@ -96,7 +94,7 @@ pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
         let (id, mut had) = ((author, run), Spans::default());
         had.set_run(run);
         for [number, lines] in (0..count).map_while(|_| varints(bytes)) {
-            had.cover(Span { first: Place { run, number: number as u32 }, lines: lines as u32 });
+            had.cover(Span { first: Place { run, number: number as u32 }, lines: lines as u32 }, u32::MAX);
         }
         if let Err(at) = runs.binary_search_by_key(&id, |other| other.id) {
             runs.insert(at, Offered { id, began: time_of(age, now), bytes: [chat, data], had });

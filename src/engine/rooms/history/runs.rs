@@ -83,7 +83,7 @@ impl Run {
 
     /// One of its messages has arrived.
     pub(crate) fn add(&mut self, entry: &Entry, changed: u64) {
-        self.had.cover(entry.span());
+        self.had.cover(entry.span(), self.next);
         self.bytes[usize::from(!entry.is_chat())] += (limits::HISTORY_ENTRY_BYTES + entry.size()) as u64;
         (self.began, self.said) = (self.began.min(entry.said.at), self.said.max(entry.said.at));
         self.changed = changed;
@@ -91,12 +91,12 @@ impl Run {
 
     /// Adds what another record has of the same run: one in memory may have begun anew while the disk had one.
     pub(crate) fn merge(&mut self, other: &Run) {
-        other.had.iter().for_each(|span| self.had.cover(span));
         self.nick = self.nick.take().or_else(|| other.nick.clone());
         self.bytes = [0, 1].map(|class| self.bytes[class].max(other.bytes[class]));
         (self.began, self.said) = (self.began.min(other.began), self.said.max(other.said));
         (self.changed, self.turn) = (self.changed.max(other.changed), self.turn.max(other.turn));
         (self.next, self.time) = (self.next.max(other.next), self.time.max(other.time));
         self.end = self.end.max(other.end);
+        other.had.iter().for_each(|span| self.had.cover(span, self.next));
     }
 }

@@ -218,7 +218,7 @@ fn decode(run: u64, record: &Record) -> Option<Run> {
         ..Run::new(PeerId::from_bytes(&record.author).ok()?, run, said)
     };
     for &[number, lines] in record.had.as_chunks().0 {
-        decoded.had.cover(Span { first: Place { run, number }, lines });
+        decoded.had.cover(Span { first: Place { run, number }, lines }, next);
     }
     Some(decoded)
 }

@@ -1,10 +1,10 @@
-//! A node that stops or leaves while it catches up: its follower gets all lines later.
+//! A node that has many holes, or stops or leaves while it catches up: its follower gets all lines later.
 
 use std::time::Duration;
 
 use super::{
     clients::Read,
-    network::{FAST, Network, room},
+    network::{FAST, Network, held, offer, room},
 };
 use crate::{
     base::files::TestDir,
@@ -59,6 +59,19 @@ fn restart_alone(network: &mut Network) {
     network.start_unread(1);
     network.run(10 * SECOND);
     resume(network);
+}
+
+#[test]
+fn every_hole_is_filled_if_only_every_second_line_has_come() {
+    fastrand::seed(1);
+    let mut network = Network::new(&[64 << 20; 3], &[[0, 1], [0, 2]], false);
+    network.links[0].cuts = 1;
+    network.run(60 * SECOND);
+    network.machines[0].speaker.backlog.extend([1; MISSED]);
+    network.run(2 * SECOND);
+    let some: Vec<_> = held(&network, 0).into_iter().step_by(2).collect();
+    offer(&mut network, 1, &some);
+    assert_whole(network, MISSED);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::{
     rc::Rc,
+    sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
@@ -403,6 +404,21 @@ impl Machine {
         }
         is_active
     }
+}
+
+pub(super) fn held(network: &Network, at: usize) -> Vec<Arc<[u8]>> {
+    network.machines[at].node.rooms.memory.history.stored().map(|(_, data)| data).collect()
+}
+
+/// A neighbour that compares by time has sent these envelopes.
+pub(super) fn offer(network: &mut Network, at: usize, envelopes: &[Arc<[u8]>]) {
+    let now = network.now;
+    network.machines[at].node.in_rooms(|rooms, cx| {
+        let mut ended = rooms.memory.exchanges.answer(room(), PeerId::random(), now).expect("a place");
+        (ended.envelopes, ended.result) = (envelopes.iter().map(|data| data.to_vec()).collect(), Ok(()));
+        rooms.on_ended(ended, cx);
+    });
+    network.run(Duration::from_millis(100));
 }
 
 pub(super) fn between(least: Duration, most: Duration) -> Duration {

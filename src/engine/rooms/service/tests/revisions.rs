@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     clients::{FOLLOWER, SPEAKER},
-    network::{EPOCH_MS, Network, room},
+    network::{EPOCH_MS, Network, held, offer, room},
 };
 use crate::{
     base::{
@@ -90,10 +90,6 @@ fn revise(network: &mut Network, word: &str, deed: Deed) -> Outcome {
     give(network, wish)
 }
 
-fn held(network: &Network, at: usize) -> Vec<Arc<[u8]>> {
-    network.machines[at].node.rooms.memory.history.stored().map(|(_, data)| data).collect()
-}
-
 /// The author writes, edits and deletes. Returns every envelope that has ever existed, as a keeper may have them.
 fn story(network: &mut Network) -> Vec<Arc<[u8]>> {
     ["first", "secret 1", "last"].into_iter().for_each(|text| say(network, text));
@@ -110,18 +106,6 @@ fn story(network: &mut Network) -> Vec<Arc<[u8]>> {
         all.extend(new);
     }
     all
-}
-
-/// A neighbour that compares by time has sent these envelopes.
-fn offer(network: &mut Network, at: usize, envelopes: &[Arc<[u8]>]) {
-    let now = network.now;
-    network.machines[at].node.in_rooms(|rooms, cx| {
-        let mut ended =
-            rooms.memory.exchanges.answer(room(), libp2p::PeerId::random(), now).expect("a place");
-        (ended.envelopes, ended.result) = (envelopes.iter().map(|data| data.to_vec()).collect(), Ok(()));
-        rooms.on_ended(ended, cx);
-    });
-    network.run(SECOND / 10);
 }
 
 fn history(network: &mut Network, at: usize) -> Vec<String> {

@@ -187,7 +187,7 @@ fn runs_are_merged_and_found_by_their_changes() {
     let (mut model, mut writes) = (std::collections::BTreeMap::<_, Run>::new(), Vec::new());
     for changed in 1..3000 {
         let mut run = Run::new(peer(rng.u32(..2000)), 1, rng.i64(-DAY..DAY));
-        run.had.cover(line(0, rng.u32(..9), 0).span());
+        run.had.cover(line(0, rng.u32(..9), 0).span(), run.next);
         (run.changed, run.next, run.turn, run.bytes) = (changed, rng.u32(..), rng.u64(..), [rng.u64(..), 3]);
         (run.nick, run.end) = (
             "ada".parse().ok().filter(|_| rng.bool()),
