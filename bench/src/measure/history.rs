@@ -11,7 +11,7 @@
 
 mod naive;
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -34,9 +34,6 @@ const ROOM: &str = "den";
 const TRIPS: f64 = 5.0;
 const KB: f64 = 10.0;
 const SECONDS: f64 = 3.0;
-
-/// What a message has on disk beside its envelope: length, checksum, and the name of the room. Unit: bytes.
-const ON_DISK: usize = 4 + 8 + 1 + ROOM.len();
 
 /// Greetings and announcements are over after this, and after the exchange.
 const REST: Duration = Duration::from_secs(3);
@@ -67,10 +64,10 @@ struct Stage<'a> {
     world: &'a World,
     /// Those of `full` and `behind`.
     homes: [Home; 2],
-    /// A directory with all messages, the last text, and the mean size of an envelope.
+    /// A directory with all messages, and one that lacks the last.
     full: PathBuf,
+    nearly_full: PathBuf,
     last: String,
-    envelope: usize,
 }
 
 /// What one case gave.
@@ -94,9 +91,8 @@ pub(crate) fn run(args: Args) -> Result<()> {
     let warren = program::warren(args.warren.clone(), Data::Envelope, Profile::Measured)?;
     let world = World::new(&warren, None)?;
     let homes = [world.home(Kind::Public, "full", 1)?, world.home(Kind::Public, "behind", 2)?];
-    let full = world.scratch.path("full");
-    let last = format!("line {:04}", args.entries);
-    let mut stage = Stage { world: &world, homes, full, last, envelope: 0 };
+    let [full, nearly_full] = ["full", "nearly-full"].map(|name| world.scratch.path(name));
+    let stage = Stage { world: &world, homes, full, nearly_full, last: line(args.entries) };
     stage.fill(args.entries)?;
     world.lab.slow_down(Duration::from_millis(args.delay))?;
     println!("history: {} messages, {} ms each way, medians of {} runs", args.entries, args.delay, args.runs);
@@ -105,9 +101,8 @@ pub(crate) fn run(args: Args) -> Result<()> {
     for missing in [1, args.entries] {
         let (mut ours, mut naive) = (Figures::default(), Figures::default());
         for run in 0..args.runs {
-            stage.catch_up(missing, run, &mut ours)?;
-            stage
-                .ask_for_all(Sets { entries: args.entries, missing, envelope: stage.envelope }, &mut naive)?;
+            let envelope = stage.catch_up(missing, run, &mut ours)?;
+            stage.ask_for_all(Sets { entries: args.entries, missing, envelope }, &mut naive)?;
             eprintln!("  {missing} missing, run {}", run + 1);
         }
         for (way, figures) in [("warren", &ours), ("send me all IDs", &naive)] {
@@ -136,43 +131,34 @@ impl Stage<'_> {
         member.arg("--no-discovery").option("--history", dir.join("history")).start()
     }
 
-    /// Has one node say all messages to the other, and keeps its directory.
-    fn fill(&mut self, entries: usize) -> Result<()> {
-        let mut author = self.start(0, ROOM, &self.full)?;
-        let mut listener = self.start(1, ROOM, &self.world.scratch.state_dir("listener")?)?;
-        connect(&mut listener, &mut author)?;
-        author.members(1)?;
-        let lines = (1..=entries).map(|number| format!("send line {number:04}"));
-        let feed = author.feed(lines, None)?;
-        author.fed(feed)?;
-        listener.hear(&self.last, PATIENCE)?;
-        let known = memory_of::texts(&mut author, ROOM)?.len();
-        ensure!(known == entries, "the author remembers {known} messages of {entries}");
-        [author, listener].into_iter().try_for_each(Node::stop)?;
-        let sizes =
-            files(&self.full.join("history"))?.into_iter().map(|path| Ok(fs::metadata(path)?.len() as usize));
-        self.envelope = sizes.sum::<Result<usize>>()? / entries - ON_DISK;
-        Ok(())
+    fn fill(&self, entries: usize) -> Result<()> {
+        let listener = self.world.scratch.state_dir("listener")?;
+        self.say(1, entries - 1, &listener)?;
+        copy_history(&listener, &self.nearly_full)?;
+        self.say(entries, entries, &listener)
     }
 
-    /// One lacks so many messages, and joins the room.
-    fn catch_up(&self, missing: usize, run: usize, figures: &mut Figures) -> Result<()> {
+    /// `full` says the lines with these numbers to a node in the directory `listener`. Then both stop.
+    fn say(&self, first: usize, last: usize, listener: &Path) -> Result<()> {
+        let mut author = self.start(0, ROOM, &self.full)?;
+        let mut listener = self.start(1, ROOM, listener)?;
+        connect(&mut listener, &mut author)?;
+        author.members(1)?;
+        let feed = author.feed((first..=last).map(|number| format!("send {}", line(number))), None)?;
+        author.fed(feed)?;
+        listener.hear(&line(last), PATIENCE)?;
+        let known = memory_of::texts(&mut author, ROOM)?.len();
+        ensure!(known == last, "the author remembers {known} messages of {last}");
+        [author, listener].into_iter().try_for_each(Node::stop)
+    }
+
+    /// One lacks so many messages, and joins the room. Returns the mean size of their envelopes.
+    fn catch_up(&self, missing: usize, run: usize, figures: &mut Figures) -> Result<usize> {
         let dirs = ["full", "behind"].map(|name| self.world.scratch.path(&format!("{name}-{missing}-{run}")));
-        for dir in &dirs {
-            fs::create_dir_all(dir.join("history"))?;
-        }
-        let stored = files(&self.full.join("history"))?;
-        for path in &stored {
-            let name = path.file_name().context("a file without a name")?;
-            fs::copy(path, dirs[0].join("history").join(name))?;
-            if missing == 1 {
-                fs::copy(path, dirs[1].join("history").join(name))?;
-            }
-        }
-        if let Some(path) = files(&dirs[1].join("history"))?.last() {
-            // The last message is damaged, and left out.
-            let file = File::options().write(true).open(path)?;
-            file.set_len(file.metadata()?.len() - 1)?;
+        copy_history(&self.full, &dirs[0])?;
+        fs::create_dir_all(&dirs[1])?;
+        if missing == 1 {
+            copy_history(&self.nearly_full, &dirs[1])?;
         }
         let mut full = self.start(0, ROOM, &dirs[0])?;
         let mut behind = self.start(1, "elsewhere", &dirs[1])?;
@@ -195,7 +181,8 @@ impl Stage<'_> {
             figures.trips.push(sum.steps as f64 / 2.0);
             figures.protocol_kb.push(sum.bytes as f64 / 1000.0);
         }
-        Ok(())
+        ensure!(sum.missed > 0, "the logs name no message that was fetched");
+        Ok(sum.missed / missing)
     }
 
     fn ask_for_all(&self, sets: Sets, figures: &mut Figures) -> Result<()> {
@@ -244,10 +231,17 @@ fn connect(from: &mut Node, to: &mut Node) -> Result<()> {
     from.wait_for("peer_connected").map(drop)
 }
 
-/// The files of a directory, in order.
-fn files(dir: &Path) -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))?;
-    let mut files = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
-    files.sort();
-    Ok(files)
+fn line(number: usize) -> String {
+    format!("line {number:04}")
+}
+
+/// Copies the history of a node that has stopped into another node's directory.
+fn copy_history(from: &Path, to: &Path) -> Result<()> {
+    let (from, to) = (from.join("history"), to.join("history"));
+    fs::create_dir_all(&to)?;
+    for entry in fs::read_dir(&from).with_context(|| format!("cannot read {}", from.display()))? {
+        let name = entry?.file_name();
+        fs::copy(from.join(&name), to.join(name))?;
+    }
+    Ok(())
 }
