@@ -77,7 +77,7 @@ struct Figures {
     seconds: Vec<f64>,
     /// On the wire, both ways, with IP headers.
     kb: Vec<f64>,
-    /// Of the protocol alone, as the log has it; empty if that says nothing.
+    /// Of the protocol alone, as the log has it; empty for "send me all IDs".
     trips: Vec<f64>,
     protocol_kb: Vec<f64>,
 }
@@ -110,7 +110,6 @@ pub(crate) fn run(args: Args) -> Result<()> {
         }
         table.row(&ours.ratios(&naive));
         match missing {
-            1 if ours.trips.is_empty() => {}
             1 => {
                 aim("one missing", median(&ours.trips), " round trips", Limit::AtMost(TRIPS));
                 aim("one missing", median(&ours.protocol_kb), " kB", Limit::AtMost(KB));
@@ -176,12 +175,10 @@ impl Stage<'_> {
         ensure!(sets[0] == sets[1], "one remembers {}, the other {} messages", sets[0].len(), sets[1].len());
         [full, behind].into_iter().try_for_each(Node::stop)?;
         let sum = Comparison::read([dirs[0].join("full.log"), dirs[1].join("behind.log")])?;
-        if sum.steps > 0 {
-            // Each step of one side is answered by the other.
-            figures.trips.push(sum.steps as f64 / 2.0);
-            figures.protocol_kb.push(sum.bytes as f64 / 1000.0);
-        }
-        ensure!(sum.missed > 0, "the logs name no message that was fetched");
+        ensure!(sum.steps > 0 && sum.missed > 0, "the logs name no comparison that fetched a message");
+        // Each step of one side is answered by the other.
+        figures.trips.push(sum.steps as f64 / 2.0);
+        figures.protocol_kb.push(sum.bytes as f64 / 1000.0);
         Ok(sum.missed / missing)
     }
 
