@@ -89,7 +89,7 @@ fn play(scene: &mut Scene<'_>) -> Result<Finding> {
     eprintln!("  those that joined had all after {took:.1?} s, the surrounded one after {last:.1} s");
     let (slowest, growth) = (took.into_iter().fold(0.0, f64::max), scene.honest.growth_mb()?);
     Ok(Finding {
-        figure: format!("{slowest:.1} s, {bad} bad"),
+        figure: format!("{slowest:.1} s, {bad} bad, {growth:.1} MB"),
         aim: format!("<= {CAUGHT_UP} s, 0, <= {BUFFERS} MB"),
         is_met: slowest <= CAUGHT_UP && bad == 0 && growth <= BUFFERS,
     })
