@@ -9,7 +9,7 @@ TCP. Most remember 10 s, which spares the machine their catching up. Some also w
 room, send a file, and are removed. MQTT clients come with new names, and half of them abandon a session.
 
 The run fails unless, at each node, the last quarter is level with the third in the means of heap less history and of
-descriptors. A history's files pile up and are then replaced, less often than once a quarter: so the last quarter's
+descriptors. A journal grows and is then rewritten, at times less often than once a quarter: so the last quarter's
 peaks of files and of their bytes must be level with the peaks before. Resident memory less history must stay within
 idle + 12 MB. Runs below an hour end before the nodes' tables and files are full, so they check only that bound. No line
 may be shown twice, and none of the laptop's may be lost. warren must be a full build, best the static one.
@@ -35,6 +35,10 @@ from samples import Level
 from world import World
 
 GUESTS_AT_ONCE = 32
+# Files are level only when they are full. The history reaches this size in the second quarter.
+KEEP_DISK = "8M"
+# One of so many guests joins the private room, whose list of 128 removed members is then full in the third quarter.
+PRIVATE_EVERY = 50
 ECHO_PORT, FORWARDED_PORT = 7000, 7001
 LEVELS = {
     "heap_less_history": Level(),
@@ -61,7 +65,8 @@ class Hour(World):
         self.inbox = self.folder / "inbox"
         self.inbox.mkdir()
         (self.folder / "photo").write_bytes(os.urandom(300_000))
-        serving = ["--history", str(router.state / "rooms"), "--allow-forward", f"{ECHO_PORT} from room family"]
+        serving = ["--history", str(router.state / "rooms"), "--keep-disk", KEEP_DISK]
+        serving += ["--allow-forward", f"{ECHO_PORT} from room family"]
         serving += ["--accept-files", f"from room family to {self.inbox}", *mqtt.broker("family")]
         self.router = Node.start(router, *common, *serving, hear=self.hear)
         using = ["--room", self.router.invite("family"), "--forward", f"{FORWARDED_PORT} {self.router.id}:{ECHO_PORT}"]
@@ -104,7 +109,7 @@ class Hour(World):
                 until(text, lambda: text in self.router.heard, 20, 0.5)
                 if number % 20 == 7:
                     self.attempt("direct messages", lambda: self.write(guest))
-                if number % 100 == 50:
+                if number % PRIVATE_EVERY == 0:
                     self.attempt("private members", lambda: self.join(guest))
                 if number % 2:
                     guest.process.terminate()
