@@ -89,6 +89,8 @@ class Packaged:
             for what, had in before.items():
                 self.compare(what, had, after[what])
             self.node.follow(*self.rooms)
+            # 0.1 stores no lines. If the node spoke before it had fetched its earlier ones, they would be `unordered`.
+            lab.settle([reader], 60)
 
 
 class WithState(Packaged):
