@@ -12,6 +12,10 @@ mod v0_2;
 #[path = "rust/v0_3.rs"]
 mod v0_3;
 
+#[rustfmt::skip]
+#[path = "rust/v0_4.rs"]
+mod v0_4;
+
 fn any<T>() -> T {
     unreachable!("nothing here is run")
 }
