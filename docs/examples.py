@@ -153,7 +153,6 @@ class Lab(machines.Lab):
         self.machines = {name: self.machine(name, space) for name, space in spaces.items()}
         self.terminals: list[Terminal] = []
         self.variables = {"PATH": f"{folder}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "TERM": "xterm", "LANG": "C.UTF-8"}
-        subprocess.run([ROOT / "browser/build"], check=True)
         self.variables["WARREN_PAGE"] = str(ROOT / "browser/peer.html")
         self.variables["STICK"] = str(folder / "stick")
         subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
@@ -254,6 +253,8 @@ def main() -> bool:
         return True
     if subprocess.run([*UNSHARE, "true"], capture_output=True, check=False).returncode != 0:
         raise script.Skipped("the manual's examples, since this user can make no namespaces")
+    # Outside the labs, from which npm reaches no registry.
+    subprocess.run([ROOT / "browser/build"], check=True)
     pages = options.pages or [*sorted(ROOT.glob("*.md")), *sorted(ROOT.glob("*/*.md"))]
     inside = [*UNSHARE, "env", "WARREN_EXAMPLES_LAB=1", sys.executable, __file__, "--warren", str(warren)]
     codes = [subprocess.run([*inside, str(page)], check=False).returncode for page in pages]
