@@ -17,6 +17,11 @@ use crate::base::hash::sha256_of_secret;
 
 const CHECK_BYTES: usize = 3;
 const GROUPS: usize = 14;
+const DIGITS: usize = GROUPS * GROUP;
+
+/// Different lengths that the groups of a code can have within a longer text: the usual one, the last group's, and that of
+/// a slip. Sentences and logs have more, and one in 16 million of their passages would pass the check by chance.
+const GROUP_LENGTHS: u32 = 3;
 
 /// What makes any machine the owner of a room.
 #[derive(Clone, PartialEq, Eq)]
@@ -31,26 +36,24 @@ pub(crate) struct RecoveryCode {
 pub(crate) struct RecoveryCodeError;
 
 impl RecoveryCode {
-    /// The first code in a text, in groups or in a row.
+    /// The first code in a text: all of the text in any spelling that parses, or whole words within it.
     pub(crate) fn find(text: &str) -> Option<&str> {
-        // Where the latest groups begin, and how many have followed each other.
-        let (mut starts, mut count, mut at) = ([0; GROUPS], 0, 0);
-        for word in text.as_bytes().split(|byte| !byte.is_ascii_alphanumeric()) {
-            let mut start = None;
-            if word.len() == GROUP {
-                starts[count % GROUPS] = at;
-                count += 1;
-                start = (count >= GROUPS).then_some(starts[count % GROUPS]);
-            } else if !word.is_empty() {
-                // A program may send millions of hashes, of which one would pass the check.
-                let is_row = word.len() == GROUPS * GROUP && !word.iter().any(u8::is_ascii_lowercase);
-                (start, count) = (is_row.then_some(at), 0);
-            }
-            if let Some(found) = start.and_then(|start| text.get(start..at + word.len()))
-                && found.bytes().any(|byte| byte.is_ascii_alphabetic() && !byte.is_ascii_hexdigit())
-                && found.parse::<Self>().is_ok()
-            {
-                return Some(found);
+        // Where the latest words begin, by the count of letters and digits before them.
+        let (mut starts, mut count, mut at) = ([None; DIGITS], 0, 0);
+        for word in words(text) {
+            if !word.is_empty() {
+                starts[count % DIGITS] = Some((count, at));
+                count += word.len();
+                if let Some((before, start)) = starts[count % DIGITS]
+                    && count - before == DIGITS
+                    && let Some((found, rest)) = text[start..].split_at_checked(at + word.len() - start)
+                    && (is_grouped(found) || before == 0 && words(rest).all(<[u8]>::is_empty))
+                    // A program may send millions of numbers or hashes, of which one would pass the check.
+                    && found.bytes().any(|byte| byte.is_ascii_alphabetic() && !byte.is_ascii_hexdigit())
+                    && found.parse::<Self>().is_ok()
+                {
+                    return Some(found);
+                }
             }
             at += word.len() + 1;
         }
@@ -69,10 +72,7 @@ impl RecoveryCode {
                 && groups().count() >= GROUPS - 3
                 && groups().any(is_mixed)
         };
-        Self::find(line).is_some()
-            || line.parse::<Self>().is_ok()
-            || is_near(line)
-            || line.split(' ').any(is_near)
+        Self::find(line).is_some() || is_near(line) || line.split(' ').any(is_near)
     }
 
     pub(crate) fn hide(mut text: String) -> String {
@@ -131,9 +131,39 @@ impl FromStr for RecoveryCode {
     }
 }
 
+/// The runs of letters and digits, with an empty one between two bytes that are neither.
+fn words(text: &str) -> impl Iterator<Item = &[u8]> {
+    text.as_bytes().split(|byte| !byte.is_ascii_alphanumeric())
+}
+
+/// Whether the words of a text with [`DIGITS`] letters and digits are as regular as the groups of a code.
+fn is_grouped(text: &str) -> bool {
+    let lengths = words(text).filter(|word| !word.is_empty()).fold(0u64, |set, word| set | 1 << word.len());
+    lengths.count_ones() <= GROUP_LENGTHS
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_spelling_that_parses_is_found() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for group in 1..=DIGITS {
+            let [room, seed] = [rng.u128(..), rng.u128(..)].map(u128::to_be_bytes);
+            let code = RecoveryCode { room, seed: seed.into() };
+            let row = code.to_string().replace('-', "").to_lowercase().replace('0', "O");
+            let (mut ragged, mut grouped) = (String::new(), "the code: ".to_owned());
+            for (at, digit) in row.chars().enumerate() {
+                let separator = ["-", " ", ".", "\r\n", " – ", "_"][rng.usize(..6)];
+                ragged += &format!("{}{digit}", if rng.u8(..4) == 0 { separator } else { "" });
+                grouped += &format!("{}{digit}", if at % group == 0 { separator } else { "" });
+            }
+            for text in [ragged, grouped + ", keep it"] {
+                assert_eq!(RecoveryCode::find(&text).map(str::parse), Some(Ok(code.clone())), "{text}");
+            }
+        }
+    }
 
     #[test]
     fn a_code_is_found_among_other_words() {
