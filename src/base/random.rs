@@ -12,5 +12,20 @@ pub(crate) fn bytes<const BYTES: usize>() -> io::Result<[u8; BYTES]> {
 }
 
 pub(crate) fn fill(bytes: &mut [u8]) -> io::Result<()> {
+    #[cfg(test)]
+    if SEEDED.with_borrow_mut(|seeded| seeded.as_mut().map(|rng| rng.fill(bytes))).is_some() {
+        return Ok(());
+    }
     SystemRandom::new().fill(bytes).map_err(|_| io::Error::other("the system has no random numbers"))
+}
+
+#[cfg(test)]
+thread_local! {
+    static SEEDED: std::cell::RefCell<Option<fastrand::Rng>> = const { std::cell::RefCell::new(None) };
+}
+
+/// Makes the keys that a test's thread draws from now on repeatable. They differ from `fastrand`'s numbers for that seed.
+#[cfg(test)]
+pub(crate) fn seed(seed: u64) {
+    SEEDED.set(Some(fastrand::Rng::with_seed(seed).fork()));
 }

@@ -137,6 +137,7 @@ fn convert(event: &api::Event) -> Option<Event> {
         api::Event::MemberLeft { room, peer, nick } => {
             Event::MemberLeft { room: room.to_string(), member: Peer::new(*peer, nick.clone()) }
         }
+        api::Event::OwnersChanged(changed) => Event::Warning { text: changed.get()?.message.clone() },
         api::Event::Problem(text) => Event::Warning { text: text.clone() },
         _ => return None,
     })

@@ -91,6 +91,7 @@ pub(crate) fn event_line(event: &Event) -> String {
         Event::RoomFounded(room) => Object::event("room_founded").show("room", room).line(),
         Event::RetainedEnd(room) => Object::event("retained_end").show("room", room).line(),
         Event::RoomOpened(room) => Object::event("room_opened").show("room", room).line(),
+        Event::OwnersChanged(changed) => roster::owners_changed(changed),
         Event::MemberJoined { room, peer, nick } => member("member_joined", room, peer, nick.as_ref()),
         Event::MemberRenamed { room, peer, nick } => member("member_renamed", room, peer, Some(nick)),
         Event::MemberLeft { room, peer, nick } => member("member_left", room, peer, nick.as_ref()),

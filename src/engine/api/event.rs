@@ -4,7 +4,13 @@ use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{OutboxLine, WhoAmI, mail::MailEvent, pairing::PairOutcome, transfers::Transfer};
+use super::{
+    OutboxLine, WhoAmI,
+    mail::MailEvent,
+    pairing::PairOutcome,
+    roster::{IfPrivate, OwnersChanged},
+    transfers::Transfer,
+};
 use crate::{
     base::model::{Message, Nick, Room, cursor::Position},
     net::nat::report::{NatSummary, Reachability},
@@ -29,6 +35,8 @@ pub(crate) enum Event {
     RoomFounded(Room),
     /// A private room can be read from now on: a member was reached.
     RoomOpened(Room),
+    /// A private room has other owners, or its recovery code was used.
+    OwnersChanged(IfPrivate<OwnersChanged>),
     /// A peer is a new member of a room.
     MemberJoined { room: Room, peer: PeerId, nick: Option<Nick> },
     /// A member of a room has a new nickname, or its first known one.

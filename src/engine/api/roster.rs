@@ -6,7 +6,9 @@ use libp2p::PeerId;
 
 use crate::base::{
     features::{Optional, PRIVATE},
-    model::{Nick, PeerName, Role, Room, recovery_code::RecoveryCode, roster_name::RosterName},
+    model::{
+        Nick, PeerName, Role, Room, limits::PEER_ID_END, recovery_code::RecoveryCode, roster_name::RosterName,
+    },
 };
 
 #[derive(Clone, Debug)]
@@ -17,6 +19,7 @@ pub(crate) struct Roster {
     /// Also those of keepers, which never close by themselves.
     pub(crate) invitations: Vec<OpenInvitation>,
     pub(crate) has_recovery_code: bool,
+    pub(crate) recovery_key: Option<RecoveryKey>,
     /// Why this node does not write there now.
     pub(crate) trouble: Option<String>,
 }
@@ -44,6 +47,55 @@ pub(crate) struct OpenInvitation {
     pub(crate) name: Option<RosterName>,
     /// In seconds since 1970.
     pub(crate) expires: Option<u32>,
+}
+
+/// The one reader of a room that is neither a device nor an invitation.
+#[derive(Clone, Debug)]
+pub(crate) struct RecoveryKey {
+    /// The X25519 public key to which the room's key is sealed.
+    pub(crate) key: Vec<u8>,
+    /// Signatures that this node trusts show that the key is the recovery code's.
+    pub(crate) is_verified: bool,
+}
+
+/// A private room has other owners, or its recovery code was used.
+#[derive(Clone, Debug)]
+pub(crate) struct OwnersChanged {
+    pub(crate) room: Room,
+    pub(crate) added: Vec<PeerId>,
+    pub(crate) removed: Vec<PeerId>,
+    pub(crate) is_recovery: bool,
+    /// The sentence for people.
+    pub(crate) message: String,
+}
+
+impl OwnersChanged {
+    pub(crate) fn new(roster: &Roster, added: Vec<PeerId>, removed: Vec<PeerId>, is_recovery: bool) -> Self {
+        let room = roster.room.clone();
+        let mut message = match is_recovery {
+            true => format!("'{room}' was recovered with its recovery code"),
+            false => format!("the owners of '{room}' have changed"),
+        };
+        for (peers, what) in [(&added, "is an owner now"), (&removed, "is no longer an owner")] {
+            for peer in peers {
+                message += &format!("; {} {what}", roster.label(peer));
+            }
+        }
+        OwnersChanged { room, added, removed, is_recovery, message }
+    }
+}
+
+impl Roster {
+    /// A device for people. A nickname is in quotes, since no owner has given it.
+    fn label(&self, peer: &PeerId) -> String {
+        let id = peer.to_base58();
+        let end = &id[id.len().saturating_sub(PEER_ID_END)..];
+        match self.devices.iter().find(|device| device.peer == *peer) {
+            Some(Device { name: Some(name), .. }) => format!("{name} (…{end})"),
+            Some(Device { nick: Some(nick), .. }) => format!("\"{nick}\" (…{end})"),
+            _ => format!("the device …{end}"),
+        }
+    }
 }
 
 /// A part of a command or an answer, for which a build without private rooms has no code.
@@ -96,6 +148,8 @@ pub(crate) enum RosterChange {
     Planned {
         remove: Vec<PeerId>,
         keep: Vec<PeerId>,
+        /// The code does not bind the room's first key, so a new machine cannot check the roster that it was given.
+        is_old_code: bool,
     },
     /// Members learn of a code even if this node cannot store that, so it is shown together with the `failure`.
     Code {

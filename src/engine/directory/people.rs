@@ -122,7 +122,14 @@ mod tests {
             is_old: false,
         };
         let (room, devices) = ("den".parse().expect("a room"), words.split(' ').map(device).collect());
-        Roster { room, devices, invitations: Vec::new(), has_recovery_code: false, trouble: None }
+        Roster {
+            room,
+            devices,
+            invitations: Vec::new(),
+            has_recovery_code: false,
+            recovery_key: None,
+            trouble: None,
+        }
     }
 
     /// The places in the first roster. `None`: the word is refused.

@@ -112,7 +112,8 @@ impl Node {
             return self.roster_after(&room, code.map_or(RosterChange::None, shown));
         }
         let roster = self.rooms.roster_after_recovery(&room, code, [&remove, &keep])?;
-        Ok(RosterAnswer { roster, change: RosterChange::Planned { remove, keep } })
+        let is_old_code = !self.rooms.is_code_bound(&room, code);
+        Ok(RosterAnswer { roster, change: RosterChange::Planned { remove, keep, is_old_code } })
     }
 
     /// `is_removed`: which devices are meant if both present and removed ones have a name.

@@ -22,18 +22,22 @@ mod known;
 pub(crate) mod limits;
 mod lineage;
 mod notice;
+mod ownership;
 pub(crate) mod sealed;
 mod service;
 mod sightings;
 mod stored;
 
-pub(crate) use self::access::{Amendment, Hold};
 pub use self::{
     access::{Access, Change, Denied, Opened, Source, Update},
     admission::Admission,
     frame::{Frame, FrameError},
     keys::Identity,
     service::{Incoming, PROTOCOL, PrivateEvent, PrivateRooms},
+};
+pub(crate) use self::{
+    access::{Amendment, Hold},
+    ownership::OwnershipChange,
 };
 
 /// The private rooms in the file of a node that this one can read: for tests.

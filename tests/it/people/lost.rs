@@ -110,6 +110,21 @@ fn a_member_is_told_of_a_dispute_and_opens_its_port_to_neither_side() {
 }
 
 #[test]
+fn a_member_sees_the_key_of_the_code_and_is_told_when_the_code_changes_the_owners() {
+    let mut laptop = Node::called("laptop", &[]);
+    let mut bob = admit(&mut laptop, "pc", "--private --as bob");
+    let code = make_code(&laptop, &[&bob]);
+    let key = laptop.done("members", &[FAMILY]).text("recoveryKey").to_owned();
+    assert!(output(&bob, "members family").contains(&format!("code can also read family (key {key:.8})")));
+    let new = Node::called("new", &["--bootstrap", &bob.addr]);
+    let done = with_input(&new, &format!("recover family --remove {} --yes", laptop.peer), &code);
+    assert!(done.code == Some(0) && !done.stderr.contains("0.4"), "{done:?}");
+    let told = bob.event("owners_changed");
+    assert_eq!([told.texts("added"), told.texts("removed")], [[&*new.peer], [&*laptop.peer]]);
+    assert!(told.text("message").starts_with("'family' was recovered"));
+}
+
+#[test]
 fn a_new_machine_takes_the_place_of_the_dead_only_owner() {
     let mut laptop = Node::called("laptop", &[]);
     let mut bob = admit(&mut laptop, "pc", "--private --as bob");

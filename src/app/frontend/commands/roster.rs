@@ -189,10 +189,19 @@ fn members(view: &View<'_>) -> Vec<String> {
             lines.append(&mut view.each(list, &entry));
         }
     }
+    if answer.has("recoveryKey") {
+        let reader = match answer.has("recoveryKeyUnverified") {
+            true => "a key that is not verified as the recovery code's",
+            false => "the recovery code",
+        };
+        lines.push(format!("{reader} can also read {room} (key {:.8})", answer.text("recoveryKey")));
+    }
     if answer.has("trouble") {
         lines.push(text::one_line(answer.text("trouble")));
     }
-    if matches!(json::value::field(answer, "hasRecoveryCode"), Some(JsonValue::Boolean(false))) {
+    if matches!(json::value::field(answer, "hasRecoveryCode"), Some(JsonValue::Boolean(false)))
+        && !answer.has("recoveryKey")
+    {
         lines.push(format!("no recovery code yet; an owner makes one with 'warren recovery-code {room}'"));
     }
     lines

@@ -76,8 +76,18 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
         call = call.text(option, &plan.value.texts(option).join(" "));
     }
     let owners = roster::labels(plan.value.list("devices"), &|device| device.text("role") == "owner");
+    let is_old_code = plan.value.has("oldCode");
     job.show(&asked, Ok(plan))?;
     say(&format!("the owners will be: {owners}\n"))?;
+    if is_old_code {
+        say(
+            "this code is of warren 0.4, and cannot prove to a new machine that the roster is genuine; check that you \
+             know each member above, since all of them stay\n",
+        )?;
+        if !job.has("new_code") {
+            say("give --new-code to get a new code that can prove it\n")?;
+        }
+    }
     if !(job.has("yes")
         || io::stdin().is_terminal()
             && mainline::answer(&ask("Recover the room so? Type yes or no: ")?) == Some(true))
@@ -118,7 +128,8 @@ fn ask_when_open(
     while is_closed(&client.ask(&Object::command("members").text("room", room))) {
         if began.elapsed() >= wait {
             return Err(CtlError::Failed(format!(
-                "no member of '{room}' was reached, or the code was replaced; --wait waits longer"
+                "no member of '{room}' was reached that knows this code; --wait waits longer, or use the code on \
+                 the machine of a member"
             )));
         }
         thread::sleep(limits::NODE_RETRY);

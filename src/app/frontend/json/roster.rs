@@ -2,17 +2,19 @@
 
 use libp2p::PeerId;
 
-use super::{Object, value::string};
+use super::{Object, hex, value::string};
 use crate::{
     base::model::{Role, roster_name::RosterName},
-    engine::api::roster::{Device, IfPrivate, OpenInvitation, RosterAnswer, RosterChange},
+    engine::api::roster::{Device, IfPrivate, OpenInvitation, OwnersChanged, RosterAnswer, RosterChange},
 };
 
 pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
     let Some(RosterAnswer { roster, change }) = answer.get().map(AsRef::as_ref) else { return ok };
     let ok = match change {
         RosterChange::None => ok,
-        RosterChange::Planned { remove, keep } => peers(peers(ok, "remove", remove), "keep", keep),
+        RosterChange::Planned { remove, keep, is_old_code } => {
+            peers(peers(ok, "remove", remove), "keep", keep).flag_if("oldCode", *is_old_code)
+        }
         RosterChange::Code { code, failure } => ok.show("code", code).maybe("notStored", failure.as_ref()),
         RosterChange::Removed { devices: removed, companions, has_rights } => {
             let has_owner = removed.iter().any(|device| device.role == Role::Owner);
@@ -29,7 +31,18 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
     devices(ok, "removed", &roster.devices, &|one| one.is_removed)
         .array("invitations", roster.invitations.iter().map(invitation))
         .flag("hasRecoveryCode", roster.has_recovery_code)
+        .maybe("recoveryKey", roster.recovery_key.as_ref().map(|reader| hex(&reader.key)).as_ref())
+        .flag_if("recoveryKeyUnverified", roster.recovery_key.as_ref().is_some_and(|key| !key.is_verified))
         .maybe("trouble", roster.trouble.as_ref())
+}
+
+pub(super) fn owners_changed(changed: &IfPrivate<OwnersChanged>) -> String {
+    let Some(changed) = changed.get() else { return String::new() };
+    let event = Object::event("owners_changed").show("room", &changed.room);
+    peers(peers(event, "added", &changed.added), "removed", &changed.removed)
+        .flag("recovered", changed.is_recovery)
+        .text("message", &changed.message)
+        .line()
 }
 
 pub(super) fn peers(object: Object, name: &str, peers: &[PeerId]) -> Object {

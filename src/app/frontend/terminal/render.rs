@@ -49,6 +49,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
             format!("* you founded the private room {room}; to type there: /join {room}")
         }
         Event::RoomOpened(room) => format!("* a member was reached: {} is open", style.room(room)),
+        Event::OwnersChanged(changed) => format!("! {}", printable(&changed.get()?.message)),
         Event::MemberJoined { room, peer, nick } => {
             format!("* {} is in {}", label(peer, nick.as_ref(), style), style.room(room))
         }

@@ -80,10 +80,13 @@ struct MemberKeys {
     newcomers: FlatMap<PeerId, Member>,
     /// This node's own former notices first, the latest of them in front.
     forks: Vec<Fork>,
-    /// The state with the forks, if there are any. [`Access::review`] sets this and the next two.
+    /// The state with the forks, if there are any. [`Access::review`] sets this and the next three.
     merged: Option<State>,
     hold: Option<Hold>,
     names: FlatMap<PeerId, RosterName>,
+    /// The recovery code's X25519 key, as it was verified under the present owners' key, or empty. It outlasts a notice
+    /// without that key, such as one by an owner with 0.3.
+    code_seal: Vec<u8>,
 }
 
 /// What a frame has.
@@ -164,8 +167,10 @@ impl Access {
             changed: time.bits(),
             ..Member::default()
         };
-        let state = State { name: name.as_str().into(), members: vec![member], ..State::default() };
-        let draft = Draft { room: &room, epoch: 1, time, secret: &random()?, owner: &random()?, state };
+        let owner = Zeroizing::new(random()?);
+        let lineage = Lineage::new(&public(&signer(*owner)?)?).encode_to_vec();
+        let state = State { name: name.as_str().into(), members: vec![member], lineage, ..State::default() };
+        let draft = Draft { room: &room, epoch: 1, time, secret: &random()?, owner: &owner, state };
         Access::open(&draft.issue()?, own, None)
     }
 
@@ -221,8 +226,20 @@ impl Access {
             admission = Some(proof);
         }
         let ticket = ticket.filter(|_| admission.is_some());
-        let (past, (forks, merged, hold, names)) = (state.past(), Default::default());
-        let keys = MemberKeys { epoch, past, state, owner, admission, newcomers, forks, merged, hold, names };
+        let (past, (forks, merged, hold, names, code_seal)) = (state.past(), Default::default());
+        let keys = MemberKeys {
+            epoch,
+            past,
+            state,
+            owner,
+            admission,
+            newcomers,
+            forks,
+            merged,
+            hold,
+            names,
+            code_seal,
+        };
         let keys = Keys::Member(Box::new(keys));
         Ok(Access { id, lineage, owner: owner_key, revision, notice: data, ticket, spare: None, keys })
     }
@@ -333,8 +350,12 @@ impl Access {
 
     /// Keeps what the new notice may lack.
     fn replace(&mut self, mut new: Access) {
+        let has_same_owner = new.owner == self.owner;
         match (&mut new.keys, &mut self.keys) {
             (Keys::Member(new), Keys::Member(old)) => {
+                if has_same_owner {
+                    new.code_seal = std::mem::take(&mut old.code_seal);
+                }
                 for (peer, newcomer) in std::mem::take(&mut old.newcomers).iter() {
                     let mut invitations = new.state.open_invitations();
                     let is_invited = invitations.any(|invited| invited.number() == newcomer.via);

@@ -138,11 +138,29 @@ pub(super) struct CodeKeys {
 }
 
 impl CodeKeys {
+    /// The keys as 0.4 derives them, which say nothing about the room's first key.
     pub(super) fn new(code: &RecoveryCode) -> Result<Self, FrameError> {
         let keys = Derivation::new(b"warren-recovery", &Zeroizing::new([code.room, *code.seed].concat()));
         let (signer, reader): (_, Seed) = (keys.signer()?, *keys.bytes(&[b"read"])?);
         Ok(CodeKeys { key: public(&signer)?, signer, reader, seal: Party::new(&reader)?.seal_key() })
     }
+
+    /// The same keys with the reader for a room whose first key is `root`.
+    pub(super) fn bind(self, root: &[u8]) -> Result<Self, FrameError> {
+        let reader = bound_reader(&self.reader, root)?;
+        Ok(CodeKeys { reader, seal: Party::new(&reader)?.seal_key(), ..self })
+    }
+}
+
+/// The seed with which a code opens the notices of a room whose first key is `root`. A peer that claims another first key
+/// does not know the public key that follows, and so cannot make a notice that the code opens.
+pub(super) fn bound_reader(reader: &Seed, root: &[u8]) -> Result<Seed, FrameError> {
+    Ok(*Derivation::new(b"warren-root", reader).bytes(&[root])?)
+}
+
+/// Whether `seal` is the X25519 public key of a seed.
+pub(super) fn is_seal_of(seed: &Seed, seal: &[u8]) -> bool {
+    Party::new(seed).is_ok_and(|party| party.seal_key() == seal)
 }
 
 /// This node.

@@ -28,6 +28,8 @@ pub(super) struct Known {
     /// The same, but others that were asked may know a later one: until then.
     pub(super) settled: Option<Instant>,
     pub(super) sightings: Sightings,
+    /// The invitation with which the user has chosen a side in a dispute over the code, until that side is reached.
+    pub(super) choice: Option<Secret>,
 }
 
 pub(super) enum Entrance {
@@ -117,6 +119,7 @@ impl Known {
             is_confirmed: false,
             settled: None,
             sightings: Sightings::default(),
+            choice: None,
         }
     }
 
@@ -139,6 +142,24 @@ impl Known {
         match &self.entrance {
             Entrance::Open(access) => Some(access),
             Entrance::Closed(lock) => lock.former.as_deref(),
+        }
+    }
+
+    pub(super) fn last_access_mut(&mut self) -> Option<&mut Access> {
+        match &mut self.entrance {
+            Entrance::Open(access) => Some(access),
+            Entrance::Closed(lock) => lock.former.as_deref_mut(),
+        }
+    }
+
+    /// Notes an invitation as the user's choice, if the code is disputed and the invitation is from one side. An
+    /// invitation from before the dispute may stand in the configuration, and must decide nothing at the next start.
+    pub(super) fn choose(&mut self, secret: &Secret) {
+        if let Some(Access { lineage, .. }) = self.last_access()
+            && lineage.is_code_disputed()
+            && !lineage.common_keys().any(|key| secret.is_of(key))
+        {
+            self.choice = Some(secret.clone());
         }
     }
 

@@ -5,13 +5,16 @@
 //!   bytes  root        = 1;  // the first owners' key
 //!   repeated Link links = 2; // each behind the one that makes its signer known
 //!   bytes  endorsement = 3;  // by the head, over "warren-lineage:", the room, the recovery number (4 bytes, big-endian),
-//! }                          // the root and the present code's key
+//!                            // the root and the present code's key
+//!   Link   rival       = 4;  // a second link from a code that `links` replaces with another code
+//!   uint32 settled     = 5;  // only in the node's own file
+//! }
 //! message Link {
 //!   uint32 kind      = 1;  // 1 a succession, 2 a code, 3 a recovery
 //!   bytes  from      = 2;  // Ed25519 public keys
 //!   bytes  to        = 3;
 //!   uint32 number    = 4;  // of a recovery
-//!   bytes  seal      = 5;  // of a code: the X25519 key for which notices have a box
+//!   bytes  seal      = 5;  // of a code or a recovery: the code's X25519 key, for which notices have a box
 //!   bytes  signature = 6;  // by `from`, over "warren-link:", the room and the encoding without it
 //! }
 //! ```
@@ -22,16 +25,17 @@ use prost::Message as _;
 use super::{
     FrameError,
     frame::verifier,
-    keys::{CodeKeys, public},
+    keys::{CodeKeys, bound_reader, is_seal_of, public},
     limits,
 };
-use crate::base::model::invitation::secret::RoomId;
+use crate::base::model::invitation::secret::{RoomId, Seed};
 
 const SUCCESSION: u32 = 1;
 const CODE: u32 = 2;
 const RECOVERY: u32 = 3;
 
-/// A lineage that was decoded from a peer's bytes is unchecked, and only for [`Lineage::absorb`].
+/// A lineage that was decoded from a peer's bytes is unchecked, and only for [`Lineage::absorb`] and
+/// [`Lineage::adopt`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Lineage {
     #[prost(bytes = "vec", tag = "1")]
@@ -40,6 +44,12 @@ pub(super) struct Lineage {
     links: Vec<Link>,
     #[prost(bytes = "vec", tag = "3")]
     endorsement: Vec<u8>,
+    #[prost(message, optional, tag = "4")]
+    rival: Option<Link>,
+    /// How many of the first codes can no longer start a dispute at this node. The node knows at first hand which code
+    /// followed them: its user has typed that code, or has taken an invitation that vouches for it.
+    #[prost(uint32, tag = "5")]
+    settled: u32,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -53,7 +63,7 @@ pub(super) struct Link {
     #[prost(uint32, tag = "4")]
     number: u32,
     #[prost(bytes = "vec", tag = "5")]
-    pub(super) seal: Vec<u8>,
+    seal: Vec<u8>,
     #[prost(bytes = "vec", tag = "6")]
     signature: Vec<u8>,
 }
@@ -67,6 +77,11 @@ impl Lineage {
     pub(super) fn read(data: &[u8]) -> Self {
         let lineage = (data.len() <= limits::LINEAGE_BYTES).then(|| Lineage::decode(data).ok());
         lineage.flatten().filter(|lineage| lineage.links.len() <= limits::LINKS).unwrap_or_default()
+    }
+
+    /// The encoding, or nothing if a notice by `owner` says all that the lineage does.
+    pub(super) fn encode_under(&self, owner: &[u8]) -> Vec<u8> {
+        if *self == Lineage::new(owner) { Vec::new() } else { self.encode_to_vec() }
     }
 
     /// The keys whose notices count. Any number but one is a dispute.
@@ -89,6 +104,60 @@ impl Lineage {
         self.of_kind(CODE).last()
     }
 
+    /// The X25519 key that the links give for the present code. Notices are sealed only to a [`Self::verified_seal`].
+    pub(super) fn claimed_seal(&self) -> Option<&[u8]> {
+        Some(&self.self_signed_seal().or(self.code())?.seal)
+    }
+
+    /// The X25519 key of the present code, if the code or the owners' key `head` has signed it. A former owners' key is not
+    /// enough, since a removed owner can sign a link anew. `in_notices`: the keys that notices of `head` give for the code.
+    pub(super) fn verified_seal(&self, head: &[u8], in_notices: &[&[u8]]) -> Option<&[u8]> {
+        let (code, seal) = (self.code()?, self.claimed_seal()?);
+        let is_signed = self.self_signed_seal().is_some() || code.from == head || in_notices.contains(&seal);
+        (is_signed && !self.has_foreign_code()).then_some(seal)
+    }
+
+    /// Whether the code's X25519 key rests on a link by a key that never was the owners'. Nodes with 0.4 store such links.
+    pub(super) fn has_foreign_code(&self) -> bool {
+        let is_foreign = |first: &Link| self.recovery_before(&first.from).is_none();
+        self.self_signed_seal().is_none() && self.of_kind(CODE).next().is_some_and(is_foreign)
+    }
+
+    /// The first key to which the present code is bound, given the code's unbound `reader`. It is later than the root if the
+    /// code's maker did not know the room's past. `None`: the code is of 0.4, or the links give a wrong key for it.
+    pub(super) fn bound_root(&self, reader: &Seed) -> Option<&Vec<u8>> {
+        let seal = self.claimed_seal()?;
+        self.keys().find(|key| bound_reader(reader, key).is_ok_and(|bound| is_seal_of(&bound, seal)))
+    }
+
+    /// Whether a code was replaced by two different codes.
+    pub(super) fn has_rival(&self) -> bool {
+        self.rival.is_some()
+    }
+
+    /// Whether a code was replaced by two different codes, and this node cannot tell which of them is a thief's.
+    pub(super) fn is_code_disputed(&self) -> bool {
+        self.rival.as_ref().is_some_and(|rival| self.may_dispute(&rival.from))
+    }
+
+    /// The keys that the room had before its code was replaced twice. An invitation that names one of them takes no side.
+    pub(super) fn common_keys(&self) -> impl Iterator<Item = &Vec<u8>> {
+        let replaced = self.rival.as_ref().map(|rival| &rival.from);
+        let is_common = |link: &&Link| link.kind != CODE || Some(&link.from) != replaced;
+        self.keys().take(1 + self.links.iter().take_while(is_common).count())
+    }
+
+    /// From now on, the codes before the present one start no dispute at this node.
+    pub(super) fn settle(&mut self) {
+        self.settled = self.of_kind(CODE).skip(1).count() as u32;
+    }
+
+    /// What peers get. A rival that this node knows to be a thief's would only make them hold the room.
+    pub(super) fn shared(&self) -> Lineage {
+        let rival = if self.is_code_disputed() { self.rival.clone() } else { None };
+        Lineage { rival, settled: 0, ..self.clone() }
+    }
+
     /// The number of the recovery that counts, or 0.
     pub(super) fn recovery_number(&self) -> u32 {
         self.recoveries().map(|link| link.number).max().unwrap_or(0)
@@ -96,8 +165,16 @@ impl Lineage {
 
     /// The number of the last recovery before a key, or 0. `None`: the key never was the owners'.
     pub(super) fn recovery_before(&self, key: &[u8]) -> Option<u32> {
-        let starts = self.of_kind(RECOVERY).map(|link| (&link.to, link.number)).chain([(&self.root, 0)]);
-        starts.filter(|(start, _)| self.descendants(vec![start]).contains(&key)).map(|start| start.1).max()
+        match self.last_recovery(key) {
+            Some(link) => Some(link.number),
+            None => self.descendants(vec![&self.root]).contains(&key).then_some(0),
+        }
+    }
+
+    /// The last recovery from which successions lead to a key.
+    pub(super) fn last_recovery(&self, key: &[u8]) -> Option<&Link> {
+        let earlier = self.of_kind(RECOVERY).filter(|link| self.descendants(vec![&link.to]).contains(&key));
+        earlier.max_by_key(|link| link.number)
     }
 
     /// The root, and all keys to which a link leads.
@@ -107,26 +184,49 @@ impl Lineage {
 
     /// What tells two lineages apart.
     pub(super) fn signatures(&self) -> impl Iterator<Item = &Vec<u8>> {
-        self.links.iter().map(|link| &link.signature).chain([&self.endorsement])
+        let rival = self.rival.iter().filter(|rival| self.may_dispute(&rival.from));
+        self.links.iter().chain(rival).map(|link| &link.signature).chain([&self.endorsement])
     }
 
-    /// Takes over the valid links of a peer's lineage.
+    /// Takes over the links of a peer's lineage that follow from the keys that this one has.
     pub(super) fn absorb(&mut self, room: &RoomId, offered: &Lineage) {
-        offered.links.iter().for_each(|link| self.add(room, link, false));
+        offered.links.iter().chain(&offered.rival).for_each(|link| self.add(room, link, false));
         let [head] = self.heads()[..] else { return };
+        if offered.endorsement != self.endorsement
+            && is_signed(head, &self.endorsed(room), &offered.endorsement)
+        {
+            self.endorsement.clone_from(&offered.endorsement);
+        }
+    }
+
+    /// Takes over an earlier root or a first code from a lineage that `head`, the only head, has endorsed. No key and no code
+    /// of this lineage is replaced. The endorsement does not cover the code's X25519 key, so the caller has to check that.
+    pub(super) fn adopt(&mut self, room: &RoomId, head: &[u8], offered: &Lineage) {
         let is_endorsed = |lineage: &Lineage| is_signed(head, &lineage.endorsed(room), &offered.endorsement);
-        if offered.endorsement == self.endorsement {
+        let has_first_code = self.code().is_none() && offered.code().is_some();
+        if !has_first_code && offered.root == self.root || self.heads() != [head] || !is_endorsed(offered) {
             return;
         }
-        if is_endorsed(self) {
-            self.endorsement.clone_from(&offered.endorsement);
-        } else if self.code().is_none() && is_endorsed(offered) {
-            let mut whole =
-                Lineage { endorsement: offered.endorsement.clone(), ..Lineage::new(&offered.root) };
-            offered.links.iter().chain(&self.links).for_each(|link| whole.add(room, link, true));
-            if is_endorsed(&whole) && whole.heads().contains(&head) {
-                *self = whole;
+        let (root, endorsement) = (offered.root.clone(), offered.endorsement.clone());
+        let mut whole = Lineage { root, links: Vec::new(), endorsement, ..self.clone() };
+        offered.links.iter().chain(&self.links).for_each(|link| whole.add(room, link, true));
+        let keeps_all = whole.recovery_before(&self.root).is_some()
+            && (has_first_code || whole.of_kind(CODE).eq(self.of_kind(CODE)));
+        if keeps_all && is_endorsed(&whole) && whole.heads().contains(&head) {
+            *self = whole;
+            if has_first_code {
+                self.settle();
             }
+        }
+    }
+
+    /// Takes over the codes of a peer's lineage, whoever has signed the first one, if they end at a code that the user has
+    /// typed and that has made a recovery. That recovery overrules all keys before it.
+    pub(super) fn add_typed_code(&mut self, room: &RoomId, code: &[u8], offered: &Lineage) {
+        let mut whole = self.clone();
+        offered.links.iter().for_each(|link| whole.add(room, link, true));
+        if whole.recoveries().any(|link| link.from == code) {
+            *self = whole;
         }
     }
 
@@ -151,7 +251,9 @@ impl Lineage {
 
     pub(super) fn recover(&mut self, room: &RoomId, code: &CodeKeys, to: &[u8]) -> Result<(), FrameError> {
         let number = self.recovery_number().saturating_add(1);
-        self.sign(room, &code.signer, Link { kind: RECOVERY, to: to.into(), number, ..Link::default() })
+        let link = Link { kind: RECOVERY, to: to.into(), number, seal: code.seal.into(), ..Link::default() };
+        self.settle();
+        self.sign(room, &code.signer, link)
     }
 
     /// Vouches for the lineage to those that know only its head.
@@ -173,13 +275,20 @@ impl Lineage {
         if self.links.contains(link) || link.to.len() != 32 || link.seal.len() > 32 {
             return;
         }
+        if self.is_rival(link) {
+            let is_news = self.rival.is_none() || !self.is_code_disputed() && self.may_dispute(&link.from);
+            if is_news && link.is_signed(room) {
+                self.rival = Some(link.clone());
+            }
+            return;
+        }
         let may_sign = match (link.kind, self.code()) {
             (SUCCESSION, _) => self.recovery_before(&link.from).is_some(),
             (CODE, None) => is_endorsed || self.heads() == [&*link.from],
             (CODE | RECOVERY, Some(code)) => code.to == link.from,
             _ => false,
         };
-        if !may_sign || !is_signed(&link.from, &link.signed(room), &link.signature) {
+        if !may_sign || !link.is_signed(room) {
             return;
         }
         self.links.push(link.clone());
@@ -194,6 +303,23 @@ impl Lineage {
             let at = self.links.iter().rposition(is_overruled).unwrap_or(self.links.len() - 1);
             self.links.remove(at);
         }
+    }
+
+    /// Whether a link replaces a code that this lineage has replaced with another code.
+    fn is_rival(&self, link: &Link) -> bool {
+        let mut replacements = self.of_kind(CODE).skip(1);
+        link.kind == CODE && replacements.any(|known| known.from == link.from && known.to != link.to)
+    }
+
+    fn may_dispute(&self, code: &[u8]) -> bool {
+        self.of_kind(CODE).skip(self.settled as usize).any(|link| link.to == code)
+    }
+
+    /// The latest recovery in which the present code has signed its own X25519 key. Recoveries by 0.4 lack that key.
+    fn self_signed_seal(&self) -> Option<&Link> {
+        let code = &self.code()?.to;
+        let signed = self.of_kind(RECOVERY).filter(|link| link.from == *code && !link.seal.is_empty());
+        signed.max_by_key(|link| link.number)
     }
 
     /// The owners' keys since the recovery that counts.
@@ -235,6 +361,10 @@ impl Lineage {
 }
 
 impl Link {
+    fn is_signed(&self, room: &RoomId) -> bool {
+        is_signed(&self.from, &self.signed(room), &self.signature)
+    }
+
     fn signed(&self, room: &RoomId) -> Vec<u8> {
         [b"warren-link:", &room[..], &Link { signature: Vec::new(), ..self.clone() }.encode_to_vec()].concat()
     }

@@ -20,6 +20,7 @@
 //!   bytes   boxes       = 6;
 //!   fixed64 forgotten   = 7;  // the latest change among removed and closed entries that are no longer listed
 //!   bytes   code        = 8;  // the X25519 key of the recovery code, which may read
+//!   bytes   lineage     = 9;  // the Lineage that leads to `owner`; owners before 0.5 leave it out
 //! }
 //! ```
 //! Pure.
@@ -90,6 +91,8 @@ pub(super) struct State {
     pub(super) forgotten: u64,
     #[prost(bytes = "vec", tag = "8")]
     pub(super) code: Vec<u8>,
+    #[prost(bytes = "vec", tag = "9")]
+    pub(super) lineage: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

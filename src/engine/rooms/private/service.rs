@@ -39,7 +39,7 @@ use self::{
     questions::{Outcome, Questions},
 };
 use super::{
-    Access, Admission, Change, Frame, FrameError, Hold, Identity, Opened, Source,
+    Access, Admission, Change, Frame, FrameError, Hold, Identity, Opened, OwnershipChange, Source,
     access::{News, seconds},
     known::{Entrance, Known, Lock},
     limits,
@@ -88,6 +88,8 @@ pub struct PrivateRooms {
     /// That time.
     tidy: Option<Instant>,
     events: VecDeque<(Room, PrivateEvent)>,
+    /// For [`Self::next_ownership_change`].
+    ownership_changes: VecDeque<(Room, OwnershipChange)>,
     file: StateFile,
     is_unsaved: bool,
     /// Devices were seen since the file was written.
@@ -138,6 +140,7 @@ impl PrivateRooms {
             is_untidy: false,
             tidy: None,
             events: VecDeque::new(),
+            ownership_changes: VecDeque::new(),
             file,
             is_unsaved: false,
             has_sightings: false,
@@ -250,6 +253,7 @@ impl PrivateRooms {
         let is_expired = secret.expires() != 0 && secret.expires() <= seconds(time);
         if let Some((name, known)) = same {
             let name = name.clone();
+            known.choose(secret);
             match &mut known.entrance {
                 Entrance::Open(_) if is_expired => return Ok(name),
                 Entrance::Open(access) => access.add_ticket(secret.ticket(), &self.own),

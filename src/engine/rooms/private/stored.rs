@@ -94,7 +94,7 @@ pub(super) fn encode(rooms: &FlatMap<Room, Known>) -> Vec<u8> {
         let mut room = StoredRoom { name, sightings, ..StoredRoom::default() };
         if let Some(access) = known.last_access() {
             (room.notice, room.old_secrets) = (access.notice().to_vec(), access.old_secrets());
-            (room.lineage, room.forks) = (access.encode_lineage(), access.encode_forks());
+            (room.lineage, room.forks) = (access.lineage.encode_under(access.owner()), access.encode_forks());
             if let Some(ticket) = access.ticket() {
                 (room.role, room.seed) = (ticket.role as u32, ticket.seed.to_vec());
             }

@@ -250,6 +250,7 @@ impl Rooms {
     pub(super) fn poll_private(&mut self, now: Instant, cx: &mut Context<'_>) {
         self.retry_invitations(cx);
         self.privacy.keys.poll(self.clock.time(), now);
+        self.tell_of_owners();
         while let Some((room, event)) = self.privacy.keys.next_event() {
             (self.privacy.has_changed, self.privacy.is_unreviewed) = (true, true);
             self.privacy.keys.on_heard(&room, &self.local, &self.nick().clone());

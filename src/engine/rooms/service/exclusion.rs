@@ -39,6 +39,11 @@ impl Exclusion {
                 "nothing is sent in '{room}', and its members have no rights here, since two owners claim the room and one \
                  may be a thief; use 'warren recover' with the recovery code, or move to a new room"
             ),
+            Exclusion::Held(Hold::CodeDispute) => format!(
+                "nothing is sent in '{room}', and its members have no rights here, since its recovery code was replaced \
+                 twice and one of the new codes may be a thief's; to end this dispute, join with a new invitation from an \
+                 owner whom you trust, or use 'warren recover' here with the latest code"
+            ),
             Exclusion::Expired => format!(
                 "the invitation to '{room}' expired before an owner admitted this node; ask for a new one, or set \
                  the clock if it is wrong"
@@ -54,6 +59,18 @@ impl Exclusion {
             ),
         }
     }
+}
+
+/// The fault of a room whose recovery key is not verified. `is_sealed`: the notice has the room's key for that key.
+fn why_doubted(room: &Room, is_sealed: bool) -> String {
+    let harm = match is_sealed {
+        true => "a stranger may be able to read the room",
+        false => "the code does not open the room on a new machine",
+    };
+    format!(
+        "the key of the recovery code of '{room}' cannot be verified, so {harm}; to repair that, use 'warren recover \
+         {room} --new-code' on the machine of an owner"
+    )
 }
 
 impl Rooms {
@@ -95,8 +112,11 @@ impl Rooms {
 
     /// Reports the standing faults of the joined rooms, and of the clock.
     pub(crate) fn review_faults(&self) {
-        let (mut closed, mut full) = (Vec::new(), Vec::new());
+        let (mut closed, mut full, mut doubted) = (Vec::new(), Vec::new(), Vec::new());
         for room in self.order() {
+            if let Some(access) = self.privacy.keys.get(room).filter(|access| access.doubts_recovery_key()) {
+                doubted.push((room.to_string(), why_doubted(room, access.recovery_key().is_some())));
+            }
             if self.is_keyless(room) || self.privacy.keys.why_refused(room).is_some() {
                 closed.push((room.to_string(), self.privacy.why_closed(room).to_string()));
             } else if let Some(exclusion) = self.exclusion(room) {
@@ -117,6 +137,7 @@ impl Rooms {
         }
         faults!(Kind::RoomClosed).shown(self.outlet.is_read_by_person()).set_all(closed);
         faults!(Kind::RoomFull).set_all(full);
+        faults!(Kind::RecoveryKey).set_all(doubted);
         let advice = |what| {
             format!(
                 "the clock of this machine {what}; invitations, browsers and the mainline DHT need the right date"

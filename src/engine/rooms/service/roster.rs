@@ -4,13 +4,16 @@ use libp2p::PeerId;
 
 use super::{Context, Rooms};
 use crate::{
-    base::model::{Role, Room, recovery_code::RecoveryCode, roster_name::RosterName},
+    base::{
+        logs,
+        model::{Role, Room, recovery_code::RecoveryCode, roster_name::RosterName},
+    },
     engine::{
         api::{
-            Answer, Refusal,
-            roster::{Device, Roster},
+            Answer, Event, Refusal,
+            roster::{Device, OwnersChanged, Roster, if_private},
         },
-        rooms::private::FrameError,
+        rooms::private::{FrameError, OwnershipChange},
     },
 };
 
@@ -34,6 +37,28 @@ impl Rooms {
         let mut roster = self.privacy.keys.roster_after_recovery(room, code, devices, self.clock.tick())?;
         self.add_presence(&mut roster);
         Ok(roster)
+    }
+
+    pub(crate) fn is_code_bound(&self, room: &Room, code: &RecoveryCode) -> bool {
+        self.privacy.keys.is_code_bound(room, code)
+    }
+
+    /// Tells the user of each change of owners.
+    pub(super) fn tell_of_owners(&mut self) {
+        while let Some((room, change)) = self.privacy.keys.next_ownership_change() {
+            let Some(roster) = self.privacy.keys.roster(&room) else { continue };
+            self.outlet.faces().emit(match change {
+                OwnershipChange::Owners { added, removed, is_recovery } => {
+                    let changed = OwnersChanged::new(&roster, added, removed, is_recovery);
+                    logs::info!("{}", changed.message);
+                    Event::OwnersChanged(if_private(changed))
+                }
+                OwnershipChange::RivalRefused => Event::Problem(format!(
+                    "somebody has used a replaced recovery code of '{room}'; this node ignores that, but members \
+                     that report a dispute need a new invitation"
+                )),
+            });
+        }
     }
 
     fn add_presence(&self, roster: &mut Roster) {

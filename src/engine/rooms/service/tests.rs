@@ -1,7 +1,7 @@
 //! Whole nodes in virtual time: the rooms and the router of each, with real readers, on links without sockets.
 //!
 //! `WARREN_SEEDS=0..300 cargo test --lib rooms::service::tests` tries more seeds than usual. A seed gives the same run
-//! each time, but for the keys and nonces of a private room, which come from the system.
+//! each time.
 //!
 //! A rare seed fails at a limit of the design: a hole shows, and then its lines stay out of reach of all neighbours for longer than
 //! [`ORDER_PATIENCE`](crate::engine::rooms::limits::ORDER_PATIENCE). Readers are told of a gap, although the lines arrive later.

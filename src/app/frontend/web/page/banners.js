@@ -52,5 +52,6 @@ on("question", ({ text, code, yes, no, answer }) => {
 // The page asks about the DHT instead of naming its option.
 on("error", ({ error, message }) =>
   notice(message, message.includes("--mainline") ? look : error === "trouble" ? alarm : toast));
+on("owners_changed", ({ message }) => notice(message, alarm));
 on("lagged", ({ missed }) => notice(`This page was too slow and missed ${missed} events`));
 on("stopped", () => notice("The node has ended"));

@@ -41,9 +41,10 @@ const invitationOf = ({ role, name, expiresMs }) => el("div.card", el("span.line
 
 function drawMembers() {
   const { room, me } = app;
-  const { devices, invitations = [] } = room?.roster || {};
+  const { devices, invitations = [], recoveryKey, recoveryKeyUnverified } = room?.roster || {};
   list("invitations", invitations.map(invitationOf));
-  reveal({ invited: invitations.length });
+  write("recovery-key", (recoveryKeyUnverified ? "A key that is not verified" : "The recovery code") + " can also read this room.");
+  reveal({ invited: invitations.length, "recovery-key": recoveryKey });
   if (!room) return list("members", []);
   const typing = [...room.typing].filter(([, untilMs]) => untilMs > Date.now()).map(([peerId]) => peerId);
   const online = room.members.slice(0, SHOWN).map((peer) => ({ ...peer, online: true }));

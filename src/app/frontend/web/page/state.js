@@ -147,7 +147,7 @@ async function lookAtRoster(room) {
   room.faces = new Set(roster.devices.flatMap(({ person }) => person || []).map(lookOf));
 }
 
-on("room_opened member_joined member_renamed", (event) => {
+on("room_opened owners_changed member_joined member_renamed", (event) => {
   const room = rooms.get(event.room);
   if (room) room.isRosterFresh = false;
 });

@@ -10,7 +10,7 @@ use crate::{
         Nick, Role, Room, Timestamp, invitation::secret::Seed, limits::PEER_ID_END, roster_name::RosterName,
     },
     engine::{
-        api::roster::Roster,
+        api::roster::{RecoveryKey, Roster},
         rooms::private::{
             FrameError,
             keys::{CodeKeys, Derivation, Identity, KeyBytes, Party, public, random, signer},
@@ -106,6 +106,7 @@ impl Access {
     /// Whether other members would take a notice of this node.
     pub(crate) fn may_amend(&self, own: &PeerId) -> bool {
         self.head_secrets().is_some()
+            && !self.lineage.is_code_disputed()
             && self.member().is_some_and(|keys| self.lists(own) || keys.newcomers.contains_key(own))
     }
 }
@@ -201,9 +202,11 @@ impl Amendment<'_> {
         Ok(())
     }
 
-    /// The roster with the changes so far.
+    /// The roster after [`Self::recover`].
     pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, seen: &Sightings) -> Roster {
-        self.access.roster_of(room, &self.state, &Default::default(), seen)
+        let recovery_key =
+            self.lineage.claimed_seal().map(|key| RecoveryKey { key: key.into(), is_verified: true });
+        Roster { recovery_key, ..self.access.roster_of(room, &self.state, &Default::default(), seen) }
     }
 
     /// Signs, with a succession if an owner is removed or a dispute ends. `None`: there is nothing to change.
@@ -252,14 +255,18 @@ impl Amendment<'_> {
     }
 
     fn sign(self) -> Result<Option<Issued>, Denied> {
-        let Amendment { access, keys, mut state, lineage, successor, now, time, .. } = self;
+        let Amendment { access, keys, mut state, mut lineage, successor, now, time, .. } = self;
         let owner = successor.as_ref().or(keys.owner.as_ref()).ok_or(Denied::NotInvited)?;
         state.expire(seconds(now), time.bits());
         state.forget(now.back(limits::REMOVED_AGE).bits());
-        if let Some(code) = lineage.code() {
-            state.code.clone_from(&code.seal);
+        if lineage.code().is_some() {
+            state.code = lineage.verified_seal(&access.owner, &[&keys.code_seal]).unwrap_or_default().into();
         }
-        if successor.is_none() && keys.forks.is_empty() && state.is_like(&keys.state) {
+        if successor.is_none()
+            && keys.forks.is_empty()
+            && state.is_like(&keys.state)
+            && !keys.lacks_code(&lineage)
+        {
             return Ok(None);
         }
         // A peer that has lost the right to read knows the present key.
@@ -273,8 +280,19 @@ impl Amendment<'_> {
         // Each owners' key counts anew, so that nobody can use up the numbers of its successor.
         let epoch = if successor.is_some() { 0 } else { access.revision.epoch };
         let epoch = epoch.checked_add(needs_key.into()).ok_or(FrameError::Key)?;
-        let notice = Draft { room: &access.id, epoch, time, secret: &secret, owner, state }.issue()?;
-        Ok(Some(Issued { notice, lineage: lineage.encode_to_vec() }))
+        lineage.endorse(&access.id, &signer(**owner)?);
+        let knows_past = lineage.code().is_some() || keys.state.code.is_empty();
+        let lineage = lineage.shared().encode_to_vec();
+        let issue = |lineage: &[u8]| {
+            let state = State { lineage: lineage.into(), ..state.clone() };
+            Draft { room: &access.id, epoch, time, secret: &secret, owner, state }.issue()
+        };
+        let mut notice = issue(if knows_past { &lineage } else { &[] })?;
+        // A thief that fills both the roster and the lineage must not prevent its removal.
+        if notice.len() > limits::NOTICE_BYTES {
+            notice = issue(&[])?;
+        }
+        Ok(Some(Issued { notice, lineage }))
     }
 
     /// Lists a newcomer under the name that its invitation gives.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use libp2p::PeerId;
-use prost::Message as _;
 use zeroize::Zeroizing;
 
 use super::{Access, Denied, Keys, MemberKeys, Update, is_key};
@@ -52,6 +51,8 @@ pub(crate) enum Hold {
     Succession,
     /// It has two.
     Dispute,
+    /// A recovery code was replaced by two different codes.
+    CodeDispute,
 }
 
 impl Access {
@@ -92,9 +93,10 @@ impl Access {
         news: News<'_>,
         own: &Identity,
     ) -> Result<Update, Denied> {
-        let digest = self.digest();
-        self.lineage.absorb(&self.id, &Lineage::read(news.lineage));
+        let (digest, offered) = (self.digest(), Lineage::read(news.lineage));
+        self.lineage.absorb(&self.id, &offered);
         let updated = self.update(news.notice, own);
+        self.learn_past(&offered);
         if self.digest() != digest {
             self.review();
         }
@@ -115,7 +117,33 @@ impl Access {
         })
     }
 
-    /// Gives a room that was just opened its checked lineage, and its stored forks.
+    /// Takes over the first key and the code that the present notice vouches for. Returns whether the lineage reaches back
+    /// to the first key now.
+    ///
+    /// A notice has the lineage inside, where no peer can change or drop a link. Only if an older owner has written the
+    /// notice, or this node is a keeper, does the code come from the lineage that a peer has `offered`.
+    pub(in crate::engine::rooms::private) fn learn_past(&mut self, offered: &Lineage) -> bool {
+        let (signed, seal) = match self.member() {
+            Some(keys) => (Lineage::read(&keys.state.lineage), &keys.state.code[..]),
+            None => Default::default(),
+        };
+        let is_offer_sound = match offered.claimed_seal() {
+            None => true,
+            Some(_) if !signed.root.is_empty() => false,
+            Some(_) if seal.is_empty() => !offered.has_foreign_code(),
+            Some(claimed) => claimed == seal,
+        };
+        self.lineage.adopt(&self.id, &self.owner, &signed);
+        self.lineage.absorb(&self.id, &signed);
+        if is_offer_sound {
+            self.lineage.adopt(&self.id, &self.owner, offered);
+        }
+        self.lineage.absorb(&self.id, offered);
+        let root = if signed.root.is_empty() { &offered.root } else { &signed.root };
+        root.is_empty() || self.lineage.recovery_before(root).is_some()
+    }
+
+    /// Gives a room a checked lineage in place of the one that it has, and its stored forks.
     pub(in crate::engine::rooms::private) fn restore(
         &mut self,
         lineage: Lineage,
@@ -131,7 +159,7 @@ impl Access {
 
     /// For [`News::lineage`].
     pub(in crate::engine::rooms::private) fn encode_lineage(&self) -> Vec<u8> {
-        if self.lineage == Lineage::new(&self.owner) { Vec::new() } else { self.lineage.encode_to_vec() }
+        self.lineage.shared().encode_under(&self.owner)
     }
 
     /// For [`News::forks`].
@@ -151,18 +179,19 @@ impl Access {
     }
 
     /// Merges the forks into the roster, and drops those that add nothing.
-    pub(super) fn review(&mut self) {
+    pub(in crate::engine::rooms::private) fn review(&mut self) {
         let Keys::Member(keys) = &mut self.keys else { return };
         let (heads, mut merged) = (self.lineage.heads(), keys.state.clone());
         let mut unseen_heads = heads.clone();
         keys.forks.retain(|fork| {
+            // No owner would take this fork: it is of the other side of a dispute over the code.
+            let Some(recovery) = self.lineage.recovery_before(&fork.signer) else { return false };
             let before = merged.clone();
             let is_rival = fork.signer != self.owner && unseen_heads.contains(&&*fork.signer);
             unseen_heads.retain(|head| *head != fork.signer);
             match fork.signer == self.owner {
                 true => merged.merge(&fork.state),
-                false => merged
-                    .merge_removals(&fork.state, self.lineage.recovery_before(&fork.signer).unwrap_or(0)),
+                false => merged.merge_removals(&fork.state, recovery),
             }
             if is_rival {
                 merged.intersect(&fork.state);
@@ -170,7 +199,10 @@ impl Access {
             merged.merge_keys(keys.epoch.secret(), &fork.state, &*fork.secret);
             is_rival || !merged.is_like(&before)
         });
+        let seal = self.lineage.verified_seal(&self.owner, &[&keys.state.code, &keys.code_seal]);
+        keys.code_seal = seal.unwrap_or_default().into();
         keys.hold = match heads[..] {
+            _ if self.lineage.is_code_disputed() => Some(Hold::CodeDispute),
             [head] if head == self.owner => {
                 merged.members.iter().any(|member| is_exposed(member, &keys.state)).then_some(Hold::Removal)
             }
@@ -262,6 +294,14 @@ impl MemberKeys {
             }
         }
         self.names = names;
+    }
+
+    /// Whether the notice lacks the room's code, since its writer did not know the code or runs 0.3.
+    pub(super) fn lacks_code(&self, lineage: &Lineage) -> bool {
+        let is_unsealed = self.state.code.is_empty() && !self.code_seal.is_empty();
+        let is_unlisted =
+            || !self.state.lineage.is_empty() && Lineage::read(&self.state.lineage).code().is_none();
+        lineage.code().is_some() && (is_unsealed || is_unlisted())
     }
 
     /// Whether the present notice is of the only head.

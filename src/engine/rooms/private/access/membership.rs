@@ -89,7 +89,7 @@ impl Access {
                 || keys.roster().open_invitations().any(|invited| invited.has_expired(time))
                 || !keys.forks.is_empty()
                 || keys.roster().unnamed().next().is_some()
-                || keys.state.code.is_empty() && self.lineage.code().is_some_and(|code| !code.seal.is_empty())
+                || keys.lacks_code(&self.lineage)
         })
     }
 

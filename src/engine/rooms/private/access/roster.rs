@@ -9,10 +9,11 @@ use crate::{
         model::{Role, Room, roster_name::RosterName},
     },
     engine::{
-        api::roster::{Device, OpenInvitation, Roster},
+        api::roster::{Device, OpenInvitation, RecoveryKey, Roster},
         rooms::private::{
             lineage::is_signed,
             notice::{Member, State},
+            ownership::Ownership,
             sightings::Sightings,
         },
     },
@@ -65,8 +66,28 @@ impl Access {
             devices,
             invitations: invitations.collect(),
             has_recovery_code,
+            recovery_key: self.recovery_key(),
             trouble: None,
         }
+    }
+
+    /// The key that the present notice is sealed to as the recovery code's.
+    pub(crate) fn recovery_key(&self) -> Option<RecoveryKey> {
+        let keys = self.member().filter(|keys| !keys.state.code.is_empty())?;
+        Some(RecoveryKey { key: keys.state.code.clone(), is_verified: keys.state.code == keys.code_seal })
+    }
+
+    /// Whether the room has a code, and only a recovery can establish which X25519 key is that code's.
+    pub(crate) fn doubts_recovery_key(&self) -> bool {
+        let Some(keys) = self.member().filter(|keys| keys.is_undisputed()) else { return false };
+        let is_doubtful =
+            keys.code_seal.is_empty() || self.recovery_key().is_some_and(|key| !key.is_verified);
+        self.lineage.code().is_some() && is_doubtful
+    }
+
+    /// Who controls the room by the present notice. `None`: this node is a keeper.
+    pub(in crate::engine::rooms::private) fn ownership(&self) -> Option<Ownership> {
+        Some(Ownership::new(&self.member()?.state, &self.lineage, &self.owner))
     }
 
     /// Whether the roster has a peer, also as a newcomer or as removed.

@@ -28,7 +28,10 @@ fn lineage(pinned: u8, keys: impl IntoIterator<Item = u8>) -> Lineage {
 }
 
 fn absorbed(mut own: Lineage, offered: &Lineage) -> Lineage {
-    own.absorb(&ROOM, &Lineage::read(&offered.encode_to_vec()));
+    let offered = Lineage::read(&offered.encode_to_vec());
+    own.absorb(&ROOM, &offered);
+    let heads = own.heads().concat();
+    own.adopt(&ROOM, &heads, &offered);
     own
 }
 

@@ -54,10 +54,12 @@ impl State {
         }
     }
 
-    /// Removes the members that a rival does not list, and the owners that are none there.
+    /// Removes the members that a rival does not list with the same key, and the owners that are none there. This state may
+    /// be a thief's, so no entry of it counts as a later return.
     pub(in crate::engine::rooms::private) fn intersect(&mut self, rival: &State) {
         for member in &mut self.members {
-            if rival.entry(&member.peer).is_none_or(|other| member.is_owner && !other.is_owner) {
+            let differs = |other: &Member| other.seal != member.seal || member.is_owner && !other.is_owner;
+            if rival.entry(&member.peer).is_none_or(|other| other.is_removed || differs(other)) {
                 member.remove(0);
             }
         }

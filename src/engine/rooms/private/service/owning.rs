@@ -69,13 +69,13 @@ impl PrivateRooms {
 
     pub(crate) fn make_code(&mut self, name: &Room, time: Timestamp) -> Result<RecoveryCode, Refusal> {
         let access = self.owned(name)?;
-        if access.lineage.code().is_some() {
+        if access.lineage.code().is_some() || access.recovery_key().is_some() {
             return Err(Refusal::Private(format!(
                 "'{name}' has a recovery code already, and only that code can replace itself, with 'warren recover --new-code'"
             )));
         }
-        let code = new_code(access)?;
-        self.issue(name, time, &mut |amendment| amendment.set_code(&CodeKeys::new(&code)?, None))?;
+        let (code, keys) = new_code(access).map_err(refusal)?;
+        self.issue(name, time, &mut |amendment| amendment.set_code(&keys, None))?;
         Ok(code)
     }
 
@@ -108,15 +108,27 @@ impl PrivateRooms {
         time: Timestamp,
     ) -> Result<Option<RecoveryCode>, Refusal> {
         let (access, present) = self.check_code(name, code)?;
-        let next = if renews_code { Some(new_code(access)?) } else { None };
-        self.issue(name, time, &mut |amendment| {
-            let keys = CodeKeys::new(next.as_ref().unwrap_or(code))?;
-            if renews_code {
-                amendment.set_code(&keys, Some(&present))?;
+        let next = if renews_code { Some(new_code(access).map_err(refusal)?) } else { None };
+        self.issue(name, time, &mut |amendment| match &next {
+            Some((_, keys)) => {
+                amendment.set_code(keys, Some(&present))?;
+                amendment.recover(keys, devices)
             }
-            amendment.recover(&keys, devices)
+            None => amendment.recover(&present, devices),
         })?;
-        Ok(next)
+        if let Some(access) = self.rooms.get_mut(name).and_then(Known::last_access_mut) {
+            access.lineage.settle();
+            access.review();
+        }
+        Ok(next.map(|(code, _)| code))
+    }
+
+    /// Whether a code is bound to the first key of its room. A code of 0.4 is not.
+    pub(crate) fn is_code_bound(&self, name: &Room, code: &RecoveryCode) -> bool {
+        let access = self.known(name).and_then(Known::last_access);
+        access
+            .zip(CodeKeys::new(code).ok())
+            .is_some_and(|(access, keys)| access.lineage.bound_root(&keys.reader).is_some())
     }
 
     /// The roster that [`Self::recover`] would make.
@@ -152,6 +164,7 @@ impl PrivateRooms {
         self.get(name).is_some_and(|access| access.lineage.free_successions() > limits::SPARE_SUCCESSIONS)
     }
 
+    /// The keys of the room's present code. They are derived anew, so a recovery repairs a link with a wrong X25519 key.
     fn check_code(&self, name: &Room, code: &RecoveryCode) -> Result<(&Access, CodeKeys), Refusal> {
         let access =
             self.known(name).and_then(Known::last_access).ok_or_else(|| Refusal::Closed(name.clone()))?;
@@ -163,7 +176,11 @@ impl PrivateRooms {
                  member that has heard of it"
             ))
         })?;
-        Ok((access, keys))
+        if access.lineage.claimed_seal() == Some(&keys.seal) {
+            return Ok((access, keys));
+        }
+        let root = access.lineage.bound_root(&keys.reader).unwrap_or(&access.lineage.root);
+        Ok((access, keys.bind(root).map_err(|e| refusal(e.into()))?))
     }
 
     fn begin_amendment(&self, name: &Room, time: Timestamp) -> Result<(&Known, Amendment<'_>), Refusal> {
@@ -190,8 +207,10 @@ impl PrivateRooms {
     }
 }
 
-fn new_code(access: &Access) -> Result<RecoveryCode, Refusal> {
-    Ok(RecoveryCode { room: *access.id(), seed: random::<16>().map_err(|e| refusal(e.into()))?.into() })
+fn new_code(access: &Access) -> Result<(RecoveryCode, CodeKeys), Denied> {
+    let code = RecoveryCode { room: *access.id(), seed: random::<16>()?.into() };
+    let keys = CodeKeys::new(&code)?.bind(&access.lineage.root)?;
+    Ok((code, keys))
 }
 
 fn refusal(denied: Denied) -> Refusal {

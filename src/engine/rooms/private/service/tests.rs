@@ -1,11 +1,14 @@
 //! Owners that are apart, thieves and recoveries, among the services of several nodes in virtual time.
 
+mod codes;
 mod family;
+mod forger;
+mod forgeries;
 mod stories;
 
 use self::family::{Family, room};
 use super::*;
-use crate::base::model::Role;
+use crate::{base::model::Role, engine::rooms::private::lineage::Lineage};
 
 const LAPTOP: usize = 0;
 const PI: usize = 1;

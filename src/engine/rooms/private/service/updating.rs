@@ -3,15 +3,16 @@
 use super::{PrivateEvent, PrivateRooms};
 use crate::{
     base::{
-        logs,
-        model::{Role, Room, Secret, Timestamp},
+        features, logs,
+        model::{Role, Room, Secret, Timestamp, invitation::secret::Ticket},
     },
     engine::rooms::private::{
-        Access, Denied, Identity, Update,
+        Access, Denied, Identity, OwnershipChange, Update,
         access::{News, seconds},
-        known::{Entrance, Lock},
+        keys::{bound_reader, is_seal_of},
+        known::{Entrance, Known, Lock},
         lineage::Lineage,
-        notice::Notice,
+        notice::{Notice, Revision},
     },
 };
 
@@ -27,28 +28,63 @@ impl PrivateRooms {
         }
     }
 
+    /// The next change of a room's owners of which the user has not been told.
+    pub(crate) fn next_ownership_change(&mut self) -> Option<(Room, OwnershipChange)> {
+        if features::PRIVATE.is_built { self.ownership_changes.pop_front() } else { None }
+    }
+
     /// Takes over what is new of a room. `None`: nothing is.
     pub(super) fn update(&mut self, name: &Room, news: News<'_>) -> Option<PrivateEvent> {
         let known = self.rooms.get_mut(name)?;
-        match &mut known.entrance {
-            Entrance::Open(access) => match access.receive(news, &self.own) {
+        let before = known.last_access().and_then(Access::ownership);
+        let chosen = known.follow_choice(news, &self.own);
+        let mut event = known.receive(name, news, &self.own).or(chosen);
+        if let (Some(before), Some(after)) = (before, known.access().and_then(Access::ownership)) {
+            for change in after.changes_since(&before) {
+                self.ownership_changes.push_back((name.clone(), change));
+                event.get_or_insert(PrivateEvent::Changed);
+            }
+        }
+        event
+    }
+}
+
+impl Known {
+    /// Ends a dispute over the code if the news are of the side that the user has chosen: this node takes the lineage that a
+    /// newcomer with that invitation would take.
+    fn follow_choice(&mut self, news: News<'_>, own: &Identity) -> Option<PrivateEvent> {
+        let mut lock = Lock::new(self.choice.clone()?, Revision::default());
+        let mut lineage = lock.open(news, own).ok()?.lineage;
+        let access = self.last_access_mut()?;
+        lineage.absorb(access.id(), &access.lineage);
+        if lineage.is_code_disputed() || !lineage.has_rival() {
+            return None;
+        }
+        access.restore(lineage, &[], own);
+        self.choice = None;
+        Some(PrivateEvent::Changed)
+    }
+
+    fn receive(&mut self, name: &Room, news: News<'_>, own: &Identity) -> Option<PrivateEvent> {
+        match &mut self.entrance {
+            Entrance::Open(access) => match access.receive(news, own) {
                 Ok(Update::Nothing) => None,
                 Ok(Update::State) => Some(PrivateEvent::Changed),
                 Ok(Update::Key) => Some(PrivateEvent::NewKey),
                 Err(_) => {
                     let lock = Lock::after(access, &Notice::read(news.notice)?);
                     let why = lock.why(name);
-                    let open = std::mem::replace(&mut known.entrance, Entrance::Closed(lock));
-                    if let (Entrance::Open(access), Entrance::Closed(lock)) = (open, &mut known.entrance) {
+                    let open = std::mem::replace(&mut self.entrance, Entrance::Closed(lock));
+                    if let (Entrance::Open(access), Entrance::Closed(lock)) = (open, &mut self.entrance) {
                         (lock.former, lock.notice) = (Some(access), Some(news.notice.into()));
                     }
-                    (known.is_confirmed, known.settled) = (false, None);
+                    (self.is_confirmed, self.settled) = (false, None);
                     Some(PrivateEvent::Closed(why))
                 }
             },
-            Entrance::Closed(lock) => match lock.open(news, &self.own) {
+            Entrance::Closed(lock) => match lock.open(news, own) {
                 Ok(access) => {
-                    known.entrance = Entrance::Open(access);
+                    self.entrance = Entrance::Open(access);
                     Some(PrivateEvent::Opened)
                 }
                 Err(Denied::NotInvited) => Some(PrivateEvent::Closed(lock.why(name))),
@@ -105,21 +141,24 @@ impl Lock {
         let offered = Lineage::read(news.lineage);
         let named =
             offered.keys().chain([&notice.owner]).find(|key| self.secret.is_of(key)).ok_or(Denied::Forged)?;
-        // A code names no owners' key. Its holder sees the roster before it acts, and writes nothing until then.
-        let mut lineage = Lineage::new(if self.is_of_code() { &offered.root } else { named });
+        let (root, ticket) =
+            if self.is_of_code() { self.trust_by_code(&offered)? } else { (named, self.secret.ticket()) };
+        let mut lineage = Lineage::new(root);
         lineage.absorb(&self.secret.room, &offered);
-        // Without the room's past, this node would know no code. A peer in a dispute may lack the endorsement for that.
-        let is_whole = [named, &offered.root]
-            .iter()
-            .all(|wanted| wanted.is_empty() || lineage.keys().any(|key| key == *wanted));
-        if !is_whole || !lineage.heads().contains(&&*notice.owner) {
+        if self.is_of_code() {
+            lineage.add_typed_code(&self.secret.room, named, &offered);
+        }
+        if !lineage.heads().contains(&&*notice.owner) {
             return Err(Denied::Forged);
         }
         let revision = notice.revision();
-        match Access::open(news.notice, own, Some(self.secret.ticket())) {
+        match Access::open(news.notice, own, Some(ticket)) {
             Ok(mut access) => {
-                access.restore(lineage, &[], own);
-                Ok(Box::new(access))
+                access.lineage = lineage;
+                // Without the room's past, this node would know no code. A peer in a dispute may be unable to prove it.
+                let is_whole = access.learn_past(&offered) && access.lineage.keys().any(|key| key == named);
+                access.review();
+                if is_whole { Ok(Box::new(access)) } else { Err(Denied::Forged) }
             }
             // The peer does not know yet that this node is invited.
             Err(_) if seconds(Timestamp::from_bits(revision.time)) < self.secret.issued => {
@@ -132,5 +171,18 @@ impl Lock {
                 Err(Denied::NotInvited)
             }
         }
+    }
+
+    /// The first key that the holder of a recovery code trusts, and the ticket with which the code opens notices.
+    fn trust_by_code<'a>(&self, offered: &'a Lineage) -> Result<(&'a Vec<u8>, Ticket), Denied> {
+        let ticket = self.secret.ticket();
+        if let Some(root) = offered.bound_root(&ticket.seed) {
+            return Ok((root, Ticket { seed: bound_reader(&ticket.seed, root)?, ..ticket }));
+        }
+        // A code of 0.4 names no first key. Its holder sees the roster before it acts, and writes nothing until then.
+        let is_unbound = offered.claimed_seal().is_some_and(|seal| is_seal_of(&ticket.seed, seal));
+        // The notice will not open, and the user is told why.
+        let is_replaced = offered.code().is_some_and(|code| !self.secret.is_of(&code.to));
+        if is_unbound || is_replaced { Ok((&offered.root, ticket)) } else { Err(Denied::Forged) }
     }
 }

@@ -14,7 +14,7 @@ use super::{
     pipe::{Shared, Stream},
 };
 use crate::{
-    base::{files::TestDir, model::Room},
+    base::{files::TestDir, model::Room, random},
     engine::rooms::{clock::PersistentClock, limits},
     net::{gossip::limits::DEAD_LINK, limits::YAMUX_WINDOW, transport::limits::TCP_UNACKED},
 };
@@ -107,6 +107,7 @@ pub(super) fn room() -> Room {
 impl Network {
     /// Members of a room with their budgets, which have had some seconds to meet.
     pub(super) fn new(budgets: &[usize], links: &[[usize; 2]], is_private: bool) -> Self {
+        random::seed(fastrand::get_seed());
         let now = Instant::now() + Duration::from_secs(3600);
         let machines = budgets.iter().map(|keep_bytes| Machine::new(*keep_bytes, now)).collect();
         let link = |ends: &[usize; 2]| Link {

@@ -2,9 +2,19 @@
 
 use std::sync::Arc;
 
-use super::*;
+use super::{
+    forger::{Forger, Sent},
+    *,
+};
 use crate::{
-    base::model::recovery_code::RecoveryCode, engine::rooms::private::stored,
+    base::model::recovery_code::RecoveryCode,
+    engine::rooms::private::{
+        boxes::BoxContent,
+        epoch::Epoch,
+        keys::{KeyBytes, Party},
+        notice::{Notice, State},
+        stored,
+    },
     net::protocols::streams::Behaviour,
 };
 
@@ -26,28 +36,51 @@ pub(super) fn room() -> Room {
     "family".parse().expect("a name")
 }
 
-fn node(key: &Keypair) -> PrivateRooms {
+pub(super) fn node(key: &Keypair) -> PrivateRooms {
     let streams = Streams::new(Behaviour::default().control(), Arc::default());
     let mut node = PrivateRooms::from_settings(&Settings::in_memory(0), key, &streams);
     node.stay_in_memory();
     node
 }
 
+/// The room's key and the state in a member's notice.
+pub(super) fn unseal(access: &Access, own: &Identity) -> (KeyBytes, State) {
+    let notice = Notice::read(access.notice()).unwrap();
+    let party =
+        access.ticket().map_or_else(|| Party::of_member(own, access.id()), |ticket| Party::new(&ticket.seed));
+    let secret = notice.open(BoxContent::Epoch, &party.unwrap().seal).unwrap();
+    (secret, notice.state(&Epoch::new(&secret).unwrap()).unwrap())
+}
+
 impl Family {
     pub(super) fn new(guests: &[Role]) -> Self {
+        let mut family = Family::founded();
+        let time = family.time(0);
+        family.code = family.nodes[0].make_code(&room(), time).expect("the first code");
+        family.with(guests)
+    }
+
+    pub(super) fn without_code(guests: &[Role]) -> Self {
+        Family::founded().with(guests)
+    }
+
+    fn founded() -> Self {
         let ((nodes, secrets, sides, clocks), now) = (Default::default(), Instant::now());
         let code = RecoveryCode { room: [0; 16], seed: [0; 16].into() };
         let mut family = Family { nodes, secrets, sides, clocks, code, began: now, now };
         family.add_node();
         let time = family.time(0);
         family.nodes[0].found_room(&room(), time).expect("a new room");
-        family.code = family.nodes[0].make_code(&room(), time).expect("the first code");
-        family.join(0);
-        for role in guests {
-            family.invite(0, *role, None);
-        }
-        family.settle();
         family
+    }
+
+    fn with(mut self, guests: &[Role]) -> Self {
+        self.join(0);
+        for role in guests {
+            self.invite(0, *role, None);
+        }
+        self.settle();
+        self
     }
 
     pub(super) fn add_node(&mut self) -> usize {
@@ -99,6 +132,27 @@ impl Family {
             [removed, kept].map(|all| all.iter().map(|at| self.peer(*at)).collect::<Vec<_>>());
         let time = self.time(at);
         self.nodes[at].recover(&room(), &self.code, [&removed, &kept], false, time).expect("the code");
+    }
+
+    /// Recovers the room with a new code, and returns that code.
+    pub(super) fn renew(&mut self, at: usize) -> RecoveryCode {
+        let time = self.time(at);
+        self.nodes[at].recover(&room(), &self.code, [&[], &[]], true, time).unwrap().unwrap()
+    }
+
+    /// What a member sends to a peer that lacks it, and the state inside.
+    pub(super) fn sent(&self, at: usize) -> (Sent, State) {
+        let access = self.access(at).unwrap();
+        let sent =
+            Sent { notice: access.notice().to_vec(), lineage: access.encode_lineage(), from: self.peer(at) };
+        (sent, unseal(access, &self.nodes[at].own).1)
+    }
+
+    /// A node as a forger. It has the founder's owners' key if it is an owner under that key.
+    pub(super) fn forger(&self, at: usize) -> Forger {
+        let (room, sent) = (self.code.room, self.sent(0));
+        let owner = sent.1.owner_secret(&Party::of_member(&self.nodes[at].own, &room).unwrap().seal);
+        Forger { room, peer: self.peer(at), secrets: owner.into_iter().collect(), past: vec![sent] }
     }
 
     pub(super) fn backup(&self, at: usize) -> Vec<u8> {

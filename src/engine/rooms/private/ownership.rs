@@ -1,0 +1,58 @@
+//! Who controls a room, and what its members are told when that changes. Pure.
+
+use libp2p::PeerId;
+
+use super::{lineage::Lineage, notice::State};
+
+/// The owners of a room at one moment.
+pub(super) struct Ownership {
+    owners: Vec<PeerId>,
+    /// The owners' key that the last recovery before the notice has made. `None`: there was no recovery.
+    recovery: Option<Vec<u8>>,
+    /// A node that lacks the room's past learns of old recoveries later, and those are no news.
+    knows_code: bool,
+    /// A replaced code has named a second successor, and this node knows that to be a thief's.
+    has_refused_rival: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum OwnershipChange {
+    Owners {
+        added: Vec<PeerId>,
+        removed: Vec<PeerId>,
+        /// The recovery code has made the change. Both lists can be empty then.
+        is_recovery: bool,
+    },
+    /// Somebody has used a replaced code. This node goes on, but other members may hold the room.
+    RivalRefused,
+}
+
+impl Ownership {
+    /// `signer`: the owners' key that has signed `state`.
+    pub(super) fn new(state: &State, lineage: &Lineage, signer: &[u8]) -> Self {
+        let owners = state.all_present().filter(|member| member.is_owner);
+        Ownership {
+            owners: owners.filter_map(|owner| PeerId::from_bytes(&owner.peer).ok()).collect(),
+            recovery: lineage.last_recovery(signer).map(|link| link.to.clone()),
+            knows_code: lineage.code().is_some() || state.code.is_empty(),
+            has_refused_rival: lineage.has_rival() && !lineage.is_code_disputed(),
+        }
+    }
+
+    pub(super) fn changes_since(&self, before: &Ownership) -> Vec<OwnershipChange> {
+        let (added, removed) = (self.owners_not_in(before), before.owners_not_in(self));
+        let is_recovery = before.knows_code && self.recovery.is_some() && self.recovery != before.recovery;
+        let mut changes = Vec::new();
+        if is_recovery || !added.is_empty() || !removed.is_empty() {
+            changes.push(OwnershipChange::Owners { added, removed, is_recovery });
+        }
+        if self.has_refused_rival && !before.has_refused_rival {
+            changes.push(OwnershipChange::RivalRefused);
+        }
+        changes
+    }
+
+    fn owners_not_in(&self, other: &Ownership) -> Vec<PeerId> {
+        self.owners.iter().filter(|owner| !other.owners.contains(owner)).copied().collect()
+    }
+}

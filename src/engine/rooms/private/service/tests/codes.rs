@@ -1,0 +1,198 @@
+//! Recovery codes: wrong links, replaced codes, and rooms as 0.4 has left them.
+
+use prost::Message as _;
+
+use super::{
+    forger::{INTRUDER, Sent, intruder, key_of},
+    *,
+};
+use crate::engine::rooms::private::{
+    keys::{CodeKeys, signer},
+    notice::State,
+};
+
+/// The founder's notice as 0.4 writes it: without the lineage, and sealed to `code`.
+fn old_notice(family: &Family, code: &[u8]) -> Vec<u8> {
+    let (forger, state) = (family.forger(LAPTOP), family.sent(LAPTOP).1);
+    forger.notice(State { lineage: Vec::new(), code: code.into(), ..state }, forger.secrets[0]).encode()
+}
+
+fn access_mut(family: &mut Family, at: usize) -> &mut Access {
+    family.nodes[at].rooms.get_mut(&room()).and_then(Known::last_access_mut).unwrap()
+}
+
+fn machine_with_code(family: &mut Family) -> usize {
+    let (new, code) = (family.add_node(), family.code.clone());
+    family.nodes[new].open_by_code(&room(), &code).unwrap();
+    family.join(new);
+    new
+}
+
+fn changes(family: &mut Family, at: usize) -> Vec<OwnershipChange> {
+    std::iter::from_fn(|| Some(family.nodes[at].next_ownership_change()?.1)).collect()
+}
+
+/// `PI` has replaced the code while `BOB` was away, and a thief has replaced it at `BOB`. Returns the thief, too.
+fn replaced_twice() -> (Family, usize) {
+    let mut family = family();
+    let thief = machine_with_code(&mut family);
+    family.part(&[BOB, thief]);
+    family.renew(thief);
+    family.code = family.renew(PI);
+    family.settle();
+    family.part(&[]);
+    (family, thief)
+}
+
+#[test]
+fn a_new_owner_takes_no_wrong_seal_beside_a_notice_of_0_4() {
+    let mut family = family();
+    let forger = family.forger(LAPTOP);
+    for secret in [INTRUDER, [67; 32]] {
+        let guest = family.invite(LAPTOP, Role::Owner, None).unwrap();
+        let (sent, state) = family.sent(LAPTOP);
+        let notice = old_notice(&family, if secret == INTRUDER { &state.code } else { &[] });
+        let lineage = forger.with_wrong_seal(&sent.lineage, secret);
+        family.nodes[guest].update(&room(), Sent { notice, lineage, ..sent }.news());
+        assert!(family.access(guest).unwrap().lineage.code().is_none());
+        family.nodes[guest].update(&room(), sent.news());
+        family.remove(guest, LAPTOP);
+        assert_eq!(family.sent(guest).1.code, state.code);
+    }
+}
+
+#[test]
+fn a_room_that_0_4_has_sealed_to_a_wrong_key_is_doubted_until_a_recovery() {
+    let mut family = family();
+    let (sent, wrong) = (family.sent(LAPTOP).0, intruder().seal_key());
+    let lineage = family.forger(LAPTOP).with_wrong_seal(&sent.lineage, INTRUDER);
+    let notice = old_notice(&family, &wrong);
+    access_mut(&mut family, PI).lineage = Lineage::read(&lineage);
+    let poisoned = Sent { notice, lineage, ..sent };
+    for at in [PI, BOB] {
+        family.nodes[at].update(&room(), poisoned.news());
+        family.restore(at, &family.backup(at));
+        let key = family.nodes[at].roster(&room()).unwrap().recovery_key.unwrap();
+        assert!(family.access(at).unwrap().doubts_recovery_key() && key.key == wrong && !key.is_verified);
+    }
+    family.revoke(PI);
+    assert_eq!(family.sent(PI).1.code, [0u8; 0], "no further notice is sealed to the wrong key");
+    family.recover(PI, &[], &[]);
+    let (guest, new) = (family.invite(PI, Role::Member, None).unwrap(), machine_with_code(&mut family));
+    family.part(&[PI, guest, new]);
+    family.recover(new, &[], &[]);
+    family.part(&[]);
+    family.assert_together(&[LAPTOP, PI, BOB, EVE, KEEPER, guest, new]);
+    assert!((0..=new).all(|at| !family.access(at).unwrap().doubts_recovery_key()));
+}
+
+#[test]
+fn a_code_opens_no_room_with_another_first_key_unless_it_is_of_0_4() {
+    let mut family = family();
+    let (forger, (sent, state)) = (family.forger(LAPTOP), family.sent(LAPTOP));
+    let old = || CodeKeys::new(&family.code).unwrap();
+    let (bound, seal) = (old().bind(&key_of(forger.secrets[0])).unwrap(), old().seal);
+    let wrong = CodeKeys { seal: intruder().seal_key(), ..old() };
+    for (code, keys, opens) in [(bound.seal, bound, false), (seal, wrong, false), (seal, old(), true)] {
+        let mut lineage = Lineage::new(&key_of(INTRUDER));
+        lineage.set_code(&forger.room, &intruder().signer, &keys).unwrap();
+        let state = State { code: code.into(), lineage: Vec::new(), ..state.clone() };
+        let (notice, lineage) = (forger.notice(state, INTRUDER).encode(), lineage.encode_to_vec());
+        let new = machine_with_code(&mut family);
+        family.nodes[new].update(&room(), Sent { notice, lineage, ..sent }.news());
+        assert_eq!(family.access(new).is_some(), opens);
+        assert!(!family.nodes[new].is_code_bound(&room(), &family.code));
+    }
+    assert!(family.nodes[BOB].is_code_bound(&room(), &family.code));
+}
+
+#[test]
+fn two_links_from_one_code_are_a_dispute_that_an_invitation_or_the_latest_code_ends() {
+    let (mut family, thief) = replaced_twice();
+    let time = family.time(PI);
+    let old = family.secrets[BOB].clone().unwrap();
+    family.restore(BOB, &family.backup(BOB));
+    family.nodes[BOB].redeem(&room(), &old, time).unwrap();
+    family.settle();
+    for at in [LAPTOP, BOB, EVE] {
+        let access = family.access(at).unwrap();
+        assert!(access.hold() == Some(Hold::CodeDispute) && !access.grants(&family.peer(thief)));
+    }
+    assert_eq!(changes(&mut family, PI).pop(), Some(OwnershipChange::RivalRefused));
+    family.recover(LAPTOP, &[], &[]);
+    family.settle();
+    let secret = family.nodes[PI].invite_to(&room(), Role::Member, time).unwrap();
+    for at in [BOB, EVE] {
+        family.nodes[at].redeem(&room(), &secret, time).unwrap();
+    }
+    family.settle();
+    for at in [LAPTOP, PI, BOB, EVE] {
+        family.restore(at, &family.backup(at));
+        family.settle();
+        let frame = family.frame(at).expect("it writes again, although the thief is connected");
+        let reads = |other: usize| family.nodes[other].read(&room(), &frame, Source::Topic).is_ok();
+        assert!(reads(PI) && !reads(thief));
+    }
+}
+
+#[test]
+fn a_replaced_code_does_not_stop_a_member_that_has_joined_since() {
+    let (mut family, _) = replaced_twice();
+    let guest = family.invite(PI, Role::Member, None).unwrap();
+    family.settle();
+    assert!(family.frame(guest).is_some() && family.access(PI).unwrap().lists(&family.peer(guest)));
+}
+
+#[test]
+fn a_code_that_is_made_after_or_during_a_succession_reaches_all_and_keeps_no_newcomer_out() {
+    for maker in [PI, BOB] {
+        let mut family = Family::without_code(&[Role::Owner, Role::Owner]);
+        family.remove(PI, LAPTOP);
+        let time = family.time(maker);
+        family.code = family.nodes[maker].make_code(&room(), time).unwrap();
+        family.settle();
+        let guest = family.invite(PI, Role::Member, None).unwrap();
+        family.settle();
+        // The removed laptop could have signed the link that was made under the former key.
+        assert_eq!(family.access(guest).unwrap().doubts_recovery_key(), maker == BOB);
+        family.recover(guest, &[], &[]);
+        family.settle();
+        family.assert_together(&[PI, BOB, guest]);
+    }
+}
+
+#[test]
+fn the_end_of_a_dispute_takes_neither_a_thief_nor_its_key_from_the_thiefs_roster() {
+    let mut family = Family::new(&[Role::Owner, Role::Owner, Role::Member]);
+    let (forger, (sent, mut state)) = (family.forger(LAPTOP), family.sent(LAPTOP));
+    let returned = state.entry_mut(&forger.peer.to_bytes()).unwrap();
+    (returned.via, returned.changed) = (7, 1 << 62);
+    state.entry_mut(&family.peer(EVE).to_bytes()).unwrap().seal = intruder().seal_key().into();
+    let mut lineage = Lineage::read(&sent.lineage);
+    lineage.succeed(&forger.room, &signer(forger.secrets[0]).unwrap(), &key_of(INTRUDER)).unwrap();
+    let (notice, lineage) = (forger.notice(state, INTRUDER).encode(), lineage.encode_to_vec());
+    family.remove(PI, LAPTOP);
+    family.nodes[BOB].update(&room(), Sent { notice, lineage, ..sent }.news());
+    family.settle();
+    assert!(family.sent(PI).1.readers().all(|key| *key != intruder().seal_key()));
+    family.assert_together(&[PI, BOB]);
+}
+
+#[test]
+fn a_member_is_told_once_of_each_change_of_owners_also_after_an_absence() {
+    let mut family = family();
+    family.part(&[BOB]);
+    let new = machine_with_code(&mut family);
+    family.settle();
+    family.recover(new, &[LAPTOP], &[]);
+    family.restore(BOB, &family.backup(BOB));
+    family.part(&[]);
+    let [laptop, pi, machine] = [LAPTOP, PI, new].map(|at| vec![family.peer(at)]);
+    let owners = |added, removed, is_recovery| [OwnershipChange::Owners { added, removed, is_recovery }];
+    assert_eq!(changes(&mut family, BOB), owners(machine, laptop, true));
+    family.remove(new, EVE);
+    family.settle();
+    family.remove(new, PI);
+    family.settle();
+    assert_eq!(changes(&mut family, BOB), owners(vec![], pi, false));
+}
