@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EMPTY, base64url, bigEndian, concat, delimited, fromBase58, hex, littleEndian } from "./src/bytes.js";
 import { Client } from "./src/client.js";
+import { Events } from "./src/face/events.js";
 import { agreement, cipher, derive, hash, identity, signer } from "./src/keys.js";
 import * as limits from "./src/limits.js";
 import { answer } from "./src/rooms/notices.js";
@@ -35,11 +36,15 @@ function noticeOf(owner, epoch, removed, past = []) {
   return concat(unsigned, field(8, owner.sign(concat("warren-notice:", unsigned))));
 }
 
+function invitationBy(owner) {
+  const bytes = concat([1], bigEndian(Math.floor(Date.now() / 1000), 4), ROOM, SEED, hash(owner.key).subarray(0, 14));
+  return "warren:family?p#" + base64url(concat(bytes, hash(bytes).subarray(0, 3)));
+}
+
 /** Bob's page, with an invitation that names `owner`. */
 function page(owner = first, lineage = EMPTY, opens = true) {
   const client = new Client(bob.secret, () => {});
-  const bytes = concat([1], bigEndian(Math.floor(Date.now() / 1000), 4), ROOM, SEED, hash(owner.key).subarray(0, 14));
-  const room = client.join("warren:family?p#" + base64url(concat(bytes, hash(bytes).subarray(0, 3))));
+  const room = client.join(invitationBy(owner));
   const hear = (notice, ...links) => room.onNews({ notice, lineage: lineageOf(...links) }, ada.peer);
   room.onNews({ notice: noticeOf(owner, 1), lineage });
   assert.equal(Boolean(room.topic), opens);
@@ -100,6 +105,29 @@ test("a newcomer takes only the past that its invitation's key has endorsed", ()
   const pastWith = (key) => lineageOf(link(CODE, first, key), link(SUCCESSION, first, second), endorsement);
   assert.equal(page(second, pastWith(code)).access.lineage.code, hex(code.key));
   assert.equal(page(second, pastWith(thief), false).access.lineage.code, undefined);
+});
+
+test("two links from one code hold the room over a reload, until a new invitation chooses a side", () => {
+  const [renewed, stolen] = ["renewed", "stolen"].map((word) => signer(hash(word)));
+  const sideOf = (next, head) => [link(CODE, first, code), link(CODE, code, next), link(RECOVERY, next, head, 1),
+    field(3, head.sign(concat("warren-lineage:", ROOM, bigEndian(1, 4), first.key, next.key)))];
+  const { client, access, hear } = page();
+  const hearBoth = () => [[stolen, thief], [renewed, second], [stolen, thief]].forEach(([next, head]) => hear(noticeOf(head, 1), ...sideOf(next, head)));
+  hearBoth();
+  client.join(invitationBy(first));
+  hearBoth();
+  assert.equal(reloaded(client).room.access.hold, "code");
+  client.join(invitationBy(second));
+  hearBoth();
+  assert.deepEqual([reloaded(client).room.access.hold, access.lineage.heads], [undefined, [hex(second.key)]]);
+});
+
+test("the page tells of a recovery and of a removed owner, once", () => {
+  const { client, hear } = page(first, lineageOf(link(CODE, first, code))), events = new Events(client);
+  const told = () => [...events.take(Date.now())].filter(({ event }) => event === "owners_changed");
+  assert.deepEqual(told(), []);
+  hear(noticeOf(second, 1, ada), link(RECOVERY, code, second, 1));
+  assert.deepEqual([...told(), ...told()].map(({ removed, recovered }) => [removed, recovered]), [[[ada.peer], true]]);
 });
 
 test("a fork counts only from a member and by a key of the room", () => {

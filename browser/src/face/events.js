@@ -4,6 +4,7 @@ import { base64url, hex } from "../bytes.js";
 import * as limits from "../limits.js";
 import { ACTION, ATTACHMENT, shownMs } from "../rooms/envelope.js";
 import { DELETED, readReply } from "../rooms/revisions.js";
+import { ownersChanged } from "./roster.js";
 
 /**
  * @typedef {import("../../../src/app/frontend/web/page/backend.js").Fields} Fields
@@ -16,6 +17,7 @@ import { DELETED, readReply } from "../rooms/revisions.js";
  * @property {Map<string, string | undefined>} members
  * @property {number} since When the page entered it.
  * @property {number | undefined} changes Of its roster and its hold.
+ * @property {import("./roster.js").Ownership | undefined} ownership
  * @property {number} closedNote When to say that it has not opened.
  */
 
@@ -66,6 +68,7 @@ const newTold = (room, now) => ({
   members: new Map(),
   since: now,
   changes: room.access?.changes,
+  ownership: room.access?.ownership,
   closedNote: now + limits.ARRIVAL,
 });
 
@@ -98,6 +101,9 @@ export class Events {
       this.#told.set(room, told);
       if (room.topic && told.changes !== room.access?.changes) yield { event: "room_opened", room: room.name };
       told.changes = room.access?.changes;
+      const ownership = room.access?.ownership, changed = ownership && told.ownership && ownersChanged(room.name, told.ownership, ownership);
+      told.ownership = ownership ?? told.ownership;
+      if (changed) yield changed;
       if (room.topic || room.access?.isRefused) told.closedNote = Infinity;
       if (now >= told.closedNote) {
         told.closedNote = Infinity;

@@ -50,6 +50,8 @@ const State = message({
   past: [4, repeated(hexBytes)],
   sender: [5, bytes],
   forgotten: [7, fixed64],
+  code: [8, hexBytes],
+  lineage: [9, bytes],
 });
 const Admission = message({ invitation: [1, fixed32], seal: [2, bytes], signature: [3, bytes] });
 const Letter = message({ data: [1, bytes], admission: [2, Admission] });
@@ -64,6 +66,8 @@ const Frame = message({
 
 const party = (seed) => ({ signer: signer(derive("warren-party", seed, "sign")), seal: agreement(derive("warren-party", seed, "seal")) });
 const signedFrame = (topic, { time, salt, sealed, keep }) => concat("warren-frame:", topic, bigEndian(time, 8), salt, sealed, [Number(keep)]);
+
+const names = ({ owner }, key) => equal(hash(fromHex(key)).subarray(0, owner.length), owner);
 
 /** Positive if the first one is newer. */
 export const compareRevisions = (a, b) => a.epoch - b.epoch || Number(a.time - b.time) || compare(a.sender, b.sender);
@@ -116,6 +120,8 @@ export class Access {
   #forks = [];
   /** For the peers that have spoken by an invitation, its key. */
   #admitted = new Map();
+  /** The invitation with which the user has chosen a side in a dispute over the code. */
+  #choice;
   #epoch;
   #past = [];
   #own;
@@ -134,6 +140,7 @@ export class Access {
 
   /** Takes another invitation. A former member can forge one, so it is used only when a notice has a box for it. */
   offer(secret) {
+    if (this.lineage.isCodeDisputed && !this.lineage.commonKeys.some((key) => names(secret, key))) this.#choice = secret;
     if (this.secrets.some(({ word }) => word === secret.word)) return;
     if (this.secrets.push(secret) > limits.SECRETS) this.secrets.splice(1, 1);
     if (this.notice.length) this.#adopt(this.#read(this.notice));
@@ -150,8 +157,9 @@ export class Access {
 
   /** Two peers with the same digest have no lineage and no fork to tell each other. */
   get digest() {
-    const { links, endorsement } = this.lineage, senders = this.#forks.map(({ state }) => state.sender);
-    const hashes = [...links.map(({ signature }) => signature), endorsement, ...senders, fromHex(this.#owner)].map((part) => hash(part));
+    const { links, rival, endorsement } = this.lineage.shared, senders = this.#forks.map(({ state }) => state.sender);
+    const signatures = links.concat(rival ?? []).map(({ signature }) => signature);
+    const hashes = [...signatures, endorsement, ...senders, fromHex(this.#owner)].map((part) => hash(part));
     return hashes.reduce((sum, next) => sum.map((byte, at) => byte ^ next[at]), new Uint8Array(limits.DIGEST_BYTES));
   }
 
@@ -168,6 +176,12 @@ export class Access {
   /** Whether a page that knows nothing of lineages and forks would misread what this one stores. */
   get isBeyondOldPages() {
     return Boolean(this.hold) || this.#owner !== this.lineage.root;
+  }
+
+  /** The owners by the present notice, and the number of the last recovery before it. Undefined while the room is closed. */
+  get ownership() {
+    const owners = this.#present?.state.members.filter(({ isOwner, isRemoved }) => isOwner && !isRemoved);
+    return owners && { owners, recovery: this.lineage.recoveryBefore(this.#owner) };
   }
 
   /** Whether the present notice itself lists this page. */
@@ -208,9 +222,11 @@ export class Access {
   /** Takes what a peer has sent, and returns whether anything was new. A link counts also if its notice does not. */
   receive({ notice, lineage = EMPTY, forks = [] }, from) {
     const { digest } = this, offered = Lineage.read(lineage);
+    if (this.#choice) attempt(() => this.#followChoice(this.#read(notice), offered));
     if (this.#owner) this.lineage.absorb(this.secret.room, offered);
     const isNewer = attempt(() => this.update(notice, offered));
-    if (!isNewer && !equal(digest, this.digest)) this.#review();
+    if (this.#present) this.lineage.learnPast(this.secret.room, this.#present, offered);
+    if (!equal(digest, this.digest)) this.#review();
     if (this.member(from)) {
       const { heads } = this.lineage, rival = heads.length > 1 && attempt(() => this.#unlock(this.#read(notice)));
       if (rival && rival.owner !== this.#owner && heads.includes(rival.owner)) this.#addFork(rival);
@@ -234,15 +250,32 @@ export class Access {
 
   // Begins anew at a key that an invitation names, and to which the lineage so far does not lead.
   #trustInvitation(notice, offered) {
-    const isNamed = (key) => this.secrets.some(({ owner }) => equal(hash(fromHex(key)).subarray(0, owner.length), owner));
-    const named = [...offered.keys, notice.owner].find((key) => !this.lineage.keys.includes(key) && isNamed(key));
+    const isNamed = (key) => !this.lineage.keys.includes(key) && this.secrets.some((secret) => names(secret, key));
+    const lineage = this.#lineageFrom(isNamed, notice, offered);
+    if (!lineage) return;
+    this.lineage = lineage;
+    this.#forks = [];
+  }
+
+  // Ends a dispute over the code with the lineage that a newcomer with the chosen invitation would take.
+  #followChoice(notice, offered) {
+    const lineage = this.#lineageFrom((key) => names(this.#choice, key), notice, offered);
+    lineage?.absorb(this.secret.room, this.lineage);
+    if (!lineage?.rival || lineage.isCodeDisputed) return;
+    this.lineage = lineage;
+    this.#choice = undefined;
+  }
+
+  // The lineage of a page that trusts only a key that an invitation names. Undefined if that does not lead to the notice.
+  #lineageFrom(isNamed, notice, offered) {
+    const named = [...offered.keys, notice.owner].find(isNamed);
     if (!named) return;
     const lineage = new Lineage(named);
     lineage.absorb(this.secret.room, offered);
-    const isWhole = [named, offered.root || named].every((key) => lineage.keys.includes(key));
-    if (!isWhole || !lineage.heads.includes(notice.owner) || (this.#owner && !this.#unlock(notice))) return;
-    this.lineage = lineage;
-    this.#forks = [];
+    if (!lineage.heads.includes(notice.owner)) return;
+    const opened = this.#unlock(notice);
+    // A first notice without a box for this page is taken, since it shows that the invitation is refused.
+    if (opened ? lineage.learnPast(this.secret.room, opened, offered) : !this.#owner) return lineage;
   }
 
   #read(data) {

@@ -7,9 +7,10 @@ import * as limits from "../limits.js";
  * @typedef {{ peer: string, seal: string, via: number, isOwner: boolean, changed: bigint, isRemoved: boolean, name: string,
  *   named: bigint, pardoned: number }} Member
  * @typedef {{ key: Uint8Array, expires: number, role: number, changed: bigint, isClosed: boolean, name: string }} Invited
- * @typedef {{ members: Member[], invitations: Invited[], past: string[], sender: Uint8Array, forgotten: bigint }} State
+ * @typedef {{ members: Member[], invitations: Invited[], past: string[], sender: Uint8Array, forgotten: bigint, code: string,
+ *   lineage: Uint8Array }} State
  * @typedef {{ data: Uint8Array, owner: string, secret: string, state: State }} Opened A notice, with the secret of its epoch.
- * @typedef {"removal" | "succession" | "dispute"} Hold
+ * @typedef {"removal" | "succession" | "dispute" | "code"} Hold
  */
 
 /** @type {(key: Uint8Array) => number} */
@@ -28,13 +29,16 @@ export const entryOf = ({ members }, peer) => members.find((member) => member.pe
 export function review({ owner, secret, state }, all, lineage) {
   const { heads } = lineage, unseen = new Set(heads), roster = structuredClone(state);
   const forks = all.filter((fork) => {
+    // No owner would take this fork: it is of the other side of a dispute over the code.
+    if (lineage.recoveryBefore(fork.owner) < 0) return false;
     const before = gistOf(roster), isRival = unseen.delete(fork.owner) && fork.owner !== owner;
     if (fork.owner === owner) merge(roster, fork.state);
-    else mergeRemovals(roster, fork.state, Math.max(0, lineage.recoveryBefore(fork.owner)));
+    else mergeRemovals(roster, fork.state, lineage.recoveryBefore(fork.owner));
     if (isRival) intersect(roster, fork.state);
     mergeKeys(roster, secret, fork);
     return isRival || gistOf(roster) !== before;
   });
+  if (lineage.isCodeDisputed) return { roster, forks, hold: "code" };
   if (heads.length !== 1) return { roster, forks, hold: "dispute" };
   if (heads[0] !== owner) return { roster, forks, hold: "succession" };
   return { roster, forks, hold: roster.members.some((member) => isExposed(member, state)) ? "removal" : undefined };
@@ -131,13 +135,13 @@ function mergeInvitations(roster, fork) {
 }
 
 /**
- * Removes the members that a rival does not list, and the owners that are none there.
+ * Removes the members that a rival does not list with the same key, and the owners that are none there.
  * @type {(roster: State, rival: State) => void}
  */
 function intersect(roster, rival) {
   for (const member of roster.members) {
     const other = entryOf(rival, member.peer);
-    if (!other || (member.isOwner && !other.isOwner)) remove(member, 0n);
+    if (!other || other.isRemoved || other.seal !== member.seal || (member.isOwner && !other.isOwner)) remove(member, 0n);
   }
 }
 

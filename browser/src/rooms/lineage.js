@@ -1,5 +1,5 @@
 // Which key signs the notices of a room: src/engine/rooms/private/lineage.rs and docs/succession.md. Keys are hexadecimal. Pure.
-import { EMPTY, bigEndian, concat, equal, fromHex } from "../bytes.js";
+import { EMPTY, bigEndian, concat, equal, fromHex, hex } from "../bytes.js";
 import { isSigned } from "../keys.js";
 import * as limits from "../limits.js";
 import { bytes, hexBytes, message, repeated, uint32 } from "../protobuf.js";
@@ -16,12 +16,16 @@ const Link = message({
   seal: [5, bytes],
   signature: [6, bytes],
 });
-const Wire = message({ root: [1, hexBytes], links: [2, repeated(Link)], endorsement: [3, bytes] });
+const Wire = message({ root: [1, hexBytes], links: [2, repeated(Link)], endorsement: [3, bytes], rival: [4, Link], settled: [5, uint32] });
 
 export class Lineage {
   /** @type {Link[]} */
   links = [];
   endorsement = EMPTY;
+  /** @type {Link | undefined} A second link from a code that `links` replaces with another code. */
+  rival;
+  /** How many of the first codes can no longer start a dispute at this page, since its invitation vouches for a later one. */
+  settled = 0;
 
   /** @param {string} root The first owners' key. */
   constructor(root = "") {
@@ -42,6 +46,11 @@ export class Lineage {
     return Wire.encode(this);
   }
 
+  /** What peers get. A rival that this page knows to be a thief's would only make them hold the room. */
+  get shared() {
+    return Object.assign(new Lineage(), this, { rival: this.isCodeDisputed ? this.rival : undefined, settled: 0 });
+  }
+
   /** The keys whose notices count. Any number but one is a dispute. */
   get heads() {
     const live = this.#liveKeys(), successions = this.#ofKind(SUCCESSION).filter(({ from }) => live.includes(from));
@@ -52,6 +61,28 @@ export class Lineage {
   /** The key of the present recovery code. */
   get code() {
     return this.#ofKind(CODE).at(-1)?.to;
+  }
+
+  /** The X25519 key that the links give for the present code. */
+  get claimedSeal() {
+    return hex((this.#selfSignedSeal() ?? this.#ofKind(CODE).at(-1))?.seal ?? EMPTY);
+  }
+
+  /** Whether that key rests on a link by a key that never was the owners'. */
+  get hasForeignCode() {
+    const [first] = this.#ofKind(CODE);
+    return Boolean(first) && !this.#selfSignedSeal() && this.recoveryBefore(first.from) < 0;
+  }
+
+  /** Whether a code was replaced by two different codes, and this page cannot tell which of them is a thief's. */
+  get isCodeDisputed() {
+    return this.rival !== undefined && this.#mayDispute(this.rival.from);
+  }
+
+  /** The keys that the room had before its code was replaced twice. An invitation that names one of them takes no side. */
+  get commonKeys() {
+    const at = this.links.findIndex(({ kind, from }) => kind === CODE && from === this.rival?.from);
+    return at < 0 ? this.keys : this.keys.slice(0, 1 + at);
   }
 
   /** The root, and all keys to which a link leads. */
@@ -69,21 +100,51 @@ export class Lineage {
   }
 
   /**
-   * Takes over the valid links of a peer's lineage.
+   * Takes over the links of a peer's lineage that follow from the keys that this one has.
    * @param {Uint8Array} room
    * @param {Lineage} offered
    */
-  absorb(room, offered) {
-    for (const link of offered.links) this.#add(room, link, false);
-    const { heads } = this, { endorsement } = offered;
-    if (heads.length !== 1 || equal(endorsement, this.endorsement)) return;
-    const isEndorsed = (/** @type {Lineage} */ lineage) => isSigned(fromHex(heads[0]), lineage.#endorsed(room), endorsement);
-    if (isEndorsed(this)) this.endorsement = endorsement;
-    else if (!this.code && isEndorsed(offered)) {
-      const whole = new Lineage(offered.root);
-      for (const link of [...offered.links, ...this.links]) whole.#add(room, link, true);
-      if (isEndorsed(whole) && whole.heads.includes(heads[0])) Object.assign(this, whole, { endorsement });
-    }
+  absorb(room, { links, rival, endorsement }) {
+    for (const link of links.concat(rival ?? [])) this.#add(room, link, false);
+    const { heads } = this;
+    if (heads.length !== 1 || !endorsement.length || equal(endorsement, this.endorsement)) return;
+    if (isSigned(fromHex(heads[0]), this.#endorsed(room), endorsement)) this.endorsement = endorsement;
+  }
+
+  /**
+   * Takes over the first key and the code that a notice vouches for. Returns whether the lineage reaches back to the first
+   * key now. Only if an older owner has written the notice does the code come from the lineage that a peer has `offered`.
+   * @param {Uint8Array} room
+   * @param {import("./forks.js").Opened} notice
+   * @param {Lineage} offered
+   */
+  learnPast(room, { owner, state }, offered) {
+    const signed = Lineage.read(state.lineage), root = signed.root || offered.root;
+    const isSealSound = state.code ? offered.claimedSeal === state.code : !offered.hasForeignCode;
+    this.#adopt(room, owner, signed);
+    this.absorb(room, signed);
+    if (!offered.code || (!signed.root && isSealSound)) this.#adopt(room, owner, offered);
+    this.absorb(room, offered);
+    return !root || this.recoveryBefore(root) >= 0;
+  }
+
+  /**
+   * Takes over an earlier root or a first code from a lineage that `head`, the only head, has endorsed.
+   * @param {Uint8Array} room
+   * @param {string} head
+   * @param {Lineage} offered
+   */
+  #adopt(room, head, offered) {
+    const { root, endorsement } = offered, hasFirstCode = !this.code && Boolean(offered.code);
+    const isEndorsed = (/** @type {Lineage} */ lineage) => isSigned(fromHex(head), lineage.#endorsed(room), endorsement);
+    if (!root || (!hasFirstCode && root === this.root) || this.heads.join() !== head || !isEndorsed(offered)) return;
+    const whole = Object.assign(new Lineage(root), { endorsement, rival: this.rival, settled: this.settled });
+    for (const link of [...offered.links, ...this.links]) whole.#add(room, link, true);
+    const [codes, own] = [whole, this].map((lineage) => lineage.#ofKind(CODE).map(({ signature }) => hex(signature)));
+    const keepsAll = whole.recoveryBefore(this.root) >= 0 && (hasFirstCode || codes.join() === own.join());
+    if (!keepsAll || !isEndorsed(whole) || !whole.heads.includes(head)) return;
+    Object.assign(this, whole);
+    if (hasFirstCode) this.settled = codes.length - 1;
   }
 
   /**
@@ -96,6 +157,11 @@ export class Lineage {
     const { kind, from, to, seal, signature } = link;
     if (this.links.some((other) => equal(other.signature, signature)) || to.length !== 2 * KEY_BYTES || seal.length > KEY_BYTES) return;
     const signed = concat("warren-link:", room, Link.encode({ ...link, signature: EMPTY }));
+    if (kind === CODE && this.#ofKind(CODE).slice(1).some((known) => known.from === from && known.to !== to)) {
+      const isNews = !this.rival || (!this.isCodeDisputed && this.#mayDispute(from));
+      if (isNews && isSigned(fromHex(from), signed, signature)) this.rival = link;
+      return;
+    }
     if (!this.#maySign(link, isEndorsed) || !isSigned(fromHex(from), signed, signature)) return;
     this.links.push(link);
     if (this.#ofKind(kind).length <= (kind === SUCCESSION ? limits.SUCCESSIONS : limits.RECOVERIES)) return;
@@ -113,6 +179,17 @@ export class Lineage {
     if (kind === SUCCESSION) return this.recoveryBefore(from) >= 0;
     if (this.code) return (kind === CODE || kind === RECOVERY) && from === this.code;
     return kind === CODE && (isEndorsed || (this.heads.length === 1 && this.heads[0] === from));
+  }
+
+  /** @param {string} code */
+  #mayDispute(code) {
+    return this.#ofKind(CODE).slice(this.settled).some(({ to }) => to === code);
+  }
+
+  /** The latest recovery in which the present code has signed its own X25519 key. Recoveries by 0.4 lack that key. */
+  #selfSignedSeal() {
+    const signed = this.#ofKind(RECOVERY).filter(({ from, seal }) => from === this.code && seal.length);
+    return signed.sort((a, b) => a.number - b.number).at(-1);
   }
 
   /** The owners' keys since the recovery that counts. */

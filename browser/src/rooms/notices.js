@@ -37,7 +37,7 @@ function forksFor(access, peer) {
 }
 
 function newsFor(access, peer, isDifferent) {
-  return { notice: access.notice, ...(isDifferent && { lineage: access.lineage.encode(), forks: forksFor(access, peer) }) };
+  return { notice: access.notice, ...(isDifferent && { lineage: access.lineage.shared.encode(), forks: forksFor(access, peer) }) };
 }
 
 export async function ask(stream, connection, room) {

@@ -20,6 +20,7 @@ const HOLDS = {
   removal: "a removed device has the room's present key; an owner has to be online to change it",
   succession: "an owner was removed and this page has yet to get the new key; another member has to be online",
   dispute: "two owners claim the room and one may be a thief; an owner has to use the recovery code, or move to a new room",
+  code: "its recovery code was replaced twice and one of the new codes may be a thief's; open a new invitation from an owner whom you trust",
 };
 
 function checkSize(text) {
