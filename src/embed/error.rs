@@ -145,7 +145,7 @@ impl From<Refusal> for Error {
             }
             Refusal::Ended => return Error::new(ErrorKind::Stopped, "the node has ended"),
             Refusal::NoPeers(_) => ErrorKind::NoMembers,
-            Refusal::NotInRoom(_) | Refusal::NoRoom => ErrorKind::NotInRoom,
+            Refusal::NotInRoom(_) | Refusal::NoRoom | Refusal::WhichRoom(_) => ErrorKind::NotInRoom,
             Refusal::TooLong(_) | Refusal::TooLarge { .. } => ErrorKind::TooLarge,
             Refusal::TooManyRooms | Refusal::TooManyInvitations => ErrorKind::Limit,
             Refusal::EmptyText

@@ -157,6 +157,11 @@ impl Handle {
         self.event_bus.room(room)
     }
 
+    /// Whether a command that names no room may use the first one. This does not wait for the node.
+    pub(crate) fn check_default(&self) -> Result<(), Refusal> {
+        self.event_bus.check_default()
+    }
+
     /// Whether the node is in a private room of this name.
     pub(crate) fn is_private(&self, room: &Room) -> bool {
         matches!(self.room(Some(room)), Some((_, true)))

@@ -76,6 +76,10 @@ pub enum IdentitySource {
 /// The room of a node that is given none.
 pub(crate) const DEFAULT_ROOM: &str = "lobby";
 
+pub(crate) fn is_lobby(room: &Room) -> bool {
+    room.as_str() == DEFAULT_ROOM
+}
+
 pub(crate) fn path(option: &'static str, value: Option<String>) -> Result<Option<PathBuf>, ConfigError> {
     match value {
         Some(value) if value.is_empty() => Err(ConfigError::Empty(option)),
@@ -207,6 +211,11 @@ pub(crate) struct Config {
 }
 
 impl Config {
+    /// Whether the lobby is among the rooms because an option names it, and not by default.
+    pub(crate) fn names_lobby(&self) -> bool {
+        self.source.names_rooms && self.rooms.iter().any(is_lobby)
+    }
+
     /// Decides what the node remembers, once it has its files. At a terminal it does so by itself, unless options show
     /// that it is there for one task.
     pub(crate) fn settle_memory(&mut self) {

@@ -60,6 +60,7 @@ mod life;
 mod lines;
 mod links;
 #[cfg(all(feature = "mail", feature = "autonat", feature = "control"))]
+mod lobby;
 mod mail;
 #[cfg(all(feature = "mainline", feature = "metrics"))]
 mod mainline;

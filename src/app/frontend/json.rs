@@ -546,7 +546,7 @@ fn refusal(name: &str, id: Option<&str>, why: &Refusal) -> Object {
 fn code(refusal: &Refusal) -> &'static str {
     match refusal {
         Refusal::NoPeers(_) => "no_peers",
-        Refusal::NotInRoom(_) | Refusal::NoRoom => "not_in_room",
+        Refusal::NotInRoom(_) | Refusal::NoRoom | Refusal::WhichRoom(_) => "not_in_room",
         Refusal::TooManyRooms => "too_many_rooms",
         Refusal::TooLong(_) | Refusal::TooLarge { .. } => "too_long",
         Refusal::NoQueue(_) => "no_queue",

@@ -55,7 +55,8 @@ fn with_list(line: &str, rooms: &[Room], node: &Handle) -> String {
     }
     // Only a number can fail to be written.
     let names = JsonValue::Array(names).stringify().unwrap_or_default();
-    with_field(line, &format!("\"privateRooms\":{names}"))
+    let needs_room = if node.check_default().is_err() { ",\"needsRoom\":true" } else { "" };
+    with_field(line, &format!("\"privateRooms\":{names}{needs_room}"))
 }
 
 /// Each line is an object, and a line break within a string is escaped.

@@ -366,6 +366,10 @@ fn answered(
     }
     let Move::Leave(room) = step else { return text };
     if current.as_ref().is_none_or(|current| current == room) {
+        if let Err(refusal) = style.node.check_default() {
+            *current = None;
+            return format!("{text}; {refusal}");
+        }
         *current = style.node.room(None).map(|(first, _)| first);
     }
     match current {

@@ -215,6 +215,9 @@ impl Rooms {
 
     /// Joins a room.
     pub fn join(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        if crate::engine::settings::is_lobby(&room) {
+            self.set_lobby_named(true);
+        }
         convert(self.join_room(room, cx))
     }
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{
-    Event,
+    Event, Refusal,
     feed::{Delivery, Feed},
     queue::{Item, Queue, size},
 };
@@ -33,6 +33,8 @@ struct Readers {
     missed: u64,
     /// The rooms of the node in their order, each with whether it is private. Events name a room without that.
     rooms: Vec<(Room, bool)>,
+    /// Why a command that names no room cannot use the first one.
+    no_default: Option<Refusal>,
     /// The nickname, and the name of the user in the rosters.
     own_names: [Option<Nick>; 2],
     /// What [`Queue::is_live`] is at first.
@@ -199,8 +201,13 @@ impl EventBus {
     }
 
     /// The node has joined, left or sorted rooms.
-    pub(crate) fn set_rooms(&self, rooms: Vec<(Room, bool)>) {
-        self.0.lock().rooms = rooms;
+    pub(crate) fn set_rooms(&self, rooms: Vec<(Room, bool)>, no_default: Option<Refusal>) {
+        let mut readers = self.0.lock();
+        (readers.rooms, readers.no_default) = (rooms, no_default);
+    }
+
+    pub(super) fn check_default(&self) -> Result<(), Refusal> {
+        self.0.lock().no_default.clone().map_or(Ok(()), Err)
     }
 
     /// A room, or the first one, with whether it is private. `None`: the node is not in it.

@@ -122,6 +122,9 @@ impl Handle {
             }
             // Earlier commands of this client may join the room, so the node is asked once before the hashing, too.
             self.ask_node(Command::WhoAmI).await?;
+            if room.is_none() {
+                self.check_default()?;
+            }
             let (room, is_private) =
                 self.room(room.as_ref()).ok_or_else(|| room.map_or(Refusal::NoRoom, Refusal::NotInRoom))?;
             let key = if is_private { Some(cipher::key()?) } else { None };

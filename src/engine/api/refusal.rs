@@ -19,6 +19,11 @@ pub(crate) enum Refusal {
     NotInRoom(Room),
     #[error("in no room; join one first")]
     NoRoom,
+    /// The command would default to the lobby. The text lists the node's rooms.
+    #[error(
+        "no room is named, and strangers read the lobby; name one with --room, or with /join in a chat: {0}"
+    )]
+    WhichRoom(String),
     #[error("already in {most} rooms; leave one first", most = ROOMS)]
     TooManyRooms,
     #[error("{0} bytes are too many; at most {most} fit in a message", most = TEXT_BYTES)]

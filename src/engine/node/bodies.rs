@@ -111,9 +111,9 @@ impl Node {
         answer: Sender<Result<Answer, Refusal>>,
     ) {
         let Some((bodies, view)) = self.bodies() else { return self.rooms.confirm(room, lines, answer) };
-        match room.or_else(|| view.rooms.order().first().cloned()) {
-            Some(room) => bodies.confirm(room, lines, Some(answer), &view),
-            None => reply(&answer, Err(Refusal::NoRoom)),
+        match room.map_or_else(|| view.rooms.named(None), Ok) {
+            Ok(room) => bodies.confirm(room, lines, Some(answer), &view),
+            Err(refusal) => reply(&answer, Err(refusal)),
         }
     }
 

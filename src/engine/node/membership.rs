@@ -13,7 +13,7 @@ use crate::{
         api::{Answer, Command, Event, Refusal, reply},
         directory::Directory,
         rooms::Stored,
-        settings::Config,
+        settings::{Config, is_lobby},
     },
     net::scope::{is_circuit, peer_of},
 };
@@ -51,6 +51,7 @@ impl Node {
                 self.remembered.on_joined(room, rooms);
             }
         }
+        self.set_lobby_named(config.names_lobby() || self.remembered.is_lobby_named());
         if config.nick.is_some() {
             self.remembered.set_nick(config.nick.as_ref());
         }
@@ -164,8 +165,21 @@ impl Node {
     /// Joins a room by its name, as the user has asked.
     pub(super) fn join_named(&mut self, room: Room) -> Result<Answer, Refusal> {
         self.join(room.clone())?;
-        self.remembered.on_joined(&room, self.rooms.order());
+        self.on_chosen(&room);
         Ok(self.joined(room))
+    }
+
+    /// The user has joined a room by a command.
+    fn on_chosen(&mut self, room: &Room) {
+        self.remembered.on_joined(room, self.rooms.order());
+        if is_lobby(room) {
+            self.set_lobby_named(true);
+        }
+    }
+
+    pub(super) fn set_lobby_named(&mut self, is_named: bool) {
+        self.rooms.set_lobby_named(is_named);
+        self.remembered.set_lobby_named(is_named);
     }
 
     pub(super) fn joined(&self, room: Room) -> Answer {
@@ -184,7 +198,7 @@ impl Node {
                 room
             }
         };
-        self.remembered.on_joined(&room, self.rooms.order());
+        self.on_chosen(&room);
         let inviter = Invitation::take_mark(&mut addrs);
         inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
         let local = *self.swarm.local_peer_id();
@@ -242,6 +256,9 @@ impl Node {
 
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {
         self.remembered.on_left(room);
+        if is_lobby(room) {
+            self.set_lobby_named(false);
+        }
         self.in_rooms(|rooms, cx| rooms.leave_room(room, cx))
     }
 }

@@ -174,6 +174,9 @@ impl Node {
                 self.on_mark(&inviter.0, inviter.1);
             }
         }
+        if new.names_lobby() != self.reloads.now.names_lobby() {
+            self.set_lobby_named(new.names_lobby());
+        }
         self.rooms.sort(&new.rooms);
     }
 

@@ -11,6 +11,9 @@
 //! ```
 //!
 //! `mainline used` is no answer: an option had turned the DHT on, so the rooms may need it.
+//!
+//! The line `room lobby` stands twice if the user has named the lobby. Releases up to 0.4 read that as one room, while they
+//! would take a line of a new kind for damage.
 
 use libp2p::PeerId;
 
@@ -21,7 +24,7 @@ use crate::{
         model::{Nick, Room, limits},
         store::StateFile,
     },
-    engine::settings::Config,
+    engine::settings::{Config, DEFAULT_ROOM, is_lobby},
 };
 
 const HEADER: &str = "warren remembered 1";
@@ -38,6 +41,8 @@ pub(super) struct Remembered {
     nick: Option<Nick>,
     /// Until the user leaves them, also if a start names other rooms.
     rooms: Vec<Room>,
+    /// The lobby is among them by the user's choice, and not by default.
+    is_lobby_named: bool,
     /// For some public ones of them, the peer whose invitation had a mark. Nothing else leads there through the DHT.
     inviters: Vec<(Room, PeerId)>,
     /// Otherwise nickname and rooms are not used, and stay as they are.
@@ -78,6 +83,10 @@ impl Remembered {
                     Some(())
                 }
                 ("nick", word) => word.parse().ok().map(|nick| self.nick = Some(nick)),
+                ("room", DEFAULT_ROOM) if self.rooms.iter().any(is_lobby) => {
+                    self.is_lobby_named = true;
+                    Some(())
+                }
                 ("room", word) if self.rooms.len() < limits::ROOMS => {
                     word.parse().ok().map(|room| self.rooms.push(room))
                 }
@@ -102,6 +111,17 @@ impl Remembered {
 
     pub(super) fn rooms(&self) -> Vec<Room> {
         if self.is_on() { self.rooms.clone() } else { Vec::new() }
+    }
+
+    pub(super) fn is_lobby_named(&self) -> bool {
+        self.is_on() && self.is_lobby_named
+    }
+
+    pub(super) fn set_lobby_named(&mut self, is_named: bool) {
+        if self.is_on() && self.is_lobby_named != is_named {
+            self.is_lobby_named = is_named;
+            self.save();
+        }
     }
 
     /// Whether the node relies on this file for its rooms, and no prompt shows in which room it is.
@@ -176,6 +196,9 @@ impl Remembered {
         }
         self.nick.iter().for_each(|nick| line("nick ", nick.as_str()));
         self.rooms.iter().for_each(|room| line("room ", room.as_str()));
+        if self.is_lobby_named && self.rooms.iter().any(is_lobby) {
+            line("room ", DEFAULT_ROOM);
+        }
         self.inviters.retain(|(room, _)| self.rooms.contains(room));
         self.inviters.iter().for_each(|(room, peer)| line("inviter ", &format!("{room} {peer}")));
         if text != self.text {

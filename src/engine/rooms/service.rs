@@ -223,7 +223,14 @@ impl Rooms {
 
     /// The room that a command names, or else the first one.
     pub(crate) fn named(&self, room: Option<Room>) -> Result<Room, Refusal> {
-        self.joined.named(room)
+        match room {
+            Some(room) if self.joined.contains_key(&room) => Ok(room),
+            Some(room) => Err(Refusal::NotInRoom(room)),
+            None => {
+                self.privacy.check_default(self.order())?;
+                self.order().first().cloned().ok_or(Refusal::NoRoom)
+            }
+        }
     }
 
     pub fn nick(&self) -> &Nick {

@@ -235,6 +235,10 @@ def node_page(warren: str, home: str, tab: Tab, out: str, examine: Callable[[str
         user.tab.shows("#with", "listener")
         invitations(user, "family", line)
         pasted_lines(user)
+        tab.go("about:blank")
+        tab.go(ada.url)
+        tab.shows("#h-talk", "family")
+        check("beside a private room, the page does not open the lobby by itself", True)
         for text in [LINES, wrapped(line, 72).strip()]:
             user.paste("text", text, typed="/msg listener ")
             user.enter()

@@ -261,7 +261,7 @@ mod tests {
         for (terminal, is_private, room) in
             [(false, true, "lobby"), (true, true, "lobby (private)"), (true, false, "lobby (public)")]
         {
-            bus.set_rooms(vec![(message.room.clone(), is_private)]);
+            bus.set_rooms(vec![(message.room.clone(), is_private)], None);
             let is_dialling = &false.into();
             let style =
                 Style { node: &node, terminal, colour: false, is_log: false, is_calm: false, is_dialling };

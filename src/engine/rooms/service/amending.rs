@@ -22,7 +22,7 @@ impl Rooms {
         wish: &LineWish,
         answer: &Sender<Result<Answer, Refusal>>,
     ) -> Option<()> {
-        let (room, outbox) = (self.joined.named(wish.room.clone()).ok()?, self.outbox.get()?);
+        let (room, outbox) = (self.named(wish.room.clone()).ok()?, self.outbox.get()?);
         let fits = |line: &Line| match &wish.name {
             LineName::Latest => true,
             LineName::Word(_, phrase) => phrase.are_in(line.content.text().0.as_bytes()),

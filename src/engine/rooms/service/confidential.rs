@@ -138,6 +138,7 @@ impl Rooms {
         self.drop_lines(room);
         let left = self.part(room, cx);
         let left = if self.privacy.forget(room, left.is_ok()) { Ok(()) } else { left };
+        self.show_rooms();
         left.inspect(|()| self.memory.forget(room, self.now))
     }
 

@@ -8,14 +8,11 @@ use libp2p::PeerId;
 use super::{delivering::Backlog, retaining::Writer};
 use crate::{
     base::model::{Room, Timestamp, cursor::Place, dating::Steady, limits::ROOMS},
-    engine::{
-        api::Refusal,
-        rooms::{
-            limits,
-            members::{self, Announcer, Members},
-            order::Order,
-            private::Source,
-        },
+    engine::rooms::{
+        limits,
+        members::{self, Announcer, Members},
+        order::Order,
+        private::Source,
     },
     net::gossip::TopicId,
 };
@@ -146,15 +143,6 @@ impl JoinedRooms {
     /// Those that are in `first` go first, in that order.
     pub(super) fn sort(&mut self, first: &[Room]) {
         self.order.sort_by_key(|room| first.iter().position(|other| other == room).unwrap_or(first.len()));
-    }
-
-    /// The room that a command names, or else the first one.
-    pub(super) fn named(&self, room: Option<Room>) -> Result<Room, Refusal> {
-        match room {
-            Some(room) if self.contains_key(&room) => Ok(room),
-            Some(room) => Err(Refusal::NotInRoom(room)),
-            None => self.order.first().cloned().ok_or(Refusal::NoRoom),
-        }
     }
 
     pub(super) fn room_of(&self, topic: TopicId) -> Option<Room> {

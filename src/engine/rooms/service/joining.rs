@@ -179,6 +179,12 @@ impl Rooms {
         self.privacy.note_public(room);
     }
 
+    /// Notes whether an option or a `join` has named the lobby.
+    pub(crate) fn set_lobby_named(&mut self, is_named: bool) {
+        self.privacy.is_lobby_named = is_named;
+        self.show_rooms();
+    }
+
     /// Joins a room for as long as a client is connected. `sends_only`: the client reads nothing there.
     pub(crate) fn visit_room(
         &mut self,
@@ -217,12 +223,12 @@ impl Rooms {
     }
 
     /// Lets the frontends know which rooms this node is in, and which of them are private.
-    fn show_rooms(&self) {
+    pub(super) fn show_rooms(&self) {
         let mut rooms = Vec::new();
         for room in self.joined.order() {
             rooms.push((room.clone(), self.is_private(room)));
         }
-        self.outlet.faces().set_rooms(rooms);
+        self.outlet.faces().set_rooms(rooms, self.privacy.check_default(self.order()).err());
         self.show_own_names();
     }
 

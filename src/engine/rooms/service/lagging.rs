@@ -62,7 +62,7 @@ impl Rooms {
         lines: u32,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        match self.joined.named(room) {
+        match self.named(room) {
             Ok(room) => {
                 let place = self.joined.get(&room).map_or_else(Place::default, |state| state.place);
                 let (first, give_up) = (place.number.saturating_sub(lines), self.now + DELIVERY);

@@ -44,7 +44,7 @@ impl Rooms {
         wanted: (&Earlier, Paging),
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        match self.joined.named(room.clone()) {
+        match self.named(room.clone()) {
             Ok(room) if self.memory.store().is_some() && !matches!(wanted.0, Earlier::Last(_)) => {
                 self.want_history(&room);
                 let listing = Box::new(self.listing(before, limit, wanted));
@@ -62,7 +62,7 @@ impl Rooms {
         limit: usize,
         wanted: (&Earlier, Paging),
     ) -> Result<Answer, Refusal> {
-        let room = self.joined.named(room)?;
+        let room = self.named(room)?;
         self.want_history(&room);
         let messages = self.latest(&room, before, limit, wanted);
         Ok(Answer::History(room, messages))

@@ -25,6 +25,7 @@ use crate::{
             noted_names::NotedNames,
             private::{Access, Admission, PrivateRooms, Source},
         },
+        settings::is_lobby,
     },
     net::protocols::Streams,
 };
@@ -42,6 +43,8 @@ pub(super) struct Privacy {
     joined: Vec<Room>,
     /// The room of the MQTT server, unless it may be public. No public room of that name is ever joined.
     never_public: Option<Room>,
+    /// An option or a `join` has named the lobby, so the user means to speak there.
+    pub(super) is_lobby_named: bool,
 }
 
 impl Privacy {
@@ -62,6 +65,7 @@ impl Privacy {
             noted,
             joined: Vec::new(),
             never_public,
+            is_lobby_named: false,
         }
     }
 
@@ -74,6 +78,23 @@ impl Privacy {
             return Err(Refusal::NotPrivate(room.clone()));
         }
         self.check_public(room).map(|()| false)
+    }
+
+    /// Whether a command that names no room may use the first of the `joined` ones. A user who has a private room, and has
+    /// never asked for the lobby, does not mean the strangers there.
+    pub(super) fn check_default(&self, joined: &[Room]) -> Result<(), Refusal> {
+        let is_in_lobby = joined.first().is_some_and(|room| is_lobby(room) && !self.is_private(room));
+        if !is_in_lobby || self.is_lobby_named || !self.has_any() {
+            return Ok(());
+        }
+        let mut list = Vec::new();
+        for room in joined {
+            list.push(format!("'{room}' ({})", if self.is_private(room) { "private" } else { "public" }));
+        }
+        for room in self.names.private().chain(&self.noted.lost).filter(|room| !joined.contains(room)) {
+            list.push(format!("'{room}' (private, not joined)"));
+        }
+        Err(Refusal::WhichRoom(list.join(", ")))
     }
 
     pub(super) fn on_joined(&mut self, room: &Room, is_private: bool, now: Instant) {

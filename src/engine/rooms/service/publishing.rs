@@ -300,6 +300,9 @@ impl Rooms {
         let is_ready = has_neighbour && self.privacy.keys.is_confirmed(room) && !self.clock.is_unsure();
         if self.order().first() == Some(room) && is_ready && self.exclusion(room).is_none() {
             for text in self.publisher.take_first_texts() {
+                if let Err(why) = self.named(None) {
+                    return self.report(format!("--publish failed: {why}"));
+                }
                 let checked = self
                     .target(room)
                     .map_or(Ok(()), |(publisher, target)| publisher.check_secret(&target, &text));

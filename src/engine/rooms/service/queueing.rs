@@ -32,7 +32,7 @@ impl Rooms {
 
     /// The room for a client's messages.
     pub(super) fn admit_lines(&self, room: Option<Room>, mode: SendMode) -> Result<Room, Refusal> {
-        let room = self.joined.named(room)?;
+        let room = self.named(room)?;
         if mode.is_queued {
             self.check_queue(&room).map_err(Refusal::NoQueue)?;
         }

@@ -62,7 +62,7 @@ impl Rooms {
         has_last: bool,
         client: u32,
     ) -> Result<Answer, Refusal> {
-        let (room, is_behind) = (self.joined.named(room)?, !matches!(start, Start::Now));
+        let (room, is_behind) = (self.named(room)?, !matches!(start, Start::Now));
         let was_visited = (is_behind || has_last) && self.want_history(&room);
         let outset = self.outset(&room, start).ok_or(Refusal::NoRoom)?;
         let (state, cursor) = (self.joined.get_mut(&room).ok_or(Refusal::NoRoom)?, outset.cursor.clone());
@@ -250,7 +250,7 @@ impl Rooms {
 
     /// The next retained values and deletions of a walk, or without one the subjects of all.
     pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>) -> Result<Answer, Refusal> {
-        let (room, mut messages) = (self.joined.named(Some(room))?, Vec::new());
+        let (room, mut messages) = (self.named(Some(room))?, Vec::new());
         let Some(walk) = walk else { return Ok(Answer::Subjects(self.memory.history.subjects(&room))) };
         self.want_history(&room);
         let walk = self.walk(&room, walk, &mut |post, _| {

@@ -136,7 +136,7 @@ impl Rooms {
     }
 
     fn look_up(&mut self, wish: LineWish, answer: Reply) {
-        let room = match self.joined.named(wish.room.clone()) {
+        let room = match self.named(wish.room.clone()) {
             Ok(room) => room,
             Err(refusal) => return reply(&answer, Err(refusal)),
         };

@@ -24,7 +24,7 @@ use crate::{
 impl Rooms {
     /// Scans the next page of the history, and answers with the search.
     pub(crate) fn scan(&mut self, mut search: Box<Search>, answer: Sender<Result<Answer, Refusal>>) {
-        let room = match self.joined.named(search.room.take()) {
+        let room = match self.named(search.room.take()) {
             Ok(room) if self.privacy.is_kept(&room) || self.privacy.is_keyless(&room) => {
                 return reply(&answer, Err(self.privacy.why_closed(&room)));
             }

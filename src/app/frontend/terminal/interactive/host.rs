@@ -36,6 +36,7 @@ use crate::{
             MailState, Paging, TransferState, UploadDetails,
         },
         limits::CONTROL_EVENT_BYTES,
+        settings::is_lobby,
     },
 };
 
@@ -217,10 +218,15 @@ impl Host<'_> {
     async fn show(&mut self, mut text: &str) -> io::Result<()> {
         let (has_new_words, view) = (self.view.words.take_change(), &self.view);
         let joined = view.style.node.room(view.room.as_ref());
+        // The terminal joins its room again after a restart of the node, which would make the lobby a named room.
+        let first = joined
+            .as_ref()
+            .map(|(room, _)| room)
+            .filter(|room| !is_lobby(room) || view.style.node.is_private(room));
         let mut state = Object::new()
             .text("status", &view.status())
             .text("prompt", &view.prompt())
-            .maybe("room", view.room.as_ref().or(joined.as_ref().map(|(room, _)| room)))
+            .maybe("room", view.room.as_ref().or(first))
             // A room that could not be joined may be private.
             .flag_if("private", joined.is_none_or(|(_, is_private)| is_private));
         if std::mem::replace(&mut self.state, state.clone().line()) != self.state || has_new_words {

@@ -106,7 +106,9 @@ on("show", async ({ room }) => {
 on("looked", () => {
   if (app.room && rooms.get(app.room.name) === app.room) return;
   const isFirst = !app.room;
-  const name = [stored("room " + app.backend.kind), ...rooms.keys()].find((name) => rooms.has(name || "")) || "";
+  // Where the node does not default to the lobby, only the user opens it.
+  const lobby = app.me.needsRoom && app.me.rooms[0];
+  const name = [stored("room " + app.backend.kind), ...rooms.keys()].find((name) => name !== lobby && rooms.has(name || "")) || "";
   if (isFirst && name && document.activeElement === document.body && $("log").clientHeight) enter(name);
   else show(name);
 });
