@@ -104,6 +104,12 @@ async fn enter(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String>
     Ok(first)
 }
 
+/// Whether a room is the public lobby, and the node's first room. A terminal does not choose that room for its user: it would
+/// name the lobby with each line, and join it after a restart of the node.
+fn is_left_to_node(room: &Room, node: &Handle) -> bool {
+    is_lobby(room) && node.room(None) == Some((room.clone(), false))
+}
+
 /// Passes the terminal's lines on, and closes `typed` behind the last one.
 async fn receive(mut input: Lines, typed: Sender<String>, node: &Handle) -> io::Result<()> {
     // A terminal that was killed resets the connection. The lines before that still count.
@@ -147,7 +153,8 @@ impl Host<'_> {
                 events.push(Event::MemberJoined { room: room.clone(), peer, nick });
             }
         }
-        self.view.room = self.view.room.take().or(best.map(|(_, room)| room));
+        self.view.room =
+            self.view.room.take().or(best.map(|(_, room)| room).filter(|room| !is_left_to_node(room, node)));
         if let Ok(Answer::Outbox(lines)) = node.request(Command::Outbox).await {
             lines.into_iter().for_each(|line| events.push(Event::Line(Box::new(line))));
         }
@@ -218,11 +225,8 @@ impl Host<'_> {
     async fn show(&mut self, mut text: &str) -> io::Result<()> {
         let (has_new_words, view) = (self.view.words.take_change(), &self.view);
         let joined = view.style.node.room(view.room.as_ref());
-        // The terminal joins its room again after a restart of the node, which would make the lobby a named room.
-        let first = joined
-            .as_ref()
-            .map(|(room, _)| room)
-            .filter(|room| !is_lobby(room) || view.style.node.is_private(room));
+        let first =
+            joined.as_ref().map(|(room, _)| room).filter(|room| !is_left_to_node(room, view.style.node));
         let mut state = Object::new()
             .text("status", &view.status())
             .text("prompt", &view.prompt())
