@@ -122,6 +122,12 @@ impl Config {
 
 fn check(options: NodeOptions) -> Result<Config, ConfigError> {
     options.check_built()?;
+    if options.no_public_rooms && (options.plain || options.mqtt_public) {
+        return Err(ConfigError::Conflict(
+            "no-public-rooms",
+            if options.plain { "plain" } else { "mqtt-public" },
+        ));
+    }
     match options.mode {
         cli::Mode::Run => check_node(options, &[DEFAULT_ROOM], None),
         cli::Mode::Relay => check_relay(options),

@@ -86,6 +86,7 @@ mod pasting;
 mod people;
 #[cfg(feature = "private")]
 mod private;
+mod private_only;
 #[cfg(feature = "default")]
 mod pty;
 #[cfg(feature = "control")]

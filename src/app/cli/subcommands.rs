@@ -163,6 +163,9 @@ arguments_with_peers! {
     /// room to send to, if its name has a slash; then all arguments are the text
     room: Option<String> = value("name");
 
+    /// fail unless the room is a private room of the node
+    no_public_rooms: bool = switch();
+
     /// let members keep the message for as long as it is the last one of its subject; an empty one deletes it
     retain: bool = switch().everyday();
 
@@ -204,6 +207,9 @@ arguments_with_peers! {
 
     /// room whose messages to print, if its name has a slash
     room: Option<String> = value("name");
+
+    /// fail unless the room is a private room of the node
+    no_public_rooms: bool = switch();
 
     /// end after so many messages
     count: Option<String> = value("count").short('n').everyday();

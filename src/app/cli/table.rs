@@ -72,6 +72,9 @@ options! {
 
     ["Rooms and messages"]
 
+    /// join private rooms only: the lobby is not joined, and any other name is an error
+    no_public_rooms: bool = switch();
+
     /// file with rooms and invitations, one a line; it keeps the keys of private rooms out of a configuration that
     /// others can read
     room_file: Option<String> = value("path").reloads();

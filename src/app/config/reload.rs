@@ -37,6 +37,7 @@ impl ReadOptions {
         ConfigSource {
             is_reloadable: given.config.is_some() || given.mqtt.is_some() && has_mqtt_files,
             names_rooms: !all.room.is_empty() || all.room_file.is_some(),
+            forbids_public_rooms: all.no_public_rooms,
             empty_file,
             has_web_grants: all.web_grants,
             ipv4_grants: if features::FORWARD.is_built {

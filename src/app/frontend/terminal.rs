@@ -381,7 +381,7 @@ fn answered(
 /// Shows a refusal. If a room that is or may be private could not be stored or joined, the next lines are still meant for it,
 /// and must not go to the room before.
 fn refused(step: &Move, refusal: &Refusal, current: &mut Option<Room>) -> String {
-    if let Refusal::NotStored(_) | Refusal::NotAdmitted(_) = refusal
+    if let Refusal::NotStored(_) | Refusal::NotAdmitted(_) | Refusal::NoPublicRooms(_) = refusal
         && let Move::Join(room) | Move::Accept(room) | Move::Found(Some(room)) = step
     {
         *current = Some(room.clone());

@@ -34,6 +34,12 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
     {
         return Ok(false);
     }
+    // Unlike the other options, this one must not be ignored: the running node may be in public rooms.
+    if given.no_public_rooms {
+        let why = "your node runs already, so --no-public-rooms cannot apply; leave it out to chat through that node, \
+                   or stop the node first";
+        return Err(Fault::Ctl { code: 1, why: why.into() });
+    }
     // The start of a node reports what is wrong with the key.
     let Ok(key) = identity::load(key) else { return Ok(false) };
     on_thread::start_reactor().map_err(Fault::Threads)?;

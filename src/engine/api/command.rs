@@ -111,6 +111,8 @@ pub(crate) enum Command {
         inviter: Option<PeerId>,
         /// The client reads nothing there.
         sends_only: bool,
+        /// The client does not mean a public room of this name.
+        is_private_only: bool,
     },
     /// The client shows messages to a user: a message that only it receives is not lost. `own`: it also receives what
     /// it sends itself, as `Event::Said`, in the order of all messages. `live`: whether it does without

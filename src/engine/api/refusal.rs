@@ -81,6 +81,11 @@ pub(crate) enum Refusal {
     #[error("'{0}' is not a private room")]
     NotPrivate(Room),
     #[error(
+        "'{0}' is not a private room of this node, and --no-public-rooms is set; check the name and the state directory, \
+         give the room's invitation, or create it with 'warren invite --private'"
+    )]
+    NoPublicRooms(Room),
+    #[error(
         "'{0}' is not open yet: no member was reached, or another identity joined it; 'warren run' has yours"
     )]
     Closed(Room),

@@ -170,7 +170,10 @@ impl Node {
             Command::Found(room) => return self.found(room, answer),
             Command::IsFounded(room) => Ok(Answer::IsFounded(self.rooms.is_founded(&room))),
             Command::Leave(room) => return self.leave_for_good(&room, answer),
-            Command::Visit { room, inviter, sends_only } => {
+            Command::Visit { room, is_private_only: true, .. } if !self.rooms.is_private(&room) => {
+                Err(Refusal::NoPublicRooms(room))
+            }
+            Command::Visit { room, inviter, sends_only, .. } => {
                 inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
                 self.api.event_bus.visit(client, &room);
                 self.in_rooms(|rooms, cx| rooms.visit_room(room.clone(), client, sends_only, cx))

@@ -36,6 +36,7 @@ impl Node {
         let is_forgotten = is_default && self.remembered.is_unattended() && self.rooms.has_private();
         let lack = self.lack_of_rooms(config).or(is_forgotten.then(|| "no room is remembered".into()));
         let rooms = if remembered.is_empty() && lack.is_none() { &config.rooms } else { &remembered };
+        let rooms = &self.without_forbidden(rooms, config);
         for room in rooms {
             self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
         }
@@ -57,6 +58,23 @@ impl Node {
         }
         config.inviters.iter().for_each(|(room, inviter)| self.on_mark(room, *inviter));
         Ok(())
+    }
+
+    /// With `--no-public-rooms`, leaves out the public rooms that no option names: the lobby, and remembered ones. They are
+    /// no reason not to start, since only a running node can forget them.
+    pub(super) fn without_forbidden(&mut self, rooms: &[Room], config: &Config) -> Vec<Room> {
+        let mut allowed = Vec::new();
+        for room in rooms {
+            if !config.source.forbids_public_rooms || config.source.names_rooms || self.rooms.is_private(room)
+            {
+                allowed.push(room.clone());
+            } else if !is_lobby(room) {
+                self.rooms.report(format!(
+                    "--no-public-rooms keeps this node out of the remembered room '{room}'; leave the room to forget it"
+                ));
+            }
+        }
+        allowed
     }
 
     /// Names the empty file because of which the default room, a public one, would take the place of the user's.

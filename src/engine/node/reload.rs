@@ -112,6 +112,7 @@ impl Node {
             self.rooms.report(format!("{lack}; put a room or an invitation into it, and reload"));
             new.rooms.clear();
         }
+        new.rooms = self.without_forbidden(&new.rooms, &new);
         let old = &self.reloads.now;
         let mut changes = new.changes(&old.source, &self.reloads.start);
         // A new invitation counts even if its name is not new, and replaces a public room of that name.

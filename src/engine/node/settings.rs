@@ -72,6 +72,7 @@ pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
         author_rate: config.author_rate,
         has_typing: config.mail.has_typing,
         logs_problems: config.json || !config.stdin,
+        forbids_public: config.source.forbids_public_rooms,
         never_public: config.mqtt.as_ref().filter(|mqtt| !mqtt.is_public).map(|mqtt| &mqtt.room),
         mqtt_room: config.mqtt.as_ref().map(|mqtt| &mqtt.room),
         publish: &config.publish,

@@ -38,6 +38,8 @@ pub(crate) struct Settings<'a> {
     pub(crate) has_typing: bool,
     /// No person reads the events, so warnings go to the log, too.
     pub(crate) logs_problems: bool,
+    /// No public room is ever joined.
+    pub(crate) forbids_public: bool,
     /// No public room of this name is ever joined.
     pub(crate) never_public: Option<&'a Room>,
     /// The room whose MQTT broker this node is.
@@ -69,6 +71,7 @@ impl Settings<'_> {
             author_rate: None,
             has_typing: true,
             logs_problems: false,
+            forbids_public: false,
             never_public: None,
             mqtt_room: None,
             publish: &[],

@@ -12,6 +12,8 @@ pub struct ConfigSource {
     pub(crate) is_reloadable: bool,
     /// The rooms are the user's, and not the default one.
     pub(crate) names_rooms: bool,
+    /// The node joins private rooms only.
+    pub(crate) forbids_public_rooms: bool,
     /// The file that should name the node's rooms, if it is empty and no option names a room.
     pub(crate) empty_file: Option<String>,
     /// The page may pair and grant rights from anywhere.

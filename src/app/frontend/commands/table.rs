@@ -110,7 +110,8 @@ pub(super) static TABLE: &[Row] = &[
     command("visit", |f| {
         // To a program of 0.2, a field of that name is its own.
         let inviter = if MAINLINE.is_built { f.parsed("inviter").ok() } else { None };
-        Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only: f.flag_if_any("sendOnly") == Some(true) })
+        let [sends_only, is_private_only] = ["sendOnly", "privateOnly"].map(|name| f.flag_if_any(name) == Some(true));
+        Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only, is_private_only })
     }),
     SEND,
     variant_of("send", |f| Ok(Command::Send { room: f.room()?, content: Content::Action(f.text("text")?.into()) }))

@@ -48,7 +48,7 @@ use crate::{
 /// The first line that could not be sent; with `--keep-going`, that there were some. Or that sent lines did not arrive.
 pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, mut addrs } = target(args.room, args.words)?;
-    let is_public = !addrs.is_empty();
+    let meant = room_guard::Meant::new(args.no_public_rooms, &addrs);
     let visit = visit(&room, &mut addrs);
     let subject = path.map(|path| path.parse()).transpose()?;
     if args.retain && subject.is_none() {
@@ -61,7 +61,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     let own = OwnNode { is_user: false, bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
     let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(PUBLISH_WAIT);
     let start: Start<'_> = if args.queue { &|_| Err(String::new()) } else { start };
-    let (mut client, is_own) = match room_guard::open(&room, is_public, args.control, own, start) {
+    let (mut client, is_own) = match room_guard::open(&room, meant, args.control, own, start) {
         Err(CtlError::Start(_)) if args.queue => {
             return Err(not_queued(
                 "a temporary node would take the messages along; use one that 'warren run' has started",

@@ -2,12 +2,16 @@
 //!
 //! Such a node may be stopped, not started yet, or closed to this user. So this reads what it has on the disk: its
 //! [`NameNotes`], its state directory, and the invitations in its configuration.
+//!
+//! With `--no-public-rooms`, the commands stay out of all public rooms.
 
 use std::{
     env, fs,
     io::{self, ErrorKind},
     path::{Path, PathBuf},
 };
+
+use libp2p::Multiaddr;
 
 use super::{
     CtlError,
@@ -27,6 +31,7 @@ use crate::{
         store, text_input,
     },
     engine::{
+        api::Refusal,
         rooms::noted_names,
         settings::{
             self,
@@ -36,7 +41,27 @@ use crate::{
 };
 
 /// The configurations of the services on Debian and OpenWrt.
-const SERVICE_FILES: [&str; 2] = ["/etc/warren/warren.conf", "/etc/config/warren"];
+const SERVICE_FILES: [&str; 3] = ["/etc/warren/warren.conf", "/etc/warren/warren.env", "/etc/config/warren"];
+
+/// The kind of room that a command line means.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Meant {
+    Private,
+    /// An invitation with an address, and without a key, says so.
+    Public,
+    Either,
+}
+
+impl Meant {
+    /// `addrs`: those of the invitation that names the room.
+    pub(super) fn new(no_public_rooms: bool, addrs: &[Multiaddr]) -> Self {
+        match (no_public_rooms, addrs) {
+            (true, _) => Meant::Private,
+            (false, []) => Meant::Either,
+            (false, _) => Meant::Public,
+        }
+    }
+}
 
 /// What the files of this machine say about the name of a room.
 struct Findings<'a> {
@@ -47,17 +72,74 @@ struct Findings<'a> {
     doubt: Option<String>,
 }
 
-/// As [`open`](crate::app::frontend::ctl::own_node::open), for a client of this room. `is_public`: an invitation with an address says that the room is public.
+/// As [`open`](crate::app::frontend::ctl::own_node::open), for a client of this room.
 pub(super) fn open(
     room: &Room,
-    is_public: bool,
+    meant: Meant,
     control: Option<String>,
     own: OwnNode,
     start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
-    if is_public {
-        return own_node::open(control, own, start);
+    // Only a bare name can have been meant for a service that does not run.
+    let services = if meant == Meant::Either && own.identity.is_none() { &SERVICE_FILES[..] } else { &[] };
+    let (mut client, is_own) = match meant {
+        Meant::Public => own_node::open(control, own, start)?,
+        _ => open_by_name(room, control, own, start)?,
+    };
+    if meant == Meant::Private {
+        visit_private(&mut client, room)?;
+    } else if is_own {
+        let users = settings::user_file();
+        let mut files = users.as_deref().into_iter().chain(services.iter().copied());
+        if let Some(file) = files.find(|file| forbids_public_rooms(&read(&os_text::decode(file)))) {
+            visit_private(&mut client, room).map_err(|e| {
+                CtlError::Failed(format!("this command uses no running node, and follows '{file}': {e}"))
+            })?;
+        }
     }
+    Ok((client, is_own))
+}
+
+/// Has the node enter a room, and fails unless that is private.
+fn visit_private(client: &mut ControlClient, room: &Room) -> Result<(), CtlError> {
+    let asked = client.asked;
+    client
+        .ask(&Object::command("visit").show("room", room).flag("sendOnly", true).flag("privateOnly", true))?;
+    // A node up to 0.4 ignores `privateOnly`.
+    if !client.ask(&Object::command("whoami"))?.value.texts("privateRooms").contains(&room.as_str()) {
+        return Err(CtlError::Failed(Refusal::NoPublicRooms(room.clone()).to_string()));
+    }
+    client.asked = asked;
+    Ok(())
+}
+
+/// Whether a file sets `--no-public-rooms`, in warren's own format, in UCI's, or in a variable. The rest of the file need not
+/// be valid. A later line takes precedence.
+fn forbids_public_rooms(text: &str) -> bool {
+    let mut forbids = false;
+    for (_, line) in text_input::entries(text).filter(|(_, line)| !line.starts_with([';', '/'])) {
+        let line = text_input::without_comment(line).to_ascii_lowercase().replace(['-', '_'], "");
+        let mut words = line.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+        if let Some(name) = words.find(|word| matches!(*word, "nopublicrooms" | "publicrooms")) {
+            let is_off = matches!(words.next(), Some("no" | "false" | "off" | "0" | "disabled"));
+            forbids = is_off == (name == "publicrooms");
+        }
+    }
+    forbids
+}
+
+/// The text of a configuration file; empty if it cannot be read.
+fn read(path: &Path) -> String {
+    text_input::decode(&store::read(path, limits::CONFIG_FILE_BYTES).unwrap_or_default())
+}
+
+/// Connects with a node, unless that would take a private name for a public room.
+fn open_by_name(
+    room: &Room,
+    control: Option<String>,
+    own: OwnNode,
+    start: Start<'_>,
+) -> Result<(ControlClient, bool), CtlError> {
     let mut findings = Findings { room, private: None, doubt: None };
     // A socket that the user has named means that node, and no other.
     let control =
@@ -166,7 +248,7 @@ impl Findings<'_> {
 
     /// Returns the text of the file. If that is closed to this user, so is the state of its node, which raises the doubt.
     fn read_invitations(&mut self, path: &Path) -> String {
-        let text = text_input::decode(&store::read(path, limits::CONFIG_FILE_BYTES).unwrap_or_default());
+        let text = read(path);
         if text_input::entries(&text)
             .any(|(_, line)| Invitation::private_room(line).as_ref() == Some(self.room))
         {
@@ -191,5 +273,27 @@ impl Findings<'_> {
              name its socket with --control. For the public room of that name, give --identity with a new file",
             self.room
         )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_option_is_found_in_the_format_of_each_service() {
+        for text in [
+            "rooom\nno-public-rooms",
+            "public_rooms: No",
+            "\toption public_rooms '0'",
+            "A=\"--no-public-rooms --no-mdns\"",
+        ] {
+            assert!(forbids_public_rooms(text), "{text}");
+        }
+        for text in
+            ["#A=--no-public-rooms", "; no-public-rooms", "no-public-rooms = off", "option public_rooms '1'"]
+        {
+            assert!(!forbids_public_rooms(text), "{text}");
+        }
     }
 }

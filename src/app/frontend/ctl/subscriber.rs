@@ -43,7 +43,7 @@ use crate::{
 /// Fewer messages than asked for came in time, the cursor file cannot be used, or the node has ended.
 pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, mut addrs } = pubsub::target(args.room, args.words)?;
-    let is_public = !addrs.is_empty();
+    let meant = super::room_guard::Meant::new(args.no_public_rooms, &addrs);
     let visit = pubsub::visit(&room, &mut addrs);
     if let Some(word) = words.first() {
         return Err(CtlError::Word(word.clone()));
@@ -68,7 +68,7 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
         (None, Some(since)) => (Start::Since(now.saturating_sub(since).as_millis() as u64), args.last),
         (None, None) => (Start::Now, args.last),
     };
-    let (client, is_own) = super::room_guard::open(&room, is_public, args.control, own, start_node)?;
+    let (client, is_own) = super::room_guard::open(&room, meant, args.control, own, start_node)?;
     let is_terminal = super::is_terminal();
     let mut subscriber = Subscriber {
         client,

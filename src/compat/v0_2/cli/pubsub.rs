@@ -156,7 +156,7 @@ pub struct Page {
 twins! {
     struct Publish, live::Publish {
         room, retain, file, wait, keep_going, json, bootstrap, identity, control, words;
-        escape: false, queue: false, mainline: false, mainline_node: Vec::new()
+        escape: false, queue: false, no_public_rooms: false, mainline: false, mainline_node: Vec::new()
     }
 }
 
@@ -171,6 +171,6 @@ twins! {
 twins! {
     struct Subscribe, live::Subscribe {
         room, count, timeout, since, last, names, raw, json, bootstrap, identity, control, words;
-        cursor: None, escape: false, mainline: false, mainline_node: Vec::new()
+        cursor: None, no_public_rooms: false, escape: false, mainline: false, mainline_node: Vec::new()
     }
 }

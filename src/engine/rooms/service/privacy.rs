@@ -43,6 +43,8 @@ pub(super) struct Privacy {
     joined: Vec<Room>,
     /// The room of the MQTT server, unless it may be public. No public room of that name is ever joined.
     never_public: Option<Room>,
+    /// No public room at all is joined.
+    forbids_public: bool,
     /// An option or a `join` has named the lobby, so the user means to speak there.
     pub(super) is_lobby_named: bool,
 }
@@ -65,6 +67,7 @@ impl Privacy {
             noted,
             joined: Vec::new(),
             never_public,
+            forbids_public: settings.forbids_public,
             is_lobby_named: false,
         }
     }
@@ -77,7 +80,8 @@ impl Privacy {
         if features::MQTT.is_built && self.never_public.as_ref() == Some(room) {
             return Err(Refusal::NotPrivate(room.clone()));
         }
-        self.check_public(room).map(|()| false)
+        self.check_public(room)?;
+        if self.forbids_public { Err(Refusal::NoPublicRooms(room.clone())) } else { Ok(false) }
     }
 
     /// Whether a command that names no room may use the first of the `joined` ones. A user who has a private room, and has

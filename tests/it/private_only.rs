@@ -1,0 +1,97 @@
+//! With `--no-public-rooms`, no name leads into a public room.
+
+use std::{fs, sync::Arc};
+
+use crate::{
+    home::{RUN, stop},
+    net::{Dir, Node, Program, finish},
+    pty::terminal,
+};
+
+const FLAG: &str = "--no-public-rooms";
+
+fn refuses(dir: &Dir, words: &[&str], room: &str) {
+    let ended = finish(dir, words);
+    let why = format!("'{room}' is not a private room of this node, and {FLAG} is set");
+    assert!(ended.code == Some(1) && ended.stderr.contains(&why), "{words:?}: {ended:?}");
+}
+
+fn commands_refuse(dir: &Dir, options: &[&str], room: &str) {
+    refuses(dir, &[&["pub", "--wait", "0"], options, &[room, "the PIN"]].concat(), room);
+    refuses(dir, &[&["sub", "--timeout", "0"], options, &[room]].concat(), room);
+}
+
+fn rooms(node: &mut Node) -> Vec<String> {
+    node.done("whoami", &[]).texts("rooms")
+}
+
+#[test]
+fn a_node_joins_private_rooms_only() {
+    let dir = Arc::new(Dir::new());
+    dir.configure("no-public-rooms");
+    let mut ada = Node::at_home(&dir, "ada", &[]);
+    for room in ["lobby", "den", "warren:den"] {
+        assert_eq!(ada.ask("join", &[("room", room)]).text("error"), "private");
+    }
+    commands_refuse(&dir, &[], "den");
+    for text in ["no-public-rooms\nroom den", "no-public-rooms"] {
+        dir.configure(text);
+        ada.done("reload", &[]);
+        assert!(rooms(&mut ada).is_empty());
+    }
+    let invitation = ada.invitation("family");
+    let mut bob = Node::beside(&ada, "bob", &[FLAG, "--room", &invitation]);
+    assert_eq!(finish(&dir, &["pub", FLAG, "family", "hello"]).code, Some(0));
+    bob.hear("hello");
+}
+
+#[test]
+fn a_name_is_an_error_once_the_state_is_lost() {
+    let mut ada = Node::at_home(&Arc::new(Dir::new()), "ada", &[FLAG]);
+    ada.invitation("family");
+    let options = [FLAG, "--room", "family"];
+    let dir = stop(Node::at_home(&stop(ada), "ada", &options));
+    for folder in fs::read_dir(dir.path("")).expect("a home").flatten().filter(|entry| entry.path().is_dir())
+    {
+        fs::remove_dir_all(folder.path()).expect("removed");
+    }
+    refuses(&dir, &[&RUN[..], &options].concat(), "family");
+}
+
+#[test]
+fn remembered_public_rooms_are_left_out() {
+    let mut ada = Node::at_home(&Arc::new(Dir::new()), "ada", &["--remember"]);
+    ada.done("join", &[("room", "den")]);
+    ada.invitation("family");
+    assert_eq!(rooms(&mut Node::at_home(&stop(ada), "ada", &["--remember", FLAG])), ["family"]);
+}
+
+#[test]
+fn commands_without_a_node_follow_the_option_and_the_users_file() {
+    let dir = Dir::new();
+    commands_refuse(&dir, &[FLAG], "den");
+    dir.configure("no-public-rooms");
+    commands_refuse(&dir, &[], "den");
+    commands_refuse(&dir, &["--identity", &dir.path("key")], "den");
+}
+
+#[test]
+fn the_option_of_a_command_holds_at_a_node_that_lacks_it() {
+    let mut ada = Node::at_home(&Arc::new(Dir::new()), "ada", &[]);
+    ada.invitation("family");
+    let mut ada = Node::at_home(&stop(ada), "ada", &[]);
+    ["lobby", "den"].into_iter().for_each(|room| commands_refuse(&ada.dir, &[FLAG], room));
+    let mut sub = Program::start("sub", &ada.dir, &["sub", FLAG, "family"]);
+    assert_eq!(finish(&ada.dir, &["pub", FLAG, "family", "hello"]).code, Some(0));
+    sub.line_with("hello");
+    terminal(&ada.dir, &[&RUN[..], &[FLAG, "--room", "den"]].concat()).shows("cannot apply");
+    assert_eq!(rooms(&mut ada), ["lobby", "family"]);
+}
+
+#[test]
+fn options_that_need_a_public_room_are_refused() {
+    for option in ["--plain", "--mqtt-public"] {
+        let ended = finish(&Dir::new(), &["run", "--check", FLAG, option]);
+        assert!(ended.code == Some(2) && ended.stderr.contains(option), "{ended:?}");
+    }
+}
