@@ -40,6 +40,8 @@ main() {
     "start_$system"
     peer=$(peer_id)
     held
+    doing='a new service joins no public room'
+    [ "$system" = plain ] || warren join den 2>&1 | grep -e --no-public-rooms
     doing='the page for browsers is in the prefix of the program'
     cmp "$(dirname "$(readlink -f "$(command -v warren)")")/../share/warren/peer.html" "$HERE/first/peer.html"
     doing='installed once more'
@@ -159,7 +161,7 @@ prepare_debian() {
 }
 
 start_debian() {
-    grep '^room den' /etc/warren/warren.conf || echo 'room den' >>/etc/warren/warren.conf
+    grep '^nick ada' /etc/warren/warren.conf || echo 'nick ada' >>/etc/warren/warren.conf
     systemctl enable --now warren
 }
 

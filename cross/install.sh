@@ -229,6 +229,11 @@ plain_install() {
     [ "$bundle" != full ] || files="$files peer.html"
     ! has_systemd || files="$files $(systemd_files)"
     for file in $files; do fetch "$file"; done
+    # As in Debian's package, only a first installation gets this option.
+    if has_systemd && [ ! -e /etc/warren/warren.conf ]; then
+        printf '%s\n' '# To allow public rooms, delete this file and restart warren.service.' \
+            WARREN_OPTIONS=--no-public-rooms | write /etc/warren/warren.env
+    fi
     for file in $files; do place "$file"; done
     start='/usr/local/bin/warren run --room home'
     if has_systemd; then

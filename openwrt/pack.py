@@ -37,6 +37,8 @@ class Recipe:
         self.variables = dict(re.findall(r"^\s*([A-Z_]+):=(.*)$", text, re.M))
         self.variables["PKG_RELEASE"] = os.environ.get("PKG_RELEASE", self.variables["PKG_RELEASE"])
         self.defines = dict(re.findall(r"^define (\S+)\n(.*?)^endef", text, re.M | re.S))
+        for name, other in re.findall(r"^(Package/\S+) = \$\((\S+)\)$", text, re.M):
+            self.defines[name] = self.defines[other]
         self.package = package
         self.version = f"{self.variables['PKG_VERSION']}-r{self.variables['PKG_RELEASE']}"
 
@@ -47,7 +49,7 @@ class Recipe:
         return re.sub(r"^\t\$\(call (\S+),\$\(1\)\)\n", lambda call: self.defines[call[1]], text, flags=re.M)
 
     def script(self, name):
-        return self.section(name).replace("$$", "$")
+        return self.defines.get(f"Package/{self.package}/{name}", "").replace("$$", "$")
 
     def field(self, name):
         text = self.defines.get(f"Package/{self.package}", "") + self.section("Default")

@@ -82,6 +82,21 @@ class Rooms(unittest.TestCase):
                 self.assertEqual([line.split()[0] for line in new.read_text().splitlines()], wanted)
 
 
+class Installation(unittest.TestCase):
+    def test_only_a_first_one_forbids_public_rooms(self) -> None:
+        recipe = (FEED / "warren/Makefile").read_text()
+        script = recipe.partition("define Package/warren/postinst")[2].partition("endef")[0].replace("$$", "$")
+        for upgrade, has_key, is_first in [("", False, True), ("0", False, True), ("1", False, False), ("0", True, False)]:
+            with self.subTest(upgrade=upgrade, has_key=has_key), tempfile.TemporaryDirectory() as root:
+                for folder in ("config", "warren"):
+                    pathlib.Path(root, "etc", folder).mkdir(parents=True)
+                (config := pathlib.Path(root, "etc/config/warren")).write_text(CONFIG)
+                if has_key:
+                    pathlib.Path(root, "etc/warren/identity.key").touch()
+                subprocess.run(["sh", "-c", script], env={"IPKG_INSTROOT": root, "PKG_UPGRADE": upgrade}, check=True)
+                self.assertEqual("\toption public_rooms '0'\n" in config.read_text(), is_first)
+
+
 class Paths(unittest.TestCase):
     def test_a_disk_or_a_certificate_that_is_missing_costs_no_line(self) -> None:
         script = INIT + "\nlogger() { :; }; PROG=$1 CONF=$PWD/conf mode=run; settle"

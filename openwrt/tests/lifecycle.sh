@@ -55,6 +55,7 @@ came_back() {
 	until_so only_the_new_runs
 	until_so warren ctl status
 	[ "$(uci get warren.main.nick)" = mine ]
+	[ -z "$(uci -q get warren.main.public_rooms)" ]
 	/etc/init.d/warren enabled
 	[ "$(peer_id)" = "$3" ]
 	row "$1" "$3" "$(peer_id)"
@@ -73,7 +74,9 @@ programs() {
 
 configure() {
 	[ "$(uci get warren.main.enabled)" = 0 ]
+	[ "$(uci get warren.main.public_rooms)" = 0 ]
 	uci batch <<-END
+		delete warren.main.public_rooms
 		set warren.main.enabled=1
 		set warren.main.nick=mine
 		set warren.main.mdns=0

@@ -91,6 +91,16 @@ endef
 Package/warren-minimal/conffiles = $(Package/warren/conffiles)
 Package/warren-router/conffiles = $(Package/warren/conffiles)
 
+# Only a first installation forbids public rooms: in the packed file, an upgrade would bring that to every unedited one. After a
+# sysupgrade or a removal, the key shows that the node is not new. warren-minimal has public rooms only.
+define Package/warren/postinst
+if [ "$${PKG_UPGRADE}" != 1 ] && [ ! -e "$${IPKG_INSTROOT}/etc/warren/identity.key" ]; then
+	sed -i "s/#option public_rooms '1'/option public_rooms '0'/" "$${IPKG_INSTROOT}/etc/config/warren"
+fi
+endef
+
+Package/warren-router/postinst = $(Package/warren/postinst)
+
 define Build/Prepare
 	[ -z "$(WARREN_RUST_IS_OLD)" ] || { echo "warren needs Rust $(WARREN_RUST_NEEDED), and this SDK has $(WARREN_RUST_FOUND)." \
 		"Use OpenWrt 24.10 or later with a current feed 'packages', or openwrt/pack, which needs no SDK." >&2; exit 1; }

@@ -32,7 +32,9 @@ const GENERAL = [
 		{ datatype: 'maxlength(32)' } ],
 	[ form.DynamicList, 'room', _('Rooms'),
 		_('Names, or invitations. Who knows the name of a room can read it, unless it is private. Without one, the room lobby.'),
-		{ validate: isRoom } ]
+		{ validate: isRoom } ],
+	[ form.Flag, 'public_rooms', _('Public rooms'),
+		_('If this is off, the node joins private rooms only, and any other name keeps it from starting.'), { 'default': '1' } ]
 ];
 
 const PEERS = [
