@@ -102,6 +102,7 @@ fn a_refusal_says_what_is_wrong() {
         assert!(refusal.text("error") == code && refusal.text("message").contains(value), "{refusal:?}");
     }
     assert_eq!(ada.ask("edit", &[("messageId", &id), ("text", " ")]).text("error"), "empty");
+    ada.done("join", &[("room", "lobby")]);
     let invitation = ada.invitation("den");
     assert_eq!(ada.ask("edit", &[("messageId", &id), ("text", &invitation)]).text("error"), "publish");
     ada.done("delete", &[("messageId", &id)]);
