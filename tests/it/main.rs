@@ -60,6 +60,7 @@ mod life;
 mod lines;
 mod links;
 #[cfg(all(feature = "mail", feature = "autonat", feature = "control"))]
+mod lobby;
 mod mail;
 #[cfg(all(feature = "mainline", feature = "metrics"))]
 mod mainline;
@@ -85,6 +86,7 @@ mod pasting;
 mod people;
 #[cfg(feature = "private")]
 mod private;
+mod private_only;
 #[cfg(feature = "default")]
 mod pty;
 #[cfg(feature = "control")]

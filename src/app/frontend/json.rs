@@ -547,7 +547,7 @@ fn refusal(name: &str, id: Option<&str>, why: &Refusal) -> Object {
 fn code(refusal: &Refusal) -> &'static str {
     match refusal {
         Refusal::NoPeers(_) => "no_peers",
-        Refusal::NotInRoom(_) | Refusal::NoRoom => "not_in_room",
+        Refusal::NotInRoom(_) | Refusal::NoRoom | Refusal::WhichRoom(_) => "not_in_room",
         Refusal::TooManyRooms => "too_many_rooms",
         Refusal::TooLong(_) | Refusal::TooLarge { .. } => "too_long",
         Refusal::NoQueue(_) => "no_queue",
@@ -570,7 +570,9 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::Undelivered(_) => "undelivered",
         Refusal::Reload(_) => "reload",
         Refusal::NameTaken(_) => "name_taken",
-        Refusal::NotPrivate(_) | Refusal::PlainOnly | Refusal::Private(_) => "private",
+        Refusal::NotPrivate(_) | Refusal::NoPublicRooms(_) | Refusal::PlainOnly | Refusal::Private(_) => {
+            "private"
+        }
         Refusal::Closed(_) | Refusal::NotAdmitted(_) => "closed",
         Refusal::NotBuilt(_) => "not_built",
         Refusal::NotOwner(_) | Refusal::GrantsRights(_) | Refusal::LocalOnly => "not_owner",

@@ -366,6 +366,10 @@ fn answered(
     }
     let Move::Leave(room) = step else { return text };
     if current.as_ref().is_none_or(|current| current == room) {
+        if let Err(refusal) = style.node.check_default() {
+            *current = None;
+            return format!("{text}; {refusal}");
+        }
         *current = style.node.room(None).map(|(first, _)| first);
     }
     match current {
@@ -377,7 +381,7 @@ fn answered(
 /// Shows a refusal. If a room that is or may be private could not be stored or joined, the next lines are still meant for it,
 /// and must not go to the room before.
 fn refused(step: &Move, refusal: &Refusal, current: &mut Option<Room>) -> String {
-    if let Refusal::NotStored(_) | Refusal::NotAdmitted(_) = refusal
+    if let Refusal::NotStored(_) | Refusal::NotAdmitted(_) | Refusal::NoPublicRooms(_) = refusal
         && let Move::Join(room) | Move::Accept(room) | Move::Found(Some(room)) = step
     {
         *current = Some(room.clone());

@@ -19,6 +19,11 @@ pub(crate) enum Refusal {
     NotInRoom(Room),
     #[error("in no room; join one first")]
     NoRoom,
+    /// The command would default to the lobby. The text lists the node's rooms.
+    #[error(
+        "no room is named, and strangers read the lobby; name one with --room, or with /join in a chat: {0}"
+    )]
+    WhichRoom(String),
     #[error("already in {most} rooms; leave one first", most = ROOMS)]
     TooManyRooms,
     #[error("{0} bytes are too many; at most {most} fit in a message", most = TEXT_BYTES)]
@@ -75,6 +80,11 @@ pub(crate) enum Refusal {
     NameTaken(Room),
     #[error("'{0}' is not a private room")]
     NotPrivate(Room),
+    #[error(
+        "'{0}' is not a private room of this node, and --no-public-rooms is set; check the name and the state directory, \
+         give the room's invitation, or create it with 'warren invite --private'"
+    )]
+    NoPublicRooms(Room),
     #[error(
         "'{0}' is not open yet: no member was reached, or another identity joined it; 'warren run' has yours"
     )]

@@ -13,7 +13,7 @@ use crate::{
         api::{Answer, Command, Event, Refusal, reply},
         directory::Directory,
         rooms::Stored,
-        settings::Config,
+        settings::{Config, is_lobby},
     },
     net::scope::{is_circuit, peer_of},
 };
@@ -36,6 +36,7 @@ impl Node {
         let is_forgotten = is_default && self.remembered.is_unattended() && self.rooms.has_private();
         let lack = self.lack_of_rooms(config).or(is_forgotten.then(|| "no room is remembered".into()));
         let rooms = if remembered.is_empty() && lack.is_none() { &config.rooms } else { &remembered };
+        let rooms = &self.without_forbidden(rooms, config);
         for room in rooms {
             self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
         }
@@ -51,11 +52,29 @@ impl Node {
                 self.remembered.on_joined(room, rooms);
             }
         }
+        self.set_lobby_named(config.names_lobby() || self.remembered.is_lobby_named());
         if config.nick.is_some() {
             self.remembered.set_nick(config.nick.as_ref());
         }
         config.inviters.iter().for_each(|(room, inviter)| self.on_mark(room, *inviter));
         Ok(())
+    }
+
+    /// With `--no-public-rooms`, leaves out the public rooms that no option names: the lobby, and remembered ones. They are
+    /// no reason not to start, since only a running node can forget them.
+    pub(super) fn without_forbidden(&mut self, rooms: &[Room], config: &Config) -> Vec<Room> {
+        let mut allowed = Vec::new();
+        for room in rooms {
+            if !config.source.forbids_public_rooms || config.source.names_rooms || self.rooms.is_private(room)
+            {
+                allowed.push(room.clone());
+            } else if !is_lobby(room) {
+                self.rooms.report(format!(
+                    "--no-public-rooms keeps this node out of the remembered room '{room}'; leave the room to forget it"
+                ));
+            }
+        }
+        allowed
     }
 
     /// Names the empty file because of which the default room, a public one, would take the place of the user's.
@@ -164,8 +183,21 @@ impl Node {
     /// Joins a room by its name, as the user has asked.
     pub(super) fn join_named(&mut self, room: Room) -> Result<Answer, Refusal> {
         self.join(room.clone())?;
-        self.remembered.on_joined(&room, self.rooms.order());
+        self.on_chosen(&room);
         Ok(self.joined(room))
+    }
+
+    /// The user has joined a room by a command.
+    fn on_chosen(&mut self, room: &Room) {
+        self.remembered.on_joined(room, self.rooms.order());
+        if is_lobby(room) {
+            self.set_lobby_named(true);
+        }
+    }
+
+    pub(super) fn set_lobby_named(&mut self, is_named: bool) {
+        self.rooms.set_lobby_named(is_named);
+        self.remembered.set_lobby_named(is_named);
     }
 
     pub(super) fn joined(&self, room: Room) -> Answer {
@@ -184,7 +216,7 @@ impl Node {
                 room
             }
         };
-        self.remembered.on_joined(&room, self.rooms.order());
+        self.on_chosen(&room);
         let inviter = Invitation::take_mark(&mut addrs);
         inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
         let local = *self.swarm.local_peer_id();
@@ -242,6 +274,9 @@ impl Node {
 
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {
         self.remembered.on_left(room);
+        if is_lobby(room) {
+            self.set_lobby_named(false);
+        }
         self.in_rooms(|rooms, cx| rooms.leave_room(room, cx))
     }
 }

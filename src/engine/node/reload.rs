@@ -112,6 +112,7 @@ impl Node {
             self.rooms.report(format!("{lack}; put a room or an invitation into it, and reload"));
             new.rooms.clear();
         }
+        new.rooms = self.without_forbidden(&new.rooms, &new);
         let old = &self.reloads.now;
         let mut changes = new.changes(&old.source, &self.reloads.start);
         // A new invitation counts even if its name is not new, and replaces a public room of that name.
@@ -173,6 +174,9 @@ impl Node {
             if !self.reloads.now.inviters.contains(inviter) {
                 self.on_mark(&inviter.0, inviter.1);
             }
+        }
+        if new.names_lobby() != self.reloads.now.names_lobby() {
+            self.set_lobby_named(new.names_lobby());
         }
         self.rooms.sort(&new.rooms);
     }

@@ -36,6 +36,7 @@ use crate::{
             MailState, Paging, TransferState, UploadDetails,
         },
         limits::CONTROL_EVENT_BYTES,
+        settings::is_lobby,
     },
 };
 
@@ -103,6 +104,12 @@ async fn enter(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String>
     Ok(first)
 }
 
+/// Whether a room is the public lobby, and the node's first room. A terminal does not choose that room for its user: it would
+/// name the lobby with each line, and join it after a restart of the node.
+fn is_left_to_node(room: &Room, node: &Handle) -> bool {
+    is_lobby(room) && node.room(None) == Some((room.clone(), false))
+}
+
 /// Passes the terminal's lines on, and closes `typed` behind the last one.
 async fn receive(mut input: Lines, typed: Sender<String>, node: &Handle) -> io::Result<()> {
     // A terminal that was killed resets the connection. The lines before that still count.
@@ -146,7 +153,8 @@ impl Host<'_> {
                 events.push(Event::MemberJoined { room: room.clone(), peer, nick });
             }
         }
-        self.view.room = self.view.room.take().or(best.map(|(_, room)| room));
+        self.view.room =
+            self.view.room.take().or(best.map(|(_, room)| room).filter(|room| !is_left_to_node(room, node)));
         if let Ok(Answer::Outbox(lines)) = node.request(Command::Outbox).await {
             lines.into_iter().for_each(|line| events.push(Event::Line(Box::new(line))));
         }
@@ -217,10 +225,12 @@ impl Host<'_> {
     async fn show(&mut self, mut text: &str) -> io::Result<()> {
         let (has_new_words, view) = (self.view.words.take_change(), &self.view);
         let joined = view.style.node.room(view.room.as_ref());
+        let first =
+            joined.as_ref().map(|(room, _)| room).filter(|room| !is_left_to_node(room, view.style.node));
         let mut state = Object::new()
             .text("status", &view.status())
             .text("prompt", &view.prompt())
-            .maybe("room", view.room.as_ref().or(joined.as_ref().map(|(room, _)| room)))
+            .maybe("room", view.room.as_ref().or(first))
             // A room that could not be joined may be private.
             .flag_if("private", joined.is_none_or(|(_, is_private)| is_private));
         if std::mem::replace(&mut self.state, state.clone().line()) != self.state || has_new_words {
