@@ -230,3 +230,15 @@ fn pub_waits_until_a_room_that_was_just_joined_is_open() {
         bob.hear(text);
     }
 }
+
+#[test]
+fn two_spellings_of_a_name_are_one_person() {
+    let mut pi = Node::called("pi", &[]);
+    let _pc = admit(&mut pi, "pc", "--private --as Jos\u{e9}/pc");
+    let mut liar = admit(&mut pi, "Jose\u{301}", "--private");
+    assert!(tell(&mut liar, &mut pi, "it is me").has("nickTaken"));
+    let _others = ["Jose\u{301}/phone", "Jose/tv"].map(|name| admit(&mut pi, "x", &format!("--as {name}")));
+    assert!(run(&pi, "invite --as Jose\u{301}/pc family").stderr.contains("already"));
+    let removal = output(&pi, "remove Jos\u{e9}");
+    assert!(removal.contains("/pc") && removal.contains("/phone") && !removal.contains("/tv"), "{removal}");
+}

@@ -2,7 +2,10 @@
 
 use std::{fmt, str::FromStr};
 
+use icu_normalizer::ComposingNormalizerBorrowed;
+
 use super::{Nick, limits, names::look};
+use crate::base::features;
 
 /// A person, as `ada`, or one of a person's devices, as `ada/phone`. It is a valid nickname.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,13 +41,27 @@ impl RosterName {
 
     /// Whether a reader would take a word for this name.
     pub(crate) fn looks_like(&self, word: &str) -> bool {
-        look(self.whole.as_str()) == look(word)
+        are_alike(self.whole.as_str(), word)
     }
 
     /// Whether a reader would take a word for its person.
     pub(crate) fn is_of(&self, person: &str) -> bool {
-        look(self.person.as_str()) == look(person)
+        are_alike(self.person.as_str(), person)
     }
+}
+
+/// Whether two words are one name in a roster.
+pub(crate) fn are_alike(one: &str, other: &str) -> bool {
+    look(&composed(one)) == look(&composed(other))
+}
+
+/// A word in Unicode's form NFC, in which `e` and a combining accent are `é`. A look ignores combining accents, so the
+/// decomposed form would make one person of José and Jose.
+pub(crate) fn composed(word: &str) -> String {
+    if !features::PRIVATE.is_built || word.is_ascii() {
+        return word.into();
+    }
+    ComposingNormalizerBorrowed::new_nfc().normalize_iter(word.chars()).collect()
 }
 
 impl FromStr for RosterName {
@@ -71,6 +88,20 @@ impl fmt::Display for RosterName {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(feature = "private")]
+    fn canonically_equivalent_spellings_are_one_name() {
+        for (one, other) in [
+            ("Jos\u{e9}", "JOSE\u{301}"),
+            ("Vi\u{1ec7}t", "Vie\u{302}\u{323}t"),
+            ("\u{d55c}", "\u{1112}\u{1161}\u{11ab}"),
+            ("\u{304c}", "\u{304b}\u{3099}"),
+        ] {
+            assert!(are_alike(one, other), "{one}");
+        }
+        assert!(!are_alike("Jos\u{e9}", "Jose"));
+    }
 
     #[test]
     fn a_name_is_a_person_or_a_device_and_can_stand_in_the_target_of_ssh() {

@@ -4,7 +4,7 @@ use libp2p::PeerId;
 
 use super::Seen;
 use crate::{
-    base::model::{Nick, PeerName, PeerNameError, names::look},
+    base::model::{Nick, PeerName, PeerNameError, roster_name::are_alike},
     engine::api::roster::{Device, Roster},
 };
 
@@ -77,7 +77,7 @@ impl Matches {
         // A look ignores the slash, but `ada/m` is no device of `adam`.
         let (person, part) = text.split_once('/').map_or((text, None), |(person, part)| (person, Some(part)));
         let is_called = |device: &Device, part: &str| {
-            device.name.as_ref().and_then(|name| name.device()).is_some_and(|own| look(own) == look(part))
+            device.name.as_ref().and_then(|name| name.device()).is_some_and(|own| are_alike(own, part))
         };
         let is_of_person = |device: &Device| {
             device.name.as_ref().is_some_and(|name| name.is_of(person))

@@ -6,7 +6,11 @@ use super::Rooms;
 use crate::{
     base::{
         features,
-        model::{Nick, Room, names::look_of, roster_name::RosterName},
+        model::{
+            Nick, Room,
+            names::{Look, look_of},
+            roster_name::{RosterName, composed},
+        },
     },
     engine::api::roster::Roster,
 };
@@ -27,7 +31,7 @@ impl Rooms {
         for room in self.order() {
             let mut looks = Vec::new();
             for name in self.listed(room).iter().flatten().filter_map(|peer| self.roster_name(room, peer)) {
-                looks.extend_from_slice(&[look_of(name.person()), look_of(name.whole())]);
+                looks.extend([name.person(), name.whole()].into_iter().flat_map(looks_of));
             }
             if !looks.is_empty() {
                 people.push((room.clone(), looks));
@@ -42,14 +46,16 @@ impl Rooms {
         if features::PRIVATE.is_built {
             if let Some(name) = self.roster_name(room, peer) {
                 let is_other = |contact| {
-                    self.roster_name(room, &contact).is_none_or(|its| its.person() != name.person())
+                    self.roster_name(room, &contact).is_none_or(|its| !its.is_of(name.person().as_str()))
                 };
                 return name
                     .person()
                     .clone()
                     .marked(self.contact_called(name.person()).is_some_and(is_other));
             }
-            let is_given = |(other, looks): &(Room, Vec<_>)| other == room && looks.contains(&look_of(&nick));
+            let is_given = |(other, looks): &(Room, Vec<_>)| {
+                other == room && looks_of(&nick).iter().any(|look| looks.contains(look))
+            };
             if *peer != self.local && self.moderation.people.iter().any(is_given) {
                 return nick.marked(true);
             }
@@ -79,4 +85,9 @@ impl Rooms {
         }
         self.order().iter().find_map(|room| self.roster_name(room, peer))
     }
+}
+
+/// The looks of a name as it is written, and with its accents composed.
+fn looks_of(name: &Nick) -> [Look; 2] {
+    [look_of(name), look_of(composed(name.as_str()).parse().as_ref().unwrap_or(name))]
 }

@@ -21,7 +21,7 @@ const namesOf = (devices) => devices.map((device) => device.name || label(device
  */
 export function removals(peer, room) {
   const { person } = listed(peer);
-  const own = (room.roster?.devices || []).filter((device) => person && device.person === person && !device.local);
+  const own = (room.roster?.devices || []).filter((device) => person && device.person?.normalize() === person.normalize() && !device.local);
   const one = () => remove(room, [peer], { peerId: peer.peerId });
   const all = () => remove(room, own, { nick: person });
   if (peer.role === "keeper") return [];
