@@ -121,7 +121,12 @@ impl Warren {
         let (sender, calls) = async_channel::bounded(TUNNEL_CHANNELS);
         let listener = Listener { node: self.clone(), calls };
         let backlog = Arc::new(Backlog { calls: sender, channels: Mutex::default() });
-        match self.handle().clone().request(Command::ServeStreams { service, from, calls: backlog }).await {
+        match self
+            .handle()
+            .clone()
+            .request(Command::ServeStreams { service, from, namings: Vec::new(), calls: backlog })
+            .await
+        {
             Ok(_) => Ok(listener),
             Err(Refusal::Tunnel(why)) => Err(Error::new(ErrorKind::InUse, why)),
             Err(refusal) => Err(refusal.into()),

@@ -34,6 +34,7 @@ use crate::{
             roster::{Device, Roster},
         },
         rooms::Rooms,
+        settings::naming::Naming,
     },
 };
 
@@ -84,6 +85,14 @@ impl<'a> Directory<'a> {
     /// The one device that has this name in the rosters, unless a contact has it.
     pub(crate) fn device(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
         only(name, &self.devices(name)?)
+    }
+
+    /// The names of that device in all rooms where the word means it. Empty: the word means no device.
+    pub(crate) fn namings(&self, name: &PeerName) -> Result<Vec<Naming>, Refusal> {
+        let (Some(peer), PeerName::Word(word)) = (self.device(name)?, name) else { return Ok(Vec::new()) };
+        let mut rosters = self.rooms.rosters();
+        rosters.retain(|roster| people::in_one(roster, word, false).is_ok_and(|found| found.contains(&peer)));
+        Ok(rosters.iter().filter_map(|roster| self.rooms.naming(&roster.room, peer)).collect())
     }
 
     fn devices(&self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {

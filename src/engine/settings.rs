@@ -16,6 +16,7 @@ mod mail;
 pub(crate) mod mainline;
 pub(crate) mod mqtt;
 pub(crate) mod name_notes;
+pub(crate) mod naming;
 pub(crate) mod rooms;
 pub(crate) mod service;
 pub(crate) mod sites;

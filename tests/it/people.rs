@@ -1,6 +1,7 @@
 //! The roster of a private room: people with several devices, and their names in all commands.
 
 mod lost;
+mod rights;
 
 use std::{fs::File, sync::Arc};
 
@@ -102,7 +103,7 @@ fn a_person_has_one_name_and_gets_a_direct_message_on_each_device() {
 
     stop(phone);
     assert_eq!(bob.done("direct", &[("nick", "ada"), ("text", "door code")]).list("copies").len(), 1);
-    output(&bob, "allow ada/phone 22");
+    output(&bob, &format!("allow {peer} 22"));
     let removal = output(&bob, "remove --room family ada");
     assert!(
         ["ada/pc", "ada/phone", "rights of its own"].iter().all(|part| removal.contains(part)),

@@ -191,8 +191,8 @@ struct Clients {
 struct Upgraded(Wish, UnixStream, Handle);
 
 enum Wish {
-    /// An upgrade, and whether the client offers the sockets for that.
-    Tunnel(Result<Upgrade, BadLine>, bool),
+    /// An upgrade, and its line, which may have further fields.
+    Tunnel(Result<Upgrade, BadLine>, String),
     /// The line with which a terminal attaches.
     Chat(String),
 }
@@ -202,11 +202,7 @@ impl Wish {
         let upgrade = Upgrade::parse(line)?;
         let is_chat =
             features::HAS_ATTACHING && json::read(line).is_some_and(|line| line.text("upgrade") == "chat");
-        Some(if is_chat {
-            Wish::Chat(line.into())
-        } else {
-            Wish::Tunnel(upgrade, Upgrade::offers_sockets(line))
-        })
+        Some(if is_chat { Wish::Chat(line.into()) } else { Wish::Tunnel(upgrade, line.into()) })
     }
 }
 
@@ -236,8 +232,8 @@ impl LineSource for Commands<'_> {
 impl Upgraded {
     fn serve(self) -> future::Boxed<()> {
         match self.0 {
-            Wish::Tunnel(upgrade, has_sockets) if features::HAS_TUNNELS => {
-                Box::pin(upgraded::serve((upgrade, has_sockets), self.1.into(), self.2))
+            Wish::Tunnel(upgrade, line) if features::HAS_TUNNELS => {
+                Box::pin(upgraded::serve((upgrade, line), self.1.into(), self.2))
             }
             Wish::Chat(hello) if features::HAS_ATTACHING => {
                 Box::pin(terminal::serve_attached(hello, self.1, self.2))

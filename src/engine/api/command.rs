@@ -30,7 +30,7 @@ use crate::{
             roster_name::RosterName,
         },
     },
-    engine::settings::{Grantee, Service},
+    engine::settings::{Grantee, Service, naming::Naming},
 };
 
 /// Which messages from before a frontend wants.
@@ -140,8 +140,8 @@ pub(crate) enum Command {
     Tunnel(TunnelCommand),
     /// [`TunnelCommand::Open`] for a frontend in this process, which learns why its channel fails.
     OpenStream(OpenChannel, Arc<Failure>),
-    /// [`TunnelCommand::Serve`] for such a frontend.
-    ServeStreams { service: Service, from: Vec<Grantee>, calls: Arc<dyn Calls> },
+    /// [`TunnelCommand::Serve`] for any taker of calls. A peer that has `namings` is served while they hold.
+    ServeStreams { service: Service, from: Vec<Grantee>, namings: Vec<Naming>, calls: Arc<dyn Calls> },
     /// Return whether the node is in a private room whose owners have yet to list it, so that it has no rights there.
     IsNewcomer,
     /// Return the peer that a name means, as it does for a direct message.

@@ -2,7 +2,7 @@
 
 use crate::{
     base::model::Nick,
-    engine::settings::{Grantee, contacts::Right},
+    engine::settings::{Grantee, contacts::Right, naming::Naming},
 };
 
 /// A command about contacts or rights. Each string is the name of a contact, a peer ID, or `room NAME`. The answer is
@@ -29,8 +29,12 @@ pub(crate) struct Holder {
     /// Its name in the roster of a private room.
     pub(crate) device: Option<Nick>,
     pub(crate) is_connected: bool,
-    /// The stored rights.
+    /// The stored rights that apply now.
     pub(crate) rights: Vec<String>,
-    /// Those of the options and the configuration file.
+    /// The stored rights that end with its name in a roster, whether they apply now or not.
+    pub(crate) by_name: Vec<String>,
+    /// The names in rosters that the word of the command has meant.
+    pub(crate) namings: Vec<Naming>,
+    /// The rights of the options and the configuration file.
     pub(crate) configured: Vec<String>,
 }

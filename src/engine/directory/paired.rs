@@ -22,7 +22,8 @@ use crate::{
         limits::{CONTACT_ADDRESSES, CONTACTS, GRANTS},
         settings::{
             Grantee, Kept,
-            contacts::{self, Contact, ContactList, Right},
+            contacts::{self, Contact, ContactList, Grant, Right},
+            naming::{Naming, Validity},
         },
     },
     net::{
@@ -71,7 +72,7 @@ impl Paired {
 
     /// Whether this peer or room has a stored right.
     pub(crate) fn names(&self, grantee: &Grantee) -> bool {
-        self.list.rights.iter().any(|(other, _)| other == grantee)
+        self.list.grants_to(grantee).next().is_some()
     }
 
     /// Whether a peer, or a yet unknown one, can have this name.
@@ -127,15 +128,25 @@ impl Paired {
 
     /// Gives all of these rights, or none.
     pub(crate) fn grant_all(&mut self, grantee: &Grantee, rights: &[Right]) -> Result<(), Refusal> {
-        let all = &mut self.list.rights;
-        let before = all.len();
-        for right in rights {
-            let entry = (grantee.clone(), *right);
-            if !all.contains(&entry) {
-                all.push(entry);
+        self.grant_named(grantee, rights, &[])
+    }
+
+    /// The same for as long as the grantee has these names. That replaces the terms of a right that it has already.
+    pub(crate) fn grant_named(
+        &mut self,
+        to: &Grantee,
+        rights: &[Right],
+        namings: &[Naming],
+    ) -> Result<(), Refusal> {
+        let before = self.list.rights.clone();
+        for &right in rights {
+            let new = Grant::new(to.clone(), right, namings.into());
+            match self.list.rights.iter_mut().find(|grant| grant.to == *to && grant.right == right) {
+                Some(grant) => *grant = new,
+                None => self.list.rights.push(new),
             }
-            if all.len() > GRANTS {
-                all.truncate(before);
+            if self.list.lines_of_rights() > GRANTS {
+                self.list.rights = before;
                 return Err(Refusal::Contact("there are too many rights; withdraw some first".into()));
             }
         }
@@ -143,10 +154,25 @@ impl Paired {
         Ok(())
     }
 
+    /// Pauses or resumes the rights that were given to names. Withdraws those whose names have ended, and returns them.
+    pub(crate) fn review_names(&mut self, validity: &dyn Fn(&Naming) -> Validity) -> Vec<Grant> {
+        let mut ended = Vec::new();
+        for grant in &mut self.list.rights {
+            let worst = grant.namings.iter().map(validity).max().unwrap_or(Validity::Holds);
+            let is_paused = worst != Validity::Holds;
+            self.is_changed |= std::mem::replace(&mut grant.is_paused, is_paused) != is_paused;
+            if worst == Validity::Ended {
+                ended.push(grant.clone());
+            }
+        }
+        ended.iter().for_each(|grant| self.withdraw(&grant.to, &[grant.right]));
+        ended
+    }
+
     /// Takes these rights away; without any, all.
     pub(crate) fn withdraw(&mut self, grantee: &Grantee, rights: &[Right]) {
         let is_meant = |right: &Right| rights.is_empty() || rights.contains(right);
-        self.list.rights.retain(|(other, right)| other != grantee || !is_meant(right));
+        self.list.rights.retain(|grant| grant.to != *grantee || !is_meant(&grant.right));
         self.change();
     }
 

@@ -228,8 +228,8 @@ impl Node {
             Command::OpenStream(open, failure) => {
                 return self.tunnels.with(|tunnels| tunnels.open(open, Some(failure), &answer));
             }
-            Command::ServeStreams { service, from, calls } => match self.tunnels.get_mut() {
-                Some(tunnels) => tunnels.serve(service, from, calls, &self.rooms),
+            Command::ServeStreams { service, from, namings, calls } => match self.tunnels.get_mut() {
+                Some(tunnels) => tunnels.serve(service, from, namings, calls, &self.rooms),
                 None => Err(Refusal::NotBuilt(features::REQUESTS.noun)),
             },
             Command::IsNewcomer => Ok(Answer::IsNewcomer(self.rooms.is_newcomer())),

@@ -7,13 +7,14 @@ use libp2p::PeerId;
 
 use super::Node;
 use crate::{
-    base::features,
+    base::{features, logs},
     engine::{
         api::{Answer, ContactCommand, Holder, Refusal, reply},
         limits,
         settings::{
             FileRule, Grantee, Service,
-            contacts::{self, Right},
+            contacts::{self, Grant, Right},
+            naming::Naming,
         },
     },
 };
@@ -23,6 +24,7 @@ impl Node {
     pub(super) fn begin_contacts(&mut self) {
         if features::PAIRING.is_built {
             self.paired.fill(&mut self.connections.book, Instant::now());
+            self.paired.review_names(&|naming| self.rooms.validity(naming));
         }
         self.change_rights();
     }
@@ -44,6 +46,24 @@ impl Node {
         }
     }
 
+    /// A roster may have changed. Withdraws the rights whose names have ended, and returns them.
+    pub(super) fn review_named_rights(&mut self) -> Vec<Grant> {
+        if !features::PAIRING.is_built {
+            return Vec::new();
+        }
+        let ended = self.paired.review_names(&|naming| self.rooms.validity(naming));
+        if self.paired.is_changed {
+            self.change_rights();
+        }
+        for Grant { to, right, .. } in &ended {
+            logs::info!("the right '{right}' of {to} has ended with its name in a roster");
+            if *right == Right::Files {
+                self.transfers.with(|transfers| transfers.cancel(to, false, &self.rooms));
+            }
+        }
+        ended
+    }
+
     /// Applies the names, and the rights of the configuration together with the stored ones.
     pub(super) fn change_rights(&mut self) {
         if !(features::HAS_TUNNELS || features::TRANSFERS.is_built) {
@@ -57,7 +77,8 @@ impl Node {
         let (mut ports, mut rules) = (config.tunnels.clone(), config.file_rules.clone());
         // The first rule that fits applies, and those of `--accept-files` have the user's directories.
         let at = rules.iter().filter(|rule| rule.is_automatic).count();
-        for (grantee, right) in list.rights.iter().filter(|_| features::PAIRING.is_built) {
+        let applied = list.rights.iter().filter(|grant| features::PAIRING.is_built && !grant.is_paused);
+        for Grant { to: grantee, right, .. } in applied {
             let mut grant = |service| ports.grants.push((service, grantee.clone()));
             match right {
                 Right::Port(port) => grant(Service::Port(*port)),
@@ -98,7 +119,10 @@ impl Node {
         let grantee = match command {
             ContactCommand::List => return Ok(self.holders(false)),
             ContactCommand::Rights(None) => return Ok(self.holders(true)),
-            ContactCommand::Rights(Some(word)) => self.grantee(&word)?,
+            ContactCommand::Rights(Some(word)) => {
+                let (grantee, namings) = self.named_grantee(&word)?;
+                return Ok(vec![Holder { namings, ..self.holder(grantee) }]);
+            }
             ContactCommand::Rename(word, name) => {
                 let (peer, secret) = self.contact(&word)?;
                 self.paired.add(name, peer, secret)?;
@@ -108,21 +132,23 @@ impl Node {
                 return self.contact(&word).map(|(peer, _)| self.remove_contact(peer));
             }
             ContactCommand::Allow(word, rights) => {
-                let grantee = self.grantee(&word)?;
+                let (grantee, namings) = self.named_grantee(&word)?;
                 match &grantee {
                     Grantee::Peer(peer) if *peer == self.rooms.local() => return Err(Refusal::Itself(*peer)),
                     Grantee::Room(room) if !self.rooms.is_private(room) => {
                         return Err(Refusal::NotPrivate(room.clone()));
                     }
-                    _ => self.paired.grant_all(&grantee, &rights)?,
+                    _ => self.paired.grant_named(&grantee, &rights, &namings)?,
                 }
+                self.review_named_rights();
                 grantee
             }
             ContactCommand::Disallow(word, rights) => {
                 let removed = word.parse().ok().and_then(|word| self.directory().removed(&word));
                 let grantee =
                     self.grantee(&word).or_else(|refusal| removed.map(Grantee::Peer).ok_or(refusal))?;
-                let has = |right: &Right| self.paired.list().rights.contains(&(grantee.clone(), *right));
+                let has =
+                    |right: &Right| self.paired.list().grants_to(&grantee).any(|grant| grant.right == *right);
                 if let Some(right) = rights.iter().find(|right| !has(right)) {
                     return Err(Refusal::Contact(format!(
                         "'{word}' was not allowed '{right}'; a right in the configuration ends when you take it out and reload"
@@ -153,12 +179,17 @@ impl Node {
 
     /// A nickname proves nothing, so it cannot have a right. A name in a roster can.
     fn grantee(&mut self, word: &str) -> Result<Grantee, Refusal> {
+        Ok(self.named_grantee(word)?.0)
+    }
+
+    /// The same with the names in rosters by which the word means the grantee.
+    fn named_grantee(&mut self, word: &str) -> Result<(Grantee, Vec<Naming>), Refusal> {
         let contact = || Some(Grantee::Peer(self.paired.list().called(&contacts::name(word).ok()?)?.peer));
-        match (word.parse().ok().or_else(contact), word.parse()) {
-            (None, Ok(name)) => self.directory().device(&name)?.map(Grantee::Peer),
-            (grantee, _) => grantee,
+        if let Some(grantee) = word.parse().ok().or_else(contact) {
+            return Ok((grantee, Vec::new()));
         }
-        .ok_or_else(|| no_contact(word))
+        let namings = self.directory().namings(&word.parse().map_err(|_| no_contact(word))?)?;
+        Ok((Grantee::Peer(namings.first().ok_or_else(|| no_contact(word))?.peer), namings))
     }
 
     /// With its secret.
@@ -176,7 +207,7 @@ impl Node {
             }
         };
         if by_rights {
-            list.rights.iter().for_each(|(grantee, _)| add(grantee));
+            list.rights.iter().for_each(|grant| add(&grant.to));
             config.tunnels.grants.iter().for_each(|(_, grantee)| add(grantee));
             config.file_rules.iter().for_each(|rule| add(&rule.from));
         } else {
@@ -185,11 +216,16 @@ impl Node {
         holders
     }
 
-    fn holder(&self, grantee: Grantee) -> Holder {
+    pub(super) fn holder(&self, grantee: Grantee) -> Holder {
         let (list, config) = (self.paired.list(), &self.reloads.now);
-        let (mut rights, mut configured) = (Vec::new(), Vec::new());
-        for (_, right) in list.rights.iter().filter(|(other, _)| *other == grantee) {
-            rights.push(right.to_string());
+        let [mut rights, mut by_name, mut configured] = [const { Vec::new() }; 3];
+        for grant in list.grants_to(&grantee) {
+            if !grant.is_paused {
+                rights.push(grant.right.to_string());
+            }
+            if !grant.namings.is_empty() {
+                by_name.push(grant.right.to_string());
+            }
         }
         for (service, _) in config.tunnels.grants.iter().filter(|(_, other)| *other == grantee) {
             match service {
@@ -209,7 +245,7 @@ impl Node {
             ),
             Grantee::Room(_) => (None, None, false),
         };
-        Holder { grantee, name, device, is_connected, rights, configured }
+        Holder { grantee, name, device, is_connected, rights, by_name, configured, namings: Vec::new() }
     }
 }
 

@@ -223,9 +223,8 @@ impl Node {
         let grantee = Grantee::Peer(*peer);
         self.paired.grant_all(&grantee, &wish.rights)?;
         // Those of an earlier pairing, too.
-        let mut ours =
-            self.paired.list().rights.iter().filter(|(to, _)| *to == grantee).map(|(_, right)| *right);
-        outcome.message += &format!("what {name} may use here: {}", listed(&mut ours));
+        let ours = self.paired.list().grants_to(&grantee).map(|grant| grant.right);
+        outcome.message += &format!("what {name} may use here: {}", listed(&mut { ours }));
         let theirs =
             listed(&mut theirs.split(' ').take(limits::PAIRING_RIGHTS).filter_map(|word| word.parse().ok()));
         outcome.message += &format!("\nwhat {name} has granted you: {theirs}");

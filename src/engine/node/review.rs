@@ -17,6 +17,7 @@ impl Node {
         let has_changed = self.rooms.take_unreviewed();
         if features::PRIVATE.is_built && has_changed {
             self.rooms.review_names();
+            self.review_named_rights();
         }
         if has_changed || now >= self.api.reviewed + limits::FAULT_REVIEW {
             self.review_faults(now);

@@ -5,13 +5,14 @@
 //! contact NAME PEER SECRET ADDRESS...     the secret in base64url
 //! former NAME PEER
 //! allow RIGHT GRANTEE
+//! named RIGHT PEER ROOM NAME              a right that ends with that name; one line for each room that gives the name
 //! ```
 
 use std::{fmt, str::FromStr};
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Grantee, Port};
+use super::{Grantee, Port, naming::Naming};
 use crate::{
     base::{
         base64, logs,
@@ -34,8 +35,26 @@ pub(crate) struct ContactList {
     /// The names of contacts that were renamed or removed, the oldest first. A configuration may still have one, and that
     /// must not keep the node from starting.
     pub(crate) former: Vec<(Nick, PeerId)>,
-    /// At most [`limits::GRANTS`].
-    pub(crate) rights: Vec<(Grantee, Right)>,
+    /// At most [`limits::GRANTS`] lines of the file.
+    pub(crate) rights: Vec<Grant>,
+}
+
+/// A stored right.
+#[derive(Clone)]
+pub(crate) struct Grant {
+    pub(crate) to: Grantee,
+    pub(crate) right: Right,
+    /// If the right was given to a name in a roster: that name in each room that had it. The right needs all of them,
+    /// since an operator that one room has removed would read on in that room.
+    pub(crate) namings: Vec<Naming>,
+    /// The right does not apply now, since a room has not confirmed its name. This is not stored.
+    pub(crate) is_paused: bool,
+}
+
+impl Grant {
+    pub(crate) fn new(to: Grantee, right: Right, namings: Vec<Naming>) -> Self {
+        Grant { to, right, is_paused: !namings.is_empty(), namings }
+    }
 }
 
 /// A name that the user gave, bound to a key.
@@ -88,8 +107,22 @@ impl ContactList {
             text.push('\n');
         }
         self.former.iter().for_each(|(name, peer)| text += &format!("former {name} {peer}\n"));
-        self.rights.iter().for_each(|(grantee, right)| text += &format!("allow {right} {grantee}\n"));
+        for Grant { to, right, namings, .. } in &self.rights {
+            if namings.is_empty() {
+                text += &format!("allow {right} {to}\n");
+            }
+            namings.iter().for_each(|naming| text += &format!("named {right} {naming}\n"));
+        }
         text
+    }
+
+    /// How many lines of the file are rights.
+    pub(crate) fn lines_of_rights(&self) -> usize {
+        self.rights.iter().map(|grant| grant.namings.len().max(1)).sum()
+    }
+
+    pub(crate) fn grants_to(&self, grantee: &Grantee) -> impl Iterator<Item = &Grant> {
+        self.rights.iter().filter(move |grant| grant.to == *grantee)
     }
 
     pub(crate) fn get(&self, peer: &PeerId) -> Option<&Contact> {
@@ -113,8 +146,17 @@ impl ContactList {
         let line = line.split_once(" # ").map_or(line, |(before, _)| before.trim_end());
         let (kind, rest) = line.split_once(' ')?;
         let (word, rest) = rest.split_once(' ')?;
-        if kind == "allow" && self.rights.len() < limits::GRANTS {
-            self.rights.push((rest.parse().ok()?, word.parse().ok()?));
+        if kind == "allow" && self.lines_of_rights() < limits::GRANTS {
+            self.rights.push(Grant::new(rest.parse().ok()?, word.parse().ok()?, Vec::new()));
+            return Some(());
+        }
+        if kind == "named" && self.lines_of_rights() < limits::GRANTS {
+            let (naming, right) = (Naming::parse(rest)?, word.parse().ok()?);
+            let to = Grantee::Peer(naming.peer);
+            match self.rights.iter_mut().find(|grant| grant.to == to && grant.right == right) {
+                Some(grant) => grant.namings.push(naming),
+                None => self.rights.push(Grant::new(to, right, vec![naming])),
+            }
             return Some(());
         }
         let mut words = rest.split(' ');

@@ -29,7 +29,10 @@ use crate::{
         directory::Directory,
         limits::TUNNEL_PLACES,
         rooms::Rooms,
-        settings::{ForwardRule, Grantee, Service, TunnelConfig},
+        settings::{
+            ForwardRule, Grantee, Service, TunnelConfig,
+            naming::{Naming, Validity},
+        },
     },
     net::{
         limits::STREAM_PATIENCE,
@@ -67,6 +70,8 @@ struct Running {
 struct Served {
     service: Service,
     from: Vec<Grantee>,
+    /// The peers among `from` that were given by their names in rosters need those names.
+    namings: Vec<Naming>,
     calls: Arc<dyn Calls>,
 }
 
@@ -121,7 +126,7 @@ impl Tunnels {
         let result = match command {
             TunnelCommand::Open(open) => return self.open(open, None, reply),
             TunnelCommand::Serve { service, from, calls } => {
-                self.serve(service, from, Arc::new(calls), rooms)
+                self.serve(service, from, Vec::new(), Arc::new(calls), rooms)
             }
             TunnelCommand::Resolve(name) => {
                 directory.address(&name).map(|peer| Answer::Peer(peer, rooms.name_of(&peer)))
@@ -237,6 +242,7 @@ impl Tunnels {
         &mut self,
         service: Service,
         from: Vec<Grantee>,
+        namings: Vec<Naming>,
         calls: Arc<dyn Calls>,
         rooms: &Rooms,
     ) -> Result<Answer, Refusal> {
@@ -251,7 +257,7 @@ impl Tunnels {
                 return Err(Refusal::NotPrivate(room.clone()));
             }
         }
-        self.served.push(Served { service, from, calls });
+        self.served.push(Served { service, from, namings, calls });
         self.review(rooms);
         Ok(Answer::Done)
     }
@@ -306,16 +312,26 @@ impl Tunnels {
         };
         self.config.grants.iter().for_each(|(service, grantee)| grant(service, grantee, self.face(service)));
         // The latest first: a frontend that only finishes its channels may have a successor, with other grantees.
-        for Served { service, from, calls } in
+        for Served { service, from, namings, calls } in
             self.served.iter().rev().filter(|served| served.calls.is_used())
         {
-            from.iter().for_each(|grantee| grant(service, grantee, Some(calls)));
+            let lacks_name = namings
+                .iter()
+                .any(|naming| naming.peer == *peer && rooms.validity(naming) != Validity::Holds);
+            for grantee in from.iter().filter(|grantee| !(lacks_name && **grantee == Grantee::Peer(*peer))) {
+                grant(service, grantee, Some(calls));
+            }
         }
         rights
     }
 
     /// Gives each peer's tunnel its rights, and ends it if there are none.
     pub(crate) fn review(&mut self, rooms: &Rooms) {
+        for Served { from, namings, .. } in &mut self.served {
+            for ended in namings.iter().filter(|naming| rooms.validity(naming) == Validity::Ended) {
+                from.retain(|grantee| *grantee != Grantee::Peer(ended.peer));
+            }
+        }
         let mut tunnels = std::mem::take(&mut self.tunnels);
         tunnels.retain_mut(|tunnel| {
             if tunnel.is_initiator {

@@ -17,7 +17,7 @@ use crate::{
 };
 
 const PEER: Spec =
-    operand("peer", "name of a contact, a peer ID, or 'room NAME' for the members of a private room")
+    operand("peer", "name of a contact or of a device in a roster, a peer ID, or 'room NAME' for the members of a private room")
         .fills("peer")
         .times(Times::Optional);
 const RIGHTS: Spec = operand(
@@ -126,6 +126,16 @@ fn holders(view: &View<'_>) -> Vec<String> {
                 line = line + std::mem::replace(&mut joint, "; ") + words + &rights;
             }
         }
-        line + if joint == ": " { ": no rights" } else { "" }
+        line += if joint == ": " { ": no rights" } else { "" };
+        let (applied, paused): (Vec<_>, Vec<_>) =
+            one.texts("byName").into_iter().partition(|right| one.texts("rights").contains(right));
+        // Scripts know the line of a right that applies.
+        if view.is_terminal && !applied.is_empty() {
+            line = line + "; only while it has its name in the roster: " + &applied.join(", ");
+        }
+        if !paused.is_empty() {
+            line = line + "; paused until its room confirms its name: " + &paused.join(", ");
+        }
+        line
     })
 }

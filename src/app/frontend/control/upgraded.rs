@@ -17,7 +17,7 @@ use crate::{
     engine::{
         api::{Answer, Call, Command, Handle, OpenChannel, Refusal, TunnelCommand},
         ports::{self, Listener},
-        settings::{Grantee, Port, Service},
+        settings::{Grantee, Port, Service, naming::Naming},
         tunnels::limits,
     },
     net::transport::readiness::PolledSocket,
@@ -25,13 +25,14 @@ use crate::{
 
 /// Serves a client until it disconnects, or its socket belongs to a channel.
 pub(super) async fn serve(
-    (upgrade, has_sockets): (Result<Upgrade, BadLine>, bool),
+    (upgrade, line): (Result<Upgrade, BadLine>, String),
     socket: OwnedFd,
     handle: Handle,
 ) {
+    let has_sockets = Upgrade::offers_sockets(&line);
     let mut client = UpgradedClient { socket: Arc::new(socket.into()), handle, has_sockets, called: None };
-    let result = match upgrade {
-        Ok(upgrade) => client.run(upgrade).await,
+    let result = match upgrade.and_then(|upgrade| Ok((upgrade, Upgrade::namings(&line)?))) {
+        Ok((upgrade, namings)) => client.run(upgrade, namings).await,
         Err(bad) => return client.write(json::error(Some("upgrade"), Some("0"), bad.code, &bad.message)),
     };
     if let Err(refusal) = result {
@@ -49,7 +50,7 @@ struct UpgradedClient {
 }
 
 impl UpgradedClient {
-    async fn run(&mut self, upgrade: Upgrade) -> Result<(), Refusal> {
+    async fn run(&mut self, upgrade: Upgrade, namings: Vec<Naming>) -> Result<(), Refusal> {
         let command = match upgrade {
             Upgrade::Open(peer, service) if self.has_sockets && features::FORWARD.is_built => {
                 let peer = self.resolve(peer).await?;
@@ -73,7 +74,7 @@ impl UpgradedClient {
                 let peer = self.resolve(peer).await?;
                 return self.forward(peer, service, listen).await;
             }
-            Upgrade::Serve(service, from) => return self.pass_calls(service, from).await,
+            Upgrade::Serve(service, from) => return self.pass_calls(service, from, namings).await,
             Upgrade::Resolve(peer) => TunnelCommand::Resolve(peer),
             Upgrade::Fleet { or_members } => TunnelCommand::Fleet { or_members },
         };
@@ -125,10 +126,16 @@ impl UpgradedClient {
         }
     }
 
-    async fn pass_calls(&self, service: Service, from: Vec<Grantee>) -> Result<(), Refusal> {
+    async fn pass_calls(
+        &self,
+        service: Service,
+        from: Vec<Grantee>,
+        namings: Vec<Naming>,
+    ) -> Result<(), Refusal> {
         let (calls, queue) = async_channel::bounded(limits::TUNNEL_CHANNELS);
         let mut client = self.watch()?;
-        self.answer(&Ok(self.ask(TunnelCommand::Serve { service, from, calls }).await?));
+        let serve = Command::ServeStreams { service, from, namings, calls: Arc::new(calls) };
+        self.answer(&Ok(self.handle.request(serve).await?));
         let mut wanted = 0_usize;
         loop {
             let call = async {

@@ -183,6 +183,12 @@ impl ControlClient {
         Ok(answer)
     }
 
+    /// An upgrade to a service, with the names in rosters that its peers need, each in JSON.
+    pub(super) fn serve(&mut self, upgrade: &Upgrade, namings: &[String]) -> Result<ReceivedLine, CtlError> {
+        let _waiting = waiting(&"the node");
+        self.exchange(&(upgrade.object().array("namings", namings.iter().cloned()).line() + "\n"), 0)
+    }
+
     /// Waits for a further answer to an upgrade.
     pub(super) fn upgrade_again(&mut self) -> Result<ReceivedLine, CtlError> {
         self.answer(0, Instant::now())

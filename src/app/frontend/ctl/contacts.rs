@@ -1,6 +1,7 @@
 //! The peer ID of a contact, for a client that needs it before its command. A nickname would not do.
 
 use libp2p::PeerId;
+use tinyjson::JsonValue;
 
 use super::connect;
 use crate::{
@@ -24,13 +25,15 @@ pub(super) fn stored(name: &PeerName) -> Option<PeerId> {
 
 /// The peer ID if the word names a contact or a device at the node that runs, or else the word.
 pub(super) fn spelled_out(control: Option<String>, word: &str) -> String {
+    holder(control, word).map_or(word.into(), |holder| holder.text("peerId").into())
+}
+
+/// What the node that runs knows of the contact or the device that a word names.
+pub(super) fn holder(control: Option<String>, word: &str) -> Option<JsonValue> {
     if !features::PAIRING.is_built {
-        return word.into();
+        return None;
     }
-    let asked = || {
-        contacts::name(&word.replace('/', "")).ok()?;
-        let answer = connect(control).ok()?.ask(&Object::command("allow").text("peer", word)).ok()?;
-        Some(answer.value.list("peers").first()?.text("peerId").into())
-    };
-    asked().unwrap_or(word.into())
+    contacts::name(&word.replace('/', "")).ok()?;
+    let answer = connect(control).ok()?.ask(&Object::command("allow").text("peer", word)).ok()?;
+    answer.value.list("peers").first().cloned()
 }

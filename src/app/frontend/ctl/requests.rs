@@ -36,7 +36,10 @@ use super::{
 use crate::{
     app::{
         cli::{Ask, Serve},
-        frontend::{control::passing, json::Upgrade},
+        frontend::{
+            control::passing,
+            json::{Reading, Upgrade, value::string},
+        },
     },
     base::{
         model::limits::{COMMAND_WORD_BYTES, PEER_ID_CHARS},
@@ -89,9 +92,11 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
             "a peer or the command is missing: warren serve {service} --from PEER -- COMMAND"
         )));
     }
-    let mut from = Vec::new();
+    let (mut from, mut namings) = (Vec::new(), Vec::new());
     for grantee in &args.from {
-        let grantee = super::contacts::spelled_out(args.control.clone(), grantee);
+        let holder = super::contacts::holder(args.control.clone(), grantee);
+        let grantee = holder.as_ref().map_or(grantee.as_str(), |holder| holder.text("peerId"));
+        namings.extend(holder.iter().flat_map(|holder| holder.texts("namings")).map(string));
         from.push(grantee.parse::<Grantee>().map_err(|e| CtlError::Usage(format!("--from {e}")))?);
     }
     let jobs = positive("jobs", args.jobs, limits::REQUEST_JOBS, TUNNEL_CHANNELS)?;
@@ -99,7 +104,7 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
     let upgrade = Upgrade::Serve(service, from);
     let mut offer = || {
         let mut client = connect(args.control.clone())?;
-        client.upgrade(&upgrade).map(|_| client)
+        client.serve(&upgrade, &namings).map(|_| client)
     };
     let mut next = Some(offer()?);
     let system = |e: io::Error| CtlError::Failed(format!("cannot serve '{}': {e}", args.name));

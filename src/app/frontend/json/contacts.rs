@@ -9,8 +9,13 @@ pub(super) fn holder(holder: &Holder) -> String {
         Grantee::Room(room) => Object::new().show("room", room),
     };
     let mut object = object.maybe("name", holder.name.as_ref()).maybe("device", holder.device.as_ref());
-    for (name, rights) in [("rights", &holder.rights), ("configured", &holder.configured)] {
+    for (name, rights) in
+        [("rights", &holder.rights), ("byName", &holder.by_name), ("configured", &holder.configured)]
+    {
         object = object.array(name, rights.iter().map(|right| string(right)));
+    }
+    if !holder.namings.is_empty() {
+        object = object.array("namings", holder.namings.iter().map(|naming| string(&naming.to_string())));
     }
     if holder.is_connected { object.flag("connected", true) } else { object }.line()
 }

@@ -2,7 +2,7 @@
 
 use super::{
     BadLine, Reading,
-    fields::value,
+    fields::{quote, value},
     object::Object,
     value::{parse_command, string},
 };
@@ -10,7 +10,7 @@ use crate::{
     base::model::PeerName,
     engine::{
         limits,
-        settings::{Grantee, Port, Service},
+        settings::{Grantee, Port, Service, naming::Naming},
     },
 };
 
@@ -65,6 +65,18 @@ impl Upgrade {
     /// client sends them with one byte. After `open`, the node answers twice more: when the channel is open, and at its end.
     pub(crate) fn offers_sockets(line: &str) -> bool {
         parse_command(line).is_ok_and(|object| object.has("sockets"))
+    }
+
+    /// The `namings` of `serve`, which its client has from the answer to `allow`.
+    pub(crate) fn namings(line: &str) -> Result<Vec<Naming>, BadLine> {
+        let Ok(object) = parse_command(line) else { return Ok(Vec::new()) };
+        let bad = |text| {
+            BadLine::new(
+                "bad_value",
+                format!("'{}' is none of the 'namings' that 'allow' returns", quote(text)),
+            )
+        };
+        object.texts("namings").into_iter().map(|text| Naming::parse(text).ok_or_else(|| bad(text))).collect()
     }
 
     /// The inverse of [`Self::parse`].

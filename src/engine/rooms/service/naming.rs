@@ -12,7 +12,10 @@ use crate::{
             roster_name::{RosterName, composed},
         },
     },
-    engine::api::roster::Roster,
+    engine::{
+        api::roster::Roster,
+        settings::naming::{Naming, Validity},
+    },
 };
 
 impl Rooms {
@@ -23,6 +26,19 @@ impl Rooms {
             .iter()
             .filter(|room| features::PRIVATE.is_built && self.privacy.keys.get(room).is_some());
         open.filter_map(|room| self.roster(room).ok()).collect()
+    }
+
+    /// The name that a device has in a room now.
+    pub(crate) fn naming(&self, room: &Room, peer: PeerId) -> Option<Naming> {
+        let access = self.privacy.keys.get(room)?;
+        Some(Naming { peer, room: *access.id(), name: access.name_of(&peer)?.clone() })
+    }
+
+    /// The roster of a room that this node has left may be outdated, so it does not count.
+    pub(crate) fn validity(&self, naming: &Naming) -> Validity {
+        let mut open = self.order().iter().filter_map(|room| self.privacy.keys.get(room));
+        open.find(|access| *access.id() == naming.room)
+            .map_or(Validity::Unknown, |access| access.validity(naming))
     }
 
     /// A room was joined or left, or its roster may have changed.

@@ -15,12 +15,26 @@ use crate::{
             notice::{Member, State},
             sightings::Sightings,
         },
+        settings::naming::{Naming, Validity},
     },
 };
 
 impl Access {
     pub(crate) fn name_of(&self, peer: &PeerId) -> Option<&RosterName> {
         self.member()?.names.get(peer)
+    }
+
+    pub(crate) fn validity(&self, naming: &Naming) -> Validity {
+        let Some(keys) = self.member().filter(|keys| keys.is_undisputed()) else { return Validity::Unknown };
+        let peer = &naming.peer;
+        let is_removed = self.knows(peer) && !self.lists(peer) && !keys.newcomers.contains_key(peer);
+        match self.name_of(peer) {
+            _ if is_removed => Validity::Ended,
+            Some(name) if naming.fits(name) && self.grants(peer) => Validity::Holds,
+            // An owner with 0.2 or 0.3 drops names, and a newcomer may have only that of its person.
+            Some(name) if !naming.fits(name) && name.device().is_some() => Validity::Ended,
+            _ => Validity::Unknown,
+        }
     }
 
     /// Without who is online. `None`: this node is a keeper.
