@@ -100,21 +100,21 @@ export class Client {
   /** Joins by a name or an invitation, and returns the room. */
   join(line) {
     ensure(isInvitation(line) || !hasSecret(line), "the invitation is damaged; it begins with 'warren:'");
-    const { name, addrs = [], secret } = isInvitation(line) ? readInvitation(line) : { name: line };
+    const { name, addrs = [], secret, lifetimeMs } = isInvitation(line) ? readInvitation(line) : { name: line };
     ensure(isRoomName(name), `'${name}' is no room name: use up to ${limits.ROOM_NAME_BYTES} bytes without spaces`);
     if (!secret && !this.rooms.has(name)) this.checkPublic(name);
-    const room = secret ? this.#accept(name, secret) : (this.rooms.get(name) ?? this.#add(name));
+    const room = secret ? this.#accept(name, secret, lifetimeMs) : (this.rooms.get(name) ?? this.#add(name));
     this.swarm.book.learn(addrs, room.name);
     this.onChange();
     return room;
   }
 
-  #accept(name, secret) {
+  #accept(name, secret, lifetimeMs) {
     ensure(secret.role === MEMBER, "this invitation is for an owner or a keeper, which needs a node; ask for a member's");
     const isSame = ({ access }) => access && equal(access.secret.room, secret.room);
     const room = [...this.rooms.values()].find(isSame);
     ensure(secret.issued <= Date.now() + limits.CLOCK_AHEAD, `the invitation to '${name}' is from the future; check this device's clock`);
-    ensure(room || Date.now() < secret.issued + limits.INVITATION_AGE, `the invitation to '${name}' has expired; ask for a new one`);
+    ensure(room || Date.now() < secret.issued + lifetimeMs, `the invitation to '${name}' has expired; ask for a new one`);
     if (!room) return this.#add(name, secret);
     room.access.offer(secret);
     room.enter(room.access);

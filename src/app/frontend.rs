@@ -22,6 +22,7 @@ mod mainline;
 pub(crate) mod metrics;
 #[cfg(feature = "mqtt")]
 pub(crate) mod mqtt;
+mod notes;
 mod peer_page;
 mod privacy;
 #[cfg_attr(not(feature = "terminal"), path = "frontend/inert/qr.rs")]

@@ -331,7 +331,10 @@ impl Room {
         if role.is_some() && !self.is_private {
             return Err(Refusal::NotPrivate(self.id()).into());
         }
-        match self.ask(Command::Invite { room: Some(self.id()), role, name }).await? {
+        match self
+            .ask(Command::Invite { room: Some(self.id()), role, name, terms: Default::default() })
+            .await?
+        {
             Answer::Invitation { invitation, .. } => Ok(Invitation::new(invitation)),
             _ => Err(Error::unexpected()),
         }

@@ -27,6 +27,7 @@ use crate::{
         model::{
             Room,
             code::Code,
+            invitation::terms::InvitationId,
             relation::{Relation, With},
         },
         random,
@@ -60,6 +61,8 @@ pub(crate) struct Open {
     /// It ends when this client disconnects.
     pub(crate) client: u32,
     pub(crate) wish: PairWish,
+    /// The invitation to the room of the wish, until the other end has got it and needs it.
+    pub(crate) unused: Option<InvitationId>,
     /// The name under which the ends find each other in Kademlia, as the members of a room do.
     pub(crate) meeting_point: Room,
     relation: Relation,
@@ -141,7 +144,7 @@ impl Pairing {
     }
 
     /// `greeting`: the three lines that the other end is told when it has proved the code.
-    pub(crate) fn open(&mut self, code: &Code, wish: PairWish, greeting: String, client: u32) -> &Open {
+    pub(crate) fn open(&mut self, code: &Code, wish: PairWish, greeting: String, client: u32) -> &mut Open {
         let end = End::new(code, greeting + "\n" + wire::RECEIPT);
         let with = if wish.code.is_some() { With::Host } else { With::Guests };
         self.count = self.count.wrapping_add(1);
@@ -154,11 +157,13 @@ impl Pairing {
             peers: FlatMap::default(),
             greeting: None,
             confirming: None,
+            unused: None,
             wish,
             end,
         });
         self.offer();
-        &self.open[self.open.len() - 1]
+        let last = self.open.len() - 1;
+        &mut self.open[last]
     }
 
     /// Ends the first pairing that is meant. Its code is worth nothing once the result is dropped.
@@ -166,6 +171,11 @@ impl Pairing {
         let open = self.open.remove(self.open.iter().position(is_meant)?);
         self.offer();
         Some(open)
+    }
+
+    /// The other end of a pairing is going to use its invitation.
+    pub(crate) fn on_invited(&mut self, number: u32) {
+        self.open.iter_mut().filter(|open| open.number == number).for_each(|open| open.unused = None);
     }
 
     fn offer(&mut self) {

@@ -1,5 +1,6 @@
 //! The roster of a private room: people with several devices, and their names in all commands.
 
+mod invitations;
 mod lost;
 mod rights;
 

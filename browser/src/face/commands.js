@@ -162,8 +162,8 @@ export const COMMANDS = {
 
   leave: (client, { room }) => client.leave(roomOf(client, room)),
 
-  invite(client, { room: name, role }) {
-    const isPrivate = role || roomOf(client, name).access;
+  invite(client, { room: name, role, once, validFor }) {
+    const isPrivate = role || once || validFor || roomOf(client, name).access;
     refuseUnless(!isPrivate, "not_owner", "only an owner's node founds a private room, and invites to it");
     const room = roomOf(client, name);
     return { room: room.name, invitation: client.invite(room) };

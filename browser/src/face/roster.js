@@ -21,7 +21,7 @@ export function rosterOf(room, own) {
   const { name, access, log } = room, online = room.members();
   refuseUnless(access, "private", `'${name}' is public, and has no roster`);
   refuseUnless(access.roster, "closed", `the room '${name}' is not open`);
-  /** @type {State} */
+  /** @type {{ members: State["members"], invitations: Fields[] }} */
   const { members, invitations } = access.roster;
   const said = new Map(log.entries.map(({ author, nick, time, lead }) => [author, { nick, heard: shownMs(time, lead) }]));
   /** @type {(isRemoved: boolean) => Fields[]} */
@@ -39,6 +39,7 @@ export function rosterOf(room, own) {
     devices: [...devices(false), ...room.keepers.map((peerId) => ({ peerId, role: "keeper", online: true }))],
     removed: devices(true),
     invitations: invitations.filter(({ isClosed }) => !isClosed)
-      .map(({ role, name, expires }) => ({ role: ROLES[role], name: naming(name).name, expiresMs: expires * 1000 || undefined })),
+      .map(({ role, name, expires, isOnce }) =>
+        ({ role: ROLES[role], name: naming(name).name, expiresMs: expires * 1000 || undefined, ...(isOnce && { once: true }) })),
   };
 }

@@ -43,6 +43,7 @@ const Invited = message({
   changed: [5, fixed64],
   isClosed: [6, bool],
   name: [7, string],
+  isOnce: [8, bool],
 });
 const State = message({
   members: [2, repeated(Member)],

@@ -11,14 +11,15 @@ const DAMAGED = "the invitation is damaged; copy the whole line again";
 export const isInvitation = (line) => /^warren:\S/i.test(line);
 export const hasSecret = (text) => [...text.matchAll(/(?:#|%23)([\w-]{72})/g)].some(([, word]) => attempt(() => readSecret(word)));
 
-/** Returns `{ name, addrs, secret }`, without the addresses whose protocols a page does not know. */
+/** Returns `{ name, addrs, secret, lifetimeMs }`, without the addresses whose protocols a page does not know. */
 export function readInvitation(line) {
   const [, room, query = "", word] = /^warren:([^?#]*)(?:\?(.*?))?(?:(?:#|%23)(.*))?$/is.exec(line);
   const parameters = new URLSearchParams(query), name = attempt(() => decodeURIComponent(room));
   ensure(name && (word || !/[?&]p\b|^[^?]*\?$/.test(line)), DAMAGED);
   const encoded = parameters.getAll("a").slice(0, limits.INVITATION_ADDRESSES);
   const addrs = encoded.flatMap((addr) => attempt(() => address.decode(fromBase64url(addr))) ?? []);
-  return { name, addrs, secret: word === undefined ? undefined : readSecret(word) };
+  const lifetimeMs = Number(parameters.get("t")) * 1000 || limits.INVITATION_AGE;
+  return { name, addrs, lifetimeMs, secret: word === undefined ? undefined : readSecret(word) };
 }
 
 export function readSecret(word) {

@@ -255,13 +255,19 @@ arguments! {
     /// the holder's name in the private room: a person, as ada, or for one use a device, as ada/phone
     r#as: Option<String> = value("name");
 
+    /// admit only one device
+    once: bool = switch();
+
+    /// how long it admits, as 10min or 1y (default: 7d)
+    r#for: Option<String> = value("time");
+
     /// the holder may invite and remove others, too
     owner: bool = switch();
 
     /// the holder's node keeps what is said for those that are away, and cannot read it
     keeper: bool = switch();
 
-    /// end all earlier invitations to the room instead; with --keeper, have no node keep it any more
+    /// end all earlier invitations to the room instead; with --keeper, have no node keep it any more. 'warren revoke' ends a single one
     revoke: bool = switch();
 
     /// socket of the node (default: as for `warren ctl`)

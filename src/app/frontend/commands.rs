@@ -5,6 +5,7 @@
 
 pub(super) mod chat;
 mod contacts;
+pub(super) mod inviting;
 mod large;
 pub(super) mod outbox;
 pub(super) mod pairing;
@@ -220,7 +221,9 @@ impl Asked {
         let answer = &json::read(&line).unwrap_or(JsonValue::Null);
         let room = answer.text("room").parse::<Room>().ok().filter(|_| is_terminal);
         let is_private = room.and_then(|room| node.room(Some(&room))).map(|(_, is_private)| is_private);
-        View { asked: &self.fields.value, answer, is_terminal, is_private }.fill(template, self.row.lines)
+        let view = View { asked: &self.fields.value, answer, is_terminal, is_private };
+        let words = view.fill(template, self.row.lines);
+        answer.texts("notes").iter().fold(words, |words, note| words + "\n* " + note)
     }
 }
 

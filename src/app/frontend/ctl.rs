@@ -52,16 +52,21 @@ use self::{
     input::InputLines,
 };
 use super::{
+    commands::inviting,
     display,
     json::{self, Object, Reading},
     mainline::{LOCAL_ONLY, TO_INVITE},
     qr,
+    text::one_line,
 };
 use crate::{
     app::cli::Invite,
     base::{
         features,
-        model::{InvitationError, NameError, PeerNameError, Role, Room, roster_name::RosterName, spelling},
+        model::{
+            InvitationError, NameError, PeerNameError, Role, Room, invitation::terms::Terms,
+            roster_name::RosterName, spelling,
+        },
         standard_streams::{print_error, write},
     },
     engine::settings::{self, AddressError},
@@ -213,7 +218,14 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
             ));
         }
     }
+    let terms = inviting::terms(args.once, args.r#for.as_deref(), args.keeper).map_err(CtlError::Usage)?;
+    if args.revoke && terms.are_chosen() {
+        return Err(CtlError::Usage("--revoke makes no invitation; leave --once and --for out".into()));
+    }
     let mut client = connect(args.control)?;
+    if terms.are_chosen() {
+        check_terms(&mut client, "honour --once or --for")?;
+    }
     let given = [args.owner, args.keeper, args.revoke, args.private];
     let role = match given {
         [false, false, false, is_private] => is_private.then_some(Role::Member),
@@ -230,7 +242,7 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
         _ => return Err(CtlError::Invite),
     };
     mainline::offer(&mut client, TO_INVITE, "localOnly")?;
-    let answer = invitation(&mut client, room, role, args.r#as.as_ref())?.value;
+    let answer = invitation(&mut client, room, role, args.r#as.as_ref(), terms)?.value;
     let line = answer.text("invitation");
     if is_terminal()
         && let Some(code) = qr::code(line)
@@ -238,6 +250,7 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
         print(&code)?;
     }
     print(line)?;
+    print_notes(&answer);
     if args.private {
         client.warn_of_restart(answer.text("room"));
     }
@@ -271,16 +284,34 @@ fn check_names(client: &mut ControlClient, name: Option<&String>) -> Result<(), 
     }
 }
 
+/// A node before 0.5 would ignore the terms of an invitation. It does not know this command either, which changes nothing.
+fn check_terms(client: &mut ControlClient, what: &str) -> Result<(), CtlError> {
+    match client.ask(&Object::command("revoke_invitation").text("invitation", "")) {
+        Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Err(CtlError::Failed(format!(
+            "the node that runs cannot {what}; restart it with warren 0.5 or later, with private rooms"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Notes go to standard error, since scripts read the output.
+fn print_notes(answer: &JsonValue) {
+    answer.texts("notes").iter().for_each(|note| print_error(&one_line(note)));
+}
+
 fn invitation(
     client: &mut ControlClient,
     room: Option<Room>,
     role: Option<Role>,
     name: Option<&String>,
+    terms: Terms,
 ) -> Result<ReceivedLine, CtlError> {
     check_names(client, name)?;
     let call =
         Object::command("invite").maybe("room", room.as_ref()).maybe("role", role.map(Role::word).as_ref());
-    let answer = client.ask(&call.maybe("as", name))?;
+    let time = terms.lifetime.map(|lifetime| format!("{}s", lifetime.seconds()));
+    let answer = client
+        .ask(&call.maybe("as", name).flag_if("once", terms.is_once).maybe("validFor", time.as_ref()))?;
     if answer.value.has("existing") && role != Some(Role::Keeper) {
         print_error(&display::not_new(answer.value.text("room")));
     }

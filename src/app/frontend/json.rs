@@ -209,7 +209,8 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Fleet(nodes) => ok.array("nodes", nodes.iter().map(named_peer)),
         Answer::Holders(holders) => ok.array("peers", holders.iter().map(contacts::holder)),
         Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
-        Answer::Invitation { invitation, is_local, is_old } => {
+        Answer::Invitation { invitation, is_local, is_old, issue } => {
+            let ok = roster::issue(ok, issue.as_ref());
             self::invitation(ok.flag_if("existing", *is_old), invitation, *is_local)
         }
         Answer::Mainline { .. } if !features::MAINLINE.is_built => ok,

@@ -4,8 +4,12 @@
 //! parameters are ignored. What follows a `#` is a secret, and never part of an error.
 //!
 //! A node that can be found in the mainline DHT puts its *mark* first: `m=ADDR`, whose address is the peer ID alone.
+//!
+//! A private invitation with a chosen lifetime has `t=SECONDS` behind its `p`. That only tells the holder when to give up:
+//! members judge by the room's notice.
 
 pub(crate) mod secret;
+pub(crate) mod terms;
 mod url;
 mod wrapped;
 
@@ -168,6 +172,11 @@ impl fmt::Display for Invitation {
         f.write_str(&start)?;
         if self.secret.is_some() {
             f.write_str("?p")?;
+            if features::PRIVATE.is_built
+                && let Some(lifetime) = self.secret.as_ref().and_then(|secret| secret.lifetime)
+            {
+                write!(f, "&t={}", lifetime.seconds())?;
+            }
         } else if self.addrs.is_empty() && url::decoded(start.clone()) != start {
             // The name looks like an encoded invitation. A parameter without a meaning shows where it ends.
             f.write_str("?n")?;
@@ -213,7 +222,7 @@ impl Invitation {
     fn from_line(line: &str) -> Result<Self, InvitationError> {
         let rest = after_scheme(line).ok_or(InvitationError::Scheme)?;
         let (public, secret) = split_secret(rest);
-        let secret: Option<Secret> = secret.map(str::parse).transpose()?;
+        let mut secret: Option<Secret> = secret.map(str::parse).transpose()?;
         let (room, parameters) = public.split_once('?').unwrap_or((public, ""));
         let parameters = decode_percent(parameters).unwrap_or_else(|| parameters.into());
         // Its end is lost: it must not become an invitation to a public room of that name.
@@ -223,6 +232,13 @@ impl Invitation {
             && (public.ends_with('?') && parameters.is_empty() || parameters.split('&').any(is_private))
         {
             return Err(InvitationError::Damaged);
+        }
+        if features::PRIVATE.is_built
+            && let Some(secret) = &mut secret
+        {
+            let seconds =
+                parameters.split('&').find_map(|parameter| parameter.strip_prefix("t=")?.parse().ok());
+            secret.lifetime = seconds.and_then(terms::Lifetime::new);
         }
         let room = url::without_slashes(room, !parameters.is_empty());
         let room = decode_percent(room).ok_or(InvitationError::Encoding)?.parse()?;

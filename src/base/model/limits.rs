@@ -75,6 +75,10 @@ pub(crate) const RETAINED_SPARED_BYTES: usize = 1024 * 1024;
 /// How long an invitation admits. Unit: time. After that the room has a new key, which the invitation does not open.
 pub const INVITATION_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
+/// The longest lifetime that an owner can choose for an invitation. Unit: years of 365 days. It outlasts a device's image,
+/// and keeps the invitation's end within the 32 bits of seconds that a notice has for it.
+pub(crate) const INVITATION_YEARS: u64 = 20;
+
 /// Runs of one author of which a cursor has positions. The last lines of an earlier run may come after a later one has begun.
 pub(crate) const CURSOR_RUNS: usize = 8;
 

@@ -11,7 +11,7 @@ use super::{
     mail::Direct,
     mainline::MainlineStatus,
     revising::FoundLine,
-    roster::{IfPrivate, RosterAnswer},
+    roster::{IfPrivate, Issue, RosterAnswer},
     search::Search,
     transfers::Transfer,
     walk::Walk,
@@ -106,6 +106,8 @@ pub(crate) enum Answer {
         is_local: bool,
         /// The room that the command would have founded was there already.
         is_old: bool,
+        /// `None`: the room is public.
+        issue: Option<IfPrivate<Issue>>,
     },
     /// To `Command::Mainline` and `Command::MainlineChoice`. `choice`: whether the DHT is on; `None` if it is off
     /// and the user was never asked. `is_wanted`: since the last choice, a room was joined by an invitation that may

@@ -27,7 +27,7 @@ use crate::{
         features,
         model::{
             Content, Data, Invitation, Nick, Pattern, PeerName, Role, Room, cursor::Cursor,
-            roster_name::RosterName,
+            invitation::terms::Terms, roster_name::RosterName,
         },
     },
     engine::settings::{Grantee, Service, naming::Naming},
@@ -91,7 +91,7 @@ pub(crate) enum Command {
     Accept(Invitation),
     /// Return an invitation to a room, or to the first one joined. With a role to a private one, which is made if there is none
     /// of that name. `name`: what the roster calls those who come by it.
-    Invite { room: Option<Room>, role: Option<Role>, name: Option<RosterName> },
+    Invite { room: Option<Room>, role: Option<Role>, name: Option<RosterName>, terms: Terms },
     /// End all open invitations to a private room, or have no keeper keep it any more.
     Revoke { room: Option<Room>, keepers: bool },
     /// Remove a device or a person from a private room. `is_forced`: also an owner with whom old nodes would stay.
@@ -195,9 +195,9 @@ impl Command {
             Command::Pair(_) => true,
             _ if !features::PRIVATE.is_built => false,
             Command::Invite { name: Some(_), .. } | Command::Remove { .. } => true,
-            Command::Roster(_, command) => {
-                command.get().is_some_and(|command| !matches!(**command, RosterCommand::List))
-            }
+            Command::Roster(_, command) => command
+                .get()
+                .is_some_and(|command| !matches!(**command, RosterCommand::List | RosterCommand::Revoke(_))),
             _ => false,
         }
     }

@@ -6,7 +6,12 @@ use libp2p::PeerId;
 
 use crate::base::{
     features::{Optional, PRIVATE},
-    model::{Nick, PeerName, Role, Room, recovery_code::RecoveryCode, roster_name::RosterName},
+    model::{
+        Nick, PeerName, Role, Room,
+        invitation::terms::{InvitationId, Terms},
+        recovery_code::RecoveryCode,
+        roster_name::RosterName,
+    },
 };
 
 #[derive(Clone, Debug)]
@@ -40,10 +45,22 @@ pub(crate) struct Device {
 
 #[derive(Clone, Debug)]
 pub(crate) struct OpenInvitation {
+    pub(crate) id: InvitationId,
+    pub(crate) is_once: bool,
     pub(crate) role: Role,
     pub(crate) name: Option<RosterName>,
     /// In seconds since 1970.
     pub(crate) expires: Option<u32>,
+}
+
+/// What an owner is told of an invitation that it has just made.
+#[derive(Clone, Debug)]
+pub(crate) struct Issue {
+    pub(crate) id: InvitationId,
+    pub(crate) role: Role,
+    pub(crate) terms: Terms,
+    /// The other owners that may run a release before 0.5.
+    pub(crate) older_owners: Vec<Device>,
 }
 
 /// A part of a command or an answer, for which a build without private rooms has no code.
@@ -60,6 +77,8 @@ pub(crate) enum RosterCommand {
     List,
     Rename(PeerName, RosterName),
     MakeCode,
+    /// End one invitation. Without a room, it is looked for in all.
+    Revoke(InvitationId),
     Recover(Recovery),
 }
 
@@ -92,6 +111,7 @@ pub(crate) enum RosterChange {
         companions: Vec<PeerId>,
         has_rights: bool,
     },
+    Revoked(InvitationId),
     /// What the names of a recovery mean.
     Planned {
         remove: Vec<PeerId>,

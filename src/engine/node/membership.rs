@@ -7,12 +7,15 @@ use super::{Node, StartFault};
 use crate::{
     base::{
         features, logs,
-        model::{Invitation, Role, Room, limits, roster_name::RosterName},
+        model::{Invitation, Role, Room, invitation::terms::Terms, limits, roster_name::RosterName},
     },
     engine::{
-        api::{Answer, Command, Event, Refusal, reply},
+        api::{
+            Answer, Command, Event, Refusal, reply,
+            roster::{Issue, if_private},
+        },
         directory::Directory,
-        rooms::Stored,
+        rooms::{Stored, private::invitation_id},
         settings::Config,
     },
     net::scope::{is_circuit, peer_of},
@@ -126,10 +129,11 @@ impl Node {
         let is_accepted = matches!(&command, Command::Accept(invitation) if invitation.secret.is_some());
         let result = match command {
             Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
-            Command::Invite { room, role, name: guest } => {
+            Command::Invite { room, role, name: guest, terms } => {
                 let name = room.as_ref().or(self.rooms.order().first());
                 let is_old = role.is_some() && name.is_some_and(|name| self.rooms.is_founded(name));
-                self.invite(room, role, guest.as_ref(), client).map(|line| Answer::Invitation {
+                self.invite(room, role, guest.as_ref(), terms, client).map(|line| Answer::Invitation {
+                    issue: self.issue(&line, terms).map(if_private),
                     invitation: line,
                     is_local: self.is_local_only(),
                     is_old,
@@ -206,6 +210,7 @@ impl Node {
         room: Option<Room>,
         role: Option<Role>,
         guest: Option<&RosterName>,
+        terms: Terms,
         client: u32,
     ) -> Result<Invitation, Refusal> {
         let room = match room {
@@ -214,7 +219,7 @@ impl Node {
             room => self.rooms.named(room)?,
         };
         let was_founded = self.rooms.is_founded(&room);
-        let secret = self.in_rooms(|rooms, cx| rooms.invite_as(&room, role, guest, cx))?;
+        let secret = self.in_rooms(|rooms, cx| rooms.invite_as(&room, role, guest, terms, cx))?;
         if secret.is_some() && !was_founded {
             self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
         }
@@ -234,6 +239,15 @@ impl Node {
         }
         let addrs = addrs.into_iter().filter_map(with_peer);
         Ok(Invitation { room, addrs: addrs.take(limits::INVITATION_ADDRESSES).collect(), secret })
+    }
+
+    pub(super) fn issue(&self, invitation: &Invitation, terms: Terms) -> Option<Issue> {
+        if !features::PRIVATE.is_built {
+            return None;
+        }
+        let secret = invitation.secret.as_ref()?;
+        let older_owners = self.rooms.private().owners_without_terms(&invitation.room);
+        Some(Issue { id: invitation_id(secret).ok()?, role: secret.role, terms, older_owners })
     }
 
     pub(super) fn directory(&mut self) -> Directory<'_> {

@@ -9,7 +9,7 @@ use super::{Node, limits, nick_of};
 use crate::{
     base::{
         features, files, logs,
-        model::{Invitation, Nick, Role, Room, limits::NICK_BYTES},
+        model::{Invitation, Nick, Role, Room, invitation::terms::Terms, limits::NICK_BYTES},
     },
     engine::{
         api::{Answer, Command, Event, PairOutcome, PairWish, Refusal, reply},
@@ -50,6 +50,11 @@ impl Node {
     fn close_pairing(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
         let open = self.pairing.get_mut()?.close(is_meant)?;
         self.dht.on_left(&open.meeting_point);
+        if let Some((room, id)) = open.wish.room.as_ref().zip(open.unused)
+            && let Err(refusal) = self.rooms.revoke_invitation(room, id)
+        {
+            logs::warn!("the invitation {id} of a pairing stays open: {refusal}");
+        }
         Some(open)
     }
 
@@ -168,6 +173,7 @@ impl Node {
         let mut greeting = self.own_name() + "\n";
         wish.rights.iter().for_each(|right| greeting += &format!("{right} "));
         greeting += "\n";
+        let mut unused = None;
         if let Some(room) = &wish.room {
             // Two ends that both name a new room would found one each.
             if made.is_none() && !self.rooms.is_private(room) {
@@ -175,14 +181,21 @@ impl Node {
                     "there is no private room '{room}' here; leave --room out: the end that makes the code names it"
                 )));
             }
-            let invitation =
-                self.invite(Some(room.clone()), Some(Role::Member), wish.roster_name.as_ref(), client)?;
+            let invitation = self.invite(
+                Some(room.clone()),
+                Some(Role::Member),
+                wish.roster_name.as_ref(),
+                Terms::ONCE,
+                client,
+            )?;
+            unused = self.issue(&invitation, Terms::ONCE).map(|issue| issue.id);
             greeting += &invitation.to_string();
         }
         let wait = wish.wait;
         self.withdraw_pairing(client);
         let pairing = self.pairing.get_mut().ok_or(Refusal::NotBuilt(features::PAIRING.noun))?;
         let open = pairing.open(&code, wish, greeting, client);
+        open.unused = unused;
         self.dht.on_joined(&open.meeting_point, &open.meeting_point, Instant::now());
         Ok(Answer::Pairing { number: open.number, code: made, wait, founded })
     }
@@ -233,6 +246,9 @@ impl Node {
         }
         if let Some(room) = &wish.room {
             self.rooms.on_guest_paired(room, *peer);
+            if !self.rooms.private().get(room).is_some_and(|access| access.lists(peer)) {
+                self.pairing.with(|pairing| pairing.on_invited(outcome.number));
+            }
             self.note_paired_room(room);
             outcome.message += &format!("\n{name} is admitted to the private room {room}");
             outcome.room = Some(room.clone());

@@ -5,7 +5,7 @@ use libp2p::PeerId;
 
 use super::Node;
 use crate::{
-    base::model::{PeerName, Role, Room, recovery_code::RecoveryCode},
+    base::model::{PeerName, Role, Room, invitation::terms::InvitationId, recovery_code::RecoveryCode},
     engine::{
         api::{
             Answer, Refusal, reply,
@@ -71,6 +71,24 @@ impl Node {
         )
     }
 
+    fn room_of_invitation(&self, room: Option<Room>, id: InvitationId) -> Result<Room, Refusal> {
+        let mut rosters = match room {
+            Some(_) => vec![self.rooms.roster(&self.rooms.named(room)?)?],
+            None => self.rooms.rosters(),
+        };
+        rosters.retain(|roster| roster.invitations.iter().any(|open| open.id == id));
+        match &rosters[..] {
+            [roster] => Ok(roster.room.clone()),
+            [] => Err(Refusal::Private(format!(
+                "the invitation '{id}' is not open here; it may be used, expired or of another room, and 'warren members ROOM' \
+                 lists the open ones"
+            ))),
+            _ => Err(Refusal::Private(format!(
+                "several rooms have an invitation '{id}'; name one with --room"
+            ))),
+        }
+    }
+
     fn run_roster_command(
         &mut self,
         room: Option<Room>,
@@ -78,6 +96,7 @@ impl Node {
     ) -> Result<RosterAnswer, Refusal> {
         let room = match (room, command) {
             (Some(room), RosterCommand::Recover(_)) => room,
+            (room, RosterCommand::Revoke(id)) => self.room_of_invitation(room, *id)?,
             (room, _) => self.private_room(room)?,
         };
         let change = match command {
@@ -88,6 +107,10 @@ impl Node {
                     self.rooms.rename(&room, &peer, name)?;
                 }
                 RosterChange::None
+            }
+            RosterCommand::Revoke(id) => {
+                self.rooms.revoke_invitation(&room, *id)?;
+                RosterChange::Revoked(*id)
             }
             RosterCommand::MakeCode => shown(self.rooms.make_recovery_code(&room)?),
             RosterCommand::Recover(recovery) => return self.recover(room, recovery),

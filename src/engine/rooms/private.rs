@@ -27,13 +27,16 @@ mod service;
 mod sightings;
 mod stored;
 
-pub(crate) use self::access::{Amendment, Hold};
 pub use self::{
     access::{Access, Change, Denied, Opened, Source, Update},
     admission::Admission,
     frame::{Frame, FrameError},
     keys::Identity,
     service::{Incoming, PROTOCOL, PrivateEvent, PrivateRooms},
+};
+pub(crate) use self::{
+    access::{Amendment, Hold},
+    admission::invitation_id,
 };
 
 /// The private rooms in the file of a node that this one can read: for tests.

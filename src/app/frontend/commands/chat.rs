@@ -35,7 +35,7 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
     let mut operands = operands(row).peekable();
     let others;
     if features::PRIVATE.is_built {
-        (call, others) = take_option(row, call, rest)?;
+        (call, others) = take_options(row, call, rest)?;
         rest = &others;
     }
     rest = rest.trim();
@@ -57,14 +57,15 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
     Asked::new(row, &call.maybe("room", room.as_ref())).order()
 }
 
-/// Moves the option that a row has marked for chats, such as `--as NAME`, into the call. Returns the other words.
-fn take_option(row: &Row, mut call: Object, rest: &str) -> Result<(Object, String), BadLine> {
-    let Some(option) = row.arguments.iter().find(|spec| spec.is_in_chat) else {
+/// Moves the options that a row has marked for chats, such as `--as NAME`, into the call. Returns the other words.
+fn take_options(row: &Row, mut call: Object, rest: &str) -> Result<(Object, String), BadLine> {
+    let options = || row.arguments.iter().filter(|spec| spec.is_in_chat);
+    if options().next().is_none() {
         return Ok((call, rest.into()));
-    };
+    }
     let (mut words, mut others) = (rest.split_whitespace(), Vec::new());
     while let Some(word) = words.next() {
-        if word.strip_prefix("--") == Some(option.field) {
+        if let Some(option) = options().find(|option| word.strip_prefix("--") == Some(option.field)) {
             let value = if option.is_switch() { None } else { words.next() };
             call = super::add(call, option, value.unwrap_or_default())?;
         } else {

@@ -211,7 +211,10 @@ fn entry(one: &JsonValue) -> String {
     };
     let (when, old) =
         (when.unwrap_or("until revoked".into()), if one.has("old") { ", before 0.4" } else { "" });
-    format!("  {who:<30} {:<7} {when}{old}", one.text("role"))
+    let once = if one.has("once") { ", once" } else { "" };
+    let id =
+        if one.has("invitationId") { format!(", ID {}", one.text("invitationId")) } else { String::new() };
+    format!("  {who:<30} {:<7} {when}{old}{once}{id}", one.text("role"))
 }
 
 /// A nickname is in quotes, since no owner has given it.

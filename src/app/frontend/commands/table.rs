@@ -2,7 +2,7 @@
 //! arguments, how these become a [`Command`], and the words for its answer.
 
 use super::{
-    revising, roster,
+    inviting, revising, roster,
     row::{Row, command, operand, option, switch, variant_of},
     usage::usage,
 };
@@ -182,13 +182,13 @@ pub(super) static TABLE: &[Row] = &[
         let lines = f.number("lines")?.map_or(1, |lines| lines.try_into().unwrap_or(u32::MAX));
         Ok(Command::Confirm { room: f.room()?, lines })
     }),
-    command("invite", |f| Ok(Command::Invite { room: f.room()?, role: f.role()?, name: roster::guest(f)? }))
-        .takes(const { if PRIVATE.is_built { &[roster::AS, ANY_ROOM] } else { &[ANY_ROOM] } })
+    command("invite", |f| inviting::invite(f, f.role()?))
+        .takes(const { if PRIVATE.is_built { &[roster::AS, inviting::ONCE, inviting::FOR, ANY_ROOM] } else { &[ANY_ROOM] } })
         .lists(display::invitation)
-        .chat("invite", const { if PRIVATE.is_built { "print a line that lets others in; --as NAME" } else { "print a line that lets others in" } })
+        .chat("invite", const { if PRIVATE.is_built { "let others in; --as NAME, --once, --for TIME" } else { "print a line that lets others in" } })
         .tells("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
-    variant_of("invite", |f| Ok(Command::Invite { room: f.room()?, role: Some(Role::Member), name: roster::guest(f)? }))
-        .takes(const { if PRIVATE.is_built { &[roster::AS, ROOM] } else { &[ROOM] } })
+    variant_of("invite", |f| inviting::invite(f, Some(Role::Member)))
+        .takes(const { if PRIVATE.is_built { &[roster::AS, inviting::ONCE, inviting::FOR, ROOM] } else { &[ROOM] } })
         .lists(display::invitation)
         .chat("private", "make a private room, or invite to it")
         .tells("whoever types or pastes this line into warren joins {@room}:\n{@lines}"),
@@ -198,9 +198,9 @@ pub(super) static TABLE: &[Row] = &[
         .lists(super::pairing::lines)
         .chat("pair", "make a contact; --name, --allow, --room, --as")
         .only_with(PAIRING),
-    command("revoke", |f| Ok(Command::Revoke { room: f.room()?, keepers: f.flag("keepers")? }))
-        .chat("revoke", "end its open invitations")
-        .tells("nobody can join by an earlier invitation now"),
+    command("revoke", |f| Ok(Command::Revoke { room: f.room()?, keepers: f.flag("keepers")? })),
+    inviting::REVOKE_IN_CHAT,
+    inviting::REVOKE_ONE.only_with(PRIVATE),
     roster::MEMBERS.only_with(PRIVATE),
     roster::RENAME.only_with(PRIVATE),
     roster::RECOVERY_CODE.only_with(PRIVATE),

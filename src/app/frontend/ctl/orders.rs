@@ -81,14 +81,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
     }
     let need = if matches!(name, "allow" | "contacts") { Need::Files } else { Need::Running };
     let (mut client, is_own) = job.node.connect_for(need)?;
-    match &command {
-        Command::Join(room) => client.warn_of(room),
-        // A node of 0.2 does not read an invitation that a mail program has wrapped.
-        Command::Accept(invitation) => call = Object::command("join").show("room", invitation),
-        Command::History { .. } if features::HAS_LARGE => call = call.flag("attachments", true),
-        Command::Chore(chore) if features::HAS_LARGE => call = super::large::for_node(chore, &mut client)?,
-        _ => {}
-    }
+    let call = prepare(name, &command, call, &mut client)?;
     let wait = waiting(&"the node's answer");
     let answer = client.ask(&call);
     drop(wait);
@@ -111,6 +104,25 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         offer_mainline(&mut client, job.is_json)?;
     }
     Ok(())
+}
+
+/// Does what a command needs of the node beforehand, and returns the call for that node.
+fn prepare(
+    name: &str,
+    command: &Command,
+    mut call: Object,
+    client: &mut ControlClient,
+) -> Result<Object, CtlError> {
+    match command {
+        Command::Join(room) => client.warn_of(room),
+        Command::Roster(..) if name == "revoke" => super::check_terms(client, "revoke a single invitation")?,
+        // A node of 0.2 does not read an invitation that a mail program has wrapped.
+        Command::Accept(invitation) => call = Object::command("join").show("room", invitation),
+        Command::History { .. } if features::HAS_LARGE => call = call.flag("attachments", true),
+        Command::Chore(chore) if features::HAS_LARGE => call = super::large::for_node(chore, client)?,
+        _ => {}
+    }
+    Ok(call)
 }
 
 /// Offers to turn on the DHT that an invitation needs. A program that wants JSON gets no question.

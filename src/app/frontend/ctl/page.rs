@@ -42,7 +42,7 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
         print_error(LOCAL_ONLY);
     }
     let role = args.private.then_some(Role::Member);
-    let answer = invitation(&mut client, room, role, None)?.value;
+    let answer = invitation(&mut client, room, role, None, Default::default())?.value;
     print(page.configured(&addrs, Some(answer.text("invitation"))).trim_end())?;
     super::show_code_if_new(&mut client, role, &answer)?;
     // The output is usually a file, perhaps on a stick that is pulled next.

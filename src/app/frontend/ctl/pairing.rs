@@ -49,6 +49,11 @@ fn call(args: &Pair) -> Result<Object, CtlError> {
 fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, CtlError> {
     let has_mainline = choose_mainline(&mut client, args)?;
     super::check_names(&mut client, args.r#as.as_ref())?;
+    if args.room.is_some()
+        && let Err(older) = super::check_terms(&mut client, "close the invitation of a pairing")
+    {
+        print_error(&format!("{older}, or run 'warren invite --revoke ROOM' afterwards"));
+    }
     let opened = client.ask(&call(args)?)?.value;
     let founded = args.room.as_ref().filter(|_| opened.has("founded") && io::stderr().is_terminal());
     if let Some(room) = founded {

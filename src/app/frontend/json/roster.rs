@@ -4,14 +4,16 @@ use libp2p::PeerId;
 
 use super::{Object, value::string};
 use crate::{
+    app::frontend::notes,
     base::model::{Role, roster_name::RosterName},
-    engine::api::roster::{Device, IfPrivate, OpenInvitation, RosterAnswer, RosterChange},
+    engine::api::roster::{Device, IfPrivate, Issue, OpenInvitation, RosterAnswer, RosterChange},
 };
 
 pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
     let Some(RosterAnswer { roster, change }) = answer.get().map(AsRef::as_ref) else { return ok };
     let ok = match change {
         RosterChange::None => ok,
+        RosterChange::Revoked(id) => ok.show("invitationId", id),
         RosterChange::Planned { remove, keep } => peers(peers(ok, "remove", remove), "keep", keep),
         RosterChange::Code { code, failure } => ok.show("code", code).maybe("notStored", failure.as_ref()),
         RosterChange::Removed { devices: removed, companions, has_rights } => {
@@ -32,8 +34,20 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
         .maybe("trouble", roster.trouble.as_ref())
 }
 
+pub(super) fn issue(ok: Object, issue: Option<&IfPrivate<Issue>>) -> Object {
+    let Some(issue) = issue.and_then(|issue| issue.get()) else { return ok };
+    with_notes(
+        ok.show("invitationId", &issue.id).flag_if("once", issue.terms.is_once),
+        &notes::of_issue(issue),
+    )
+}
+
 pub(super) fn peers(object: Object, name: &str, peers: &[PeerId]) -> Object {
     object.array(name, peers.iter().map(|peer| string(&peer.to_base58())))
+}
+
+fn with_notes(ok: Object, notes: &[String]) -> Object {
+    if notes.is_empty() { ok } else { ok.array("notes", notes.iter().map(|note| string(note))) }
 }
 
 fn devices(object: Object, name: &str, all: &[Device], is_meant: &dyn Fn(&Device) -> bool) -> Object {
@@ -51,7 +65,10 @@ fn device(device: &Device) -> String {
 }
 
 fn invitation(invitation: &OpenInvitation) -> String {
-    entry(invitation.name.as_ref(), invitation.role, "expiresMs", invitation.expires).line()
+    entry(invitation.name.as_ref(), invitation.role, "expiresMs", invitation.expires)
+        .show("invitationId", &invitation.id)
+        .flag_if("once", invitation.is_once)
+        .line()
 }
 
 fn entry(name: Option<&RosterName>, role: Role, time: &str, seconds: Option<u32>) -> Object {

@@ -37,7 +37,7 @@ pub(in crate::app::frontend) fn invitation(
     is_typed: bool,
     collector: &mut Collector,
 ) -> Option<ParsedLine> {
-    let is_passed_on = text.starts_with("//") || text.starts_with("/msg");
+    let is_passed_on = ["//", "/msg", "/revoke"].iter().any(|start| text.starts_with(start));
     let bare = text.strip_prefix("/join").unwrap_or(text).trim_start_matches(is_filler).trim_end();
     let is_in_sentence = bare.contains(' ') && !bare.contains('\n') && !Invitation::begins(bare);
     // Anybody may read an invitation to a public room, so it can be said in a sentence, and a program may send one.

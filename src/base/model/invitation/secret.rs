@@ -12,12 +12,8 @@
 
 use std::{fmt, str::FromStr};
 
-use super::InvitationError;
-use crate::base::{
-    base64, features,
-    hash::sha256_of_secret,
-    model::{Role, limits},
-};
+use super::{InvitationError, terms::Lifetime};
+use crate::base::{base64, features, hash::sha256_of_secret, model::Role};
 
 const BYTES: usize = 54;
 const OWNER_BYTES: usize = 14;
@@ -34,6 +30,8 @@ pub struct Secret {
     pub(crate) room: RoomId,
     pub(crate) seed: Seed,
     owner: [u8; OWNER_BYTES],
+    /// A parameter of the invitation has it, since older nodes take no secret with further bytes.
+    pub(crate) lifetime: Option<Lifetime>,
 }
 
 /// What the keys of an invitation follow from.
@@ -54,13 +52,13 @@ impl Ticket {
 
 impl Secret {
     pub(crate) fn new(role: Role, issued: u32, room: RoomId, seed: Seed, owner: &[u8]) -> Self {
-        Secret { role, issued, room, seed, owner: fingerprint(owner) }
+        Secret { role, issued, room, seed, owner: fingerprint(owner), lifetime: None }
     }
 
     /// Until when it admits, in seconds since 1970. 0: a keeper's does not expire.
     pub(crate) fn expires(&self) -> u32 {
         let is_keeper = self.role == Role::Keeper;
-        if is_keeper { 0 } else { self.issued.saturating_add(limits::INVITATION_AGE.as_secs() as u32) }
+        if is_keeper { 0 } else { self.issued.saturating_add(self.lifetime.unwrap_or_default().seconds()) }
     }
 
     pub(crate) fn ticket(&self) -> Ticket {
@@ -118,6 +116,7 @@ impl FromStr for Secret {
                 room: *room,
                 seed: *seed,
                 owner: owner.try_into().ok()?,
+                lifetime: None,
             };
             (*sum == fingerprint::<3>(all)).then_some(secret)
         };

@@ -40,6 +40,11 @@ fn what_the_list_does_not_name_is_closed() {
 #[test]
 #[cfg(feature = "private")]
 fn an_invitation_with_a_name_is_closed() {
-    let invite = |name: &str| Command::Invite { room: None, role: None, name: name.parse().ok() };
+    let invite = |name: &str| Command::Invite {
+        room: None,
+        role: None,
+        name: name.parse().ok(),
+        terms: Default::default(),
+    };
     assert!(invite("").is_open() && !invite("ada").is_open());
 }

@@ -9,7 +9,10 @@ use super::{
     lineage::is_signed,
     notice::{Invited, Member, State, number},
 };
-use crate::base::model::{Role, invitation::secret::RoomId};
+use crate::base::model::{
+    Role, Secret,
+    invitation::{secret::RoomId, terms::InvitationId},
+};
 
 /// A peer's proof that it was invited. It goes with each of its messages until an owner has listed it.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -61,6 +64,11 @@ impl Admission {
     pub(super) fn signed(room: &RoomId, seal: &[u8], peer: &PeerId) -> Vec<u8> {
         [b"warren-admission:", &room[..], seal, &peer.to_bytes()].concat()
     }
+}
+
+/// The ID under which a room lists the invitation with this secret.
+pub(crate) fn invitation_id(secret: &Secret) -> Result<InvitationId, FrameError> {
+    Ok(InvitationId(number(&public(&Party::new(&secret.seed)?.signer)?)))
 }
 
 fn is_sealable(key: &[u8]) -> bool {

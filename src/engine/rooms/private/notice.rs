@@ -143,6 +143,12 @@ pub(super) struct Invited {
     /// The person or the one device that it is for, or empty.
     #[prost(string, tag = "7")]
     pub(super) name: String,
+    /// It admits one device. An owner before 0.5 drops this field and the next.
+    #[prost(bool, tag = "8")]
+    pub(super) is_once: bool,
+    /// The seconds for which it was made. 0: the default.
+    #[prost(uint32, tag = "9")]
+    pub(super) lifetime: u32,
 }
 
 /// Which notice is the newest.
@@ -318,7 +324,7 @@ impl State {
             (&entry.peer, &entry.seal, &entry.name, entry.is_owner, entry.is_removed)
         }
         fn invited(entry: &Invited) -> impl PartialEq {
-            (&entry.sign, &entry.name, entry.is_closed)
+            (&entry.sign, &entry.name, entry.is_closed, entry.is_once && !entry.is_closed)
         }
         self.members.iter().map(member).eq(other.members.iter().map(member))
             && self.invitations.iter().map(invited).eq(other.invitations.iter().map(invited))

@@ -15,6 +15,7 @@
 mod exchange;
 #[cfg(test)]
 mod in_memory;
+mod inviting;
 mod leaving;
 mod owning;
 mod questions;
@@ -253,7 +254,8 @@ impl PrivateRooms {
             match &mut known.entrance {
                 Entrance::Open(_) if is_expired => return Ok(name),
                 Entrance::Open(access) => access.add_ticket(secret.ticket(), &self.own),
-                Entrance::Closed(lock) if lock.secret == *secret => return Ok(name),
+                // The stored secret has no lifetime.
+                Entrance::Closed(lock) if lock.secret.to_string() == secret.to_string() => return Ok(name),
                 Entrance::Closed(_) if is_expired => return Err(Refusal::Expired(name)),
                 Entrance::Closed(lock) => (lock.secret, lock.refused) = (secret.clone(), Revision::default()),
             }
@@ -415,6 +417,7 @@ impl PrivateRooms {
         if !features::PRIVATE.is_built {
             return;
         }
+        self.end_lifetimes(time);
         self.seconds = seconds(time);
         self.is_unsaved |=
             self.has_sightings && *self.sightings_due.get_or_insert(now + limits::SIGHTINGS_PACE) <= now;

@@ -29,6 +29,9 @@ pub(super) struct Sighting {
     /// The number of the invitation by which it keeps the room, or 0.
     #[prost(fixed32, tag = "5")]
     pub(super) keeper: u32,
+    /// It ran 0.5 or later when it was last connected, and so honours the terms of invitations.
+    #[prost(bool, tag = "6")]
+    pub(super) knows_terms: bool,
 }
 
 impl Sightings {
@@ -59,6 +62,10 @@ impl Sightings {
 
     pub(super) fn nick(&self, peer: &PeerId) -> Option<Nick> {
         self.0.get(peer)?.nick.parse().ok()
+    }
+
+    pub(super) fn knows_terms(&self, peer: &PeerId) -> bool {
+        self.0.get(peer).is_some_and(|sighting| sighting.knows_terms)
     }
 
     /// The peers that keep the room by an invitation.

@@ -15,7 +15,11 @@ use crate::{
     base::{
         logs,
         metrics::Validation,
-        model::{MessageId, Role, Room, Secret, roster_name::RosterName},
+        model::{
+            MessageId, Role, Room, Secret,
+            invitation::terms::{InvitationId, Terms},
+            roster_name::RosterName,
+        },
         store::StateFile,
     },
     engine::{
@@ -174,7 +178,7 @@ impl Rooms {
         role: Option<Role>,
         cx: &mut Context<'_>,
     ) -> Result<Option<Secret>, Refusal> {
-        self.invite_as(name, role, None, cx)
+        self.invite_as(name, role, None, Terms::default(), cx)
     }
 
     /// The same for a person or a device.
@@ -183,20 +187,21 @@ impl Rooms {
         name: &Room,
         role: Option<Role>,
         guest: Option<&RosterName>,
+        terms: Terms,
         cx: &mut Context<'_>,
     ) -> Result<Option<Secret>, Refusal> {
         if role.is_none() && !self.privacy.keys.has(name) {
             return match guest {
                 _ if self.is_keyless(name) => Err(self.privacy.why_closed(name)),
-                Some(_) => Err(Refusal::NotPrivate(name.clone())),
-                None => Ok(None),
+                None if !terms.are_chosen() => Ok(None),
+                _ => Err(Refusal::NotPrivate(name.clone())),
             };
         }
         self.found(name, cx)?;
         guest.map_or(Ok(()), |guest| self.check_name(name, guest, None))?;
         self.privacy.keys.on_heard(name, &self.local, &self.nick().clone());
         let time = self.clock.tick();
-        self.privacy.keys.invite_as(name, role.unwrap_or(Role::Member), guest, time).map(Some)
+        self.privacy.keys.invite_on(name, role.unwrap_or(Role::Member), guest, terms, time).map(Some)
     }
 
     /// Joins a private room, and founds it first if this node has none of that name.
@@ -236,6 +241,14 @@ impl Rooms {
         }
         let time = self.clock.tick();
         self.privacy.keys.amend(name, &Change::Revoke { keepers }, time)
+    }
+
+    /// Ends one invitation, unless it is closed already.
+    pub(crate) fn revoke_invitation(&mut self, name: &Room, id: InvitationId) -> Result<(), Refusal> {
+        self.privacy.keys.edit(name, self.clock.tick(), &mut |amendment| {
+            amendment.revoke(id);
+            Ok(())
+        })
     }
 
     /// A private room cannot have the name of a public one that this node is in.

@@ -57,13 +57,19 @@ const pair = (words = "") => want(undefined, { slash: "/pair " + words }, (answe
 });
 
 /**
- * @param {string} words A room, `--as NAME`, both or none.
+ * @param {string} words Any of a room, `--as NAME`, `--once` and `--for TIME`.
  * @param {string} [role]
  */
 function inviteBy(words, role) {
-  const [option = "", name] = /(?:^|\s)--as(?:[\s=]+|$)(\S*)/.exec(words) || [];
-  const room = words.replace(option, "").trim();
-  return role && !room ? "name the room: /private ROOM" : invite(room || app.room?.name, role, name);
+  const take = (pattern) => {
+    const [option = "", value] = pattern.exec(words) || [];
+    words = words.replace(option, "");
+    return value;
+  };
+  const once = Boolean(take(/(?:^|\s)(--once)(?!\S)/));
+  const name = take(/(?:^|\s)--as(?:[\s=]+|$)(\S*)/), validFor = take(/(?:^|\s)--for(?:[\s=]+|$)(\S*)/);
+  const room = words.trim();
+  return role && !room ? "name the room: /private ROOM" : invite(room || app.room?.name, role, name, { once, validFor });
 }
 
 /** @param {string} [room] */
@@ -130,7 +136,7 @@ export function say(text) {
   }
   const [, word, rest] = /^\/(?!\/)(\S*)\s*([^]*)$/.exec(text) || [];
   // An invitation is passed on only to one peer, and only on purpose.
-  const isMeant = word === "join" || word === "msg" || (peer && text.startsWith("//"));
+  const isMeant = word === "join" || word === "msg" || (word === "revoke" && can("slash")) || (peer && text.startsWith("//"));
   const why = !isMeant && refusal(text);
   if (why) return why + (can("direct") ? ". /msg NAME TEXT passes an invitation to one peer" : "");
   if (word === undefined) return send(text.replace(/^\/\//, "/"));

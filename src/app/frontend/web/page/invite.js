@@ -30,9 +30,10 @@ function qrCode(rows) {
  * @param {string} [room]
  * @param {string} [role] With it, a private room is made if there is none.
  * @param {string} [as] The person or the device that it is for.
+ * @param {{once?: boolean, validFor?: string}} [terms]
  */
-export const invite = (room, role, as) => want("invite", { room, role, as }, async (answer) => {
-  const { room, invitation, expiresMs, localOnly } = answer;
+export const invite = (room, role, as, terms) => want("invite", { room, role, as, ...terms }, async (answer) => {
+  const { room, invitation, expiresMs, localOnly, once, notes = [] } = answer;
   const isPrivate = invitation.includes("#");
   let noLink = "";
   const link = await memberPage().then((url) => `${url}#${invitation}`, ({ message }) => void (noLink = message));
@@ -42,8 +43,10 @@ export const invite = (room, role, as) => want("invite", { room, role, as }, asy
   write("h-invitation", `Invite to the ${isPrivate ? "private" : "public"} room ${room}`);
   const end = expiresMs && new Date(expiresMs).toLocaleString([], { dateStyle: "long", timeStyle: "short" });
   const old = answer.existing ? "This is not a new room: it keeps its members. A new room needs another name. " : "";
+  const who = once ? "The first device that uses" : "Whoever has";
   write("terms", isPrivate
-    ? `${old}Whoever has this invitation can join${as ? " as " + as : ""}${end ? " until " + end : ""}. Give it only to people you trust.`
+    ? `${old}${who} this invitation can join${as ? " as " + as : ""}${end ? " until " + end : ""}. Give it only to people you trust.`
+      + notes.map((note) => ` Note: ${note}.`).join("")
     : "Anybody can join and read this room. The invitation does not end.");
   write("local", localOnly ? "It works in this network only: the node has no open port and no relay." : "");
   write("no-link", noLink && `There is no link and no QR code: ${noLink}.`);
@@ -52,7 +55,7 @@ export const invite = (room, role, as) => want("invite", { room, role, as }, asy
   $("line").value = invitation;
   reveal({ scan: rows, linked: link });
   if (!dialog.open) dialog.showModal();
-  emit("invited", { ...answer, as, isPrivate, isFounded: role && !answer.existing });
+  emit("invited", { ...answer, as, terms, isPrivate, isFounded: role && !answer.existing });
 });
 
 press("invite", () => invite(app.room?.name));

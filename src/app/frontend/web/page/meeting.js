@@ -22,7 +22,7 @@ async function offerMainline() {
 /** @param {string} state */
 const chooseMainline = (state) => want("mainline", { state }, () => {
   shown.isAnswered = true;
-  return state === "on" && dialog.open ? invite(shown.room, undefined, shown.as) : offerMainline();
+  return state === "on" && dialog.open ? invite(shown.room, undefined, shown.as, shown.terms) : offerMainline();
 });
 
 press("yes", () => chooseMainline("on"));

@@ -63,7 +63,8 @@ submit("found", "title", async (text) => {
 });
 press("invite-person", () => $("naming").showModal());
 submit("named", "guest", async (name) => {
-  const why = refusal(name) || await invite(app.room?.name, undefined, name.trim());
+  const terms = { once: $("once").checked, validFor: $("lifetime").value.trim() || undefined };
+  const why = refusal(name) || await invite(app.room?.name, undefined, name.trim(), terms);
   if (!why) $("naming").close();
   return why;
 });

@@ -1,7 +1,7 @@
 // The members of the room in sight. In a private room that is its roster, with absent devices and open invitations.
-import { $, button, dated, el, fill, list, reveal, write } from "./dom.js";
+import { $, button, dated, el, fill, isSure, list, reveal, write } from "./dom.js";
 import { card, label } from "./names.js";
-import { app, emit, on, redraw, rooms } from "./state.js";
+import { app, emit, look, on, redraw, rooms, want } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 /** @import { Room } from "./state.js" */
@@ -36,8 +36,18 @@ export function rowOf(peer, about, room) {
 }
 
 /** @param {Fields} invitation */
-const invitationOf = ({ role, name, expiresMs }) => el("div.card", el("span.lines",
-  el("bdi", name || "Whoever has it"), " ", el("span.soft", role, expiresMs && ", until " + dated(expiresMs))));
+const invitationOf = ({ role, name, expiresMs, once, invitationId }) => el("div.card", el("span.lines",
+  el("bdi", name || "Whoever has it"), " ", el("span.soft", role, expiresMs && ", until " + dated(expiresMs), once && ", once",
+    invitationId && ", ID " + invitationId)),
+invitationId && app.room?.isOwner && button(invitationId, () => revoke(invitationId, app.room?.name), "Revoke"));
+
+/**
+ * @param {string} invitation Its ID.
+ * @param {string} [room]
+ */
+const revoke = async (invitation, room) =>
+  await isSure(`End the invitation ${invitation}? Members who came by it stay, but keepers do not.`, "End it")
+    && want("revoke_invitation", { invitation, room }, () => void look());
 
 function drawMembers() {
   const { room, me } = app;

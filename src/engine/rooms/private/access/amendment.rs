@@ -7,7 +7,13 @@ use zeroize::Zeroizing;
 use super::{Access, Change, Denied, MemberKeys, next, relations::seed, seconds};
 use crate::{
     base::model::{
-        Nick, Role, Room, Timestamp, invitation::secret::Seed, limits::PEER_ID_END, roster_name::RosterName,
+        Nick, Role, Room, Timestamp,
+        invitation::{
+            secret::Seed,
+            terms::{InvitationId, Lifetime},
+        },
+        limits::PEER_ID_END,
+        roster_name::RosterName,
     },
     engine::{
         api::roster::Roster,
@@ -81,6 +87,7 @@ impl Access {
                 amendment.name_guest(&peer, member.via, &name, nick_of(&peer));
             }
         }
+        amendment.close_used();
         for (peer, newcomer) in keys.newcomers.iter() {
             amendment.list(peer, Member { changed: listed.bits(), ..newcomer.clone() }, nick_of(peer));
         }
@@ -129,6 +136,8 @@ impl Amendment<'_> {
                     changed: self.time.bits(),
                     is_closed: false,
                     name: name.map(RosterName::to_string).unwrap_or_default(),
+                    is_once: false,
+                    lifetime: secret.lifetime.map_or(0, Lifetime::seconds),
                 });
             }
             Change::Remove(peer) => self.remove(peer),
@@ -136,6 +145,17 @@ impl Amendment<'_> {
             Change::Tidy => {}
         }
         Ok(())
+    }
+
+    /// Has an invitation admit only one device.
+    pub(crate) fn admit_once(&mut self, id: InvitationId) {
+        for invited in self.state.invitations.iter_mut().filter(|invited| invited.number() == id.0) {
+            invited.is_once = true;
+        }
+    }
+
+    pub(crate) fn revoke(&mut self, id: InvitationId) {
+        self.close(&|invited| invited.number() == id.0);
     }
 
     /// Closes the invitation that the device came by, too, and those for its person, which it may have seen.
@@ -288,6 +308,26 @@ impl Amendment<'_> {
         self.state.set_member(Member { name, named, pardoned, ..newcomer });
         if let Ok(name) = given {
             self.name_guest(peer, via, &name, nick);
+        }
+        self.close_used();
+    }
+
+    /// Closes the invitations for one use that have admitted a device. Owners that were apart, or older ones, may have
+    /// listed several devices by one. The first stays, and so do owners, since only a user begins a succession.
+    fn close_used(&mut self) {
+        let single = self.state.invitations.iter().filter(|invited| invited.is_once);
+        for via in single.map(Invited::number).collect::<Vec<_>>() {
+            let guests = self.state.all_present().filter(|member| member.via == via);
+            let Some(first) = guests.min_by_key(|member| member.changed).map(|member| member.peer.clone())
+            else {
+                continue;
+            };
+            for member in &mut self.state.members {
+                if member.via == via && member.peer != first && !member.is_owner {
+                    member.remove(self.time.bits());
+                }
+            }
+            self.revoke(InvitationId(via));
         }
     }
 

@@ -1,8 +1,8 @@
 //! What lasts longer than a notice says, and what must not: the keys of old epochs, and invitations from a fast clock.
 
-use super::{Access, Draft, Epoch, Keys, MemberKeys, limits, seconds};
+use super::{Access, Draft, Epoch, Invited, Keys, MemberKeys, limits, seconds};
 use crate::{
-    base::model::{Timestamp, limits::INVITATION_AGE},
+    base::model::{Timestamp, invitation::terms::Lifetime},
     engine::rooms::limits::CLOCK_AHEAD,
 };
 
@@ -23,16 +23,25 @@ impl Access {
         }
     }
 
+    /// Whether the chosen lifetime of an open invitation ends between two times, in seconds since 1970.
+    pub(in crate::engine::rooms::private) fn has_lifetime_ended(&self, before: u32, now: u32) -> bool {
+        let mut open = self.member().into_iter().flat_map(|keys| keys.state.open_invitations());
+        open.any(|invited| invited.lifetime != 0 && invited.has_expired(now) && !invited.has_expired(before))
+    }
+
     /// A notice in which invitations that are dated in the future expire as if they were made at `time`. `None`: there are none,
     /// or this node is no owner.
     pub(in crate::engine::rooms::private) fn shorten_invitations(&self, time: Timestamp) -> Option<Vec<u8>> {
         let keys = self.member().filter(|keys| keys.hold.is_none())?;
-        let (owner, end) = (keys.owner.as_ref()?, time.ahead(INVITATION_AGE));
-        let far = seconds(end.ahead(CLOCK_AHEAD));
-        keys.state.open_invitations().find(|invited| invited.expires > far)?;
+        let owner = keys.owner.as_ref()?;
+        let end = |invited: &Invited, made| {
+            seconds(made).saturating_add(Lifetime::new(invited.lifetime.into()).unwrap_or_default().seconds())
+        };
+        let is_far = |invited: &Invited| invited.expires > end(invited, time.ahead(CLOCK_AHEAD));
+        keys.state.open_invitations().find(|invited| is_far(invited))?;
         let mut state = keys.state.clone();
-        for invited in state.invitations.iter_mut().filter(|invited| invited.expires > far) {
-            invited.expires = seconds(end);
+        for invited in state.invitations.iter_mut().filter(|invited| is_far(invited)) {
+            invited.expires = end(invited, time);
         }
         let (epoch, time) = (self.revision.epoch, self.after_revision(time));
         Draft { room: &self.id, epoch, time, secret: keys.epoch.secret(), owner, state }.issue().ok()

@@ -23,7 +23,7 @@ impl Access {
         let is_full = listed.is_none() && keys.is_full();
         let is_open = |invited: &&Invited| !invited.is_closed && !invited.has_expired(seconds(now));
         let invited = admission.invitation(&self.id, peer, keys.roster()).filter(is_open);
-        if let Some(invited) = invited.filter(|_| !is_full) {
+        if let Some(invited) = invited.filter(|invited| !is_full && !keys.is_promised(invited)) {
             // A listed member needs an invitation only to become an owner.
             if listed.is_none() || invited.is(Role::Owner) {
                 // Later than all that this notice says of the peer, and no later than what the next one will.
@@ -134,6 +134,14 @@ impl Access {
 }
 
 impl MemberKeys {
+    /// Whether this node, as an owner, has given an invitation's one use to a newcomer. Other members cannot know whom an
+    /// owner will choose, and have to pass on the messages of all.
+    fn is_promised(&self, invited: &Invited) -> bool {
+        invited.is_once
+            && self.owner.is_some()
+            && self.newcomers.values().any(|new| new.via == invited.number())
+    }
+
     /// A removed member takes no place. Its entry stays all the same, so that no merge brings it back.
     fn is_full(&self) -> bool {
         let unlisted = self.newcomers.keys().filter(|peer| self.state.present(peer).is_none());

@@ -6,7 +6,7 @@ use super::Access;
 use crate::{
     base::{
         flat::FlatMap,
-        model::{Role, Room, roster_name::RosterName},
+        model::{Role, Room, invitation::terms::InvitationId, roster_name::RosterName},
     },
     engine::{
         api::roster::{Device, OpenInvitation, Roster},
@@ -69,6 +69,8 @@ impl Access {
         let keepers = self.keepers().flat_map(|invited| seen.keepers(invited.number()));
         devices.extend(keepers.map(|peer| seen.device(peer, Role::Keeper)));
         let invitations = state.open_invitations().map(|invited| OpenInvitation {
+            id: InvitationId(invited.number()),
+            is_once: invited.is_once,
             role: Role::ALL.into_iter().find(|role| invited.is(*role)).unwrap_or(Role::Member),
             name: invited.name.parse().ok(),
             expires: Some(invited.expires).filter(|expires| *expires != 0),

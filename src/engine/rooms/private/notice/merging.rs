@@ -82,6 +82,7 @@ impl State {
             let Some(other) = fork.invitations.iter().find(|other| other.sign == invited.sign) else {
                 continue;
             };
+            invited.is_once |= other.is_once && !invited.is_closed;
             if other.is_closed && !invited.is_closed {
                 invited.close(other.changed);
             }

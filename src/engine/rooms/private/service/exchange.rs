@@ -97,11 +97,14 @@ pub struct Message {
     /// Only to members.
     #[prost(bytes = "vec", repeated, tag = "12")]
     forks: Vec<Vec<u8>>,
+    /// As an owner, the sender honours the terms of invitations. Nodes before 0.5 do not.
+    #[prost(bool, tag = "13")]
+    pub(super) knows_terms: bool,
 }
 
 impl Message {
     fn new(Revision { epoch, time, sender }: Revision, room: Vec<u8>, proof: Vec<u8>) -> Self {
-        Message { room, epoch, time, sender, proof, ..Message::default() }
+        Message { room, epoch, time, sender, proof, knows_terms: true, ..Message::default() }
     }
 
     /// `None`: it has none.

@@ -18,6 +18,11 @@ impl PrivateRooms {
         Some(self.with_presence(known.last_access()?.roster(name, &known.sightings)?))
     }
 
+    /// The rosters of all rooms that this node can read, also of those that it is not in now.
+    pub(crate) fn all_rosters(&self) -> Vec<Roster> {
+        self.names_of(&|known| known.access().is_some()).iter().filter_map(|name| self.roster(name)).collect()
+    }
+
     pub(super) fn with_presence(&self, mut roster: Roster) -> Roster {
         for device in &mut roster.devices {
             device.is_local = device.peer == self.own.peer;
@@ -50,6 +55,7 @@ impl PrivateRooms {
             let sighting = known.sightings.of(peer);
             (sighting.keeper, sighting.is_old, sighting.seen) =
                 (keeper, message.digest.is_empty(), self.seconds);
+            sighting.knows_terms = message.knows_terms;
             self.has_sightings = true;
         }
     }

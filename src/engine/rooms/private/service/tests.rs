@@ -2,6 +2,7 @@
 
 mod family;
 mod stories;
+mod terms;
 
 use self::family::{Family, room};
 use super::*;

@@ -1,0 +1,91 @@
+//! The terms of an invitation, and revoking one, in the table of commands.
+
+use super::{
+    roster,
+    row::{Row, command, operand, option, switch, variant_of},
+};
+use crate::{
+    app::{
+        cli::{Spec, Times},
+        frontend::json::{BadLine, Fields, Reading, quote},
+    },
+    base::{
+        features,
+        model::{
+            Invitation, Role,
+            invitation::terms::{InvitationId, Terms},
+        },
+    },
+    engine::{
+        api::{
+            Command,
+            roster::{RosterCommand, if_private},
+        },
+        rooms::private::invitation_id,
+    },
+};
+
+pub(super) const ONCE: Spec = switch("once", "").fills("once").in_chat();
+pub(super) const FOR: Spec = option("for", "time", "").fills("validFor").in_chat();
+
+/// It is a command of its own, since an older node would ignore a further field of `revoke`, and end all invitations.
+pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
+    .takes(&[
+        option("room", "name", "name of the room (default: the one that has the invitation)").fills("room"),
+        operand("invitation", "its ID, as 'warren members' shows it, or its text").fills("invitation"),
+    ])
+    .everyday("revoke", "End one invitation to a private room. Those who came by it stay members.")
+    .says("revoked the invitation {invitationId} to {room}");
+
+pub(super) const REVOKE_IN_CHAT: Row = variant_of("revoke", revoke_typed)
+    .takes(&[operand("id", "").fills("invitation").times(Times::Optional)])
+    .chat("revoke", "end one open invitation, or all")
+    .tells("revoked the invitation {invitationId} to {room}|nobody can join by an earlier invitation now");
+
+pub(super) fn invite(fields: &Fields, role: Option<Role>) -> Result<Command, BadLine> {
+    let mut chosen = Terms::default();
+    if features::PRIVATE.is_built {
+        // To a program of 0.4, a `once` that is no flag is a field of its own.
+        let is_once = fields.flag_if_any("once") == Some(true);
+        chosen = terms(is_once, fields.optional("validFor")?, role == Some(Role::Keeper))
+            .map_err(|why| BadLine::new("bad_value", why))?;
+    }
+    Ok(Command::Invite { room: fields.room()?, role, name: roster::guest(fields)?, terms: chosen })
+}
+
+pub(in crate::app::frontend) fn terms(
+    is_once: bool,
+    time: Option<&str>,
+    is_keeper: bool,
+) -> Result<Terms, String> {
+    let terms = Terms { is_once, lifetime: time.map(str::parse).transpose()? };
+    if is_keeper && terms.are_chosen() {
+        return Err(
+            "a keeper needs its invitation for as long as it keeps the room; leave --once and --for out"
+                .into(),
+        );
+    }
+    Ok(terms)
+}
+
+/// `/revoke all` and `/revoke ROOM` end all invitations. A mistyped ID must not do that.
+fn revoke_typed(fields: &Fields) -> Result<Command, BadLine> {
+    let word = fields.value.text("invitation");
+    let means_one =
+        word.contains(|c: char| c.is_ascii_digit() || c == ':') || InvitationId::parse(word).is_some();
+    if features::PRIVATE.is_built && means_one && word != fields.value.text("room") {
+        return revoke_one(fields);
+    }
+    Ok(Command::Revoke { room: fields.room()?, keepers: false })
+}
+
+fn revoke_one(fields: &Fields) -> Result<Command, BadLine> {
+    let text = fields.text("invitation")?.trim();
+    let of_text = || invitation_id(&text.parse::<Invitation>().ok()?.secret?).ok();
+    let id = InvitationId::parse(text).or_else(of_text).ok_or_else(|| {
+        let text = quote(&Invitation::hide_secrets(text));
+        let why = format!("'{text}' is no invitation to a private room; give its whole text, or its ID from 'warren members'");
+        BadLine::new("bad_value", why)
+    })?;
+    Ok(Command::Roster(fields.room()?, if_private(RosterCommand::Revoke(id))))
+}

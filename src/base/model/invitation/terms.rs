@@ -1,0 +1,80 @@
+//! What an owner chooses for an invitation to a private room, and the ID by which it revokes one. Pure.
+
+use std::{fmt, str::FromStr};
+
+use crate::base::model::{limits, spelling};
+
+/// By default, an invitation admits any number of devices for [`limits::INVITATION_AGE`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Terms {
+    /// The invitation closes when it has admitted one device.
+    pub(crate) is_once: bool,
+    pub(crate) lifetime: Option<Lifetime>,
+}
+
+/// How long an invitation admits: from a second to [`limits::INVITATION_YEARS`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Lifetime(u32);
+
+/// The beginning of an invitation's public key, written as 8 hexadecimal digits. It is no secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct InvitationId(pub(crate) u32);
+
+impl Terms {
+    pub(crate) const ONCE: Terms = Terms { is_once: true, lifetime: None };
+
+    pub(crate) fn are_chosen(self) -> bool {
+        self != Terms::default()
+    }
+
+    /// Whether the invitation lasts longer than nodes before 0.5 allow.
+    pub(crate) fn are_long(self) -> bool {
+        self.lifetime.unwrap_or_default().0 > Lifetime::default().0
+    }
+}
+
+impl Lifetime {
+    pub(crate) fn new(seconds: u64) -> Option<Self> {
+        (1..=limits::INVITATION_YEARS * 365 * 24 * 60 * 60)
+            .contains(&seconds)
+            .then_some(Lifetime(seconds as u32))
+    }
+
+    pub(crate) fn seconds(self) -> u32 {
+        self.0
+    }
+}
+
+impl Default for Lifetime {
+    fn default() -> Self {
+        Lifetime(limits::INVITATION_AGE.as_secs() as u32)
+    }
+}
+
+impl FromStr for Lifetime {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        spelling::time(text, 0).and_then(|time| Lifetime::new(time.as_secs())).ok_or_else(|| {
+            format!(
+                "'{text:.0$}' is no time for an invitation; give one from 1s to {1}y with its unit, as 10min, 2d or 1y{2}",
+                limits::PEER_ID_CHARS,
+                limits::INVITATION_YEARS,
+                spelling::ambiguity_of_time(text)
+            )
+        })
+    }
+}
+
+impl InvitationId {
+    pub(crate) fn parse(word: &str) -> Option<Self> {
+        let id = InvitationId(u32::from_str_radix(word, 16).ok()?);
+        id.to_string().eq_ignore_ascii_case(word).then_some(id)
+    }
+}
+
+impl fmt::Display for InvitationId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:08x}", self.0)
+    }
+}

@@ -1,0 +1,85 @@
+//! Invitations with their terms.
+
+use super::PrivateRooms;
+use crate::{
+    base::{
+        features, logs,
+        model::{Role, Room, Secret, Timestamp, invitation::terms::Terms, roster_name::RosterName},
+    },
+    engine::{
+        api::{Refusal, roster::Device},
+        rooms::private::{Change, access::seconds, invitation_id, known::Known},
+    },
+};
+
+impl PrivateRooms {
+    /// Makes an invitation. A node without a name that calls itself like the `guest` is one of that person's devices.
+    pub(crate) fn invite_on(
+        &mut self,
+        name: &Room,
+        role: Role,
+        guest: Option<&RosterName>,
+        terms: Terms,
+        time: Timestamp,
+    ) -> Result<Secret, Refusal> {
+        let (access, own) = (self.owned(name)?, self.own.peer);
+        if !access.may_invite() {
+            return Err(Refusal::TooManyInvitations);
+        }
+        let mut secret = access.invitation(role, time).map_err(|e| Refusal::Private(e.to_string()))?;
+        secret.lifetime = terms.lifetime;
+        let nick = self.known(name).and_then(|known| known.sightings.nick(&own));
+        let is_own = |guest: &&RosterName| {
+            nick.is_some_and(|nick| guest.is_of(nick.as_str())) && access.name_of(&own).is_none()
+        };
+        let own_name = guest.filter(is_own).and_then(|guest| guest.person().as_str().parse().ok());
+        self.edit(name, time, &mut |amendment| {
+            if features::MAINLINE.is_built {
+                secret.seed = amendment.invitation_seed().unwrap_or(secret.seed);
+            }
+            own_name.iter().for_each(|name| amendment.name(&own, name, None));
+            amendment.apply(&Change::Invite(secret.clone()), guest)?;
+            if terms.is_once {
+                amendment.admit_once(invitation_id(&secret)?);
+            }
+            Ok(())
+        })?;
+        Ok(secret)
+    }
+
+    /// The other owners that this node has not seen with a release that honours the terms of invitations.
+    pub(crate) fn owners_without_terms(&self, name: &Room) -> Vec<Device> {
+        let (Some(known), Some(mut roster)) = (self.known(name), self.roster(name)) else {
+            return Vec::new();
+        };
+        roster.devices.retain(|device| {
+            device.role == Role::Owner
+                && !device.is_removed
+                && !device.is_local
+                && !known.sightings.knows_terms(&device.peer)
+        });
+        roster.devices
+    }
+
+    /// Closes the invitations whose chosen lifetime has ended since the last poll. A lifetime may be a few seconds, so that
+    /// does not wait for [`Self::tidy`]. A sole owner has the latest notice, and does not wait for a member either.
+    pub(super) fn end_lifetimes(&mut self, time: Timestamp) {
+        let (before, now) = (self.seconds, seconds(time));
+        if before == now {
+            return;
+        }
+        let is_due = |known: &Known| {
+            let Some(access) = known.access().filter(|access| access.has_lifetime_ended(before, now)) else {
+                return false;
+            };
+            let is_other_owner = |peer: &_| *peer != self.own.peer && access.is_other_owner(peer);
+            access.may_amend(&self.own.peer)
+                && (known.is_confirmed || !access.listed().iter().any(is_other_owner))
+        };
+        for name in self.names_of(&is_due) {
+            if let Err(refusal) = self.amend(&name, &Change::Tidy, time) {
+                logs::warn!("an expired invitation to '{name}' cannot be closed: {refusal}");
+            }
+        }
+    }
+}

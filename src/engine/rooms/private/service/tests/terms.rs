@@ -1,0 +1,53 @@
+//! The terms of invitations among several owners.
+
+use super::*;
+use crate::base::model::{Invitation, invitation::terms::Terms, limits::INVITATION_AGE};
+
+fn invite(family: &mut Family, terms: Terms) -> Secret {
+    let time = family.time(LAPTOP);
+    let secret = family.nodes[LAPTOP].invite_on(&room(), Role::Member, None, terms, time).ok();
+    family.settle();
+    let line = Invitation { room: room(), addrs: Vec::new(), secret }.to_string();
+    line.parse::<Invitation>().expect("its own text").secret.expect("an owner")
+}
+
+fn come(family: &mut Family, secret: &Secret, host: usize) -> usize {
+    let (at, time) = (family.add_node(), family.time(host));
+    (family.sides[at], family.clocks[at]) = (family.sides[host], family.clocks[host]);
+    family.nodes[at].redeem(&room(), secret, time).expect("an open invitation");
+    family.join(at);
+    family.settle();
+    at
+}
+
+#[test]
+fn owners_that_were_apart_keep_the_first_guest_of_an_invitation_for_one_use() {
+    for hosts in [[LAPTOP, PI], [PI, LAPTOP]] {
+        let mut family = Family::new(&[Role::Owner]);
+        let secret = invite(&mut family, Terms::ONCE);
+        family.part(&[PI]);
+        let [first, _] = hosts.map(|host| come(&mut family, &secret, host));
+        family.part(&[]);
+        family.assert_together(&[LAPTOP, PI, first]);
+    }
+}
+
+#[test]
+fn an_invitation_for_a_year_is_not_taken_for_one_of_a_fast_clock() {
+    let mut family = Family::new(&[Role::Owner]);
+    let secret = invite(&mut family, Terms { is_once: false, lifetime: "1y".parse().ok() });
+    let time = family.time(PI);
+    family.nodes[PI].shorten_invitations(time);
+    family.clocks.iter_mut().for_each(|clock| *clock = clock.ahead(50 * INVITATION_AGE));
+    let guest = come(&mut family, &secret, PI);
+    family.assert_together(&[LAPTOP, PI, guest]);
+}
+
+#[test]
+fn an_owner_counts_as_older_until_it_has_shown_that_it_knows_terms() {
+    let mut family = Family::new(&[Role::Owner]);
+    let pi = family.peer(PI);
+    assert!(family.nodes[LAPTOP].owners_without_terms(&room()).is_empty());
+    family.nodes[LAPTOP].on_seen(&room(), &pi, &Message::default());
+    assert_eq!(family.nodes[LAPTOP].owners_without_terms(&room())[0].peer, pi);
+}

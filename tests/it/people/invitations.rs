@@ -1,0 +1,113 @@
+//! Invitations for one use or for a chosen time, and revoking a single one.
+
+use std::{
+    io::{BufRead, BufReader, Write},
+    os::unix::net::UnixListener,
+};
+
+use super::*;
+
+fn open(node: &mut Node) -> Vec<String> {
+    let all = node.done("members", &[FAMILY]).list("invitations");
+    all.iter().map(|one| one.text("invitationId").into()).collect()
+}
+
+fn until_none_is_open(node: &mut Node) {
+    until("that no invitation is open", || open(node).is_empty().then_some(()));
+}
+
+fn until_shut_out(node: &Node) {
+    until("the refusal", || run(node, "status").stdout.contains("ask for a new").then_some(()));
+}
+
+#[test]
+fn a_pairing_leaves_no_invitation_whether_it_is_withdrawn_admits_or_meets_a_member() {
+    let mut pi = Node::called("pi", &[]);
+    let mut laptop = pi.joined_by(Node::called, "laptop", &[]);
+    assert_eq!(run(&pi, "pair --room family --wait 1").code, Some(1));
+    assert!(open(&mut pi).is_empty());
+    for round in ["new", "again"] {
+        let opened = pi.done("pair", &[FAMILY]);
+        laptop.done("pair", &[("code", opened.text("code"))]);
+        until_none_is_open(&mut pi);
+        tell(&mut laptop, &mut pi, round);
+    }
+}
+
+#[test]
+fn of_two_guests_that_race_for_one_use_one_becomes_a_member() {
+    let mut pi = Node::called("pi", &[]);
+    let mut guests = ["ada", "eve"].map(|nick| Node::called(nick, &[]));
+    let line = output(&pi, "invite --private --once family");
+    assert!(output(&pi, "members").contains(", once, ID "));
+    guests.iter_mut().for_each(|guest| drop(guest.done("join", &[("room", &line)])));
+    until_none_is_open(&mut pi);
+    let devices = pi.done("members", &[FAMILY]).list("devices");
+    assert_eq!(devices.len(), 2);
+    guests.sort_by_key(|guest| devices.iter().any(|device| device.text("peerId") == guest.peer));
+    until_shut_out(&guests[0]);
+    tell(&mut pi, &mut guests[1], "welcome");
+}
+
+#[test]
+fn an_invitation_ends_after_its_time_whatever_its_text_says() {
+    let mut pi = Node::called("pi", &[]);
+    let line = output(&pi, "invite --private --for 1s family");
+    until_none_is_open(&mut pi);
+    let mut guest = Node::called("ada", &[]);
+    assert!(guest.ask("join", &[("room", &line)]).text("message").contains("expired"));
+    guest.done("join", &[("room", &line.replace("&t=1", ""))]);
+    until_shut_out(&guest);
+    assert!(run(&pi, "invite --for 1y family").stderr.contains("first 7 days"));
+    assert!(typed(&mut pi, "/invite --once --for 1y --as bob").contains("first 7 days"));
+}
+
+#[test]
+fn one_invitation_is_revoked_by_its_id_or_its_text() {
+    let mut pi = Node::called("pi", &[]);
+    let made = [(); 4].map(|()| pi.done("invite", &[FAMILY, ("role", "member")]));
+    let [ids, lines] = ["invitationId", "invitation"].map(|field| made.each_ref().map(|one| one.text(field)));
+    output(&pi, &format!("revoke {}", ids[0]));
+    assert!(output(&pi, &format!("revoke {}", lines[1])).contains(ids[1]));
+    assert!(typed(&mut pi, &format!("/revoke {}", ids[2])).starts_with("revoked"));
+    assert!(typed(&mut pi, "/revoke 12ab").contains("'12ab'"));
+    for (line, code, part) in [
+        (&*format!("revoke {}", ids[0]), 1, ids[0]),
+        ("revoke family", 2, "'family'"),
+        ("invite --for 7 family", 2, "'7'"),
+        ("invite --for 0s family", 2, "'0s'"),
+        ("invite --for 99y family", 2, "'99y'"),
+        ("invite --keeper --once family", 2, "keeper"),
+        ("invite --revoke --once family", 2, "--revoke"),
+        ("invite --once lobby", 1, "not a private room"),
+    ] {
+        let ended = run(&pi, line);
+        assert!(ended.code == Some(code) && ended.stderr.contains(part), "{line}: {ended:?}");
+    }
+    assert_eq!(open(&mut pi), [ids[3]]);
+    until_shut_out(&Node::called("eve", &["--room", lines[0]]));
+    listed(&mut pi, "devices", &Node::called("ada", &["--room", lines[3]]).peer);
+    let mut chat = terminal(&pi.dir, &["run"]);
+    chat.shows("lobby");
+    chat.press("/join family\r");
+    chat.shows("family (private)");
+    chat.press(&format!("/revoke {}\r", lines[3]));
+    chat.shows("revoked the invitation");
+}
+
+#[test]
+fn an_older_node_is_not_asked_for_what_it_would_get_wrong() {
+    let dir = Dir::new();
+    let listener = UnixListener::bind(dir.path("old")).expect("binds");
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            BufReader::new(&stream).read_line(&mut String::new()).expect("a command");
+            writeln!(stream, r#"{{"event":"error","id":1,"error":"bad_command","message":"unknown"}}"#)
+                .expect("sent");
+        }
+    });
+    for [command, word] in [["invite", "--once"], ["revoke", "0123abcd"]] {
+        let ended = finish(&dir, &[command, "--control", &dir.path("old"), word]);
+        assert!(ended.code == Some(1) && ended.stderr.contains("0.5 or later"), "{ended:?}");
+    }
+}
