@@ -1,9 +1,9 @@
-//! The `notes` of an answer: sentences on what a command leaves undone, which all frontends show alike. Pure.
+//! The `notes` of an answer: sentences on the side effects and limits of a command, which all frontends show alike. Pure.
 
 use super::text;
 use crate::{
     base::model::Role,
-    engine::api::roster::{Device, Issue},
+    engine::api::roster::{Device, Issue, OpenInvitation, OtherRoom, RemovalEffects, Roster},
 };
 
 /// Who cannot honour the terms of a new invitation.
@@ -31,6 +31,52 @@ pub(super) fn of_issue(Issue { role, terms, older_owners, .. }: &Issue) -> Vec<S
         );
     }
     notes
+}
+
+/// What a removal has ended, and what remains. `roster`: the one after the removal.
+pub(super) fn of_removal(roster: &Roster, effects: &RemovalEffects) -> Vec<String> {
+    let (room, mut notes) = (&roster.room, Vec::new());
+    for (words, list) in [
+        (format!("closed these invitations to {room}"), invitations(&effects.closed_invitations)),
+        (
+            "these invitations stay open, and 'warren revoke ID' ends one".into(),
+            invitations(&roster.invitations),
+        ),
+        ("these rights have ended with the name".into(), effects.ended_rights.join(", ")),
+    ] {
+        if !list.is_empty() {
+            notes.push(format!("{words}: {list}"));
+        }
+    }
+    for holder in &effects.holders {
+        if let Some(name) = &holder.name {
+            notes.push(format!("{name} stays a contact until 'warren contacts remove {name}'"));
+        }
+        let rights = [&holder.rights[..], &holder.configured].concat().join(", ");
+        if !rights.is_empty() {
+            notes.push(format!("{} keeps these rights at this node: {rights}", holder.grantee));
+        }
+    }
+    for OtherRoom { room, devices, has_rights } in &effects.other_rooms {
+        let rights = if *has_rights { ", whose members have rights at this node" } else { "" };
+        notes.push(format!(
+            "still in {room}{rights}: {}; an owner ends that with 'warren remove --room {room} NAME'",
+            labels(devices)
+        ));
+    }
+    notes
+}
+
+/// As `3fa2c01b for bob, 77d0e5a9 for anybody`. That of a keeper lets nobody read, and is left out.
+fn invitations(all: &[OpenInvitation]) -> String {
+    let label = |open: &OpenInvitation| {
+        format!(
+            "{} for {}",
+            open.id,
+            text::name(open.name.as_ref().map_or("anybody", |name| name.whole().as_str()))
+        )
+    };
+    all.iter().filter(|open| open.role != Role::Keeper).map(label).collect::<Vec<_>>().join(", ")
 }
 
 fn labels(devices: &[Device]) -> String {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use libp2p::PeerId;
 
+use super::Holder;
 use crate::base::{
     features::{Optional, PRIVATE},
     model::{
@@ -101,6 +102,26 @@ pub(crate) struct RosterAnswer {
     pub(crate) change: RosterChange,
 }
 
+/// What a removal has ended beside the membership, and what it has left at this node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RemovalEffects {
+    pub(crate) closed_invitations: Vec<OpenInvitation>,
+    /// The rights that the devices had by their names.
+    pub(crate) ended_rights: Vec<String>,
+    /// The devices that are still contacts, or still have rights.
+    pub(crate) holders: Vec<Holder>,
+    /// The other private rooms that list one of the devices, or a device of a person who is gone from this room.
+    pub(crate) other_rooms: Vec<OtherRoom>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct OtherRoom {
+    pub(crate) room: Room,
+    pub(crate) devices: Vec<Device>,
+    /// This node gives rights to the members of that room.
+    pub(crate) has_rights: bool,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) enum RosterChange {
     None,
@@ -110,6 +131,7 @@ pub(crate) enum RosterChange {
         devices: Vec<Device>,
         companions: Vec<PeerId>,
         has_rights: bool,
+        effects: Box<RemovalEffects>,
     },
     Revoked(InvitationId),
     /// What the names of a recovery mean.

@@ -9,7 +9,10 @@ use crate::{
     engine::{
         api::{
             Answer, Refusal, reply,
-            roster::{Device, Recovery, Roster, RosterAnswer, RosterChange, RosterCommand, if_private},
+            roster::{
+                Device, OtherRoom, Recovery, RemovalEffects, Roster, RosterAnswer, RosterChange,
+                RosterCommand, if_private,
+            },
         },
         directory::{Directory, only},
         rooms::Stored,
@@ -51,10 +54,42 @@ impl Node {
                 Answer::Removed { companions, .. } => companions,
                 _ => Vec::new(),
             };
+            let effects = Box::new(self.complete_removal(before, &devices)?);
             let has_rights = peers.iter().any(|peer| self.has_rights(&Grantee::Peer(*peer)));
-            self.roster_after(&room, RosterChange::Removed { devices, companions, has_rights })
+            self.roster_after(&room, RosterChange::Removed { devices, companions, has_rights, effects })
         });
         self.answer_with_roster(result, true, asker);
+    }
+
+    /// Ends the rights of the removed names, and finds what remains. `before`: the roster before the removal.
+    fn complete_removal(&mut self, before: Roster, removed: &[Device]) -> Result<RemovalEffects, Refusal> {
+        let after = self.rooms.roster(&before.room)?;
+        let mut effects = RemovalEffects { closed_invitations: before.invitations, ..Default::default() };
+        effects.closed_invitations.retain(|old| after.invitations.iter().all(|open| open.id != old.id));
+        for right in self.review_named_rights().iter().map(|grant| grant.right.to_string()) {
+            if !effects.ended_rights.contains(&right) {
+                effects.ended_rights.push(right);
+            }
+        }
+        self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
+        effects.holders = removed.iter().map(|device| self.holder(Grantee::Peer(device.peer))).collect();
+        effects
+            .holders
+            .retain(|one| one.name.is_some() || !one.rights.is_empty() || !one.configured.is_empty());
+        for Roster { room, mut devices, .. } in self.rooms.private().all_rosters() {
+            devices.retain(|device| {
+                let is_of_gone_person =
+                    has_person_of(removed, device) && !has_person_of(&after.devices, device);
+                !device.is_removed
+                    && !device.is_local
+                    && (is_of_gone_person || removed.iter().any(|one| one.peer == device.peer))
+            });
+            if !devices.is_empty() {
+                let has_rights = self.has_rights(&Grantee::Room(room.clone()));
+                effects.other_rooms.push(OtherRoom { room, devices, has_rights });
+            }
+        }
+        Ok(effects)
     }
 
     /// What was written to a person, and waits for a device, must not reach whoever has that device after its removal.
@@ -174,6 +209,12 @@ impl Node {
 
 fn listed<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
     roster.devices.iter().find(|device| device.peer == *peer).ok_or(Refusal::NotAMember(*peer))
+}
+
+/// Whether one of the present devices in a list is of the same person as this one.
+fn has_person_of(devices: &[Device], device: &Device) -> bool {
+    let mut names = devices.iter().filter(|one| !one.is_removed).filter_map(|one| one.name.as_ref());
+    device.name.as_ref().is_some_and(|own| names.any(|name| name.is_of(own.person().as_str())))
 }
 
 fn shown(code: RecoveryCode) -> RosterChange {

@@ -54,3 +54,26 @@ fn a_command_is_served_to_a_name_until_its_removal() {
     output(&pi, "remove ada");
     assert_eq!(ask(), "");
 }
+
+#[test]
+fn a_removal_says_what_it_has_ended_and_what_remains() {
+    let mut ada = Node::called("ada", &[]);
+    let mut bob = admit(&mut ada, "pc", "--private --as bob");
+    let used = ada.done("members", &[FAMILY]).list("invitations").remove(0);
+    let other = ada.done("invite", &[FAMILY]);
+    bob.done("join", &[("room", &output(&ada, "invite --private --as bob office"))]);
+    until("bob in both rooms", || output(&ada, "members office").contains("bob/pc").then_some(()));
+    output(&ada, "allow bob operator");
+    output(&ada, &format!("allow {} 22", bob.peer));
+    let said = run(&ada, "remove bob").stderr;
+    for part in [
+        "still in office: bob/pc",
+        &format!("closed these invitations to family: {} for bob\n", used.text("invitationId")),
+        &format!("ends one: {} for anybody\n", other.text("invitationId")),
+        "ended with the name: operator\n",
+        "keeps these rights at this node: 22\n",
+    ] {
+        assert!(said.contains(part), "{part}: {said}");
+    }
+    assert!(!operates(&bob, &ada), "its name in the other room must not let it read this one");
+}

@@ -1,6 +1,6 @@
 //! A command line of `warren ctl`.
 
-use super::{CtlError, client::ReceivedLine, fleet::Addressee, is_terminal, print, print_json};
+use super::{CtlError, client::ReceivedLine, fleet::Addressee, is_terminal, print, print_json, print_notes};
 use crate::app::{
     cli::Values,
     frontend::{
@@ -39,8 +39,11 @@ impl Job<'_> {
         if self.is_json {
             return print_json(answer);
         }
+        let answer = answer?.value;
         // With --peer, another machine has written it.
-        asked.in_shell(&answer?.value, is_terminal()).split('\n').try_for_each(|line| print(&one_line(line)))
+        asked.in_shell(&answer, is_terminal()).split('\n').try_for_each(|line| print(&one_line(line)))?;
+        print_notes(&answer);
+        Ok(())
     }
 }
 

@@ -16,7 +16,11 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
         RosterChange::Revoked(id) => ok.show("invitationId", id),
         RosterChange::Planned { remove, keep } => peers(peers(ok, "remove", remove), "keep", keep),
         RosterChange::Code { code, failure } => ok.show("code", code).maybe("notStored", failure.as_ref()),
-        RosterChange::Removed { devices: removed, companions, has_rights } => {
+        RosterChange::Removed { devices: removed, companions, has_rights, effects } => {
+            let ok = with_notes(ok.show("room", &roster.room), &notes::of_removal(roster, effects))
+                .array("closedInvitations", effects.closed_invitations.iter().map(invitation))
+                .array("endedRights", effects.ended_rights.iter().map(|right| string(right)))
+                .array("otherRooms", effects.other_rooms.iter().map(|other| string(other.room.as_str())));
             let has_owner = removed.iter().any(|device| device.role == Role::Owner);
             let ok =
                 peers(ok.maybe("peerId", removed.first().map(|first| &first.peer)), "others", companions);

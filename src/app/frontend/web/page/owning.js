@@ -43,11 +43,12 @@ async function remove(room, devices, whom) {
     if (!(await isSure(`These run an older warren, and stay with the removed owner until they are upgraded: ${old}.`, "Remove anyway"))) return;
     answer = await ask("remove", { ...whom, room: room.name, force: true });
   }
-  const { why, removed, others = [], owners = [], hasRights } = answer;
+  const { why, removed, others = [], owners = [], hasRights, notes = [] } = answer;
   if (why) return why;
   const stay = namesOf(others.map((peerId) => roster.find((device) => device.peerId === peerId) || { peerId }));
   tell(`${namesOf(removed)} ${removed[1] ? "were" : "was"} removed${stay && ". These came by the same invitation, and stay: " + stay}`, room);
   if (owners.length) tell("The owners are now: " + namesOf(owners), room);
+  for (const note of notes) tell(note, room);
   if (hasRights) tell("A removed device still has rights at this node. Withdraw them under Contacts.", room);
   look();
 }
