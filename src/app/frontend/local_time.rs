@@ -32,15 +32,17 @@ pub(super) fn stamp(now: SystemTime) -> String {
     clock(seconds + OFFSET.get().map_or(0, |offset| offset(seconds)))
 }
 
-/// The same for a time in milliseconds since 1970, with the date if that is another day, as `12-23 21:57 `. After
-/// [`YEARLESS_DAYS`] the date has its year.
+/// The same for a time in milliseconds since 1970, with the date if that is another day, as `12-23 21:57 `. Beyond
+/// [`YEARLESS_DAYS`] from today, the date has its year.
 pub(super) fn date(time_ms: u64) -> String {
     let local = |seconds: i64| seconds + OFFSET.get().map_or(0, |offset| offset(seconds));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64);
     let (then, now) = (local((time_ms / 1000) as i64), local(now));
     match then.div_euclid(86_400) {
         day if day == now.div_euclid(86_400) => clock(then),
-        day if features::HISTORY.is_built && now.div_euclid(86_400) - day > YEARLESS_DAYS => {
+        day if (features::HISTORY.is_built || features::PRIVATE.is_built)
+            && (now.div_euclid(86_400) - day).abs() > YEARLESS_DAYS =>
+        {
             format!("{}-{} {}", year(day), month_and_day(day), clock(then))
         }
         day => format!("{} {}", month_and_day(day), clock(then)),

@@ -59,6 +59,7 @@ fn an_invitation_ends_after_its_time_whatever_its_text_says() {
     guest.done("join", &[("room", &line.replace("&t=1", ""))]);
     until_shut_out(&guest);
     assert!(run(&pi, "invite --for 1y family").stderr.contains("first 7 days"));
+    assert!(output(&pi, "members").contains("until 20"), "the date has its year");
     assert!(typed(&mut pi, "/invite --once --for 1y --as bob").contains("first 7 days"));
 }
 

@@ -10,6 +10,8 @@ import { app, emit, look, on, redraw, rooms, want } from "./state.js";
 const SHOWN = 512;
 /** Ms for which a typing mark is shown. */
 const TYPING = 6000;
+/** @type {Intl.DateTimeFormatOptions} The end of an invitation has its year, since it may be years ahead. */
+const END = { dateStyle: "medium", timeStyle: "short" };
 
 /** @param {Fields} peer */
 export const isMuted = ({ peerId }) => app.muted.some((other) => other.peerId === peerId);
@@ -37,8 +39,8 @@ export function rowOf(peer, about, room) {
 
 /** @param {Fields} invitation */
 const invitationOf = ({ role, name, expiresMs, once, invitationId }) => el("div.card", el("span.lines",
-  el("bdi", name || "Whoever has it"), " ", el("span.soft", role, expiresMs && ", until " + dated(expiresMs), once && ", once",
-    invitationId && ", ID " + invitationId)),
+  el("bdi", name || "Whoever has it"), " ", el("span.soft", role, expiresMs && ", until " + new Date(expiresMs).toLocaleString([], END),
+    once && ", once", invitationId && ", ID " + invitationId)),
 invitationId && app.room?.isOwner && button(invitationId, () => revoke(invitationId, app.room?.name), "Revoke"));
 
 /**
