@@ -1,6 +1,8 @@
 //! The roster of a private room: people with several devices, and their names in all commands.
 
+mod invitations;
 mod lost;
+mod rights;
 
 use std::{fs::File, sync::Arc};
 
@@ -102,7 +104,7 @@ fn a_person_has_one_name_and_gets_a_direct_message_on_each_device() {
 
     stop(phone);
     assert_eq!(bob.done("direct", &[("nick", "ada"), ("text", "door code")]).list("copies").len(), 1);
-    output(&bob, "allow ada/phone 22");
+    output(&bob, &format!("allow {peer} 22"));
     let removal = output(&bob, "remove --room family ada");
     assert!(
         ["ada/pc", "ada/phone", "rights of its own"].iter().all(|part| removal.contains(part)),
@@ -229,4 +231,16 @@ fn pub_waits_until_a_room_that_was_just_joined_is_open() {
     for text in ["one", "two", "three"] {
         bob.hear(text);
     }
+}
+
+#[test]
+fn two_spellings_of_a_name_are_one_person() {
+    let mut pi = Node::called("pi", &[]);
+    let _pc = admit(&mut pi, "pc", "--private --as Jos\u{e9}/pc");
+    let mut liar = admit(&mut pi, "Jose\u{301}", "--private");
+    assert!(tell(&mut liar, &mut pi, "it is me").has("nickTaken"));
+    let _others = ["Jose\u{301}/phone", "Jose/tv"].map(|name| admit(&mut pi, "x", &format!("--as {name}")));
+    assert!(run(&pi, "invite --as Jose\u{301}/pc family").stderr.contains("already"));
+    let removal = output(&pi, "remove Jos\u{e9}");
+    assert!(removal.contains("/pc") && removal.contains("/phone") && !removal.contains("/tv"), "{removal}");
 }

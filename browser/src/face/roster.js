@@ -65,6 +65,7 @@ export function rosterOf(room, own) {
     devices: [...devices(false), ...room.keepers.map((peerId) => ({ peerId, role: "keeper", online: true }))],
     removed: devices(true),
     invitations: invitations.filter(({ isClosed }) => !isClosed)
-      .map(({ role, name, expires }) => ({ role: ROLES[role], name: naming(name).name, expiresMs: expires * 1000 || undefined })),
+      .map(({ role, name, expires, isOnce }) =>
+        ({ role: ROLES[role], name: naming(name).name, expiresMs: expires * 1000 || undefined, ...(isOnce && { once: true }) })),
   };
 }

@@ -27,10 +27,10 @@ use crate::{
         features,
         model::{
             Content, Data, Invitation, Nick, Pattern, PeerName, Role, Room, cursor::Cursor,
-            roster_name::RosterName,
+            invitation::terms::Terms, roster_name::RosterName,
         },
     },
-    engine::settings::{Grantee, Service},
+    engine::settings::{Grantee, Service, naming::Naming},
 };
 
 /// Which messages from before a frontend wants.
@@ -91,7 +91,7 @@ pub(crate) enum Command {
     Accept(Invitation),
     /// Return an invitation to a room, or to the first one joined. With a role to a private one, which is made if there is none
     /// of that name. `name`: what the roster calls those who come by it.
-    Invite { room: Option<Room>, role: Option<Role>, name: Option<RosterName> },
+    Invite { room: Option<Room>, role: Option<Role>, name: Option<RosterName>, terms: Terms },
     /// End all open invitations to a private room, or have no keeper keep it any more.
     Revoke { room: Option<Room>, keepers: bool },
     /// Remove a device or a person from a private room. `is_forced`: also an owner with whom old nodes would stay.
@@ -142,8 +142,8 @@ pub(crate) enum Command {
     Tunnel(TunnelCommand),
     /// [`TunnelCommand::Open`] for a frontend in this process, which learns why its channel fails.
     OpenStream(OpenChannel, Arc<Failure>),
-    /// [`TunnelCommand::Serve`] for such a frontend.
-    ServeStreams { service: Service, from: Vec<Grantee>, calls: Arc<dyn Calls> },
+    /// [`TunnelCommand::Serve`] for any taker of calls. A peer that has `namings` is served while they hold.
+    ServeStreams { service: Service, from: Vec<Grantee>, namings: Vec<Naming>, calls: Arc<dyn Calls> },
     /// Return whether the node is in a private room whose owners have yet to list it, so that it has no rights there.
     IsNewcomer,
     /// Return the peer that a name means, as it does for a direct message.
@@ -197,9 +197,9 @@ impl Command {
             Command::Pair(_) => true,
             _ if !features::PRIVATE.is_built => false,
             Command::Invite { name: Some(_), .. } | Command::Remove { .. } => true,
-            Command::Roster(_, command) => {
-                command.get().is_some_and(|command| !matches!(**command, RosterCommand::List))
-            }
+            Command::Roster(_, command) => command
+                .get()
+                .is_some_and(|command| !matches!(**command, RosterCommand::List | RosterCommand::Revoke(_))),
             _ => false,
         }
     }

@@ -4,10 +4,15 @@ use std::sync::Arc;
 
 use libp2p::PeerId;
 
+use super::Holder;
 use crate::base::{
     features::{Optional, PRIVATE},
     model::{
-        Nick, PeerName, Role, Room, limits::PEER_ID_END, recovery_code::RecoveryCode, roster_name::RosterName,
+        Nick, PeerName, Role, Room,
+        invitation::terms::{InvitationId, Terms},
+        limits::PEER_ID_END,
+        recovery_code::RecoveryCode,
+        roster_name::RosterName,
     },
 };
 
@@ -43,6 +48,8 @@ pub(crate) struct Device {
 
 #[derive(Clone, Debug)]
 pub(crate) struct OpenInvitation {
+    pub(crate) id: InvitationId,
+    pub(crate) is_once: bool,
     pub(crate) role: Role,
     pub(crate) name: Option<RosterName>,
     /// In seconds since 1970.
@@ -98,6 +105,16 @@ impl Roster {
     }
 }
 
+/// What an owner is told of an invitation that it has just made.
+#[derive(Clone, Debug)]
+pub(crate) struct Issue {
+    pub(crate) id: InvitationId,
+    pub(crate) role: Role,
+    pub(crate) terms: Terms,
+    /// The other owners that may run a release before 0.5.
+    pub(crate) older_owners: Vec<Device>,
+}
+
 /// A part of a command or an answer, for which a build without private rooms has no code.
 pub(crate) type IfPrivate<T> = Optional<Arc<T>, { PRIVATE.is_built as usize }>;
 
@@ -112,6 +129,8 @@ pub(crate) enum RosterCommand {
     List,
     Rename(PeerName, RosterName),
     MakeCode,
+    /// End one invitation. Without a room, it is looked for in all.
+    Revoke(InvitationId),
     Recover(Recovery),
 }
 
@@ -134,6 +153,26 @@ pub(crate) struct RosterAnswer {
     pub(crate) change: RosterChange,
 }
 
+/// What a removal has ended beside the membership, and what it has left at this node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RemovalEffects {
+    pub(crate) closed_invitations: Vec<OpenInvitation>,
+    /// The rights that the devices had by their names.
+    pub(crate) ended_rights: Vec<String>,
+    /// The devices that are still contacts, or still have rights.
+    pub(crate) holders: Vec<Holder>,
+    /// The other private rooms that list one of the devices, or a device of a person who is gone from this room.
+    pub(crate) other_rooms: Vec<OtherRoom>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct OtherRoom {
+    pub(crate) room: Room,
+    pub(crate) devices: Vec<Device>,
+    /// This node gives rights to the members of that room.
+    pub(crate) has_rights: bool,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) enum RosterChange {
     None,
@@ -143,7 +182,9 @@ pub(crate) enum RosterChange {
         devices: Vec<Device>,
         companions: Vec<PeerId>,
         has_rights: bool,
+        effects: Box<RemovalEffects>,
     },
+    Revoked(InvitationId),
     /// What the names of a recovery mean.
     Planned {
         remove: Vec<PeerId>,

@@ -5,11 +5,14 @@ use libp2p::PeerId;
 
 use super::Node;
 use crate::{
-    base::model::{PeerName, Role, Room, recovery_code::RecoveryCode},
+    base::model::{PeerName, Role, Room, invitation::terms::InvitationId, recovery_code::RecoveryCode},
     engine::{
         api::{
             Answer, Refusal, reply,
-            roster::{Device, Recovery, Roster, RosterAnswer, RosterChange, RosterCommand, if_private},
+            roster::{
+                Device, OtherRoom, Recovery, RemovalEffects, Roster, RosterAnswer, RosterChange,
+                RosterCommand, if_private,
+            },
         },
         directory::{Directory, only},
         rooms::Stored,
@@ -51,10 +54,42 @@ impl Node {
                 Answer::Removed { companions, .. } => companions,
                 _ => Vec::new(),
             };
+            let effects = Box::new(self.complete_removal(before, &devices)?);
             let has_rights = peers.iter().any(|peer| self.has_rights(&Grantee::Peer(*peer)));
-            self.roster_after(&room, RosterChange::Removed { devices, companions, has_rights })
+            self.roster_after(&room, RosterChange::Removed { devices, companions, has_rights, effects })
         });
         self.answer_with_roster(result, true, asker);
+    }
+
+    /// Ends the rights of the removed names, and finds what remains. `before`: the roster before the removal.
+    fn complete_removal(&mut self, before: Roster, removed: &[Device]) -> Result<RemovalEffects, Refusal> {
+        let after = self.rooms.roster(&before.room)?;
+        let mut effects = RemovalEffects { closed_invitations: before.invitations, ..Default::default() };
+        effects.closed_invitations.retain(|old| after.invitations.iter().all(|open| open.id != old.id));
+        for right in self.review_named_rights().iter().map(|grant| grant.right.to_string()) {
+            if !effects.ended_rights.contains(&right) {
+                effects.ended_rights.push(right);
+            }
+        }
+        self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
+        effects.holders = removed.iter().map(|device| self.holder(Grantee::Peer(device.peer))).collect();
+        effects
+            .holders
+            .retain(|one| one.name.is_some() || !one.rights.is_empty() || !one.configured.is_empty());
+        for Roster { room, mut devices, .. } in self.rooms.private().all_rosters() {
+            devices.retain(|device| {
+                let is_of_gone_person =
+                    has_person_of(removed, device) && !has_person_of(&after.devices, device);
+                !device.is_removed
+                    && !device.is_local
+                    && (is_of_gone_person || removed.iter().any(|one| one.peer == device.peer))
+            });
+            if !devices.is_empty() {
+                let has_rights = self.has_rights(&Grantee::Room(room.clone()));
+                effects.other_rooms.push(OtherRoom { room, devices, has_rights });
+            }
+        }
+        Ok(effects)
     }
 
     /// What was written to a person, and waits for a device, must not reach whoever has that device after its removal.
@@ -71,6 +106,24 @@ impl Node {
         )
     }
 
+    fn room_of_invitation(&self, room: Option<Room>, id: InvitationId) -> Result<Room, Refusal> {
+        let mut rosters = match room {
+            Some(_) => vec![self.rooms.roster(&self.rooms.named(room)?)?],
+            None => self.rooms.rosters(),
+        };
+        rosters.retain(|roster| roster.invitations.iter().any(|open| open.id == id));
+        match &rosters[..] {
+            [roster] => Ok(roster.room.clone()),
+            [] => Err(Refusal::Private(format!(
+                "the invitation '{id}' is not open here; it may be used, expired or of another room, and 'warren members ROOM' \
+                 lists the open ones"
+            ))),
+            _ => Err(Refusal::Private(format!(
+                "several rooms have an invitation '{id}'; name one with --room"
+            ))),
+        }
+    }
+
     fn run_roster_command(
         &mut self,
         room: Option<Room>,
@@ -78,6 +131,7 @@ impl Node {
     ) -> Result<RosterAnswer, Refusal> {
         let room = match (room, command) {
             (Some(room), RosterCommand::Recover(_)) => room,
+            (room, RosterCommand::Revoke(id)) => self.room_of_invitation(room, *id)?,
             (room, _) => self.private_room(room)?,
         };
         let change = match command {
@@ -88,6 +142,10 @@ impl Node {
                     self.rooms.rename(&room, &peer, name)?;
                 }
                 RosterChange::None
+            }
+            RosterCommand::Revoke(id) => {
+                self.rooms.revoke_invitation(&room, *id)?;
+                RosterChange::Revoked(*id)
             }
             RosterCommand::MakeCode => shown(self.rooms.make_recovery_code(&room)?),
             RosterCommand::Recover(recovery) => return self.recover(room, recovery),
@@ -152,6 +210,12 @@ impl Node {
 
 fn listed<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
     roster.devices.iter().find(|device| device.peer == *peer).ok_or(Refusal::NotAMember(*peer))
+}
+
+/// Whether one of the present devices in a list is of the same person as this one.
+fn has_person_of(devices: &[Device], device: &Device) -> bool {
+    let mut names = devices.iter().filter(|one| !one.is_removed).filter_map(|one| one.name.as_ref());
+    device.name.as_ref().is_some_and(|own| names.any(|name| name.is_of(own.person().as_str())))
 }
 
 fn shown(code: RecoveryCode) -> RosterChange {

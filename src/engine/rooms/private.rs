@@ -37,6 +37,7 @@ pub use self::{
 };
 pub(crate) use self::{
     access::{Amendment, Hold},
+    admission::invitation_id,
     ownership::OwnershipChange,
 };
 

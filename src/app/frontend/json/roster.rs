@@ -4,19 +4,27 @@ use libp2p::PeerId;
 
 use super::{Object, hex, value::string};
 use crate::{
+    app::frontend::notes,
     base::model::{Role, roster_name::RosterName},
-    engine::api::roster::{Device, IfPrivate, OpenInvitation, OwnersChanged, RosterAnswer, RosterChange},
+    engine::api::roster::{
+        Device, IfPrivate, Issue, OpenInvitation, OwnersChanged, RosterAnswer, RosterChange,
+    },
 };
 
 pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
     let Some(RosterAnswer { roster, change }) = answer.get().map(AsRef::as_ref) else { return ok };
     let ok = match change {
         RosterChange::None => ok,
+        RosterChange::Revoked(id) => ok.show("invitationId", id),
         RosterChange::Planned { remove, keep, is_old_code } => {
             peers(peers(ok, "remove", remove), "keep", keep).flag_if("oldCode", *is_old_code)
         }
         RosterChange::Code { code, failure } => ok.show("code", code).maybe("notStored", failure.as_ref()),
-        RosterChange::Removed { devices: removed, companions, has_rights } => {
+        RosterChange::Removed { devices: removed, companions, has_rights, effects } => {
+            let ok = with_notes(ok.show("room", &roster.room), &notes::of_removal(roster, effects))
+                .array("closedInvitations", effects.closed_invitations.iter().map(invitation))
+                .array("endedRights", effects.ended_rights.iter().map(|right| string(right)))
+                .array("otherRooms", effects.other_rooms.iter().map(|other| string(other.room.as_str())));
             let has_owner = removed.iter().any(|device| device.role == Role::Owner);
             let ok =
                 peers(ok.maybe("peerId", removed.first().map(|first| &first.peer)), "others", companions);
@@ -45,8 +53,20 @@ pub(super) fn owners_changed(changed: &IfPrivate<OwnersChanged>) -> String {
         .line()
 }
 
+pub(super) fn issue(ok: Object, issue: Option<&IfPrivate<Issue>>) -> Object {
+    let Some(issue) = issue.and_then(|issue| issue.get()) else { return ok };
+    with_notes(
+        ok.show("invitationId", &issue.id).flag_if("once", issue.terms.is_once),
+        &notes::of_issue(issue),
+    )
+}
+
 pub(super) fn peers(object: Object, name: &str, peers: &[PeerId]) -> Object {
     object.array(name, peers.iter().map(|peer| string(&peer.to_base58())))
+}
+
+fn with_notes(ok: Object, notes: &[String]) -> Object {
+    if notes.is_empty() { ok } else { ok.array("notes", notes.iter().map(|note| string(note))) }
 }
 
 fn devices(object: Object, name: &str, all: &[Device], is_meant: &dyn Fn(&Device) -> bool) -> Object {
@@ -64,7 +84,10 @@ fn device(device: &Device) -> String {
 }
 
 fn invitation(invitation: &OpenInvitation) -> String {
-    entry(invitation.name.as_ref(), invitation.role, "expiresMs", invitation.expires).line()
+    entry(invitation.name.as_ref(), invitation.role, "expiresMs", invitation.expires)
+        .show("invitationId", &invitation.id)
+        .flag_if("once", invitation.is_once)
+        .line()
 }
 
 fn entry(name: Option<&RosterName>, role: Role, time: &str, seconds: Option<u32>) -> Object {

@@ -21,7 +21,7 @@ const namesOf = (devices) => devices.map((device) => device.name || label(device
  */
 export function removals(peer, room) {
   const { person } = listed(peer);
-  const own = (room.roster?.devices || []).filter((device) => person && device.person === person && !device.local);
+  const own = (room.roster?.devices || []).filter((device) => person && device.person?.normalize() === person.normalize() && !device.local);
   const one = () => remove(room, [peer], { peerId: peer.peerId });
   const all = () => remove(room, own, { nick: person });
   if (peer.role === "keeper") return [];
@@ -43,11 +43,12 @@ async function remove(room, devices, whom) {
     if (!(await isSure(`These run an older warren, and stay with the removed owner until they are upgraded: ${old}.`, "Remove anyway"))) return;
     answer = await ask("remove", { ...whom, room: room.name, force: true });
   }
-  const { why, removed, others = [], owners = [], hasRights } = answer;
+  const { why, removed, others = [], owners = [], hasRights, notes = [] } = answer;
   if (why) return why;
   const stay = namesOf(others.map((peerId) => roster.find((device) => device.peerId === peerId) || { peerId }));
   tell(`${namesOf(removed)} ${removed[1] ? "were" : "was"} removed${stay && ". These came by the same invitation, and stay: " + stay}`, room);
   if (owners.length) tell("The owners are now: " + namesOf(owners), room);
+  for (const note of notes) tell(note, room);
   if (hasRights) tell("A removed device still has rights at this node. Withdraw them under Contacts.", room);
   look();
 }
@@ -63,7 +64,8 @@ submit("found", "title", async (text) => {
 });
 press("invite-person", () => $("naming").showModal());
 submit("named", "guest", async (name) => {
-  const why = refusal(name) || await invite(app.room?.name, undefined, name.trim());
+  const terms = { once: $("once").checked, validFor: $("lifetime").value.trim() || undefined };
+  const why = refusal(name) || await invite(app.room?.name, undefined, name.trim(), terms);
   if (!why) $("naming").close();
   return why;
 });

@@ -1,7 +1,7 @@
 // The members of the room in sight. In a private room that is its roster, with absent devices and open invitations.
-import { $, button, dated, el, fill, list, reveal, write } from "./dom.js";
+import { $, button, dated, el, fill, isSure, list, reveal, write } from "./dom.js";
 import { card, label } from "./names.js";
-import { app, emit, on, redraw, rooms } from "./state.js";
+import { app, emit, look, on, redraw, rooms, want } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 /** @import { Room } from "./state.js" */
@@ -10,6 +10,8 @@ import { app, emit, on, redraw, rooms } from "./state.js";
 const SHOWN = 512;
 /** Ms for which a typing mark is shown. */
 const TYPING = 6000;
+/** @type {Intl.DateTimeFormatOptions} The end of an invitation has its year, since it may be years ahead. */
+const END = { dateStyle: "medium", timeStyle: "short" };
 
 /** @param {Fields} peer */
 export const isMuted = ({ peerId }) => app.muted.some((other) => other.peerId === peerId);
@@ -36,8 +38,18 @@ export function rowOf(peer, about, room) {
 }
 
 /** @param {Fields} invitation */
-const invitationOf = ({ role, name, expiresMs }) => el("div.card", el("span.lines",
-  el("bdi", name || "Whoever has it"), " ", el("span.soft", role, expiresMs && ", until " + dated(expiresMs))));
+const invitationOf = ({ role, name, expiresMs, once, invitationId }) => el("div.card", el("span.lines",
+  el("bdi", name || "Whoever has it"), " ", el("span.soft", role, expiresMs && ", until " + new Date(expiresMs).toLocaleString([], END),
+    once && ", once", invitationId && ", ID " + invitationId)),
+invitationId && app.room?.isOwner && button(invitationId, () => revoke(invitationId, app.room?.name), "Revoke"));
+
+/**
+ * @param {string} invitation Its ID.
+ * @param {string} [room]
+ */
+const revoke = async (invitation, room) =>
+  await isSure(`End the invitation ${invitation}? Members who came by it stay, but keepers do not.`, "End it")
+    && want("revoke_invitation", { invitation, room }, () => void look());
 
 function drawMembers() {
   const { room, me } = app;

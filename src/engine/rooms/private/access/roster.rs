@@ -6,7 +6,7 @@ use super::Access;
 use crate::{
     base::{
         flat::FlatMap,
-        model::{Role, Room, roster_name::RosterName},
+        model::{Role, Room, invitation::terms::InvitationId, roster_name::RosterName},
     },
     engine::{
         api::roster::{Device, OpenInvitation, RecoveryKey, Roster},
@@ -16,12 +16,26 @@ use crate::{
             ownership::Ownership,
             sightings::Sightings,
         },
+        settings::naming::{Naming, Validity},
     },
 };
 
 impl Access {
     pub(crate) fn name_of(&self, peer: &PeerId) -> Option<&RosterName> {
         self.member()?.names.get(peer)
+    }
+
+    pub(crate) fn validity(&self, naming: &Naming) -> Validity {
+        let Some(keys) = self.member().filter(|keys| keys.is_undisputed()) else { return Validity::Unknown };
+        let peer = &naming.peer;
+        let is_removed = self.knows(peer) && !self.lists(peer) && !keys.newcomers.contains_key(peer);
+        match self.name_of(peer) {
+            _ if is_removed => Validity::Ended,
+            Some(name) if naming.fits(name) && self.grants(peer) => Validity::Holds,
+            // An owner with 0.2 or 0.3 drops names, and a newcomer may have only that of its person.
+            Some(name) if !naming.fits(name) && name.device().is_some() => Validity::Ended,
+            _ => Validity::Unknown,
+        }
     }
 
     /// Without who is online. `None`: this node is a keeper.
@@ -56,6 +70,8 @@ impl Access {
         let keepers = self.keepers().flat_map(|invited| seen.keepers(invited.number()));
         devices.extend(keepers.map(|peer| seen.device(peer, Role::Keeper)));
         let invitations = state.open_invitations().map(|invited| OpenInvitation {
+            id: InvitationId(invited.number()),
+            is_once: invited.is_once,
             role: Role::ALL.into_iter().find(|role| invited.is(*role)).unwrap_or(Role::Member),
             name: invited.name.parse().ok(),
             expires: Some(invited.expires).filter(|expires| *expires != 0),

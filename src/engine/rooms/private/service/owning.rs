@@ -6,7 +6,7 @@ use super::PrivateRooms;
 use crate::{
     base::{
         features,
-        model::{Role, Room, Secret, Timestamp, recovery_code::RecoveryCode, roster_name::RosterName},
+        model::{Room, Timestamp, recovery_code::RecoveryCode},
     },
     engine::{
         api::{Refusal, roster::Roster},
@@ -23,39 +23,6 @@ use crate::{
 type Edit<'a> = &'a mut dyn FnMut(&mut Amendment<'_>) -> Result<(), Denied>;
 
 impl PrivateRooms {
-    /// Makes an invitation.
-    pub(crate) fn invite_to(&mut self, name: &Room, role: Role, time: Timestamp) -> Result<Secret, Refusal> {
-        self.invite_as(name, role, None, time)
-    }
-
-    /// The same for a person or a device. A node without a name that calls itself like that person is one of its devices.
-    pub(crate) fn invite_as(
-        &mut self,
-        name: &Room,
-        role: Role,
-        guest: Option<&RosterName>,
-        time: Timestamp,
-    ) -> Result<Secret, Refusal> {
-        let (access, own) = (self.owned(name)?, self.own.peer);
-        if !access.may_invite() {
-            return Err(Refusal::TooManyInvitations);
-        }
-        let mut secret = access.invitation(role, time).map_err(refusal)?;
-        let nick = self.known(name).and_then(|known| known.sightings.nick(&own));
-        let is_own = |guest: &&RosterName| {
-            nick.is_some_and(|nick| guest.is_of(nick.as_str())) && access.name_of(&own).is_none()
-        };
-        let own_name = guest.filter(is_own).and_then(|guest| guest.person().as_str().parse().ok());
-        self.edit(name, time, &mut |amendment| {
-            if features::MAINLINE.is_built {
-                secret.seed = amendment.invitation_seed().unwrap_or(secret.seed);
-            }
-            own_name.iter().for_each(|name| amendment.name(&own, name, None));
-            amendment.apply(&Change::Invite(secret.clone()), guest)
-        })?;
-        Ok(secret)
-    }
-
     /// Changes a room as an owner, unless there is nothing to change.
     pub(crate) fn amend(&mut self, name: &Room, change: &Change, time: Timestamp) -> Result<(), Refusal> {
         self.edit(name, time, &mut |amendment| amendment.apply(change, None))

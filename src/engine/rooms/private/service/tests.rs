@@ -5,6 +5,7 @@ mod family;
 mod forger;
 mod forgeries;
 mod stories;
+mod terms;
 
 use self::family::{Family, room};
 use super::*;

@@ -94,7 +94,7 @@ impl Part {
             Part::Notice => &[Bytes, Number, Fixed64, Signer, Seal, Bytes, Bytes, Bytes],
             Part::State => &[Bytes, Bytes, Bytes, Seal, Seal, Bytes, Fixed64, Seal, Lineage],
             Part::Member => &[Peer, Seal, Fixed32, Number, Fixed64, Number, Bytes, Fixed64, Number],
-            Part::Invitation => &[Signer, Seal, Fixed32, Number, Fixed64, Number, Bytes],
+            Part::Invitation => &[Signer, Seal, Fixed32, Number, Fixed64, Number, Bytes, Number, Number],
             Part::Admission => &[Fixed32, Seal, Bytes],
         }
     }
