@@ -77,6 +77,7 @@ MQTT = {
     "mqtt": ("127.0.0.1:1883", ["mqtt 127.0.0.1:1883"]),
     "mqtt_room": ("den", ["mqtt-room den"]),
     "mqtt_public": ("1", ["mqtt-public"]),
+    "mqtt_late": ("1", ["mqtt-late"]),
 }
 RELAY = {
     "mode": ("relay", []),

@@ -202,6 +202,7 @@ fn check_node(
         web,
         mqtt,
         mqtt_files,
+        mqtt_late: options.mqtt_late,
         log: LogConfig { verbosity: options.verbose, format: log_format(options.log_format.take())? },
         ..common
     })

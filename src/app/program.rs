@@ -369,8 +369,9 @@ fn open_mqtt(config: &mut Config, host: &Host, handle: &Handle) -> Result<(), Fa
             config.mqtt_files.clone(),
             config.web_origins.clone(),
         );
+        let wants_late = config.mqtt_late;
         when_open(&host.executor, handle, server, move |server, _, handle| {
-            let server = server.guarded(files, origins).storing(stored);
+            let server = server.guarded(files, origins).storing(stored).with_late_if(wants_late);
             server.serve(mqtt, bytes, handle)
         })
         .detach();

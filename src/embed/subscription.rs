@@ -62,7 +62,7 @@ struct Fetch {
     /// The lock only keeps the subscription `Sync`.
     whole: Mutex<Boxed<Result<Message, Gap>>>,
     /// The cursor moves there when the value is returned.
-    position: Option<cursor::Position>,
+    position: Option<cursor::Step>,
 }
 
 /// Where a subscription begins.
@@ -77,6 +77,35 @@ pub enum Start {
     Since(SystemTime),
     /// Where an earlier subscription to the same room ended.
     Cursor(Cursor),
+    /// See [`Start::with_late`].
+    WithLate(Box<Start>),
+}
+
+impl Start {
+    /// The same start for a subscription that also gets the messages of a [`Gap`] if they arrive later. Each comes once, but
+    /// after later messages of its author. The subscription's [`Cursor`] lists what is still missing, so resume it with
+    /// `Start::Cursor(cursor).with_late()`.
+    #[must_use]
+    pub fn with_late(self) -> Self {
+        Start::WithLate(Box::new(self))
+    }
+
+    /// Where the node begins, and whether the retained values come first.
+    fn for_node(self) -> (api::Start, bool) {
+        match self {
+            Start::Now => (api::Start::Now, false),
+            Start::Retained => (api::Start::Now, true),
+            Start::Since(time) => {
+                let ms = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+                (api::Start::Since(ms.try_into().unwrap_or(u64::MAX)), false)
+            }
+            Start::Cursor(cursor) => (api::Start::Cursor(cursor.0), false),
+            Start::WithLate(start) => {
+                let (start, has_last) = start.for_node();
+                (api::Start::WithLate(Box::new(start)), has_last)
+            }
+        }
+    }
 }
 
 /// How far a subscription has read, from [`Subscription::cursor`]. It holds after a restart, and at any member of the room.
@@ -103,15 +132,8 @@ impl Subscription {
         pattern: Option<Pattern>,
         start: Start,
     ) -> Result<Self> {
-        let has_last = matches!(start, Start::Retained) && pattern.is_some();
-        let start = match start {
-            Start::Now | Start::Retained => api::Start::Now,
-            Start::Since(time) => {
-                let ms = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-                api::Start::Since(ms.try_into().unwrap_or(u64::MAX))
-            }
-            Start::Cursor(cursor) => api::Start::Cursor(cursor.0),
-        };
+        let (start, has_last) = start.for_node();
+        let has_last = has_last && pattern.is_some();
         let (client, events) = node.handle().subscribe_to(|event| matches!(event, Event::At(..)));
         let follow = Command::Follow { room: Some(room), start, has_last, is_joined: false };
         let Answer::Following(_, cursor) = client.request(follow).await? else {
@@ -120,9 +142,9 @@ impl Subscription {
         Ok(Subscription { node, fetch: None, events, pattern, cursor })
     }
 
-    fn advance(&mut self, position: Option<cursor::Position>) {
+    fn advance(&mut self, position: Option<cursor::Step>) {
         if let Some(position) = position {
-            self.cursor.advance(position, Timestamp::from_wall(SystemTime::now()));
+            self.cursor.take(&position, Timestamp::from_wall(SystemTime::now()));
         }
     }
 
@@ -156,7 +178,7 @@ impl futures::Stream for Subscription {
         loop {
             if let Some(Fetch { whole, position }) = &mut self.fetch {
                 let next = ready!(whole.get_mut().as_mut().poll(cx));
-                let position = *position;
+                let position = position.take();
                 self.fetch = None;
                 self.advance(position);
                 return Poll::Ready(Some(next));
@@ -165,7 +187,7 @@ impl futures::Stream for Subscription {
             // The node tells a follower what it misses by gaps.
             let Item::Event(event) = item else { continue };
             let Event::At(event, position) = &*event else { continue };
-            let (next, position) = (self.select(event), *position);
+            let (next, position) = (self.select(event), position.clone());
             match next {
                 Some(Ok(message)) if message.inner.content.data().is_some_and(Data::is_large) => {
                     let whole = Mutex::new(large::whole(self.node.handle(), message));

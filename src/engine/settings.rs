@@ -209,6 +209,8 @@ pub(crate) struct Config {
     pub(crate) mqtt: Option<MqttConfig>,
     /// Who may use it.
     pub(crate) mqtt_files: MqttFiles,
+    /// Persistent MQTT sessions get the messages of a gap if they arrive later.
+    pub(crate) mqtt_late: bool,
 }
 
 impl Config {

@@ -67,6 +67,21 @@ fn since_has_no_most_lines() {
 }
 
 #[test]
+fn with_late_the_lines_of_a_gap_come_once_from_a_member_that_has_them() {
+    let mut ada = Node::called("ada", &["--keep-bytes", "256K"]);
+    let (bob, cursor) = (ada.joined_by(Node::called, "bob", &[]), new_cursor(&ada));
+    publish(&ada, 0..100, 8000);
+    assert_eq!(read_lobby(&bob, &["--since", "1h", "-n", "100"]).code, Some(0));
+    let read = |node, count: usize| {
+        numbers(&read_lobby(node, &["--cursor", &cursor, "--late", "-n", &count.to_string()]).stdout)
+    };
+    let first = read(&ada, 1)[0];
+    assert!(first > 3, "the small history has dropped the first lines");
+    assert_run(&read(&bob, 3), 0..3);
+    assert_eq!(read(&bob, 96), Vec::from_iter((3..100).filter(|number| *number != first)));
+}
+
+#[test]
 fn a_newcomer_reads_in_order() {
     let mut ada = Node::called("ada", &[]);
     let bob = ada.joined_by(Node::called, "bob", &[]);

@@ -226,6 +226,9 @@ arguments_with_peers! {
     /// note in this file what was printed, and go on from there if it exists; then --since and --last have no effect
     cursor: Option<String> = value("path").everyday();
 
+    /// also print the lines of a gap if they arrive later, out of order
+    late: bool = switch();
+
     /// print room and author, even into a pipe or a file
     names: bool = switch().everyday();
 

@@ -197,6 +197,9 @@ options! {
     /// PEM file with the key of that certificate
     mqtt_key: Option<String> = value("file").only(Mode::Run).needs(features::QUIC);
 
+    /// give persistent MQTT sessions the messages of a gap if they arrive later, out of order
+    mqtt_late: bool = switch().only(Mode::Run).needs(features::MQTT);
+
     /// allow a public room for MQTT
     mqtt_public: bool = switch().only(Mode::Run).needs(features::MQTT);
 

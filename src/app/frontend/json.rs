@@ -189,7 +189,9 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         }
         Answer::Search(_) if !features::HISTORY.is_built => ok,
         Answer::Search(search) => large::hits(ok, search),
-        Answer::Following(room, cursor) => ok.show("room", room).show("cursor", cursor),
+        Answer::Following(room, cursor) => {
+            ok.show("room", room).show("cursor", cursor).flag_if("late", cursor.wants_late)
+        }
         Answer::Transfers(_) if !features::TRANSFERS.is_built => ok,
         Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),

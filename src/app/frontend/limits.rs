@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    base::model::limits::{CURSOR_AUTHORS, CURSOR_WORD_CHARS, TEXT_BYTES},
+    base::model::limits::{CURSOR_CHARS, TEXT_BYTES},
     engine::{
         api::limits::PART_BYTES,
         limits::GRANTS,
@@ -20,7 +20,7 @@ const _: () = assert!(PART_BYTES / 3 * 4 + 256 < LINE_BYTES);
 /// Commands `read` of one client that wait at once, each with at most one line. Further commands wait behind them.
 pub(crate) const READS: usize = 8;
 
-const _: () = assert!((CURSOR_AUTHORS + 1) * CURSOR_WORD_CHARS < LINE_BYTES);
+const _: () = assert!(CURSOR_CHARS < LINE_BYTES && CURSOR_CHARS <= u16::MAX as usize);
 
 /// Messages from before that a terminal shows after joining a room.
 pub const HISTORY_JOINED: usize = 20;

@@ -60,6 +60,7 @@ use crate::{
 
 /// A socket at which clients can connect.
 pub struct MqttServer {
+    wants_late: bool,
     listener: PolledSocket,
     files: MqttFiles,
     origins: Vec<String>,
@@ -105,12 +106,23 @@ impl MqttServer {
     pub fn bind(addr: SocketAddr) -> io::Result<Self> {
         let listener = PolledSocket::new(Arc::new(TcpListener::bind(addr)?.into()))?;
         memory::sockets::bound(listener.get_ref());
-        Ok(MqttServer { listener, files: MqttFiles::default(), origins: Vec::new(), stored: None })
+        Ok(MqttServer {
+            listener,
+            files: MqttFiles::default(),
+            origins: Vec::new(),
+            stored: None,
+            wants_late: false,
+        })
     }
 
     /// Adds the files that say who may do what, and the sites of `--allow-origin`.
     pub(crate) fn guarded(self, files: MqttFiles, origins: Vec<String>) -> Self {
         MqttServer { files, origins, ..self }
+    }
+
+    /// Gives persistent sessions the messages of a gap if they arrive later.
+    pub(crate) fn with_late_if(self, wants_late: bool) -> Self {
+        MqttServer { wants_late, ..self }
     }
 
     /// Lets sessions outlast a restart.
@@ -135,7 +147,7 @@ impl MqttServer {
             pause: None,
             clients: Vec::new(),
             broker,
-            room: RoomLink::new(node, config.room),
+            room: RoomLink::new(node, config.room, self.wants_late),
             started: Instant::now(),
             timer: Delay::never(),
             buffer: vec![0; limits::MQTT_CHUNK_BYTES],

@@ -4,16 +4,20 @@
 //! latest line of each author, so that it also holds at another member, and at a node that has restarted without a disk.
 //!
 //! ```text
-//! cursor    = start (position | mark | beginning)*     separated by white space; all numbers are hexadecimal
+//! cursor    = start (position | mark | beginning | range)*     separated by white space; all numbers are hexadecimal
 //! position  = author.time.run.next                     of two positions in one run the later one counts
 //! mark      = log+1.0.turn.0                           0.3 takes these two for positions of authors that never speak
 //! beginning = log+2.start.steady.partial               1 if runs that were read may have no position, or else 0
+//! range     = author+3.2*first+gap.run.end             skipped lines; a position ends the earlier ranges of its author
 //! ```
+
+mod skipped;
 
 use std::{fmt, str::FromStr};
 
 use libp2p::PeerId;
 
+pub(crate) use self::skipped::{Skipped, SkippedRange};
 use super::{Timestamp, dating::Steady, limits};
 
 /// 62 bits of a peer ID, too many to find a second key with them. The lowest two are 0, for users to tell classes apart.
@@ -37,7 +41,15 @@ pub(crate) struct Position {
     /// The line that follows.
     pub(crate) next: Place,
     pub(crate) mark: Mark,
-    /// A later run of its author was read before.
+}
+
+/// What an event tells a follower's client, so that the client can keep the cursor.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Step {
+    pub(crate) position: Position,
+    /// All ranges of the position's author, so that the last step of each author is enough to go on.
+    pub(crate) skipped: Skipped,
+    /// A later line of the author, or a gap for this line, was read before.
     pub(crate) is_late: bool,
 }
 
@@ -71,6 +83,9 @@ pub(crate) struct Cursor {
     pub(crate) has_forgotten: bool,
     /// Its client has kept only the last position of each author, as 0.3 does.
     pub(crate) is_partial: bool,
+    /// The reader gets lines that arrive after it has passed them. Its client asks for that anew each time that it follows.
+    pub(crate) wants_late: bool,
+    pub(crate) skipped: Skipped,
 }
 
 /// A word that is no part of a cursor.
@@ -154,7 +169,8 @@ impl Cursor {
                     cursor.beginning = Some(Beginning { log, start: time, steady: next.run.cast_signed() });
                     cursor.is_partial = next.number != 0;
                 }
-                _ => cursor.advance(position, now),
+                3 => cursor.skipped.insert(SkippedRange::from_word(position)),
+                _ => cursor.take(&Step { position, ..Step::default() }, now),
             }
         }
         Ok(cursor)
@@ -201,6 +217,17 @@ impl Cursor {
     /// The time of the line that was read last, or else the start.
     pub(crate) fn latest_time(&self) -> Timestamp {
         self.positions.last().map_or(self.start, |read| read.time)
+    }
+
+    /// What a client needs to follow this cursor to a position.
+    pub(crate) fn step_to(&self, position: Position, is_late: bool) -> Step {
+        Step { position, skipped: self.skipped.of_author(position.author), is_late }
+    }
+
+    /// A client has handled an event.
+    pub(crate) fn take(&mut self, step: &Step, now: Timestamp) {
+        self.advance(step.position, now);
+        self.skipped.set(step.position.author, &step.skipped);
     }
 
     /// A line is read. With too many positions the earliest makes way, and the start moves up to its time. Those that are dated
@@ -252,6 +279,13 @@ impl fmt::Display for Position {
     }
 }
 
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.position.fmt(f)?;
+        self.skipped.fmt(f)
+    }
+}
+
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}", self.start.bits())?;
@@ -260,7 +294,8 @@ impl fmt::Display for Cursor {
             write!(f, " {}", Position::new(log | 2, start, next))?;
         }
         self.marks.iter().rev().try_for_each(|mark| mark.fmt(f))?;
-        self.positions.iter().try_for_each(|position| write!(f, " {position}"))
+        self.positions.iter().try_for_each(|position| write!(f, " {position}"))?;
+        self.skipped.fmt(f)
     }
 }
 

@@ -82,6 +82,16 @@ pub(crate) const INVITATION_YEARS: u64 = 20;
 /// Runs of one author of which a cursor has positions. The last lines of an earlier run may come after a later one has begun.
 pub(crate) const CURSOR_RUNS: usize = 8;
 
+/// Ranges of skipped lines that a cursor lists for one author. A node asks its neighbours for as many holes of a run.
+pub(crate) const CURSOR_AUTHOR_RANGES: usize = SPANS;
+
+/// The same for all authors together. With these, a cursor's text still fits the 64 KiB of a string in the broker's journal.
+pub(crate) const CURSOR_RANGES: usize = 512;
+
+/// Characters of a cursor as text. Its start and its beginning are two more words.
+pub(crate) const CURSOR_CHARS: usize =
+    (CURSOR_AUTHORS + CURSOR_RANGES + CURSOR_MARKS + 2) * CURSOR_WORD_CHARS;
+
 /// Starts of nodes of which a cursor has marks. A client that keeps a position for each author gives them in any order.
 pub(crate) const CURSOR_MARKS: usize = 64;
 

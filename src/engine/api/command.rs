@@ -270,6 +270,21 @@ pub(crate) enum Start {
     Since(u64),
     /// Where it ended.
     Cursor(Cursor),
+    /// As the other start, and with the lines that arrive after the reader has passed them.
+    WithLate(Box<Start>),
+}
+
+impl Start {
+    pub(crate) fn with_late_if(self, wants_late: bool) -> Self {
+        if wants_late { Start::WithLate(Box::new(self)) } else { self }
+    }
+
+    pub(crate) fn is_now(&self) -> bool {
+        match self {
+            Start::WithLate(start) => start.is_now(),
+            start => matches!(start, Start::Now),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]

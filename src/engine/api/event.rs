@@ -12,7 +12,7 @@ use super::{
     transfers::Transfer,
 };
 use crate::{
-    base::model::{Message, Nick, Room, cursor::Position},
+    base::model::{Message, Nick, Room, cursor::Step},
     net::nat::report::{NatSummary, Reachability},
 };
 
@@ -63,7 +63,7 @@ pub(crate) enum Event {
     Gap { room: Room, peer: Option<PeerId>, nick: Option<Nick>, count: u32 },
     /// For a client that follows the room: a gap, or an event with one line, and the position behind it. A line that comes too
     /// late for its turn has none. A reader that wants batches gets them in place of a line.
-    At(Box<Event>, Option<Position>),
+    At(Box<Event>, Option<Step>),
     /// For a client that follows a room with its retained values: it has got all that the node had then.
     RetainedEnd(Room),
     /// For the MQTT server: a message of the room that it follows.
@@ -95,9 +95,11 @@ pub(crate) struct WholeEnvelope {
     /// See [`Standing::rank`](crate::base::model::post::Standing::rank).
     pub(crate) rank: u64,
     /// Behind its last value. `None`: it comes too late for its turn.
-    pub(crate) position: Option<Position>,
+    pub(crate) position: Option<Step>,
     /// For how long it has been on its way, whatever the author's clock shows.
     pub(crate) age: Duration,
     /// It is from before this node joined the room, or from long ago.
     pub(crate) is_earlier: bool,
+    /// It is a retained value, and the one that has replaced it has had its turn.
+    pub(crate) is_outdated: bool,
 }

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::base::model::{
     Message, Room, Timestamp,
-    cursor::{Cursor, Mark, Place, Position},
+    cursor::{Cursor, Mark, Place, Position, SkippedRange, Step},
     limits::SET_BACK,
     post::{Origin, Post, Turn},
 };
@@ -151,6 +151,9 @@ impl Feed {
 
     /// Whether the reader has yet to get a line.
     pub(crate) fn wants(&self, line: &Sighting) -> bool {
+        if let Some(range) = self.cursor.skipped.find(line.end) {
+            return range.is_gap || self.outset().is_some_and(|outset| outset.is_since_beginning(line));
+        }
         let is_unread = self.next_in(line.end).is_none_or(|next| next < line.end.next.number);
         // Whatever their times, it wants the lines behind one that it has got.
         let run = self.cursor.position(line.end.author, line.end.next.run);
@@ -162,6 +165,26 @@ impl Feed {
     /// of the run.
     pub(crate) fn leave_out(&mut self, line: Position, now: Timestamp) {
         self.pass(Position { time: Timestamp::default(), ..line }, now);
+    }
+
+    /// The cursor is about to get its first position in a run. The lines before that may yet arrive, and be meant for the
+    /// reader, unless it may have read them under a position that the cursor has lost.
+    fn enter_run(&mut self, first: Position) {
+        if self.cursor.wants_late
+            && self.next_in(first).is_none()
+            && !self.cursor.has_forgotten
+            && self.cursor.horizon(first.author).is_none()
+        {
+            self.skip(first, first.next.number, false);
+        }
+    }
+
+    /// Notes so many lines before a position as skipped, if the reader wants late lines.
+    fn skip(&mut self, Position { author, next, .. }: Position, lines: u32, is_gap: bool) {
+        if self.cursor.wants_late && next.run != 0 {
+            let numbers = next.before(lines).number..next.number;
+            self.cursor.skipped.insert(SkippedRange { author, run: next.run, numbers, is_gap });
+        }
     }
 
     /// Moves the cursor forwards in a run.
@@ -207,7 +230,8 @@ impl Feed {
             return self.offer_again(delivery, &line, queue);
         };
         let is_current = self.follower.as_ref().is_none_or(|follower| follower.is_current);
-        if is_current && is_wanted && (post.lines > 0 || *gap > 0) && self.next_in(line.end).is_none() {
+        let is_new_run = self.next_in(line.end).is_none() && self.cursor.skipped.find(line.end).is_none();
+        if is_current && is_wanted && (post.lines > 0 || *gap > 0) && is_new_run {
             // From here on numbers show what it loses.
             let unread = || self.outset()?.first_unread(&first_at(post, Some(number).filter(|_| *gap > 0)));
 
@@ -217,7 +241,9 @@ impl Feed {
                 unread()
             };
             let next = Place { number: next.unwrap_or(post.place.number), ..post.place };
-            self.pass(Position::new(line.end.author, post.place.began(), next), delivery.now);
+            let first = Position::new(line.end.author, post.place.began(), next);
+            self.enter_run(first);
+            self.pass(first, delivery.now);
         }
         if self.bookmark.is_none() && queue.has_room(post) {
             return self.give(delivery, queue);
@@ -256,7 +282,15 @@ impl Feed {
     }
 
     /// Tells a follower what it has missed before a post, and whether the end of its run is unknown. `turn`: for the mark.
-    pub(crate) fn give_gap(&mut self, post: &Post, turn: u64, now: Timestamp, queue: &mut Queue) {
+    /// `is_heard`: the run may have gone on until now, however long ago it began.
+    pub(crate) fn give_gap(
+        &mut self,
+        post: &Post,
+        is_heard: bool,
+        turn: u64,
+        now: Timestamp,
+        queue: &mut Queue,
+    ) {
         let (count, first) = (self.missing(post), first_at(post, Some(turn)));
         let Some(Follower { outset, untold, skipped, .. }) =
             self.follower.as_mut().filter(|_| count > 0 || post.is_cut)
@@ -277,11 +311,13 @@ impl Feed {
                 && outset.cursor.latest(author).is_some_and(|read| read.next.run > behind.run);
         let is_cut = post.is_cut
             && !was_told
-            && (read.is_some_and(|read| read.time > Timestamp::default())
+            && (is_heard
+                || read.is_some_and(|read| read.time > Timestamp::default())
                 || outset.wants(&first)
                 || outset.is_since_start(&first));
         (*untold, *skipped) =
             (untold.saturating_sub(count), skipped.saturating_sub(u64::from(count) + u64::from(post.is_cut)));
+        self.skip(position, count, true);
         for count in [(count > 0).then_some(count), is_cut.then_some(0)].into_iter().flatten() {
             let position = if count == 0 { Position { next: behind, ..position } } else { position };
             self.cursor.advance(position, now);
@@ -293,7 +329,7 @@ impl Feed {
                     nick: post.nick.clone(),
                     count,
                 };
-                queue.push_at(gap, Some(position));
+                queue.push_at(gap, Some(self.cursor.step_to(position, false)));
             }
         }
     }
@@ -329,31 +365,61 @@ impl Feed {
             queue.push_post(delivery);
             return self.pass(line.end, now);
         };
+        let end = Position { mark: Mark { log, turn: delivery.mark }, ..line.end };
+        if post.lines > 0 && self.cursor.skipped.find(end).is_some() {
+            return self.give_skipped(delivery, end, queue);
+        }
         // After a power cut and a wrong clock, timestamps can go back by hours. Of a live line, the node knows better.
         let is_in_turn = self.bookmark.is_none()
             && !delivery.turn.is_late
             && !matches!(post.origin, Origin::Recovered | Origin::Earlier);
         let is_late = !is_in_turn && self.is_late(line.end);
-        let end = Position { mark: Mark { log, turn: delivery.mark }, is_late, ..line.end };
-        self.give_gap(post, end.before(post.lines).mark.turn, now, queue);
-        let wants_last = self.follower.as_ref().is_some_and(|follower| follower.walk.is_some());
+        self.give_gap(post, delivery.turn.is_heard, end.before(post.lines).mark.turn, now, queue);
+        if post.lines == 0 {
+            return;
+        }
+        self.enter_run(end.before(post.lines));
         let is_unread = |end: Position| self.wants(&Sighting { end, ..line });
+        let step_to = |end: Position| Some(self.cursor.step_to(end, is_late));
         match &post.message {
-            _ if queue.is_broker() => delivery.push_whole(Some(end), queue),
-            // A follower of the retained values has to end on those that have won.
-            _ if wants_last && post.is_outdated(delivery.turn.number.unwrap_or_default()) => {}
+            _ if queue.is_broker() => delivery.push_whole(step_to(end), queue),
+            _ if self.withholds(delivery) => {}
             Some(message) if queue.has_batches && is_unread(end.before(post.lines - 1)) => {
-                queue.push_at(event_of(message, post.origin), Some(end));
+                queue.push_at(event_of(message, post.origin), step_to(end));
             }
             _ => each_line(post, end, &mut |line, end| {
                 if is_unread(end) {
-                    queue.push_at(event_of(line, post.origin), Some(end));
+                    queue.push_at(event_of(line, post.origin), step_to(end));
                 }
             }),
         }
-        if post.lines > 0 {
-            self.cursor.advance(end, now);
+        self.cursor.advance(end, now);
+    }
+
+    /// Gives a follower the lines of a post that it has skipped. Each shrinks a range, and the author's position stays.
+    fn give_skipped(&mut self, delivery: &Delivery<'_>, end: Position, queue: &mut Queue) {
+        let (post, is_withheld) = (&delivery.turn.post, self.withholds(delivery));
+        let latest = self.cursor.latest(end.author).copied().unwrap_or(end);
+        let mut read = |end: Position, lines| {
+            self.cursor.skipped.find(end)?;
+            self.cursor.skipped.remove(end, lines);
+            Some(self.cursor.step_to(Position { mark: end.mark, ..latest }, true))
+        };
+        if queue.is_broker() {
+            delivery.push_whole(read(end, post.lines), queue);
+        } else if !is_withheld {
+            each_line(post, end, &mut |line, end| {
+                if let Some(step) = read(end, line.content.lines()) {
+                    queue.push_at(event_of(line, post.origin), Some(step));
+                }
+            });
         }
+        self.cursor.skipped.remove(end, post.lines);
+    }
+
+    /// A follower of the retained values has to end on those that have won.
+    fn withholds(&self, delivery: &Delivery<'_>) -> bool {
+        self.follower.as_ref().is_some_and(|follower| follower.walk.is_some()) && delivery.is_outdated()
     }
 
     /// Whether the reader has read of a later run of a line's author, unless that author's clock was set back.
@@ -380,7 +446,11 @@ impl Feed {
 }
 
 impl Delivery<'_> {
-    fn push_whole(&self, position: Option<Position>, queue: &mut Queue) {
+    fn is_outdated(&self) -> bool {
+        self.turn.post.is_outdated(self.turn.number.unwrap_or_default())
+    }
+
+    fn push_whole(&self, position: Option<Step>, queue: &mut Queue) {
         let post = &self.turn.post;
         let Some(message) = post.message.as_deref().cloned() else { return };
 
@@ -390,6 +460,7 @@ impl Delivery<'_> {
             position,
             age: self.age,
             is_earlier: post.is_earlier(),
+            is_outdated: self.is_outdated(),
         };
         queue.push(&Arc::new(Event::Envelope(Box::new(envelope))));
     }

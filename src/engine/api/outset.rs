@@ -7,7 +7,7 @@
 use super::Start;
 use crate::base::model::{
     Timestamp,
-    cursor::{Author, Beginning, Cursor, Mark, Place, Position, author_of},
+    cursor::{Author, Beginning, Cursor, Mark, Place, Position, Skipped, author_of},
     dating::{Dating, Steady},
     limits::{CLOCKS_AGREE, SET_BACK},
     post::{Origin, Post},
@@ -52,12 +52,21 @@ pub(crate) struct Sighting {
 impl Outset {
     /// `turns_of`: where the turns of a start of this node are, or have ended.
     pub(crate) fn new(start: Start, present: Present, turns_of: &dyn Fn(u64) -> Option<u64>) -> Self {
+        Outset::with(start, false, present, turns_of)
+    }
+
+    fn with(start: Start, wants_late: bool, present: Present, turns_of: &dyn Fn(u64) -> Option<u64>) -> Self {
         let (is_from_now, is_resumed) = (matches!(start, Start::Now), matches!(start, Start::Cursor(_)));
         let mut cursor = match start {
             Start::Now => Cursor::new(present.time.previous()),
             Start::Since(ms) => Cursor::new(Timestamp::from_ms(ms.min(Timestamp::END.ms())).previous()),
             Start::Cursor(cursor) => cursor,
+            Start::WithLate(start) => return Outset::with(*start, true, present, turns_of),
         };
+        cursor.wants_late = wants_late;
+        if !wants_late {
+            cursor.skipped = Skipped::default();
+        }
         let (log, now) = (present.mark.log, is_from_now.then_some(present.mark.turn));
         let read =
             cursor.marks.iter().filter_map(|mark| Some(turns_of(mark.log)?.min(mark.turn))).max().or(now);
@@ -118,6 +127,11 @@ impl Outset {
     pub(crate) fn first_unread(&self, first: &Sighting) -> Option<u32> {
         let read = self.cursor.position(first.end.author, first.end.next.run);
         read.map(|read| read.next.number).or(self.wants(first).then_some(0))
+    }
+
+    /// Whether a line was said since the reader began, by its age or by one of the clocks.
+    pub(super) fn is_since_beginning(&self, line: &Sighting) -> bool {
+        line.said.at >= self.beginning.steady || self.is_since_start(line)
     }
 
     /// Whether one of the clocks dates a line after the start.

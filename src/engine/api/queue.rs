@@ -8,7 +8,7 @@ use crate::{
         features,
         model::{
             Room,
-            cursor::Position,
+            cursor::Step,
             post::{Origin, Post},
         },
         task::wake,
@@ -118,7 +118,7 @@ impl Queue {
         self.missed == 0 && self.bytes < FEED_BYTES.min(self.limit / 2) / 2
     }
 
-    pub(super) fn push_at(&mut self, event: Event, position: Option<Position>) {
+    pub(super) fn push_at(&mut self, event: Event, position: Option<Step>) {
         self.push(&Arc::new(Event::At(Box::new(event), position)));
     }
 
@@ -175,7 +175,7 @@ pub(super) fn size(event: &Event) -> usize {
         Event::Problem(text) | Event::Withdrawn(text) => text.len(),
         Event::Line(line) => size_of_val(&**line) + line.content.size(),
         Event::Pairing(outcome) => size_of_val(&**outcome) + outcome.message.len(),
-        Event::At(event, _) => size(event),
+        Event::At(event, step) => size(event) + step.as_ref().map_or(0, |step| step.skipped.bytes()),
         Event::Envelope(envelope) => size_of::<WholeEnvelope>() + envelope.message.content.size(),
         _ => 0,
     };

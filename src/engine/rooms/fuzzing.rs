@@ -68,7 +68,7 @@ pub(crate) fn envelopes(script: &[u8]) -> bool {
             }
         }
         let peers = if tag & 4 == 0 { vec![peer(2)] } else { Vec::new() };
-        order.poll(&Neighbours { peers, is_exchanging: false }, now);
+        order.poll(&Neighbours { peers, is_exchanging: false, holders: None }, now);
         if tag & 8 != 0 {
             order.on_compared(Timestamp::END, now);
         }

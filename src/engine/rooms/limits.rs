@@ -267,7 +267,7 @@ pub(crate) const ORDER_PACE: Duration = HISTORY_PACE;
 /// How long the first messages of a run wait for further answers, in case something came before them.
 pub(crate) const ORDER_SETTLE: Duration = Duration::from_secs(4);
 
-/// How long a hole is waited for, unless its author has answered: a neighbour may yet get the messages from its own neighbours.
+/// How long a hole is waited for, unless all members have answered: a neighbour may yet get the messages from its own neighbours.
 /// Then they are asked once more.
 pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(20);
 

@@ -5,9 +5,9 @@
 //!
 //! - **A beginning**: the first post of an author or of a run, or one without a number. Nothing tells whether something came before
 //!   it, so it waits only until the neighbours have answered.
-//! - **A hole**: numbers are missing. They are given up when the author itself does not have them, or after
+//! - **A hole**: numbers are missing. They are given up when no member of a private room has them, or after
 //!   [`limits::ORDER_PATIENCE`]. That is a gap, unless they were said before this node listened. Such numbers are waited for
-//!   only if a reader that resumes would miss them.
+//!   only if a reader that resumes would miss them. [`Occasion::ends_wait`] decides both cases.
 
 mod author_clock;
 mod listening;
@@ -15,6 +15,7 @@ mod round;
 mod sequence;
 #[cfg(test)]
 mod tests;
+mod waiting;
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -24,7 +25,8 @@ pub(crate) use self::round::Neighbours;
 use self::{
     listening::Listening,
     round::Round,
-    sequence::{Held, Sequence, Stage},
+    sequence::{Sequence, Stage},
+    waiting::Occasion,
 };
 use super::{
     history::{ledger::Ledger, window::Progress},
@@ -109,7 +111,7 @@ impl Order {
         if let Some(late) = sequence.hold(post, arrived, &stage).filter(|_| is_new) {
             stage.give(late);
         }
-        while sequence.release(&|_, _| is_own, &mut stage) {}
+        while sequence.release(if is_own { Occasion::Forced } else { Occasion::None }, &mut stage) {}
         let after = sequence.bytes;
         self.bytes = self.bytes + after - before;
         if after > 0 {
@@ -141,15 +143,17 @@ impl Order {
 
     /// Gives up the first hole of the author of which most is held.
     pub(crate) fn relieve(&mut self, now: Instant) {
-        let largest = self.sequences.iter().max_by_key(|(_, sequence)| sequence.bytes).map(|(key, _)| *key);
-        let is_first = std::cell::Cell::new(true);
-        self.release(&|sequence, _| Some(sequence.key()) == largest && is_first.replace(false), now);
+        let (sequences, mut stage) = self.stage(now);
+        if let Some(largest) = sequences.values_mut().max_by_key(|sequence| sequence.bytes) {
+            largest.release(Occasion::Forced, &mut stage);
+        }
+        self.release(Occasion::None, now);
     }
 
     /// Gives up all holes: this node leaves the room.
     pub(crate) fn end(&mut self, now: Instant) {
         self.ledger.is_ending = true;
-        self.release(&|_, _| true, now);
+        self.release(Occasion::Forced, now);
     }
 
     pub(crate) fn is_settled(&self) -> bool {
@@ -164,12 +168,12 @@ impl Order {
     /// This node has all that a neighbour has of the time before `until`.
     pub(crate) fn on_compared(&mut self, until: Timestamp, now: Instant) {
         self.is_settled |= until == Timestamp::END;
-        self.release(&|sequence, held| sequence.is_unknown() && held.post.time < until, now);
+        self.release(Occasion::Compared(until), now);
     }
 
-    /// A neighbour has sent all the lines that it has up to a time, and has more. So many cannot wait for other neighbours.
+    /// A neighbour has sent all the lines that it has up to a time, and has more.
     pub(crate) fn on_fetched(&mut self, until: Timestamp, now: Instant) {
-        self.release(&|sequence, held| !sequence.is_gap(held) && sequence.has_fetched(until), now);
+        self.release(Occasion::Fetched(until), now);
     }
 
     /// An exchange has succeeded. `is_fetching`: it has brought something, or the neighbour still gets messages from others.
@@ -216,14 +220,14 @@ impl Order {
     /// Ends the waits that are over, and begins a round if others remain.
     pub(crate) fn poll(&mut self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
         // The ledger and the readers may have changed.
-        self.release(&|_, _| false, now);
+        self.release(Occasion::None, now);
         if neighbours.peers.is_empty() {
             self.round = None;
-            self.release(&|sequence, held| sequence.is_over_alone(held, now), now);
+            self.release(Occasion::Alone, now);
         } else if let Some(round) = self.round.take() {
             let state = round.state(neighbours, now);
             self.is_settled |= state.has_ended && !round.is_early || state.ends_beginnings;
-            self.release(&|sequence, held| round.ends_wait(state, sequence, held, now), now);
+            self.release(Occasion::Asked(&round, state), now);
             self.round = Some(round).filter(|_| !state.has_ended && self.bytes > 0);
         }
         let tick = if neighbours.peers.is_empty() { limits::ORDER_PACE } else { limits::ORDER_TICK };
@@ -287,12 +291,12 @@ impl Order {
     }
 
     /// Gives their turns to the posts that have waited enough, and to those that follow them.
-    fn release(&mut self, is_over: &dyn Fn(&Sequence, &Held) -> bool, now: Instant) {
+    fn release(&mut self, occasion: Occasion<'_>, now: Instant) {
         let (sequences, mut stage) = self.stage(now);
         let mut waiting: Vec<_> = sequences.values_mut().filter(|sequence| sequence.is_waiting()).collect();
         // By time, so that a conversation reads as it went.
         while let Some(at) = (0..waiting.len()).min_by_key(|at| waiting[*at].first_time()) {
-            if !waiting[at].release(is_over, &mut stage) {
+            if !waiting[at].release(occasion, &mut stage) {
                 waiting.swap_remove(at);
             }
         }
@@ -306,6 +310,6 @@ impl Order {
         let key = least.map_or(0, |(key, _)| *key);
         let Some(mut sequence) = self.sequences.remove(&key) else { return };
         self.bytes -= sequence.bytes;
-        while sequence.release(&|_, _| true, &mut self.stage(now).1) {}
+        while sequence.release(Occasion::Forced, &mut self.stage(now).1) {}
     }
 }

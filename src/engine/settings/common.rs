@@ -124,6 +124,7 @@ impl CommonSettings {
             web_hosts: Vec::new(),
             mqtt: None,
             mqtt_files: Default::default(),
+            mqtt_late: false,
         })
     }
 }

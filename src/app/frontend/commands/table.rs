@@ -171,7 +171,8 @@ pub(super) static TABLE: &[Row] = &[
     super::search::SEARCH,
     super::search::EXPORT,
     command("follow", |f| {
-        Ok(Command::Follow { has_last: f.flag("last")?, room: f.room()?, start: f.start()?, is_joined: f.flag("joined")? })
+        let start = f.start()?.with_late_if(f.flag_if_any("late") == Some(true));
+        Ok(Command::Follow { has_last: f.flag("last")?, room: f.room()?, start, is_joined: f.flag("joined")? })
     }),
     command("send_lines", |f| {
         let mut mode = f.mode();

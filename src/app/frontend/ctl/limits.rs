@@ -6,7 +6,7 @@ use crate::{
     app::frontend::limits::LINE_BYTES,
     base::{
         limits::FILE_NAME_BYTES,
-        model::limits::{CURSOR_AUTHORS, CURSOR_WORD_CHARS, MEMBERS, ROOMS},
+        model::limits::{CURSOR_CHARS, MEMBERS, ROOMS},
     },
     engine::{api::limits::SEND_LINES_TIME, limits::DELIVERY, tunnels::limits::TUNNEL_SEEK},
     net::gossip::limits::PUBLISH_PATIENCE,
@@ -28,7 +28,7 @@ const _: () = assert!(DELIVERY.as_secs() < CONTROL_TIMEOUT.as_secs());
 /// Bytes at which a cursor file is rewritten. That waits for the disk, so it is done once in some 5,000 lines.
 pub(crate) const CURSOR_FILE_BYTES: usize = 256 * 1024;
 
-const _: () = assert!(4 * CURSOR_AUTHORS * CURSOR_WORD_CHARS < CURSOR_FILE_BYTES);
+const _: () = assert!(4 * CURSOR_CHARS < CURSOR_FILE_BYTES);
 
 /// Bytes that a pipe takes without blocking once poll(2) has said that it has room: `PIPE_BUF`.
 pub(crate) const OUTPUT_PIECE_BYTES: usize = 4096;

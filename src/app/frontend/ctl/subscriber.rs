@@ -86,7 +86,7 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
         is_escaped: args.escape,
         printed: 0,
     };
-    let result = subscriber.run(visit, start, has_last);
+    let result = subscriber.run(visit, start.with_late_if(args.late), has_last);
     match (is_own, result) {
         // A signal ended the node, and it said goodbye.
         (true, Err(CtlError::Gone)) => Ok(()),
@@ -131,15 +131,15 @@ impl Subscriber {
         // A cursor moves on behind each line.
         let is_joined = !self.is_json && !self.is_terminal && self.file.is_none();
         let follow = in_room("follow").flag("last", has_last).flag_if("joined", is_joined);
-        commands.push(match start {
-            Start::Now => follow,
-            Start::Since(time) => follow.number("since", time),
-            Start::Cursor(cursor) => follow.show("cursor", &cursor),
-        });
+        let wants_late = matches!(start, Start::WithLate(_));
+        commands.push(with_start(follow, &start));
         // The last one, since a publisher on this node may be waiting for it.
         commands.push(Object::command("listen").flag("live", false));
         self.client.ask_together(&commands)?;
         let is_following = match (self.client.answer_before(1), &mut self.file) {
+            (Ok(answer), _) if wants_late && !answer.value.has("late") => {
+                return Err(CtlError::Failed("the node is too old for --late; restart it".into()));
+            }
             (Ok(answer), Some(file)) => {
                 file.begin(answer.value.text("cursor"))?;
                 self.client.signals = Some(catch_signals().map_err(|e| CtlError::Failed(e.to_string()))?);
@@ -319,6 +319,15 @@ impl Subscriber {
             is_begun = true;
         }
         Ok(true)
+    }
+}
+
+fn with_start(follow: Object, start: &Start) -> Object {
+    match start {
+        Start::Now => follow,
+        Start::Since(time) => follow.number("since", *time),
+        Start::Cursor(cursor) => follow.show("cursor", cursor),
+        Start::WithLate(start) => with_start(follow.flag("late", true), start),
     }
 }
 

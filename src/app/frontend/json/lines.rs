@@ -10,7 +10,7 @@ use crate::{
         features,
         model::{
             Content, Data, Message, MessageId,
-            cursor::Position,
+            cursor::Step,
             links::{DELETION_TEXT, LineRef, Links},
         },
     },
@@ -28,7 +28,7 @@ pub(in crate::app::frontend) fn joined(event: &Event) -> Option<String> {
 }
 
 /// A line for each message of an event. `end`: the position behind the last one.
-pub(super) fn of(event: &Event, end: Option<&Position>, is_joined: bool) -> String {
+pub(super) fn of(event: &Event, end: Option<&Step>, is_joined: bool) -> String {
     let (name, messages) = match event {
         Event::Message(message) | Event::Data(message) => ("message", std::slice::from_ref(message)),
         Event::Said(message) => ("said", std::slice::from_ref(message)),
@@ -39,11 +39,11 @@ pub(super) fn of(event: &Event, end: Option<&Position>, is_joined: bool) -> Stri
     for whole in messages {
         let head =
             head(Object::event(if whole.content.is_chat() { name } else { large::event_name(whole) }), whole);
-        let (count, end) = (whole.content.lines(), end.copied());
-        let mut write = |line: Object, end: Option<Position>| {
+        let count = whole.content.lines();
+        let mut write = |line: Object, end: Option<&Step>| {
             lines += &line
                 .flag_if("history", matches!(event, Event::History(_)))
-                .maybe("position", end.as_ref())
+                .maybe("position", end)
                 .flag_if("unordered", end.is_some_and(|end| end.is_late))
                 .line();
             lines.push('\n');
@@ -56,8 +56,8 @@ pub(super) fn of(event: &Event, end: Option<&Position>, is_joined: bool) -> Stri
         whole.unpack(&mut |line| {
             // A batch without a valid value is shown whole.
             left = if line.content.batch().is_some() { 0 } else { left - 1 };
-            let behind = |end: Position| end.before(left);
-            write(body(head.clone(), line), end.map(behind));
+            let behind = |end: &Step| Step { position: end.position.before(left), ..end.clone() };
+            write(body(head.clone(), line), end.map(behind).as_ref());
         });
     }
     lines.pop();

@@ -103,7 +103,7 @@ enum Provenance {
     Unordered,
     /// From the room's retained values. Restored sessions get it when its envelope has its turn, unless there was a gap.
     Mirrored,
-    /// Restored sessions alone get it: it was said while the node was down.
+    /// It was said while the node was down or out of reach. Only persistent sessions that had subscribed by then get it.
     Missed,
 }
 
@@ -303,7 +303,7 @@ impl Broker {
 
     /// Handles a message of the room that has its turn.
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
-        let WholeEnvelope { message, rank, position, age, is_earlier } = envelope;
+        let WholeEnvelope { message, rank, position, age, is_earlier, is_outdated } = envelope;
         let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
         self.work += 1;
         if let Some(place) = data.position() {
@@ -316,7 +316,10 @@ impl Broker {
                 return self.on_retained(message, *rank, *age, true);
             }
         }
-        if !is_earlier {
+        // Subscribers have had the value that has won, and must end on that.
+        if *is_outdated {
+            self.on_retained(message, *rank, *age, true);
+        } else if !is_earlier {
             self.on_message(message, *rank, *age);
         } else if position.is_some() || data.is_retained {
             let is_news = self.is_news(message, *rank);
@@ -430,10 +433,21 @@ impl Broker {
             if arrival == Provenance::Loaded || !is_own && self.on_mark(&message, age, later.is_some()) {
                 continue;
             }
-            let has_gap = self.has_gap;
+            // Sessions that are not restored get retained values from the mirror.
+            let (has_gap, now, is_missed) =
+                (self.has_gap, self.now, arrival == Provenance::Missed && rank == u64::MAX);
+            let has_waited = |session: &Session| {
+                is_missed && session.subscribed.is_some_and(|since| since.after(age) <= now)
+            };
+            let loses = |session: &Session| {
+                has_waited(session) && !session.is_lasting() && session.matches(value.subject)
+            };
+            if is_missed && self.sessions.iter().any(loses) {
+                self.losses.add(Loss::Late, 1, value.subject);
+            }
             let is_for = &|session: &Session| match arrival {
                 Provenance::Mirrored => has_gap || !session.is_restored,
-                Provenance::Missed => session.is_restored,
+                Provenance::Missed => session.is_restored || has_waited(session) && session.is_lasting(),
                 _ => true,
             };
             // Subscribers must end on the value that is retained, and must not go back to one that it has replaced.

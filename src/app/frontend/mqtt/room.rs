@@ -21,7 +21,7 @@ use crate::{
         logs,
         model::{
             Content, Room, Timestamp,
-            cursor::{Cursor, Position},
+            cursor::{Cursor, Step},
         },
     },
     embed::{Reply, RoomClient},
@@ -34,7 +34,9 @@ pub(super) struct RoomLink {
     pub(super) events: EventReader,
     /// How far the broker has read the room. `None`: it begins with the next message.
     pub(super) cursor: Option<Cursor>,
-    /// It has moved since the journal's latest commit.
+    /// `--mqtt-late`.
+    wants_late: bool,
+    /// The cursor has moved since the journal's latest commit.
     pub(super) has_advanced: bool,
     /// An envelope of the journal that has come back before the node's answer. If the cursor passed it now, the start after a crash
     /// would not find it in the log.
@@ -65,7 +67,7 @@ enum NextCommand {
 }
 
 impl RoomLink {
-    pub(super) fn new(node: Handle, room: Room) -> Self {
+    pub(super) fn new(node: Handle, room: Room, wants_late: bool) -> Self {
         let mirror = Mirror::new(node.clone(), room.clone());
         let restorer = Restorer::new(node.clone(), room.clone());
         let client = RoomClient::new(node, room);
@@ -75,6 +77,7 @@ impl RoomLink {
             events: client.envelopes(),
             client,
             cursor: None,
+            wants_late,
             has_advanced: false,
             early: None,
             recall: Uptime(0),
@@ -124,7 +127,7 @@ impl RoomLink {
                     self.recall = broker.now.after(limits::MQTT_RECALL);
                 }
                 broker.on_envelope(envelope);
-                self.advance(envelope.position, broker);
+                self.advance(envelope.position.as_ref(), broker);
             }
             Event::At(gap, position) => {
                 if let Event::Gap { count, .. } = **gap {
@@ -132,7 +135,7 @@ impl RoomLink {
                     broker.losses.add(Loss::Gap, count.max(1) as usize, own.as_str());
                     (self.mirror.is_stale, broker.has_gap) = (true, true);
                 }
-                self.advance(*position, broker);
+                self.advance(position.as_ref(), broker);
             }
             Event::RoomFounded(room) | Event::RoomOpened(room) if room == own => broker.check_room_again(),
             Event::Broker(peer, Some(nick)) => broker.on_home(*peer, nick, true),
@@ -145,9 +148,9 @@ impl RoomLink {
         }
     }
 
-    fn advance(&mut self, position: Option<Position>, broker: &Broker) {
+    fn advance(&mut self, position: Option<&Step>, broker: &Broker) {
         if let (Some(cursor), Some(position)) = (&mut self.cursor, position) {
-            cursor.advance(position, Timestamp::from_ms(broker.wall_ms));
+            cursor.take(position, Timestamp::from_ms(broker.wall_ms));
             self.has_advanced = true;
         }
     }
@@ -237,7 +240,9 @@ impl RoomLink {
         }
         Some(match self.step {
             NextCommand::Join => self.client.join(),
-            NextCommand::Follow => self.client.follow(self.cursor.clone().map_or(Start::Now, Start::Cursor)),
+            NextCommand::Follow => self
+                .client
+                .follow(self.cursor.clone().map_or(Start::Now, Start::Cursor).with_late_if(self.wants_late)),
             NextCommand::LoadRetained | NextCommand::Send => return None,
         })
     }

@@ -51,6 +51,8 @@ pub(super) struct Session {
     pub(super) queue: Queue,
     /// It has outlasted a restart, and gets what was said since the stop.
     pub(super) is_restored: bool,
+    /// When its client first subscribed, if that was since the node's start.
+    pub(super) subscribed: Option<Uptime>,
     pub(super) saved: changes::Saved,
 }
 
@@ -128,6 +130,13 @@ impl Session {
         {
             self.queue.push(message, terms);
         }
+    }
+
+    /// Whether its client has subscribed to a topic.
+    pub(super) fn matches(&self, topic: &str) -> bool {
+        let mut matches = false;
+        self.subscriptions.for_matching(topic, &mut |_| matches = true);
+        matches
     }
 
     /// Whether its client is connected, and has subscribed to the broker's figures.

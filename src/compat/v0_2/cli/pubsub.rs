@@ -171,6 +171,6 @@ twins! {
 twins! {
     struct Subscribe, live::Subscribe {
         room, count, timeout, since, last, names, raw, json, bootstrap, identity, control, words;
-        cursor: None, no_public_rooms: false, escape: false, mainline: false, mainline_node: Vec::new()
+        cursor: None, late: false, no_public_rooms: false, escape: false, mainline: false, mainline_node: Vec::new()
     }
 }

@@ -1,5 +1,7 @@
 //! Since when this node listens in a room, and so which missing lines are a loss. Pure.
 
+use std::time::Instant;
+
 use crate::{
     base::model::dating::Steady,
     engine::{
@@ -17,11 +19,23 @@ pub(crate) struct Listening {
     pub(crate) forgotten: Steady,
     /// Where the latest readers have begun: they may have listened for longer than this node.
     readers: Vec<Outset>,
+    /// When this node first had all that its neighbours had.
+    caught_up: Option<Instant>,
 }
 
 impl Listening {
     pub(super) fn new(start: Steady) -> Self {
-        Listening { start, horizon: start, forgotten: Steady::MIN, readers: Vec::new() }
+        Listening { start, horizon: start, forgotten: Steady::MIN, readers: Vec::new(), caught_up: None }
+    }
+
+    pub(crate) fn on_caught_up(&mut self, now: Instant) {
+        self.caught_up = Some(now);
+    }
+
+    /// Whether this node had caught up by a time, and the members that were online had announced how far they were. If a run
+    /// turns out to be longer after that, its author may have said the further lines while this node listened.
+    pub(super) fn had_caught_up(&self, time: Instant) -> bool {
+        self.caught_up.is_some_and(|caught_up| caught_up + limits::ORDER_SETTLE <= time)
     }
 
     /// A reader wants lines from before.

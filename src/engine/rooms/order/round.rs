@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::sequence::{Held, Sequence};
 use crate::engine::rooms::limits;
 
 /// Whom this node can ask.
@@ -12,6 +11,8 @@ pub(crate) struct Neighbours {
     pub(crate) peers: Vec<PeerId>,
     /// An exchange that this node has begun is under way.
     pub(crate) is_exchanging: bool,
+    /// All members that can have lines, but for this node. `None`: the room is public or has keepers, so they are not known.
+    pub(crate) holders: Option<Vec<PeerId>>,
 }
 
 pub(super) struct Round {
@@ -35,6 +36,8 @@ pub(super) struct State {
     pub(super) has_ended: bool,
     /// It has lasted long enough for posts before which nothing is known to be missing.
     pub(super) ends_beginnings: bool,
+    /// Every member has answered, so nobody has what is still missing.
+    pub(super) has_all_answers: bool,
 }
 
 impl Neighbours {
@@ -78,22 +81,21 @@ impl Round {
             || is_silent_for(limits::ORDER_SILENCE)
             || now >= self.began + limits::ORDER_PATIENCE_MOST;
         let has_one_answer = !self.answered.is_empty() && now >= self.began + limits::ORDER_SETTLE;
-        State { has_ended, ends_beginnings: has_one_answer || is_silent_for(limits::ORDER_SETTLE) }
+        let has_all_answers =
+            neighbours.holders.as_ref().is_some_and(|all| all.iter().all(|peer| self.has_answer_of(peer)));
+        State {
+            has_ended,
+            ends_beginnings: has_one_answer || is_silent_for(limits::ORDER_SETTLE),
+            has_all_answers,
+        }
     }
 
-    /// Whether the first post of a sequence has waited enough.
-    pub(super) fn ends_wait(&self, state: State, sequence: &Sequence, first: &Held, now: Instant) -> bool {
-        let has_waited = |patience| now >= sequence.waits_since + patience;
-        // Those that have asked the author must not keep each other waiting.
-        let has_hope = self.has_hope || self.is_passed_on && !self.asked.contains(&sequence.author);
-        let is_given_up = self.answered.contains(&sequence.author)
-            || match sequence.is_gap(first) {
-                true if has_hope => has_waited(limits::ORDER_PATIENCE_MOST),
-                // The first answers of a long round are out of date by its end.
-                true => self.began >= sequence.waits_since + limits::ORDER_PATIENCE,
-                false => !self.is_early || has_waited(limits::ORDER_PATIENCE),
-            };
-        sequence.is_asked_for(self.began)
-            && (state.has_ended && is_given_up || state.ends_beginnings && !sequence.is_hole(first))
+    pub(super) fn has_answer_of(&self, peer: &PeerId) -> bool {
+        self.answered.contains(peer)
+    }
+
+    /// Whether the next round may bring lines of an author. Nodes that have asked the author must not keep each other waiting.
+    pub(super) fn has_hope_for(&self, author: &PeerId) -> bool {
+        self.has_hope && !self.has_answer_of(author) || self.is_passed_on && !self.asked.contains(author)
     }
 }

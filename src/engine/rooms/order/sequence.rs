@@ -4,7 +4,7 @@ use std::{collections::VecDeque, time::Instant};
 
 use libp2p::PeerId;
 
-use super::{Listening, author_clock::AuthorClock};
+use super::{Listening, author_clock::AuthorClock, waiting::Occasion};
 use crate::{
     base::model::{
         Timestamp,
@@ -101,6 +101,11 @@ impl Stage<'_> {
 }
 
 impl Held {
+    /// Whether numbers are missing before it that this node or a reader would miss.
+    pub(super) fn is_gap(&self) -> bool {
+        self.missing() > 0 && self.is_missed
+    }
+
     fn missing(&self) -> u32 {
         self.place.number.saturating_sub(self.expected.unwrap_or(0))
     }
@@ -197,15 +202,13 @@ impl Sequence {
         }
     }
 
-    /// Gives the first post its turn, if it follows the previous one or its wait `is_over`. Returns whether it has.
-    pub(super) fn release(
-        &mut self,
-        is_over: &dyn Fn(&Sequence, &Held) -> bool,
-        stage: &mut Stage<'_>,
-    ) -> bool {
+    /// Gives the first post its turn, if it follows the previous one or the occasion ends its wait. Returns whether it has.
+    pub(super) fn release(&mut self, occasion: Occasion<'_>, stage: &mut Stage<'_>) -> bool {
         self.review_first(stage);
-        let is_released =
-            self.held.front().is_some_and(|held| self.follows(held, stage) || is_over(self, held));
+        let is_released = self
+            .held
+            .front()
+            .is_some_and(|held| self.follows(held, stage) || occasion.ends_wait(self, held, stage.now));
         let Some(held) = self.held.pop_front_if(|_| is_released) else { return false };
         self.bytes -= held.bytes();
         if self.held.is_empty() {
@@ -227,39 +230,26 @@ impl Sequence {
         !self.held.is_empty()
     }
 
-    /// Whether it begins with a post from before, for which the history of one neighbour is enough. That does not hold for the
-    /// last lines of a run that this node has heard: after a power cut, only their author has them.
+    /// Whether no post has had its turn, and the first one is from before.
     pub(super) fn is_unknown(&self) -> bool {
-        let lacks_end = |held: &Held| held.post.is_goodbye && held.is_heard && held.missing() > 0;
-        self.next.is_none()
-            && self.held.front().is_some_and(|held| held.post.is_earlier() && !lacks_end(held))
+        self.next.is_none() && self.held.front().is_some_and(|held| held.post.is_earlier())
     }
 
-    /// Whether a round that began at a time has asked for what the first post waits for: it or a later one was here by then.
-    pub(super) fn is_asked_for(&self, began: Instant) -> bool {
-        self.held.iter().any(|held| held.arrived <= began)
+    /// Whether the hole before the first post was known at a time: that post or a later one was here by then.
+    pub(super) fn was_waiting_at(&self, time: Instant) -> bool {
+        self.held.iter().any(|held| held.arrived <= time)
     }
 
-    /// Whether numbers are missing before the first post.
+    /// Whether numbers are missing before the first post. Any neighbour may have the last lines of a run that has crashed.
     pub(super) fn is_hole(&self, first: &Held) -> bool {
         first.missing() > 0 && (self.next.is_some() || first.is_missed)
-    }
-
-    /// Whether they would be missed.
-    pub(super) fn is_gap(&self, first: &Held) -> bool {
-        first.missing() > 0 && first.is_missed
-    }
-
-    /// Whether the first post has waited enough at a node that has nobody to ask.
-    pub(super) fn is_over_alone(&self, first: &Held, now: Instant) -> bool {
-        let patience = if self.is_gap(first) { limits::ORDER_PATIENCE_MOST } else { limits::ORDER_SETTLE };
-        !self.is_hole(first) || now >= self.waits_since + patience
+            || first.post.is_cut && first.is_missed
     }
 
     /// If neighbours are to be asked: from which time on, and whether that is for a gap.
     pub(super) fn question(&self, is_settled: bool, now: Instant) -> Option<(Timestamp, bool)> {
         let first = self.held.front().filter(|_| now >= self.waits_since + limits::ORDER_TICK)?;
-        let is_gap = self.is_gap(first);
+        let is_gap = first.is_gap();
         // An announcement can wait for the comparison with a new neighbour, which comes anyway.
         let is_urgent = is_gap
             || is_settled
@@ -324,13 +314,14 @@ impl Sequence {
     }
 
     fn review_first(&mut self, Stage { ledger, listening, .. }: &Stage<'_>) {
-        let Some(Held { post, place, .. }) = self.held.front() else { return };
+        let Some(Held { post, place, arrived, .. }) = self.held.front() else { return };
         let (first, expected) = (Sighting::first_of(post), self.expected(*place, ledger));
         // The ledger also counts the posts that wait, so it tells only of runs that this sequence does not follow.
         let run = ledger
             .get((self.key(), place.run))
             .filter(|_| !self.next.is_some_and(|next| next.shares_run(*place)));
-        let is_heard = listening.heard_from(&first, run, self.hears(place.run)).is_some();
+        let is_heard = listening.heard_from(&first, run, self.hears(place.run)).is_some()
+            || expected.is_some() && listening.had_caught_up(*arrived);
         let end = if post.is_cut { u32::MAX } else { post.place.number };
         let is_missed = is_heard || listening.unread_from(&first) < end;
         if let Some(held) = self.held.front_mut() {
@@ -363,7 +354,7 @@ impl Sequence {
             _ if first.expected.is_some() || self.is_former(first) => is_next,
             _ if first.place.run == 0 => is_settled,
             Some(next) => is_settled && (self.has_ended || next.number == 0) && is_next,
-            None => is_settled && (is_next || is_crowded && !self.is_gap(first)),
+            None => is_settled && (is_next || is_crowded && !first.is_gap()),
         }
     }
 

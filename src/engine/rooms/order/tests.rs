@@ -32,6 +32,8 @@ struct Test {
     is_alone: bool,
     /// The author is no neighbour.
     is_far: bool,
+    /// The two neighbours are known to be all members.
+    is_private: bool,
     /// When the latest round began.
     asked: Option<Instant>,
 }
@@ -46,6 +48,7 @@ impl Test {
             other,
             is_alone: false,
             is_far: false,
+            is_private: true,
             asked: None,
         }
     }
@@ -77,7 +80,8 @@ impl Test {
             self.now = self.now.max(due);
             let skipped = if self.is_alone { 2 } else { usize::from(self.is_far) };
             let peers = [self.author, self.other][skipped..].to_vec();
-            if self.order.poll(&Neighbours { peers, is_exchanging: false }, self.now).is_some() {
+            let holders = self.is_private.then(|| vec![self.author, self.other]);
+            if self.order.poll(&Neighbours { peers, is_exchanging: false, holders }, self.now).is_some() {
                 self.asked = Some(self.now);
             }
         }
@@ -117,7 +121,46 @@ fn what_overtakes_waits_and_nobody_is_asked_if_the_rest_follows_at_once() {
 }
 
 #[test]
-fn all_holes_are_given_up_when_the_author_does_not_have_them() {
+fn the_answer_of_the_author_gives_up_no_hole_and_each_hole_has_its_own_wait() {
+    let mut test = Test { is_private: false, ..Test::settled() };
+    test.say(START + 1, &[0, 3]);
+    test.answer(true);
+    test.wait(limits::ORDER_PATIENCE);
+    test.say(START + 1, &[5]);
+    test.answer(true);
+    assert_eq!(test.turns(), "0");
+    test.answer(true);
+    assert_eq!(test.turns(), "gap:2 3");
+}
+
+#[test]
+fn after_a_restart_a_hole_is_not_given_up_because_the_first_neighbour_lacks_it() {
+    let mut before = Test::settled();
+    before.say(START + 1, &[0]);
+    let mut test = Test { author: before.author, ..Test::new() };
+    test.order.ledger = before.order.ledger;
+    test.push(START + 1, 2, Body::text("2"), Origin::Earlier);
+    test.order.on_compared(Timestamp::END, test.now);
+    test.push(START + 1, 1, Body::text("1"), Origin::Earlier);
+    assert_eq!(test.turns(), "1 2");
+}
+
+#[test]
+fn the_tail_of_a_run_that_was_open_when_this_node_had_caught_up_is_waited_for() {
+    let (mut test, began) = (Test::new(), Timestamp::from_ms(START - 9));
+    test.push(START - 9, 0, Body::text("0"), Origin::Earlier);
+    test.order.on_compared(Timestamp::END, test.now);
+    test.order.listening.on_caught_up(test.now);
+    test.wait(limits::ORDER_SETTLE);
+    let end = Post::head(test.author, None, began, Place { run: began.bits(), number: 3 });
+    test.order.push(Post { is_goodbye: true, ..end }, false, test.now);
+    test.push(START - 9, 1, Body::text("1"), Origin::Earlier);
+    test.answer(true);
+    assert_eq!(test.turns(), "0 1 gap:1");
+}
+
+#[test]
+fn all_holes_are_given_up_when_no_member_has_them() {
     let mut test = Test::settled();
     test.say(START + 1, &[0, 3, 5]);
     test.answer(true);
@@ -182,7 +225,7 @@ fn lines_from_before_the_start_are_needed_if_a_reader_would_miss_them() {
     test.order.listening.add_reader(Outset::new(Start::Cursor(cursor), Present::default(), &|_| None));
     test.say(START - 9, &[2]);
     test.now += limits::ORDER_TICK;
-    let neighbours = Neighbours { peers: vec![test.author, test.other], is_exchanging: false };
+    let neighbours = Neighbours { peers: vec![test.author, test.other], is_exchanging: false, holders: None };
     assert_eq!(test.order.poll(&neighbours, test.now).map(|question| question.needed), Some(time.previous()));
     test.asked = Some(test.now);
     test.answer(false);

@@ -157,7 +157,8 @@ impl Rooms {
             return Ok(false);
         }
         self.post_endings(room, &post, &header.endings, cx);
-        Ok(self.post_recovered(room, post, entry, *lasted, cx))
+        let is_from_author = post.author == *peer;
+        Ok(self.post_recovered(room, post, entry, (*lasted, is_from_author), cx))
     }
 
     /// A neighbour has sent a message that this node cannot take now.
@@ -186,7 +187,7 @@ impl Rooms {
         room: &Room,
         mut post: Post,
         entry: Entry,
-        lasted: Steady,
+        (lasted, is_from_author): (Steady, bool),
         cx: &mut Context<'_>,
     ) -> bool {
         let Some(state) = self.joined.get(room) else { return false };
@@ -196,9 +197,9 @@ impl Rooms {
             post.place.run == 0 && post.time >= now.back(here) && self.replay.has(&post.author, post.time);
         let young = if post.is_of_series() { here } else { here.min(HISTORY_YOUNG) };
         let is_young = |later: Steady| post.said.age(self.steady() + later) <= young;
-        // A neighbour can give any age to a replay, so the author's time has to fit.
+        // Any neighbour but the author can give any age to a replay, so the author's time has to fit.
         if is_young(0) && self.is_only_late(&post, here, now)
-            || post.said.is_exact && is_young(lasted) && state.order.vouches_for(&post)
+            || post.said.is_exact && is_young(lasted) && (is_from_author || state.order.vouches_for(&post))
         {
             post.origin = Origin::Recovered;
         }

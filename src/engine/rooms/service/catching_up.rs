@@ -223,7 +223,7 @@ impl Rooms {
                 let is_cut = run.end == End::Unknown
                     && feed.cursor().position(run.id().0, run.id().1).is_some()
                     && feed.outset().is_some_and(|outset| run.turn > outset.turn);
-                feed.give_gap(&Post { is_cut, ..head }, end, self.clock.time(), queue);
+                feed.give_gap(&Post { is_cut, ..head }, false, end, self.clock.time(), queue);
             }
         }
         feed.on_end(queue);
@@ -237,6 +237,7 @@ impl Rooms {
             if let Some(head) = self.head_for(feed, run, order) {
                 feed.give_gap(
                     &Post { is_cut: run.end == End::Unknown, ..head },
+                    false,
                     start,
                     self.clock.time(),
                     queue,
@@ -278,9 +279,10 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
         return None;
     }
     let mut wants = Vec::new();
+    // The IDs of runs are in any order if their author's state and clock were rolled back, so the ages have to agree.
     for (_, run) in ledger
         .runs()
-        .filter(|run| run.turn > turns.end)
+        .filter(|run| run.turn > turns.end && (run.id().1 == own || run.said <= entry.said.at))
         .map(Run::id)
         .filter(|id| id.0 == author && id.1 <= own)
     {

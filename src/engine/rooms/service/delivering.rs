@@ -25,6 +25,7 @@ use crate::{
             },
             limits,
             order::{Neighbours, Question},
+            private::Access,
         },
     },
 };
@@ -92,7 +93,10 @@ impl Rooms {
             let has_more = exchanges.schedule.is_fetching(&room);
             if is_due {
                 let peers = state.topic.into_iter().flat_map(|topic| cx.mesh.subscribers(topic).copied());
-                let neighbours = Neighbours { peers: peers.collect(), is_exchanging };
+                let access = self.privacy.keys.get(&room).filter(|access| !access.has_keeper());
+                let mut holders = access.map(Access::listed);
+                holders.iter_mut().for_each(|holders| holders.retain(|peer| *peer != self.local));
+                let neighbours = Neighbours { peers: peers.collect(), is_exchanging, holders };
                 if let Some(question) = state.order.poll(&neighbours, now) {
                     self.ask(&room, question);
                 }

@@ -124,7 +124,15 @@ impl Rooms {
                 State::Behind(end) | State::Passed { gap_end: end } if end <= *first => continue,
                 State::Passed { .. } => "the history no longer had them; raise --keep-bytes",
                 _ if is_late || self.now >= lagging.active + limits::CONFIRM_PATIENCE => {
-                    "it stands still or is far behind, and fetches them later if a member still has them"
+                    // A member waits longer than this before it gives up the lines that this node has dropped.
+                    match self.reach(room).whole_since_ms > Some(lagging.from.ms()) {
+                        true if lagging.state != State::Stalled => {
+                            "it is far behind, and the history no longer has all recent lines; raise --keep-bytes"
+                        }
+                        _ => {
+                            "it stands still or is far behind, and fetches them later if a member still has them"
+                        }
+                    }
                 }
                 _ => return None,
             };

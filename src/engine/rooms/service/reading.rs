@@ -62,7 +62,7 @@ impl Rooms {
         has_last: bool,
         client: u32,
     ) -> Result<Answer, Refusal> {
-        let (room, is_behind) = (self.named(room)?, !matches!(start, Start::Now));
+        let (room, is_behind) = (self.named(room)?, !start.is_now());
         let was_visited = (is_behind || has_last) && self.want_history(&room);
         let outset = self.outset(&room, start).ok_or(Refusal::NoRoom)?;
         let (state, cursor) = (self.joined.get_mut(&room).ok_or(Refusal::NoRoom)?, outset.cursor.clone());
@@ -89,7 +89,7 @@ impl Rooms {
     pub(super) fn rejoin_readers(&mut self, room: &Room) {
         self.outlet.faces().clone().each_feed(room, &mut |feed| {
             let start = if feed.is_follower() { Start::Cursor(feed.cursor().clone()) } else { Start::Now };
-            if let Some(outset) = self.outset(room, start) {
+            if let Some(outset) = self.outset(room, start.with_late_if(feed.cursor().wants_late)) {
                 feed.rejoin(outset);
             }
         });
@@ -130,7 +130,10 @@ impl Rooms {
             state.has_caught_up = had_caught_up
                 || state.order.is_settled() && !schedule.has_work(room) && has_receiver()
                 || self.now >= state.joined + limits::ORDER_PATIENCE_MOST && !schedule.is_fetching(room);
-            caught_up.extend((state.has_caught_up && !had_caught_up).then(|| room.clone()));
+            if state.has_caught_up && !had_caught_up {
+                state.order.listening.on_caught_up(self.now);
+                caught_up.push(room.clone());
+            }
             let Some(until) = &mut state.pause else { continue };
             if schedule.is_fetching(room) {
                 *until = self.now + limits::ORDER_SETTLE;

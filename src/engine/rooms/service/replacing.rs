@@ -64,7 +64,7 @@ impl Rooms {
             }
         }
         if !was_here && (author == self.local || self.moderation.take(&author, 1, self.now)) {
-            self.post_recovered(room, post, entry, 0, cx);
+            self.post_recovered(room, post, entry, (0, false), cx);
         }
         Some(())
     }

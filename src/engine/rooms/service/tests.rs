@@ -18,6 +18,7 @@ mod holes;
 mod lasting;
 mod network;
 mod node;
+mod oracle;
 mod overtaking;
 mod pipe;
 mod presence;

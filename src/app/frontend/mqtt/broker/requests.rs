@@ -161,6 +161,7 @@ impl Broker {
             self.update_figures();
         }
         let session = &mut self.sessions[slot];
+        session.subscribed.get_or_insert(self.now);
         session.saved.on_filter(new.filter.as_str());
         let is_new = !session.subscriptions.set(new.filter.as_str(), Some(new.clone()));
         if is_new

@@ -5,7 +5,7 @@ use libp2p::PeerId;
 use super::*;
 use crate::{
     app::frontend::mqtt::{boot::BootTime, losses::Loss},
-    base::model::cursor::{Cursor, Position},
+    base::model::cursor::{Cursor, Step},
     engine::api::WholeEnvelope,
     net::transport::limits::CLOCK_FLOOR,
 };
@@ -36,10 +36,17 @@ fn restored_at(record: &[u8], began: BootTime, wall_ms: u64) -> Broker {
 }
 
 pub(super) fn arrive(broker: &mut Broker, message: &Message, age: Duration, is_earlier: bool) {
-    let position = Some(Position::default());
+    let position = Some(Step::default());
     let is_retained = message.content.data().is_some_and(|data| data.is_retained);
     let rank = if is_retained { message.time_ms } else { u64::MAX };
-    broker.on_envelope(&WholeEnvelope { message: message.clone(), rank, position, age, is_earlier });
+    broker.on_envelope(&WholeEnvelope {
+        message: message.clone(),
+        rank,
+        position,
+        age,
+        is_earlier,
+        is_outdated: false,
+    });
 }
 
 /// The CONNECT of MQTT 5 for a session of 60 s.
@@ -170,6 +177,36 @@ fn of_a_late_envelope_only_qos_0_that_is_not_retained_is_dropped() {
         assert_eq!(broker.losses.count(Loss::Stale), usize::from(first.is_empty()));
         assert_eq!(talk(broker, client, &[]), Ok([first, event.clone(), value.clone()].concat()));
     }
+}
+
+#[test]
+fn an_old_message_reaches_the_persistent_sessions_that_had_subscribed_and_is_a_loss_for_other_clients() {
+    let (broker, [message]) = (&mut broker(1), envelopes(QOS_1));
+    let waiting = &mut connect(broker, &[hello("a"), subscribe("t")]);
+    let clean = packet(0x10, &[&text("MQTT"), &[4, 2, 0, 0], &text("b")]);
+    let passing = &mut connect(broker, &[clean, subscribe("t")]);
+    broker.now = broker.now.after(Duration::from_secs(100));
+    let new = &mut connect(broker, &[hello("c"), subscribe("t")]);
+    arrive(broker, &message, Duration::from_secs(90), true);
+    let got = [waiting, passing, new].map(|client| talk(broker, client, &[]).unwrap());
+    assert_eq!((got, broker.losses.count(Loss::Late)), ([publish(QOS_1, "t", &[0]), vec![], vec![]], 1));
+}
+
+#[test]
+fn a_retained_value_whose_winner_has_had_its_turn_is_withheld() {
+    let (broker, [message, winner]) = (&mut broker(1), envelopes(RETAIN));
+    let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
+    arrive(broker, &winner, Duration::ZERO, false);
+    let (position, age) = (Some(Step::default()), Duration::ZERO);
+    broker.on_envelope(&WholeEnvelope {
+        message,
+        rank: 0,
+        position,
+        age,
+        is_earlier: false,
+        is_outdated: true,
+    });
+    assert_eq!(talk(broker, client, &[]), numbers(&[1]));
 }
 
 #[test]

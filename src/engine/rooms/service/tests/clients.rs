@@ -69,6 +69,7 @@ pub(super) struct Reader {
     cursor: String,
     answer_bytes: usize,
     is_from_now: bool,
+    pub(super) wants_late: bool,
 }
 
 impl Speaker {
@@ -149,7 +150,8 @@ impl Reader {
             true => Start::Since(super::network::EPOCH_MS - 1000),
             false => Start::Cursor(self.cursor.parse().expect("a cursor")),
         };
-        let answer = node.in_rooms(|rooms, _| rooms.follow(None, start, false, FOLLOWER));
+        let answer = node
+            .in_rooms(|rooms, _| rooms.follow(None, start.with_late_if(self.wants_late), false, FOLLOWER));
         let Ok(Answer::Following(_, cursor)) = answer else { panic!("it cannot follow: {answer:?}") };
         self.cursor = cursor.to_string();
         self.answer_bytes = self.cursor.len();
@@ -173,8 +175,8 @@ impl Reader {
                 Item::Missed(count) => self.log.push(Read::Missed(count)),
                 Item::Event(event) => match &*event {
                     Event::At(event, position) => {
-                        self.cursor.extend(position.map(|position| format!(" {position}")));
-                        self.note(event, position.is_some_and(|position| !position.is_late));
+                        self.cursor.extend(position.as_ref().map(|position| format!(" {position}")));
+                        self.note(event, position.as_ref().is_some_and(|position| !position.is_late));
                     }
                     event if self.cursor.is_empty() => self.note(event, true),
                     _ => {}

@@ -1,10 +1,11 @@
 //! Stories in which clocks are wrong and the power fails: no acknowledged line is lost untold, and the retained values agree.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use super::{
     clients::{Read, Reader, SUBJECTS, retained},
     network::{EPOCH_MS, Network, State, TICK, between, wall},
+    oracle,
 };
 use crate::{
     base::{features, files::TestDir, logs},
@@ -23,16 +24,23 @@ const RARE_SEEDS: [u64; 6] = [133, 266, 315, 550, 602, 932];
 struct Story {
     network: Network,
     notes: Vec<String>,
-    /// Machine and run of each power cut without a disk.
-    crashes: Vec<(usize, usize)>,
 }
 
 #[test]
 fn wrong_clocks_and_power_cuts_lose_nothing_untold_and_the_retained_values_agree() {
+    check_seeds(seeds(0..8).chain(RARE_SEEDS), false);
+}
+
+#[test]
+fn with_small_histories_too_a_late_reader_gets_each_line_that_its_node_has() {
+    check_seeds(seeds(0..8), true);
+}
+
+fn check_seeds(seeds: impl Iterator<Item = u64>, is_tight: bool) {
     let mut failures = Vec::new();
-    for seed in seeds(0..8).chain(RARE_SEEDS) {
-        let story = Story::play(seed);
-        if let Err(why) = story.check_lines().and_then(|()| story.check_values()) {
+    for seed in seeds {
+        let story = Story::play(seed, is_tight);
+        if let Err(why) = oracle::judge(&story.network).and_then(|()| story.check_values()) {
             failures.push(format!("seed {seed}: {why}\n  {}", story.notes.join("\n  ")));
         }
     }
@@ -61,15 +69,53 @@ fn live_lines_are_in_order_after_a_power_cut_and_a_start_in_the_future() {
     assert!(!follower.log.iter().any(|read| matches!(read, Read::Unordered { .. })), "{:?}", follower.log);
 }
 
+#[test]
+fn the_boots_of_an_author_whose_state_and_clock_are_rolled_back_are_read_in_their_order() {
+    fastrand::seed(1);
+    let mut network = Network::new(&[64 << 20; 2], &[[0, 1]], false);
+    for hours in [3, 5, 1, 4, 2] {
+        network.kill(0, false);
+        network.machines[0].error = -3600 * hours;
+        (network.machines[0].node.rooms.endings.saved, network.links[0].cuts) = (Vec::new(), 1);
+        network.start_without_clock(0);
+        network.machines[0].speaker.backlog.push_back(1);
+        network.run(SECOND);
+        network.links[0].cuts = 0;
+        network.run(QUIET);
+    }
+    let machine = &mut network.machines[1];
+    machine.follower = Reader::default();
+    machine.follower.follow(&mut machine.node);
+    network.run(SECOND);
+    assert_eq!(network.machines[1].follower.lines_of(0), [0, 1, 2, 3, 4]);
+}
+
+#[test]
+fn a_line_from_before_its_authors_clock_was_set_is_live_if_the_author_tells_its_age() {
+    fastrand::seed(1);
+    let mut network = Network::new(&[64 << 20; 2], &[[0, 1]], false);
+    network.kill(0, false);
+    (network.machines[0].error, network.links[0].cuts) = (-3600, 1);
+    network.start_without_clock(0);
+    network.machines[0].speaker.backlog.push_back(1);
+    network.run(10 * SECOND);
+    (network.machines[0].error, network.links[0].cuts) = (0, 0);
+    network.run(QUIET);
+    assert_eq!(network.machines[1].follower.log, [Read::Line { author: 0, index: 0, is_earlier: false }]);
+}
+
 impl Story {
-    fn play(seed: u64) -> Self {
+    /// `is_tight`: some histories hold only a few lines, and most followers want late lines.
+    fn play(seed: u64, is_tight: bool) -> Self {
         fastrand::seed(seed);
         let (count, is_chain) = (fastrand::usize(2..=4), fastrand::bool());
         let pairs = (0..count).flat_map(|one| (0..one).map(move |other| [other, one]));
         let links: Vec<_> = pairs.filter(|[one, other]| !is_chain || one + 1 == *other).collect();
         let is_private = features::PRIVATE.is_built && seed % 8 == 7;
-        let network = Network::new(&vec![64 << 20; count], &links, is_private);
-        let mut story = Story { network, notes: vec![format!("links {links:?}")], crashes: Vec::new() };
+        let budget = |_| if is_tight && fastrand::bool() { fastrand::usize(4000..12_000) } else { 64 << 20 };
+        let budgets: Vec<_> = (0..count).map(budget).collect();
+        let network = Network::new(&budgets, &links, is_private);
+        let mut story = Story { network, notes: vec![format!("links {links:?}, budgets {budgets:?}")] };
         for at in 0..count {
             let has_disk = fastrand::bool() && features::HISTORY.is_built;
             story.note(format!("{at} has a disk: {has_disk}"));
@@ -81,7 +127,8 @@ impl Story {
             machine.node.rooms.clock = PersistentClock::after(None, wall, now);
             machine.node.rooms.begin();
             (machine.disk, machine.has_clock_file) = (has_disk.then(TestDir::new), true);
-            (machine.follower, machine.speaker.retains) = (Reader::from_now(), true);
+            (machine.follower, machine.speaker.retains) = (Reader::from_now(), !is_tight);
+            machine.follower.wants_late = is_tight && fastrand::u8(..4) > 0;
             story.network.start(at);
         }
         story.network.run(between(SECOND, 20 * SECOND));
@@ -116,8 +163,6 @@ impl Story {
         if is_clean {
             self.network.say_goodbye(at);
             self.network.run(TICK * 10);
-        } else if self.network.machines[at].disk.is_none() {
-            self.crashes.push((at, self.network.machines[at].run));
         }
         self.network.kill(at, !is_clean);
         self.note(format!(
@@ -160,38 +205,6 @@ impl Story {
     fn note(&mut self, text: String) {
         logs::debug!("{text}");
         self.notes.push(format!("{:7.2} s  {text}", self.network.elapsed().as_secs_f64()));
-    }
-
-    /// Gaps add up to the lines that are missing, unless their author has lost power without a disk.
-    fn check_lines(&self) -> Result<(), String> {
-        for (at, reader) in self.network.machines.iter().map(|machine| &machine.follower).enumerate() {
-            for (author, machine) in self.network.machines.iter().enumerate() {
-                let (speaker, mut read) = (&machine.speaker, BTreeSet::new());
-                // A retained value that was written alone may be sent again.
-                let is_value = |index: &usize| speaker.values.contains_key(index);
-                if let Some(index) =
-                    reader.lines_of(author).into_iter().find(|index| !read.insert(*index) && !is_value(index))
-                {
-                    return Err(format!("the follower at {at} has line {index} of {author} twice"));
-                }
-                let count = |read: &Read| match *read {
-                    Read::Gap { peer, count } if peer == Some(machine.id) => Some(count),
-                    _ => None,
-                };
-                let gaps: Vec<usize> = reader.log.iter().filter_map(count).collect();
-                let is_cut = |index: &usize| {
-                    gaps.contains(&0) && self.crashes.contains(&(author, speaker.runs[*index]))
-                };
-                let lost: Vec<_> =
-                    (0..speaker.runs.len()).filter(|index| !read.contains(index) && !is_cut(index)).collect();
-                if !(lost.len()..=speaker.runs.len() - read.len()).contains(&gaps.iter().sum()) {
-                    return Err(format!(
-                        "the follower at {at} lacks {lost:?} of {author}, and has the gaps {gaps:?}"
-                    ));
-                }
-            }
-        }
-        Ok(())
     }
 
     /// All end with the same value, and no value that has survived was written after seeing that one.

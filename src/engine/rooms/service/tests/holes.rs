@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    clients::Read,
+    clients::{Read, Reader},
     network::{FAST, Network, held, offer, room},
 };
 use crate::{
@@ -72,6 +72,49 @@ fn every_hole_is_filled_if_only_every_second_line_has_come() {
     let some: Vec<_> = held(&network, 0).into_iter().step_by(2).collect();
     offer(&mut network, 1, &some);
     assert_whole(network, MISSED);
+}
+
+#[test]
+fn only_a_reader_that_wants_late_lines_gets_those_of_a_gap_also_after_a_restart() {
+    for wants_late in [false, true] {
+        let mut network = catching_up(1);
+        network.machines[1].follower.wants_late = wants_late;
+        restart_alone(&mut network);
+        network.run(limits::ORDER_PATIENCE_MOST);
+        restart_alone(&mut network);
+        (network.links[0].cuts, network.links[0].rate, network.machines[1].paces[0]) = (0, FAST, 1);
+        for _ in 0..100 {
+            network.run(SECOND / 5);
+            resume(&mut network);
+        }
+        let late = (1..=MISSED).map(|index| Read::Unordered { author: 0, index });
+        assert_eq!(
+            network.machines[1].follower.log[3..],
+            if wants_late { late.collect() } else { Vec::new() }
+        );
+    }
+}
+
+#[test]
+fn a_new_reader_is_told_of_the_crash_of_an_author_that_was_out_of_reach_since_before_it_began() {
+    fastrand::seed(1);
+    let mut network = Network::new(&[64 << 20; 3], &[[0, 1], [1, 2]], false);
+    network.machines[0].speaker.backlog.push_back(1);
+    network.run(10 * SECOND);
+    network.kill(2, false);
+    (network.links[0].cuts, network.machines[2].follower) = (1, Reader::from_now());
+    network.start(2);
+    network.run(20 * SECOND);
+    network.machines[0].speaker.backlog.push_back(1);
+    network.run(SECOND);
+    network.kill(0, true);
+    network.links[0].cuts = 0;
+    network.start(0);
+    network.run(60 * SECOND);
+    assert_eq!(
+        network.machines[2].follower.log,
+        [Read::Gap { peer: Some(network.machines[0].id), count: 0 }]
+    );
 }
 
 #[test]

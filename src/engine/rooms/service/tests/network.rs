@@ -61,6 +61,8 @@ pub(super) struct Machine {
     pub(super) state: State,
     /// Counts the starts.
     pub(super) run: usize,
+    /// The runs that have ended without a goodbye and without a disk, so that it cannot know how many lines they had.
+    pub(super) crashes: Vec<usize>,
     pub(super) speaker: Speaker,
     pub(super) follower: Reader,
     /// The plain reader of the current run.
@@ -195,6 +197,11 @@ impl Network {
         let machine = &mut self.machines[at];
         machine.state = State::Ended;
         machine.speaker.is_answered(machine.run);
+        if machine.disk.is_none()
+            && machine.node.rooms.joined.get(&room()).is_some_and(|state| !state.is_ending)
+        {
+            machine.crashes.push(machine.run);
+        }
         for connection in &mut self.connections {
             let link = &self.links[connection.link];
             let Some(end) = link.ends.iter().position(|other| *other == at) else { continue };
@@ -209,6 +216,15 @@ impl Network {
     pub(super) fn start(&mut self, at: usize) {
         self.boot(at);
         self.machines[at].join();
+    }
+
+    /// The same for a node that has lost the file of its clock.
+    pub(super) fn start_without_clock(&mut self, at: usize) {
+        self.boot(at);
+        let (elapsed, machine) = (self.elapsed(), &mut self.machines[at]);
+        machine.node.rooms.clock = PersistentClock::after(None, machine.wall(elapsed), self.now);
+        machine.node.rooms.begin();
+        machine.join();
     }
 
     fn boot(&mut self, at: usize) {
@@ -374,6 +390,7 @@ impl Machine {
             disk: None,
             state: State::Running,
             run: 0,
+            crashes: Vec::new(),
             speaker: Speaker::default(),
             follower: Reader::default(),
             listener: Reader::default(),

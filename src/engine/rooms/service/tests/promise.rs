@@ -3,18 +3,12 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use super::{
-    clients::{Read, Reader, lines_in},
-    network::{Network, room},
+    clients::{Read, Reader},
+    network::Network,
+    oracle::{self, Lines},
     story::{Setting, Story},
 };
 use crate::engine::rooms::tests::seeds;
-use crate::{
-    base::model::{Timestamp, post::Origin},
-    engine::rooms::service::privacy::recall_post,
-};
-
-/// Author and index.
-type Lines = BTreeSet<(usize, usize)>;
 
 #[test]
 fn with_a_large_budget_nothing_is_lost_doubled_or_out_of_order() {
@@ -49,6 +43,18 @@ fn a_private_room_with_a_small_budget_keeps_the_promise() {
     check_seeds(6..7, Setting { is_tight: true, is_private: true, ..Setting::default() });
 }
 
+/// In seed 3, the lines of a hole stay out of reach for longer than a node waits.
+#[cfg(feature = "private")]
+#[test]
+fn in_a_private_room_a_late_reader_gets_all_that_its_node_gets() {
+    check_seeds(3..4, Setting { is_private: true, wants_late: true, ..Setting::default() });
+}
+
+#[test]
+fn with_a_small_budget_and_kills_a_late_reader_gets_all_that_its_node_has() {
+    check_seeds(0..3, Setting { is_tight: true, has_late_tails: true, wants_late: true, is_private: false });
+}
+
 fn check_seeds(usual: Range<u64>, setting: Setting) {
     let mut failures = Vec::new();
     for seed in seeds(usual) {
@@ -61,6 +67,9 @@ fn check_seeds(usual: Range<u64>, setting: Setting) {
 }
 
 fn check(Story { network, spread, .. }: &Story, setting: Setting) -> Result<(), String> {
+    if setting.wants_late {
+        return oracle::judge(network);
+    }
     let is_whole = !setting.is_tight && !setting.has_late_tails;
     let survived = if is_whole { spread | &remembered(network) } else { Lines::new() };
     for (at, machine) in network.machines.iter().enumerate() {
@@ -91,15 +100,7 @@ fn check_once(reader: &Reader, author: usize) -> Result<(), String> {
 
 /// What has reached a member that is still there. It only adds to what the story demands: the last lines before a kill.
 fn remembered(network: &Network) -> Lines {
-    let mut lines = Lines::new();
-    for rooms in network.machines.iter().map(|machine| &machine.node.rooms) {
-        for entry in rooms.memory.history.entries(&room(), Timestamp::default()) {
-            let post =
-                recall_post(&rooms.privacy.keys, &room(), entry, Origin::Earlier).expect("a valid message");
-            lines.extend(post.message.iter().flat_map(|message| lines_in(message)));
-        }
-    }
-    lines
+    network.machines.iter().flat_map(oracle::remembered).collect()
 }
 
 fn told_missed(reader: &Reader) -> usize {

@@ -18,6 +18,8 @@ pub(super) struct Setting {
     pub(super) is_private: bool,
     /// Nodes end while others are out of reach. If only those have the tail of a run, it arrives after the next run has begun.
     pub(super) has_late_tails: bool,
+    /// The followers ask for the lines that arrive after their gap.
+    pub(super) wants_late: bool,
 }
 
 pub(super) struct Story {
@@ -42,7 +44,10 @@ enum Fault {
 }
 
 impl Story {
-    pub(super) fn play(seed: u64, Setting { is_tight, is_private, has_late_tails }: Setting) -> Self {
+    pub(super) fn play(
+        seed: u64,
+        Setting { is_tight, is_private, has_late_tails, wants_late }: Setting,
+    ) -> Self {
         fastrand::seed(seed);
         let (count, is_chain) = (fastrand::usize(3..=5), fastrand::bool());
         let pairs = (0..count).flat_map(|one| (0..one).map(move |other| [other, one]));
@@ -53,7 +58,12 @@ impl Story {
         let mut network = Network::new(&budgets, &links, is_private);
         // A small window lets few lines fill a stream.
         network.window >>= fastrand::u32(..4);
-        network.machines.iter_mut().for_each(|machine| machine.speaker.padding = padding);
+        for machine in &mut network.machines {
+            (machine.speaker.padding, machine.follower.wants_late) = (padding, wants_late);
+            if wants_late {
+                machine.follower.follow(&mut machine.node);
+            }
+        }
         let notes = vec![format!("links {links:?}, budgets {budgets:?}, padding {padding}")];
         let mut story = Story { network, notes, spread: BTreeSet::new(), rate: 0.05 + 0.4 * fastrand::f64() };
         story.talk(seconds(1, 5));

@@ -117,6 +117,8 @@ const SERVICE = [
 	[ form.Value, 'mqtt_key', _('MQTT key'), '', { depends: { mode: 'run' } } ],
 	[ form.Flag, 'mqtt_public', _('Public MQTT room'), _('Whoever knows its name reads and publishes.'),
 		{ depends: { mode: 'run' } } ],
+	[ form.Flag, 'mqtt_late', _('Late MQTT messages'), _('Persistent sessions also get messages that arrive out of order.'),
+		{ depends: { mode: 'run' } } ],
 	[ form.Value, 'keep', _('History'), _('For members that were away: a time, as 72h or 3d, forever or off.'),
 		{ placeholder: '72h' } ],
 	[ form.Value, 'keep_bytes', _('Memory of the history'), '', { placeholder: '4M' } ],

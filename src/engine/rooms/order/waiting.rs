@@ -1,0 +1,69 @@
+//! When a held post stops waiting for the lines before it. No other code gives up a hole. Pure.
+
+use std::time::Instant;
+
+use super::{
+    round::{Round, State},
+    sequence::{Held, Sequence},
+};
+use crate::{base::model::Timestamp, engine::rooms::limits};
+
+/// What has happened that may end a wait.
+#[derive(Clone, Copy)]
+pub(super) enum Occasion<'a> {
+    /// Only posts that follow their predecessors have their turns.
+    None,
+    /// This node has all that one neighbour has of the time before this one.
+    Compared(Timestamp),
+    /// A neighbour has sent all its lines up to this time, and has more. So many cannot wait for other neighbours.
+    Fetched(Timestamp),
+    /// This node has nobody to ask.
+    Alone,
+    Asked(&'a Round, State),
+    /// The post cannot be held: the memory is full, this node leaves the room, or this node has written a later line.
+    Forced,
+}
+
+impl Occasion<'_> {
+    /// Whether the first post of a sequence has waited enough.
+    pub(super) fn ends_wait(self, sequence: &Sequence, first: &Held, now: Instant) -> bool {
+        let (is_hole, waited) =
+            (sequence.is_hole(first), now.saturating_duration_since(sequence.waits_since));
+        match self {
+            Occasion::None => false,
+            Occasion::Forced => true,
+            _ if first.is_gap() => self.gives_up(sequence, now),
+            Occasion::Compared(until) => sequence.is_unknown() && !is_hole && first.post.time < until,
+            Occasion::Fetched(until) => sequence.has_fetched(until),
+            Occasion::Alone => !is_hole || waited >= limits::ORDER_SETTLE,
+            Occasion::Asked(round, state) => {
+                let is_answered = !round.is_early
+                    || round.has_answer_of(&sequence.author)
+                    || waited >= limits::ORDER_PATIENCE;
+                sequence.was_waiting_at(round.began)
+                    && (state.has_ended && is_answered || state.ends_beginnings && !is_hole)
+            }
+        }
+    }
+
+    /// Whether lines that a reader would miss are given up. The answer of their author is no reason for that, since another
+    /// member may keep more than the author does.
+    fn gives_up(self, sequence: &Sequence, now: Instant) -> bool {
+        let has_waited_longest = now >= sequence.waits_since + limits::ORDER_PATIENCE_MOST;
+        match self {
+            Occasion::Alone => has_waited_longest,
+            Occasion::Asked(round, state) if state.has_ended && sequence.was_waiting_at(round.began) => {
+                if state.has_all_answers {
+                    true
+                } else if round.has_hope_for(&sequence.author) {
+                    has_waited_longest
+                } else {
+                    // The first answers of a long round are out of date by its end, so the round has to begin after the wait.
+                    let seen = round.began.checked_sub(limits::ORDER_PATIENCE);
+                    seen.is_some_and(|seen| sequence.waits_since <= seen && sequence.was_waiting_at(seen))
+                }
+            }
+            _ => false,
+        }
+    }
+}
