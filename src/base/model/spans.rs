@@ -17,6 +17,8 @@ pub(crate) struct Spans {
     run: u64,
     /// In ascending order, with at least one number between two of them.
     ranges: Vec<Range<u32>>,
+    /// Below this number, the ranges may include lines that never arrived: see [`Self::close_holes`].
+    exact_from: u32,
 }
 
 impl Span {
@@ -45,6 +47,7 @@ impl Spans {
     pub(crate) fn set_run(&mut self, run: u64) {
         if std::mem::replace(&mut self.run, run) != run {
             self.ranges.clear();
+            self.exact_from = 0;
         }
     }
 
@@ -69,12 +72,37 @@ impl Spans {
         let surplus = self.ranges.len().saturating_sub(limits::WAITING_SPANS);
         let closed = given_up.saturating_sub(limits::SPANS).max(surplus);
         if closed > 0 {
+            self.doubt_below(self.ranges[closed].start);
             self.ranges[0].end = self.ranges[closed].end;
             self.ranges.drain(1..=closed);
         }
         if self.ranges.len() <= limits::SPANS {
             self.ranges.shrink_to(2 * limits::SPANS);
         }
+    }
+
+    pub(crate) fn exact_from(&self) -> u32 {
+        self.exact_from
+    }
+
+    /// Notes that holes may have been closed below a number.
+    pub(crate) fn doubt_below(&mut self, number: u32) {
+        self.exact_from = self.exact_from.max(number);
+    }
+
+    /// For ranges that came without [`Self::exact_from`]: if they fill the set, the first may include closed holes.
+    pub(crate) fn doubt_if_full(&mut self) {
+        if self.ranges.len() >= limits::SPANS {
+            self.doubt_below(self.ranges[0].end);
+        }
+    }
+
+    /// Leaves only the lines that have surely arrived.
+    pub(crate) fn remove_doubtful(&mut self) {
+        self.ranges.retain_mut(|range| {
+            range.start = range.start.max(self.exact_from);
+            range.start < range.end
+        });
     }
 
     fn unite(&mut self, span: Span) {

@@ -25,7 +25,7 @@ use super::{
 use crate::base::{
     model::{
         Timestamp,
-        cursor::Place,
+        cursor::{Author, Place},
         dating::{Dating, Steady, age, time_of},
         spans::{Span, Spans},
     },
@@ -62,8 +62,9 @@ pub(crate) fn decode_request(mut bytes: &[u8], ledger: &Ledger, now: Steady) -> 
     Some(Query::Changed { after, since: time_of(age, now) })
 }
 
-/// `end`: the checkpoint behind all runs, when they were looked up.
-pub(crate) fn encode_runs(found: &Found, end: Checkpoint, now: Steady) -> Vec<u8> {
+/// `end`: the checkpoint behind all runs, when they were looked up. `peer` gets the list, and takes the ranges of its own
+/// runs as receipts.
+pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Steady) -> Vec<u8> {
     let latest = found.next.and(found.runs.iter().map(|run| run.changed).max());
     let mut bytes = Vec::new();
     write_varints(&mut bytes, &[end.id, latest.unwrap_or(end.changes), latest.is_some().into()]);
@@ -72,6 +73,9 @@ pub(crate) fn encode_runs(found: &Found, end: Checkpoint, now: Steady) -> Vec<u8
         // All runs have to fit into one step.
         let mut had = run.had.clone();
         had.close_holes(u32::MAX);
+        if author == peer {
+            had.remove_doubtful();
+        }
         write_varints(&mut bytes, &[author, id, age(run.began, now), chat, data, had.iter().count() as u64]);
         had.iter().for_each(|span| write_varints(&mut bytes, &[span.first.number.into(), span.lines.into()]));
     }

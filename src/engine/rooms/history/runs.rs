@@ -16,7 +16,8 @@ use crate::base::model::{
 pub(crate) struct Run {
     pub(crate) author: PeerId,
     pub(crate) nick: Option<Nick>,
-    /// The lines that have arrived, whether the history still has them or not.
+    /// The lines that have arrived, whether the history still has them or not. Below [`Spans::exact_from`] it errs towards
+    /// more lines.
     pub(crate) had: Spans,
     /// What its chat and its other messages have taken of a budget.
     pub(crate) bytes: [u64; 2],
@@ -97,6 +98,7 @@ impl Run {
         (self.changed, self.turn) = (self.changed.max(other.changed), self.turn.max(other.turn));
         (self.next, self.time) = (self.next.max(other.next), self.time.max(other.time));
         self.end = self.end.max(other.end);
+        self.had.doubt_below(other.had.exact_from());
         other.had.iter().for_each(|span| self.had.cover(span, self.next));
     }
 }

@@ -64,6 +64,11 @@ impl Rooms {
         self.joined.get(room).filter(|state| !state.senders.contains(peer))?;
         let mut runs = numbers::decode_runs(runs, steady);
         runs.retain(|run| run.id.0 == own);
+        // A member of 0.4 lists closed holes even to their author.
+        for run in &mut runs {
+            run.had.doubt_if_full();
+            run.had.remove_doubtful();
+        }
         review(outbox, room, self.outlet.faces(), &|sent, _| {
             let span = Span { first: sent.place, lines: 1 };
             let is_listed = runs.iter().any(|run| run.id.1 == sent.place.run && run.had.missing(span) == 0);

@@ -8,6 +8,7 @@ use super::{Asker, Rooms};
 use crate::{
     base::model::{
         Room,
+        cursor::author_of,
         dating::{Dating, Steady, millis},
     },
     engine::{
@@ -82,7 +83,7 @@ impl Rooms {
         match need {
             Need::Runs(_) => {
                 supply.found = found.unwrap_or_default();
-                supply.bytes = numbers::encode_runs(&supply.found, end, supply.now);
+                supply.bytes = numbers::encode_runs(&supply.found, end, author_of(&peer), supply.now);
                 supply.found.runs = Vec::new();
             }
             Need::Wants(runs) => {

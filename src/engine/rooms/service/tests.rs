@@ -22,6 +22,8 @@ mod overtaking;
 mod pipe;
 mod presence;
 mod promise;
+#[cfg(all(feature = "history", feature = "terminal"))]
+mod receipts;
 #[cfg(all(feature = "history", feature = "private"))]
 mod revisions;
 mod skews;

@@ -49,6 +49,9 @@ struct Record {
     /// 0 open, 1 unknown, 2 known.
     #[prost(uint32, tag = "12")]
     end: u32,
+    /// The number from which on `had` is exact. 0.4 does not write it.
+    #[prost(uint32, optional, tag = "13")]
+    exact_from: Option<u32>,
 }
 
 impl Work<'_> {
@@ -201,6 +204,7 @@ fn encode(run: &Run) -> Record {
         time: time.bits(),
         turn,
         end: end as u32,
+        exact_from: Some(had.exact_from()),
     }
 }
 
@@ -219,6 +223,10 @@ fn decode(run: u64, record: &Record) -> Option<Run> {
     };
     for &[number, lines] in record.had.as_chunks().0 {
         decoded.had.cover(Span { first: Place { run, number }, lines }, next);
+    }
+    match record.exact_from {
+        Some(number) => decoded.had.doubt_below(number),
+        None => decoded.had.doubt_if_full(),
     }
     Some(decoded)
 }

@@ -15,7 +15,7 @@ fn spans(ranges: &[(u32, u32)]) -> Spans {
 /// A run as it comes out of the wire.
 fn offered(had: &[(u32, u32)], bytes: [u64; 2]) -> Vec<Offered> {
     let runs = vec![Run { had: spans(had), bytes, ..Run::new(libp2p::PeerId::random(), RUN, 0) }];
-    decode_runs(&encode_runs(&Found { runs, ..Found::default() }, Checkpoint::default(), 0), 0)
+    decode_runs(&encode_runs(&Found { runs, ..Found::default() }, Checkpoint::default(), 0, 0), 0)
 }
 
 fn ranges(wants: &[Want]) -> Vec<(u32, u32, bool)> {

@@ -238,7 +238,6 @@ impl Network {
     }
 
     /// The same, but its follower is not back yet.
-    #[cfg(feature = "history")]
     pub(super) fn start_unread(&mut self, at: usize) {
         self.boot(at);
         self.machines[at].node.in_rooms(|rooms, cx| rooms.join_room(room(), cx)).expect("a room");
