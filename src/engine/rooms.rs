@@ -5,7 +5,7 @@
 mod abridging;
 mod authors;
 pub(crate) mod clock;
-mod endings;
+pub(crate) mod endings;
 pub(crate) mod envelope;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;

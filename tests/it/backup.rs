@@ -59,6 +59,13 @@ fn tree(dir: &Dir, top: &str) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     all
 }
 
+/// What a restore makes of a backup of `ada`: its files, and the mark of the restore.
+fn restored_tree(dir: &Dir) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
+    let mut all = tree(dir, "ada");
+    all.insert("runs".into(), Some(b"warren runs 1\n\0\0\0\0\0".into()));
+    all
+}
+
 fn exists(dir: &Dir, name: &str) -> bool {
     Path::new(&dir.path(name)).exists()
 }
@@ -80,7 +87,7 @@ fn homes() -> Dir {
 #[test]
 fn all_files_pass_a_pipe_and_are_for_their_owner_alone() {
     let dir = homes();
-    let whole = tree(&dir, "ada");
+    let whole = restored_tree(&dir);
     for transient in ["runs", "peers.17.tmp", "commands-lock", "files/.warren-1-2.part"] {
         dir.file(&format!("ada/{transient}"), "x", 0o600);
     }
@@ -136,7 +143,7 @@ fn files_are_replaced_only_on_request_and_then_kept() {
     assert!(tree(&dir, "bob") == before);
     for folder in ["before-restore-1", "before-restore-2"] {
         assert!(done(&dir, "restore --state-dir bob --replace ada.backup").contains(folder));
-        assert!(tree(&dir, "bob") == tree(&dir, "ada") && tree(&dir, "bob/before-restore-1") == before);
+        assert!(tree(&dir, "bob") == restored_tree(&dir) && tree(&dir, "bob/before-restore-1") == before);
     }
     fs::create_dir_all(dir.path("new/files")).expect("made");
     refused(&dir, "restore --state-dir new ada.backup", "'new/files' exists");
@@ -184,7 +191,7 @@ fn no_link_leads_a_restore_out_of_its_directory() {
     refused(&dir, "restore --state-dir new --replace ada.backup", "cannot restore");
     fs::rename(dir.path("new/restore.part"), dir.path("new/files")).expect("moved");
     done(&dir, "restore --state-dir new --replace ada.backup");
-    assert!(tree(&dir, "bob") == before && tree(&dir, "new") == tree(&dir, "ada"));
+    assert!(tree(&dir, "bob") == before && tree(&dir, "new") == restored_tree(&dir));
 }
 
 #[test]
@@ -198,7 +205,7 @@ fn a_restore_under_way_keeps_out_nodes_and_other_restores() {
     refused(&dir, "run --listen /ip4/127.0.0.1/tcp/0 --no-discovery --no-mdns --no-portmap", "under way");
     restore.kill().and_then(|()| restore.wait()).expect("ends");
     done(&dir, "restore ada.backup");
-    assert!(tree(&dir, "state/warren") == tree(&dir, "ada"));
+    assert!(tree(&dir, "state/warren") == restored_tree(&dir));
 }
 
 #[test]
@@ -207,7 +214,7 @@ fn a_restore_that_dies_at_any_step_leaves_no_mixture_in_use() {
     let mut outcomes = Vec::new();
     for step in 1..100 {
         let dir = homes();
-        let (old, new) = (tree(&dir, "bob"), tree(&dir, "ada"));
+        let (old, new) = (tree(&dir, "bob"), restored_tree(&dir));
         let (line, mut strace) = ("restore --state-dir bob --replace ada.backup", Command::new("strace"));
         strace.args([
             "-e",

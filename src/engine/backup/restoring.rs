@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     base::{files, store},
-    engine::settings::Kept,
+    engine::{rooms::endings, settings::Kept},
 };
 
 pub(crate) struct Destination {
@@ -76,6 +76,7 @@ pub(crate) fn restore(input: &mut dyn BufRead, to: &Destination) -> Result<(Cont
         }
     }
     let contents = reader.finish()?;
+    state.write(names::RUNS, &endings::file_after_restore())?;
     for stage in history.iter().chain([&state]) {
         stage.check(to.may_replace)?;
         stage.sync()?;

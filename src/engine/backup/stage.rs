@@ -75,6 +75,12 @@ impl Stage {
         Ok(())
     }
 
+    /// Writes a file that is not from the backup.
+    pub(super) fn write(&self, name: &str, bytes: &[u8]) -> Result<()> {
+        let written = self.create(Path::new(name), Kind::File).and_then(|mut file| file.write_all(bytes));
+        written.map_err(|e| cannot("write", &self.path.join(name), e))
+    }
+
     /// Fails if something is in the way that the user has not given up, or if the stage has too many entries.
     pub(super) fn check(&self, may_replace: bool) -> Result<()> {
         match self.in_the_way()?.first() {

@@ -8,6 +8,9 @@
 //! ending          = run, lines, flags, age           varints; milliseconds for which the node has run since the first line
 //! ```
 //! The file is written at the first line of a run, and at its end.
+//!
+//! A restored node cannot know what it has said since its backup. It tells each room of an empty run that was cut, which members
+//! report as a gap of an unknown size.
 
 use std::path::Path;
 
@@ -18,7 +21,7 @@ use crate::base::{
     model::{
         Room, Timestamp,
         cursor::Place,
-        dating::{Dating, Steady, age, time_of},
+        dating::{Dating, Steady, age, millis, time_of},
         post::Post,
     },
     protobuf::{varints, write_varints},
@@ -35,6 +38,9 @@ const DATED: u64 = 2;
 const OPEN: u64 = 4;
 /// The history on disk has each of its lines that was acknowledged.
 const STORED: u64 = 8;
+
+/// Takes the place of the room in the entry that marks a restore. The entry's age is that of the restore.
+const RESTORED: u64 = 0;
 
 pub(super) struct Endings {
     pub(super) file: StateFile,
@@ -91,9 +97,28 @@ impl Endings {
         }
     }
 
+    /// This node joins a room, and its next run there will begin at `time` or later. After a restore, a cut run comes first.
+    pub(super) fn tell_of_restore(&mut self, room: &Room, time: Timestamp, now: Steady) {
+        let room = key_of(room);
+        if let Some(&Ending { room: RESTORED, began, .. }) = self.runs.first()
+            && now - began < millis(limits::RESTORE_NEWS)
+            && self.runs.iter().all(|other| other.room != room)
+        {
+            // Cursors use the ID just behind a cut run, so the next run must not have that one.
+            let run = time.previous().previous().bits();
+            self.add(Ending { room, run, lines: 0, flags: CUT, began }, now);
+        }
+    }
+
     /// A post is the first line of a run. `is_stored`: its lines are acknowledged only when they are on the disk.
     pub(super) fn begin(&mut self, room: &Room, post: &Post, is_stored: bool) {
-        let room = key_of(room);
+        let flags = OPEN + STORED * u64::from(is_stored) + DATED * u64::from(post.said.is_dated);
+        let began = post.said.at;
+        self.add(Ending { room: key_of(room), run: post.place.run, lines: 0, flags, began }, began);
+    }
+
+    fn add(&mut self, ending: Ending, now: Steady) {
+        let room = ending.room;
         if let Some(earliest) = self.runs.iter().position(|other| other.room == room)
             && self.runs.iter().filter(|other| other.room == room).count() > limits::ENDINGS
         {
@@ -101,9 +126,8 @@ impl Endings {
         } else if self.runs.len() >= limits::ENDINGS_ALL {
             self.runs.remove(0);
         }
-        let flags = OPEN + STORED * u64::from(is_stored) + DATED * u64::from(post.said.is_dated);
-        self.runs.push(Ending { room, run: post.place.run, lines: 0, flags, began: post.said.at });
-        self.save(post.said.at);
+        self.runs.push(ending);
+        self.save(now);
     }
 
     /// A run ends before a place.
@@ -167,6 +191,13 @@ pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
         }
     }
     goodbyes
+}
+
+/// The file `runs` of a node that is restored from a backup.
+pub(crate) fn file_after_restore() -> Vec<u8> {
+    let mut bytes = FIRST_LINE.to_vec();
+    write_varints(&mut bytes, &Ending { room: RESTORED, run: 0, lines: 0, flags: 0, began: 0 }.words(0));
+    bytes
 }
 
 fn key_of(room: &Room) -> u64 {

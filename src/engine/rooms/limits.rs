@@ -351,5 +351,9 @@ pub(crate) const ENDINGS: usize = 8;
 pub(crate) const ENDINGS_ALL: usize = 256;
 pub(crate) const ENDINGS_FILE_BYTES: u64 = 40 * ENDINGS_ALL as u64;
 
+/// For so much of its running time, a restored node tells each room that it joins of the restore. That leaves time to be invited
+/// again to rooms that the backup lacks. A room that it joins later is taken for a new one.
+pub(crate) const RESTORE_NEWS: Duration = Duration::from_secs(24 * 60 * 60);
+
 /// An envelope says how old its run is if its timestamp is wrong about that by more than this.
 pub(crate) const RUN_AGE_ERROR: Duration = Duration::from_secs(1);

@@ -62,6 +62,20 @@ fn a_node_from_an_old_backup_is_heard_and_catches_up() {
 }
 
 #[test]
+fn members_are_told_that_a_restore_may_have_lost_lines() {
+    let dir = Arc::new(Dir::new());
+    let mut bob = Node::start("bob", &[]);
+    done(&dir, "id --state-dir ada");
+    done(&dir, "backup --state-dir ada old");
+    done(&dir, "restore --replace --state-dir ada old");
+    // The news outlasts a start in another room, and one without a neighbour.
+    stop(Node::lasting(&dir, "ada", &["--room", "attic"]));
+    stop(Node::lasting(&dir, "ada", &[]));
+    let ada = Node::lasting(&dir, "ada", &["--bootstrap", &bob.addr]);
+    assert_eq!(bob.event_of("gap", &ada.peer).number("count"), 0.0);
+}
+
+#[test]
 #[ignore = "needs libfaketime"]
 fn a_restored_node_without_a_clock_is_not_taken_for_a_replay() {
     let (dir, library) = (Arc::new(Dir::new()), reboot::library());

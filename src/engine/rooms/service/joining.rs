@@ -78,6 +78,7 @@ impl Rooms {
         }
         let (ledger, own) = (&state.order.ledger, author_of(&self.local));
         self.endings.on_joined(&room, &|run| ledger.get((own, run)));
+        self.endings.tell_of_restore(&room, self.clock.now(), self.steady());
         neighbours.iter().for_each(|peer| state.note_role(*peer, cx.mesh));
         self.joined.insert(room.clone(), state);
         self.rejoin_readers(&room);
