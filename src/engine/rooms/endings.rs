@@ -83,6 +83,14 @@ impl Endings {
         }
     }
 
+    /// A history that `is_cut` no longer tells how many lines a crashed run had. Only this start sees that, so the file notes it.
+    pub(super) fn on_history_opened(&mut self, is_cut: bool, now: Steady) {
+        if is_cut {
+            self.runs.iter_mut().for_each(|ending| ending.flags &= !STORED);
+            self.save(now);
+        }
+    }
+
     /// This node joins a room, so a run that is open there has crashed. `stored`: what the disk has of a run.
     pub(super) fn on_joined<'a>(&mut self, room: &Room, stored: &dyn Fn(u64) -> Option<&'a Run>) {
         for ending in self.runs.iter_mut().filter(|ending| ending.room == key_of(room)) {

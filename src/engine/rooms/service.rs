@@ -171,7 +171,8 @@ impl Rooms {
         let clock = PersistentClock::from_settings(settings);
         let privacy = Privacy::new(settings, key, streams);
         let memory = Memory::new(settings, streams, &privacy, (clock.time(), now));
-        let endings = Endings::open(settings.runs_file.as_deref(), memory.steady.at(now));
+        let mut endings = Endings::open(settings.runs_file.as_deref(), memory.steady.at(now));
+        endings.on_history_opened(memory.is_cut(), memory.steady.at(now));
         let local = key.public().to_peer_id();
         Rooms {
             local,

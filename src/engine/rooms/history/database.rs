@@ -20,6 +20,7 @@ mod rows;
 mod runs;
 mod space;
 mod sql;
+mod wal;
 mod walk;
 mod windows;
 mod writing;
@@ -78,13 +79,14 @@ impl Database {
         // Reading comes first, so that nothing is written to a file in which it finds damage.
         let mut opened = database.read(|work| work.opened())?;
         database.file.is_sound = true;
+        let is_cut = database.file.check_wal().map_err(|failure| failure.explain(&path))?;
         if database.import(dir, now, describe)? {
             opened.rooms.clear();
             opened = database.read(|work| work.opened())?;
         }
         // On a full disk the history can still be read, and a later commit stores the options.
         let _ = database.commit(opened.steady);
-        Ok((database, opened))
+        Ok((database, Opened { is_cut, ..opened }))
     }
 
     fn load(path: &Path, keep: DiskKeep) -> Result<Self> {

@@ -54,6 +54,8 @@ pub(crate) struct Opened {
     pub(crate) age: Duration,
     pub(crate) bytes: u64,
     pub(crate) rooms: Vec<StoredRoom>,
+    /// Damage has cut off the latest commits, which may have been acknowledged.
+    pub(crate) is_cut: bool,
 }
 
 #[derive(Debug)]

@@ -195,6 +195,11 @@ impl Memory {
         self.store_mut().filter(|store| !store.archive.keep.is_lazy)
     }
 
+    /// Whether this start has found that the disk has lost its latest commits.
+    pub(super) fn is_cut(&self) -> bool {
+        self.store().is_some_and(|store| store.is_cut)
+    }
+
     /// Whether the disk is so far behind that the node takes no more messages.
     pub(super) fn is_behind(&self) -> bool {
         self.store().is_some_and(|store| store.archive.is_behind())

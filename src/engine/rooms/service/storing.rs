@@ -40,6 +40,8 @@ pub(super) struct Store {
     pub(super) archive: Archive<(Room, Query, Asker), Waiter>,
     /// What the database may take. `None`: it could not be opened.
     pub(super) bytes: Option<u64>,
+    /// See [`Opened::is_cut`].
+    pub(super) is_cut: bool,
     /// The ledgers of the rooms that the disk has, and that this node is not in.
     parked: FlatMap<Room, Ledger>,
     /// Of the rooms that it has not been in since its start: the messages without a turn, and those with large values.
@@ -87,6 +89,7 @@ impl Store {
         let mut store = Store {
             archive: Archive::new(dir, settings.disk, database, &opened, now),
             bytes: Some(opened.bytes).filter(|bytes| *bytes > 0),
+            is_cut: opened.is_cut,
             parked: FlatMap::default(),
             unopened: FlatMap::default(),
             restored: Vec::new(),

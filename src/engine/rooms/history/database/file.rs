@@ -24,8 +24,10 @@ use super::{
     failure::{Failure, Result},
     limits,
     sql::Sql,
+    wal,
 };
 use crate::base::{
+    faults::{Kind, faults},
     files::{self, durable},
     memory, store,
 };
@@ -135,6 +137,25 @@ impl File {
         sql.batch(&format!(
             "BEGIN; PRAGMA application_id={APPLICATION}; PRAGMA user_version={VERSION}; {schema} COMMIT"
         ))
+    }
+
+    /// Returns whether the log has commits that SQLite could not reach. To be called before the first write overwrites them.
+    pub(super) fn check_wal(&self) -> Result<bool> {
+        let path = wal_of(&self.path);
+        let lost = wal::lost_commits(&files::open(&path)?);
+        // A power cut can tear the last commit on a sound disk, too.
+        if lost > 1 {
+            let name = path.display();
+            let message = format!(
+                "'{name}' was damaged, and the history has lost its latest messages, unless a member has them; check the disk"
+            );
+            faults!(Kind::Damaged).occur(&name, message);
+        }
+        if lost > 0 {
+            // The log begins anew, so that no later start finds the same commits.
+            self.checkpoint(true);
+        }
+        Ok(lost > 0)
     }
 
     /// Keeps the write-ahead log within so many bytes, if no transaction has more than three quarters of them.

@@ -56,7 +56,7 @@ impl Work<'_> {
             });
         }
         let steady = self.books.head.steady.saturating_add(1);
-        Ok(Opened { steady, age: self.books.age(), bytes: self.books.bytes(), rooms })
+        Ok(Opened { steady, age: self.books.age(), bytes: self.books.bytes(), rooms, is_cut: false })
     }
 
     pub(super) fn query(&mut self, room: &Room, query: &Query) -> Result<Found> {

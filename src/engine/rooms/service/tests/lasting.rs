@@ -11,7 +11,7 @@ use crate::{base::files::TestDir, net::gossip::limits::DEAD_LINK};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A sensor, member 0, has said two lines to a collector, and then its line is cut. Memory holds some 30 lines.
-fn apart(has_disks: bool) -> Network {
+pub(super) fn apart(has_disks: bool) -> Network {
     fastrand::seed(1);
     let mut network = Network::new(&[64 << 10; 2], &[[0, 1]], false);
     network.machines[0].speaker.padding = 2000;
@@ -26,7 +26,7 @@ fn apart(has_disks: bool) -> Network {
     network
 }
 
-fn say(network: &mut Network, lines: usize) {
+pub(super) fn say(network: &mut Network, lines: usize) {
     network.machines[0].speaker.backlog.extend(std::iter::repeat_n(1, lines));
     while network.machines[0].speaker.is_busy() {
         network.tick();
@@ -34,7 +34,7 @@ fn say(network: &mut Network, lines: usize) {
     network.run(SECOND / 2);
 }
 
-fn restart(network: &mut Network, at: usize, is_clean: bool) {
+pub(super) fn restart(network: &mut Network, at: usize, is_clean: bool) {
     if is_clean {
         network.say_goodbye(at);
         network.run(10 * TICK);
@@ -44,7 +44,7 @@ fn restart(network: &mut Network, at: usize, is_clean: bool) {
 }
 
 /// What the collector's follower has when the line is back: the indices of the lines, and the sizes of the gaps.
-fn reunite(network: &mut Network) -> (Vec<usize>, Vec<usize>) {
+pub(super) fn reunite(network: &mut Network) -> (Vec<usize>, Vec<usize>) {
     network.links[0].cuts = 0;
     network.run(40 * SECOND);
     let follower = &network.machines[1].follower;

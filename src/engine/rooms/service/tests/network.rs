@@ -228,6 +228,7 @@ impl Network {
             &former.rooms.endings.saved,
             rooms.steady(),
         );
+        rooms.endings.on_history_opened(rooms.memory.is_cut(), rooms.steady());
         former.sockets.iter().for_each(|socket| former.rooms.privacy.keys.on_disconnected(&socket.peer));
         former.rooms.privacy.keys.on_left(&room());
         std::mem::swap(&mut rooms.privacy.keys, &mut former.rooms.privacy.keys);

@@ -103,5 +103,36 @@ fn a_log_that_is_cut_anywhere_gives_the_commits_before_the_cut() {
         fs::write(copy.0.join("history.db"), &main).expect("it writes");
         fs::write(copy.0.join("history.db-wal"), &wal[..cut]).expect("it writes");
         assert_eq!(open(&copy).0.numbers().len(), ends.partition_point(|end| *end <= cut));
+        assert_eq!(fault_kinds(), []);
     }
+}
+
+#[test]
+fn damage_before_the_last_commit_of_the_log_is_reported_once() {
+    let dir = TestDir::new();
+    let mut database = open(&dir).0;
+    (0..9).for_each(|number| database.put(&den(), with_run(0, line(0, number, 100))));
+    let crashed = |dir: &TestDir, flipped: std::ops::Range<usize>| {
+        let (copy, [(_, main), (_, mut wal)]) =
+            (TestDir::new(), contents(dir).try_into().expect("two files"));
+        wal[flipped].iter_mut().for_each(|byte| *byte ^= 1);
+        fs::write(copy.0.join("history.db"), main).expect("it writes");
+        fs::write(copy.0.join("history.db-wal"), wal).expect("it writes");
+        (open(&copy).0, copy)
+    };
+    let (frame, end) = (32 + 20 * (24 + 4096), database.file.wal_bytes() as usize);
+    // Each word of the log's header and of a frame's header, a page, and whole sectors.
+    let words = (0..32).chain(frame..frame + 28).step_by(4).map(|at| at + 3..at + 4);
+    for flipped in words.chain([0..512, frame..frame + 8192]) {
+        let (mut database, copy) = crashed(&dir, flipped.clone());
+        assert!(database.numbers().len() < 9 && fault_kinds() == [Kind::Damaged], "{flipped:?}");
+        database.put(&den(), with_run(1, line(1, 0, 100)));
+        crashed(&copy, 0..0);
+        assert_eq!(fault_kinds(), [], "{flipped:?}");
+    }
+    // A power cut can tear the last commit, and a log that has begun anew ends with outdated frames.
+    assert_eq!((crashed(&dir, end - 5000..end - 4999).0.numbers().len(), fault_kinds()), (8, vec![]));
+    database.file.checkpoint(false);
+    database.put(&den(), with_run(0, line(0, 9, 100)));
+    assert_eq!((crashed(&dir, 0..0).0.numbers().len(), fault_kinds()), (10, vec![]));
 }

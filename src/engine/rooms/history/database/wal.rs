@@ -1,0 +1,68 @@
+//! Finds the commits that damage has cut off from the write-ahead log. SQLite takes the first bad frame for the end of the log,
+//! and reports nothing. <https://sqlite.org/fileformat2.html> describes the file; its numbers are big-endian, of 4 bytes each.
+//!
+//! ```text
+//! header = magic, version, page size, sequence, salt (2), checksum (2)
+//! frame  = page number, not 0 if it ends a commit, salt (2), checksum (2), page
+//! ```
+//! Each checksum goes on from the one before. The salt changes when the log begins anew, and outdated frames keep the old one.
+
+use std::{fs::File, os::unix::fs::FileExt};
+
+use super::limits;
+
+const HEADER_BYTES: usize = 32;
+const FRAME_HEADER_BYTES: usize = 24;
+
+/// The magic numbers of logs whose checksums read the data as little-endian and as big-endian.
+const MAGIC: [u32; 2] = [0x377f_0682, 0x377f_0683];
+
+/// Counts the commits that end behind the first damage.
+pub(super) fn lost_commits(wal: &File) -> usize {
+    // A damaged header does not tell the size of a page. With the wrong size, no commit is found.
+    [limits::PAGE_BYTES, limits::SMALL_PAGE_BYTES].into_iter().map(|page| scan(wal, page as usize)).sum()
+}
+
+fn scan(wal: &File, page_bytes: usize) -> usize {
+    let (mut header, mut frame) = ([0; HEADER_BYTES], vec![0; FRAME_HEADER_BYTES + page_bytes]);
+    if wal.read_exact_at(&mut header, 0).is_err() {
+        return 0;
+    }
+    let ([magic, _], [named_bytes, _]) = (pair(&header), pair(&header[8..]));
+    let mut previous = pair(&header[24..]);
+    let has_header = MAGIC.contains(&magic) && checksum([0; 2], &header[..24], magic == MAGIC[1]) == previous;
+    if has_header && named_bytes as usize != page_bytes {
+        return 0;
+    }
+    let is_big = if has_header { magic == MAGIC[1] } else { cfg!(target_endian = "big") };
+    let (mut offset, mut is_whole, mut lost) = (HEADER_BYTES as u64, has_header, 0);
+    while wal.read_exact_at(&mut frame, offset).is_ok() {
+        let (has_salt, stored) = (frame[8..16] == header[16..24], pair(&frame[16..]));
+        let follows = || {
+            checksum(checksum(previous, &frame[..8], is_big), &frame[FRAME_HEADER_BYTES..], is_big) == stored
+        };
+        if is_whole {
+            is_whole = has_salt && follows();
+        } else if pair(&frame)[1] != 0 {
+            // Without a header the salt is unknown, so any sound commit counts.
+            lost += usize::from(if has_header { has_salt } else { follows() });
+        }
+        (previous, offset) = (stored, offset + frame.len() as u64);
+    }
+    lost
+}
+
+fn checksum([mut first, mut second]: [u32; 2], bytes: &[u8], is_big_endian: bool) -> [u32; 2] {
+    for words in bytes.chunks_exact(8) {
+        let [one, other] = if is_big_endian { pair(words) } else { pair(words).map(u32::swap_bytes) };
+        first = first.wrapping_add(one).wrapping_add(second);
+        second = second.wrapping_add(other).wrapping_add(first);
+    }
+    [first, second]
+}
+
+/// The first two numbers of some bytes.
+fn pair(bytes: &[u8]) -> [u32; 2] {
+    let both = bytes.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
+    [(both >> 32) as u32, both as u32]
+}
