@@ -6,6 +6,7 @@ pub(crate) mod database;
 pub(crate) mod disk;
 mod entry;
 pub(crate) mod exchange;
+mod floors;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 pub(crate) mod inquiry;

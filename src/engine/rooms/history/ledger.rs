@@ -9,19 +9,25 @@ mod stored;
 use libp2p::PeerId;
 
 use super::{
-    Entry, limits,
+    Entry,
+    floors::Floors,
+    limits,
     query::Found,
     runs::{End, Run, RunId},
 };
-use crate::base::{
-    flat::FlatMap,
-    model::{
-        Timestamp,
-        cursor::{Author, Place, author_of},
-        dating::Steady,
-        post::{Post, Turn},
-        spans::Span,
+use crate::{
+    base::{
+        features,
+        flat::FlatMap,
+        model::{
+            Timestamp,
+            cursor::{Author, Place, author_of},
+            dating::{Steady, millis},
+            post::{Post, Turn},
+            spans::Span,
+        },
     },
+    engine::rooms::limits::SPREADING,
 };
 
 #[derive(Debug, Default)]
@@ -44,6 +50,8 @@ pub(crate) struct Ledger {
     pub(crate) late_turn: u64,
     /// The latest turn of a run that is no longer in memory.
     pub(crate) forgotten_turn: u64,
+    /// What remains of the runs that the disk has forgotten, too.
+    pub(crate) floors: Floors,
     /// How many runs were left by the latest [`Self::prune`].
     pruned: usize,
     /// The node leaves the room. What has its turn now has it again when the node is back.
@@ -88,6 +96,21 @@ impl Ledger {
     /// Whether the line at a place has arrived.
     pub(crate) fn has(&self, author: Author, first: Place) -> bool {
         self.get((author, first.run)).is_some_and(|run| run.had.missing(Span { first, lines: 1 }) == 0)
+    }
+
+    /// A line that was said before the returned time may have been here, in a run that the disk has forgotten. If such a run has
+    /// gone on since, its new record tells nothing of the lines before its first.
+    pub(crate) fn floor(&self, id: RunId, number: u32) -> Steady {
+        let first = || self.get(id)?.had.iter().next();
+        match self.floors.until(id) {
+            Some(said)
+                if features::HISTORY.is_built && first().is_none_or(|span| number < span.first.number) =>
+            {
+                // A neighbour may have got the line a moment later than this node.
+                said.saturating_add(millis(SPREADING))
+            }
+            _ => Steady::MIN,
+        }
     }
 
     /// A message with numbers has arrived.

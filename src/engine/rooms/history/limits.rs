@@ -229,6 +229,9 @@ pub(crate) const QUERY_RUNS: usize = 256;
 /// Runs of a room that stay in memory although none of their messages does, at 300 bytes each.
 pub(crate) const RUNS: usize = 2 * QUERY_RUNS;
 
+/// Authors of a room that have a floor of their own. Each commit writes the room's floors, and so many take up to 2 KiB.
+pub(crate) const FLOORS: usize = 64;
+
 /// Bytes that each further run takes of `--keep-bytes`.
 pub(crate) const RUN_BYTES: usize = 300;
 

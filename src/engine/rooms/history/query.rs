@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use super::{
     Entry,
+    floors::Floors,
     runs::{Run, RunId},
     window::Window,
 };
@@ -45,6 +46,8 @@ pub(crate) struct Want {
 pub(crate) struct Found {
     pub(crate) entries: Vec<Entry>,
     pub(crate) runs: Vec<Run>,
+    /// For [`Query::Runs`]: what remains of the runs that are no longer known.
+    pub(crate) floors: Floors,
     /// `Some`: the answer ends early. It is the timestamp of the next entry, or 0 behind runs.
     pub(crate) next: Option<Timestamp>,
     /// Entries of a window were left out, since they do not fit its terms.

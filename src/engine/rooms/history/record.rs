@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::{Entry, runs::Run};
+use super::{Entry, floors::Floors, runs::Run};
 use crate::base::model::{
     MessageId, Nick, Reach, Room, Timestamp, cursor::Author, dating::Steady, post::Origin,
 };
@@ -70,6 +70,7 @@ pub(crate) struct StoredRoom {
     pub(crate) reach: Reach,
     /// Those that have changed last: [`RUNS`](super::limits::RUNS) at most.
     pub(crate) runs: Vec<Run>,
+    pub(crate) floors: Floors,
     pub(crate) retained: Vec<Entry>,
     /// The messages that have had no turn, by their timestamps.
     pub(crate) waiting: Vec<Entry>,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::{Context, Rooms, recovering::Received};
+use super::{Context, Rooms, recovering::Received, storing::report_floor};
 use crate::{
     base::{
         features, logs,
@@ -149,7 +149,7 @@ impl Rooms {
             self.steady(),
         );
         let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
-        if is_last_only {
+        if is_last_only || self.is_below_floor(room, &entry) {
             return Ok(!is_ignored && self.accept_last(room, post, entry, cx));
         }
         if is_ignored {
@@ -158,6 +158,19 @@ impl Rooms {
         }
         self.post_endings(room, &post, &header.endings, cx);
         Ok(self.post_recovered(room, post, entry, *lasted, cx))
+    }
+
+    /// Whether a line may have been here in a run that the disk has forgotten. Neighbours send such lines if they compare by
+    /// time, or have not counted the time for which they were off.
+    fn is_below_floor(&self, room: &Room, entry: &Entry) -> bool {
+        let floor =
+            self.joined.get(room).map(|state| state.order.ledger.floor(entry.run(), entry.place.number));
+        let is_below = entry.place.run != 0 && Some(entry.said.at) < floor;
+        // A retained value is still taken if it wins.
+        if is_below && entry.subject == 0 {
+            report_floor(room);
+        }
+        is_below
     }
 
     /// A neighbour has sent a message that this node cannot take now.

@@ -35,6 +35,7 @@ impl Rooms {
         }
         if let (Query::Runs(_), Some(found), Some(state)) = (query, &found, self.joined.get_mut(room)) {
             found.runs.iter().for_each(|run| state.order.ledger.merge(run.clone()));
+            state.order.ledger.floors.clone_from(&found.floors);
         }
         let mut found = match found {
             Some(found) if store.archive.has_failed() => self.add_unstored(room, query, found, store),

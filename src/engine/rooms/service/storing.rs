@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     base::{
+        faults::{Kind, faults},
         flat::FlatMap,
         model::{Keep, Room, Timestamp, cursor::author_of, dating::Steady, post::Origin, spans::Spans},
     },
@@ -109,9 +110,9 @@ impl Store {
                     history.retain(&room, entry);
                 }
             }
-            store
-                .parked
-                .insert(room.clone(), Ledger::restore(Counts { turns, changes }, &stored.state, stored.runs));
+            let mut ledger = Ledger::restore(Counts { turns, changes }, &stored.state, stored.runs);
+            ledger.floors = stored.floors;
+            store.parked.insert(room.clone(), ledger);
             store.unopened.insert(room.clone(), [stored.waiting, stored.large]);
             store.conversations.extend(stored.keeps_conversation.then_some(room));
         }
@@ -334,6 +335,14 @@ impl Rooms {
             self.accept_version(room, data, cx);
         }
     }
+}
+
+/// Tells the user that lines below a [floor](Ledger::floor) are left out, since some of them may never have been here.
+pub(super) fn report_floor(room: &Room) {
+    let message = format!(
+        "old messages of '{room}' are left out, since the history no longer knows whether it has had them; if it is full, raise --keep-disk"
+    );
+    faults!(Kind::OverBudget).occur(room, message);
 }
 
 /// Without a database, as on a disk that is full or read-only, memory takes the files of 0.2 and 0.3.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::{Asker, Rooms};
+use super::{Asker, Rooms, storing::report_floor};
 use crate::{
     base::model::{
         Room,
@@ -126,7 +126,7 @@ impl Rooms {
     fn wants(&self, room: &Room, peer: &PeerId, runs: &[u8]) -> Option<Vec<u8>> {
         let (order, now) = (&self.joined.get(room)?.order, self.steady());
         let horizon = self.horizon(room, order);
-        let wants = numbers::wants(&numbers::decode_runs(runs, now), self.budget(room), &|run| {
+        let mut wants = numbers::wants(&numbers::decode_runs(runs, now), self.budget(room), &|run| {
             let said = Dating { at: run.began, is_exact: true, is_dated: false };
             // What the ledger has forgotten must not come twice.
             let forgotten = Some(order.listening.forgotten).filter(|forgotten| run.began <= *forgotten);
@@ -135,6 +135,13 @@ impl Rooms {
             let needed = order.needed(&Sighting::first(run.id.0, run.id.1, said));
             Interest { had: order.ledger.get(run.id).map(|run| &run.had), needed, since }
         });
+        for want in &mut wants {
+            let floor = order.ledger.floor(want.run, want.numbers.start);
+            if floor > want.since {
+                want.since = floor;
+                report_floor(room);
+            }
+        }
         Some(numbers::encode_wants(&wants, order.ledger.checkpoint(peer).unwrap_or_default().after, now))
     }
 

@@ -8,10 +8,13 @@ use super::{
     rows::{KINDS, RoomId, ShareId, seal, unseal},
     sql::Sql,
 };
-use crate::base::{
-    limits::HISTORY_AGE,
-    logs,
-    model::{DiskKeep, Reach, Room, dating::Steady},
+use crate::{
+    base::{
+        limits::HISTORY_AGE,
+        logs,
+        model::{DiskKeep, Reach, Room, dating::Steady},
+    },
+    engine::rooms::history::floors::Floors,
 };
 
 #[derive(Default)]
@@ -93,6 +96,9 @@ pub(super) struct Tally {
     /// A bit for each kind of message that it has had. Most rooms have one or two, and no query seeks the others.
     #[prost(uint32, tag = "15")]
     pub(super) kinds: u32,
+    /// What remains of the runs that were pruned.
+    #[prost(message, required, tag = "16")]
+    pub(super) floors: Floors,
 }
 
 /// The messages of one class of one author.

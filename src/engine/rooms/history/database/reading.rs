@@ -50,6 +50,7 @@ impl Work<'_> {
                 keeps_conversation: tally.keeps_conversation,
                 reach: tally.reach(),
                 runs: self.latest_runs(id)?,
+                floors: tally.floors.clone(),
                 retained,
                 waiting: read(WAITING, limits::OPENED_ENTRIES, limits::ANSWER_BYTES)?,
                 large,
@@ -66,7 +67,8 @@ impl Work<'_> {
             Query::Page { before, is_chat } => self.page(room, *before, *is_chat),
             Query::Changed { after, since } => self.changed_runs(room, *after, *since),
             Query::Runs(ids) => {
-                Ok(Found { runs: self.runs(room, &mut ids.iter().copied())?, ..Found::default() })
+                let floors = self.books.tally(room).floors.clone();
+                Ok(Found { runs: self.runs(room, &mut ids.iter().copied())?, floors, ..Found::default() })
             }
             Query::Lines { wants, after, most } => self.lines(room, wants, *after, *most),
             Query::Window { window, most, is_rest } => self.window(room, window, *most, *is_rest),

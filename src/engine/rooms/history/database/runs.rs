@@ -154,14 +154,21 @@ impl Work<'_> {
     pub(super) fn prune_runs(&mut self, before: Steady) -> Result<bool> {
         let surplus = self.books.head.empty_runs.saturating_sub(self.space.ceiling / limits::EMPTY_RUN_BYTES);
         let (before, most) = if surplus > 0 { (Steady::MAX, surplus) } else { (before, u64::MAX) };
-        let text = "SELECT room, author, run FROM runs INDEXED BY emptied WHERE emptied < ? ORDER BY emptied";
+        let text =
+            "SELECT room, author, run, said FROM runs INDEXED BY emptied WHERE emptied < ? ORDER BY emptied";
         let runs = self.sql.numbers(text, &[&before], most.min(self.space.step_rows() as u64) as usize)?;
-        runs.iter().try_for_each(|run| self.remove_run_if_empty(*run))?;
+        for &[room, author, run, said] in &runs {
+            if self.remove_run_if_empty([room, author, run])? {
+                self.books.edit(room).floors.raise((author as u64, run as u64), said);
+            }
+        }
         Ok(!runs.is_empty())
     }
 
-    pub(super) fn remove_run_if_empty(&mut self, [room, author, run]: [i64; 3]) -> Result<()> {
-        if self.note_emptiness([room, author, run])? {
+    /// Returns whether the run was empty.
+    pub(super) fn remove_run_if_empty(&mut self, [room, author, run]: [i64; 3]) -> Result<bool> {
+        let is_empty = self.note_emptiness([room, author, run])?;
+        if is_empty {
             let text = "DELETE FROM runs WHERE room = ? AND author = ? AND run = ?";
             if !self.sql.change(text, &[&room, &author, &run])? {
                 return Err(Failure::Damaged);
@@ -169,7 +176,7 @@ impl Work<'_> {
             self.books.head.empty_runs = self.books.head.empty_runs.saturating_sub(1);
             self.space.touch(0);
         }
-        Ok(())
+        Ok(is_empty)
     }
 }
 

@@ -77,6 +77,6 @@ impl Work<'_> {
             entries.extend(self.message(room, mark.seq, left >= 0)?);
         }
         entries.reverse();
-        Ok(Found { entries, runs: Vec::new(), next: next.map(time_of), is_thinned: thinned < until })
+        Ok(Found { entries, next: next.map(time_of), is_thinned: thinned < until, ..Found::default() })
     }
 }

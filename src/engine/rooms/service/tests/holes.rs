@@ -1,6 +1,7 @@
 //! A node that has many holes, or stops or leaves while it catches up: its follower gets all lines later.
 
 mod damage;
+mod floors;
 
 use std::time::Duration;
 

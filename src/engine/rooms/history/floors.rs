@@ -1,0 +1,77 @@
+//! What remains of the runs that a history on disk has forgotten, so that their lines do not come twice. Pure.
+//!
+//! A line is below its author's **floor** if its run's ID is at most the greatest forgotten one, and it was said no later than
+//! the last forgotten line. Neither would do alone: a clock that is set back gives new runs lower IDs, and the steady time stands
+//! still while this node is off. A floor errs towards more lines: it also covers older ones that never arrived.
+
+use super::{limits, runs::RunId};
+use crate::base::model::{cursor::Author, dating::Steady};
+
+/// The floors of one room.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Floors {
+    /// The floors of up to [`limits::FLOORS`] authors, the greatest run first.
+    #[prost(message, repeated, tag = "1")]
+    authors: Vec<Floor>,
+    /// The floor of all other authors, once one has had to make way.
+    #[prost(message, optional, tag = "2")]
+    others: Option<Floor>,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct Floor {
+    #[prost(fixed64, tag = "1")]
+    author: Author,
+    #[prost(fixed64, tag = "2")]
+    run: u64,
+    #[prost(sint64, tag = "3")]
+    said: Steady,
+}
+
+impl Floors {
+    /// Notes a forgotten run, whose last line was `said` at that time.
+    pub(crate) fn raise(&mut self, (author, run): RunId, said: Steady) {
+        let floor = Floor { author, run, said }.above(self.of(author));
+        self.authors.retain(|other| other.author != author);
+        self.authors.insert(self.authors.partition_point(|other| other.run > floor.run), floor);
+        // The lowest makes way, so that one clock that is years ahead does not raise the floor of all.
+        if self.authors.len() > limits::FLOORS {
+            self.others = self.authors.pop().map(|lowest| lowest.above(self.others));
+        }
+    }
+
+    /// The time up to which the lines of a run are below the floor, if any are.
+    pub(crate) fn until(&self, (author, run): RunId) -> Option<Steady> {
+        self.of(author).filter(|floor| run <= floor.run).map(|floor| floor.said)
+    }
+
+    fn of(&self, author: Author) -> Option<Floor> {
+        self.authors.iter().find(|floor| floor.author == author).copied().or(self.others)
+    }
+}
+
+impl Floor {
+    fn above(self, other: Option<Floor>) -> Floor {
+        other.map_or(self, |other| Floor {
+            run: self.run.max(other.run),
+            said: self.said.max(other.said),
+            ..self
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn authors_share_a_floor_only_when_they_are_too_many_and_then_the_lowest() {
+        let (mut floors, most) = (Floors::default(), limits::FLOORS as u64);
+        floors.raise((0, u64::MAX), 0);
+        (1..most).for_each(|author| floors.raise((author, author), 10 * author as Steady));
+        assert_eq!([(2, 2), (2, 3), (999, 1)].map(|run| floors.until(run)), [Some(20), None, None]);
+        floors.raise((most, most), 5);
+        assert_eq!([(1, 1), (999, 1), (999, 2)].map(|run| floors.until(run)), [Some(10), Some(10), None]);
+        assert_eq!(floors.authors.len(), limits::FLOORS);
+    }
+}
