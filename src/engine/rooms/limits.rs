@@ -93,6 +93,10 @@ pub(crate) const LEAST_SIGNATURE_BYTES: u8 = 64;
 /// Edits of one line. Its deletion carries a replacement for the line and for each edit, and has to fit into one envelope.
 pub(crate) const EDITS: u8 = 12;
 
+/// Edits that a search for stray edits holds until it reaches their lines, at some 100 bytes each. An edit usually follows its
+/// line closely, so a search holds a few.
+pub(crate) const SEARCHED_EDITS: usize = 4096;
+
 const _: () = assert!((EDITS as usize + 1) * (FRAME_SIZES[1] + 160) < TEXT_BYTES);
 
 /// Bytes of an edited text. Its replacement has to fit into the largest frame that another frame can carry beside that text.

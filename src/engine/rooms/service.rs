@@ -40,6 +40,7 @@ mod revising;
 mod roster;
 mod searching;
 mod storing;
+mod stray_edits;
 mod subscribing;
 mod supplying;
 #[cfg(test)]
@@ -67,6 +68,7 @@ use self::{
     privacy::Privacy,
     publisher::Publisher,
     remembering::Memory,
+    stray_edits::StrayEdits,
 };
 use super::{
     Settings,
@@ -119,6 +121,7 @@ pub struct Rooms {
     references: Vec<large::Reference>,
     /// Lines that were replaced, for the bodies of those that were attachments.
     replaced: Vec<(Room, large::Referrer)>,
+    stray_edits: StrayEdits,
 
     outlet: Outlet,
     /// Typing marks are sent and shown.
@@ -194,6 +197,7 @@ impl Rooms {
             confirmations: Vec::new(),
             references: Vec::new(),
             replaced: Vec::new(),
+            stray_edits: StrayEdits::default(),
 
             outlet: Outlet::new(event_bus, settings.logs_problems),
             has_typing: settings.has_typing,
@@ -314,6 +318,7 @@ impl Rooms {
             self.next_reading(),
             self.next_confirmation(),
             self.next_inquiry(),
+            self.are_stray_edits_due().then_some(now),
             self.outbox.get().and_then(Outbox::next_timeout),
             Some(self.joined.next_timeout()),
         ];
@@ -336,6 +341,7 @@ impl Rooms {
             self.retry(cx);
         }
         self.poll_outbox(cx);
+        self.poll_stray_edits(cx);
         if !self.publisher.is_plain() {
             self.announce(addrs, now, cx);
         }
@@ -385,6 +391,7 @@ enum Asker {
     Reader(Page),
     Search(Box<Search>, Sender<Result<Answer, Refusal>>),
     Lookup(Box<revising::Lookup>),
+    StrayEdits,
     Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
     /// People's frontends, for the latest messages before a turn.
     Backlog {

@@ -74,7 +74,7 @@ impl Header {
         all
     }
 
-    pub(super) fn decode_links(&self) -> Option<Box<Links>> {
+    pub(crate) fn decode_links(&self) -> Option<Box<Links>> {
         let (fields, revision) = (Fields(&self.links), self.revision());
         (!self.links.is_empty()).then(|| {
             Box::new(Links {
@@ -121,14 +121,31 @@ impl Draft {
 }
 
 impl Change {
+    /// Deletes a deleted line once more, and with it the corrections that these items name.
+    pub(crate) fn repeated_deletion(
+        line: LineRef,
+        envelope: &Envelope,
+        header: &Header,
+        items: &[u8],
+    ) -> Self {
+        let header = Header { links: with_revision(field(CORRECTIONS, items), DELETED), ..header.clone() };
+        Change { line, envelope: envelope.clone(), header, text: None }
+    }
+
+    pub(crate) fn is_first_deletion(&self) -> bool {
+        self.text.is_none() && self.header.revision() != DELETED
+    }
+
     /// The replacement for an edit. It lists the correction that carries it, which has this timestamp and header.
     fn edited(&self, text: &str, time: Timestamp, header: &Header) -> (Envelope, Header) {
         let before = Fields(&self.header.links);
         let mut links =
             with_revision(field(ORIGINAL, &self.line.id), self.header.revision().saturating_add(1));
-        let (time, place, lead) =
-            (time.bits().to_be_bytes(), header.place.encode(), header.lead.to_be_bytes());
-        write_bytes(&mut links, CORRECTIONS, &[before.bytes(CORRECTIONS), &time, &place, &lead].concat());
+        write_bytes(
+            &mut links,
+            CORRECTIONS,
+            &[before.bytes(CORRECTIONS), &correction_item(time, header)].concat(),
+        );
         if let reply @ [_, ..] = before.bytes(REPLY) {
             write_bytes(&mut links, REPLY, reply);
         }
@@ -158,6 +175,11 @@ impl Change {
         let header = Header { links, lead: u32::from_be_bytes(*lead), ..Place::decode(place).into() };
         Some((Envelope { time, body, ..self.envelope.clone() }, header))
     }
+}
+
+/// The item of `corrections` for the correction with this timestamp and header.
+pub(crate) fn correction_item(time: Timestamp, header: &Header) -> Vec<u8> {
+    [&time.bits().to_be_bytes()[..], &header.place.encode(), &header.lead.to_be_bytes()].concat()
 }
 
 fn field(tag: u64, bytes: &[u8]) -> Vec<u8> {

@@ -31,8 +31,8 @@ use crate::{
 const ALONE: &str = "no other member is online";
 const UNCONFIRMED: &str = "no member has confirmed it yet";
 
-/// Stands for the client of a line from before a restart.
-const NO_CLIENT: u32 = u32::MAX;
+/// Stands for the client of a line from before a restart, or of one that the node sends by itself.
+pub(super) const NO_CLIENT: u32 = u32::MAX;
 
 impl Rooms {
     /// Takes a line for a room that this node is in, and answers when the line is stored.

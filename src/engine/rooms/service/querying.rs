@@ -105,6 +105,7 @@ impl Rooms {
                 }
             }
             Asker::Lookup(lookup) => self.on_lookup(room, lookup, &found),
+            Asker::StrayEdits => self.find_stray_edits(room, &found),
             Asker::Ledger => {}
         }
     }

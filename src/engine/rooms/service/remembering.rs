@@ -348,6 +348,12 @@ impl Rooms {
     pub(super) fn store_post(&mut self, room: &Room, post: &Post, mut entry: Entry) -> bool {
         (entry.said, entry.place, entry.lines) = (post.said, post.place, post.lines);
         self.look_up_run(room, post);
+        if let Some(line) = post.message.as_ref().and_then(|message| message.corrects())
+            && post.author == self.local
+            && !post.is_own()
+        {
+            self.stray_edits.suspect(room, line);
+        }
         if let Some(state) = self.joined.get_mut(room).filter(|_| post.place.run != 0) {
             state.order.ledger.add(post, &entry);
         }

@@ -96,6 +96,9 @@ impl Rooms {
         if let Body::Said(Content::Text(text) | Content::Action(text)) = &change.envelope.body {
             self.outlet.faces().emit(Event::Withdrawn(text.clone()));
         }
+        if change.is_first_deletion() {
+            self.stray_edits.suspect(room, change.line);
+        }
         // A keeper cannot unpack a correction. With the replacement, it hands latecomers both versions at once.
         if self.has_keeper(room) {
             self.compare_room(room, self.now + limits::HISTORY_PACE);

@@ -206,6 +206,39 @@ fn members_that_were_away_catch_up_by_numbers_without_a_gap() {
 }
 
 #[test]
+fn a_deletion_reaches_the_edits_that_a_restored_author_had_forgotten() {
+    for (is_private, deletes_alone) in [(false, true), (true, true), (false, false), (true, false)] {
+        let mut network = apart(3, is_private);
+        let edit = |network: &mut Network| {
+            for _ in 0..limits::EDITS {
+                revise(network, "secret", Deed::Edit("secret 2".into())).expect("it is sent");
+            }
+        };
+        ["first", "secret 1", "last, edited"].into_iter().for_each(|text| say(&mut network, text));
+        let backup = held(&network, 0);
+        // Together these are more edits than one deletion can carry.
+        for has_disk in [false, is_private] {
+            edit(&mut network);
+            let edited = held(&network, 0);
+            offer(&mut network, 1, &edited);
+            network.machines[0].disk = has_disk.then(TestDir::new);
+            restart(&mut network, 0);
+            offer(&mut network, 0, &backup);
+        }
+        network.links[0].cuts = deletes_alone.into();
+        network.run(40 * SECOND);
+        revise(&mut network, "secret", Deed::Delete).expect("it is sent");
+        for link in 0..2 {
+            network.links[link].cuts = 0;
+            network.run(40 * SECOND);
+        }
+        (0..3).for_each(|at| assert_forgotten(&mut network, at));
+        let deletions = if deletes_alone { 3 } else { 2 };
+        assert_eq!(held(&network, 2).len(), 3 + 2 * usize::from(limits::EDITS) + deletions);
+    }
+}
+
+#[test]
 fn only_the_author_replaces_a_line() {
     let mut network = apart(3, false);
     say(&mut network, "mine");

@@ -1,0 +1,145 @@
+//! Deletes the edits that the deletion of their line has missed.
+//!
+//! A line lists the corrections that have edited it, and its deletion replaces those. An author that was restored, or has lost
+//! its history, may hold a version whose list lacks some: the **stray edits**. Only the author can sign their replacements. So
+//! it searches its history when it has deleted a line or has fetched a correction of its own, and deletes the line once more.
+
+use super::{Asker, Context, Rooms, dispatching::NO_CLIENT};
+use crate::{
+    base::{
+        features,
+        model::{
+            Content, MessageId, Room, Timestamp,
+            cursor::author_of,
+            links::{DELETED, DELETION_TEXT, LineRef, edited_text},
+        },
+    },
+    engine::{
+        api::SendMode,
+        rooms::{
+            envelope::{
+                Body, Envelope, Header,
+                links::{Change, Draft, correction_item},
+            },
+            history::query::{Found, Query},
+            limits,
+            private::Source,
+        },
+    },
+};
+
+#[derive(Default)]
+pub(super) struct StrayEdits {
+    /// The rooms to search, each with the shown time of the earliest line in question.
+    due: Vec<(Room, u64)>,
+    search: Option<Box<Search>>,
+    /// The history has yet to answer the search's query.
+    is_asking: bool,
+    /// The deletions for the latest page, which wait for the publisher.
+    deletions: Vec<Change>,
+}
+
+/// A pass through a room's chat, from the latest line back to a shown time.
+struct Search {
+    room: Room,
+    since_ms: u64,
+    /// The key of the entry before which the search goes on.
+    before: (u64, Timestamp, MessageId),
+    /// The edits whose lines are yet to come, each with its [`correction_item`].
+    edits: Vec<(LineRef, Vec<u8>)>,
+}
+
+impl StrayEdits {
+    /// A line of this node may have stray edits.
+    pub(super) fn suspect(&mut self, room: &Room, line: LineRef) {
+        match self.due.iter_mut().find(|(other, _)| other == room) {
+            Some((_, since_ms)) => *since_ms = line.time_ms.min(*since_ms),
+            None => self.due.push((room.clone(), line.time_ms)),
+        }
+    }
+
+    fn has_work(&self) -> bool {
+        !self.is_asking && (self.search.is_some() || !self.due.is_empty() || !self.deletions.is_empty())
+    }
+
+    fn next_query(&mut self) -> Option<(Room, Query)> {
+        if self.search.is_none() {
+            let ((room, since_ms), before) = (self.due.pop()?, (u64::MAX, Timestamp::END, [0; _]));
+            self.search = Some(Box::new(Search { room, since_ms, before, edits: Vec::new() }));
+        }
+        self.is_asking = true;
+        self.search
+            .as_ref()
+            .map(|search| (search.room.clone(), Query::Page { before: search.before, is_chat: true }))
+    }
+
+    /// Takes a message of this node from the current page.
+    fn on_message(&mut self, header: &Header, envelope: &Envelope) -> Option<()> {
+        let (search, links) = (self.search.as_mut()?, header.decode_links()?);
+        if let (Some(line), Body::Said(content)) = (links.corrects, &envelope.body) {
+            let is_edit = edited_text(content.text().0).is_some();
+            if is_edit && line.time_ms >= search.since_ms && search.edits.len() < limits::SEARCHED_EDITS {
+                search.edits.push((line, correction_item(envelope.time, header)));
+            }
+            return Some(());
+        }
+        let line = LineRef { id: links.original?, time_ms: envelope.time.shown_ms(header.lead) };
+        let edits =
+            Vec::from_iter(search.edits.extract_if(.., |(of, _)| of.id == line.id).map(|(_, item)| item));
+        if links.revision == DELETED {
+            for items in edits.chunks(limits::EDITS.into()) {
+                self.deletions.push(Change::repeated_deletion(line, envelope, header, &items.concat()));
+            }
+        }
+        Some(())
+    }
+
+    fn on_page_end(&mut self, page: &Found) {
+        self.is_asking = false;
+        match (&mut self.search, page.next.and(page.entries.last())) {
+            (Some(search), Some(last)) if last.shown_ms() >= search.since_ms => {
+                search.before = last.page_key()
+            }
+            _ => self.search = None,
+        }
+    }
+}
+
+impl Rooms {
+    /// Whether [`Self::poll_stray_edits`] has something to do. Fetched messages come first, since a deletion may be among them.
+    pub(super) fn are_stray_edits_due(&self) -> bool {
+        features::HAS_EDITING
+            && self.stray_edits.has_work()
+            && !self.is_blocked()
+            && self.memory.received.is_empty()
+    }
+
+    /// Sends one deletion, or asks for one page.
+    pub(super) fn poll_stray_edits(&mut self, cx: &mut Context<'_>) {
+        if !self.are_stray_edits_due() {
+            return;
+        }
+        if let Some(change) = self.stray_edits.deletions.pop() {
+            let (room, lines) =
+                (change.envelope.room.clone(), vec![(Content::Action(DELETION_TEXT.into()), None)]);
+            let mode = SendMode { is_queued: self.check_queue(&room).is_ok(), ..SendMode::default() };
+            let draft = Some(Draft::Correction(Box::new(change)));
+            self.send_linked(Some(room), (lines, draft), mode, (NO_CLIENT, None), cx);
+        } else if let Some((room, query)) = self.stray_edits.next_query() {
+            self.query(&room, query, Asker::StrayEdits);
+        }
+    }
+
+    pub(super) fn find_stray_edits(&mut self, room: &Room, page: &Found) {
+        let own = author_of(&self.local);
+        for data in page.entries.iter().filter(|entry| entry.author() == own).flat_map(|entry| &entry.data) {
+            if let Ok((message, _)) = self.privacy.read(room, data, Source::Memory)
+                && message.author() == self.local
+            {
+                self.stray_edits
+                    .on_message(&message.header(), &Envelope { room: room.clone(), ..message.trust() });
+            }
+        }
+        self.stray_edits.on_page_end(page);
+    }
+}
