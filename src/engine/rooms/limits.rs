@@ -93,6 +93,10 @@ pub(crate) const LEAST_SIGNATURE_BYTES: u8 = 64;
 /// Edits of one line. Its deletion carries a replacement for the line and for each edit, and has to fit into one envelope.
 pub(crate) const EDITS: u8 = 12;
 
+/// Edits that a search for stray edits holds until it reaches their lines, at some 100 bytes each. An edit usually follows its
+/// line closely, so a search holds a few.
+pub(crate) const SEARCHED_EDITS: usize = 4096;
+
 const _: () = assert!((EDITS as usize + 1) * (FRAME_SIZES[1] + 160) < TEXT_BYTES);
 
 /// Bytes of an edited text. Its replacement has to fit into the largest frame that another frame can carry beside that text.
@@ -350,6 +354,10 @@ pub(crate) const ENDINGS: usize = 8;
 /// The same in all rooms together, and the bytes of their file.
 pub(crate) const ENDINGS_ALL: usize = 256;
 pub(crate) const ENDINGS_FILE_BYTES: u64 = 40 * ENDINGS_ALL as u64;
+
+/// For so much of its running time, a restored node tells each room that it joins of the restore. That leaves time to be invited
+/// again to rooms that the backup lacks. A room that it joins later is taken for a new one.
+pub(crate) const RESTORE_NEWS: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// An envelope says how old its run is if its timestamp is wrong about that by more than this.
 pub(crate) const RUN_AGE_ERROR: Duration = Duration::from_secs(1);

@@ -40,6 +40,7 @@ mod revising;
 mod roster;
 mod searching;
 mod storing;
+mod stray_edits;
 mod subscribing;
 mod supplying;
 #[cfg(test)]
@@ -67,6 +68,7 @@ use self::{
     privacy::Privacy,
     publisher::Publisher,
     remembering::Memory,
+    stray_edits::StrayEdits,
 };
 use super::{
     Settings,
@@ -119,6 +121,7 @@ pub struct Rooms {
     references: Vec<large::Reference>,
     /// Lines that were replaced, for the bodies of those that were attachments.
     replaced: Vec<(Room, large::Referrer)>,
+    stray_edits: StrayEdits,
 
     outlet: Outlet,
     /// Typing marks are sent and shown.
@@ -171,7 +174,8 @@ impl Rooms {
         let clock = PersistentClock::from_settings(settings);
         let privacy = Privacy::new(settings, key, streams);
         let memory = Memory::new(settings, streams, &privacy, (clock.time(), now));
-        let endings = Endings::open(settings.runs_file.as_deref(), memory.steady.at(now));
+        let mut endings = Endings::open(settings.runs_file.as_deref(), memory.steady.at(now));
+        endings.on_history_opened(memory.is_cut(), memory.steady.at(now));
         let local = key.public().to_peer_id();
         Rooms {
             local,
@@ -193,6 +197,7 @@ impl Rooms {
             confirmations: Vec::new(),
             references: Vec::new(),
             replaced: Vec::new(),
+            stray_edits: StrayEdits::default(),
 
             outlet: Outlet::new(event_bus, settings.logs_problems),
             has_typing: settings.has_typing,
@@ -320,6 +325,7 @@ impl Rooms {
             self.next_reading(),
             self.next_confirmation(),
             self.next_inquiry(),
+            self.are_stray_edits_due().then_some(now),
             self.outbox.get().and_then(Outbox::next_timeout),
             Some(self.joined.next_timeout()),
         ];
@@ -342,6 +348,7 @@ impl Rooms {
             self.retry(cx);
         }
         self.poll_outbox(cx);
+        self.poll_stray_edits(cx);
         if !self.publisher.is_plain() {
             self.announce(addrs, now, cx);
         }
@@ -391,6 +398,7 @@ enum Asker {
     Reader(Page),
     Search(Box<Search>, Sender<Result<Answer, Refusal>>),
     Lookup(Box<revising::Lookup>),
+    StrayEdits,
     Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
     /// People's frontends, for the latest messages before a turn.
     Backlog {

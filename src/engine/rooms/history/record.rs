@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::{Entry, runs::Run};
+use super::{Entry, floors::Floors, runs::Run};
 use crate::base::model::{
     MessageId, Nick, Reach, Room, Timestamp, cursor::Author, dating::Steady, post::Origin,
 };
@@ -54,6 +54,8 @@ pub(crate) struct Opened {
     pub(crate) age: Duration,
     pub(crate) bytes: u64,
     pub(crate) rooms: Vec<StoredRoom>,
+    /// Damage has cut off the latest commits, which may have been acknowledged.
+    pub(crate) is_cut: bool,
 }
 
 #[derive(Debug)]
@@ -68,6 +70,7 @@ pub(crate) struct StoredRoom {
     pub(crate) reach: Reach,
     /// Those that have changed last: [`RUNS`](super::limits::RUNS) at most.
     pub(crate) runs: Vec<Run>,
+    pub(crate) floors: Floors,
     pub(crate) retained: Vec<Entry>,
     /// The messages that have had no turn, by their timestamps.
     pub(crate) waiting: Vec<Entry>,

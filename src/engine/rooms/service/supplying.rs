@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use super::{Asker, Rooms};
+use super::{Asker, Rooms, storing::report_floor};
 use crate::{
     base::model::{
         Room,
+        cursor::author_of,
         dating::{Dating, Steady, millis},
     },
     engine::{
@@ -82,7 +83,7 @@ impl Rooms {
         match need {
             Need::Runs(_) => {
                 supply.found = found.unwrap_or_default();
-                supply.bytes = numbers::encode_runs(&supply.found, end, supply.now);
+                supply.bytes = numbers::encode_runs(&supply.found, end, author_of(&peer), supply.now);
                 supply.found.runs = Vec::new();
             }
             Need::Wants(runs) => {
@@ -125,7 +126,7 @@ impl Rooms {
     fn wants(&self, room: &Room, peer: &PeerId, runs: &[u8]) -> Option<Vec<u8>> {
         let (order, now) = (&self.joined.get(room)?.order, self.steady());
         let horizon = self.horizon(room, order);
-        let wants = numbers::wants(&numbers::decode_runs(runs, now), self.budget(room), &|run| {
+        let mut wants = numbers::wants(&numbers::decode_runs(runs, now), self.budget(room), &|run| {
             let said = Dating { at: run.began, is_exact: true, is_dated: false };
             // What the ledger has forgotten must not come twice.
             let forgotten = Some(order.listening.forgotten).filter(|forgotten| run.began <= *forgotten);
@@ -134,6 +135,13 @@ impl Rooms {
             let needed = order.needed(&Sighting::first(run.id.0, run.id.1, said));
             Interest { had: order.ledger.get(run.id).map(|run| &run.had), needed, since }
         });
+        for want in &mut wants {
+            let floor = order.ledger.floor(want.run, want.numbers.start);
+            if floor > want.since {
+                want.since = floor;
+                report_floor(room);
+            }
+        }
         Some(numbers::encode_wants(&wants, order.ledger.checkpoint(peer).unwrap_or_default().after, now))
     }
 

@@ -23,6 +23,8 @@ mod overtaking;
 mod pipe;
 mod presence;
 mod promise;
+#[cfg(all(feature = "history", feature = "terminal"))]
+mod receipts;
 #[cfg(all(feature = "history", feature = "private"))]
 mod revisions;
 mod skews;

@@ -50,13 +50,14 @@ impl Work<'_> {
                 keeps_conversation: tally.keeps_conversation,
                 reach: tally.reach(),
                 runs: self.latest_runs(id)?,
+                floors: tally.floors.clone(),
                 retained,
                 waiting: read(WAITING, limits::OPENED_ENTRIES, limits::ANSWER_BYTES)?,
                 large,
             });
         }
         let steady = self.books.head.steady.saturating_add(1);
-        Ok(Opened { steady, age: self.books.age(), bytes: self.books.bytes(), rooms })
+        Ok(Opened { steady, age: self.books.age(), bytes: self.books.bytes(), rooms, is_cut: false })
     }
 
     pub(super) fn query(&mut self, room: &Room, query: &Query) -> Result<Found> {
@@ -66,7 +67,8 @@ impl Work<'_> {
             Query::Page { before, is_chat } => self.page(room, *before, *is_chat),
             Query::Changed { after, since } => self.changed_runs(room, *after, *since),
             Query::Runs(ids) => {
-                Ok(Found { runs: self.runs(room, &mut ids.iter().copied())?, ..Found::default() })
+                let floors = self.books.tally(room).floors.clone();
+                Ok(Found { runs: self.runs(room, &mut ids.iter().copied())?, floors, ..Found::default() })
             }
             Query::Lines { wants, after, most } => self.lines(room, wants, *after, *most),
             Query::Window { window, most, is_rest } => self.window(room, window, *most, *is_rest),

@@ -245,6 +245,7 @@ impl Network {
             &former.rooms.endings.saved,
             rooms.steady(),
         );
+        rooms.endings.on_history_opened(rooms.memory.is_cut(), rooms.steady());
         former.sockets.iter().for_each(|socket| former.rooms.privacy.keys.on_disconnected(&socket.peer));
         former.rooms.privacy.keys.on_left(&room());
         std::mem::swap(&mut rooms.privacy.keys, &mut former.rooms.privacy.keys);
@@ -255,7 +256,6 @@ impl Network {
     }
 
     /// The same, but its follower is not back yet.
-    #[cfg(feature = "history")]
     pub(super) fn start_unread(&mut self, at: usize) {
         self.boot(at);
         self.machines[at].node.in_rooms(|rooms, cx| rooms.join_room(room(), cx)).expect("a room");
