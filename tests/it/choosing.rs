@@ -126,7 +126,7 @@ fn a_yes_gives_an_invitation_with_the_mark_and_is_remembered() {
     ada.shows("warren:family?p&m=");
     drop(ada);
     let mut ada = isolated_terminal(&dir, &words(&["--no-remember"]));
-    ada.press("/invite\r");
+    ada.press("/invite lobby\r");
     ada.shows("warren:lobby?m=");
 
     let dir = Dir::new();

@@ -121,7 +121,7 @@ mod tests {
         let mut cursor = Cursor::default();
         [gap(4, 2..5), gap(8, 0..1), gap(4, 5..9)].into_iter().for_each(|range| cursor.skipped.insert(range));
         cursor.skipped.remove(behind(4, 5), 2);
-        let ranges = |text: String| text.parse::<Cursor>().unwrap().skipped.0;
+        let ranges = |text: String| text.parse::<Cursor>().expect("a cursor").skipped.0;
         assert_eq!(ranges(cursor.to_string()), [gap(4, 2..4), gap(4, 6..9), gap(8, 0..1)]);
         assert_eq!(ranges(format!("{cursor} {}", behind(4, 20))), [gap(8, 0..1)]);
     }

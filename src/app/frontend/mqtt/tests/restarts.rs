@@ -188,8 +188,9 @@ fn an_old_message_reaches_the_persistent_sessions_that_had_subscribed_and_is_a_l
     broker.now = broker.now.after(Duration::from_secs(100));
     let new = &mut connect(broker, &[hello("c"), subscribe("t")]);
     arrive(broker, &message, Duration::from_secs(90), true);
-    let got = [waiting, passing, new].map(|client| talk(broker, client, &[]).unwrap());
-    assert_eq!((got, broker.losses.count(Loss::Late)), ([publish(QOS_1, "t", &[0]), vec![], vec![]], 1));
+    assert_eq!(broker.losses.count(Loss::Late), 1);
+    let got = [waiting, passing, new].map(|client| talk(broker, client, &[]).expect("a session"));
+    assert_eq!(got, [publish(QOS_1, "t", &[0]), vec![], vec![]]);
 }
 
 #[test]

@@ -107,7 +107,7 @@ fn a_new_reader_is_told_of_the_crash_of_an_author_that_was_out_of_reach_since_be
     network.kill(2, false);
     (network.links[0].cuts, network.machines[2].follower) = (1, Reader::from_now());
     network.start(2);
-    network.run(20 * SECOND);
+    network.run(60 * SECOND);
     network.machines[0].speaker.backlog.push_back(1);
     network.run(SECOND);
     network.kill(0, true);

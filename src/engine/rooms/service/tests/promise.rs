@@ -35,19 +35,14 @@ fn with_kills_during_other_faults_only_the_tail_of_a_run_is_late() {
 #[test]
 fn a_private_room_with_a_large_budget_keeps_the_promise() {
     check_seeds(6..7, Setting { is_private: true, ..Setting::default() });
+    // Here the lines of a hole stay out of reach for longer than a node waits.
+    check_seeds(3..4, Setting { is_private: true, wants_late: true, ..Setting::default() });
 }
 
 #[cfg(feature = "private")]
 #[test]
 fn a_private_room_with_a_small_budget_keeps_the_promise() {
     check_seeds(6..7, Setting { is_tight: true, is_private: true, ..Setting::default() });
-}
-
-/// In seed 3, the lines of a hole stay out of reach for longer than a node waits.
-#[cfg(feature = "private")]
-#[test]
-fn in_a_private_room_a_late_reader_gets_all_that_its_node_gets() {
-    check_seeds(3..4, Setting { is_private: true, wants_late: true, ..Setting::default() });
 }
 
 #[test]

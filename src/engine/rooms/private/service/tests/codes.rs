@@ -18,12 +18,12 @@ fn old_notice(family: &Family, code: &[u8]) -> Vec<u8> {
 }
 
 fn access_mut(family: &mut Family, at: usize) -> &mut Access {
-    family.nodes[at].rooms.get_mut(&room()).and_then(Known::last_access_mut).unwrap()
+    family.nodes[at].rooms.get_mut(&room()).and_then(Known::last_access_mut).expect("an open room")
 }
 
 fn machine_with_code(family: &mut Family) -> usize {
     let (new, code) = (family.add_node(), family.code.clone());
-    family.nodes[new].open_by_code(&room(), &code).unwrap();
+    family.nodes[new].open_by_code(&room(), &code).expect("a free name");
     family.join(new);
     new
 }
@@ -49,12 +49,12 @@ fn a_new_owner_takes_no_wrong_seal_beside_a_notice_of_0_4() {
     let mut family = family();
     let forger = family.forger(LAPTOP);
     for secret in [INTRUDER, [67; 32]] {
-        let guest = family.invite(LAPTOP, Role::Owner, None).unwrap();
+        let guest = family.invite(LAPTOP, Role::Owner, None).expect("an owner");
         let (sent, state) = family.sent(LAPTOP);
         let notice = old_notice(&family, if secret == INTRUDER { &state.code } else { &[] });
         let lineage = forger.with_wrong_seal(&sent.lineage, secret);
         family.nodes[guest].update(&room(), Sent { notice, lineage, ..sent }.news());
-        assert!(family.access(guest).unwrap().lineage.code().is_none());
+        assert!(family.access(guest).expect("an open room").lineage.code().is_none());
         family.nodes[guest].update(&room(), sent.news());
         family.remove(guest, LAPTOP);
         assert_eq!(family.sent(guest).1.code, state.code);
@@ -72,30 +72,35 @@ fn a_room_that_0_4_has_sealed_to_a_wrong_key_is_doubted_until_a_recovery() {
     for at in [PI, BOB] {
         family.nodes[at].update(&room(), poisoned.news());
         family.restore(at, &family.backup(at));
-        let key = family.nodes[at].roster(&room()).unwrap().recovery_key.unwrap();
-        assert!(family.access(at).unwrap().doubts_recovery_key() && key.key == wrong && !key.is_verified);
+        let key = family.nodes[at].roster(&room()).expect("a member").recovery_key.expect("a code");
+        assert!(
+            family.access(at).expect("an open room").doubts_recovery_key()
+                && key.key == wrong
+                && !key.is_verified
+        );
     }
     family.revoke(PI);
     assert_eq!(family.sent(PI).1.code, [0u8; 0], "no further notice is sealed to the wrong key");
     family.recover(PI, &[], &[]);
-    let (guest, new) = (family.invite(PI, Role::Member, None).unwrap(), machine_with_code(&mut family));
+    let (guest, new) =
+        (family.invite(PI, Role::Member, None).expect("an owner"), machine_with_code(&mut family));
     family.part(&[PI, guest, new]);
     family.recover(new, &[], &[]);
     family.part(&[]);
     family.assert_together(&[LAPTOP, PI, BOB, EVE, KEEPER, guest, new]);
-    assert!((0..=new).all(|at| !family.access(at).unwrap().doubts_recovery_key()));
+    assert!((0..=new).all(|at| !family.access(at).expect("an open room").doubts_recovery_key()));
 }
 
 #[test]
 fn a_code_opens_no_room_with_another_first_key_unless_it_is_of_0_4() {
     let mut family = family();
     let (forger, (sent, state)) = (family.forger(LAPTOP), family.sent(LAPTOP));
-    let old = || CodeKeys::new(&family.code).unwrap();
-    let (bound, seal) = (old().bind(&key_of(forger.secrets[0])).unwrap(), old().seal);
+    let old = || CodeKeys::new(&family.code).expect("keys");
+    let (bound, seal) = (old().bind(&key_of(forger.secrets[0])).expect("keys"), old().seal);
     let wrong = CodeKeys { seal: intruder().seal_key(), ..old() };
     for (code, keys, opens) in [(bound.seal, bound, false), (seal, wrong, false), (seal, old(), true)] {
         let mut lineage = Lineage::new(&key_of(INTRUDER));
-        lineage.set_code(&forger.room, &intruder().signer, &keys).unwrap();
+        lineage.set_code(&forger.room, &intruder().signer, &keys).expect("the first code");
         let state = State { code: code.into(), lineage: Vec::new(), ..state.clone() };
         let (notice, lineage) = (forger.notice(state, INTRUDER).encode(), lineage.encode_to_vec());
         let new = machine_with_code(&mut family);
@@ -110,20 +115,20 @@ fn a_code_opens_no_room_with_another_first_key_unless_it_is_of_0_4() {
 fn two_links_from_one_code_are_a_dispute_that_an_invitation_or_the_latest_code_ends() {
     let (mut family, thief) = replaced_twice();
     let time = family.time(PI);
-    let old = family.secrets[BOB].clone().unwrap();
+    let old = family.secrets[BOB].clone().expect("an invitation");
     family.restore(BOB, &family.backup(BOB));
-    family.nodes[BOB].redeem(&room(), &old, time).unwrap();
+    family.nodes[BOB].redeem(&room(), &old, time).expect("a new invitation");
     family.settle();
     for at in [LAPTOP, BOB, EVE] {
-        let access = family.access(at).unwrap();
+        let access = family.access(at).expect("an open room");
         assert!(access.hold() == Some(Hold::CodeDispute) && !access.grants(&family.peer(thief)));
     }
     assert_eq!(changes(&mut family, PI).pop(), Some(OwnershipChange::RivalRefused));
     family.recover(LAPTOP, &[], &[]);
     family.settle();
-    let secret = family.nodes[PI].invite_to(&room(), Role::Member, time).unwrap();
+    let secret = family.nodes[PI].invite_to(&room(), Role::Member, time).expect("an owner");
     for at in [BOB, EVE] {
-        family.nodes[at].redeem(&room(), &secret, time).unwrap();
+        family.nodes[at].redeem(&room(), &secret, time).expect("a new invitation");
     }
     family.settle();
     for at in [LAPTOP, PI, BOB, EVE] {
@@ -138,9 +143,11 @@ fn two_links_from_one_code_are_a_dispute_that_an_invitation_or_the_latest_code_e
 #[test]
 fn a_replaced_code_does_not_stop_a_member_that_has_joined_since() {
     let (mut family, _) = replaced_twice();
-    let guest = family.invite(PI, Role::Member, None).unwrap();
+    let guest = family.invite(PI, Role::Member, None).expect("an owner");
     family.settle();
-    assert!(family.frame(guest).is_some() && family.access(PI).unwrap().lists(&family.peer(guest)));
+    assert!(
+        family.frame(guest).is_some() && family.access(PI).expect("an open room").lists(&family.peer(guest))
+    );
 }
 
 #[test]
@@ -149,12 +156,12 @@ fn a_code_that_is_made_after_or_during_a_succession_reaches_all_and_keeps_no_new
         let mut family = Family::without_code(&[Role::Owner, Role::Owner]);
         family.remove(PI, LAPTOP);
         let time = family.time(maker);
-        family.code = family.nodes[maker].make_code(&room(), time).unwrap();
+        family.code = family.nodes[maker].make_code(&room(), time).expect("the first code");
         family.settle();
-        let guest = family.invite(PI, Role::Member, None).unwrap();
+        let guest = family.invite(PI, Role::Member, None).expect("an owner");
         family.settle();
         // The removed laptop could have signed the link that was made under the former key.
-        assert_eq!(family.access(guest).unwrap().doubts_recovery_key(), maker == BOB);
+        assert_eq!(family.access(guest).expect("an open room").doubts_recovery_key(), maker == BOB);
         family.recover(guest, &[], &[]);
         family.settle();
         family.assert_together(&[PI, BOB, guest]);
@@ -165,11 +172,13 @@ fn a_code_that_is_made_after_or_during_a_succession_reaches_all_and_keeps_no_new
 fn the_end_of_a_dispute_takes_neither_a_thief_nor_its_key_from_the_thiefs_roster() {
     let mut family = Family::new(&[Role::Owner, Role::Owner, Role::Member]);
     let (forger, (sent, mut state)) = (family.forger(LAPTOP), family.sent(LAPTOP));
-    let returned = state.entry_mut(&forger.peer.to_bytes()).unwrap();
+    let returned = state.entry_mut(&forger.peer.to_bytes()).expect("a member");
     (returned.via, returned.changed) = (7, 1 << 62);
-    state.entry_mut(&family.peer(EVE).to_bytes()).unwrap().seal = intruder().seal_key().into();
+    state.entry_mut(&family.peer(EVE).to_bytes()).expect("a member").seal = intruder().seal_key().into();
     let mut lineage = Lineage::read(&sent.lineage);
-    lineage.succeed(&forger.room, &signer(forger.secrets[0]).unwrap(), &key_of(INTRUDER)).unwrap();
+    lineage
+        .succeed(&forger.room, &signer(forger.secrets[0]).expect("a key"), &key_of(INTRUDER))
+        .expect("the head");
     let (notice, lineage) = (forger.notice(state, INTRUDER).encode(), lineage.encode_to_vec());
     family.remove(PI, LAPTOP);
     family.nodes[BOB].update(&room(), Sent { notice, lineage, ..sent }.news());

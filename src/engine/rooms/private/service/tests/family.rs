@@ -45,11 +45,11 @@ pub(super) fn node(key: &Keypair) -> PrivateRooms {
 
 /// The room's key and the state in a member's notice.
 pub(super) fn unseal(access: &Access, own: &Identity) -> (KeyBytes, State) {
-    let notice = Notice::read(access.notice()).unwrap();
+    let notice = Notice::read(access.notice()).expect("a notice");
     let party =
         access.ticket().map_or_else(|| Party::of_member(own, access.id()), |ticket| Party::new(&ticket.seed));
-    let secret = notice.open(BoxContent::Epoch, &party.unwrap().seal).unwrap();
-    (secret, notice.state(&Epoch::new(&secret).unwrap()).unwrap())
+    let secret = notice.open(BoxContent::Epoch, &party.expect("keys").seal).expect("a box");
+    (secret, notice.state(&Epoch::new(&secret).expect("keys")).expect("a state"))
 }
 
 impl Family {
@@ -138,12 +138,15 @@ impl Family {
     /// Recovers the room with a new code, and returns that code.
     pub(super) fn renew(&mut self, at: usize) -> RecoveryCode {
         let time = self.time(at);
-        self.nodes[at].recover(&room(), &self.code, [&[], &[]], true, time).unwrap().unwrap()
+        self.nodes[at]
+            .recover(&room(), &self.code, [&[], &[]], true, time)
+            .expect("the code")
+            .expect("the code")
     }
 
     /// What a member sends to a peer that lacks it, and the state inside.
     pub(super) fn sent(&self, at: usize) -> (Sent, State) {
-        let access = self.access(at).unwrap();
+        let access = self.access(at).expect("an open room");
         let sent =
             Sent { notice: access.notice().to_vec(), lineage: access.encode_lineage(), from: self.peer(at) };
         (sent, unseal(access, &self.nodes[at].own).1)
@@ -152,7 +155,7 @@ impl Family {
     /// A node as a forger. It has the founder's owners' key if it is an owner under that key.
     pub(super) fn forger(&self, at: usize) -> Forger {
         let (room, sent) = (self.code.room, self.sent(0));
-        let owner = sent.1.owner_secret(&Party::of_member(&self.nodes[at].own, &room).unwrap().seal);
+        let owner = sent.1.owner_secret(&Party::of_member(&self.nodes[at].own, &room).expect("keys").seal);
         Forger { room, peer: self.peer(at), secrets: owner.into_iter().collect(), past: vec![sent] }
     }
 

@@ -78,11 +78,11 @@ pub(super) struct Fields(Vec<(u8, Vec<u8>)>);
 pub(super) const INTRUDER: KeyBytes = [66; 32];
 
 pub(super) fn intruder() -> Party {
-    Party { signer: signer(INTRUDER).unwrap(), ..Party::new(&INTRUDER).unwrap() }
+    Party { signer: signer(INTRUDER).expect("a key"), ..Party::new(&INTRUDER).expect("keys") }
 }
 
 pub(super) fn key_of(secret: KeyBytes) -> Vec<u8> {
-    public(&signer(secret).unwrap()).unwrap().into()
+    public(&signer(secret).expect("a key")).expect("Ed25519").into()
 }
 
 impl Part {
@@ -127,10 +127,10 @@ impl Forgery {
 
 impl Forger {
     pub(super) fn news(&self, forgery: Forgery) -> Sent {
-        let (sent, state) =
-            if fastrand::bool() { self.past.last() } else { fastrand::choice(&self.past) }.unwrap();
+        let (sent, state) = if fastrand::bool() { self.past.last() } else { fastrand::choice(&self.past) }
+            .expect("not empty");
         let (mut notice, mut lineage) = (Fields::read(&sent.notice), Fields::read(&sent.lineage));
-        let (other, secret) = (&fastrand::choice(&self.past).unwrap().0, self.any_secret());
+        let (other, secret) = (&fastrand::choice(&self.past).expect("not empty").0, self.any_secret());
         match forgery.part {
             Part::Lineage => {
                 self.edit(&mut lineage, forgery, &other.lineage);
@@ -139,7 +139,8 @@ impl Forger {
                 }
             }
             Part::Link => {
-                let (at, other) = (lineage.any(2).unwrap(), lineage.any(2).unwrap());
+                let (at, other) =
+                    (lineage.any(2).expect("such a field"), lineage.any(2).expect("such a field"));
                 let mut link = Fields::read(&lineage.0[at].1);
                 self.edit(&mut link, forgery, &lineage.0[other].1);
                 lineage.0[at].1 =
@@ -166,11 +167,13 @@ impl Forger {
     pub(super) fn admission(&self, forgery: Forgery, [one, other]: &[Admission; 2]) -> Admission {
         let mut fields = Fields::read(&one.encode_to_vec());
         self.edit(&mut fields, forgery, &other.encode_to_vec());
-        let mut proof = Admission::decode(&*fields.encode()).unwrap();
+        let mut proof = Admission::decode(&*fields.encode()).expect("a protobuf");
         if forgery.is_signed_anew {
             let (secret, peer) = (self.any_secret(), intruder().signer.public().to_peer_id());
-            proof.signature =
-                signer(secret).unwrap().sign(&Admission::signed(&self.room, &proof.seal, &peer)).unwrap();
+            proof.signature = signer(secret)
+                .expect("a key")
+                .sign(&Admission::signed(&self.room, &proof.seal, &peer))
+                .expect("Ed25519");
             if forgery.tag == 1 {
                 proof.invitation = crate::engine::rooms::private::notice::number(&key_of(secret));
             }
@@ -189,10 +192,11 @@ impl Forger {
 
     /// A notice that is later than all true ones, under a room key of the forger's.
     pub(super) fn notice(&self, state: State, owner: KeyBytes) -> Fields {
-        let time = Notice::read(&self.past.last().unwrap().0.notice).unwrap().revision().time;
-        let (time, secret) = (Timestamp::from_bits(time + 1), random().unwrap());
+        let time =
+            Notice::read(&self.past.last().expect("not empty").0.notice).expect("a notice").revision().time;
+        let (time, secret) = (Timestamp::from_bits(time + 1), random().expect("random bytes"));
         let draft = Draft { room: &self.room, epoch: 9, time, secret: &secret, owner: &owner, state };
-        Fields::read(&draft.issue().unwrap())
+        Fields::read(&draft.issue().expect("a notice"))
     }
 
     /// Tries to make the intruder's key the head: by a succession, by a code of its own, or as the room's first key.
@@ -213,17 +217,17 @@ impl Forger {
 
     fn state(&self, state: &State, forgery: Forgery) -> State {
         let mut fields = Fields::read(&state.encode_to_vec());
-        let other = Fields::read(&fastrand::choice(&self.past).unwrap().1.encode_to_vec());
+        let other = Fields::read(&fastrand::choice(&self.past).expect("not empty").1.encode_to_vec());
         if forgery.part == Part::State {
             self.edit(&mut fields, forgery, &other.encode());
         } else {
             let tag = if forgery.part == Part::Member { 2 } else { 3 };
-            let at = fields.any(tag).unwrap();
+            let at = fields.any(tag).expect("such a field");
             let mut entry = Fields::read(&fields.0[at].1);
-            self.edit(&mut entry, forgery, &other.0[other.any(tag).unwrap()].1);
+            self.edit(&mut entry, forgery, &other.0[other.any(tag).expect("such a field")].1);
             fields.0[at].1 = entry.encode();
         }
-        State::decode(&*fields.encode()).unwrap()
+        State::decode(&*fields.encode()).expect("a protobuf")
     }
 
     fn edit(&self, fields: &mut Fields, Forgery { part, tag, edit, .. }: Forgery, other: &[u8]) {
@@ -269,7 +273,7 @@ impl Forger {
 
     fn endorsed(&self, lineage: &Fields, secret: KeyBytes) -> Fields {
         let mut lineage = Lineage::read(&lineage.encode());
-        lineage.endorse(&self.room, &signer(secret).unwrap());
+        lineage.endorse(&self.room, &signer(secret).expect("a key"));
         Fields::read(&lineage.encode_to_vec())
     }
 
@@ -292,9 +296,9 @@ impl Fields {
                 0 => 1 + data.iter().take_while(|byte| **byte >= 0x80).count(),
                 1 => 8,
                 5 => 4,
-                _ => decode_varint(&mut data).unwrap() as usize,
+                _ => decode_varint(&mut data).expect("a protobuf") as usize,
             };
-            fields.push((key, data.split_off(..length).unwrap().into()));
+            fields.push((key, data.split_off(..length).expect("a protobuf").into()));
         }
         Fields(fields)
     }
@@ -327,6 +331,9 @@ impl Fields {
 
     fn sign(&mut self, tag: u8, domain: &[u8], secret: KeyBytes) {
         self.0.retain(|(key, _)| key >> 3 != tag);
-        self.set(tag, &signer(secret).unwrap().sign(&[domain, &self.encode()].concat()).unwrap());
+        self.set(
+            tag,
+            &signer(secret).expect("a key").sign(&[domain, &self.encode()].concat()).expect("Ed25519"),
+        );
     }
 }

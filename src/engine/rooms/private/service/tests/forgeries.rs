@@ -51,7 +51,8 @@ fn no_forgery_yields_a_reader_or_an_owner() {
         let attackers = [KEEPER, EVE, LAPTOP].map(|at| (at, scene.forger(at)));
         for (number, forgery) in (seed as usize + seed as usize / 3..).zip(Forgery::all()) {
             // Three seeds give each forgery to each attacker, and nine do so in each kind of scene.
-            let victim = fastrand::choice([BOB, THIRD_OWNER, NEW_OWNER, NEW_MEMBER, CODE_HOLDER]).unwrap();
+            let victim =
+                fastrand::choice([BOB, THIRD_OWNER, NEW_OWNER, NEW_MEMBER, CODE_HOLDER]).expect("not empty");
             let mut pairs = vec![(&attackers[number % 3], victim)];
             // An owner that ends a dispute signs what it takes from the thief's state.
             if seed % 3 == 0 && forgery.is_takeover() {
@@ -69,7 +70,7 @@ fn no_forgery_yields_a_reader_or_an_owner() {
     }
     assert!(failures.is_empty(), "{} trials fail:\n{}", failures.len(), failures.join("\n"));
     if let Some(path) = std::env::var_os("WARREN_VECTORS") {
-        std::fs::write(path, vectors).unwrap();
+        std::fs::write(path, vectors).expect("a writable file");
     }
 }
 
@@ -102,15 +103,17 @@ impl Scene {
         if let Some(secret) = &self.family.secrets[at] {
             forger
                 .secrets
-                .push(*Derivation::new(b"warren-party", &secret.seed).secret(b"sign", &[]).unwrap());
+                .push(*Derivation::new(b"warren-party", &secret.seed).secret(b"sign", &[]).expect("a key"));
         }
         forger
     }
 
     fn admission(&self, at: usize) -> Admission {
-        let (secret, own) = (self.family.secrets[at].as_ref().unwrap(), &self.family.nodes[at].own);
-        let member = Party::of_member(own, &secret.room).unwrap();
-        Admission::new(&secret.room, &Party::new(&secret.seed).unwrap(), &member, &own.peer).unwrap()
+        let (secret, own) =
+            (self.family.secrets[at].as_ref().expect("an invitation"), &self.family.nodes[at].own);
+        let member = Party::of_member(own, &secret.room).expect("keys");
+        Admission::new(&secret.room, &Party::new(&secret.seed).expect("keys"), &member, &own.peer)
+            .expect("a proof")
     }
 }
 
@@ -118,8 +121,8 @@ impl<'a> Trial<'a> {
     fn new(scene: &'a Scene, victim: usize) -> Self {
         let (family, mut node) = (&scene.family, node(&scene.family.nodes[victim].own.key));
         match &family.secrets[victim] {
-            Some(secret) => drop(node.redeem(&room(), secret, family.time(PI)).unwrap()),
-            None => node.open_by_code(&room(), &family.code).unwrap(),
+            Some(secret) => drop(node.redeem(&room(), secret, family.time(PI)).expect("a new invitation")),
+            None => node.open_by_code(&room(), &family.code).expect("a free name"),
         }
         Trial { scene, node, steps: Vec::new() }
     }
@@ -156,7 +159,7 @@ impl<'a> Trial<'a> {
     /// Whatever the node writes, only those can read or overrule whom one of the `true_news` names.
     fn check(&self, true_news: &[(Sent, State)]) -> Result<(), &'static str> {
         let Some(access) = self.writing() else { return Ok(()) };
-        let (notice, own) = (Notice::read(access.notice()).unwrap(), self.node.own.peer.to_bytes());
+        let (notice, own) = (Notice::read(access.notice()).expect("a notice"), self.node.own.peer.to_bytes());
         let state = unseal(access, &self.node.own).1;
         let states = || true_news.iter().map(|(_, state)| state);
         let is_reader = |key: &Vec<u8>| {
@@ -228,7 +231,7 @@ impl<'a> Trial<'a> {
 
     fn vector(&self, name: &str, secret: &Secret) -> String {
         let (own, steps) = (secret_of(&self.node.own.key), self.steps.join(","));
-        let file = HEXLOWER.encode(&crate::base::identity::encode(&self.node.own.key).unwrap());
+        let file = HEXLOWER.encode(&crate::base::identity::encode(&self.node.own.key).expect("a key"));
         format!(
             r#"{{"name":"{name}","identity":"{own}","file":"{file}","secret":"{secret}","steps":[{steps}]}}"#
         ) + "\n"
@@ -236,5 +239,5 @@ impl<'a> Trial<'a> {
 }
 
 fn secret_of(key: &Keypair) -> String {
-    HEXLOWER.encode(key.clone().try_into_ed25519().unwrap().secret().as_ref())
+    HEXLOWER.encode(key.clone().try_into_ed25519().expect("Ed25519").secret().as_ref())
 }
