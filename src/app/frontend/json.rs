@@ -34,7 +34,7 @@ use crate::{
         accounts, base64,
         faults::StandingFault,
         features, memory,
-        model::{Content, Invitation, Message, Nick, Reach, Role, Room},
+        model::{Content, Invitation, Message, Nick, Reach, Role, Room, cursor::Cursor},
     },
     engine::api::{
         Answer, Diagnosis, Event, MainlineStatus, PeerInfo, Refusal, RoomInfo, Stats, Storage, WhoAmI,
@@ -189,9 +189,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         }
         Answer::Search(_) if !features::HISTORY.is_built => ok,
         Answer::Search(search) => large::hits(ok, search),
-        Answer::Following(room, cursor) => {
-            ok.show("room", room).show("cursor", cursor).flag_if("late", cursor.wants_late)
-        }
+        Answer::Following(room, cursor) => following(ok.show("room", room), cursor),
         Answer::Transfers(_) if !features::TRANSFERS.is_built => ok,
         Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),
@@ -362,6 +360,10 @@ fn rooms(ok: Object, all: &[RoomInfo], roles: &[Option<Role>]) -> Object {
         "rooms",
         all.iter().enumerate().map(|(at, info)| room_info(info, roles.get(at).copied().flatten())),
     )
+}
+
+fn following(object: Object, cursor: &Cursor) -> Object {
+    object.show("cursor", cursor).flag_if("late", cursor.wants_late)
 }
 
 fn invitation(object: Object, invitation: &Invitation, is_local: bool) -> Object {

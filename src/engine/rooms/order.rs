@@ -7,7 +7,7 @@
 //!   it, so it waits only until the neighbours have answered.
 //! - **A hole**: numbers are missing. They are given up when no member of a private room has them, or after
 //!   [`limits::ORDER_PATIENCE`]. That is a gap, unless they were said before this node listened. Such numbers are waited for
-//!   only if a reader that resumes would miss them. [`Occasion::ends_wait`] decides both cases.
+//!   only if a reader that resumes would miss them. [`Occasion::release`] decides both cases.
 
 mod author_clock;
 mod listening;
@@ -111,7 +111,8 @@ impl Order {
         if let Some(late) = sequence.hold(post, arrived, &stage).filter(|_| is_new) {
             stage.give(late);
         }
-        while sequence.release(if is_own { Occasion::Forced } else { Occasion::None }, &mut stage) {}
+        let occasion = if is_own { Occasion::Forced } else { Occasion::None };
+        while occasion.release(sequence, &mut stage) {}
         let after = sequence.bytes;
         self.bytes = self.bytes + after - before;
         if after > 0 {
@@ -145,7 +146,7 @@ impl Order {
     pub(crate) fn relieve(&mut self, now: Instant) {
         let (sequences, mut stage) = self.stage(now);
         if let Some(largest) = sequences.values_mut().max_by_key(|sequence| sequence.bytes) {
-            largest.release(Occasion::Forced, &mut stage);
+            Occasion::Forced.release(largest, &mut stage);
         }
         self.release(Occasion::None, now);
     }
@@ -296,7 +297,7 @@ impl Order {
         let mut waiting: Vec<_> = sequences.values_mut().filter(|sequence| sequence.is_waiting()).collect();
         // By time, so that a conversation reads as it went.
         while let Some(at) = (0..waiting.len()).min_by_key(|at| waiting[*at].first_time()) {
-            if !waiting[at].release(occasion, &mut stage) {
+            if !occasion.release(waiting[at], &mut stage) {
                 waiting.swap_remove(at);
             }
         }
@@ -310,6 +311,6 @@ impl Order {
         let key = least.map_or(0, |(key, _)| *key);
         let Some(mut sequence) = self.sequences.remove(&key) else { return };
         self.bytes -= sequence.bytes;
-        while sequence.release(Occasion::Forced, &mut self.stage(now).1) {}
+        while Occasion::Forced.release(&mut sequence, &mut self.stage(now).1) {}
     }
 }

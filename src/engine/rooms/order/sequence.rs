@@ -4,7 +4,7 @@ use std::{collections::VecDeque, time::Instant};
 
 use libp2p::PeerId;
 
-use super::{Listening, author_clock::AuthorClock, waiting::Occasion};
+use super::{Listening, author_clock::AuthorClock};
 use crate::{
     base::model::{
         Timestamp,
@@ -202,13 +202,15 @@ impl Sequence {
         }
     }
 
-    /// Gives the first post its turn, if it follows the previous one or the occasion ends its wait. Returns whether it has.
-    pub(super) fn release(&mut self, occasion: Occasion<'_>, stage: &mut Stage<'_>) -> bool {
+    /// Gives the first post its turn, if it follows the previous one or its wait `is_over`. Returns whether it has.
+    pub(super) fn release(
+        &mut self,
+        is_over: &dyn Fn(&Sequence, &Held) -> bool,
+        stage: &mut Stage<'_>,
+    ) -> bool {
         self.review_first(stage);
-        let is_released = self
-            .held
-            .front()
-            .is_some_and(|held| self.follows(held, stage) || occasion.ends_wait(self, held, stage.now));
+        let is_released =
+            self.held.front().is_some_and(|held| self.follows(held, stage) || is_over(self, held));
         let Some(held) = self.held.pop_front_if(|_| is_released) else { return false };
         self.bytes -= held.bytes();
         if self.held.is_empty() {

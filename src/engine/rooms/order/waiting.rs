@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::{
     round::{Round, State},
-    sequence::{Held, Sequence},
+    sequence::{Held, Sequence, Stage},
 };
 use crate::{base::model::Timestamp, engine::rooms::limits};
 
@@ -25,8 +25,13 @@ pub(super) enum Occasion<'a> {
 }
 
 impl Occasion<'_> {
-    /// Whether the first post of a sequence has waited enough.
-    pub(super) fn ends_wait(self, sequence: &Sequence, first: &Held, now: Instant) -> bool {
+    /// Gives the first post of a sequence its turn, unless it has to wait on. Returns whether it has had its turn.
+    pub(super) fn release(self, sequence: &mut Sequence, stage: &mut Stage<'_>) -> bool {
+        let now = stage.now;
+        sequence.release(&|sequence, first| self.ends_wait(sequence, first, now), stage)
+    }
+
+    fn ends_wait(self, sequence: &Sequence, first: &Held, now: Instant) -> bool {
         let (is_hole, waited) =
             (sequence.is_hole(first), now.saturating_duration_since(sequence.waits_since));
         match self {
