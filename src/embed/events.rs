@@ -50,6 +50,14 @@ pub enum Event {
         /// Its name.
         room: String,
     },
+    /// A private room has gained or lost an owner, or its recovery code was used.
+    #[non_exhaustive]
+    OwnersChanged {
+        /// The name of the room.
+        room: String,
+        /// What has changed, for people. [`Room::roster`](crate::Room::roster) lists the owners.
+        text: String,
+    },
     /// A member of a room is online.
     #[non_exhaustive]
     MemberJoined {
@@ -137,7 +145,10 @@ fn convert(event: &api::Event) -> Option<Event> {
         api::Event::MemberLeft { room, peer, nick } => {
             Event::MemberLeft { room: room.to_string(), member: Peer::new(*peer, nick.clone()) }
         }
-        api::Event::OwnersChanged(changed) => Event::Warning { text: changed.get()?.message.clone() },
+        api::Event::OwnersChanged(changed) => {
+            let changed = changed.get()?;
+            Event::OwnersChanged { room: changed.room.to_string(), text: changed.message.clone() }
+        }
         api::Event::Problem(text) => Event::Warning { text: text.clone() },
         _ => return None,
     })

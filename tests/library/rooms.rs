@@ -124,6 +124,9 @@ fn only_an_owner_invites_and_a_removed_member_is_told() {
         let as_owner = eve.join(home.invite_owner().await?).await?;
         as_owner.say("me too").await?;
         assert!(as_owner.invite().await?.is_private());
+        while !matches!(events.next().await.expect("bob runs"), Event::OwnersChanged { room, .. } if room == "home")
+        {
+        }
 
         home.remove(bob.id()).await?;
         while !matches!(events.next().await.expect("bob runs"), Event::Warning { text, .. } if text.contains("'home'"))
