@@ -125,6 +125,21 @@ fn a_member_sees_the_key_of_the_code_and_is_told_when_the_code_changes_the_owner
 }
 
 #[test]
+fn pub_refuses_a_code_that_is_wrapped_has_a_subject_or_is_in_a_long_input() {
+    let mut laptop = Node::called("laptop", &[]);
+    laptop.invitation("family");
+    let _stranger = laptop.joined_by(Node::called, "eve", &[]);
+    let code = make_code(&laptop, &[]).to_lowercase();
+    let (wrapped, long) =
+        (format!("{}\n{}\n", &code[..50], &code[50..]), "hello\n".repeat(50) + &code + "\n");
+    for (line, input) in [("pub lobby", &wrapped), ("pub lobby/note", &code), ("pub lobby", &long)] {
+        let ended = with_input(&laptop, line, input);
+        assert!(ended.code == Some(1) && ended.stderr.contains("recovery code"), "{ended:?}");
+    }
+    assert!(!output(&laptop, "ctl history lobby").contains(&code[..20]));
+}
+
+#[test]
 fn a_new_machine_takes_the_place_of_the_dead_only_owner() {
     let mut laptop = Node::called("laptop", &[]);
     let mut bob = admit(&mut laptop, "pc", "--private --as bob");

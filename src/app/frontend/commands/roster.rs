@@ -9,6 +9,7 @@ use crate::{
         frontend::{
             display::View,
             json::{self, BadLine, Fields, Reading},
+            limits::NOTE_LINES,
             local_time, text,
         },
     },
@@ -90,7 +91,14 @@ pub(super) fn guest(fields: &Fields) -> Result<Option<RosterName>, BadLine> {
 
 /// Refuses chat that has a recovery code.
 pub(super) fn without_code(command: Command) -> Result<Command, BadLine> {
+    let note: String;
     let text = match command.without_mode() {
+        Command::SendLines { lines, .. }
+            if lines.len() <= NOTE_LINES && lines.iter().all(Content::is_chat) =>
+        {
+            note = lines.iter().flat_map(|line| [line.text().0, "\n"]).collect();
+            &note
+        }
         Command::Send { content: Content::Text(text) | Content::Action(text), .. }
         | Command::Mail(MailCommand::Send(_, text)) => text,
         Command::Revise(wish) => wish.text(),

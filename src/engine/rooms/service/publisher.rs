@@ -17,6 +17,7 @@ use crate::{
             cursor::Place,
             dating::{Steady, millis},
             limits::TEXT_BYTES,
+            recovery_code::RecoveryCode,
         },
     },
     engine::{
@@ -233,6 +234,9 @@ impl Publisher {
             }
             _ => content.text().0,
         };
+        if features::PRIVATE.is_built && target.privacy.has_any() && RecoveryCode::find(text).is_some() {
+            return Err(Refusal::Publish("it has a recovery code, and this room is public".into()));
+        }
         self.check_secret(target, text).map_err(|e| Refusal::Publish(e.to_string()))
     }
 
