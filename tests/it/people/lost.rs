@@ -140,6 +140,26 @@ fn pub_refuses_a_code_that_is_wrapped_has_a_subject_or_is_in_a_long_input() {
 }
 
 #[test]
+fn a_member_that_a_replaced_code_has_taken_over_is_told_and_returns_by_an_invitation() {
+    let mut laptop = Node::called("laptop", &[]);
+    let bob = admit(&mut laptop, "pc", "--private --as bob");
+    let (code, home) = (make_code(&laptop, &[&bob]), stop(bob));
+    let renew = |node: &Node| with_input(node, "recover family --new-code --yes", &code).code;
+    assert_eq!(renew(&laptop), Some(0));
+    let shelf = stop(laptop);
+    let mut bob = restart(&home, "pc", None);
+    let thief = Node::called("thief", &["--bootstrap", &bob.addr]);
+    assert_eq!(renew(&thief), Some(0));
+    bob.event("owners_changed");
+    laptop = restart(&shelf, "laptop", Some(&bob));
+    bob.wait("the dispute", |event| event.text("message").contains("replaced twice"));
+    output(&bob, &format!("join {}", laptop.invitation("family")));
+    bob.wait("its end", |event| event.text("message").contains("has ended"));
+    tell(&mut bob, &mut laptop, "new door code");
+    assert!(!output(&thief, "ctl history family").contains("door"));
+}
+
+#[test]
 fn a_new_machine_takes_the_place_of_the_dead_only_owner() {
     let mut laptop = Node::called("laptop", &[]);
     let mut bob = admit(&mut laptop, "pc", "--private --as bob");

@@ -86,6 +86,9 @@ pub(crate) const PUBLISH_FLIGHTS: usize = crate::app::frontend::limits::CONTROL_
 /// After an answer that took longer, a slow member sets the pace, and more commands would only keep other clients waiting.
 pub(crate) const PUBLISH_BRISK: Duration = Duration::from_millis(250);
 
+/// How long `warren join` waits for an invitation to end the fault of a room, which takes one question to a member.
+pub(super) const ADMISSION_WAIT: Duration = Duration::from_secs(5);
+
 /// How long `warren recover` waits for a member: time for the user to look up an address, and dial it from another terminal.
 pub(super) const RECOVERY_WAIT: Duration = Duration::from_secs(120);
 

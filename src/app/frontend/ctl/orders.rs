@@ -1,7 +1,12 @@
 //! `warren ctl`: gives a command of the table to a node, and prints the answer. Here are also the few commands that
 //! are more than one question and its answer.
 
-use std::{io, os::fd::AsFd};
+use std::{
+    io,
+    os::fd::AsFd,
+    thread,
+    time::{Duration, Instant},
+};
 
 use super::{
     CtlError, RefusedCommand,
@@ -11,7 +16,7 @@ use super::{
     input::InputLines,
     is_terminal,
     job::Job,
-    mail, mainline, print, print_json, recovery, transfers, unless_closed,
+    limits, mail, mainline, print, print_json, recovery, transfers, unless_closed,
 };
 use crate::{
     app::{
@@ -91,7 +96,8 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         );
     }
     let answer = match command {
-        Command::Join(_) | Command::Accept(_) => answer.and_then(|joined| check_open(&mut client, joined)),
+        Command::Join(_) => answer.and_then(|joined| check_open(&mut client, joined, false)),
+        Command::Accept(_) => answer.and_then(|joined| check_open(&mut client, joined, true)),
         _ => answer,
     };
     if let (Command::Join(_) | Command::Accept(_), Ok(joined), true) =
@@ -138,15 +144,27 @@ fn offer_mainline(client: &mut ControlClient, is_json: bool) -> Result<(), CtlEr
 
 /// Refuses a join after which the node knows that the room does not admit it. A warning about the room also comes behind the
 /// answer to the join, and before this one.
-fn check_open(client: &mut ControlClient, joined: ReceivedLine) -> Result<ReceivedLine, CtlError> {
+fn check_open(
+    client: &mut ControlClient,
+    joined: ReceivedLine,
+    is_invited: bool,
+) -> Result<ReceivedLine, CtlError> {
     let id = client.asked.to_string();
-    let status = client.ask(&Object::command("status"))?.value;
-    let closed = status.list("faults").iter().find(|fault| {
-        fault.text("kind") == Kind::RoomClosed.word() && fault.text("subject") == joined.value.text("room")
-    });
-    let Some(why) = closed.map(|fault| fault.text("message")) else { return Ok(joined) };
-    let line = Some(json::error(Some("join"), Some(&id), "closed", why));
-    Err(CtlError::Refused(RefusedCommand { why: why.into(), line }))
+    let give_up = Instant::now() + if is_invited { limits::ADMISSION_WAIT } else { Duration::ZERO };
+    let why = loop {
+        let status = client.ask(&Object::command("status"))?.value;
+        let closed = status.list("faults").iter().find(|fault| {
+            fault.text("kind") == Kind::RoomClosed.word()
+                && fault.text("subject") == joined.value.text("room")
+        });
+        match closed {
+            None => return Ok(joined),
+            Some(fault) if Instant::now() >= give_up => break fault.text("message").to_owned(),
+            Some(_) => thread::sleep(limits::NODE_RETRY),
+        }
+    };
+    let line = Some(json::error(Some("join"), Some(&id), "closed", &why));
+    Err(CtlError::Refused(RefusedCommand { why, line }))
 }
 
 /// One process and one connection for what a page shows every few seconds.

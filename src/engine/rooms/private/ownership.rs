@@ -13,6 +13,7 @@ pub(super) struct Ownership {
     knows_code: bool,
     /// A replaced code has named a second successor, and this node knows that to be a thief's.
     has_refused_rival: bool,
+    is_code_disputed: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -25,6 +26,8 @@ pub(crate) enum OwnershipChange {
     },
     /// Somebody has used a replaced code. This node goes on, but other members may hold the room.
     RivalRefused,
+    /// The user's invitation has ended a dispute over the code.
+    DisputeEnded,
 }
 
 impl Ownership {
@@ -36,6 +39,7 @@ impl Ownership {
             recovery: lineage.last_recovery(signer).map(|link| link.to.clone()),
             knows_code: lineage.code().is_some() || state.code.is_empty(),
             has_refused_rival: lineage.has_rival() && !lineage.is_code_disputed(),
+            is_code_disputed: lineage.is_code_disputed(),
         }
     }
 
@@ -47,7 +51,11 @@ impl Ownership {
             changes.push(OwnershipChange::Owners { added, removed, is_recovery });
         }
         if self.has_refused_rival && !before.has_refused_rival {
-            changes.push(OwnershipChange::RivalRefused);
+            changes.push(if before.is_code_disputed {
+                OwnershipChange::DisputeEnded
+            } else {
+                OwnershipChange::RivalRefused
+            });
         }
         changes
     }

@@ -42,7 +42,7 @@ impl Exclusion {
             Exclusion::Held(Hold::CodeDispute) => format!(
                 "nothing is sent in '{room}', and its members have no rights here, since its recovery code was replaced \
                  twice and one of the new codes may be a thief's; to end this dispute, join with a new invitation from an \
-                 owner whom you trust, or use 'warren recover' here with the latest code"
+                 owner whom you trust, while that owner is online"
             ),
             Exclusion::Expired => format!(
                 "the invitation to '{room}' expired before an owner admitted this node; ask for a new one, or set \

@@ -53,6 +53,7 @@ impl Rooms {
                     logs::info!("{}", changed.message);
                     Event::OwnersChanged(if_private(changed))
                 }
+                OwnershipChange::DisputeEnded => Event::Problem(format!("the dispute over '{room}' has ended at this node; check its members")),
                 OwnershipChange::RivalRefused => Event::Problem(format!(
                     "somebody has used a replaced recovery code of '{room}'; this node ignores that, but members \
                      that report a dispute need a new invitation"
