@@ -47,6 +47,10 @@ pub async fn serve_operator(_: std::os::fd::OwnedFd, _: Handle) {}
 pub(crate) struct Guarded;
 
 impl Guarded {
+    pub(crate) fn with_late_if(self, _: bool) -> Self {
+        self
+    }
+
     pub(crate) fn storing(self, _: SessionFile) -> Self {
         self
     }
