@@ -24,6 +24,7 @@ const RARE_SEEDS: [u64; 6] = [133, 266, 315, 550, 602, 932];
 struct Story {
     network: Network,
     notes: Vec<String>,
+    has_restores: bool,
 }
 
 #[test]
@@ -32,7 +33,7 @@ fn wrong_clocks_and_power_cuts_lose_nothing_untold_and_the_retained_values_agree
 }
 
 #[test]
-fn with_small_histories_too_a_late_reader_gets_each_line_that_its_node_has() {
+fn with_small_histories_and_restores_too_a_late_reader_gets_each_line_that_its_node_has() {
     check_seeds(seeds(0..8), true);
 }
 
@@ -105,7 +106,7 @@ fn a_line_from_before_its_authors_clock_was_set_is_live_if_the_author_tells_its_
 }
 
 impl Story {
-    /// `is_tight`: some histories hold only a few lines, and most followers want late lines.
+    /// `is_tight`: some histories hold only a few lines, nodes are restored, and most followers want late lines.
     fn play(seed: u64, is_tight: bool) -> Self {
         fastrand::seed(seed);
         let (count, is_chain) = (fastrand::usize(2..=4), fastrand::bool());
@@ -115,7 +116,11 @@ impl Story {
         let budget = |_| if is_tight && fastrand::bool() { fastrand::usize(4000..12_000) } else { 64 << 20 };
         let budgets: Vec<_> = (0..count).map(budget).collect();
         let network = Network::new(&budgets, &links, is_private);
-        let mut story = Story { network, notes: vec![format!("links {links:?}, budgets {budgets:?}")] };
+        let mut story = Story {
+            network,
+            has_restores: is_tight,
+            notes: vec![format!("links {links:?}, budgets {budgets:?}")],
+        };
         for at in 0..count {
             let has_disk = fastrand::bool() && features::HISTORY.is_built;
             story.note(format!("{at} has a disk: {has_disk}"));
@@ -169,6 +174,12 @@ impl Story {
             "{at} ends after {} lines, clean: {is_clean}",
             self.network.machines[at].speaker.runs.len()
         ));
+        if self.has_restores && fastrand::u8(..3) == 0 {
+            self.note(format!("{at} is restored"));
+            self.network.machines[at].restore();
+        } else if self.has_restores {
+            self.network.machines[at].back_up();
+        }
         self.talk(between(TICK, 30 * SECOND));
         self.set_clock(at);
         self.network.start(at);

@@ -58,10 +58,12 @@ pub(super) struct Machine {
     pub(super) node: Node,
     /// For the history of its next start.
     pub(super) disk: Option<TestDir>,
+    /// A copy of that disk.
+    backup: Option<TestDir>,
     pub(super) state: State,
     /// Counts the starts.
     pub(super) run: usize,
-    /// The runs that have ended without a goodbye and without a disk, so that it cannot know how many lines they had.
+    /// The runs of which it cannot know how many lines they had: it has crashed without a disk, or was restored since.
     pub(super) crashes: Vec<usize>,
     pub(super) speaker: Speaker,
     pub(super) follower: Reader,
@@ -388,6 +390,7 @@ impl Machine {
             error: 0,
             has_clock_file: false,
             disk: None,
+            backup: None,
             state: State::Running,
             run: 0,
             crashes: Vec::new(),
@@ -396,6 +399,24 @@ impl Machine {
             listener: Reader::default(),
             paces: [usize::MAX; 2],
         }
+    }
+
+    /// Copies the disk of a node that has ended.
+    pub(super) fn back_up(&mut self) {
+        self.node.rooms.close();
+        let (Some(disk), copy) = (&self.disk, TestDir::new()) else { return };
+        for file in std::fs::read_dir(&disk.0).expect("a folder").flatten() {
+            std::fs::copy(file.path(), copy.0.join(file.file_name())).expect("a file");
+        }
+        self.backup = Some(copy);
+    }
+
+    /// Restores a node that has ended from its backup, or else from one without a history.
+    pub(super) fn restore(&mut self) {
+        self.node.rooms.close();
+        self.disk = self.disk.take().map(|_| self.backup.take().unwrap_or_else(TestDir::new));
+        self.node.rooms.endings.saved = crate::engine::rooms::endings::file_after_restore();
+        self.crashes.extend(0..=self.run);
     }
 
     fn wall(&self, elapsed: Duration) -> SystemTime {
