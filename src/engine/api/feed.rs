@@ -15,6 +15,7 @@ use super::{
 use crate::base::model::{
     Message, Room, Timestamp,
     cursor::{Cursor, Mark, Place, Position, SkippedRange, Step},
+    dating::Steady,
     limits::SET_BACK,
     post::{Origin, Post, Turn},
 };
@@ -62,6 +63,8 @@ pub(crate) struct Delivery<'a> {
     pub(crate) mark: u64,
     pub(crate) now: Timestamp,
     pub(crate) age: Duration,
+    /// When a run of the post's author has begun, if the node knows the run.
+    pub(crate) began: &'a dyn Fn(u64) -> Option<Steady>,
     pub(crate) event: Option<Arc<Event>>,
 }
 
@@ -373,7 +376,7 @@ impl Feed {
         let is_in_turn = self.bookmark.is_none()
             && !delivery.turn.is_late
             && !matches!(post.origin, Origin::Recovered | Origin::Earlier);
-        let is_late = !is_in_turn && self.is_late(line.end);
+        let is_late = !is_in_turn && self.is_late(&line, delivery);
         self.give_gap(post, delivery.turn.is_heard, end.before(post.lines).mark.turn, now, queue);
         if post.lines == 0 {
             return;
@@ -422,10 +425,18 @@ impl Feed {
         self.follower.as_ref().is_some_and(|follower| follower.walk.is_some()) && delivery.is_outdated()
     }
 
-    /// Whether the reader has read of a later run of a line's author, unless that author's clock was set back.
-    fn is_late(&self, line: Position) -> bool {
-        let is_later = |read: &Position| read.time > line.time && read.time < line.time.ahead(SET_BACK);
-        self.cursor.of_author(line.author).any(|read| is_later(read) && read.next.number > 0)
+    /// Whether the reader has read of a later run of a line's author. Timestamps tell that, unless the author's clock was set
+    /// back. The ages of the runs tell it then, too.
+    fn is_late(&self, Sighting { end, said, .. }: &Sighting, delivery: &Delivery<'_>) -> bool {
+        let is_dated_later = |read: &Position| read.time > end.time && read.time < end.time.ahead(SET_BACK);
+        let is_younger = |read: &Position| {
+            read.next.run != end.next.run
+                && read.time > Timestamp::default()
+                && (delivery.began)(read.next.run) > Some(said.at)
+        };
+        self.cursor
+            .of_author(end.author)
+            .any(|read| read.next.number > 0 && (is_dated_later(read) || is_younger(read)))
     }
 
     /// The number of the next line that it reads in the run of a position.

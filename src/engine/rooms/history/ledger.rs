@@ -84,6 +84,11 @@ impl Ledger {
         self.runs.get(&id).map(|run| &**run)
     }
 
+    /// When the first line of a run was said.
+    pub(crate) fn began(&self, author: &PeerId, run: u64) -> Option<Steady> {
+        Some(self.get((author_of(author), run))?.began)
+    }
+
     /// By author and run.
     pub(crate) fn runs(&self) -> impl Iterator<Item = &Run> {
         self.runs.values().map(|run| &**run)

@@ -185,7 +185,8 @@ impl Rooms {
                 self.present(room, &mut post);
                 let (age, turn) =
                     (self.age_of(room, &post), &Turn { number: Some(turns.start), ..post.into() });
-                if !feed.catch_up(&mut Delivery { room, turn, mark, now, age, event: None }, queue) {
+                let began = &|run| order.ledger.began(&turn.post.author, run);
+                if !feed.catch_up(&mut Delivery { room, turn, mark, now, age, began, event: None }, queue) {
                     return Next::Page(page);
                 }
             } else if !is_wanted {

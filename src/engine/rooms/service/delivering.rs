@@ -196,7 +196,8 @@ impl Rooms {
             _ => {}
         }
         let age = self.age_of(room, post);
-        let mut delivery = Delivery { room, turn: &turn, mark, now, age, event: None };
+        let began = &|run| self.joined.get(room)?.order.ledger.began(&turn.post.author, run);
+        let mut delivery = Delivery { room, turn: &turn, mark, now, age, began, event: None };
         self.outlet.faces().deliver(&mut delivery, is_ending);
     }
 

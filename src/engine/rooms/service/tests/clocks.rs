@@ -34,7 +34,8 @@ fn wrong_clocks_and_power_cuts_lose_nothing_untold_and_the_retained_values_agree
 
 #[test]
 fn with_small_histories_and_restores_too_a_late_reader_gets_each_line_that_its_node_has() {
-    check_seeds(seeds(0..8), true);
+    // In seed 150, lines from a clock that was years ahead come after those of the next run.
+    check_seeds(seeds(0..8).chain([150]), true);
 }
 
 fn check_seeds(seeds: impl Iterator<Item = u64>, is_tight: bool) {
