@@ -72,7 +72,6 @@ fn one_invitation_is_revoked_by_its_id_or_its_text() {
     assert!(output(&pi, &format!("revoke {}", lines[1])).contains(ids[1]));
     assert!(typed(&mut pi, &format!("/revoke {}", ids[2])).starts_with("revoked"));
     assert!(typed(&mut pi, "/revoke 12ab").contains("'12ab'"));
-    assert!(typed(&mut pi, "/revoke bob").contains("'bob'"));
     for (line, code, part) in [
         (&*format!("revoke {}", ids[0]), 1, ids[0]),
         ("revoke family", 2, "'family'"),

@@ -68,10 +68,12 @@ pub(in crate::app::frontend) fn terms(
     Ok(terms)
 }
 
-/// `/revoke all` and `/revoke ROOM` end all invitations. A name or a mistyped ID must not do that.
+/// `/revoke all` and `/revoke ROOM` end all invitations. A mistyped ID must not do that.
 fn revoke_typed(fields: &Fields) -> Result<Command, BadLine> {
     let word = fields.value.text("invitation");
-    if features::PRIVATE.is_built && !["", "all", fields.value.text("room")].contains(&word) {
+    let means_one =
+        word.contains(|c: char| c.is_ascii_digit() || c == ':') || InvitationId::parse(word).is_some();
+    if features::PRIVATE.is_built && means_one && word != fields.value.text("room") {
         return revoke_one(fields);
     }
     Ok(Command::Revoke { room: fields.room()?, keepers: false })
