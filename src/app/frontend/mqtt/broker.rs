@@ -331,6 +331,18 @@ impl Broker {
         }
     }
 
+    /// Handles an envelope that comes after later ones of its author. MQTT cannot mark it as out of order, so only persistent
+    /// sessions get it, and only if it `is_wanted`. A retained value that wins is never left out.
+    pub(super) fn on_late_envelope(&mut self, envelope: &WholeEnvelope, is_wanted: bool) {
+        let message = &envelope.message;
+        let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
+        if is_wanted || data.is_retained || self.local.is_some() && message.author == self.local {
+            self.on_envelope(&WholeEnvelope { is_earlier: true, ..envelope.clone() });
+        } else {
+            self.losses.add(Loss::Late, message.content.lines() as usize, data.subject.as_str());
+        }
+    }
+
     /// Handles a message that was said since this node is in the room.
     pub(super) fn on_message(&mut self, message: &Message, rank: u64, age: Duration) {
         let Some(data) = message.content.data() else { return };

@@ -30,7 +30,7 @@ const KINDS: &[(&str, &str)] = &[
     ("no_body", "dropped, because no member has sent the large payload"),
     ("gap", "missed, because no history has them; raise --keep or --keep-bytes"),
     ("stale", "dropped, because they have QoS 0 and come late from another home"),
-    ("late", "not sent to a client, because they come late and its session is not persistent"),
+    ("late", "not sent to a client, because they come late; a persistent session gets them with --mqtt-late"),
 ];
 
 /// Since the start of the process, for the metrics. They wrap around, which Prometheus takes for a restart.

@@ -126,7 +126,12 @@ impl RoomLink {
                 if envelope.is_earlier {
                     self.recall = broker.now.after(limits::MQTT_RECALL);
                 }
-                broker.on_envelope(envelope);
+                // Version 0.2 does not number its lines, so its order is not promised.
+                let is_late = |step: &Step| step.is_late && step.position.next.run != 0;
+                match envelope.position.as_ref().is_some_and(is_late) {
+                    true => broker.on_late_envelope(envelope, self.wants_late),
+                    false => broker.on_envelope(envelope),
+                }
                 self.advance(envelope.position.as_ref(), broker);
             }
             Event::At(gap, position) => {

@@ -194,6 +194,22 @@ fn an_old_message_reaches_the_persistent_sessions_that_had_subscribed_and_is_a_l
 }
 
 #[test]
+fn the_tail_of_an_earlier_run_is_a_loss_unless_late_messages_are_wanted() {
+    for (is_wanted, expected) in [(false, vec![]), (true, publish(QOS_1, "t", &[0]))] {
+        let (broker, [message]) = (&mut broker(1), envelopes(QOS_1));
+        let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
+        let (position, age) = (Some(Step::default()), Duration::ZERO);
+        let envelope =
+            WholeEnvelope { message, rank: u64::MAX, position, age, is_earlier: false, is_outdated: false };
+        broker.on_late_envelope(&envelope, is_wanted);
+        assert_eq!(
+            (talk(broker, client, &[]), broker.losses.count(Loss::Late)),
+            (Ok(expected), (!is_wanted).into())
+        );
+    }
+}
+
+#[test]
 fn a_retained_value_whose_winner_has_had_its_turn_is_withheld() {
     let (broker, [message, winner]) = (&mut broker(1), envelopes(RETAIN));
     let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
