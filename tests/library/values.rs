@@ -82,3 +82,26 @@ fn a_queue_takes_values_before_any_member_is_there() {
         Ok(())
     });
 }
+
+#[test]
+fn with_late_the_values_of_a_gap_come_from_a_member_that_has_them() {
+    run(async {
+        let ada = builder("ada").history(Duration::from_secs(3600), 256 << 10).spawn().await?;
+        let (den, bob) = (ada.join("den").await?, builder("bob").spawn().await?);
+        let room = bob.join(den.invite().await?).await?;
+        let (start, mut all) = (den.subscribe("a").await?.cursor(), room.subscribe("a").await?);
+        for number in 0..60 {
+            den.publish("a", vec![number; 8000]).await?;
+            assert_eq!(all.next().await.expect("a message")?.payload()[0], number);
+        }
+        let mut small = den.subscribe_from("a", Start::Cursor(start).with_late()).await?;
+        assert_eq!(kind(small.next().await.expect("a gap")), Some(ErrorKind::Gap));
+        let first = small.next().await.expect("a message")?.payload()[0];
+        let resumed = || Start::Cursor(small.cursor());
+        for (start, next) in [(resumed(), first + 1), (resumed().with_late(), 0)] {
+            let message = room.subscribe_from("a", start).await?.next().await.expect("a message")?;
+            assert_eq!(message.payload()[0], next);
+        }
+        Ok(())
+    });
+}

@@ -24,8 +24,6 @@ pub(crate) struct Post {
     pub(crate) is_goodbye: bool,
     /// Its author has crashed, and does not know whether the run had more lines.
     pub(crate) is_cut: bool,
-    /// Of the goodbye of a run whose clock was ahead: the first later run with a lower timestamp. Otherwise 0.
-    pub(crate) precedes: u64,
     pub(crate) said: Dating,
     /// Seconds by which `time` is ahead of the time to show.
     pub(crate) lead: u32,
@@ -93,7 +91,6 @@ impl Post {
             origin: Origin::Earlier,
             is_goodbye: false,
             is_cut: false,
-            precedes: 0,
             said: Dating::default(),
             lead: 0,
             standing: Standing::default(),

@@ -14,8 +14,7 @@ use super::{
 };
 use crate::base::model::{
     Message, Room, Timestamp,
-    cursor::{Cursor, Mark, Place, Position, SkippedRange, Step},
-    dating::Steady,
+    cursor::{Author, Cursor, Mark, Place, Position, SkippedRange, Step},
     limits::SET_BACK,
     post::{Origin, Post, Turn},
 };
@@ -63,8 +62,8 @@ pub(crate) struct Delivery<'a> {
     pub(crate) mark: u64,
     pub(crate) now: Timestamp,
     pub(crate) age: Duration,
-    /// When a run of the post's author has begun, if the node knows the run.
-    pub(crate) began: &'a dyn Fn(u64) -> Option<Steady>,
+    /// Whether an author has begun one run before another, if the node knows that.
+    pub(crate) precedes: &'a dyn Fn(Author, u64, u64) -> Option<bool>,
     pub(crate) event: Option<Arc<Event>>,
 }
 
@@ -208,6 +207,24 @@ impl Feed {
         }
     }
 
+    /// At a skipped turn, the node began to hear an older run, whose `head` is given. A follower that was there is owed the lines
+    /// from a number on, unless it is owed all of them anyway.
+    pub(crate) fn on_heard(&mut self, head: &Post, number: u32, turn: u64, now: Timestamp) {
+        let first = Sighting::first_of(head);
+        if self.outset().is_some_and(|outset| outset.was_there(turn) && !outset.wants(&first)) {
+            self.begin_run(first.end.author, Place { number, ..head.place }, now);
+        }
+    }
+
+    /// From this place on, numbers show what the reader loses of a run of which it has read nothing.
+    fn begin_run(&mut self, author: Author, next: Place, now: Timestamp) {
+        let first = Position::new(author, next.began(), next);
+        if self.cursor.position(author, next.run).is_none_or(|read| read.time == Timestamp::default()) {
+            self.enter_run(first);
+            self.cursor.advance(first, now);
+        }
+    }
+
     /// All runs that have had their turns among the skipped ones are dealt with.
     pub(crate) fn end_skip(&mut self) {
         self.follower.iter_mut().for_each(|follower| follower.skipped = 0);
@@ -233,9 +250,12 @@ impl Feed {
             return self.offer_again(delivery, &line, queue);
         };
         let is_current = self.follower.as_ref().is_none_or(|follower| follower.is_current);
-        let is_new_run = self.next_in(line.end).is_none() && self.cursor.skipped.find(line.end).is_none();
-        if is_current && is_wanted && (post.lines > 0 || *gap > 0) && is_new_run {
-            // From here on numbers show what it loses.
+        let is_new_run = || {
+            post.place.run != 0
+                && self.next_in(line.end).is_none()
+                && self.cursor.skipped.find(line.end).is_none()
+        };
+        if is_current && is_wanted && (post.lines > 0 || *gap > 0) && is_new_run() {
             let unread = || self.outset()?.first_unread(&first_at(post, Some(number).filter(|_| *gap > 0)));
 
             let next = if *is_continued && self.is_follower() {
@@ -244,9 +264,7 @@ impl Feed {
                 unread()
             };
             let next = Place { number: next.unwrap_or(post.place.number), ..post.place };
-            let first = Position::new(line.end.author, post.place.began(), next);
-            self.enter_run(first);
-            self.pass(first, delivery.now);
+            self.begin_run(line.end.author, next, delivery.now);
         }
         if self.bookmark.is_none() && queue.has_room(post) {
             return self.give(delivery, queue);
@@ -372,11 +390,7 @@ impl Feed {
         if post.lines > 0 && self.cursor.skipped.find(end).is_some() {
             return self.give_skipped(delivery, end, queue);
         }
-        // After a power cut and a wrong clock, timestamps can go back by hours. Of a live line, the node knows better.
-        let is_in_turn = self.bookmark.is_none()
-            && !delivery.turn.is_late
-            && !matches!(post.origin, Origin::Recovered | Origin::Earlier);
-        let is_late = !is_in_turn && self.is_late(&line, delivery);
+        let is_late = self.is_late(end, delivery);
         self.give_gap(post, delivery.turn.is_heard, end.before(post.lines).mark.turn, now, queue);
         if post.lines == 0 {
             return;
@@ -425,18 +439,22 @@ impl Feed {
         self.follower.as_ref().is_some_and(|follower| follower.walk.is_some()) && delivery.is_outdated()
     }
 
-    /// Whether the reader has read of a later run of a line's author. Timestamps tell that, unless the author's clock was set
-    /// back. The ages of the runs tell it then, too.
-    fn is_late(&self, Sighting { end, said, .. }: &Sighting, delivery: &Delivery<'_>) -> bool {
-        let is_dated_later = |read: &Position| read.time > end.time && read.time < end.time.ahead(SET_BACK);
-        let is_younger = |read: &Position| {
-            read.next.run != end.next.run
-                && read.time > Timestamp::default()
-                && (delivery.began)(read.next.run) > Some(said.at)
+    /// Whether the reader has read of a later run of a line's author.
+    fn is_late(&self, end: Position, Delivery { turn, precedes, .. }: &Delivery<'_>) -> bool {
+        // After a power cut and a wrong clock, timestamps can go back by hours. Of a live line, the node knows better.
+        let is_in_turn = (self.bookmark.is_none() || end.next.run != 0)
+            && !turn.is_late
+            && !matches!(turn.post.origin, Origin::Recovered | Origin::Earlier);
+        let is_later = |read: &Position| {
+            let is_dated_later = read.time > end.time && read.time < end.time.ahead(SET_BACK);
+            precedes(end.author, end.next.run, read.next.run).unwrap_or(is_dated_later && !is_in_turn)
         };
-        self.cursor
-            .of_author(end.author)
-            .any(|read| read.next.number > 0 && (is_dated_later(read) || is_younger(read)))
+        let is_other_run = |read: &&Position| {
+            read.next.number > 0 && read.time > Timestamp::default() && !read.next.shares_run(end.next)
+        };
+        // The cursor may have lost its position in the later run.
+        turn.is_late && self.cursor.horizon(end.author).is_some()
+            || self.cursor.of_author(end.author).filter(is_other_run).any(is_later)
     }
 
     /// The number of the next line that it reads in the run of a position.

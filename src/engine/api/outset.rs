@@ -85,6 +85,11 @@ impl Outset {
         self.present.mark
     }
 
+    /// Whether the reader had begun by a turn that it has not read.
+    pub(super) fn was_there(&self, turn: u64) -> bool {
+        self.is_native || self.beginning.steady < self.present.steady || turn >= self.present.mark.turn
+    }
+
     /// About when the reader has read last, or wants to begin, by this node's clock. `None`: one of the clocks is wrong.
     pub(crate) fn left(&self) -> Option<Steady> {
         let time = self.cursor.latest_time();

@@ -191,13 +191,6 @@ pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
             ..Post::head(post.author, post.nick.clone(), began, Place { run, number: lines as u32 })
         });
     }
-    let mut lowest = post.place.run;
-    for goodbye in goodbyes.iter_mut().rev() {
-        match goodbye.place.run > lowest {
-            true => goodbye.precedes = lowest,
-            false => lowest = goodbye.place.run,
-        }
-    }
     goodbyes
 }
 

@@ -19,6 +19,7 @@ mod pass;
 pub(crate) mod query;
 pub(crate) mod record;
 mod rivals;
+pub(crate) mod run_order;
 pub(crate) mod runs;
 pub(crate) mod schedule;
 pub(crate) mod service;

@@ -29,7 +29,7 @@ use self::{
     waiting::Occasion,
 };
 use super::{
-    history::{ledger::Ledger, window::Progress},
+    history::{ledger::Ledger, limits::RUNS, runs::End, window::Progress},
     limits,
 };
 use crate::{
@@ -91,6 +91,7 @@ impl Order {
     /// Takes a post. `is_new`: it has not been here before, so it has a turn even if that is late.
     pub(crate) fn push(&mut self, post: Post, is_new: bool, now: Instant) {
         let key = sequence::key_of(&post);
+        self.note_runs(&post, &[]);
         if !self.sequences.contains_key(&key) {
             let since = self.sequences.values().map(|sequence| sequence.waits_since);
             let silent = since.filter(|since| now > *since + limits::AUTHOR_SILENCE).count();
@@ -120,6 +121,27 @@ impl Order {
         }
     }
 
+    /// Takes what a post tells about the order of its author's runs. `goodbyes` are those of its endings.
+    pub(crate) fn note_runs(&mut self, post: &Post, goodbyes: &[Post]) {
+        self.ledger.run_order.note_endings(post, goodbyes);
+        if self.ledger.run_order.take_change() {
+            self.sequences.values_mut().for_each(|sequence| sequence.sort(&self.ledger));
+        }
+    }
+
+    /// Whether a goodbye from an author's endings has yet to have its turn.
+    pub(crate) fn is_news(&self, goodbye: &Post) -> bool {
+        let id = (author_of(&goodbye.author), goodbye.place.run);
+        match self.ledger.get(id) {
+            _ if goodbye.place.number == 0 && !goodbye.is_cut => false,
+            Some(run) => run.end == End::Open,
+            // The disk may have had all its lines.
+            None if goodbye.said.at < self.ledger.floor(id, 0) => false,
+            // In a large room, the runs from before would push out those that matter.
+            None => self.ledger.len() < RUNS / 2 || self.needed(&Sighting::first_of(goodbye)) < u32::MAX,
+        }
+    }
+
     /// Gives a held post the message of a later version.
     pub(crate) fn replace(&mut self, version: &Post) {
         if let Some(sequence) = self.sequences.get_mut(&sequence::key_of(version)) {
@@ -142,10 +164,12 @@ impl Order {
         self.bytes
     }
 
-    /// Gives up the first hole of the author of which most is held.
+    /// Gives up the first hole of the author of which most is held, but no gap while another post waits.
     pub(crate) fn relieve(&mut self, now: Instant) {
         let (sequences, mut stage) = self.stage(now);
-        if let Some(largest) = sequences.values_mut().max_by_key(|sequence| sequence.bytes) {
+        if let Some(largest) =
+            sequences.values_mut().max_by_key(|sequence| (sequence.waits_without_gap(), sequence.bytes))
+        {
             Occasion::Forced.release(largest, &mut stage);
         }
         self.release(Occasion::None, now);
@@ -251,7 +275,8 @@ impl Order {
     /// The number from which on the lines of a run would be missed, given its first line.
     pub(crate) fn needed(&self, first: &Sighting) -> u32 {
         let (author, run) = (first.end.author, first.end.next.run);
-        let follows_heard = self.sequences.get(&author).is_some_and(|sequence| sequence.hears(run));
+        let follows_heard =
+            self.sequences.get(&author).is_some_and(|sequence| sequence.hears(run, &self.ledger));
         let heard = self.listening.heard_from(first, self.ledger.get((author, run)), follows_heard);
         heard.unwrap_or(u32::MAX).min(self.listening.unread_from(first))
     }

@@ -13,7 +13,8 @@ use super::{
     floors::Floors,
     limits,
     query::Found,
-    runs::{End, Run, RunId},
+    run_order::RunOrder,
+    runs::{End, Heard, Run, RunId},
 };
 use crate::{
     base::{
@@ -33,6 +34,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     runs: FlatMap<RunId, Box<Run>>,
+    pub(crate) run_order: RunOrder,
     /// Of this start. Its upper half is the same at all starts, and its lowest two bits are 0.
     pub(crate) id: u64,
     pub(crate) counts: Counts,
@@ -52,6 +54,8 @@ pub(crate) struct Ledger {
     pub(crate) forgotten_turn: u64,
     /// What remains of the runs that the disk has forgotten, too.
     pub(crate) floors: Floors,
+    /// The shown time from which on the history has yet to be searched for edits that a deletion has missed.
+    pub(crate) unsearched_ms: Option<u64>,
     /// How many runs were left by the latest [`Self::prune`].
     pruned: usize,
     /// The node leaves the room. What has its turn now has it again when the node is back.
@@ -84,9 +88,11 @@ impl Ledger {
         self.runs.get(&id).map(|run| &**run)
     }
 
-    /// When the first line of a run was said.
-    pub(crate) fn began(&self, author: &PeerId, run: u64) -> Option<Steady> {
-        Some(self.get((author_of(author), run))?.began)
+    /// Whether a later run of the same author had all its turns so far before a turn of this run.
+    pub(crate) fn was_overtaken(&self, (author, run): RunId, turn: u64) -> bool {
+        let mut before = self.runs().filter(|other| other.turn <= turn && other.next > 0).map(Run::id);
+        turn <= self.late_turn
+            && before.any(|id| id.0 == author && self.run_order.precedes(author, run, id.1) == Some(true))
     }
 
     /// By author and run.
@@ -146,7 +152,7 @@ impl Ledger {
             return turn;
         }
         let post = &turn.post;
-        self.take_turns(turn.gap.saturating_add(post.is_cut.into()));
+        let first = self.take_turns(turn.gap.saturating_add(post.is_cut.into()));
         let number = self.take_turns(if post.message.is_some() { post.lines } else { 0 });
         if turn.is_late && post.lines > 0 {
             self.late_turn = number;
@@ -154,6 +160,10 @@ impl Ledger {
         let (next, turns) = (post.place.after(post.lines), self.counts.turns);
         if next.run != 0 && (next.number > 0 || post.is_cut) {
             let run = self.run_of(post);
+            if run.heard.is_none() && turns > first && (turn.is_heard || !post.is_earlier()) {
+                let number = post.place.before(turn.gap).number.max(run.next);
+                run.heard = Some(Heard { turn: first, number });
+            }
             (run.next, run.turn, run.nick) = (run.next.max(next.number), turns, post.nick.clone());
             (run.time, run.said) = (run.time.max(post.time), run.said.max(post.said.at));
             run.had.close_holes(run.next);

@@ -229,6 +229,12 @@ pub(crate) const QUERY_RUNS: usize = 256;
 /// Runs of a room that stay in memory although none of their messages does, at 300 bytes each.
 pub(crate) const RUNS: usize = 2 * QUERY_RUNS;
 
+/// Runs of one author whose order a node knows, at 48 bytes each. Each start of the author takes two, and its endings name eight.
+pub(crate) const ORDERED_RUNS: usize = 32;
+
+/// Words of 8 bytes for the order of runs whose IDs mislead. Each commit writes them, so they take no more than the floors do.
+pub(crate) const STORED_ORDER_WORDS: usize = 256;
+
 /// Authors of a room that have a floor of their own. Each commit writes the room's floors, and so many take up to 2 KiB.
 pub(crate) const FLOORS: usize = 64;
 

@@ -1,5 +1,7 @@
 //! What this node has had of each run of each author. It outlasts the messages, so that none of them comes back. Pure.
 
+use std::time::Duration;
+
 use libp2p::PeerId;
 
 pub(crate) use super::entry::RunId;
@@ -32,6 +34,16 @@ pub(crate) struct Run {
     pub(crate) time: Timestamp,
     pub(crate) turn: u64,
     pub(crate) end: End,
+    pub(crate) heard: Option<Heard>,
+}
+
+/// The first line of a run that was said while this node listened. A reader that was there by its turn is owed the rest.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Heard {
+    #[prost(uint64, tag = "1")]
+    pub(crate) turn: u64,
+    #[prost(uint32, tag = "2")]
+    pub(crate) number: u32,
 }
 
 /// What its author has said about the end of a run.
@@ -61,6 +73,7 @@ impl Run {
             time: Timestamp::from_bits(run),
             turn: 0,
             end: End::Open,
+            heard: None,
         }
     }
 
@@ -75,10 +88,13 @@ impl Run {
 
     /// A post without lines at that place.
     pub(crate) fn head(&self) -> Post {
+        // The age counts lines that still wait for their turns, and the time does not. The run must not seem to begin earlier.
+        let run_age = self.said - self.began;
+        let time = self.time.max(self.place().began().ahead(Duration::from_millis(run_age.unsigned_abs())));
         Post {
             said: Dating { at: self.said, is_exact: true, is_dated: false },
-            run_age: self.said - self.began,
-            ..Post::head(self.author, self.nick.clone(), self.time, self.place())
+            run_age,
+            ..Post::head(self.author, self.nick.clone(), time, self.place())
         }
     }
 
@@ -98,6 +114,7 @@ impl Run {
         (self.changed, self.turn) = (self.changed.max(other.changed), self.turn.max(other.turn));
         (self.next, self.time) = (self.next.max(other.next), self.time.max(other.time));
         self.end = self.end.max(other.end);
+        self.heard = self.heard.into_iter().chain(other.heard).min_by_key(|heard| heard.turn);
         self.had.doubt_below(other.had.exact_from());
         other.had.iter().for_each(|span| self.had.cover(span, self.next));
     }

@@ -36,7 +36,7 @@ pub(super) struct State {
     pub(super) has_ended: bool,
     /// It has lasted long enough for posts before which nothing is known to be missing.
     pub(super) ends_beginnings: bool,
-    /// Every member has answered, so nobody has what is still missing.
+    /// Every listed member and every neighbour has answered.
     pub(super) has_all_answers: bool,
 }
 
@@ -81,8 +81,10 @@ impl Round {
             || is_silent_for(limits::ORDER_SILENCE)
             || now >= self.began + limits::ORDER_PATIENCE_MOST;
         let has_one_answer = !self.answered.is_empty() && now >= self.began + limits::ORDER_SETTLE;
-        let has_all_answers =
-            neighbours.holders.as_ref().is_some_and(|all| all.iter().all(|peer| self.has_answer_of(peer)));
+        let has_all_answers = neighbours
+            .holders
+            .as_ref()
+            .is_some_and(|all| all.iter().chain(&neighbours.peers).all(|peer| self.has_answer_of(peer)));
         State {
             has_ended,
             ends_beginnings: has_one_answer || is_silent_for(limits::ORDER_SETTLE),

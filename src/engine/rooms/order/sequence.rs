@@ -36,10 +36,6 @@ pub(super) struct Sequence {
     next: Option<Place>,
     /// The time of the latest post that had its turn.
     pub(super) latest: Timestamp,
-    /// The run before the current one.
-    former: u64,
-    /// The first and the last run that began while its clock was ahead, and the run that followed them.
-    ahead: [u64; 3],
     gap_end: u32,
     /// A post of the current run is from since this node listens, so whatever is missing behind it is a loss.
     is_heard: bool,
@@ -106,6 +102,14 @@ impl Held {
         self.missing() > 0 && self.is_missed
     }
 
+    /// Posts without lines come before the line that they announce, and the news of a crash behind all lines.
+    fn rank(&self, ledger: &Ledger) -> ((u64, isize), u32, bool) {
+        let Held { post, place, count, .. } = self;
+        let run = if place.run == 0 { post.time.bits() } else { place.run };
+        let number = if post.is_cut { u32::MAX } else { place.number };
+        (ledger.run_order.rank((author_of(&post.author), run)), number, *count > 0)
+    }
+
     fn missing(&self) -> u32 {
         self.place.number.saturating_sub(self.expected.unwrap_or(0))
     }
@@ -125,8 +129,6 @@ impl Sequence {
             is_series: false,
             next: None,
             latest: Timestamp::default(),
-            former: 0,
-            ahead: [0; 3],
             gap_end: 0,
             is_heard: false,
             was_live: false,
@@ -152,9 +154,6 @@ impl Sequence {
             }
             self.arrived.insert(Span { first: post.place, lines: post.lines });
         }
-        if post.precedes != 0 {
-            self.on_set_back(post.place.run, post.precedes);
-        }
         let series = series_of(&post);
         self.is_series = series.is_some();
         let (place, count) = series.map_or((post.place, post.lines), |place| (place, 1));
@@ -172,8 +171,9 @@ impl Sequence {
             return (count > 0).then(|| Turn { is_late: true, ..post.into() });
         }
         let held = Held { post, place, count, arrived, expected, is_heard: false, is_missed: false };
-        let at = self.held.partition_point(|other| self.rank(other) < self.rank(&held));
-        let is_same = self.held.get(at).is_some_and(|other| self.rank(other) == self.rank(&held));
+        let rank = held.rank(stage.ledger);
+        let at = self.held.partition_point(|other| other.rank(stage.ledger) < rank);
+        let is_same = self.held.get(at).is_some_and(|other| other.rank(stage.ledger) == rank);
         // A hole is being filled.
         if at == 0 && !is_same {
             self.waits_since = stage.now;
@@ -217,7 +217,7 @@ impl Sequence {
             self.waits_since = stage.now;
             self.held.shrink_to(1);
         }
-        if let Some(turn) = self.advance(held, stage.listening.start) {
+        if let Some(turn) = self.advance(held, stage) {
             stage.give(turn);
         }
         true
@@ -230,6 +230,11 @@ impl Sequence {
 
     pub(super) fn is_waiting(&self) -> bool {
         !self.held.is_empty()
+    }
+
+    /// Whether a post waits, although nobody would miss what may come before it.
+    pub(super) fn waits_without_gap(&self) -> bool {
+        self.held.front().is_some_and(|held| !held.is_gap())
     }
 
     /// Whether no post has had its turn, and the first one is from before.
@@ -267,11 +272,8 @@ impl Sequence {
     }
 
     /// Whether this node has heard its author in a run, or in an earlier one.
-    pub(super) fn hears(&self, run: u64) -> bool {
-        self.is_heard
-            && self
-                .next
-                .is_some_and(|next| next.run == run || !self.is_series && self.precedes(next.run, run))
+    pub(super) fn hears(&self, run: u64, ledger: &Ledger) -> bool {
+        self.is_heard && self.next.is_some_and(|next| next.run == run || self.precedes(next.run, run, ledger))
     }
 
     /// Whether the first line that waits was recovered, and is not later than a time.
@@ -286,28 +288,20 @@ impl Sequence {
         Progress { next: self.next.unwrap_or_default(), gap_end: self.gap_end }
     }
 
-    /// Posts without lines come before the line that they announce, and the news of a crash behind all lines.
-    fn rank(&self, Held { post, place, count, .. }: &Held) -> ((u64, u64), u32, bool) {
-        let run = if place.run == 0 { post.time.bits() } else { place.run };
-        (self.rank_of_run(run), if post.is_cut { u32::MAX } else { place.number }, *count > 0)
-    }
-
-    fn rank_of_run(&self, run: u64) -> (u64, u64) {
-        let [first, last, next] = self.ahead;
-        (if (first..=last).contains(&run) { next.saturating_sub(1) } else { run }, run)
-    }
-
-    fn precedes(&self, run: u64, other: u64) -> bool {
-        run != 0 && self.rank_of_run(run) < self.rank_of_run(other)
-    }
-
-    /// A run came before the run `next`, although its timestamps are later.
-    fn on_set_back(&mut self, run: u64, next: u64) {
-        let [first, last, known] = self.ahead;
-        self.ahead = if next == known { [first.min(run), last.max(run), next] } else { [run, run, next] };
-        for held in std::mem::take(&mut self.held) {
-            self.held.insert(self.held.partition_point(|other| self.rank(other) < self.rank(&held)), held);
+    /// The order of runs has changed.
+    pub(super) fn sort(&mut self, ledger: &Ledger) {
+        if self.held.iter().is_sorted_by_key(|held| held.rank(ledger)) {
+            return;
         }
+        for held in std::mem::take(&mut self.held) {
+            let rank = held.rank(ledger);
+            self.held.insert(self.held.partition_point(|other| other.rank(ledger) < rank), held);
+        }
+    }
+
+    fn precedes(&self, run: u64, other: u64, ledger: &Ledger) -> bool {
+        let rank = |run| ledger.run_order.rank((self.key(), run));
+        !self.is_series && run != 0 && run != other && rank(run) < rank(other)
     }
 
     fn expected(&self, place: Place, ledger: &Ledger) -> Option<u32> {
@@ -322,7 +316,7 @@ impl Sequence {
         let run = ledger
             .get((self.key(), place.run))
             .filter(|_| !self.next.is_some_and(|next| next.shares_run(*place)));
-        let is_heard = listening.heard_from(&first, run, self.hears(place.run)).is_some()
+        let is_heard = listening.heard_from(&first, run, self.hears(place.run, ledger)).is_some()
             || expected.is_some() && listening.had_caught_up(*arrived);
         let end = if post.is_cut { u32::MAX } else { post.place.number };
         let is_missed = is_heard || listening.unread_from(&first) < end;
@@ -341,19 +335,19 @@ impl Sequence {
         }
     }
 
-    /// Whether a post is of a run before the current one. One that goes on now is that of an author whose clock was set back.
-    fn is_former(&self, Held { post, place, .. }: &Held) -> bool {
-        let goes_on = is_live(post) && post.lines > 0 && place.run != self.former;
-        !self.is_series && !goes_on && self.next.is_some_and(|next| self.precedes(place.run, next.run))
+    /// Whether a post is of a run before the current one.
+    fn is_former(&self, held: &Held, ledger: &Ledger) -> bool {
+        self.next.is_some_and(|next| self.precedes(held.place.run, next.run, ledger))
     }
 
-    fn follows(&self, first: &Held, &Stage { is_settled, is_crowded, .. }: &Stage<'_>) -> bool {
+    fn follows(&self, first: &Held, stage: &Stage<'_>) -> bool {
+        let &Stage { is_settled, is_crowded, .. } = stage;
         let (is_next, is_ending) = (first.missing() == 0, first.post.is_goodbye && first.post.is_earlier());
         match self.next {
             _ if is_ending && is_settled && !first.is_missed => true,
             // Neighbours may have lines that its author has forgotten.
             _ if first.post.is_cut => false,
-            _ if first.expected.is_some() || self.is_former(first) => is_next,
+            _ if first.expected.is_some() || self.is_former(first, stage.ledger) => is_next,
             _ if first.place.run == 0 => is_settled,
             Some(next) => is_settled && (self.has_ended || next.number == 0) && is_next,
             None => is_settled && (is_next || is_crowded && !first.is_gap()),
@@ -361,16 +355,16 @@ impl Sequence {
     }
 
     /// `None`: its author has used its numbers twice.
-    fn advance(&mut self, held: Held, start: Steady) -> Option<Turn> {
-        let (is_late, gap) = (self.is_former(&held), if held.is_heard { held.missing() } else { 0 });
+    fn advance(&mut self, held: Held, stage: &Stage<'_>) -> Option<Turn> {
+        let (is_late, gap) =
+            (self.is_former(&held, stage.ledger), if held.is_heard { held.missing() } else { 0 });
         let Held { mut post, mut place, count, expected, is_heard, .. } = held;
         if place.number < expected.unwrap_or(0) {
             place.number = expected.filter(|_| post.is_cut)?;
         }
         if !is_late {
-            let previous = self.next.unwrap_or_default();
-            if !previous.shares_run(place) {
-                (self.former, self.gap_end, self.was_live) = (previous.run, 0, false);
+            if !self.next.unwrap_or_default().shares_run(place) {
+                (self.gap_end, self.was_live) = (0, false);
             }
             // However wrong its author's clock is, it was said since this node listens.
             if self.was_live && post.is_earlier() && post.is_of_series() {
@@ -381,7 +375,7 @@ impl Sequence {
             }
             self.next = Some(if place.run == 0 { place } else { place.after(count) });
             self.was_live |= !post.is_earlier();
-            self.is_heard = is_heard || post.said.at >= start;
+            self.is_heard = is_heard || post.said.at >= stage.listening.start;
             (self.latest, self.has_ended) = (post.time, post.is_goodbye);
         }
         Some(Turn { post, gap, is_continued: expected.is_some(), is_heard, is_late, number: None })

@@ -36,6 +36,8 @@ struct Test {
     is_private: bool,
     /// When the latest round began.
     asked: Option<Instant>,
+    /// Milliseconds by which the author's clock is behind.
+    lag_ms: u64,
 }
 
 impl Test {
@@ -50,6 +52,7 @@ impl Test {
             is_far: false,
             is_private: true,
             asked: None,
+            lag_ms: 0,
         }
     }
 
@@ -64,7 +67,7 @@ impl Test {
         let time = Timestamp::from_ms(run_ms + u64::from(number));
         let envelope = Envelope { author: self.author, room, nick, time, body };
         let post = Post::new(envelope, &Place { run: run_ms << 16, number }.into(), [0; 32], origin);
-        let said = Dating { at: time.ms().cast_signed(), is_exact: true, is_dated: true };
+        let said = Dating { at: (time.ms() + self.lag_ms).cast_signed(), is_exact: true, is_dated: true };
         self.order.push(Post { said, ..post }, true, self.now);
     }
 
@@ -328,6 +331,7 @@ fn a_beginning_does_not_wait_long_for_neighbours_that_do_not_answer() {
 fn an_author_whose_clock_was_set_back_goes_on_in_order() {
     let mut test = Test::settled();
     test.say(START + 9000, &[0]);
+    test.lag_ms = 20_000;
     test.say(START + 1, &[1, 0]);
     test.answer(true);
     test.say(START + 1, &[2]);

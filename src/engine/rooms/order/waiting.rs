@@ -15,7 +15,7 @@ pub(super) enum Occasion<'a> {
     None,
     /// This node has all that one neighbour has of the time before this one.
     Compared(Timestamp),
-    /// A neighbour has sent all its lines up to this time, and has more. So many cannot wait for other neighbours.
+    /// A neighbour has sent all its lines up to this time, and has more. Only holes wait for other neighbours.
     Fetched(Timestamp),
     /// This node has nobody to ask.
     Alone,
@@ -39,7 +39,7 @@ impl Occasion<'_> {
             Occasion::Forced => true,
             _ if first.is_gap() => self.gives_up(sequence, now),
             Occasion::Compared(until) => sequence.is_unknown() && !is_hole && first.post.time < until,
-            Occasion::Fetched(until) => sequence.has_fetched(until),
+            Occasion::Fetched(until) => !is_hole && sequence.has_fetched(until),
             Occasion::Alone => !is_hole || waited >= limits::ORDER_SETTLE,
             Occasion::Asked(round, state) => {
                 let is_answered = !round.is_early
@@ -58,7 +58,8 @@ impl Occasion<'_> {
         match self {
             Occasion::Alone => has_waited_longest,
             Occasion::Asked(round, state) if state.has_ended && sequence.was_waiting_at(round.began) => {
-                if state.has_all_answers {
+                // The author may be a newcomer that is not listed yet.
+                if state.has_all_answers && round.has_answer_of(&sequence.author) {
                     true
                 } else if round.has_hope_for(&sequence.author) {
                     has_waited_longest

@@ -4,7 +4,6 @@ use std::{
     collections::VecDeque,
     ops::Range,
     sync::{Arc, Weak},
-    time::Duration,
 };
 
 use super::{Asker, Rooms, privacy::recall_post};
@@ -29,7 +28,7 @@ use crate::{
                 ledger::Ledger,
                 limits::QUERY_BYTES,
                 query::{Found, Query, Want},
-                runs::{End, Run},
+                runs::{End, Heard, Run},
             },
             limits,
             order::Order,
@@ -183,10 +182,12 @@ impl Rooms {
                     return Next::Page(page);
                 }
                 self.present(room, &mut post);
-                let (age, turn) =
-                    (self.age_of(room, &post), &Turn { number: Some(turns.start), ..post.into() });
-                let began = &|run| order.ledger.began(&turn.post.author, run);
-                if !feed.catch_up(&mut Delivery { room, turn, mark, now, age, began, event: None }, queue) {
+                let is_late = !page.is_detour && order.ledger.was_overtaken(entry.run(), turns.start);
+                let age = self.age_of(room, &post);
+                let turn = &Turn { number: Some(turns.start), is_late, ..post.into() };
+                let precedes = &|author, run, other| order.ledger.run_order.precedes(author, run, other);
+                if !feed.catch_up(&mut Delivery { room, turn, mark, now, age, precedes, event: None }, queue)
+                {
                     return Next::Page(page);
                 }
             } else if !is_wanted {
@@ -234,6 +235,13 @@ impl Rooms {
     fn skip_to(&self, feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order) {
         let start = feed.bookmark.unwrap_or_default();
         feed.skip_to(end, order.ledger.forgotten_turn);
+        for run in order.ledger.runs() {
+            if let Some(Heard { turn, number: number @ 1.. }) = run.heard
+                && (start..end).contains(&turn)
+            {
+                feed.on_heard(&run.head(), number, turn, self.clock.time());
+            }
+        }
         for run in order.ledger.runs().filter(|run| run.turn > start && run.turn <= end) {
             if let Some(head) = self.head_for(feed, run, order) {
                 feed.give_gap(
@@ -254,9 +262,6 @@ impl Rooms {
             && (outset.is_resumed || run.said >= order.listening.start);
         let is_begun = feed.cursor().position(run.id().0, run.id().1).is_some();
         let mut head = (is_begun || is_news).then(|| run.head())?;
-        // Its age counts lines that still wait for their turns, and its time does not. The run must not seem to begin earlier.
-        head.time =
-            head.time.max(head.place.began().ahead(Duration::from_millis(head.run_age.unsigned_abs())));
         if features::HISTORY.is_built && head.nick.is_none() {
             // The disk has no names of a private room's members.
             head.nick = self.nick_of(&run.author).or_else(|| "a member".parse().ok());
@@ -280,13 +285,13 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
         return None;
     }
     let mut wants = Vec::new();
-    // The IDs of runs are in any order if their author's state and clock were rolled back, so the ages have to agree.
-    for (_, run) in ledger
-        .runs()
-        .filter(|run| run.turn > turns.end && (run.id().1 == own || run.said <= entry.said.at))
-        .map(Run::id)
-        .filter(|id| id.0 == author && id.1 <= own)
-    {
+    let is_earlier = |run: &&Run| {
+        let (id, by_age) = (run.id().1, run.said <= entry.said.at);
+        // Of runs whose order is forgotten, IDs and ages have to agree.
+        id == own || ledger.run_order.precedes(author, id, own).unwrap_or(id < own && by_age)
+    };
+    let later_turns = ledger.runs().filter(|run| run.turn > turns.end && run.id().0 == author);
+    for (_, run) in later_turns.filter(is_earlier).map(Run::id) {
         let numbers = next_in(run).unwrap_or(0)..if run == own { entry.place.number } else { u32::MAX };
         wants.extend((!numbers.is_empty()).then_some(Want {
             run: (author, run),

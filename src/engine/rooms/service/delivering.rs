@@ -14,15 +14,10 @@ use crate::{
         },
     },
     engine::{
-        api::{Event, feed::Delivery, outset::Sighting},
+        api::{Event, feed::Delivery},
         rooms::{
             endings,
-            history::{
-                Entry,
-                limits::{RETAINED_SUBJECTS, RUNS},
-                runs::End,
-                sweep::Sweep,
-            },
+            history::{Entry, limits::RETAINED_SUBJECTS, sweep::Sweep},
             limits,
             order::{Neighbours, Question},
             private::Access,
@@ -46,6 +41,9 @@ impl Rooms {
         self.look_up_run(room, &post);
         let Some(state) = self.joined.get_mut(room).filter(|_| !is_void) else { return };
         let author = post.author;
+        if post.is_own() && post.place.number == 0 {
+            state.order.note_runs(&post, &endings::goodbyes(&post, &self.endings.encode(room, post.said.at)));
+        }
         state.order.push(post, is_new, self.now);
         let is_holding = state.order.bytes() > 0;
         self.acknowledge(room, &author, cx.mesh);
@@ -64,14 +62,13 @@ impl Rooms {
 
     /// Takes what a post says about the ends of its author's earlier runs.
     pub(super) fn post_endings(&mut self, room: &Room, post: &Post, endings: &[u8], cx: &mut Context<'_>) {
-        for goodbye in endings::goodbyes(post, endings) {
-            let (Some(state), first) = (self.joined.get(room), Sighting::first_of(&goodbye)) else { return };
-            let is_news = match state.order.ledger.get((first.end.author, goodbye.place.run)) {
-                Some(run) => run.end == End::Open,
-                // In a large room, the runs from before would push out those that matter.
-                None => state.order.ledger.len() < RUNS / 2 || state.order.needed(&first) < u32::MAX,
-            };
-            if is_news && (goodbye.place.number > 0 || goodbye.is_cut) {
+        if endings.is_empty() {
+            return;
+        }
+        let goodbyes = endings::goodbyes(post, endings);
+        self.joined.get_mut(room).into_iter().for_each(|state| state.order.note_runs(post, &goodbyes));
+        for goodbye in goodbyes {
+            if self.joined.get(room).is_some_and(|state| state.order.is_news(&goodbye)) {
                 self.post(room, goodbye, false, cx);
             }
         }
@@ -196,8 +193,9 @@ impl Rooms {
             _ => {}
         }
         let age = self.age_of(room, post);
-        let began = &|run| self.joined.get(room)?.order.ledger.began(&turn.post.author, run);
-        let mut delivery = Delivery { room, turn: &turn, mark, now, age, began, event: None };
+        let precedes =
+            &|author, run, other| self.joined.get(room)?.order.ledger.run_order.precedes(author, run, other);
+        let mut delivery = Delivery { room, turn: &turn, mark, now, age, precedes, event: None };
         self.outlet.faces().deliver(&mut delivery, is_ending);
     }
 

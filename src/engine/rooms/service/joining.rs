@@ -78,6 +78,9 @@ impl Rooms {
         }
         let (ledger, own) = (&state.order.ledger, author_of(&self.local));
         self.endings.on_joined(&room, &|run| ledger.get((own, run)));
+        if let Some(time_ms) = ledger.unsearched_ms {
+            self.suspect_stray_edits(&room, time_ms);
+        }
         self.endings.tell_of_restore(&room, self.clock.now(), self.steady());
         neighbours.iter().for_each(|peer| state.note_role(*peer, cx.mesh));
         self.joined.insert(room.clone(), state);

@@ -294,7 +294,16 @@ pub(super) fn recall_post(
     entry: &Entry,
     origin: Origin,
 ) -> Option<Post> {
+    recall_with_header(private, room, entry, origin).map(|(post, _)| post)
+}
+
+pub(super) fn recall_with_header(
+    private: &PrivateRooms,
+    room: &Room,
+    entry: &Entry,
+    origin: Origin,
+) -> Option<(Post, envelope::Header)> {
     let (message, _) = read(private, room, entry.data.as_ref()?, Source::Memory).ok()?;
     let header = message.header();
-    Some(Post { said: entry.said, ..Post::new(message.trust(), &header, entry.id, origin) })
+    Some((Post { said: entry.said, ..Post::new(message.trust(), &header, entry.id, origin) }, header))
 }

@@ -352,7 +352,7 @@ impl Rooms {
             && post.author == self.local
             && !post.is_own()
         {
-            self.stray_edits.suspect(room, line);
+            self.suspect_stray_edits(room, line.time_ms);
         }
         if let Some(state) = self.joined.get_mut(room).filter(|_| post.place.run != 0) {
             state.order.ledger.add(post, &entry);

@@ -97,7 +97,7 @@ impl Rooms {
             self.outlet.faces().emit(Event::Withdrawn(text.clone()));
         }
         if change.is_first_deletion() {
-            self.stray_edits.suspect(room, change.line);
+            self.suspect_stray_edits(room, change.line.time_ms);
         }
         // A keeper cannot unpack a correction. With the replacement, it hands latecomers both versions at once.
         if self.has_keeper(room) {

@@ -8,7 +8,7 @@ use libp2p::PeerId;
 use super::{
     Asker, Context, Rooms,
     joined::JoinedRooms,
-    privacy::{Privacy, recall_post},
+    privacy::{Privacy, recall_with_header},
 };
 use crate::{
     base::{
@@ -322,7 +322,11 @@ impl Rooms {
             waiting = stored;
         }
         for entry in waiting {
-            if let Some(post) = recall_post(&self.privacy.keys, room, &entry, Origin::Earlier) {
+            if let Some((post, header)) =
+                recall_with_header(&self.privacy.keys, room, &entry, Origin::Earlier)
+            {
+                // The first line of a run may have waited for the end of the previous run.
+                self.post_endings(room, &post, &header.endings, cx);
                 self.post(room, post, true, cx);
             }
         }

@@ -50,12 +50,17 @@ struct Search {
 }
 
 impl StrayEdits {
-    /// A line of this node may have stray edits.
-    pub(super) fn suspect(&mut self, room: &Room, line: LineRef) {
+    fn suspect(&mut self, room: &Room, time_ms: u64) {
         match self.due.iter_mut().find(|(other, _)| other == room) {
-            Some((_, since_ms)) => *since_ms = line.time_ms.min(*since_ms),
-            None => self.due.push((room.clone(), line.time_ms)),
+            Some((_, since_ms)) => *since_ms = time_ms.min(*since_ms),
+            None => self.due.push((room.clone(), time_ms)),
         }
+    }
+
+    /// Acts as if the disk never answered.
+    #[cfg(test)]
+    pub(super) fn stall(&mut self) {
+        self.is_asking = true;
     }
 
     fn has_work(&self) -> bool {
@@ -106,6 +111,15 @@ impl StrayEdits {
 }
 
 impl Rooms {
+    /// The line of this node at a shown time may have stray edits. The ledger notes that, so the search outlasts a crash.
+    pub(super) fn suspect_stray_edits(&mut self, room: &Room, time_ms: u64) {
+        self.stray_edits.suspect(room, time_ms);
+        if let Some(state) = self.joined.get_mut(room) {
+            let unsearched_ms = state.order.ledger.unsearched_ms.get_or_insert(time_ms);
+            *unsearched_ms = time_ms.min(*unsearched_ms);
+        }
+    }
+
     /// Whether [`Self::poll_stray_edits`] has something to do. Fetched messages come first, since a deletion may be among them.
     pub(super) fn are_stray_edits_due(&self) -> bool {
         features::HAS_EDITING
@@ -116,6 +130,9 @@ impl Rooms {
 
     /// Sends one deletion, or asks for one page.
     pub(super) fn poll_stray_edits(&mut self, cx: &mut Context<'_>) {
+        if !self.stray_edits.is_asking && !self.stray_edits.has_work() && !self.is_blocked() {
+            self.joined.iter_mut().for_each(|(_, state)| state.order.ledger.unsearched_ms = None);
+        }
         if !self.are_stray_edits_due() {
             return;
         }

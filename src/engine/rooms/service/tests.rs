@@ -2,9 +2,6 @@
 //!
 //! `WARREN_SEEDS=0..300 cargo test --lib rooms::service::tests` tries more seeds than usual. A seed gives the same run
 //! each time.
-//!
-//! A rare seed fails at a limit of the design: a hole shows, and then its lines stay out of reach of all neighbours for longer than
-//! [`ORDER_PATIENCE`](crate::engine::rooms::limits::ORDER_PATIENCE). Readers are told of a gap, although the lines arrive later.
 
 #[cfg(feature = "mqtt")]
 mod ages;
@@ -13,6 +10,7 @@ mod clocks;
 mod examples;
 #[cfg(feature = "private")]
 mod forks;
+mod gaps;
 #[cfg(feature = "history")]
 mod holes;
 mod lasting;

@@ -16,7 +16,7 @@ use crate::{
     engine::rooms::history::{
         limits::{QUERY_RUNS, RUNS},
         query::Found,
-        runs::{End, Run, RunId},
+        runs::{End, Heard, Run, RunId},
     },
 };
 
@@ -52,6 +52,8 @@ struct Record {
     /// The number from which on `had` is exact. 0.4 does not write it.
     #[prost(uint32, optional, tag = "13")]
     exact_from: Option<u32>,
+    #[prost(message, optional, tag = "14")]
+    heard: Option<Heard>,
 }
 
 impl Work<'_> {
@@ -197,6 +199,7 @@ fn encode(run: &Run) -> Record {
         time,
         turn,
         end,
+        heard,
     } = *run;
     Record {
         author: author.to_bytes(),
@@ -212,6 +215,7 @@ fn encode(run: &Run) -> Record {
         turn,
         end: end as u32,
         exact_from: Some(had.exact_from()),
+        heard,
     }
 }
 
@@ -226,6 +230,7 @@ fn decode(run: u64, record: &Record) -> Option<Run> {
         time: Timestamp::from_bits(record.time),
         turn,
         end: *[End::Open, End::Unknown, End::Known].get(record.end as usize)?,
+        heard: record.heard,
         ..Run::new(PeerId::from_bytes(&record.author).ok()?, run, said)
     };
     for &[number, lines] in record.had.as_chunks().0 {

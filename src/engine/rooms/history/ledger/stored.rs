@@ -3,7 +3,7 @@
 use prost::Message as _;
 
 use super::{Checkpoint, Counts, Ledger};
-use crate::engine::rooms::history::{limits, record::Write, runs::Run};
+use crate::engine::rooms::history::{limits, record::Write, run_order::RunOrder, runs::Run};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct State {
@@ -26,6 +26,10 @@ struct State {
     /// So a stop is a change, and the database notes for how long the node has run.
     #[prost(bool, tag = "8")]
     has_left: bool,
+    #[prost(fixed64, repeated, tag = "9")]
+    run_order: Vec<u64>,
+    #[prost(uint64, optional, tag = "10")]
+    unsearched_ms: Option<u64>,
 }
 
 impl Ledger {
@@ -50,7 +54,10 @@ impl Ledger {
         let latest = ledger.runs().map(|run| (run.said, run.time.ms())).max().unwrap_or((0, u64::MAX));
         let joined =
             state.joined.map(|steady| (steady, state.joined_ms)).or(starts.is_empty().then_some(latest));
+        let beginnings: Vec<_> = ledger.runs().map(|run| (run.id(), run.began)).collect();
         Ledger {
+            run_order: RunOrder::restore(&state.run_order, &beginnings),
+            unsearched_ms: state.unsearched_ms,
             counts,
             joined,
             queued: state.queued,
@@ -72,6 +79,8 @@ impl Ledger {
             late_turn: self.late_turn,
             is_public: self.is_public,
             has_left: self.is_ending,
+            run_order: self.run_order.encode(&|id| Some(self.get(id)?.began)),
+            unsearched_ms: self.unsearched_ms,
         };
         let Counts { turns, changes } = self.counts;
         // A goodbye changes a run without taking a turn.

@@ -1,13 +1,17 @@
 //! The clients of a node: one that speaks, and two that read. Each line names its author and its index.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Instant};
 
 use async_channel::Receiver;
 use libp2p::PeerId;
 
 use super::node::Node;
 use crate::{
-    base::model::{Content, Data, Message, cursor::Cursor},
+    base::model::{
+        Content, Data, Message,
+        cursor::{Author, Cursor},
+        spans::Span,
+    },
     engine::{
         api::{Answer, Earlier, Event, Refusal, Start, event_bus::EventReader, queue::Item},
         limits,
@@ -29,6 +33,8 @@ pub(super) const SUBJECTS: [&str; 2] = ["door", "heater"];
 pub(super) struct Speaker {
     /// For each line that was accepted, the run of the node.
     pub(super) runs: Vec<usize>,
+    /// When it has said each line.
+    pub(super) times: Vec<Instant>,
     /// Envelopes that it has yet to send, by their lines. More than one are a batch of the MQTT server.
     pub(super) backlog: std::collections::VecDeque<usize>,
     /// Bytes that fill up an envelope.
@@ -69,7 +75,10 @@ pub(super) struct Reader {
     cursor: String,
     answer_bytes: usize,
     is_from_now: bool,
+    is_of_all: bool,
     pub(super) wants_late: bool,
+    /// The gaps that have yet to be judged.
+    pub(super) new_gaps: Vec<(Author, Span)>,
 }
 
 impl Speaker {
@@ -80,6 +89,8 @@ impl Speaker {
             && let Some(lines) = self.backlog.pop_front()
         {
             let (mut content, (asker, answer)) = (self.content(author, lines), async_channel::bounded(1));
+            self.times.truncate(self.runs.len());
+            self.times.extend(std::iter::repeat_n(node.now, lines));
             self.values.remove(&self.runs.len());
             if self.retains
                 && let Some(subject) = SUBJECTS.get(fastrand::usize(..3 * SUBJECTS.len()))
@@ -133,6 +144,11 @@ impl Reader {
         Reader { is_from_now: true, ..Reader::default() }
     }
 
+    /// A follower that wants all lines, whatever their times.
+    pub(super) fn of_all() -> Self {
+        Reader { is_of_all: true, wants_late: true, ..Reader::default() }
+    }
+
     /// A plain reader that wants all messages, and for which `limit` bytes wait.
     pub(super) fn listen(node: &Node, limit: usize) -> Self {
         let events = node.event_bus.subscribe(limit, LISTENER);
@@ -147,6 +163,7 @@ impl Reader {
         self.events = Some(node.event_bus.subscribe(limits::CONTROL_EVENT_BYTES, FOLLOWER));
         let start = match self.cursor.is_empty() {
             true if self.is_from_now => Start::Now,
+            true if self.is_of_all => Start::Since(0),
             true => Start::Since(super::network::EPOCH_MS - 1000),
             false => Start::Cursor(self.cursor.parse().expect("a cursor")),
         };
@@ -176,6 +193,10 @@ impl Reader {
                 Item::Event(event) => match &*event {
                     Event::At(event, position) => {
                         self.cursor.extend(position.as_ref().map(|position| format!(" {position}")));
+                        if let (Event::Gap { count, .. }, Some(step)) = (&**event, position) {
+                            let span = Span { first: step.position.next.before(*count), lines: *count };
+                            self.new_gaps.push((step.position.author, span));
+                        }
                         self.note(event, position.as_ref().is_some_and(|position| !position.is_late));
                     }
                     event if self.cursor.is_empty() => self.note(event, true),

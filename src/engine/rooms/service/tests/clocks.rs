@@ -24,7 +24,7 @@ const RARE_SEEDS: [u64; 6] = [133, 266, 315, 550, 602, 932];
 struct Story {
     network: Network,
     notes: Vec<String>,
-    has_restores: bool,
+    is_tight: bool,
 }
 
 #[test]
@@ -34,15 +34,15 @@ fn wrong_clocks_and_power_cuts_lose_nothing_untold_and_the_retained_values_agree
 
 #[test]
 fn with_small_histories_and_restores_too_a_late_reader_gets_each_line_that_its_node_has() {
-    // In seed 150, lines from a clock that was years ahead come after those of the next run.
-    check_seeds(seeds(0..8).chain([150]), true);
+    // A follower is owed all of a run that its node hears only from the middle (85). A clock goes back between two lines (237).
+    check_seeds(seeds(0..12).chain([85, 237]), true);
 }
 
 fn check_seeds(seeds: impl Iterator<Item = u64>, is_tight: bool) {
     let mut failures = Vec::new();
     for seed in seeds {
-        let story = Story::play(seed, is_tight);
-        if let Err(why) = oracle::judge(&story.network).and_then(|()| story.check_values()) {
+        let mut story = Story::play(seed, is_tight);
+        if let Err(why) = oracle::judge(&mut story.network).and_then(|()| story.check_values()) {
             failures.push(format!("seed {seed}: {why}\n  {}", story.notes.join("\n  ")));
         }
     }
@@ -107,21 +107,23 @@ fn a_line_from_before_its_authors_clock_was_set_is_live_if_the_author_tells_its_
 }
 
 impl Story {
-    /// `is_tight`: some histories hold only a few lines, nodes are restored, and most followers want late lines.
+    /// `is_tight`: some histories hold only a few lines, nodes are restored, followers are away for a while, and most of
+    /// them want late lines.
     fn play(seed: u64, is_tight: bool) -> Self {
         fastrand::seed(seed);
         let (count, is_chain) = (fastrand::usize(2..=4), fastrand::bool());
         let pairs = (0..count).flat_map(|one| (0..one).map(move |other| [other, one]));
         let links: Vec<_> = pairs.filter(|[one, other]| !is_chain || one + 1 == *other).collect();
         let is_private = features::PRIVATE.is_built && seed % 8 == 7;
-        let budget = |_| if is_tight && fastrand::bool() { fastrand::usize(4000..12_000) } else { 64 << 20 };
+        // Some twenty of the longer lines fill the smallest disk.
+        let padding = if is_tight && seed % 3 == 2 { 8000 } else { 0 };
+        let budget = |_| {
+            if is_tight && fastrand::bool() { (padding + 400) * fastrand::usize(10..30) } else { 64 << 20 }
+        };
         let budgets: Vec<_> = (0..count).map(budget).collect();
         let network = Network::new(&budgets, &links, is_private);
-        let mut story = Story {
-            network,
-            has_restores: is_tight,
-            notes: vec![format!("links {links:?}, budgets {budgets:?}")],
-        };
+        let mut story =
+            Story { network, is_tight, notes: vec![format!("links {links:?}, budgets {budgets:?}")] };
         for at in 0..count {
             let has_disk = fastrand::bool() && features::HISTORY.is_built;
             story.note(format!("{at} has a disk: {has_disk}"));
@@ -135,6 +137,7 @@ impl Story {
             (machine.disk, machine.has_clock_file) = (has_disk.then(TestDir::new), true);
             (machine.follower, machine.speaker.retains) = (Reader::from_now(), !is_tight);
             machine.follower.wants_late = is_tight && fastrand::u8(..4) > 0;
+            (machine.speaker.padding, machine.disk_bytes) = (padding, (padding > 0).then_some(512 << 10));
             story.network.start(at);
         }
         story.network.run(between(SECOND, 20 * SECOND));
@@ -146,6 +149,10 @@ impl Story {
         story.note("quiet".into());
         story.network.links.iter_mut().for_each(|link| link.cuts = 0);
         story.network.run(QUIET);
+        for machine in story.network.machines.iter_mut().filter(|machine| machine.follower.events.is_none()) {
+            machine.follower.follow(&mut machine.node);
+        }
+        story.network.run(SECOND);
         story
     }
 
@@ -175,10 +182,10 @@ impl Story {
             "{at} ends after {} lines, clean: {is_clean}",
             self.network.machines[at].speaker.runs.len()
         ));
-        if self.has_restores && fastrand::u8(..3) == 0 {
+        if self.is_tight && fastrand::u8(..3) == 0 {
             self.note(format!("{at} is restored"));
             self.network.machines[at].restore();
-        } else if self.has_restores {
+        } else if self.is_tight {
             self.network.machines[at].back_up();
         }
         self.talk(between(TICK, 30 * SECOND));
@@ -208,6 +215,8 @@ impl Story {
                 }
                 if fastrand::f64() < tick / 30.0 {
                     machine.follower.follow(&mut machine.node);
+                } else if self.is_tight && fastrand::f64() < tick / 60.0 {
+                    machine.follower.events = None;
                 }
             }
             self.network.tick();

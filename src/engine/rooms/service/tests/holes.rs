@@ -99,25 +99,56 @@ fn only_a_reader_that_wants_late_lines_gets_those_of_a_gap_also_after_a_restart(
 }
 
 #[test]
-fn a_new_reader_is_told_of_the_crash_of_an_author_that_was_out_of_reach_since_before_it_began() {
+fn a_new_reader_is_told_of_the_losses_of_an_author_that_was_out_of_reach_since_before_it_began() {
+    for (has_crashed, is_away) in [(true, false), (true, true), (false, false), (false, true)] {
+        fastrand::seed(1);
+        let mut network = Network::new(&[64 << 20; 3], &[[0, 2], [1, 2]], false);
+        network.machines[0].speaker.backlog.push_back(1);
+        network.run(10 * SECOND);
+        network.kill(1, false);
+        (network.links[0].cuts, network.machines[1].follower) = (1, Reader::from_now());
+        network.start(1);
+        network.run(60 * SECOND);
+        network.machines[1].follower.events.take_if(|_| is_away);
+        network.machines[0].speaker.backlog.push_back(1);
+        network.run(SECOND);
+        if !has_crashed {
+            network.say_goodbye(0);
+        }
+        network.kill(0, true);
+        network.links[0].cuts = 0;
+        network.start(0);
+        network.run(60 * SECOND);
+        resume(&mut network);
+        network.run(SECOND);
+        let gap = Read::Gap { peer: Some(network.machines[0].id), count: (!has_crashed).into() };
+        assert_eq!(network.machines[1].follower.log, [gap], "{has_crashed} {is_away}");
+    }
+}
+
+#[test]
+fn a_restart_leaves_the_hole_at_the_end_of_a_run_open() {
     fastrand::seed(1);
-    let mut network = Network::new(&[64 << 20; 3], &[[0, 1], [1, 2]], false);
-    network.machines[0].speaker.backlog.push_back(1);
+    let mut network = Network::new(&[64 << 20; 3], &[[0, 1], [0, 2]], false);
+    let say = |network: &mut Network| {
+        network.machines[0].speaker.backlog.push_back(1);
+        network.run(5 * SECOND);
+    };
+    network.kill(1, false);
+    network.machines[1].disk = Some(TestDir::new());
+    network.start(1);
+    say(&mut network);
+    network.kill(1, false);
+    say(&mut network);
+    network.say_goodbye(0);
+    network.kill(0, false);
+    network.links[1].cuts = 1;
+    [0, 1].into_iter().for_each(|at| network.start(at));
+    say(&mut network);
+    restart_alone(&mut network);
     network.run(10 * SECOND);
-    network.kill(2, false);
-    (network.links[0].cuts, network.machines[2].follower) = (1, Reader::from_now());
-    network.start(2);
-    network.run(60 * SECOND);
-    network.machines[0].speaker.backlog.push_back(1);
-    network.run(SECOND);
-    network.kill(0, true);
-    network.links[0].cuts = 0;
-    network.start(0);
-    network.run(60 * SECOND);
-    assert_eq!(
-        network.machines[2].follower.log,
-        [Read::Gap { peer: Some(network.machines[0].id), count: 0 }]
-    );
+    network.links[1].cuts = 0;
+    assert_whole(network, 3);
 }
 
 #[test]

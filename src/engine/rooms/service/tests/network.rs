@@ -10,6 +10,7 @@ use libp2p::{PeerId, identity::Keypair, swarm::ConnectionId};
 
 use super::{
     clients::{Reader, Speaker},
+    gaps::Gaps,
     node::{Node, Socket},
     pipe::{Shared, Stream},
 };
@@ -40,6 +41,7 @@ pub(super) struct Network {
     count: usize,
     /// Bytes that a stream takes while they are not read.
     pub(super) window: usize,
+    pub(super) gaps: Gaps,
 }
 
 pub(super) struct Machine {
@@ -58,6 +60,8 @@ pub(super) struct Machine {
     pub(super) node: Node,
     /// For the history of its next start.
     pub(super) disk: Option<TestDir>,
+    /// The bound of the history there, unless it is the default.
+    pub(super) disk_bytes: Option<u64>,
     /// A copy of that disk.
     backup: Option<TestDir>,
     pub(super) state: State,
@@ -122,8 +126,16 @@ impl Network {
             dial: None,
         };
         let (links, window) = (links.iter().map(link).collect(), YAMUX_WINDOW as usize);
-        let mut network =
-            Network { began: now, now, machines, links, connections: Vec::new(), count: 0, window };
+        let mut network = Network {
+            began: now,
+            now,
+            machines,
+            links,
+            connections: Vec::new(),
+            count: 0,
+            window,
+            gaps: Gaps::default(),
+        };
         for at in 0..budgets.len() {
             if is_private && at > 0 {
                 network.invite(at);
@@ -167,6 +179,7 @@ impl Network {
         for (at, machine) in self.machines.iter_mut().enumerate() {
             is_active |= machine.state == State::Running && machine.work(at);
         }
+        self.gaps.on_tick(&mut self.machines, &self.links, now);
         if is_active {
             self.exchange_notices();
             self.answer_inquiries();
@@ -233,7 +246,12 @@ impl Network {
         let (elapsed, machine) = (self.elapsed(), &mut self.machines[at]);
         machine.node.rooms.close();
         let disk = machine.disk.as_ref().map(|dir| dir.0.as_path());
-        let node = Node::new(&machine.key, (machine.keep_bytes, disk), machine.wall(elapsed), self.now);
+        let node = Node::new(
+            &machine.key,
+            (machine.keep_bytes, disk, machine.disk_bytes),
+            machine.wall(elapsed),
+            self.now,
+        );
         let mut former = std::mem::replace(&mut machine.node, node);
         let (wall, rooms) = (machine.wall(elapsed), &mut machine.node.rooms);
         if machine.has_clock_file {
@@ -382,7 +400,7 @@ impl Machine {
         let skew = between(Duration::ZERO, Duration::from_millis(300));
         Machine {
             id: key.public().to_peer_id(),
-            node: Node::new(&key, (keep_bytes, None), wall(skew), now),
+            node: Node::new(&key, (keep_bytes, None, None), wall(skew), now),
             key,
             keep_bytes,
             skew,
@@ -390,6 +408,7 @@ impl Machine {
             error: 0,
             has_clock_file: false,
             disk: None,
+            disk_bytes: None,
             backup: None,
             state: State::Running,
             run: 0,

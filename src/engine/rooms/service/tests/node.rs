@@ -81,11 +81,12 @@ enum Outcome {
 impl Node {
     pub(super) fn new(
         key: &Keypair,
-        (keep_bytes, disk): (usize, Option<&Path>),
+        (keep_bytes, disk, disk_bytes): (usize, Option<&Path>, Option<u64>),
         wall: SystemTime,
         now: Instant,
     ) -> Self {
-        let settings = Settings { history_dir: disk, ..Settings::in_memory(keep_bytes) };
+        let mut settings = Settings { history_dir: disk, ..Settings::in_memory(keep_bytes) };
+        settings.disk.bytes = disk_bytes;
         let streams = Streams::new(Behaviour::default().control(), Arc::default());
         let (event_bus, nick) = (EventBus::default(), "ada".parse().expect("a nickname"));
         let mut rooms = Rooms::from_settings(&settings, key, nick, &streams, event_bus.clone(), now);

@@ -23,7 +23,7 @@ fn with_a_small_budget_the_gaps_add_up_to_what_is_missing() {
 #[test]
 fn a_cursor_is_told_of_evicted_lines_while_later_ones_of_their_run_wait() {
     let setting = Setting { is_tight: true, ..Setting::default() };
-    assert_eq!(check(&Story::play(20, setting), setting), Ok(()));
+    assert_eq!(check(&mut Story::play(20, setting), setting), Ok(()));
 }
 
 #[test]
@@ -35,8 +35,12 @@ fn with_kills_during_other_faults_only_the_tail_of_a_run_is_late() {
 #[test]
 fn a_private_room_with_a_large_budget_keeps_the_promise() {
     check_seeds(6..7, Setting { is_private: true, ..Setting::default() });
+    // Here a node that has restarted fetches from a neighbour that has a hole itself.
+    check_seeds(10..11, Setting { is_private: true, ..Setting::default() });
     // Here the lines of a hole stay out of reach for longer than a node waits.
-    check_seeds(3..4, Setting { is_private: true, wants_late: true, ..Setting::default() });
+    for wants_late in [false, true] {
+        check_seeds(3..4, Setting { is_private: true, wants_late, ..Setting::default() });
+    }
 }
 
 #[cfg(feature = "private")]
@@ -53,30 +57,35 @@ fn with_a_small_budget_and_kills_a_late_reader_gets_all_that_its_node_has() {
 fn check_seeds(usual: Range<u64>, setting: Setting) {
     let mut failures = Vec::new();
     for seed in seeds(usual) {
-        let story = Story::play(seed, setting);
-        if let Err(why) = check(&story, setting) {
+        let mut story = Story::play(seed, setting);
+        if let Err(why) = check(&mut story, setting) {
             failures.push(format!("seed {seed}: {why}\n  {}", story.notes.join("\n  ")));
         }
     }
     assert!(failures.is_empty(), "{} seeds fail:\n{}", failures.len(), failures.join("\n"));
 }
 
-fn check(Story { network, spread, .. }: &Story, setting: Setting) -> Result<(), String> {
+/// With right clocks and no restores, more holds than the oracle demands.
+fn check(Story { network, spread, .. }: &mut Story, setting: Setting) -> Result<(), String> {
+    oracle::judge(network)?;
     if setting.wants_late {
-        return oracle::judge(network);
+        return Ok(());
     }
     let is_whole = !setting.is_tight && !setting.has_late_tails;
-    let survived = if is_whole { spread | &remembered(network) } else { Lines::new() };
+    let survived = if is_whole { &*spread | &remembered(network) } else { Lines::new() };
     for (at, machine) in network.machines.iter().enumerate() {
+        let given_up = network.gaps.out_of_reach(at);
         for author in 0..network.machines.len() {
             let (follower, listener) = (&machine.follower, &machine.listener);
             let of =
                 |reader: &'static str| move |why| format!("the {reader} at {at}, lines of {author}: {why}");
             check_once(follower, author).map_err(of("follower"))?;
             check_follower(network, follower, author, is_whole).map_err(of("follower"))?;
-            check_whole(follower, author, &survived, 0).map_err(of("follower"))?;
+            check_whole(follower, author, &(&survived - &given_up), 0).map_err(of("follower"))?;
             // A node's new lines do not wait for its own from before its start, and a full queue then misses those.
-            let is_in_order = is_whole && (author != at || machine.run == 0);
+            let is_in_order = is_whole
+                && given_up.iter().all(|line| line.0 != author)
+                && (author != at || machine.run == 0);
             check_once(listener, author).map_err(of("listener"))?;
             check_listener(&network.machines[author].speaker.runs, listener, author, is_in_order)
                 .map_err(of("listener"))?;

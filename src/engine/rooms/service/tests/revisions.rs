@@ -239,6 +239,26 @@ fn a_deletion_reaches_the_edits_that_a_restored_author_had_forgotten() {
 }
 
 #[test]
+fn the_search_for_forgotten_edits_outlasts_a_crash() {
+    let mut network = apart(2, false);
+    ["first", "secret 1", "last, edited"].into_iter().for_each(|text| say(&mut network, text));
+    let backup = held(&network, 0);
+    revise(&mut network, "secret", Deed::Edit("secret 2".into())).expect("it is sent");
+    let edited = held(&network, 0);
+    network.machines[0].disk = Some(TestDir::new());
+    restart(&mut network, 0);
+    offer(&mut network, 0, &backup);
+    revise(&mut network, "secret", Deed::Delete).expect("it is sent");
+    network.machines[0].node.rooms.stray_edits.stall();
+    offer(&mut network, 0, &edited);
+    say(&mut network, "it commits");
+    let deletions = |network: &Network| network.machines[0].node.rooms.publisher.corrections;
+    assert_eq!(deletions(&network), 1);
+    restart(&mut network, 0);
+    assert_eq!(deletions(&network), 1, "the new run deletes the line once more");
+}
+
+#[test]
 fn only_the_author_replaces_a_line() {
     let mut network = apart(3, false);
     say(&mut network, "mine");

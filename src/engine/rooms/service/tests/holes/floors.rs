@@ -3,13 +3,10 @@
 use std::time::Duration;
 
 use super::super::network::{Network, held, offer, room};
-use crate::{
-    base::{
-        faults::{FaultList, Kind},
-        files::TestDir,
-        model::{DiskKeep, Timestamp},
-    },
-    engine::rooms::history::{database::Database, record::Import},
+use crate::base::{
+    faults::{FaultList, Kind},
+    files::TestDir,
+    model::Timestamp,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -20,9 +17,7 @@ fn lines_of_forgotten_runs_do_not_come_twice_and_an_absent_authors_older_lines_s
     for (runs, restarts) in [(200, true), (800, false)] {
         fastrand::seed(1);
         let mut network = Network::new(&[64 << 20; 4], &[[0, 1], [0, 2], [1, 2], [1, 3]], false);
-        let (dir, keep) = (TestDir::new(), DiskKeep { bytes: Some(512 << 10), ..DiskKeep::default() });
-        assert!(Database::open(&dir.0, keep, Timestamp::default(), &mut |_, _| Import::Never).is_ok());
-        network.machines[1].disk = Some(dir);
+        (network.machines[1].disk, network.machines[1].disk_bytes) = (Some(TestDir::new()), Some(512 << 10));
         (network.links[2].cuts, network.links[3].cuts) = (1, 1);
         network.kill(1, false);
         network.start(1);

@@ -1,0 +1,223 @@
+//! In which order each author has begun its runs. Pure.
+//!
+//! A run's ID is the timestamp of its beginning, so IDs are in any order once an author's clock or state was set back. The
+//! author's endings therefore decide first, then the ages of the runs, and last the IDs.
+
+use std::ops::Range;
+
+use super::{limits, runs::RunId};
+use crate::{
+    base::model::{
+        cursor::{Author, author_of},
+        dating::{Steady, millis},
+        post::Post,
+    },
+    engine::rooms::limits::SPREADING,
+};
+
+/// The latest runs of a room's authors.
+#[derive(Debug, Default)]
+pub(crate) struct RunOrder {
+    /// Sorted by author, and each author's earliest run first.
+    runs: Vec<Dated>,
+    /// A [`Self::rank`] may have changed since [`Self::take_change`].
+    has_changed: bool,
+}
+
+/// What is known of the time of one run.
+#[derive(Clone, Copy, Debug)]
+struct Dated {
+    author: Author,
+    run: u64,
+    /// The run began no later than this. An age can only be too low, since no node counts the time for which it is off.
+    began: Steady,
+    /// The run went on at least until this time. Only exact ages tell that.
+    alive: Steady,
+    /// The run that the author's endings name next, or 0.
+    successor: u64,
+    /// Another clock has confirmed the author's.
+    is_confirmed: bool,
+    /// This node has been off since `began`, so the run is older than it seems.
+    is_stored: bool,
+}
+
+impl RunOrder {
+    /// The order at the next start. `words` are from [`Self::encode`]. `stored` are the disk's runs, sorted, with their beginnings.
+    pub(super) fn restore(mut words: &[u64], stored: &[(RunId, Steady)]) -> Self {
+        let mut order = RunOrder::default();
+        for &(id, began) in stored {
+            let known = order.of(id.0);
+            // 0.4 has stored no order, so IDs count only as far as the ages agree.
+            if order.runs[known.clone()].last().is_some_and(|last| last.began > began) {
+                order.runs.drain(known);
+            }
+            order.insert(order.runs.len(), Dated::stored(id, began));
+        }
+        while let [author, count, rest @ ..] = words
+            && let Some((runs, rest)) = rest.split_at_checked(*count as usize)
+        {
+            order.runs.drain(order.of(*author));
+            for run in runs {
+                if let Some(&(id, began)) = stored.iter().find(|(id, _)| *id == (*author, *run)) {
+                    order.insert(order.of(*author).end, Dated::stored(id, began));
+                }
+            }
+            words = rest;
+        }
+        order
+    }
+
+    /// Author, count and runs, for each author whose runs are not in the order of both their IDs and their ages.
+    pub(super) fn encode(&self, began: &dyn Fn(RunId) -> Option<Steady>) -> Vec<u64> {
+        let mut words = Vec::new();
+        for known in self.runs.chunk_by(|one, other| one.author == other.author) {
+            let runs = known.iter().filter_map(|known| Some((known.run, began((known.author, known.run))?)));
+            let runs: Vec<_> = runs.collect();
+            let is_plain = runs.is_sorted_by(|one, next| one.0 <= next.0 && one.1 <= next.1);
+            if !is_plain && words.len() + runs.len() < limits::STORED_ORDER_WORDS {
+                words.extend([known[0].author, runs.len() as u64]);
+                words.extend(runs.iter().map(|(run, _)| run));
+            }
+        }
+        words
+    }
+
+    /// Takes what the age of a post tells about its run.
+    fn note(&mut self, post: &Post) {
+        let new = Dated::of(post);
+        match self.position((new.author, new.run)) {
+            _ if new.run == 0 => return,
+            Some(at) => self.runs[at].merge(new),
+            None => self.insert(self.place_for(&new), new),
+        }
+        for at in self.of(new.author).skip(1) {
+            let (first, second) = (&self.runs[at - 1], &self.runs[at]);
+            if first.successor != second.run && first.was_alive_after(second) && second.precedes(first) {
+                self.runs.swap(at - 1, at);
+                self.has_changed = true;
+            }
+        }
+    }
+
+    /// Takes the goodbyes of the runs that a post names as ended, the earliest first.
+    pub(crate) fn note_endings(&mut self, post: &Post, goodbyes: &[Post]) {
+        let (author, mut successor) = (author_of(&post.author), post.place.run);
+        self.note(post);
+        for goodbye in goodbyes.iter().rev() {
+            self.note(goodbye);
+            let run = goodbye.place.run;
+            let (Some(at), Some(next)) = (self.position((author, run)), self.position((author, successor)))
+            else {
+                return;
+            };
+            self.runs[at].successor = std::mem::replace(&mut successor, run);
+            if at > next {
+                let moved = self.runs.remove(at);
+                self.runs.insert(next, moved);
+                self.has_changed = true;
+            }
+        }
+    }
+
+    /// Whether an author has begun a run before another one. `None`: one of them is not known.
+    pub(crate) fn precedes(&self, author: Author, run: u64, other: u64) -> Option<bool> {
+        Some(self.position((author, run))? < self.position((author, other))?)
+    }
+
+    /// A key that sorts all runs of an author. Unknown runs go by their IDs.
+    pub(crate) fn rank(&self, (author, run): RunId) -> (u64, isize) {
+        let onwards = self.runs[self.of(author)].iter().skip_while(|known| known.run != run);
+        // A run stands just before the lowest ID that follows it.
+        let lowest = onwards.zip(0..).map(|(known, distance): (_, isize)| (known.run, -distance)).min();
+        lowest.unwrap_or((run, 0))
+    }
+
+    /// Whether anything that is sorted by [`Self::rank`] has to be sorted again.
+    pub(crate) fn take_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    fn of(&self, author: Author) -> Range<usize> {
+        let start = self.runs.partition_point(|known| known.author < author);
+        start..start + self.runs[start..].iter().take_while(|known| known.author == author).count()
+    }
+
+    fn position(&self, (author, run): RunId) -> Option<usize> {
+        self.of(author).rfind(|at| self.runs[*at].run == run)
+    }
+
+    /// Behind the last run that seems earlier, but before each that is surely later.
+    fn place_for(&self, new: &Dated) -> usize {
+        let Range { start, end } = self.of(new.author);
+        let is_later = |at: &usize| self.runs[*at].was_alive_after(new) && new.precedes(&self.runs[*at]);
+        let end = (start..end).find(is_later).unwrap_or(end);
+        (start..end).rfind(|at| self.runs[*at].precedes(new)).map_or(start, |at| at + 1)
+    }
+
+    fn insert(&mut self, at: usize, new: Dated) {
+        self.runs.insert(at, new);
+        self.note_change(new.author);
+        let known = self.of(new.author);
+        if known.len() > limits::ORDERED_RUNS {
+            self.runs.remove(known.start);
+        } else if self.runs.len() >= limits::RUNS
+            && let Some(oldest) = (0..self.runs.len()).min_by_key(|at| self.runs[*at].latest())
+        {
+            self.note_change(self.runs[oldest].author);
+            self.runs.remove(oldest);
+        }
+        debug_assert!(self.runs.is_sorted_by_key(|known| known.author));
+    }
+
+    /// A run comes or goes. While its author's IDs are in order, the ranks are those of unknown runs, and so stay.
+    fn note_change(&mut self, author: Author) {
+        self.has_changed |= !self.runs[self.of(author)].is_sorted_by_key(|known| known.run);
+    }
+}
+
+impl Dated {
+    fn of(post: &Post) -> Self {
+        Dated {
+            alive: if post.said.is_exact { post.said.at } else { Steady::MIN },
+            is_confirmed: post.said.is_dated,
+            is_stored: false,
+            ..Dated::stored((author_of(&post.author), post.place.run), post.began())
+        }
+    }
+
+    fn stored((author, run): RunId, began: Steady) -> Self {
+        Dated { author, run, began, alive: Steady::MIN, successor: 0, is_confirmed: false, is_stored: true }
+    }
+
+    fn merge(&mut self, other: Dated) {
+        (self.began, self.alive) = (self.began.min(other.began), self.alive.max(other.alive));
+    }
+
+    fn latest(&self) -> Steady {
+        self.began.max(self.alive)
+    }
+
+    /// Whether this run went on after another had begun. An exact age leaves out the time for which its post was under way.
+    fn was_alive_after(&self, other: &Dated) -> bool {
+        self.alive > other.began + millis(SPREADING)
+    }
+
+    /// Whether this run seems older than another, and that says more than their IDs do.
+    fn seems_older(&self, other: &Dated) -> bool {
+        let have_right_ids = self.is_confirmed && other.is_confirmed;
+        self.began + millis(SPREADING) < other.began && !other.is_stored && !have_right_ids
+    }
+
+    fn precedes(&self, other: &Dated) -> bool {
+        match (other.was_alive_after(self), self.was_alive_after(other)) {
+            (true, false) => true,
+            (false, true) => false,
+            (false, false) if self.seems_older(other) => true,
+            (false, false) if other.seems_older(self) => false,
+            _ => self.run < other.run,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

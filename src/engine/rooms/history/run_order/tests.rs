@@ -1,0 +1,61 @@
+use libp2p::PeerId;
+
+use super::*;
+use crate::base::model::{Timestamp, cursor::Place, dating::Dating};
+
+/// The first post of a run, said at a second of the steady clock.
+fn post(author: PeerId, run: u64, second: Steady, is_exact: bool) -> Post {
+    let said = Dating { at: 1000 * second, is_exact, is_dated: false };
+    Post { said, ..Post::head(author, None, Timestamp::from_bits(run), Place { run, number: 0 }) }
+}
+
+fn sorted<const N: usize>(order: &RunOrder, author: PeerId, mut runs: [u64; N]) -> [u64; N] {
+    runs.sort_by_key(|run| order.rank((author_of(&author), *run)));
+    runs
+}
+
+#[test]
+fn endings_beat_ages_and_ages_beat_ids() {
+    let (mut order, ada) = (RunOrder::default(), PeerId::random());
+    for (run, second) in [(5, 100), (4, 101), (9, 10), (2, 200)] {
+        order.note(&post(ada, run, second, true));
+    }
+    assert_eq!(sorted(&order, ada, [2, 4, 5, 9]), [9, 4, 5, 2]);
+    order.note_endings(&post(ada, 5, 100, true), &[post(ada, 2, 99, false)]);
+    order.note(&post(ada, 2, 300, true));
+    assert_eq!(sorted(&order, ada, [2, 5]), [2, 5]);
+}
+
+#[test]
+fn a_run_that_goes_on_passes_one_whose_only_post_was_long_under_way() {
+    let (mut order, ada) = (RunOrder::default(), PeerId::random());
+    order.note(&post(ada, 2, 100, true));
+    order.note(&post(ada, 1, 120, true));
+    assert!(order.take_change());
+    order.note(&Post { run_age: 30_000, ..post(ada, 2, 130, true) });
+    assert_eq!((sorted(&order, ada, [1, 2]), order.take_change()), ([1, 2], true));
+}
+
+#[test]
+fn the_order_outlasts_a_restart_and_the_time_off_makes_no_new_run_older() {
+    let (mut order, ada) = (RunOrder::default(), PeerId::random());
+    let stored = [(3, 20), (7, 10)].map(|(run, second)| {
+        order.note(&post(ada, run, second, true));
+        ((author_of(&ada), run), 1000 * second)
+    });
+    assert_eq!(RunOrder::restore(&[], &stored).precedes(author_of(&ada), 3, 7), None, "0.4 stores no order");
+    let mut order = RunOrder::restore(&order.encode(&|_| Some(0)), &stored);
+    order.note(&post(ada, 5, -5000, true));
+    assert_eq!(sorted(&order, ada, [3, 5, 7]), [7, 3, 5]);
+}
+
+#[test]
+fn right_clocks_cost_no_sorting_and_no_storage_and_the_list_stays_bounded() {
+    let mut order = RunOrder::default();
+    for author in (0..40).map(|_| PeerId::random()) {
+        (1..50).for_each(|run| order.note(&post(author, run, 10 * run.cast_signed(), true)));
+        assert!(order.of(author_of(&author)).len() <= limits::ORDERED_RUNS);
+    }
+    assert!(order.runs.len() < limits::RUNS && !order.take_change());
+    assert_eq!(order.encode(&|_| Some(0)), [0; 0]);
+}
