@@ -149,6 +149,7 @@ impl From<Refusal> for Error {
             Refusal::TooLong(_) | Refusal::TooLarge { .. } => ErrorKind::TooLarge,
             Refusal::TooManyRooms | Refusal::TooManyInvitations => ErrorKind::Limit,
             Refusal::EmptyText
+            | Refusal::RecoveryCode
             | Refusal::Dial { .. }
             | Refusal::PeerName(_)
             | Refusal::Mute(MuteError::Name(_))

@@ -131,8 +131,7 @@ pub(crate) fn grammars(is_top: bool) -> Vec<Grammar> {
 impl Row {
     fn command(&self, fields: &Fields) -> Result<Command, BadLine> {
         self.check_built()?;
-        let command = (self.build)(fields);
-        if features::PRIVATE.is_built { command.and_then(roster::without_code) } else { command }
+        (self.build)(fields)
     }
 
     pub(super) fn check_built(&self) -> Result<(), BadLine> {

@@ -571,6 +571,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::Mail(_) => "direct",
         Refusal::File(_) => "file",
         Refusal::Contact(_) => "contact",
+        Refusal::RecoveryCode => "bad_value",
         Refusal::Publish(_) => "publish",
         Refusal::Undelivered(_) => "undelivered",
         Refusal::Reload(_) => "reload",

@@ -17,10 +17,6 @@ pub const PAGE_BYTES: u64 = 512 * 1024;
 
 const _: () = assert!(PART_BYTES / 3 * 4 + 256 < LINE_BYTES);
 
-/// Piped lines that are searched together for a recovery code, which may be wrapped: a note with one group on each line, and
-/// some words. The batches of a fast stream are longer, and a search would slow it down.
-pub(crate) const NOTE_LINES: usize = 32;
-
 /// Commands `read` of one client that wait at once, each with at most one line. Further commands wait behind them.
 pub(crate) const READS: usize = 8;
 

@@ -33,7 +33,7 @@ pub const INVITATION_ADDRESSES: usize = 4;
 pub(crate) const INVITATION_BYTES: usize = 2048;
 
 /// How long after the first line of a wrapped invitation a word of its letters is taken for the next line, and not sent.
-/// That is enough to paste the lines one by one.
+/// That is enough to paste the lines one by one. The same holds for a recovery code.
 pub(crate) const INVITATION_REST: Duration = Duration::from_secs(60);
 
 /// Muted peers, at 80 bytes each.

@@ -7,11 +7,18 @@
 //! ```
 //! Pure.
 
+mod guard;
+mod scanner;
+
 use std::{fmt, str::FromStr};
 
 use data_encoding::BASE32HEX_NOPAD;
 use zeroize::Zeroizing;
 
+pub(crate) use self::{
+    guard::CodeGuard,
+    scanner::{Head, Scanner},
+};
 use super::code::{ALPHABET, GROUP};
 use crate::base::hash::sha256_of_secret;
 

@@ -15,7 +15,7 @@ use crate::{
     base::{
         features,
         hash::sha256,
-        model::{Content, Invitation, Room, large::Large, limits::TEXT_BYTES},
+        model::{Content, Invitation, Room, large::Large, limits::TEXT_BYTES, recovery_code::Scanner},
     },
     engine::limits::BODY_PIECE_BYTES,
 };
@@ -127,6 +127,9 @@ impl Handle {
             }
             let (room, is_private) =
                 self.room(room.as_ref()).ok_or_else(|| room.map_or(Refusal::NoRoom, Refusal::NotInRoom))?;
+            if features::PRIVATE.is_built && !is_private && data.series.is_empty() {
+                check_for_code(&data.bytes).await?;
+            }
             let key = if is_private { Some(cipher::key()?) } else { None };
             let (mut bytes, mut hashes) = (std::mem::take(&mut data.bytes), Vec::new());
             bytes.shrink_to_fit();
@@ -162,6 +165,18 @@ impl Handle {
         self.requests.send(command, SendMode::default(), answer, false).await?;
         receiver.recv().await.unwrap_or(Err(Refusal::Ended))
     }
+}
+
+/// Refuses a body that has a recovery code.
+async fn check_for_code(bytes: &[u8]) -> Result<(), Refusal> {
+    let mut scanner = Scanner::new();
+    for piece in bytes.chunks(BODY_PIECE_BYTES).chain([&b"\n"[..]]) {
+        if !scanner.feed(piece, &[]).is_empty() {
+            return Err(Refusal::RecoveryCode);
+        }
+        future::yield_now().await;
+    }
+    Ok(())
 }
 
 impl Command {

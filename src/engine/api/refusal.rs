@@ -64,6 +64,8 @@ pub(crate) enum Refusal {
     Contact(String),
     #[error("the message could not be published: {0}")]
     Publish(String),
+    #[error("not sent: this has a recovery code, which is only for 'warren recover'")]
+    RecoveryCode,
     #[error("nothing was queued: {0}")]
     NoQueue(&'static str),
     /// To `Command::Unsend`.

@@ -44,11 +44,6 @@ pub(crate) struct FoundLine {
 }
 
 impl LineWish {
-    /// The text that the wish would send.
-    pub(crate) fn text(&self) -> &str {
-        if let Deed::Reply(text) | Deed::Edit(text) = &self.deed { text } else { "" }
-    }
-
     /// The words behind "no message" in an error.
     pub(crate) fn describe(&self) -> String {
         match (&self.name, &self.deed) {

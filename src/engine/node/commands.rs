@@ -11,7 +11,7 @@ use super::Node;
 use crate::{
     base::{accounts::Account, features},
     engine::{
-        api::{Answer, Command, Refusal, Request, reply},
+        api::{Answer, Command, MailCommand, Refusal, Request, reply},
         directory::Directory,
         rooms::limits,
         settings,
@@ -216,6 +216,9 @@ impl Node {
                 Ok(()) => Ok(Answer::Done),
                 Err(()) => Err(Refusal::NotConnected(peer)),
             },
+            Command::Mail(MailCommand::Send(_, text)) if self.rooms.has_code(&text) => {
+                Err(Refusal::RecoveryCode)
+            }
             Command::Mail(command) => {
                 Account::Mail.switch();
                 return self

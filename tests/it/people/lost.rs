@@ -139,6 +139,65 @@ fn pub_refuses_a_code_that_is_wrapped_has_a_subject_or_is_in_a_long_input() {
     assert!(!output(&laptop, "ctl history lobby").contains(&code[..20]));
 }
 
+/// An owner and a node without a private room, which are both in the lobby, and the owner's code.
+fn lobby_and_code() -> (Node, Node, String) {
+    let mut laptop = Node::called("laptop", &[]);
+    laptop.invitation("family");
+    let (other, code) = (laptop.joined_by(Node::called, "pc", &[]), make_code(&laptop, &[]));
+    (laptop, other, code.trim().into())
+}
+
+fn refuses_code(node: &Node, line: &str, input: &str) {
+    let ended = with_input(node, line, input);
+    assert!(ended.code == Some(1) && ended.stderr.contains("recovery code"), "{line}: {ended:?}");
+}
+
+#[test]
+fn a_long_pipe_sends_no_line_of_a_wrapped_code_even_without_a_private_room() {
+    let (laptop, other, code) = lobby_and_code();
+    let input = "hello\n".repeat(50) + &code.replace('-', "\n") + "\nthe end\n";
+    for node in [&other, &laptop] {
+        refuses_code(node, "pub --keep-going lobby", &input);
+        let history = output(node, "ctl history lobby");
+        assert!(
+            history.lines().all(|line| line.ends_with("hello") || line.ends_with("the end")),
+            "{history}"
+        );
+        assert!(history.contains("the end"));
+        refuses_code(node, "pub lobby/note", &code);
+    }
+}
+
+#[test]
+fn a_code_that_is_sent_group_by_group_is_stopped_before_its_secret() {
+    let (mut laptop, _other, code) = lobby_and_code();
+    let mut is_sent = |text| !laptop.ask("send", &[("room", "lobby"), ("text", text)]).has("error");
+    assert_eq!(code.split('-').filter(|group| is_sent(group)).count(), 2);
+    assert!(is_sent("1234"));
+}
+
+#[test]
+fn an_attachment_or_a_large_value_with_a_code_is_refused_in_a_public_room() {
+    let (_laptop, mut other, code) = lobby_and_code();
+    // The code begins in one piece of the body and ends in the next one.
+    let long = format!("{}{code}\n", "log\n".repeat(4090));
+    let answer = other.ask("send", &[("room", "lobby"), ("subject", "log"), ("text", &long)]);
+    assert!(answer.has("error") && answer.text("message").contains("recovery code"));
+    let ended = run(&other, &format!("ctl attach --room lobby {}", other.dir.file("code.txt", &code, 0o600)));
+    assert!(ended.code == Some(1) && ended.stderr.contains("recovery code"), "{ended:?}");
+}
+
+#[test]
+fn no_command_of_the_chat_sends_a_code() {
+    let (mut laptop, other, code) = lobby_and_code();
+    let sent = laptop.done("send", &[("room", "lobby"), ("text", "hello")]);
+    let (id, peer) = (sent.text("messageId"), &other.peer);
+    for words in ["send --room family", &format!("msg {peer}"), &format!("edit --room lobby {id}")] {
+        let ended = run(&laptop, &format!("ctl {words} {code}"));
+        assert!(ended.code == Some(1) && ended.stderr.contains("recovery code"), "{words}: {ended:?}");
+    }
+}
+
 #[test]
 fn a_member_that_a_replaced_code_has_taken_over_is_told_and_returns_by_an_invitation() {
     let mut laptop = Node::called("laptop", &[]);

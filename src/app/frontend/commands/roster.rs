@@ -9,26 +9,18 @@ use crate::{
         frontend::{
             display::View,
             json::{self, BadLine, Fields, Reading},
-            limits::NOTE_LINES,
             local_time, text,
         },
     },
     base::{
         features,
-        model::{
-            Content, PeerName,
-            recovery_code::{RecoveryCode, RecoveryCodeError},
-            roster_name::RosterName,
-        },
+        model::{PeerName, recovery_code::RecoveryCodeError, roster_name::RosterName},
     },
     engine::api::{
-        Command, MailCommand,
+        Command,
         roster::{Recovery, RosterCommand, if_private},
     },
 };
-
-pub(in crate::app::frontend) const HAS_CODE: &str =
-    "not sent: this has a recovery code, which is only for 'warren recover'";
 
 pub(super) const AS: Spec = option("as", "name", "").fills("as").in_chat();
 pub(super) const FORCE: Spec =
@@ -87,28 +79,6 @@ pub(super) const RECOVER: Row = command("recover", recover)
 pub(super) fn guest(fields: &Fields) -> Result<Option<RosterName>, BadLine> {
     let is_given = features::PRIVATE.is_built && matches!(fields.optional("as"), Ok(Some(_)));
     is_given.then(|| fields.parsed("as")).transpose()
-}
-
-/// Refuses chat that has a recovery code.
-pub(super) fn without_code(command: Command) -> Result<Command, BadLine> {
-    let note: String;
-    let text = match command.without_mode() {
-        Command::SendLines { lines, .. }
-            if lines.len() <= NOTE_LINES && lines.iter().all(Content::is_chat) =>
-        {
-            note = lines.iter().flat_map(|line| [line.text().0, "\n"]).collect();
-            &note
-        }
-        Command::Send { content: Content::Text(text) | Content::Action(text), .. }
-        | Command::Mail(MailCommand::Send(_, text)) => text,
-        Command::Revise(wish) => wish.text(),
-        _ => return Ok(command),
-    };
-    if RecoveryCode::find(text).is_some() {
-        Err(BadLine::new("bad_value", HAS_CODE.into()))
-    } else {
-        Ok(command)
-    }
 }
 
 /// The code of an answer, with what to do with it.

@@ -3,14 +3,14 @@
 use std::time::Instant;
 
 use crate::{
-    app::frontend::commands::{Order, chat, roster},
+    app::frontend::commands::{Order, chat},
     base::{
         features,
         model::{
             Collector, Content, Invitation, InvitationError, Room, is_filler, recovery_code::RecoveryCode,
         },
     },
-    engine::api::Command,
+    engine::api::{Command, Refusal},
 };
 
 /// A parsed line.
@@ -58,10 +58,15 @@ pub(in crate::app::frontend) fn parse(line: &str, current: Option<&Room>, is_typ
     if line.trim_start().is_empty() {
         return ParsedLine::Nothing;
     }
+    // The node checks messages. It does not know a mistyped code, nor one that a command takes for a name.
     if features::PRIVATE.is_built
-        && if is_typed { RecoveryCode::is_in(line) } else { RecoveryCode::find(line).is_some() }
+        && if is_typed {
+            RecoveryCode::is_in(line)
+        } else {
+            line.starts_with('/') && RecoveryCode::find(line).is_some()
+        }
     {
-        return ParsedLine::Bad(roster::HAS_CODE.into());
+        return ParsedLine::Bad(Refusal::RecoveryCode.to_string());
     }
     let send = |text: &str| {
         ParsedLine::Order(Order::of(Command::Send {

@@ -17,7 +17,7 @@ use crate::{
             cursor::Place,
             dating::{Steady, millis},
             limits::TEXT_BYTES,
-            recovery_code::RecoveryCode,
+            recovery_code::CodeGuard,
         },
     },
     engine::{
@@ -58,6 +58,8 @@ pub(super) struct Publisher {
     latest_sent: Option<Instant>,
     /// Keeps invitations to private rooms out of public ones. All clients share it: a script may start one for each line.
     invitations: Collector,
+    /// Keeps recovery codes out of public rooms, and out of the chat of private ones.
+    codes: CodeGuard,
     /// Texts for the first room, until a peer is there.
     first_texts: Vec<String>,
     mqtt_room: Option<Room>,
@@ -162,6 +164,7 @@ impl Publisher {
             batch_texts: settings.batch_texts.to_vec(),
             latest_sent: None,
             invitations: Collector::default(),
+            codes: CodeGuard::default(),
             first_texts: settings.publish.to_vec(),
             mqtt_room: settings.mqtt_room.cloned(),
         }
@@ -213,7 +216,24 @@ impl Publisher {
         self.latest_sent.is_some_and(|sent| now < sent + DELIVERY)
     }
 
+    /// Checks a message by itself.
     pub(super) fn check(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
+        let bytes = searched(content, target.privacy.is_private(target.room));
+        if features::PRIVATE.is_built && CodeGuard::has_code(bytes, &target.privacy.keys.code_heads()) {
+            return Err(Refusal::RecoveryCode);
+        }
+        self.check_rest(target, content)
+    }
+
+    /// The indices of the lines with a recovery code or a part of one. `stops`: no line is sent behind the first of them.
+    pub(super) fn find_codes(&mut self, target: &Target<'_>, lines: &[Line], stops: bool) -> Vec<usize> {
+        let is_private = target.privacy.is_private(target.room);
+        let lines: Vec<_> = lines.iter().map(|line| searched(&line.0, is_private)).collect();
+        self.codes.refused(target.room, &lines, &target.privacy.keys.code_heads(), stops, target.now)
+    }
+
+    /// Checks a message that has no recovery code.
+    pub(super) fn check_rest(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
         let size = content.size();
         if size == 0 {
             return Err(Refusal::EmptyText);
@@ -227,16 +247,7 @@ impl Publisher {
         if target.privacy.is_private(target.room) {
             return Ok(());
         }
-        let text = match content.data() {
-            // A series that lacks a message would stall, and only a private room has one by default.
-            Some(data) if data.series.is_empty() && !data.is_large() => {
-                std::str::from_utf8(&data.bytes).unwrap_or_default()
-            }
-            _ => content.text().0,
-        };
-        if features::PRIVATE.is_built && target.privacy.has_any() && RecoveryCode::find(text).is_some() {
-            return Err(Refusal::Publish("it has a recovery code, and this room is public".into()));
-        }
+        let text = std::str::from_utf8(searched(content, false)).unwrap_or_default();
         self.check_secret(target, text).map_err(|e| Refusal::Publish(e.to_string()))
     }
 
@@ -370,6 +381,15 @@ impl Publisher {
         };
         cx.metrics.published(room, data.len());
         Ok(id)
+    }
+}
+
+/// The bytes of a message that are searched for secrets.
+fn searched(content: &Content, is_private: bool) -> &[u8] {
+    match content.data() {
+        // A series that lacks a message would stall, and only a private room has one by default.
+        Some(data) if !is_private && data.series.is_empty() && !data.is_large() => &data.bytes,
+        _ => content.text().0.as_bytes(),
     }
 }
 

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     base::{
         features,
-        model::{Content, MessageId, Room, post::Origin},
+        model::{Content, MessageId, Room, post::Origin, recovery_code::CodeGuard},
     },
     engine::{
         api::{Answer, Event, Line, Refusal, SendMode, limits::SEND_LINES_TIME, line_id, reply},
@@ -52,7 +52,7 @@ impl Rooms {
     pub(super) fn send_linked(
         &mut self,
         room: Option<Room>,
-        (lines, draft): (Vec<Line>, Option<Draft>),
+        (mut lines, draft): (Vec<Line>, Option<Draft>),
         mode: SendMode,
         (client, answer): (u32, Option<Sender<Result<Answer, Refusal>>>),
         cx: &mut Context<'_>,
@@ -65,7 +65,11 @@ impl Rooms {
                 return own.chain([answer]).for_each(|to| reply_if_asked(to, Err(refusal.clone())));
             }
         };
-        if features::OUTBOX.is_built && mode.is_kept && self.may_keep(&room, &lines) {
+        let (is_dropped, mut refusal) = (mode.is_chained && !was_whole, None);
+        if features::PRIVATE.is_built && !is_dropped {
+            refusal = self.refuse_codes(&room, &mut lines, answer.is_some());
+        }
+        if features::OUTBOX.is_built && mode.is_kept && refusal.is_none() && self.may_keep(&room, &lines) {
             for (content, answer) in lines {
                 if let Some(answer) = answer {
                     let mut line = outbox::Line::new(Some(client), self.clock.time().ms(), content);
@@ -75,14 +79,14 @@ impl Rooms {
             }
             return;
         }
-        if mode.is_chained && !was_whole {
+        if is_dropped {
             let none = Answer::SentLines { room, ids: Vec::new(), refusal: None, is_brief: mode.is_brief };
             return reply_if_asked(answer, Ok(none));
         }
-        let (mut checked, mut refusal) = (VecDeque::with_capacity(lines.len()), None);
+        let mut checked = VecDeque::with_capacity(lines.len());
         let Some((publisher, target)) = self.target(&room) else { return };
         for line in lines {
-            match publisher.check(&target, &line.0) {
+            match publisher.check_rest(&target, &line.0) {
                 Ok(()) => checked.push_back(line),
                 Err(why) if answer.is_none() => reply_if_asked(line.1, Err(why)),
                 Err(why) => {
@@ -107,6 +111,28 @@ impl Rooms {
         };
         self.publisher.sending = Some(Box::new(sending));
         self.retry(cx);
+    }
+
+    /// Takes out the lines of recovery codes. If all lines share an answer, the later ones go too, and the refusal is returned.
+    fn refuse_codes(
+        &mut self,
+        room: &Room,
+        lines: &mut Vec<Line>,
+        shares_answer: bool,
+    ) -> Option<Box<Refusal>> {
+        let (publisher, target) = self.target(room)?;
+        let refused = publisher.find_codes(&target, lines, shares_answer);
+        if shares_answer {
+            lines.truncate(*refused.first()?);
+            return Some(Box::new(Refusal::RecoveryCode));
+        }
+        refused.iter().rev().for_each(|at| reply_if_asked(lines.remove(*at).1, Err(Refusal::RecoveryCode)));
+        None
+    }
+
+    /// Whether a text has a recovery code.
+    pub(crate) fn has_code(&self, text: &str) -> bool {
+        features::PRIVATE.is_built && CodeGuard::has_code(text.as_bytes(), &self.privacy.keys.code_heads())
     }
 
     /// Whether a message was sent a moment ago, and may still be on its way.
@@ -299,7 +325,11 @@ impl Rooms {
         // The first announcement ends the wait for the time.
         let is_ready = has_neighbour && self.privacy.keys.is_confirmed(room) && !self.clock.is_unsure();
         if self.order().first() == Some(room) && is_ready && self.exclusion(room).is_none() {
-            for text in self.publisher.take_first_texts() {
+            let texts = self.publisher.take_first_texts();
+            if !texts.is_empty() && self.has_code(&texts.join("\n")) {
+                return self.report(format!("--publish failed: {}", Refusal::RecoveryCode));
+            }
+            for text in texts {
                 if let Err(why) = self.named(None) {
                     return self.report(format!("--publish failed: {why}"));
                 }

@@ -6,7 +6,10 @@ use super::PrivateRooms;
 use crate::{
     base::{
         features,
-        model::{Room, Timestamp, recovery_code::RecoveryCode},
+        model::{
+            Room, Timestamp,
+            recovery_code::{Head, RecoveryCode},
+        },
     },
     engine::{
         api::{Refusal, roster::Roster},
@@ -44,6 +47,11 @@ impl PrivateRooms {
         let (code, keys) = new_code(access).map_err(refusal)?;
         self.issue(name, time, &mut |amendment| amendment.set_code(&keys, None))?;
         Ok(code)
+    }
+
+    /// How the recovery codes of the known rooms begin.
+    pub(crate) fn code_heads(&self) -> Vec<Head> {
+        self.rooms.values().filter(|known| !known.is_lost()).map(|known| Head::of(known.id())).collect()
     }
 
     /// Checks a code, or asks peers for its room if this node never could read that.

@@ -1,0 +1,285 @@
+//! Finds recovery codes in a stream of text, however it is cut into lines and pieces. Pure.
+//!
+//! A code begins with the ID of its room. So a code of a room that the node knows is found by its [`Head`], in any spelling
+//! and before its secret has begun. Other data has a given head at one place in 2^60.
+//!
+//! Any other code is found by its checksum, which one in 2^24 passages has by chance. A pipe of 100,000 lines a second would
+//! get there in three minutes, so the checksum counts only for [passages that look like a code](Scanner::is_candidate).
+
+use zeroize::Zeroizing;
+
+use super::{ALPHABET, DIGITS, GROUP, GROUP_LENGTHS, RecoveryCode};
+
+/// Digits of a [`Head`]: as many as fit 64 bits.
+const HEAD_DIGITS: usize = 12;
+
+/// A code has 28 of the letters behind F on average, and one in 7 million has fewer than these. Numbers and hashes have none.
+const LATE_LETTERS: u32 = 10;
+
+/// A code has 27 different digits on average, and one in 7 million has fewer than these.
+const DIFFERENT_DIGITS: u32 = 18;
+
+/// Within the groups of a code, every third pair of neighbours is a letter and a numeral. Logs keep words and numbers apart,
+/// so a passage with uneven groups needs one such pair among so many.
+const PAIRS_PER_MIXED: usize = 16;
+
+/// A word of so many characters may be base32 or base64. People copy a code in shorter groups, or as it is written.
+const ENCODED_WORD: usize = 2 * GROUP;
+
+/// Characters that are remembered: a code's, rounded up to the bits of a mask.
+const RING: usize = u64::BITS as usize;
+
+/// The bit of a mask for the first digit of a code that ends at the latest one.
+const FIRST: u64 = 1 << (DIGITS - 1);
+
+const SEPARATOR: u8 = 32;
+
+/// The letter U, which no code has, or a control character, which shows binary data.
+const BARRIER: u8 = 33;
+
+/// The value of each byte as a digit, or its other meaning. Zero is a separator, since `recover` reads UTF-16.
+static VALUES: [u8; 256] = {
+    let (mut values, mut at) = ([SEPARATOR; 256], 0);
+    while at < ALPHABET.len() {
+        values[ALPHABET.as_bytes()[at] as usize] = at as u8;
+        at += 1;
+    }
+    at = 0;
+    while at < values.len() {
+        values[at] = match (at as u8).to_ascii_uppercase() {
+            b'O' => 0,
+            b'I' | b'L' => 1,
+            b'U' | 1..=8 | 14..=31 => BARRIER,
+            upper => values[upper as usize],
+        };
+        at += 1;
+    }
+    values
+};
+
+/// The first digits of all codes of one room.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Head(u64);
+
+/// The end of a stream. Bit 0 of each mask is for the latest digit.
+pub(crate) struct Scanner {
+    /// The latest digits as they were written, each at its position modulo the size.
+    ring: Zeroizing<[u8; RING]>,
+    /// How many digits the stream has had.
+    position: u64,
+    /// The values of the latest digits, with five bits each.
+    values: u64,
+    /// The digits since the last barrier that begin a word.
+    word_starts: u64,
+    /// The digits since the last barrier that begin a line.
+    line_starts: u64,
+    /// The digits that are letters behind F.
+    late_letters: u64,
+    is_in_word: bool,
+    is_in_line: bool,
+}
+
+impl Head {
+    pub(crate) fn of(room: &[u8; 16]) -> Self {
+        Head((u128::from_be_bytes(*room) >> (128 - 5 * HEAD_DIGITS)) as u64)
+    }
+}
+
+impl Scanner {
+    pub(crate) fn new() -> Self {
+        Scanner {
+            ring: Zeroizing::new([0; RING]),
+            position: 0,
+            values: 0,
+            word_starts: 0,
+            line_starts: 0,
+            late_letters: 0,
+            is_in_word: false,
+            is_in_line: false,
+        }
+    }
+
+    /// How many digits the stream has had.
+    pub(super) fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// Reads the next bytes, and returns the position at which each code that they reveal ends, or will end. A code at the very
+    /// end of the bytes may only show with the next separator.
+    pub(crate) fn feed(&mut self, bytes: &[u8], heads: &[Head]) -> Vec<u64> {
+        let mut ends = Vec::new();
+        let last_bits = heads.iter().fold(0u64, |set, head| set | 1 << (head.0 % 64));
+        let mut at = 0;
+        while at < bytes.len() {
+            let (byte, value) = (bytes[at], VALUES[bytes[at] as usize]);
+            if value < SEPARATOR {
+                at += self.read_digits(&bytes[at..], last_bits);
+                if last_bits >> (self.values % 64) & 1 != 0 && heads.contains(&Head(self.values)) {
+                    ends.push(self.position + (DIGITS - HEAD_DIGITS) as u64);
+                }
+                continue;
+            }
+            at += 1;
+            let is_letter = matches!(byte, b'U' | b'u');
+            if self.word_starts & FIRST != 0 && !is_letter {
+                let fills_lines = byte == b'\n' && self.is_in_line && self.line_starts & FIRST != 0;
+                if (self.is_in_word || fills_lines) && self.is_candidate(fills_lines) && self.has_checksum() {
+                    ends.push(self.position);
+                }
+            }
+            if value == BARRIER {
+                (self.word_starts, self.line_starts) = (0, 0);
+            }
+            (self.is_in_word, self.is_in_line) = (is_letter, is_letter || self.is_in_line && byte != b'\n');
+        }
+        ends
+    }
+
+    /// Reads up to a code's length of the digits with which `bytes` begins, and returns how many. It stops where a head may end:
+    /// `last_bits` is the set of the heads' lowest six bits. Nearly all bytes of a pipe pass only through this loop.
+    fn read_digits(&mut self, bytes: &[u8], last_bits: u64) -> usize {
+        let (ring, mut values, mut late, mut count) = (&mut *self.ring, self.values, self.late_letters, 0);
+        let (first, bytes) = (self.position as usize % RING, bytes.get(..DIGITS).unwrap_or(bytes));
+        while count < bytes.len() && VALUES[bytes[count] as usize] < SEPARATOR {
+            let value = u64::from(VALUES[bytes[count] as usize]);
+            ring[(first + count) % RING] = bytes[count];
+            (values, late, count) = (values << 5 | value, late << 1 | value >> 4, count + 1);
+            if last_bits >> (values % 64) & 1 != 0 {
+                break;
+            }
+        }
+        (self.values, self.late_letters) = (values % (1 << (5 * HEAD_DIGITS)), late);
+        self.position += count as u64;
+        self.word_starts = (self.word_starts << 1 | u64::from(!self.is_in_word)) << (count - 1);
+        self.line_starts = (self.line_starts << 1 | u64::from(!self.is_in_line)) << (count - 1);
+        (self.is_in_word, self.is_in_line) = (true, true);
+        count
+    }
+
+    /// Whether the latest digits, which are whole words, are grouped like a code and as random as one. `fills_lines`: their
+    /// lines have nothing else, so `recover` takes any grouping.
+    fn is_candidate(&self, fills_lines: bool) -> bool {
+        if (self.late_letters % (2 * FIRST)).count_ones() < LATE_LETTERS {
+            return false;
+        }
+        let (mut starts, mut lengths) = (self.word_starts % (2 * FIRST), 0u64);
+        while starts != 0 {
+            let length = starts.trailing_zeros() + 1;
+            (starts, lengths) = (starts >> length, lengths | 1 << length);
+        }
+        // Line breaks may cut the usual groups anywhere.
+        if !fills_lines && lengths.count_ones() > GROUP_LENGTHS && lengths >> (GROUP + 1) != 0 {
+            return false;
+        }
+        let (passage, mut seen, mut pairs, mut mixed, mut capitals) = (self.passage(), 0u32, 0, 0, 0);
+        for (at, &byte) in passage.iter().enumerate() {
+            let value = VALUES[usize::from(byte)];
+            seen |= 1 << value;
+            if self.word_starts & FIRST >> at == 0 {
+                let before = passage[at - 1];
+                pairs += 1;
+                mixed += usize::from(before.is_ascii_digit() != byte.is_ascii_digit());
+                // The letters for 0 and 1 are written in either case.
+                let is_plain = value.min(VALUES[usize::from(before)]) > 1;
+                capitals += usize::from(is_plain && before.is_ascii_lowercase() && byte.is_ascii_uppercase());
+            }
+        }
+        let has_any = |set: &[u8]| passage.iter().any(|byte| set.contains(byte));
+        // Base64 mixes the cases, and base32 of RFC 4648 has the letters that a code lacks in place of four numerals.
+        let is_encoded = || capitals > 1 || !has_any(b"0189") && has_any(b"ILOilo");
+        seen.count_ones() >= DIFFERENT_DIGITS
+            && (lengths.count_ones() == 1 || mixed >= pairs / PAIRS_PER_MIXED)
+            && passage.iter().any(u8::is_ascii_digit)
+            && !(lengths >> ENCODED_WORD != 0 && is_encoded())
+    }
+
+    fn has_checksum(&self) -> bool {
+        str::from_utf8(&*self.passage()).is_ok_and(|text| text.parse::<RecoveryCode>().is_ok())
+    }
+
+    fn passage(&self) -> Zeroizing<[u8; DIGITS]> {
+        let first = (self.position as usize).wrapping_sub(DIGITS) % RING;
+        Zeroizing::new(std::array::from_fn(|at| self.ring[(first + at) % RING]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use data_encoding::{BASE32, BASE64, HEXLOWER};
+    use fastrand::Rng;
+
+    use super::*;
+
+    fn random(rng: &mut Rng, length: usize) -> Vec<u8> {
+        std::iter::repeat_with(|| rng.u8(..)).take(length).collect()
+    }
+
+    fn code(rng: &mut Rng) -> RecoveryCode {
+        RecoveryCode { room: rng.u128(..).to_be_bytes(), seed: rng.u128(..).to_be_bytes().into() }
+    }
+
+    /// How many passages in 10,000 lines get as far as the checksum.
+    fn candidates(line: impl Fn(&mut Rng) -> Vec<u8>) -> usize {
+        let (mut rng, mut scanner, mut count) = (Rng::with_seed(1), Scanner::new(), 0);
+        for byte in (0..10_000).flat_map(|_| line(&mut rng).into_iter().chain([b'\n'])) {
+            let fills_lines = byte == b'\n' && scanner.line_starts & FIRST != 0;
+            let is_end = !byte.is_ascii_alphanumeric() && scanner.is_in_word || fills_lines;
+            count +=
+                usize::from(is_end && scanner.word_starts & FIRST != 0 && scanner.is_candidate(fills_lines));
+            assert!(scanner.feed(&[byte], &[]).is_empty());
+        }
+        count
+    }
+
+    #[test]
+    fn ordinary_data_hardly_ever_depends_on_the_checksum() {
+        let words: Vec<_> =
+            "the big fox jumps over 42 lazy dogs and then we walk back home".split(' ').collect();
+        let hex = |rng: &mut Rng, length| HEXLOWER.encode(&random(rng, length));
+        let never = [
+            candidates(|rng| hex(rng, 28).into()),
+            candidates(|rng| [4, 2, 2, 2, 6].map(|length| hex(rng, length)).join("-").into()),
+            candidates(|rng| format!(r#"{{"t":{},"watt":{},"key":"box"}}"#, rng.u32(..), rng.u16(..)).into()),
+            candidates(|rng| [(); 12].map(|()| words[rng.usize(..words.len())]).join(" ").into()),
+            candidates(|rng| random(rng, 100)),
+        ];
+        let seldom = [
+            candidates(|rng| BASE32.encode(&random(rng, 35)).into()),
+            candidates(|rng| BASE64.encode(&random(rng, 42)).into()),
+            candidates(|rng| BASE64.encode(&random(rng, 57)).into()),
+        ];
+        assert!(never == [0; 5] && seldom.iter().all(|count| *count <= 15), "{never:?} {seldom:?}");
+    }
+
+    #[test]
+    fn a_code_of_an_unknown_room_is_found_in_any_groups_and_pieces() {
+        let mut rng = Rng::with_seed(2);
+        for group in (1..=DIGITS).cycle().take(500) {
+            let code = code(&mut rng).to_string();
+            let (mut ragged, mut grouped) = (String::new(), "the code: ".to_owned());
+            for (at, digit) in code.replace('-', "").chars().enumerate() {
+                let separator = ["-", " ", ".", "\r\n> ", " – ", "_"][rng.usize(..6)];
+                ragged += &format!("{}{digit}", if rng.u8(..4) == 0 { separator } else { "" });
+                grouped += &format!("{}{digit}", if at % group == 0 { separator } else { "" });
+            }
+            let copied = code.to_lowercase().replace('0', "O").replace('1', "l");
+            let wrapped =
+                format!("see {}\n{}\n{} there", &copied[..group], &copied[group..62], &copied[62..]);
+            let utf16 = code.chars().flat_map(|c| [c, '\0']).collect();
+            for text in [ragged, grouped.to_lowercase() + ", keep it", wrapped, utf16] {
+                let (mut scanner, text) = (Scanner::new(), format!("hello\n{text}\n"));
+                assert!(
+                    text.as_bytes().chunks(7).any(|piece| !scanner.feed(piece, &[]).is_empty()),
+                    "{text}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_code_of_a_known_room_is_found_by_its_beginning_even_within_a_word() {
+        let code = code(&mut Rng::with_seed(3));
+        let text = format!("x{}", code.to_string()[..14].replace('-', "").to_lowercase());
+        assert_eq!(Scanner::new().feed(text.as_bytes(), &[Head::of(&code.room)]), [1 + DIGITS as u64]);
+    }
+}
