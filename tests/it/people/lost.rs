@@ -164,7 +164,7 @@ fn a_long_pipe_sends_no_line_of_a_wrapped_code_even_without_a_private_room() {
             "{history}"
         );
         assert!(history.contains("the end"));
-        refuses_code(node, "pub lobby/note", &code);
+        refuses_code(node, "pub lobby/note", &code.replace('-', ""));
     }
 }
 
@@ -184,7 +184,7 @@ fn an_attachment_or_a_large_value_with_a_code_is_refused_in_a_public_room() {
     let answer = other.ask("send", &[("room", "lobby"), ("subject", "log"), ("text", &long)]);
     assert!(answer.has("error") && answer.text("message").contains("recovery code"));
     let ended = run(&other, &format!("ctl attach --room lobby {}", other.dir.file("code.txt", &code, 0o600)));
-    assert!(ended.code == Some(1) && ended.stderr.contains("recovery code"), "{ended:?}");
+    assert!(ended.code == Some(2) && ended.stderr.contains("recovery code"), "{ended:?}");
 }
 
 #[test]
@@ -192,9 +192,10 @@ fn no_command_of_the_chat_sends_a_code() {
     let (mut laptop, other, code) = lobby_and_code();
     let sent = laptop.done("send", &[("room", "lobby"), ("text", "hello")]);
     let (id, peer) = (sent.text("messageId"), &other.peer);
-    for words in ["send --room family", &format!("msg {peer}"), &format!("edit --room lobby {id}")] {
+    let (direct, edit) = (format!("msg {peer}"), format!("edit --room lobby {id}"));
+    for (words, exit) in [("send --room family", 1), (&direct, 1), (&edit, 2)] {
         let ended = run(&laptop, &format!("ctl {words} {code}"));
-        assert!(ended.code == Some(1) && ended.stderr.contains("recovery code"), "{words}: {ended:?}");
+        assert!(ended.code == Some(exit) && ended.stderr.contains("recovery code"), "{words}: {ended:?}");
     }
 }
 

@@ -1,13 +1,16 @@
 //! A command line of `warren ctl`.
 
 use super::{CtlError, client::ReceivedLine, fleet::Addressee, is_terminal, print, print_json, print_notes};
-use crate::app::{
-    cli::Values,
-    frontend::{
-        commands::{self, Asked, Order, Row},
-        json::{BadLine, Object},
-        text::one_line,
+use crate::{
+    app::{
+        cli::Values,
+        frontend::{
+            commands::{self, Asked, Order, Row},
+            json::{BadLine, Object},
+            text::one_line,
+        },
     },
+    engine::api::Refusal,
 };
 
 /// A command line of `warren ctl`.
@@ -36,6 +39,12 @@ impl Job<'_> {
     }
 
     pub(super) fn show(&self, asked: &Asked, answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
+        // A recovery code is a wrong argument, although only the node can tell.
+        if let Err(CtlError::Refused(refusal)) = &answer
+            && refusal.why == Refusal::RecoveryCode.to_string()
+        {
+            return Err(CtlError::Usage(refusal.why.clone()));
+        }
         if self.is_json {
             return print_json(answer);
         }
