@@ -6,6 +6,7 @@ pub(crate) mod cursor;
 pub(crate) mod dating;
 pub(crate) mod invitation;
 mod keep;
+pub(crate) mod label;
 pub(crate) mod large;
 pub(crate) mod limits;
 mod message;

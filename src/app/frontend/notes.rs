@@ -80,9 +80,5 @@ fn invitations(all: &[OpenInvitation]) -> String {
 }
 
 fn labels(devices: &[Device]) -> String {
-    let label = |device: &Device| {
-        let name = device.name.as_ref().map(|name| name.whole()).or(device.nick.as_ref());
-        text::label(&device.peer, name.map_or("", |name| name.as_str()), false)
-    };
-    devices.iter().map(label).collect::<Vec<_>>().join(", ")
+    devices.iter().map(Device::label).collect::<Vec<_>>().join(", ")
 }

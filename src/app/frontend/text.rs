@@ -3,10 +3,8 @@
 
 use std::fmt::Display;
 
-use crate::base::{
-    model::{is_invisible, unprintable},
-    scan,
-};
+pub(super) use crate::base::model::label::{name, short};
+use crate::base::{model::unprintable, scan};
 
 /// The name of a room, with whether it is private if that is given. No name can pass for this, since it has a space.
 pub(super) fn room_name(room: &str, is_private: Option<bool>) -> String {
@@ -79,12 +77,6 @@ pub(super) fn with_peer(addr: &dyn Display, peer: &dyn Display) -> String {
     if addr.ends_with(&end) { addr } else { addr + &end }
 }
 
-/// The end of a peer ID: the beginning is the same for all keys of a type.
-pub(super) fn short(peer: &dyn Display) -> String {
-    let id = peer.to_string();
-    format!("…{}", id.get(id.len().saturating_sub(6)..).unwrap_or(&id))
-}
-
 /// Makes received text safe for a terminal: continued lines are indented, so that none can pass for a message of
 /// another author, and characters that move the cursor or hide text are replaced.
 pub(super) fn printable(text: &str) -> String {
@@ -103,17 +95,6 @@ pub(super) fn one_line(text: &str) -> String {
         c => !unprintable(c) && c != '\u{61c}',
     };
     text.chars().map(|c| if is_shown(c) { c } else { '\u{fffd}' }).collect()
-}
-
-/// A nickname as people see it: without characters that are invisible or move others. It has no ellipsis either, so that only
-/// [`short`] makes the end of a peer ID. A name of which nothing is left is `?`.
-pub(super) fn name(nick: &str) -> String {
-    let is_shown = |c: &char| !is_invisible(*c) && !matches!(c, '…' | '⋯' | '‥');
-    let shown: String = nick.chars().filter(is_shown).collect();
-    match shown.trim() {
-        "" => "?".into(),
-        name => name.into(),
-    }
 }
 
 #[cfg(test)]

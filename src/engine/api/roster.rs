@@ -10,7 +10,7 @@ use crate::base::{
     model::{
         Nick, PeerName, Role, Room,
         invitation::terms::{InvitationId, Terms},
-        limits::PEER_ID_END,
+        label,
         recovery_code::RecoveryCode,
         roster_name::RosterName,
     },
@@ -85,23 +85,18 @@ impl OwnersChanged {
         };
         for (peers, what) in [(&added, "is an owner now"), (&removed, "is no longer an owner")] {
             for peer in peers {
-                message += &format!("; {} {what}", roster.label(peer));
+                let device = roster.devices.iter().find(|device| device.peer == *peer);
+                message += &format!("; {} {what}", device.map_or_else(|| label::short(peer), Device::label));
             }
         }
         OwnersChanged { room, added, removed, is_recovery, message }
     }
 }
 
-impl Roster {
-    /// A device for people. A nickname is in quotes, since no owner has given it.
-    fn label(&self, peer: &PeerId) -> String {
-        let id = peer.to_base58();
-        let end = &id[id.len().saturating_sub(PEER_ID_END)..];
-        match self.devices.iter().find(|device| device.peer == *peer) {
-            Some(Device { name: Some(name), .. }) => format!("{name} (…{end})"),
-            Some(Device { nick: Some(nick), .. }) => format!("\"{nick}\" (…{end})"),
-            _ => format!("the device …{end}"),
-        }
+impl Device {
+    pub(crate) fn label(&self) -> String {
+        let name = self.name.as_ref().map_or("", |name| name.whole().as_str());
+        label::device(&self.peer, name, self.nick.as_ref().map_or("", Nick::as_str))
     }
 }
 

@@ -14,7 +14,7 @@ use crate::{
     },
     base::{
         features,
-        model::{PeerName, recovery_code::RecoveryCodeError, roster_name::RosterName},
+        model::{PeerName, label, recovery_code::RecoveryCodeError, roster_name::RosterName},
     },
     engine::api::{
         Command,
@@ -204,11 +204,6 @@ fn entry(one: &JsonValue) -> String {
     format!("  {who:<30} {:<7} {when}{old}{once}{id}", one.text("role"))
 }
 
-/// A nickname is in quotes, since no owner has given it.
 fn label(device: &JsonValue) -> String {
-    let name = match (device.text("name"), device.text("nick")) {
-        ("", nick) if !nick.is_empty() => format!("\"{nick}\""),
-        (name, _) => name.into(),
-    };
-    text::label(&device.text("peerId"), &name, false)
+    label::device(&device.text("peerId"), device.text("name"), device.text("nick"))
 }
