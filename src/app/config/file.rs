@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::check;
 use crate::{
     app::{
-        cli::{Line, NodeOptions, Values},
+        cli::{Line, Mode, NodeOptions, Values},
         limits,
     },
     base::{
@@ -37,11 +37,7 @@ impl ConfigFile {
             file.text = text_input::read(&file.path, limits::CONFIG_FILE_BYTES)
                 .map_err(|why| ConfigError::File { file: path.into(), why })?;
         }
-        // Comments as other formats have them, the start of a document in YAML, and the fences of a copied example.
-        let is_option =
-            |line: &str| ![";", "//", "```"].iter().any(|mark| line.starts_with(mark)) && line != "---";
-        for (number, line) in entries(&file.text).filter(|(_, line)| is_option(line)) {
-            let line = Line::new(line);
+        for (number, line) in option_lines(&file.text) {
             let added = match line.name.as_str() {
                 "config" => Err("'config' cannot be in a file; put all options into one file".into()),
                 "check" => Err("'check' cannot be in a file; use it on the command line".into()),
@@ -88,6 +84,17 @@ impl ConfigFile {
     }
 }
 
+/// Whether the text of a configuration file sets `--no-public-rooms`, or has a wrong line that seems meant to. The other lines
+/// need not be valid, since an error in them may be why no node runs.
+pub(in crate::app) fn forbids_public_rooms(text: &str) -> bool {
+    let mut values = Values::new();
+    // The error for a misspelt option names the one that is meant.
+    let is_misspelt = option_lines(text).any(|(_, line)| {
+        line.add(Mode::Run, &mut values, &|_| Ok(())).is_err_and(|why| why.contains("public-room"))
+    });
+    is_misspelt || NodeOptions::given(Mode::Run, &values).no_public_rooms
+}
+
 /// The rooms and invitations in a file.
 pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
     let error = |why: String| ConfigError::RoomFile { file: path.into(), why };
@@ -132,6 +139,14 @@ fn unwrapped<'a>(first: &str, behind: impl Iterator<Item = &'a str>) -> Option<(
         }
     }
     None
+}
+
+/// The lines with options, and their numbers.
+fn option_lines(text: &str) -> impl Iterator<Item = (usize, Line<'_>)> {
+    // Comments as other formats have them, the start of a document in YAML, and the fences of a copied example.
+    let is_option =
+        |line: &str| ![";", "//", "```"].iter().any(|mark| line.starts_with(mark)) && line != "---";
+    entries(text).filter(move |(_, line)| is_option(line)).map(|(number, line)| (number, Line::new(line)))
 }
 
 fn check_alone(mut options: NodeOptions) -> Result<(), String> {

@@ -22,6 +22,7 @@ use super::{
 use crate::{
     app::{
         cli::Line,
+        config::file::forbids_public_rooms,
         frontend::json::{Object, Reading},
         limits,
     },
@@ -91,7 +92,9 @@ pub(super) fn open(
     } else if is_own {
         let users = settings::user_file();
         let mut files = users.as_deref().into_iter().chain(services.iter().copied());
-        if let Some(file) = files.find(|file| forbids_public_rooms(&read(&os_text::decode(file)))) {
+        if let Some(file) =
+            files.find(|file| forbids_public_rooms(&in_own_format(&read(&os_text::decode(file)))))
+        {
             visit_private(&mut client, room).map_err(|e| {
                 CtlError::Failed(format!("this command uses no running node, and follows '{file}': {e}"))
             })?;
@@ -113,19 +116,17 @@ fn visit_private(client: &mut ControlClient, room: &Room) -> Result<(), CtlError
     Ok(())
 }
 
-/// Whether a file sets `--no-public-rooms`, in warren's own format, in UCI's, or in a variable. The rest of the file need not
-/// be valid. A later line takes precedence.
-fn forbids_public_rooms(text: &str) -> bool {
-    let mut forbids = false;
-    for (_, line) in text_input::entries(text).filter(|(_, line)| !line.starts_with([';', '/'])) {
-        let line = text_input::without_comment(line).to_ascii_lowercase().replace(['-', '_'], "");
-        let mut words = line.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
-        if let Some(name) = words.find(|word| matches!(*word, "nopublicrooms" | "publicrooms")) {
-            let is_off = matches!(words.next(), Some("no" | "false" | "off" | "0" | "disabled"));
-            forbids = is_off == (name == "publicrooms");
+/// Rewrites the options of UCI and of the service's variable as lines of a configuration file. Other lines stay.
+fn in_own_format(text: &str) -> String {
+    let rewrite = |(_, line): (usize, &str)| {
+        let bare = line.trim().replace(['"', '\''], "");
+        match bare.split_once(['=', ' ', '\t']) {
+            Some(("option", option)) => option.replace("enabled", "on").replace("disabled", "off"),
+            Some(("WARREN_OPTIONS", options)) => options.replace(" -", "\n-"),
+            _ => line.into(),
         }
-    }
-    forbids
+    };
+    text_input::entries(text).map(rewrite).collect::<Vec<_>>().join("\n")
 }
 
 /// The text of a configuration file; empty if it cannot be read.
@@ -286,14 +287,21 @@ mod tests {
             "rooom\nno-public-rooms",
             "public_rooms: No",
             "\toption public_rooms '0'",
-            "A=\"--no-public-rooms --no-mdns\"",
+            "no-pubic-rooms",
+            "no-public-rooms = ja",
+            "WARREN_OPTIONS=\"--nick pi --no-public-rooms --no-mdns\"",
         ] {
-            assert!(forbids_public_rooms(text), "{text}");
+            assert!(forbids_public_rooms(&in_own_format(text)), "{text}");
         }
-        for text in
-            ["#A=--no-public-rooms", "; no-public-rooms", "no-public-rooms = off", "option public_rooms '1'"]
-        {
-            assert!(!forbids_public_rooms(text), "{text}");
+        for text in [
+            "publish no-public-rooms",
+            "option public_rooms enabled",
+            "#WARREN_OPTIONS=--no-public-rooms",
+            "; no-public-rooms",
+            "no-public-rooms = off",
+            "option public_rooms '1'",
+        ] {
+            assert!(!forbids_public_rooms(&in_own_format(text)), "{text}");
         }
     }
 }
