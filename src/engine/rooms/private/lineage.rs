@@ -49,7 +49,7 @@ pub(super) struct Lineage {
     /// How many of the first codes can no longer start a dispute at this node. The node knows at first hand which code
     /// followed them: its user has typed that code, or has taken an invitation that vouches for it.
     #[prost(uint32, tag = "5")]
-    settled: u32,
+    pub(super) settled: u32,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -148,7 +148,7 @@ impl Lineage {
     }
 
     /// From now on, the codes before the present one start no dispute at this node.
-    pub(super) fn settle(&mut self) {
+    fn settle(&mut self) {
         self.settled = self.of_kind(CODE).skip(1).count() as u32;
     }
 
@@ -226,6 +226,7 @@ impl Lineage {
         let mut whole = self.clone();
         offered.links.iter().for_each(|link| whole.add(room, link, true));
         if whole.recoveries().any(|link| link.from == code) {
+            whole.absorb(room, offered);
             *self = whole;
         }
     }

@@ -26,7 +26,7 @@ pub(crate) enum OwnershipChange {
     },
     /// Somebody has used a replaced code. This node goes on, but other members may hold the room.
     RivalRefused,
-    /// The user's invitation has ended a dispute over the code.
+    /// The user's invitation or recovery has ended a dispute over the code.
     DisputeEnded,
 }
 

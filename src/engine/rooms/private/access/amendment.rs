@@ -49,6 +49,8 @@ pub(crate) struct Amendment<'a> {
 pub(in crate::engine::rooms::private) struct Issued {
     pub(in crate::engine::rooms::private) notice: Vec<u8>,
     pub(in crate::engine::rooms::private) lineage: Vec<u8>,
+    /// [`Lineage::settled`], which the encoding leaves out.
+    pub(in crate::engine::rooms::private) settled: u32,
 }
 
 impl Access {
@@ -302,7 +304,7 @@ impl Amendment<'_> {
         let epoch = epoch.checked_add(needs_key.into()).ok_or(FrameError::Key)?;
         lineage.endorse(&access.id, &signer(**owner)?);
         let knows_past = lineage.code().is_some() || keys.state.code.is_empty();
-        let lineage = lineage.shared().encode_to_vec();
+        let (settled, lineage) = (lineage.settled, lineage.shared().encode_to_vec());
         let issue = |lineage: &[u8]| {
             let state = State { lineage: lineage.into(), ..state.clone() };
             Draft { room: &access.id, epoch, time, secret: &secret, owner, state }.issue()
@@ -312,7 +314,7 @@ impl Amendment<'_> {
         if notice.len() > limits::NOTICE_BYTES {
             notice = issue(&[])?;
         }
-        Ok(Some(Issued { notice, lineage }))
+        Ok(Some(Issued { notice, lineage, settled }))
     }
 
     /// Lists a newcomer under the name that its invitation gives.

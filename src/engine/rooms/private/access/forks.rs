@@ -40,6 +40,8 @@ pub(in crate::engine::rooms::private) struct News<'a> {
     pub(in crate::engine::rooms::private) forks: &'a [Vec<u8>],
     /// `None`: this node.
     pub(in crate::engine::rooms::private) from: Option<&'a PeerId>,
+    /// [`Lineage::settled`] after an amendment of this node. News of a peer have 0.
+    pub(in crate::engine::rooms::private) settled: u32,
 }
 
 /// Why a member does not write.
@@ -95,6 +97,7 @@ impl Access {
     ) -> Result<Update, Denied> {
         let (digest, offered) = (self.digest(), Lineage::read(news.lineage));
         self.lineage.absorb(&self.id, &offered);
+        self.lineage.settled = self.lineage.settled.max(news.settled);
         let updated = self.update(news.notice, own);
         self.learn_past(&offered);
         if self.digest() != digest {
@@ -133,12 +136,16 @@ impl Access {
             Some(_) if seal.is_empty() => !offered.has_foreign_code(),
             Some(claimed) => claimed == seal,
         };
+        let before = self.lineage.clone();
         self.lineage.adopt(&self.id, &self.owner, &signed);
         self.lineage.absorb(&self.id, &signed);
         if is_offer_sound {
             self.lineage.adopt(&self.id, &self.owner, offered);
         }
-        self.lineage.absorb(&self.id, offered);
+        // The caller has absorbed the offer. More of its links can only follow from keys that were unknown then.
+        if self.lineage != before {
+            self.lineage.absorb(&self.id, offered);
+        }
         let root = if signed.root.is_empty() { &offered.root } else { &signed.root };
         root.is_empty() || self.lineage.recovery_before(root).is_some()
     }

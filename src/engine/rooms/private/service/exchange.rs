@@ -110,7 +110,7 @@ impl Message {
     /// `None`: it has none.
     pub(super) fn news<'a>(&'a self, from: &'a PeerId) -> Option<News<'a>> {
         let Message { notice, lineage, forks, .. } = self;
-        (!notice.is_empty()).then_some(News { notice, lineage, forks, from: Some(from) })
+        (!notice.is_empty()).then_some(News { notice, lineage, forks, from: Some(from), settled: 0 })
     }
 
     /// Whether both senders know of lineages, and differ in theirs or in their forks.

@@ -91,10 +91,6 @@ impl PrivateRooms {
             }
             None => amendment.recover(&present, devices),
         })?;
-        if let Some(access) = self.rooms.get_mut(name).and_then(Known::last_access_mut) {
-            access.lineage.settle();
-            access.review();
-        }
         Ok(next.map(|(code, _)| code))
     }
 
@@ -173,9 +169,8 @@ impl PrivateRooms {
                 "the roster of '{name}' is too large; revoke its invitations"
             )));
         }
-        if let Some(event) =
-            self.update(name, News { notice: &issued.notice, lineage: &issued.lineage, ..News::default() })
-        {
+        let (notice, lineage, settled) = (&issued.notice, &issued.lineage, issued.settled);
+        if let Some(event) = self.update(name, News { notice, lineage, settled, ..News::default() }) {
             self.on_update(name, event, None);
         }
         Ok(())

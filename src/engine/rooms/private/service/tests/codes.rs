@@ -125,6 +125,7 @@ fn two_links_from_one_code_are_a_dispute_that_an_invitation_or_the_latest_code_e
     }
     assert_eq!(changes(&mut family, PI).pop(), Some(OwnershipChange::RivalRefused));
     family.recover(LAPTOP, &[], &[]);
+    assert_eq!(changes(&mut family, LAPTOP).pop(), Some(OwnershipChange::DisputeEnded));
     family.settle();
     let secret = family.nodes[PI].invite_to(&room(), Role::Member, time).expect("an owner");
     for at in [BOB, EVE] {

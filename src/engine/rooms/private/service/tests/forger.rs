@@ -284,7 +284,7 @@ impl Forger {
 
 impl Sent {
     pub(super) fn news(&self) -> News<'_> {
-        News { notice: &self.notice, lineage: &self.lineage, forks: &[], from: Some(&self.from) }
+        News { notice: &self.notice, lineage: &self.lineage, from: Some(&self.from), ..News::default() }
     }
 }
 
