@@ -144,8 +144,8 @@ impl Book {
             for addr in addrs {
                 known.learn(addr, source, now);
             }
-            self.shrink(peer);
         }
+        self.shrink(peer);
         self.note_change(&peer, before);
     }
 
@@ -157,6 +157,7 @@ impl Book {
             known.retract(source, |known| addr.as_ref().is_none_or(|addr| addr == known));
         }
         self.drop_if_empty(&peer);
+        self.shrink(peer);
         self.note_change(&peer, before);
     }
 
@@ -241,6 +242,7 @@ impl Book {
             known.slow_down();
         }
         let delay = known.failed(now, jitter);
+        self.shrink(peer);
         self.note_change(&peer, before);
         delay
     }
@@ -282,6 +284,7 @@ impl Book {
             known.entries.retain(|entry| entry.addr != addr || entry.sources.has(Source::Operator));
         }
         self.drop_if_empty(&peer);
+        self.shrink(peer);
         self.note_change(&peer, before);
     }
 
@@ -404,7 +407,8 @@ impl Book {
         }
     }
 
-    /// Evicts peers beyond the limits after a report about `peer`.
+    /// Evicts peers beyond the limits after the addresses of `peer` have changed. A peer that has lost its best address counts
+    /// towards the quota of a lesser source.
     fn shrink(&mut self, peer: PeerId) {
         let Some(source) = self.peers.get(&peer).and_then(KnownPeer::source) else {
             return self.evict_beyond(limits::BOOK_PEERS, &|_| true);

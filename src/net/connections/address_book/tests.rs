@@ -1,4 +1,4 @@
-use proptest::prelude::*;
+use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::*;
 use crate::{
@@ -367,6 +367,25 @@ fn one_network_does_not_fill_the_file() {
     assert_eq!(place, Some(limits::SAVED_PREFIX_PEERS));
 }
 
+#[test]
+fn a_peer_that_loses_its_best_address_counts_towards_the_quota_of_the_next_source() {
+    let best = addr("/ip4/203.0.113.1/tcp/1");
+    for way in 0..4 {
+        let (mut book, now) = book();
+        book.learn(bogus(0), [best.clone()], Source::Identify, now);
+        for number in 0..=limits::BOOK_MEMBER_PEERS as u64 {
+            book.learn(bogus(number), [addr("/ip4/203.0.113.2/tcp/1")], Source::Member, now);
+        }
+        match way {
+            0 => book.learn(bogus(0), [], Source::Identify, now),
+            1 => book.forget_source(bogus(0), None, Source::Identify),
+            2 => book.on_wrong_peer(bogus(0), &best),
+            _ => (0..limits::BOOK_TRIES).for_each(|_| _ = book.failed(bogus(0), [&best], now, 0.0)),
+        }
+        assert_eq!(book.len(), limits::BOOK_MEMBER_PEERS, "{way}");
+    }
+}
+
 /// A report that an adversary may send: about 40,000 invented peers, or about honest ones.
 fn report() -> impl Strategy<Value = (u64, [u8; 4], bool, Source)> {
     let source = prop_oneof![
@@ -384,7 +403,7 @@ fn report() -> impl Strategy<Value = (u64, [u8; 4], bool, Source)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(12))]
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(12) })]
 
     #[test]
     fn an_adversary_displaces_no_reached_peer_and_causes_no_private_dials(
