@@ -6,7 +6,10 @@ use super::PrivateRooms;
 use crate::{
     base::{
         features,
-        model::{Room, Timestamp, recovery_code::RecoveryCode},
+        model::{
+            Room, Timestamp,
+            recovery_code::{Head, RecoveryCode},
+        },
     },
     engine::{
         api::{Refusal, roster::Roster},
@@ -46,6 +49,11 @@ impl PrivateRooms {
         Ok(code)
     }
 
+    /// How the recovery codes of the known rooms begin.
+    pub(crate) fn code_heads(&self) -> Vec<Head> {
+        self.rooms.values().filter(|known| !known.is_lost()).map(|known| Head::of(known.id())).collect()
+    }
+
     /// Checks a code, or asks peers for its room if this node never could read that.
     pub(crate) fn open_by_code(&mut self, name: &Room, code: &RecoveryCode) -> Result<(), Refusal> {
         if let Some(other) =
@@ -83,10 +91,6 @@ impl PrivateRooms {
             }
             None => amendment.recover(&present, devices),
         })?;
-        if let Some(access) = self.rooms.get_mut(name).and_then(Known::last_access_mut) {
-            access.lineage.settle();
-            access.review();
-        }
         Ok(next.map(|(code, _)| code))
     }
 
@@ -165,9 +169,8 @@ impl PrivateRooms {
                 "the roster of '{name}' is too large; revoke its invitations"
             )));
         }
-        if let Some(event) =
-            self.update(name, News { notice: &issued.notice, lineage: &issued.lineage, ..News::default() })
-        {
+        let (notice, lineage, settled) = (&issued.notice, &issued.lineage, issued.settled);
+        if let Some(event) = self.update(name, News { notice, lineage, settled, ..News::default() }) {
             self.on_update(name, event, None);
         }
         Ok(())
