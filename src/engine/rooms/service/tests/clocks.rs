@@ -146,6 +146,9 @@ impl Story {
             story.disturb();
         }
         story.talk(between(TICK, 10 * SECOND));
+        if is_tight && count > 2 {
+            story.strand_lines();
+        }
         story.note("quiet".into());
         story.network.links.iter_mut().for_each(|link| link.cuts = 0);
         story.network.run(QUIET);
@@ -169,6 +172,26 @@ impl Story {
                 ));
             }
             _ => self.restart(at, fastrand::u8(..3) == 0),
+        }
+    }
+
+    /// Chance alone seldom makes lines late. Here a node misses some, and then meets only their author, which may have lost them.
+    fn strand_lines(&mut self) {
+        let mut ends = self.network.links[fastrand::usize(..self.network.links.len())].ends;
+        fastrand::shuffle(&mut ends);
+        let [reader, author] = ends;
+        self.note(format!("{reader} is alone"));
+        self.network.links.iter_mut().for_each(|link| link.cuts = link.ends.contains(&reader).into());
+        self.talk(between(5 * SECOND, 15 * SECOND));
+        self.network.links.iter_mut().for_each(|link| link.cuts = 1);
+        self.restart(author, fastrand::bool());
+        self.note(format!("{reader} meets only {author}"));
+        for link in &mut self.network.links {
+            link.cuts = (!ends.iter().all(|end| link.ends.contains(end))).into();
+        }
+        self.talk(between(15 * SECOND, 50 * SECOND));
+        if fastrand::bool() {
+            self.restart(reader, fastrand::bool());
         }
     }
 
