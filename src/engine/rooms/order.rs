@@ -112,8 +112,8 @@ impl Order {
         if let Some(late) = sequence.hold(post, arrived, &stage).filter(|_| is_new) {
             stage.give(late);
         }
-        let occasion = if is_own { Occasion::Forced } else { Occasion::None };
-        while occasion.release(sequence, &mut stage) {}
+        let occasion = if is_own { Occasion::Written } else { Occasion::None };
+        while occasion.release(sequence, &mut stage) || is_own && sequence.let_own_overtake() {}
         let after = sequence.bytes;
         self.bytes = self.bytes + after - before;
         if after > 0 {

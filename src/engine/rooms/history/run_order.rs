@@ -92,7 +92,8 @@ impl RunOrder {
         }
         for at in self.of(new.author).skip(1) {
             let (first, second) = (&self.runs[at - 1], &self.runs[at]);
-            if first.successor != second.run && first.was_alive_after(second) && second.precedes(first) {
+            let has_evidence = first.was_alive_after(second) || second.seems_older(first);
+            if first.successor != second.run && has_evidence && second.precedes(first) {
                 self.runs.swap(at - 1, at);
                 self.has_changed = true;
             }

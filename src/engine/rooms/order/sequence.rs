@@ -223,6 +223,12 @@ impl Sequence {
         true
     }
 
+    /// Puts a line that this node has just written before the posts of its earlier runs. Returns whether there is one.
+    pub(super) fn let_own_overtake(&mut self) -> bool {
+        let own = self.held.iter().rposition(|held| held.post.is_own()).and_then(|at| self.held.remove(at));
+        own.map(|own| self.held.push_front(own)).is_some()
+    }
+
     /// The time of the first post that waits.
     pub(super) fn first_time(&self) -> Option<Timestamp> {
         self.held.front().map(|held| held.post.time)

@@ -20,7 +20,9 @@ pub(super) enum Occasion<'a> {
     /// This node has nobody to ask.
     Alone,
     Asked(&'a Round, State),
-    /// The post cannot be held: the memory is full, this node leaves the room, or this node has written a later line.
+    /// This node has written a line. That never waits, and the earlier ones go before it unless they wait for a gap.
+    Written,
+    /// The post cannot be held: the memory is full, or this node leaves the room.
     Forced,
 }
 
@@ -37,6 +39,7 @@ impl Occasion<'_> {
         match self {
             Occasion::None => false,
             Occasion::Forced => true,
+            Occasion::Written => first.post.is_own() || !first.is_gap(),
             _ if first.is_gap() => self.gives_up(sequence, now),
             Occasion::Compared(until) => sequence.is_unknown() && !is_hole && first.post.time < until,
             Occasion::Fetched(until) => !is_hole && sequence.has_fetched(until),

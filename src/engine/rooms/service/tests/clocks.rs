@@ -21,6 +21,10 @@ const QUIET: Duration = Duration::from_secs(120);
 /// whose timestamps lie before those of a run that the follower has read (the others).
 const RARE_SEEDS: [u64; 6] = [133, 266, 315, 550, 602, 932];
 
+/// A node writes while lines of its earlier run are out of reach (78). A follower is owed all of a run that its node hears only
+/// from the middle (85). A clock goes back while the follower's node is off (149), or between two lines (237).
+const RARE_TIGHT_SEEDS: [u64; 4] = [78, 85, 149, 237];
+
 struct Story {
     network: Network,
     notes: Vec<String>,
@@ -34,8 +38,7 @@ fn wrong_clocks_and_power_cuts_lose_nothing_untold_and_the_retained_values_agree
 
 #[test]
 fn with_small_histories_and_restores_too_a_late_reader_gets_each_line_that_its_node_has() {
-    // A follower is owed all of a run that its node hears only from the middle (85). A clock goes back between two lines (237).
-    check_seeds(seeds(0..12).chain([85, 237]), true);
+    check_seeds(seeds(0..12).chain(RARE_TIGHT_SEEDS), true);
 }
 
 fn check_seeds(seeds: impl Iterator<Item = u64>, is_tight: bool) {
