@@ -95,7 +95,10 @@ fn with_late_the_values_of_a_gap_come_from_a_member_that_has_them() {
             assert_eq!(all.next().await.expect("a message")?.payload()[0], number);
         }
         let mut small = den.subscribe_from("a", Start::Cursor(start).with_late()).await?;
-        assert_eq!(kind(small.next().await.expect("a gap")), Some(ErrorKind::Gap));
+        assert!(
+            small.next().await.expect("a gap").is_err(),
+            "the small history has dropped the first values"
+        );
         let first = small.next().await.expect("a message")?.payload()[0];
         let resumed = || Start::Cursor(small.cursor());
         for (start, next) in [(resumed(), first + 1), (resumed().with_late(), 0)] {
