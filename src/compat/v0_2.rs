@@ -87,5 +87,6 @@ pub(crate) mod limits;
 pub(crate) mod node;
 pub(crate) mod ping;
 pub(crate) mod program;
+mod rooms;
 pub(crate) mod subsystems;
 pub(crate) mod terminal;

@@ -232,7 +232,7 @@ impl Blobs {
         entry.said = is_young.then_some(view.now).or(entry.said);
         if claim.subject == 0 {
             entry.floor = entry.floor.max(Rank::Passing);
-        } else if view.rooms.is_current(&room, &claim) {
+        } else if view.rooms.log().is_current(&room, &claim) {
             entry.claims.retain(|other| other.subject != claim.subject);
             entry.claims.truncate(limits::BODY_CLAIMS - 1);
             entry.claims.push(claim);
@@ -243,7 +243,7 @@ impl Blobs {
         }
         self.serial += 1;
         entry.serial = self.serial;
-        if view.rooms.keeps_bodies(&room) {
+        if view.rooms.membership().keeps_bodies(&room) {
             entry.look_for(view.now);
         }
         self.due = Some(view.now);
@@ -265,10 +265,10 @@ impl Blobs {
         self.told.retain(|told| told.keeper != *peer);
         self.shunned.retain(|(other, _)| other != peer);
         for entry in &mut self.cache.entries {
-            if view.rooms.subscription(&entry.room) == Some(topic) {
+            if view.rooms.membership().subscription(&entry.room) == Some(topic) {
                 self.due = Some(view.now);
                 let is_missed = entry.search.round > 0 && (entry.is_precious() || entry.is_young(view));
-                if is_missed && view.rooms.keeps_bodies(&entry.room) {
+                if is_missed && view.rooms.membership().keeps_bodies(&entry.room) {
                     entry.look_for(view.now);
                 }
             }
@@ -336,7 +336,7 @@ impl cache::Entry {
 impl View<'_> {
     /// The connected peers that have subscribed to a room: members, keepers, and strangers who fail at the proof.
     fn neighbours(&self, room: &Room) -> Vec<PeerId> {
-        let topic = self.rooms.subscription(room);
+        let topic = self.rooms.membership().subscription(room);
         topic.into_iter().flat_map(|topic| self.mesh.subscribers(topic).copied()).collect()
     }
 }

@@ -92,12 +92,12 @@ impl<'a> Directory<'a> {
         let (Some(peer), PeerName::Word(word)) = (self.device(name)?, name) else { return Ok(Vec::new()) };
         let mut rosters = self.rooms.rosters();
         rosters.retain(|roster| people::in_one(roster, word, false).is_ok_and(|found| found.contains(&peer)));
-        Ok(rosters.iter().filter_map(|roster| self.rooms.naming(&roster.room, peer)).collect())
+        Ok(rosters.iter().filter_map(|roster| self.rooms.membership().naming(&roster.room, peer)).collect())
     }
 
     fn devices(&self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
         match name {
-            PeerName::Word(word) if self.rooms.contact_called(word).is_none() => {
+            PeerName::Word(word) if self.rooms.membership().contact_called(word).is_none() => {
                 let found = people::in_all(&self.rooms.rosters(), self.seen, word);
                 Ok(self.others(found.map_err(Refusal::PeerName)?))
             }
@@ -115,8 +115,9 @@ impl<'a> Directory<'a> {
             |device: &&Device| device.name.as_ref().is_some_and(|name| name.is_of(word.as_str()));
         self.rooms.rosters().iter().any(|roster| {
             let devices = || roster.devices.iter().filter(is_of_person);
-            devices().any(|device| device.is_removed && Some(device.peer) == self.rooms.contact_called(word))
-                && devices().any(|device| !device.is_removed)
+            devices().any(|device| {
+                device.is_removed && Some(device.peer) == self.rooms.membership().contact_called(word)
+            }) && devices().any(|device| !device.is_removed)
         })
     }
 
@@ -130,7 +131,7 @@ impl<'a> Directory<'a> {
     /// Users who name themselves mean their other devices.
     fn others(&self, mut devices: Vec<PeerId>) -> Vec<PeerId> {
         if devices.len() > 1 {
-            devices.retain(|peer| *peer != self.rooms.local());
+            devices.retain(|peer| *peer != self.rooms.membership().local());
         }
         devices
     }
@@ -138,11 +139,12 @@ impl<'a> Directory<'a> {
     /// The other peer for a file, a port or a service. One that is named by a word keeps that name from now on.
     pub(crate) fn address(&mut self, name: &PeerName) -> Result<PeerId, Refusal> {
         let peer = self.recipient(name)?;
-        if peer == self.rooms.local() {
+        if peer == self.rooms.membership().local() {
             return Err(Refusal::Itself(peer));
         }
-        let is_nickname = matches!(name, PeerName::Word(_)) && self.rooms.contact_name(&peer).is_none();
-        if is_nickname && self.seen.address(peer, self.rooms.nick_of(&peer)) {
+        let is_nickname =
+            matches!(name, PeerName::Word(_)) && self.rooms.membership().contact_name(&peer).is_none();
+        if is_nickname && self.seen.address(peer, self.rooms.membership().nick_of(&peer)) {
             self.seen.is_unsaved = true;
         }
         Ok(peer)
@@ -154,7 +156,7 @@ impl<'a> Directory<'a> {
             Err(several @ Refusal::PeerName(PeerNameError::Several(..))) => return Err(several),
             _ => self.find(name, &[&[Set::Members(None)], &[Set::Authors]]).map_err(MuteError::Name),
         };
-        let local = self.rooms.local();
+        let local = self.rooms.membership().local();
         let other =
             found.and_then(|peer| if peer == local { Err(MuteError::Itself(peer)) } else { Ok(peer) });
         // It may be known only from a direct message.
@@ -185,7 +187,10 @@ impl<'a> Directory<'a> {
     ) -> Result<Vec<PeerId>, Refusal> {
         if let PeerName::Word(word) = name {
             for is_removed in sides {
-                match (people::in_one(roster, word, *is_removed), self.rooms.contact_called(word)) {
+                match (
+                    people::in_one(roster, word, *is_removed),
+                    self.rooms.membership().contact_called(word),
+                ) {
                     // A contact that is called as its person must not leave that person's other devices in the room.
                     (Ok(found), contact)
                         if contact.map_or(!found.is_empty(), |peer| found.contains(&peer)) =>
@@ -202,18 +207,22 @@ impl<'a> Directory<'a> {
 
     /// Notes a member with its nickname, for when it is away.
     pub(crate) fn see(&mut self, peer: PeerId) -> &mut SeenPeer {
-        self.seen.see(peer, self.rooms.nick_of(&peer))
+        self.seen.see(peer, self.rooms.membership().nick_of(&peer))
     }
 
     /// The name of a contact or a person, or the nickname of a seen peer, marked if another member used it first.
     pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
-        let seen = || Some(self.rooms.marked(peer, self.seen.get(peer)?.nick.clone()?));
-        self.rooms.contact_name(peer).or_else(|| self.rooms.person_of(peer)).or_else(seen)
+        let seen = || Some(self.rooms.membership().marked(peer, self.seen.get(peer)?.nick.clone()?));
+        self.rooms
+            .membership()
+            .contact_name(peer)
+            .or_else(|| self.rooms.membership().person_of(peer))
+            .or_else(seen)
     }
 
     /// Whether the user has chosen to deal with a peer, which may therefore write without a common room.
     pub(crate) fn is_addressed(&self, peer: &PeerId) -> bool {
-        self.seen.is_addressed(peer) || self.rooms.contact_name(peer).is_some()
+        self.seen.is_addressed(peer) || self.rooms.membership().contact_name(peer).is_some()
     }
 
     fn find(&self, name: &PeerName, lists: &[&[Set<'_>]]) -> Result<PeerId, PeerNameError> {
@@ -221,7 +230,7 @@ impl<'a> Directory<'a> {
             PeerName::Id(peer) => return Ok(*peer),
             PeerName::Word(word) => word,
         };
-        if let Some(peer) = self.rooms.contact_called(word) {
+        if let Some(peer) = self.rooms.membership().contact_called(word) {
             return Ok(peer);
         }
         for sets in lists {
@@ -240,7 +249,7 @@ impl<'a> Directory<'a> {
         match set {
             Set::Members(wanted) => {
                 for (_, members) in
-                    self.rooms.iter().filter(|(room, _)| wanted.is_none_or(|one| one == *room))
+                    self.rooms.membership().iter().filter(|(room, _)| wanted.is_none_or(|one| one == *room))
                 {
                     members.iter().for_each(|(peer, member)| visit(peer, member.nick.as_ref()));
                 }
@@ -262,7 +271,12 @@ impl<'a> Directory<'a> {
             }
             Set::Authors | Set::Muted if !features::MODERATION.is_built => {}
             Set::Authors => self.rooms.visit_authors(visit),
-            Set::Muted => self.rooms.muted_peers().iter().for_each(|(peer, nick)| visit(peer, nick.as_ref())),
+            Set::Muted => self
+                .rooms
+                .membership()
+                .muted_peers()
+                .iter()
+                .for_each(|(peer, nick)| visit(peer, nick.as_ref())),
         }
     }
 }
@@ -336,7 +350,7 @@ mod tests {
     #[test]
     fn a_peer_id_needs_no_entry_and_makes_none() {
         let (rooms, mut seen, peer) = (rooms(), Seen::default(), PeerId::random());
-        let (mut directory, local) = (Directory::new(&rooms, &mut seen), rooms.local());
+        let (mut directory, local) = (Directory::new(&rooms, &mut seen), rooms.membership().local());
         assert_eq!(directory.address(&PeerName::Id(peer)), Ok(peer));
         assert_eq!(directory.address(&PeerName::Id(local)), Err(Refusal::Itself(local)));
         assert_eq!(directory.to_mute(&PeerName::Id(local)), Err(MuteError::Itself(local).into()));

@@ -164,9 +164,9 @@ impl Meeting {
 
     /// Brings [`Self::of_rooms`] up to date.
     pub(crate) fn follow(&mut self, rooms: &Rooms) {
-        let stamp = rooms.private().relations_stamp();
+        let stamp = rooms.membership().private().relations_stamp();
         if stamp != self.of_rooms.0 {
-            self.of_rooms = (stamp, rooms.private().relations());
+            self.of_rooms = (stamp, rooms.membership().private().relations());
         }
     }
 

@@ -271,7 +271,7 @@ impl Node {
             api: Api::new(inbox, event_bus, now),
             timer: Timer::new(now),
         };
-        node.swarm.behaviour_mut().mesh.abridge(local, node.rooms.abridgers());
+        node.swarm.behaviour_mut().mesh.abridge(local, node.rooms.membership().abridgers());
         node.begin(config)?;
         let handle = handle.with_largest_body(node.large.largest());
         Ok((node, handle))
@@ -395,7 +395,7 @@ impl Node {
             tunnels.set_seeking(self.meeting.is_on());
             tunnels.poll(&self.rooms, now);
         }
-        let addrs = match self.rooms.is_announcement_due(now) {
+        let addrs = match self.rooms.membership().is_announcement_due(now) {
             true => self.announced(),
             false => Vec::new(),
         };
@@ -465,12 +465,12 @@ impl Node {
     fn who_am_i(&self) -> WhoAmI {
         WhoAmI {
             peer: *self.swarm.local_peer_id(),
-            nick: self.rooms.nick().clone(),
+            nick: self.rooms.membership().nick().clone(),
             listening: self.swarm.listeners().cloned().collect(),
             external: self.swarm.external_addresses().cloned().collect(),
             browsers: self.swarm.behaviour().browser_addresses(*self.swarm.local_peer_id()),
             no_webtransport: self.browsers.obstacle,
-            rooms: self.rooms.order().to_vec(),
+            rooms: self.rooms.membership().order().to_vec(),
         }
     }
 
@@ -482,7 +482,7 @@ impl Node {
             connections: self.swarm.network_info().connection_counters().num_established(),
             known: self.connections.book.len() as u32,
             routes: self.dht.routes() as u32,
-            history_bytes: self.rooms.history_bytes().try_into().unwrap_or(u32::MAX),
+            history_bytes: self.rooms.log().history_bytes().try_into().unwrap_or(u32::MAX),
             uptime: self.api.started.elapsed(),
             ..self.api.stats.clone()
         }

@@ -180,7 +180,7 @@ impl Paths {
         while let Some((_, addrs)) = self
             .nearby
             .iter_mut()
-            .find(|(peer, addrs)| !addrs.is_empty() && rooms.contact_name(peer).is_some())
+            .find(|(peer, addrs)| !addrs.is_empty() && rooms.membership().contact_name(peer).is_some())
         {
             let addrs = std::mem::take(addrs);
             self.dial(addrs, None, network);

@@ -207,19 +207,20 @@ impl ConnectionView for View<'_> {
     }
 
     fn neighbours(&self, room: &Room) -> usize {
-        self.rooms.receiving_neighbours(room)
+        self.rooms.membership().receiving_neighbours(room)
     }
 
     fn is_pending_neighbour(&self, room: &Room, peer: &PeerId) -> bool {
         let mut dials = self.dialing.values().filter(|dial| dial.peer == *peer);
         let begun = self.table.since(peer).or_else(|| dials.next().map(|dial| dial.since));
-        let is_neighbour = || self.rooms.members(room).is_some_and(|members| members.is_neighbour(peer));
+        let is_neighbour =
+            || self.rooms.membership().members(room).is_some_and(|members| members.is_neighbour(peer));
         begun.is_some_and(|since| self.now < since + limits::PENDING_NEIGHBOUR) && !is_neighbour()
     }
 
     fn is_member(&self, room: &Room, peer: &PeerId) -> bool {
         // A full table may have forgotten the peer: that is no reason to dial it.
-        let members = self.rooms.members(room);
+        let members = self.rooms.membership().members(room);
         members.is_some_and(|members| members.is_full() || members.member(peer).is_some())
     }
 }
@@ -576,7 +577,7 @@ impl Connections {
 
 /// Whether a room has more neighbours than it needs.
 fn has_surplus(rooms: &Rooms) -> bool {
-    rooms.iter().any(|(_, members)| members.neighbours() > ROOM_LINKS)
+    rooms.membership().iter().any(|(_, members)| members.neighbours() > ROOM_LINKS)
 }
 
 /// The peer that all of these addresses lead to, if they name one.

@@ -216,7 +216,7 @@ impl Rooms {
     /// Joins a room.
     pub fn join(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         if crate::engine::settings::is_lobby(&room) {
-            self.set_lobby_named(true);
+            self.membership_mut().set_lobby_named(true);
         }
         convert(self.join_room(room, cx))
     }
@@ -250,26 +250,26 @@ impl Rooms {
     pub fn remove(&mut self, name: &Room, peer: &PeerName) -> Result<Answer, Refusal> {
         let peers = Directory::new(self, &mut Seen::default()).to_remove(name, peer);
         convert(peers.and_then(|peers| match peers[..] {
-            [peer] => self.expel(name, &peer),
-            _ => self.remove_devices(name, &peers, false),
+            [peer] => self.edit_rosters().expel(name, &peer),
+            _ => self.edit_rosters().remove_devices(name, &peers, false),
         }))
     }
 
     /// Ends the open invitations to a private room, or the work of its keepers.
     pub fn revoke(&mut self, name: &Room, keepers: bool) -> Result<(), Refusal> {
-        convert(self.revoke_invitations(name, keepers))
+        convert(self.edit_rosters().revoke_invitations(name, keepers))
     }
 
     /// Hides the messages of a peer.
     pub fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
         let peer = Directory::new(self, &mut Seen::default()).to_mute(name);
-        convert(peer.and_then(|peer| self.mute_peer(peer)))
+        convert(peer.and_then(|peer| self.membership_mut().mute_peer(peer)))
     }
 
     /// Shows them again.
     pub fn unmute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
         let peer = Directory::new(self, &mut Seen::default()).to_unmute(name);
-        convert(peer.and_then(|peer| self.unmute_peer(peer)))
+        convert(peer.and_then(|peer| self.membership_mut().unmute_peer(peer)))
     }
 
     /// Returns the other peer that a name means.

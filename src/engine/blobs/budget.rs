@@ -42,7 +42,7 @@ impl Blobs {
         // Without any space, the largest value still passes through memory.
         let largest = self.largest() as u64;
         let room = stored.saturating_add(space).max(largest);
-        let wanted = view.rooms.disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
+        let wanted = view.rooms.log().disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
         let budget = room.max(limits::BODY_SHARE as u64 * largest).min(wanted);
         self.cache.budget = budget.min(limits::BODY_DISK_BYTES_MOST as u64) as usize;
         self.cache.withheld = (self.cache.budget as u64).saturating_sub(room) as usize;

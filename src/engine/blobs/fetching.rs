@@ -102,11 +102,12 @@ impl Blobs {
         let (mut peers, round) = (view.neighbours(&entry.room), entry.search.round as usize);
         let mut far = Vec::new();
         if round > 0 && (!entry.search.is_near || entry.search.round >= limits::BODY_ROUNDS) {
-            let members = view.rooms.members(&entry.room).into_iter().flat_map(|members| members.iter());
+            let members =
+                view.rooms.membership().members(&entry.room).into_iter().flat_map(|members| members.iter());
             far.extend(members.map(|(peer, _)| *peer).filter(|peer| !peers.contains(peer)));
         }
         // Each node begins elsewhere.
-        let start = author_of(&view.rooms.local()) as usize >> 2;
+        let start = author_of(&view.rooms.membership().local()) as usize >> 2;
         for (peers, most) in [(&mut peers, usize::MAX), (&mut far, 2)] {
             let turn = (start + round) % peers.len().max(1);
             peers.rotate_left(turn);
@@ -170,7 +171,8 @@ impl Blobs {
 
     /// Asks a peer, which is dialled if need be. [`Self::on_answer`] follows.
     pub(super) fn call(&mut self, peer: PeerId, room: Room, question: Question, view: &View<'_>) {
-        let (topic, pass) = (view.rooms.wire_name(&room), view.rooms.pass(&room, &peer));
+        let (topic, pass) =
+            (view.rooms.membership().wire_name(&room), view.rooms.membership().pass(&room, &peer));
         let call = Call { peer, room, question, lease: self.streams.lease(peer) };
         self.called.push(peer);
         self.protocol.spawn(async move {

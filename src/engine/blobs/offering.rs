@@ -50,7 +50,7 @@ impl Blobs {
     /// request, unless it is refused.
     pub(crate) fn confirm(&mut self, room: Room, lines: u32, answer: Option<Reply>, view: &View<'_>) {
         let (now, first) = (view.now, view.rooms.lines_sent(&room).saturating_sub(lines));
-        let stays = answer.is_some() && !view.rooms.is_visited(&room);
+        let stays = answer.is_some() && !view.rooms.membership().is_visited(&room);
         let patience = if stays { limits::BODY_FRESH } else { CONFIRM_PATIENCE };
         let give_up = now + limits::BODY_PATIENCE_MOST;
         self.confirmations.push(Confirmation {
@@ -113,7 +113,7 @@ impl Blobs {
             if confirmation.due <= now {
                 confirmation.due = now + limits::BODY_LOOK;
                 // Another publisher may hold the same body, and leaves with it.
-                let topic = view.rooms.subscription(&confirmation.room);
+                let topic = view.rooms.membership().subscription(&confirmation.room);
                 let mut peers: Vec<PeerId> =
                     topic.into_iter().flat_map(|topic| view.mesh.receivers(topic).copied()).collect();
                 fastrand::shuffle(&mut peers);
@@ -126,9 +126,12 @@ impl Blobs {
             self.wake_at(self.confirmations[at].due);
         }
         let mut before = std::mem::take(&mut self.told);
-        for room in view.rooms.order().iter().filter(|room| view.rooms.has_keeper(room)) {
-            let is_member =
-                |peer: &PeerId| view.rooms.members(room).is_some_and(|all| all.is_neighbour(peer));
+        for room in
+            view.rooms.membership().order().iter().filter(|room| view.rooms.membership().has_keeper(room))
+        {
+            let is_member = |peer: &PeerId| {
+                view.rooms.membership().members(room).is_some_and(|all| all.is_neighbour(peer))
+            };
             for keeper in view.neighbours(room).into_iter().filter(|peer| !is_member(peer)) {
                 let known = before.iter().position(|told| told.keeper == keeper && told.room == *room);
                 let new = || Told { room: room.clone(), keeper, serial: 0, due: now };

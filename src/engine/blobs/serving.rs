@@ -33,9 +33,9 @@ impl Blobs {
 
     pub(super) fn on_hello(&mut self, caller: Caller, stream: Stream, hello: &[u8], view: &View<'_>) {
         let Some((topic, proof)) = wire::read_hello(hello) else { return };
-        for room in view.rooms.order() {
-            if view.rooms.wire_name(room).is_some_and(|name| name == topic) {
-                let pass = view.rooms.pass(room, &caller.peer);
+        for room in view.rooms.membership().order() {
+            if view.rooms.membership().wire_name(room).is_some_and(|name| name == topic) {
+                let pass = view.rooms.membership().pass(room, &caller.peer);
                 if pass.accepts(proof) {
                     self.listen(caller, stream, Some((room.clone(), pass.proof().to_vec())));
                 }
@@ -89,7 +89,7 @@ impl Blobs {
 
     /// Returns the status of a body. A keeper fetches it from now on.
     fn on_offered(&mut self, room: &Room, body: &Offered, peer: PeerId, view: &View<'_>) -> u8 {
-        if view.rooms.is_kept(room) {
+        if view.rooms.membership().is_kept(room) {
             let at = self.cache.enter(room, body.id, author_of(&peer), view.now);
             let entry = &mut self.cache.entries[at];
             let is_new = entry.life == Life::Over;
@@ -98,8 +98,8 @@ impl Blobs {
             entry.source = Some(peer);
             if is_new || body.time > entry.time {
                 entry.time = body.time;
-                entry.life = Life::Claimed(entry.assumed_claim(view.rooms.steady()));
-                entry.said = view.rooms.seems_young(body.time).then_some(view.now);
+                entry.life = Life::Claimed(entry.assumed_claim(view.rooms.clocks().steady()));
+                entry.said = view.rooms.clocks().seems_young(body.time).then_some(view.now);
             }
             if is_new || entry.search.round > 0 {
                 entry.look_for(view.now);

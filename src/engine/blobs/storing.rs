@@ -43,7 +43,7 @@ impl Blobs {
 
     /// Answers when the node has a body.
     pub(crate) fn get(&mut self, room: Room, id: BodyId, may_fetch: bool, answer: Reply, view: &View<'_>) {
-        if view.rooms.members(&room).is_none() {
+        if view.rooms.membership().members(&room).is_none() {
             return reply(&answer, Err(Refusal::NotInRoom(room)));
         }
         let at = self.cache.enter(&room, id, 0, view.now);
@@ -166,11 +166,11 @@ impl Blobs {
 
     /// Notes which values were replaced, and drops the bodies that no remembered message has.
     pub(super) fn tidy(&mut self, view: &View<'_>) {
-        let opened = *self.opened.get_or_insert(view.rooms.steady());
+        let opened = *self.opened.get_or_insert(view.rooms.clocks().steady());
         for at in (0..self.cache.entries.len()).rev() {
             let entry = &mut self.cache.entries[at];
             let (room, rank) = (&entry.room, entry.rank());
-            entry.claims.retain(|claim| view.rooms.is_current(room, claim));
+            entry.claims.retain(|claim| view.rooms.log().is_current(room, claim));
             if entry.rank() != rank {
                 self.serial += 1;
                 entry.serial = self.serial;
@@ -207,7 +207,12 @@ impl Blobs {
     pub(super) fn poll_held(&mut self, view: &View<'_>) {
         let now = view.now;
         for held in std::mem::take(&mut self.held) {
-            let at = self.cache.enter(&held.room, held.body.pieces.id, author_of(&view.rooms.local()), now);
+            let at = self.cache.enter(
+                &held.room,
+                held.body.pieces.id,
+                author_of(&view.rooms.membership().local()),
+                now,
+            );
             match self.place(at, &held, now) {
                 Ok(pieces) => reply(&held.answer, Ok(Answer::Body(Body::new(pieces)))),
                 Err(Full { will_pass: true, .. }) if now < held.give_up => {

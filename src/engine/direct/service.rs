@@ -138,8 +138,9 @@ impl Mail {
         if let Some(card) = self.card() {
             rooms.set_card(card.encode_to_vec());
         }
-        let is_unread =
-            |letter: &&Letter| letter.state == MailState::Unread && !rooms.is_silenced(&letter.from);
+        let is_unread = |letter: &&Letter| {
+            letter.state == MailState::Unread && !rooms.membership().is_silenced(&letter.from)
+        };
         if let count @ 1.. = self.store.letters.iter().filter(is_unread).count() {
             self.publish(MailEvent::Unread(count));
         }
@@ -159,7 +160,7 @@ impl Mail {
                 let mut sent = Vec::new();
                 match self.send_to_all(&name, &text, &mut sent, rooms, seen) {
                     Ok(()) => {
-                        let is_there = sent.iter().all(|direct| rooms.has_member(&direct.peer));
+                        let is_there = sent.iter().all(|direct| rooms.membership().has_member(&direct.peer));
                         self.defer(Effect::Answer(answer, sent.clone(), is_there));
                     }
                     Err(refusal) => reply(&answer, Err(refusal)),
@@ -283,11 +284,11 @@ impl Mail {
             bytes => return Err(Refusal::TooLong(bytes)),
         }
         let (peers, mut result) = (Directory::new(rooms, seen).recipients(name)?, Ok(()));
-        let is_any_heard = peers.iter().any(|peer| !rooms.is_silenced(peer));
+        let is_any_heard = peers.iter().any(|peer| !rooms.membership().is_silenced(peer));
         for to in peers {
             match self.send(to, text.into(), rooms, seen, Instant::now()) {
                 Ok(direct) => sent.push(direct),
-                Err(_) if is_any_heard && rooms.is_silenced(&to) => {}
+                Err(_) if is_any_heard && rooms.membership().is_silenced(&to) => {}
                 Err(refusal) => result = Err(refusal),
             }
         }
@@ -306,25 +307,31 @@ impl Mail {
         seen: &mut Seen,
         now: Instant,
     ) -> Result<Direct, Refusal> {
-        let time = rooms.tick();
+        let time = rooms.clocks_mut().tick();
         let directory = Directory::new(rooms, seen);
         let refusal = |why: &str| Refusal::Mail(format!("cannot write to {to}: {why}"));
         if to == self.store.local {
             return Err(Refusal::Itself(to));
         }
-        if rooms.is_silenced(&to) {
+        if rooms.membership().is_silenced(&to) {
             return Err(refusal("it is muted or denied, and could not answer"));
         }
         let invalid = || refusal("it is not the peer ID of a key");
-        let data = wire::sign_at(&self.key, &to, rooms.nick(), (time, &rooms.header_at(time)), text)
-            .ok_or_else(invalid)?;
+        let data = wire::sign_at(
+            &self.key,
+            &to,
+            rooms.membership().nick(),
+            (time, &rooms.clocks().header_at(time)),
+            text,
+        )
+        .ok_or_else(invalid)?;
         let letter = Letter::new(self.store.local, to, MailState::Sent, data);
         while !self.store.has_room(&letter) {
             let full = || refusal(Refusal::OUTBOX_FULL);
             let expired = self.store.expire_for(&letter, time).ok_or_else(full)?;
             self.show(expired, &directory);
         }
-        directory.seen.address(to, rooms.nick_of(&to));
+        directory.seen.address(to, rooms.membership().nick_of(&to));
         let direct = self.direct(&letter, &directory).ok_or_else(invalid)?;
         self.store.letters.push(letter);
         self.wake(&to, now);
@@ -368,7 +375,9 @@ impl Mail {
     /// A letter for frontends. `None`: it is another peer's, its peer is muted, or only its ID is left.
     fn direct(&self, letter: &Letter, directory: &Directory<'_>) -> Option<Direct> {
         let (peer, state) = (*letter.peer(), letter.state);
-        if directory.rooms.is_silenced(&peer) || !state.is_received() && letter.from != self.store.local {
+        if directory.rooms.membership().is_silenced(&peer)
+            || !state.is_received() && letter.from != self.store.local
+        {
             return None;
         }
         let read = envelope::read(&letter.data).ok()?;
@@ -377,7 +386,11 @@ impl Mail {
             return None;
         };
         let nick = if state.is_received() {
-            directory.rooms.contact_name(&peer).or_else(|| Some(directory.rooms.marked(&peer, nick)))
+            directory
+                .rooms
+                .membership()
+                .contact_name(&peer)
+                .or_else(|| Some(directory.rooms.membership().marked(&peer, nick)))
         } else {
             directory.nick_of(&peer)
         };

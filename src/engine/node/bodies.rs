@@ -85,7 +85,9 @@ impl Node {
             }
             BodyCommand::Refused => bodies.on_refused(view.now),
             // Another client has made the room a private one in the meantime.
-            BodyCommand::Send(room, body, _) if view.rooms.is_private(&room) && !body.is_encrypted() => {
+            BodyCommand::Send(room, body, _)
+                if view.rooms.membership().is_private(&room) && !body.is_encrypted() =>
+            {
                 reply(&answer, Err(Refusal::NotInRoom(room)));
             }
             BodyCommand::Send(room, body, data) => {
@@ -111,7 +113,7 @@ impl Node {
         answer: Sender<Result<Answer, Refusal>>,
     ) {
         let Some((bodies, view)) = self.bodies() else { return self.rooms.confirm(room, lines, answer) };
-        match room.map_or_else(|| view.rooms.named(None), Ok) {
+        match room.map_or_else(|| view.rooms.membership().named(None), Ok) {
             Ok(room) => bodies.confirm(room, lines, Some(answer), &view),
             Err(refusal) => reply(&answer, Err(refusal)),
         }
@@ -120,7 +122,11 @@ impl Node {
     /// The node ends when [`LargeValues::take_quit`] returns the request.
     pub(super) fn on_quit(&mut self, request: Request) {
         if let Some((bodies, view)) = self.bodies() {
-            view.rooms.order().iter().for_each(|room| bodies.confirm(room.clone(), u32::MAX, None, &view));
+            view.rooms
+                .membership()
+                .order()
+                .iter()
+                .for_each(|room| bodies.confirm(room.clone(), u32::MAX, None, &view));
         }
         if let Some(earlier) = self.large.quit.replace(request) {
             reply(&earlier.answer, Ok(Answer::Done));

@@ -61,7 +61,7 @@ impl Node {
         if !features::MAINLINE.is_built || inviter == *self.swarm.local_peer_id() {
             return;
         }
-        if !self.rooms.is_private(room) {
+        if !self.rooms.membership().is_private(room) {
             self.meeting.on_invitation(room, inviter);
             self.remembered.set_inviter(room, inviter);
         }
@@ -71,7 +71,7 @@ impl Node {
         self.meeting.on_needed();
         self.remembered.is_mainline_wanted = true;
         if !self.remembered.is_interactive || self.mainline_choice().is_some() {
-            self.rooms.report(format!(
+            self.rooms.membership_mut().report(format!(
                 "from another network, the invitation to '{room}' needs BitTorrent's DHT, which is off here; \
                  --mainline or /mainline on turns it on"
             ));

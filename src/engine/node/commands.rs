@@ -159,7 +159,7 @@ impl Node {
             | Command::Mute(_)
             | Command::Unmute(_) => return self.change_stored(command, client, answer),
             Command::Remove { room, .. } | Command::Roster(room, _) if !features::PRIVATE.is_built => {
-                self.rooms.named(room).and_then(|room| Err(Refusal::NotPrivate(room)))
+                self.rooms.membership().named(room).and_then(|room| Err(Refusal::NotPrivate(room)))
             }
             Command::Remove { room, peer, is_forced } => {
                 return self.remove(room, &peer, is_forced, is_remote, answer);
@@ -168,9 +168,11 @@ impl Node {
                 return command.with(|command| self.on_roster_command(room, command, answer));
             }
             Command::Found(room) => return self.found(room, answer),
-            Command::IsFounded(room) => Ok(Answer::IsFounded(self.rooms.is_founded(&room))),
+            Command::IsFounded(room) => Ok(Answer::IsFounded(self.rooms.membership().is_founded(&room))),
             Command::Leave(room) => return self.leave_for_good(&room, answer),
-            Command::Visit { room, is_private_only: true, .. } if !self.rooms.is_private(&room) => {
+            Command::Visit { room, is_private_only: true, .. }
+                if !self.rooms.membership().is_private(&room) =>
+            {
                 Err(Refusal::NoPublicRooms(room))
             }
             Command::Visit { room, inviter, sends_only, .. } => {
@@ -179,15 +181,15 @@ impl Node {
                 self.in_rooms(|rooms, cx| rooms.visit_room(room.clone(), client, sends_only, cx))
                     .map(|()| Answer::Visiting(self.rooms.check_queue(&room).map(|()| self.large.storage())))
             }
-            Command::Muted => Ok(Answer::Muted(self.rooms.muted_peers())),
+            Command::Muted => Ok(Answer::Muted(self.rooms.membership().muted_peers())),
             Command::Nick(nick) => {
                 self.remembered.set_nick(Some(&nick));
                 self.rooms.set_nick(nick);
                 Ok(Answer::Done)
             }
             Command::Rooms => Ok(Answer::Rooms {
-                rooms: self.rooms.infos(&self.swarm.behaviour().mesh),
-                roles: self.rooms.roles(),
+                rooms: self.rooms.membership().infos(&self.swarm.behaviour().mesh),
+                roles: self.rooms.membership().roles(),
             }),
             _ => Err(Refusal::LocalOnly),
         };
@@ -216,7 +218,7 @@ impl Node {
                 Ok(()) => Ok(Answer::Done),
                 Err(()) => Err(Refusal::NotConnected(peer)),
             },
-            Command::Mail(MailCommand::Send(_, text)) if self.rooms.has_code(&text) => {
+            Command::Mail(MailCommand::Send(_, text)) if self.rooms.membership().has_code(&text) => {
                 Err(Refusal::RecoveryCode)
             }
             Command::Mail(command) => {
@@ -238,7 +240,7 @@ impl Node {
                 Some(tunnels) => tunnels.serve(service, from, namings, calls, &self.rooms),
                 None => Err(Refusal::NotBuilt(features::REQUESTS.noun)),
             },
-            Command::IsNewcomer => Ok(Answer::IsNewcomer(self.rooms.is_newcomer())),
+            Command::IsNewcomer => Ok(Answer::IsNewcomer(self.rooms.membership().is_newcomer())),
             Command::TakeUnread => {
                 let directory = Directory::new(&self.rooms, &mut self.seen);
                 let unread = self.mail.get_mut().and_then(|mail| mail.take_unread(&directory));
@@ -246,7 +248,7 @@ impl Node {
             }
             Command::WhoIs(name) => {
                 let directory = Directory::new(&self.rooms, &mut self.seen);
-                let nick = |peer| self.rooms.name_of(&peer).or_else(|| directory.nick_of(&peer));
+                let nick = |peer| self.rooms.membership().name_of(&peer).or_else(|| directory.nick_of(&peer));
                 directory.recipient(&name).map(|peer| Answer::Peer(peer, nick(peer)))
             }
             Command::File(command, details) => {
@@ -278,7 +280,7 @@ impl Node {
     }
 
     fn peers(&self) -> Answer {
-        let peers = self.connections.table.infos(|peer| self.rooms.name_of(peer));
+        let peers = self.connections.table.infos(|peer| self.rooms.membership().name_of(peer));
         let counted = peers.iter().filter(|_| features::WEB.is_built);
         let bytes = counted.map(|info| self.traffic.of(Some(&info.peer))).collect();
         Answer::Peers { peers, traffic: bytes }
@@ -304,7 +306,7 @@ impl Node {
         self.review_faults(now);
         self.api.today.update(SystemTime::now());
         let faults = self.api.faults.standing(now);
-        let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.keep().bytes));
+        let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.log().keep().bytes));
         Answer::Status {
             me: self.who_am_i(),
             stats,

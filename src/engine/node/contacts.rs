@@ -24,7 +24,7 @@ impl Node {
     pub(super) fn begin_contacts(&mut self) {
         if features::PAIRING.is_built {
             self.paired.fill(&mut self.connections.book, Instant::now());
-            self.paired.review_names(&|naming| self.rooms.validity(naming));
+            self.paired.review_names(&|naming| self.rooms.membership().validity(naming));
         }
         self.change_rights();
     }
@@ -51,7 +51,7 @@ impl Node {
         if !features::PAIRING.is_built {
             return Vec::new();
         }
-        let ended = self.paired.review_names(&|naming| self.rooms.validity(naming));
+        let ended = self.paired.review_names(&|naming| self.rooms.membership().validity(naming));
         if self.paired.is_changed {
             self.change_rights();
         }
@@ -72,7 +72,7 @@ impl Node {
         let (list, config) = (self.paired.list(), &mut self.reloads.now);
         let has_names = features::PAIRING.is_built && config.set_contacts(list);
         if features::PAIRING.is_built {
-            self.rooms.set_contacts(&list.contacts);
+            self.rooms.membership_mut().set_contacts(&list.contacts);
         }
         let (mut ports, mut rules) = (config.tunnels.clone(), config.file_rules.clone());
         // The first rule that fits applies, and those of `--accept-files` have the user's directories.
@@ -134,8 +134,10 @@ impl Node {
             ContactCommand::Allow(word, rights) => {
                 let (grantee, namings) = self.named_grantee(&word)?;
                 match &grantee {
-                    Grantee::Peer(peer) if *peer == self.rooms.local() => return Err(Refusal::Itself(*peer)),
-                    Grantee::Room(room) if !self.rooms.is_private(room) => {
+                    Grantee::Peer(peer) if *peer == self.rooms.membership().local() => {
+                        return Err(Refusal::Itself(*peer));
+                    }
+                    Grantee::Room(room) if !self.rooms.membership().is_private(room) => {
                         return Err(Refusal::NotPrivate(room.clone()));
                     }
                     _ => self.paired.grant_named(&grantee, &rights, &namings)?,
@@ -240,7 +242,7 @@ impl Node {
         let (name, device, is_connected) = match &grantee {
             Grantee::Peer(peer) => (
                 list.get(peer).map(|contact| contact.name.clone()),
-                self.rooms.device_name(peer).map(|name| name.whole().clone()),
+                self.rooms.membership().device_name(peer).map(|name| name.whole().clone()),
                 self.connections.table.has(peer),
             ),
             Grantee::Room(_) => (None, None, false),

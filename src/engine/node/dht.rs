@@ -170,8 +170,12 @@ impl Node {
             rendezvous.routes(*routes, now);
         }
         rendezvous.set_findable(self.connections.book.is_findable(), now);
-        for room in self.rooms.order() {
-            rendezvous.satisfied(room, self.rooms.receiving_neighbours(room) >= ROOM_NEIGHBOURS, now);
+        for room in self.rooms.membership().order() {
+            rendezvous.satisfied(
+                room,
+                self.rooms.membership().receiving_neighbours(room) >= ROOM_NEIGHBOURS,
+                now,
+            );
         }
         while let Some(query) = rendezvous.next(now) {
             kademlia.start(query, now);

@@ -35,10 +35,10 @@ impl Node {
         let own = addrs.iter().find(is_public).or(addrs.first()).cloned();
         let named = self.named(Instant::now());
         let verdict = self.traversal.autonat.verdict();
-        let members = self.rooms.iter().map(|(_, members)| Members::iter(members).count()).sum();
+        let members = self.rooms.membership().iter().map(|(_, members)| Members::iter(members).count()).sum();
         let picture = Picture {
             named: &named,
-            room: self.rooms.order().first(),
+            room: self.rooms.membership().order().first(),
             members,
             peers: self.connections.table.len(),
             verdict,
@@ -64,7 +64,9 @@ impl Node {
 
     /// Whether this node is there for its contacts alone, as after `warren pair`.
     pub(super) fn has_only_contacts(&self) -> bool {
-        !self.exposure.is_relay && self.paired.relations().next().is_some() && self.rooms.order().is_empty()
+        !self.exposure.is_relay
+            && self.paired.relations().next().is_some()
+            && self.rooms.membership().order().is_empty()
     }
 
     /// A relay that no peer can dial says so, once for each reason.

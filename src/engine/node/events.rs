@@ -195,7 +195,7 @@ impl Node {
         let behaviour = self.swarm.behaviour_mut();
         let is_bootstrap = self.connections.bootstraps.has(&peer);
         let has_rights = self.tunnels.get().is_some_and(|tunnels| tunnels.names(&Grantee::Peer(peer)))
-            || self.rooms.contact_name(&peer).is_some();
+            || self.rooms.membership().contact_name(&peer).is_some();
         if is_bootstrap || has_rights || behaviour.relay_client.reservations().is_named(&peer) {
             behaviour.on_named(peer);
         }
@@ -286,7 +286,7 @@ impl Node {
         let behaviour = self.swarm.behaviour_mut();
         behaviour.streams.on_identified(&peer, id);
         if info.protocols.contains(&rooms::private::PROTOCOL) {
-            self.rooms.on_private_peer(peer);
+            self.rooms.membership_mut().on_private_peer(peer);
         }
         // It changes with each start of a warren.
         if info.agent_version.starts_with(AGENT) {
@@ -312,14 +312,14 @@ impl Node {
     /// Passes on what the rooms report.
     pub(super) fn on_room_events(&mut self) {
         let now = Instant::now();
-        while let Some(event) = self.rooms.next_event() {
+        while let Some(event) = self.rooms.membership_mut().next_event() {
             self.bodies_on_room(&event, now);
             match &event {
                 // Its meeting point would be that of the public room of its name.
-                rooms::RoomEvent::Joined(room) if self.rooms.is_keyless(room) => {}
+                rooms::RoomEvent::Joined(room) if self.rooms.membership().is_keyless(room) => {}
                 rooms::RoomEvent::Joined(room) => {
                     self.review_relaying();
-                    self.dht.on_joined(room, &self.rooms.meeting_point(room), now);
+                    self.dht.on_joined(room, &self.rooms.membership().meeting_point(room), now);
                 }
                 rooms::RoomEvent::Left(room) => {
                     self.review_relaying();
@@ -335,7 +335,7 @@ impl Node {
             }
             self.connections.on_room(event, &self.rooms, &mut self.swarm, now);
         }
-        if self.rooms.take_list_change() {
+        if self.rooms.membership_mut().take_list_change() {
             self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
             self.give_up_on_removed();
             self.review_relaying();
@@ -392,7 +392,7 @@ impl Node {
     /// The published addresses have changed.
     fn on_moved(&mut self, now: Instant) {
         self.dht.on_moved(now);
-        self.rooms.announce_soon(now);
+        self.rooms.membership_mut().announce_soon(now);
     }
 
     /// Has NAT traversal do something with a view of the rest of the node, and does what it wants.

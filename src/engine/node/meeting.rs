@@ -90,13 +90,14 @@ impl Node {
     }
 
     fn advice_on(&self, (obstacle, peer): Trouble) -> String {
-        let name =
-            peer.map(|peer| self.rooms.name_of(&peer).map_or(peer.to_base58(), |name| name.to_string()));
+        let name = peer.map(|peer| {
+            self.rooms.membership().name_of(&peer).map_or(peer.to_base58(), |name| name.to_string())
+        });
         obstacle.advice(name.as_deref().unwrap_or("the other node"))
     }
 
     fn trouble(&self, now: Instant) -> Option<Trouble> {
-        let is_alone = !self.rooms.iter().any(|(_, members)| members.has_neighbour());
+        let is_alone = !self.rooms.membership().iter().any(|(_, members)| members.has_neighbour());
         self.meeting.trouble(self.has_udp(), is_alone, now)
     }
 
@@ -138,7 +139,7 @@ impl Node {
             add(relation, false, if is_awaited { Want::Awaited } else { Want::No });
         }
         for (room, relation) in of_rooms {
-            let members = rooms.members(room).filter(|members| members.has_neighbour());
+            let members = rooms.membership().members(room).filter(|members| members.has_neighbour());
             let want = match (relation.with, members) {
                 (With::Peer(peer), _) if connections.awaits(&peer) => Want::Awaited,
                 (With::Peer(peer), _) if members.is_none_or(|members| members.member(&peer).is_none()) => {
@@ -151,8 +152,9 @@ impl Node {
             add(*relation, false, want);
         }
         let relays = self.swarm.behaviour().relay_client.reservations().named_peers();
-        let local = rooms.local();
-        let is_empty = |room| rooms.members(room).is_some_and(|members| !members.has_neighbour());
+        let local = rooms.membership().local();
+        let is_empty =
+            |room| rooms.membership().members(room).is_some_and(|members| !members.has_neighbour());
         let hosts = meeting.hosts().iter().filter(|(room, _)| is_empty(room)).map(|(_, peer)| *peer);
         let is_guest = |(_, relation): &(Room, Relation)| relation.with == With::Host;
         for peer in hosts
@@ -167,9 +169,9 @@ impl Node {
             add(Relation { secret: open_secret(&peer), with: With::Peer(peer) }, true, want);
         }
         // An invitation to a public room outlasts a restart, but nothing records that one was made.
-        let is_public = |room: &Room| !rooms.is_private(room) && room.as_str() != DEFAULT_ROOM;
+        let is_public = |room: &Room| !rooms.membership().is_private(room) && room.as_str() != DEFAULT_ROOM;
         let has_invited = meeting.hosts().iter().any(|(_, peer)| *peer == local);
-        if self.exposure.is_relay || has_invited || rooms.order().iter().any(is_public) {
+        if self.exposure.is_relay || has_invited || rooms.membership().order().iter().any(is_public) {
             add(Relation { secret: open_secret(&local), with: With::Guests }, true, Want::No);
         }
         wishes

@@ -36,7 +36,8 @@ impl Node {
     pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
         let is_default = !config.rooms.is_empty() && !config.source.names_rooms;
         let remembered = if is_default { self.remembered.rooms() } else { Vec::new() };
-        let is_forgotten = is_default && self.remembered.is_unattended() && self.rooms.has_private();
+        let is_forgotten =
+            is_default && self.remembered.is_unattended() && self.rooms.membership().has_private();
         let lack = self.lack_of_rooms(config).or(is_forgotten.then(|| "no room is remembered".into()));
         let rooms = if remembered.is_empty() && lack.is_none() { &config.rooms } else { &remembered };
         let rooms = &self.without_forbidden(rooms, config);
@@ -46,8 +47,10 @@ impl Node {
         if config.source.is_service {
             self.return_to_paired_rooms();
         }
-        if let Some(lack) = lack.filter(|_| self.rooms.order().is_empty()) {
-            self.rooms.report(format!("{lack}, so this node is in no room; join one, or give --room"));
+        if let Some(lack) = lack.filter(|_| self.rooms.membership().order().is_empty()) {
+            self.rooms
+                .membership_mut()
+                .report(format!("{lack}, so this node is in no room; join one, or give --room"));
         }
         // The first room stays the first: at a terminal, each one goes before the others.
         if remembered.is_empty() {
@@ -68,11 +71,13 @@ impl Node {
     pub(super) fn without_forbidden(&mut self, rooms: &[Room], config: &Config) -> Vec<Room> {
         let mut allowed = Vec::new();
         for room in rooms {
-            if !config.source.forbids_public_rooms || config.source.names_rooms || self.rooms.is_private(room)
+            if !config.source.forbids_public_rooms
+                || config.source.names_rooms
+                || self.rooms.membership().is_private(room)
             {
                 allowed.push(room.clone());
             } else if !is_lobby(room) {
-                self.rooms.report(format!(
+                self.rooms.membership_mut().report(format!(
                     "--no-public-rooms keeps this node out of the remembered room '{room}'; leave the room to forget it"
                 ));
             }
@@ -83,13 +88,14 @@ impl Node {
     /// Names the empty file because of which the default room, a public one, would take the place of the user's.
     pub(super) fn lack_of_rooms(&self, config: &Config) -> Option<String> {
         let file = config.source.empty_file.as_ref()?;
-        (config.source.names_rooms || self.rooms.has_private()).then(|| format!("'{file}' names no room"))
+        (config.source.names_rooms || self.rooms.membership().has_private())
+            .then(|| format!("'{file}' names no room"))
     }
 
     /// Joins a room that a reload has added.
     pub(super) fn join_or_report(&mut self, room: &Room, config: &Config) {
         match self.join_configured(room, config) {
-            Ok(()) => self.remembered.on_joined(room, self.rooms.order()),
+            Ok(()) => self.remembered.on_joined(room, self.rooms.membership().order()),
             Err(why) => {
                 self.api.event_bus.emit(Event::Problem(format!("room '{room}' was not joined: {why}")))
             }
@@ -100,14 +106,14 @@ impl Node {
     fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
         let result = match config.secrets.iter().find(|(other, _)| other == room) {
             Some((_, secret)) => self.in_rooms(|rooms, cx| {
-                let is_new = !rooms.is_private(room);
+                let is_new = !rooms.membership().is_private(room);
                 let room = rooms.accept_secret(room, secret, cx).inspect_err(|refusal| {
                     if matches!(refusal, Refusal::Expired(_)) {
-                        rooms.retry_when_clock_is_set(room, secret);
+                        rooms.membership_mut().retry_when_clock_is_set(room, secret);
                     }
                 })?;
                 if is_new {
-                    rooms.warn_unless_stored(room);
+                    rooms.membership_mut().warn_unless_stored(room);
                 }
                 Ok(())
             }),
@@ -123,7 +129,7 @@ impl Node {
 
     pub(super) fn join(&mut self, room: Room) -> Result<(), Refusal> {
         self.in_rooms(|rooms, cx| rooms.join_room(room.clone(), cx))?;
-        self.rooms.note_public(&room);
+        self.rooms.membership_mut().note_public(&room);
         Ok(())
     }
 
@@ -132,7 +138,7 @@ impl Node {
         match self.in_rooms(|rooms, cx| rooms.found(&room, cx)) {
             Ok(()) => {
                 let joined = self.joined(room);
-                self.rooms.answer_when_stored(Stored::PrivateRooms, Ok(joined), answer);
+                self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, Ok(joined), answer);
             }
             Err(refusal) => reply(&answer, Err(refusal)),
         }
@@ -149,8 +155,9 @@ impl Node {
         let result = match command {
             Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
             Command::Invite { room, role, name: guest, terms } => {
-                let name = room.as_ref().or(self.rooms.order().first());
-                let is_old = role.is_some() && name.is_some_and(|name| self.rooms.is_founded(name));
+                let name = room.as_ref().or(self.rooms.membership().order().first());
+                let is_old =
+                    role.is_some() && name.is_some_and(|name| self.rooms.membership().is_founded(name));
                 self.invite(room, role, guest.as_ref(), terms, client).map(|line| Answer::Invitation {
                     issue: self.issue(&line, terms).map(if_private),
                     invitation: line,
@@ -159,15 +166,17 @@ impl Node {
                 })
             }
             Command::Revoke { room, keepers } => {
-                let room = self.rooms.named(room);
-                room.and_then(|room| self.rooms.revoke_invitations(&room, keepers)).map(|()| Answer::Done)
+                let room = self.rooms.membership().named(room);
+                room.and_then(|room| self.rooms.edit_rosters().revoke_invitations(&room, keepers))
+                    .map(|()| Answer::Done)
             }
             Command::Mute(peer) if features::MODERATION.is_built => {
-                self.directory().to_mute(&peer).and_then(|peer| self.rooms.mute_peer(peer))
+                self.directory().to_mute(&peer).and_then(|peer| self.rooms.membership_mut().mute_peer(peer))
             }
-            Command::Unmute(peer) if features::MODERATION.is_built => {
-                self.directory().to_unmute(&peer).and_then(|peer| self.rooms.unmute_peer(peer))
-            }
+            Command::Unmute(peer) if features::MODERATION.is_built => self
+                .directory()
+                .to_unmute(&peer)
+                .and_then(|peer| self.rooms.membership_mut().unmute_peer(peer)),
             _ => Ok(Answer::Done),
         };
         let stored = match &result {
@@ -178,9 +187,9 @@ impl Node {
             Ok(Answer::Peer(..)) => Stored::Muted,
             Ok(_) => Stored::PrivateRooms,
         };
-        self.rooms.answer_when_stored(stored, result, answer);
+        self.rooms.membership_mut().answer_when_stored(stored, result, answer);
         if is_accepted {
-            self.rooms.open_when_stored();
+            self.rooms.membership_mut().open_when_stored();
         }
     }
 
@@ -193,19 +202,19 @@ impl Node {
 
     /// The user has joined a room by a command.
     fn on_chosen(&mut self, room: &Room) {
-        self.remembered.on_joined(room, self.rooms.order());
+        self.remembered.on_joined(room, self.rooms.membership().order());
         if is_lobby(room) {
             self.set_lobby_named(true);
         }
     }
 
     pub(super) fn set_lobby_named(&mut self, is_named: bool) {
-        self.rooms.set_lobby_named(is_named);
+        self.rooms.membership_mut().set_lobby_named(is_named);
         self.remembered.set_lobby_named(is_named);
     }
 
     pub(super) fn joined(&self, room: Room) -> Answer {
-        Answer::Joined { is_private: self.rooms.is_private(&room), room }
+        Answer::Joined { is_private: self.rooms.membership().is_private(&room), room }
     }
 
     /// Joins the room of an invitation, and returns the name that it has here.
@@ -248,18 +257,18 @@ impl Node {
         let room = match room {
             // It need not exist.
             Some(room) if role.is_some() => room,
-            room => self.rooms.named(room)?,
+            room => self.rooms.membership().named(room)?,
         };
-        let was_founded = self.rooms.is_founded(&room);
+        let was_founded = self.rooms.membership().is_founded(&room);
         let secret = self.in_rooms(|rooms, cx| rooms.invite_as(&room, role, guest, terms, cx))?;
         if secret.is_some() && !was_founded {
             self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
         }
         if role.is_some() {
-            self.remembered.on_joined(&room, self.rooms.order());
+            self.remembered.on_joined(&room, self.rooms.membership().order());
         }
         // A keeper does not even learn its name.
-        let room = if role == Some(Role::Keeper) { self.rooms.kept_name(&room) } else { room };
+        let room = if role == Some(Role::Keeper) { self.rooms.membership().kept_name(&room) } else { room };
         let local = *self.swarm.local_peer_id();
         let with_peer = |addr: Multiaddr| addr.with_p2p(local).ok();
         let mut addrs = self.advertised();
@@ -278,7 +287,7 @@ impl Node {
             return None;
         }
         let secret = invitation.secret.as_ref()?;
-        let older_owners = self.rooms.private().owners_without_terms(&invitation.room);
+        let older_owners = self.rooms.membership().private().owners_without_terms(&invitation.room);
         Some(Issue { id: invitation_id(secret).ok()?, role: secret.role, terms, older_owners })
     }
 

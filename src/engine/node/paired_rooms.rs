@@ -82,7 +82,7 @@ impl Node {
     /// A room that the options name is left to them, so that deleting its line still takes the node out of it.
     pub(super) fn note_paired_room(&mut self, room: &Room) {
         if !self.reloads.now.rooms.contains(room) {
-            self.paired_rooms.with(|paired| paired.add(room, self.rooms.order()));
+            self.paired_rooms.with(|paired| paired.add(room, self.rooms.membership().order()));
         }
     }
 
@@ -91,10 +91,10 @@ impl Node {
         let Some(paired) = self.paired_rooms.get() else { return };
         for room in paired.rooms.clone() {
             // If the keys were deleted, or an older warren has left the room, its name means a public one.
-            if self.rooms.is_private(&room)
+            if self.rooms.membership().is_private(&room)
                 && let Err(why) = self.join(room.clone())
             {
-                self.rooms.report(format!("room '{room}' was not joined: {why}"));
+                self.rooms.membership_mut().report(format!("room '{room}' was not joined: {why}"));
             }
         }
     }
@@ -106,7 +106,7 @@ impl Node {
         if !paired.remove(room) {
             return reply(&answer, result);
         }
-        let others = [Some(self.remembered.file.written()), self.rooms.keys_written()];
+        let others = [Some(self.remembered.file.written()), self.rooms.membership_mut().keys_written()];
         // This waits on the thread of the file. A write that fails is a standing fault, and the room is left all the same.
         paired.file.when_written(Box::new(move |_| {
             others.iter().flatten().for_each(|written| drop(written.recv_blocking()));

@@ -35,7 +35,7 @@ impl Node {
             None => Err(Refusal::Contact("no pairing is open".into())),
         };
         match has_room && result.is_ok() {
-            true => self.rooms.answer_when_stored(Stored::PrivateRooms, result, answer),
+            true => self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, answer),
             false => reply(&answer, result),
         }
     }
@@ -51,7 +51,7 @@ impl Node {
         let open = self.pairing.get_mut()?.close(is_meant)?;
         self.dht.on_left(&open.meeting_point);
         if let Some((room, id)) = open.wish.room.as_ref().zip(open.unused)
-            && let Err(refusal) = self.rooms.revoke_invitation(room, id)
+            && let Err(refusal) = self.rooms.edit_rosters().revoke_invitation(room, id)
         {
             logs::warn!("the invitation {id} of a pairing stays open: {refusal}");
         }
@@ -138,7 +138,7 @@ impl Node {
                 }
                 let mut stored = vec![self.paired.file().written()];
                 if outcome.room.is_some() {
-                    stored.extend(self.rooms.keys_written());
+                    stored.extend(self.rooms.membership_mut().keys_written());
                     stored.extend(self.paired_rooms.get().map(|paired| paired.file.written()));
                 }
                 self.pairing.with(|pairing| pairing.confirm(partner, stored, outcome));
@@ -169,14 +169,14 @@ impl Node {
             // It may be the name of the same peer, which pairs again.
             self.paired.check_name(name, self.paired.list().called(name).map(|contact| &contact.peer))?;
         }
-        let founded = wish.room.clone().filter(|room| !self.rooms.is_founded(room));
+        let founded = wish.room.clone().filter(|room| !self.rooms.membership().is_founded(room));
         let mut greeting = self.own_name() + "\n";
         wish.rights.iter().for_each(|right| greeting += &format!("{right} "));
         greeting += "\n";
         let mut unused = None;
         if let Some(room) = &wish.room {
             // Two ends that both name a new room would found one each.
-            if made.is_none() && !self.rooms.is_private(room) {
+            if made.is_none() && !self.rooms.membership().is_private(room) {
                 return Err(Refusal::Contact(format!(
                     "there is no private room '{room}' here; leave --room out: the end that makes the code names it"
                 )));
@@ -202,7 +202,7 @@ impl Node {
 
     /// The nickname if the user has chosen one, and otherwise the name of this machine.
     fn own_name(&self) -> String {
-        let nick = self.rooms.nick();
+        let nick = self.rooms.membership().nick();
         let file = files::read_any("/proc/sys/kernel/hostname".as_ref(), NICK_BYTES as u64);
         let host = String::from_utf8(file.unwrap_or_default()).unwrap_or_default();
         match host.trim().split('.').next().filter(|host| !host.is_empty()) {
@@ -246,7 +246,7 @@ impl Node {
         }
         if let Some(room) = &wish.room {
             self.rooms.on_guest_paired(room, *peer);
-            if !self.rooms.private().get(room).is_some_and(|access| access.lists(peer)) {
+            if !self.rooms.membership().private().get(room).is_some_and(|access| access.lists(peer)) {
                 self.pairing.with(|pairing| pairing.on_invited(outcome.number));
             }
             self.note_paired_room(room);
@@ -258,7 +258,7 @@ impl Node {
             // The other end has chosen the name of the room, which must not bring its members any rights.
             if let Some(Refusal::GrantsRights(room)) =
                 self.refuse_remote(&Command::Accept(invitation.clone()))
-                && !self.rooms.is_private(&room)
+                && !self.rooms.membership().is_private(&room)
             {
                 return Err(Refusal::GrantsRights(room));
             }
@@ -266,7 +266,7 @@ impl Node {
                 self.rooms.on_paired(secret.room, *self.swarm.local_peer_id());
             }
             let room = self.accept(invitation)?;
-            self.rooms.open_when_stored();
+            self.rooms.membership_mut().open_when_stored();
             self.note_paired_room(&room);
             outcome.message += &format!("you are admitted to the private room {room}");
             outcome.room = Some(room);

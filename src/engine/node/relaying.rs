@@ -41,7 +41,7 @@ impl Node {
     /// Serves a connected peer if a private room lists it, and otherwise ceases to.
     pub(super) fn relay_if_listed(&mut self, peer: PeerId) {
         if IS_BUILT {
-            self.swarm.behaviour_mut().set_listed(peer, self.rooms.lists(&peer));
+            self.swarm.behaviour_mut().set_listed(peer, self.rooms.membership().lists(&peer));
         }
     }
 

@@ -109,7 +109,9 @@ impl Node {
             return Err(Refusal::Reload(why));
         }
         if let Some(lack) = self.lack_of_rooms(&new) {
-            self.rooms.report(format!("{lack}; put a room or an invitation into it, and reload"));
+            self.rooms
+                .membership_mut()
+                .report(format!("{lack}; put a room or an invitation into it, and reload"));
             new.rooms.clear();
         }
         new.rooms = self.without_forbidden(&new.rooms, &new);
@@ -118,13 +120,18 @@ impl Node {
         // A new invitation counts even if its name is not new, and replaces a public room of that name.
         let is_invited =
             |room: &Room| new.secrets.iter().any(|secret| secret.0 == *room && !old.secrets.contains(secret));
-        let is_replaced = |room: &Room| is_invited(room) && !self.rooms.is_private(room);
+        let is_replaced = |room: &Room| is_invited(room) && !self.rooms.membership().is_private(room);
         let leave: Vec<Room> =
             old.rooms.iter().filter(|room| !new.rooms.contains(room) || is_replaced(room)).cloned().collect();
         let join: Vec<Room> =
             new.rooms.iter().filter(|room| !old.rooms.contains(room) || is_invited(room)).cloned().collect();
-        let stay =
-            self.rooms.order().iter().filter(|room| !leave.contains(room) && !join.contains(room)).count();
+        let stay = self
+            .rooms
+            .membership()
+            .order()
+            .iter()
+            .filter(|room| !leave.contains(room) && !join.contains(room))
+            .count();
         if stay + join.len() > limits::ROOMS {
             return Err(Refusal::TooManyRooms);
         }
@@ -155,7 +162,7 @@ impl Node {
         }
         self.change_rights();
         // The operator may have set the clock or changed the network: members need a new announcement.
-        self.rooms.announce_soon(now);
+        self.rooms.membership_mut().announce_soon(now);
         Ok(changes)
     }
 
@@ -178,7 +185,7 @@ impl Node {
         if new.names_lobby() != self.reloads.now.names_lobby() {
             self.set_lobby_named(new.names_lobby());
         }
-        self.rooms.sort(&new.rooms);
+        self.rooms.membership_mut().sort(&new.rooms);
     }
 
     /// Applies changes of the lists of peers that may connect.

@@ -21,7 +21,7 @@ impl Node {
             }
             _ if !command.is_open() => return Some(Refusal::LocalOnly),
             _ if !features::HAS_LEASES => return None,
-            Command::Invite { room, .. } => room.as_ref().or(self.rooms.order().first())?,
+            Command::Invite { room, .. } => room.as_ref().or(self.rooms.membership().order().first())?,
             Command::Accept(invitation) => &invitation.room,
             _ => return None,
         };

@@ -14,9 +14,9 @@ use crate::{
 
 impl Node {
     pub(super) fn poll_faults(&mut self, now: Instant) {
-        let has_changed = self.rooms.take_unreviewed();
+        let has_changed = self.rooms.membership_mut().take_unreviewed();
         if features::PRIVATE.is_built && has_changed {
-            self.rooms.review_names();
+            self.rooms.membership_mut().review_names();
             self.review_named_rights();
         }
         if has_changed || now >= self.api.reviewed + limits::FAULT_REVIEW {

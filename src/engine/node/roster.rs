@@ -50,7 +50,7 @@ impl Node {
                 }
                 devices.push(device.clone());
             }
-            let companions = match self.rooms.remove_devices(&room, &peers, is_forced)? {
+            let companions = match self.rooms.edit_rosters().remove_devices(&room, &peers, is_forced)? {
                 Answer::Removed { companions, .. } => companions,
                 _ => Vec::new(),
             };
@@ -76,7 +76,7 @@ impl Node {
         effects
             .holders
             .retain(|one| one.name.is_some() || !one.rights.is_empty() || !one.configured.is_empty());
-        for Roster { room, mut devices, .. } in self.rooms.private().all_rosters() {
+        for Roster { room, mut devices, .. } in self.rooms.membership().private().all_rosters() {
             devices.retain(|device| {
                 let is_of_gone_person =
                     has_person_of(removed, device) && !has_person_of(&after.devices, device);
@@ -95,20 +95,25 @@ impl Node {
     /// What was written to a person, and waits for a device, must not reach whoever has that device after its removal.
     pub(super) fn give_up_on_removed(&mut self) {
         let (Some(mail), rooms) = (self.mail.get_mut(), &self.rooms) else { return };
-        let is_removed = |peer: &PeerId| rooms.is_removed_device(peer);
+        let is_removed = |peer: &PeerId| rooms.membership().is_removed_device(peer);
         mail.give_up(&is_removed, &Directory::new(rooms, &mut self.seen));
     }
 
     /// The first room is often the public one that is the default, so the first private one is meant.
     fn private_room(&self, room: Option<Room>) -> Result<Room, Refusal> {
-        self.rooms.named(
-            room.or_else(|| self.rooms.order().iter().find(|room| self.rooms.is_private(room)).cloned()),
-        )
+        self.rooms.membership().named(room.or_else(|| {
+            self.rooms
+                .membership()
+                .order()
+                .iter()
+                .find(|room| self.rooms.membership().is_private(room))
+                .cloned()
+        }))
     }
 
     fn room_of_invitation(&self, room: Option<Room>, id: InvitationId) -> Result<Room, Refusal> {
         let mut rosters = match room {
-            Some(_) => vec![self.rooms.roster(&self.rooms.named(room)?)?],
+            Some(_) => vec![self.rooms.roster(&self.rooms.membership().named(room)?)?],
             None => self.rooms.rosters(),
         };
         rosters.retain(|roster| roster.invitations.iter().any(|open| open.id == id));
@@ -139,15 +144,15 @@ impl Node {
             RosterCommand::Rename(peer, name) => {
                 let roster = self.rooms.roster(&room)?;
                 if let Some(peer) = only(peer, &self.directory().in_roster(&roster, peer, &[false])?)? {
-                    self.rooms.rename(&room, &peer, name)?;
+                    self.rooms.edit_rosters().rename(&room, &peer, name)?;
                 }
                 RosterChange::None
             }
             RosterCommand::Revoke(id) => {
-                self.rooms.revoke_invitation(&room, *id)?;
+                self.rooms.edit_rosters().revoke_invitation(&room, *id)?;
                 RosterChange::Revoked(*id)
             }
-            RosterCommand::MakeCode => shown(self.rooms.make_recovery_code(&room)?),
+            RosterCommand::MakeCode => shown(self.rooms.edit_rosters().make_recovery_code(&room)?),
             RosterCommand::Recover(recovery) => return self.recover(room, recovery),
         };
         self.roster_after(&room, change)
@@ -156,21 +161,22 @@ impl Node {
     fn recover(&mut self, room: Room, recovery: &Recovery) -> Result<RosterAnswer, Refusal> {
         let Recovery { code, renews_code, is_forced, .. } = recovery;
         self.in_rooms(|rooms, cx| rooms.open_by_code(&room, code, cx))?;
-        self.remembered.on_joined(&room, self.rooms.order());
+        self.remembered.on_joined(&room, self.rooms.membership().order());
         let roster = self.rooms.roster(&room)?;
         let remove = self.all_named(&roster, &recovery.remove, false)?;
         let mut keep = self.all_named(&roster, &recovery.keep, true)?;
         keep.retain(|peer| !remove.contains(peer));
-        let local = self.rooms.local();
+        let local = self.rooms.membership().local();
         if remove.contains(&local) {
             return Err(Refusal::Itself(local));
         }
         if !recovery.is_preview {
-            let code = self.rooms.recover(&room, code, &remove, &keep, *renews_code, *is_forced)?;
+            let code =
+                self.rooms.edit_rosters().recover(&room, code, &remove, &keep, *renews_code, *is_forced)?;
             return self.roster_after(&room, code.map_or(RosterChange::None, shown));
         }
-        let roster = self.rooms.roster_after_recovery(&room, code, [&remove, &keep])?;
-        let is_old_code = !self.rooms.is_code_bound(&room, code);
+        let roster = self.rooms.edit_rosters().roster_after_recovery(&room, code, [&remove, &keep])?;
+        let is_old_code = !self.rooms.membership().is_code_bound(&room, code);
         Ok(RosterAnswer { roster, change: RosterChange::Planned { remove, keep, is_old_code } })
     }
 
@@ -202,7 +208,7 @@ impl Node {
         sort(&mut answer.roster.devices);
         let result = Ok(Answer::Roster(if_private(answer)));
         match is_change {
-            true => self.rooms.answer_when_stored(Stored::PrivateRooms, result, asker),
+            true => self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, asker),
             false => reply(&asker, result),
         }
     }

@@ -20,7 +20,8 @@ pub(super) fn answer(node: &Node, request: SnapshotRequest) {
 
 fn snapshot(node: &Node) -> Snapshot {
     let mesh = &node.swarm.behaviour().mesh;
-    let received = |room: &Room| node.rooms.subscription(room).map_or((0, 0), |topic| mesh.received(topic));
+    let received =
+        |room: &Room| node.rooms.membership().subscription(room).map_or((0, 0), |topic| mesh.received(topic));
     let in_room = |RoomInfo { room, members, mesh, .. }: RoomInfo| RoomSnapshot {
         counts: node.api.metrics.room(&room, received(&room)),
         members: members.len() as u64,
@@ -29,7 +30,7 @@ fn snapshot(node: &Node) -> Snapshot {
     };
     let (connections, peers) = connections(&node.connections.table);
     Snapshot {
-        rooms: node.rooms.infos(mesh).into_iter().map(in_room).collect(),
+        rooms: node.rooms.membership().infos(mesh).into_iter().map(in_room).collect(),
         connections,
         peers,
         rtt: node.api.metrics.rtt(),

@@ -42,8 +42,11 @@ impl Connections {
         if !has_surplus(rooms) {
             return;
         }
-        let neighbours: Vec<FlatSet<PeerId>> =
-            rooms.iter().map(|(_, members)| members.iter_neighbours().copied().collect()).collect();
+        let neighbours: Vec<FlatSet<PeerId>> = rooms
+            .membership()
+            .iter()
+            .map(|(_, members)| members.iter_neighbours().copied().collect())
+            .collect();
         let verdict = pruning::surplus(&self.links(rooms, network), &neighbours, now);
         for peer in verdict.go {
             logs::debug!("the room of {peer} has enough neighbours: closing the connection");
@@ -156,7 +159,7 @@ impl Connections {
     fn links(&self, rooms: &Rooms, network: &dyn Network) -> Vec<Link> {
         let mesh: FlatSet<PeerId> = network.mesh().into_iter().collect();
         let in_rooms: FlatSet<PeerId> =
-            rooms.iter().flat_map(|(_, members)| members.iter_neighbours()).copied().collect();
+            rooms.membership().iter().flat_map(|(_, members)| members.iter_neighbours()).copied().collect();
         let relays = self.table.relays_in_use();
         self.table.links(|peer, is_wanted| {
             let is_relay = relays.contains(peer) || network.is_relay_in_use(peer);

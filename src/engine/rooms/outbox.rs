@@ -1,5 +1,5 @@
-//! The chat lines of this node that no other member has yet. `service/dispatching.rs` sends them, and `service/receipts.rs`
-//! finds out when they have arrived.
+//! The chat lines of this node that no other member has yet. `service/sending/dispatch.rs` sends them, and
+//! `service/sending/receipts.rs` finds out when they have arrived.
 //!
 //! A line is signed only when a member is there. So it has the room's latest key, which a device that was removed meanwhile
 //! lacks, and it is never too old for a history. Its envelope is stored before it leaves. After a crash the same envelope

@@ -1,51 +1,40 @@
-//! The rooms of a node: joining, publishing, validating what gossipsub delivers, and the members.
+//! The rooms of a node. [`Rooms`] joins and leaves them, and passes events between parts that each own their state:
 //!
-//! The state is in parts, each with its own fields: `joined`, `privacy`, `moderation`, `publisher`, `outlet`, and the `Memory`
-//! of `remembering`. Each of the other files is a job that takes several parts.
+//! ```text
+//! gossip ──────────► Intake ──► RoomLog ──► Readers ──► frontends
+//! exchanges ► Recovery ─┘          ▲
+//! clients ─────────► Sending ──────┘        Confirmations: who has got this node's lines
+//! ```
+//!
+//! All of them work on the [`Shared`] parts: the clocks, the membership, the log and the schedule of exchanges. Those call no
+//! part above them. They queue events instead, which [`Rooms::route`] passes on after each step.
 
-mod accepting;
-mod acknowledging;
-mod aging;
-mod amending;
-mod catching_up;
-mod confidential;
-mod delivering;
-mod dispatching;
-mod exclusion;
-mod expiry;
+mod clocks;
+mod commands;
+mod confirmations;
+mod intake;
 mod joined;
 mod joining;
-mod lagging;
 pub(super) mod large;
-mod marks;
+mod listing;
+mod lookup;
+mod membership;
 mod moderation;
-mod muting;
-mod naming;
 mod outlet;
-mod pages;
-mod peers;
-mod presence;
+mod presentation;
 mod privacy;
 mod publisher;
-mod publishing;
-mod querying;
-mod queueing;
-mod reading;
-mod receipts;
-mod recovering;
-mod remembering;
-mod replacing;
-mod retaining;
-mod revising;
-mod roster;
-mod searching;
-mod storing;
+mod readers;
+mod recovered;
+mod recovery;
+mod room_log;
+mod search;
+mod sending;
+mod shared;
 mod stray_edits;
-mod subscribing;
-mod supplying;
 #[cfg(test)]
 mod tests;
-mod validation;
+mod writers;
 
 use std::{
     io,
@@ -57,75 +46,60 @@ use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 use smol::future;
 
-pub(crate) use self::confidential::Stored;
 use self::{
-    acknowledging::{Confirmation, Handover},
-    catching_up::Page,
-    joined::JoinedRooms,
-    moderation::Moderation,
-    outlet::Outlet,
-    pages::Listing,
-    privacy::Privacy,
-    publisher::Publisher,
-    remembering::Memory,
+    clocks::Clocks,
+    confirmations::Confirmations,
+    intake::{Intake, Received},
+    large::References,
+    listing::Listing,
+    lookup::Lookup,
+    membership::{MemberEvent, Membership},
+    readers::{Page, Readers},
+    recovery::Recovery,
+    room_log::{LogEvent, Restored, RoomLog},
+    sending::Sending,
+    shared::Shared,
     stray_edits::StrayEdits,
 };
 use super::{
     Settings,
     clock::PersistentClock,
-    endings::Endings,
-    history::{disk::Saved, inquiry::Inquiries, ledger::Checkpoint, link::Errand, service::ExchangeResult},
-    members::Members,
-    outbox::Outbox,
+    history::{
+        Exchanges,
+        disk::Saved,
+        exchange::Ended,
+        ledger::Checkpoint,
+        limits::HISTORY_PER_TURN,
+        link::{Errand, Need},
+        service::ExchangeResult,
+    },
+    limits,
+    order::Order,
     private::Incoming,
-    replay::{Replay, Seen},
 };
 use crate::{
     base::{
-        features::{self, Optional},
-        logs,
+        features, logs,
         metrics::Metrics,
-        model::{Nick, Room},
+        model::{Nick, Room, dating::Steady},
     },
-    engine::api::{Answer, Event, EventBus, Refusal, Stats, search::Search},
+    engine::api::{Answer, EventBus, Refusal, Stats, reply, search::Search},
     net::{
-        gossip::{self, Router, TopicId, link::Abridgers},
+        gossip::{self, Router},
         protocols::{StreamEvent, Streams},
     },
 };
 
 /// All rooms that a node is in, and what it publishes there.
 pub struct Rooms {
-    local: PeerId,
-    /// The time of what is being handled: see [`Self::set_clocks`].
-    now: Instant,
-    clock: PersistentClock,
-    joined: JoinedRooms,
-    privacy: Privacy,
-    abridgers: Abridgers,
-    moderation: Moderation,
-    publisher: Publisher,
-    outbox: Optional<Outbox, { features::OUTBOX.is_built as usize }>,
-    memory: Memory,
-    inquiries: Inquiries,
-    /// What readers that are behind read next.
-    pages: Vec<Page>,
-    endings: Endings,
-    replay: Replay,
-    /// Messages of plain rooms that were shown.
-    plain_seen: Seen,
-    /// Confirmations that wait for a first receiver, before they join the others.
-    handovers: Vec<Handover>,
-    confirmations: Vec<Confirmation>,
-    /// Large values that have had their turns, for the bodies.
-    references: Vec<large::Reference>,
-    /// Lines that were replaced, for the bodies of those that were attachments.
-    replaced: Vec<(Room, large::Referrer)>,
+    shared: Shared,
+    intake: Intake,
+    recovery: Recovery,
+    readers: Readers,
+    sending: Sending,
+    confirmations: Confirmations,
     stray_edits: StrayEdits,
-
-    outlet: Outlet,
-    /// Typing marks are sent and shown.
-    has_typing: bool,
+    references: References,
 }
 
 /// What rooms work with.
@@ -162,6 +136,13 @@ pub enum RoomEvent {
     Gone(Room, PeerId),
 }
 
+/// The file that has what a command changes.
+#[derive(Clone, Copy)]
+pub(crate) enum Stored {
+    PrivateRooms,
+    Muted,
+}
+
 impl Rooms {
     pub(crate) fn from_settings(
         settings: &Settings<'_>,
@@ -172,108 +153,152 @@ impl Rooms {
         now: Instant,
     ) -> Self {
         let clock = PersistentClock::from_settings(settings);
-        let privacy = Privacy::new(settings, key, streams);
-        let memory = Memory::new(settings, streams, &privacy, (clock.time(), now));
-        let mut endings = Endings::open(settings.runs_file.as_deref(), memory.steady.at(now));
-        endings.on_history_opened(memory.is_cut(), memory.steady.at(now));
-        let local = key.public().to_peer_id();
+        let membership = Membership::new(settings, key, nick, streams, event_bus, now);
+        let (log, steady) = RoomLog::open(settings, &membership, clock.time(), now);
+        let exchanges = Exchanges::new(streams, log.history().is_on());
+        let shared = Shared { clocks: Clocks::new(clock, steady, now), membership, log, exchanges };
         Rooms {
-            local,
-            now,
-            clock,
-            joined: JoinedRooms::new(now),
-            privacy,
-            abridgers: Abridgers::default(),
-            moderation: Moderation::new(settings, local, &nick),
-            publisher: Publisher::new(settings, key, nick),
-            outbox: Optional::new(|| Outbox::open(settings.outbox_file.as_deref(), key)),
-            inquiries: Inquiries::new(streams, memory.history.is_on()),
-            memory,
-            pages: Vec::new(),
-            endings,
-            replay: Replay::default(),
-            plain_seen: Seen::default(),
-            handovers: Vec::new(),
-            confirmations: Vec::new(),
-            references: Vec::new(),
-            replaced: Vec::new(),
+            sending: Sending::new(settings, key, streams, &shared),
+            shared,
+            intake: Intake::default(),
+            recovery: Recovery::new(now),
+            readers: Readers::default(),
+            confirmations: Confirmations::default(),
             stray_edits: StrayEdits::default(),
-
-            outlet: Outlet::new(event_bus, settings.logs_problems),
-            has_typing: settings.has_typing,
+            references: References::default(),
         }
     }
 
     /// To be called before each thing that the rooms handle: they read no clock themselves.
     pub(crate) fn set_clocks(&mut self, wall: SystemTime, now: Instant) {
-        self.now = now;
-        self.clock.set_clocks(wall, now);
-        self.memory.history.now = self.clock.time();
+        debug_assert!(self.shared.log.is_drained(), "each step ends with routing its events");
+        self.shared.clocks.set(wall, now);
+        self.shared.log.set_time(self.shared.clocks.time());
     }
 
     /// To be called once, before a room is joined.
     pub fn begin(&mut self) {
-        self.clock.begin();
+        self.shared.clocks.hybrid_mut().begin();
     }
 
-    /// The next event for the connection manager and the DHT.
-    pub fn next_event(&mut self) -> Option<RoomEvent> {
-        self.outlet.next_event()
+    pub fn on_mesh(&mut self, event: gossip::Event, cx: &mut Context<'_>) {
+        match event {
+            gossip::Event::Received => {
+                // Only some, so that the node also gets to its other events.
+                for _ in 0..limits::VALIDATED_PER_TURN {
+                    if !self.intake.take_gossip(&mut self.shared, cx) {
+                        break;
+                    }
+                    self.route(cx);
+                }
+            }
+            gossip::Event::Subscribed { peer, topic } => {
+                self.shared.membership.on_subscribed(peer, topic, &self.shared.clocks, cx);
+                self.route(cx);
+                self.sending.retry(&mut self.shared, cx);
+            }
+            gossip::Event::Unsubscribed { peer, topic } => {
+                if let Some(room) = self.shared.membership.joined().room_of(topic) {
+                    self.shared.membership.on_left(room, peer, &self.shared.clocks);
+                }
+            }
+            gossip::Event::Writable => self.sending.retry(&mut self.shared, cx),
+            gossip::Event::Stalled { peer, messages } => {
+                cx.stats.dropped = cx.stats.dropped.wrapping_add(messages as u32);
+                logs::info!(
+                    "{peer} accepts no data: {messages} messages were dropped, and are offered again later"
+                );
+                self.confirmations.on_stalled(peer, &self.shared);
+            }
+        }
+        self.route(cx);
     }
 
-    /// In the order of joining.
-    pub fn order(&self) -> &[Room] {
-        self.joined.order()
+    /// Passes on all that the shared parts have queued.
+    fn route(&mut self, cx: &mut Context<'_>) {
+        loop {
+            while let Some(event) = self.shared.log.next_log_event() {
+                self.on_log_event(event, cx);
+            }
+            let Some(event) = self.shared.membership.next_member_event() else { return self.route_answers() };
+            self.on_member_event(event, cx);
+        }
     }
 
-    /// The room that a command names, or else the first one.
-    pub(crate) fn named(&self, room: Option<Room>) -> Result<Room, Refusal> {
-        match room {
-            Some(room) if self.joined.contains_key(&room) => Ok(room),
-            Some(room) => Err(Refusal::NotInRoom(room)),
-            None => {
-                self.privacy.check_default(self.order())?;
-                self.order().first().cloned().ok_or(Refusal::NoRoom)
+    fn on_log_event(&mut self, event: LogEvent, cx: &mut Context<'_>) {
+        match event {
+            LogEvent::Appended { room, turn, end } => {
+                self.references.note_large(&room, &turn.post, &self.shared);
+                self.readers.deliver(&room, turn, end, &self.shared, cx);
+            }
+            LogEvent::Replaced { room, post, entry, is_latest } => {
+                self.references.note_replaced(&room, &entry);
+                if is_latest && let Some(data) = &entry.data {
+                    self.sending.replace_sent(&post, data, &self.shared);
+                }
+                self.readers.on_replaced(&room, post, &entry, &self.shared);
+            }
+            LogEvent::MayHaveStrayEdits { room, time_ms } => self.stray_edits.suspect(&room, time_ms),
+        }
+    }
+
+    fn on_member_event(&mut self, event: MemberEvent, cx: &mut Context<'_>) {
+        match event {
+            MemberEvent::Neighbour { room, peer, is_spare } => {
+                self.recovery.on_neighbour(&room, peer, is_spare, self.shared.clocks.now(), &mut self.shared)
+            }
+            MemberEvent::MayPublish(room) => {
+                self.sending.publish_first(&room, &mut self.shared, cx);
+                self.sending.retry(&mut self.shared, cx);
+            }
+            MemberEvent::NewKey(room) => self.sending.reseal(&room, &mut self.shared),
+            MemberEvent::NewNotice(room) => {
+                if self.intake.take_unread(&room) {
+                    self.shared.compare_anew(&room);
+                }
+            }
+            MemberEvent::Goodbye { room, peer, was_reader } => {
+                self.confirmations.on_goodbye(&room, &peer, was_reader, &self.sending, &self.shared, cx)
             }
         }
     }
 
-    pub fn nick(&self) -> &Nick {
-        self.publisher.nick()
-    }
-
-    /// The members of a room that this node is in.
-    pub fn members(&self, room: &Room) -> Option<&Members> {
-        self.joined.get(room).map(|state| &state.members)
-    }
-
-    /// The members of all rooms.
-    pub fn iter(&self) -> impl Iterator<Item = (&Room, &Members)> {
-        self.joined.iter().map(|(room, state)| (room, &state.members))
-    }
-
-    /// Whether a message waits for a slow peer or a slow disk.
-    pub fn is_blocked(&self) -> bool {
-        self.publisher.sending.is_some() || self.memory.is_behind()
-    }
-
-    pub fn set_nick(&mut self, nick: Nick) {
-        self.moderation.set_nick(&nick);
-        self.publisher.set_nick(nick);
-        self.show_own_names();
-        self.announce_soon(self.now);
+    /// Passes on the log's answers to queries.
+    fn route_answers(&mut self) {
+        while let Some((ref room, asker, found)) = self.shared.log.next_answer() {
+            match asker {
+                Asker::Exchange(errand, end) => recovery::supply(*errand, Some(found), end, &mut self.shared),
+                Asker::Reader(page) => self.readers.on_page(page, found),
+                _ if !features::HISTORY.is_built => {}
+                Asker::Listing(listing, answer) => {
+                    listing::on_listing_page(room, listing, &found, answer, &mut self.shared)
+                }
+                Asker::Search(mut search, answer) => {
+                    search.next = search::scan_page(room, &mut search, &found, &self.shared);
+                    reply(&answer, Ok(Answer::Search(search)));
+                }
+                Asker::Backlog { is_chat, turns } => {
+                    self.readers.on_stored_backlog(room, found, is_chat, turns, &mut self.shared)
+                }
+                Asker::Lookup(lookup) => lookup::on_lookup(room, lookup, &found, &mut self.shared),
+                Asker::StrayEdits => self.stray_edits.on_page(room, &found, &self.shared),
+                Asker::Ledger => {}
+            }
+        }
     }
 
     /// Waits for the next event of the rooms' own protocols, which is for [`Self::on_stream`].
     pub async fn next(&mut self) -> StreamResult {
-        let Self { memory, privacy, inquiries, outbox, .. } = self;
-        let private = async { StreamResult::Private(Box::new(privacy.keys.next().await)) };
-        let inquiry = async {
-            future::or(inquiries.wait(), outbox.next(Outbox::written)).await;
-            // The released enum has no variant for it, so `on_stream` looks for it at each event.
-            StreamResult::History(Box::new(StreamEvent::Done(ExchangeResult::Nothing)))
+        let Shared { membership, log, exchanges, .. } = &mut self.shared;
+        let private = async { StreamResult::Private(Box::new(membership.privacy_mut().keys.next().await)) };
+        let woken = async {
+            future::or(future::or(log.disk_done(), self.recovery.errand_arrived()), self.sending.woken())
+                .await;
+            // The released enum has no variant for these, so `on_stream` and `poll` look for them each time.
+            StreamEvent::Done(ExchangeResult::Nothing)
         };
-        future::or(memory.next(), future::or(private, inquiry)).await
+        let history = async { StreamResult::History(Box::new(future::or(exchanges.next(), woken).await)) };
+        future::or(history, private).await
     }
 
     pub fn on_stream(
@@ -282,122 +307,197 @@ impl Rooms {
         is_connected: impl Fn(&PeerId) -> bool,
         cx: &mut Context<'_>,
     ) {
-        self.on_inquiry(cx);
+        self.sending.on_inquiry(&mut self.shared, cx);
         match result {
-            StreamResult::History(event) => self.on_exchange(*event, is_connected, cx),
-            StreamResult::Private(event) => self.privacy.keys.on_stream(*event, self.now),
+            StreamResult::History(event) => {
+                if let Some(ended) = self.recovery.on_exchange(*event, is_connected, &mut self.shared, cx) {
+                    self.on_ended(ended, cx);
+                }
+            }
+            StreamResult::Private(event) => {
+                self.shared.membership.privacy_mut().keys.on_stream(*event, self.shared.clocks.now())
+            }
             StreamResult::Saved(_) | StreamResult::Muted(_) => {}
+        }
+        self.route(cx);
+    }
+
+    /// An exchange with a neighbour has ended.
+    fn on_ended(&mut self, ended: Ended, cx: &mut Context<'_>) {
+        if ended.is_proven()
+            && self.shared.membership.admits(&ended.room, &ended.peer, None, &self.shared.clocks)
+        {
+            self.shared.membership.meet(&ended.room, ended.peer, &self.shared.clocks, cx);
+            self.route(cx);
+        }
+        self.confirmations.on_progress(&ended, &self.sending, &self.shared);
+        self.confirmations.acknowledge_by_exchange(&ended, &mut self.shared, cx);
+        match Received::new(ended, &self.shared) {
+            received if received.is_done() => self.on_validated(&received),
+            received => self.recovery.push_received(received),
+        }
+        self.route(cx);
+    }
+
+    fn on_validated(&mut self, received: &Received) {
+        if let Some(has_served) = self.recovery.on_validated(received, &mut self.shared) {
+            self.sending.note_exchanged(&received.ended, has_served, &self.shared);
         }
     }
 
-    pub fn on_mesh(&mut self, event: gossip::Event, cx: &mut Context<'_>) {
-        match event {
-            gossip::Event::Received => self.validate_received(cx),
-            gossip::Event::Subscribed { peer, topic } => {
-                self.on_subscribed(peer, topic, cx);
-                self.retry(cx);
-            }
-            gossip::Event::Unsubscribed { peer, topic } => {
-                if let Some(room) = self.joined.room_of(topic) {
-                    self.on_left(room, peer);
-                }
-            }
-            gossip::Event::Writable => self.retry(cx),
-            gossip::Event::Stalled { peer, messages } => {
-                cx.stats.dropped = cx.stats.dropped.wrapping_add(messages as u32);
-                logs::info!(
-                    "{peer} accepts no data: {messages} messages were dropped, and are offered again later"
-                );
-                self.on_stalled(peer);
-            }
+    /// The task of an exchange needs something of the log.
+    fn on_errand(&mut self, errand: Errand) {
+        if let Need::Wants(runs) = &errand.need {
+            self.sending.note_listed(&errand.room, &errand.peer, runs, &self.shared);
         }
+        recovery::run_errand(errand, &mut self.shared);
+        self.route_answers();
+    }
+
+    /// One of several connections to a peer is closed. Messages may be lost with it, in both directions: gossipsub sends each
+    /// over one connection.
+    pub fn on_connection_closed(&mut self, peer: PeerId, now: Instant) {
+        self.recovery.on_connection_closed(peer, now, &mut self.shared);
+    }
+
+    /// The last connection to a peer is closed. In a room where it was the only neighbour no other peer could report
+    /// that it left, so it counts as gone; but it sent no goodbye, and remains a candidate to dial.
+    pub fn on_disconnected(&mut self, peer: &PeerId) {
+        self.on_lost(peer, true);
+    }
+
+    /// The same for a peer that may have been in no mesh.
+    pub(crate) fn on_lost(&mut self, peer: &PeerId, was_in_mesh: bool) {
+        self.shared.clocks.hybrid_mut().on_disconnected(peer);
+        for room in self.shared.membership.on_lost(peer, was_in_mesh, &self.shared.clocks) {
+            self.shared.exchanges.on_alone(&room);
+            self.shared.log.in_order(&room, Order::unsettle, &self.shared.clocks);
+        }
+    }
+
+    /// This machine has slept: owners may have changed keys, and neighbours have left it behind.
+    pub fn on_wake(&mut self, now: Instant) {
+        self.shared.clocks.on_wake(now);
+        self.shared.compare_all();
+        self.shared.membership.privacy_mut().keys.on_wake(now);
     }
 
     /// When [`Self::poll`] has something to do.
     pub fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        let announcements =
-            self.joined.values().filter(|_| !self.publisher.is_plain()).map(|state| state.announcer.due());
-        let others = [
-            self.publisher.next_timeout(now),
-            self.memory.next_timeout(now),
-            self.privacy.keys.next_timeout(now),
-            self.next_turn(),
-            self.next_reading(),
-            self.next_confirmation(),
-            self.next_inquiry(),
-            self.are_stray_edits_due().then_some(now),
-            self.outbox.get().and_then(Outbox::next_timeout),
-            Some(self.joined.next_timeout()),
+        let times = [
+            self.shared.membership.next_timeout(now),
+            self.shared.log.next_timeout(now),
+            self.recovery.next_timeout(now, &self.shared),
+            self.readers.next_timeout(&self.shared),
+            self.sending.next_timeout(now),
+            self.confirmations.next_timeout(&self.shared),
+            self.stray_edits.is_due(&self.sending, &self.recovery, &self.shared).then_some(now),
         ];
-        announcements.chain(others.into_iter().flatten()).min()
+        times.into_iter().flatten().min()
     }
 
     /// Does what is due. `addrs`: where peers can dial this node, for announcements.
     pub fn poll(&mut self, addrs: &[Multiaddr], now: Instant, cx: &mut Context<'_>) {
-        self.privacy.save_names();
-        self.outlet.poll();
-        self.poll_private(now, cx);
-        self.poll_acknowledgements(cx);
-        self.poll_lagging(cx);
-        self.remember(cx);
-        self.poll_order(cx);
-        self.poll_readers(cx);
-        self.poll_doubts(cx);
-        self.poll_writers(cx);
-        if self.publisher.next_timeout(now).is_some_and(|due| due <= now) {
-            self.retry(cx);
+        self.shared.membership.flush();
+        self.retry_invitations(cx);
+        self.shared.membership.poll_private(now, cx.mesh, &self.shared.clocks);
+        while self.shared.membership.take_private_event(now, &self.shared.clocks, cx) {
+            self.route(cx);
         }
-        self.poll_outbox(cx);
-        self.poll_stray_edits(cx);
-        if !self.publisher.is_plain() {
-            self.announce(addrs, now, cx);
+        self.confirmations.poll(&self.sending, &mut self.shared, cx);
+        self.shared.log.prune_ledgers();
+        if self.shared.log.history().is_on() {
+            self.poll_history(cx);
         }
-        let faces = self.outlet.faces();
-        let mut on_left =
-            |room: &Room, peer| faces.emit(Event::MemberLeft { room: room.clone(), peer, nick: None });
-        if self.joined.expire(now, &mut on_left) {
-            self.tidy_private();
+        let rooms = self.shared.membership.order().to_vec();
+        for room in &rooms {
+            recovery::poll_order(room, cx.mesh, &mut self.shared);
+            if recovery::has_just_caught_up(room, cx.mesh, &self.shared) {
+                self.shared.log.on_caught_up(room, self.shared.clocks.now());
+                self.sending.post_own_endings(room, &mut self.shared);
+            }
         }
+        self.route(cx);
+        self.readers.poll(&mut self.shared);
+        self.route_answers();
+        for room in &rooms {
+            self.sending.poll_doubts(room, &mut self.shared, cx);
+            self.sending.repeat_lone(room, &mut self.shared, cx);
+        }
+        self.sending.poll(now, &mut self.shared, cx);
+        self.route(cx);
+        self.stray_edits.poll(&mut self.sending, &self.recovery, &mut self.shared, cx);
+        for room in &rooms {
+            self.sending.announce(room, addrs, now, &mut self.shared, cx);
+        }
+        self.shared.membership.expire(now, &self.shared.clocks);
+        self.route(cx);
     }
 
-    /// What this node has subscribed to for a room. `None`: it is not there, or the room is private and not open yet.
-    pub fn subscription(&self, room: &Room) -> Option<TopicId> {
-        self.joined.get(room)?.topic
+    /// Serves the exchanges and the disk, and validates some of what neighbours have sent.
+    fn poll_history(&mut self, cx: &mut Context<'_>) {
+        while let Some(errand) = self.recovery.next_errand() {
+            self.on_errand(errand);
+        }
+        while let Some((room, restored)) =
+            self.shared.log.restore_next(self.shared.membership.privacy(), &self.shared.clocks)
+        {
+            self.on_restored(&room, restored, cx);
+        }
+        self.shared.log.poll_store(&self.shared.clocks, cx);
+        self.route(cx);
+        self.shared.log.report_evictions(self.shared.clocks.now());
+        self.recovery.poll_regular(cx.stats, &mut self.shared);
+        let steps = if self.shared.log.is_behind() { 0 } else { HISTORY_PER_TURN };
+        for _ in 0..steps {
+            if let Some(received) = self.recovery.take_validated(&self.shared) {
+                self.on_validated(&received);
+            } else if let Some(received) = self.recovery.first_received() {
+                self.intake.take_fetched(received, &mut self.shared, cx);
+            } else {
+                break;
+            }
+            self.route(cx);
+        }
+        self.recovery.begin_exchanges(&mut self.shared, cx);
+    }
+
+    fn on_restored(&mut self, room: &Room, restored: Restored, cx: &mut Context<'_>) {
+        restored.large.iter().for_each(|entry| self.references.note_stored(room, entry, &self.shared));
+        if let Some(offset) = restored.replay_from {
+            self.shared.membership.faces().rewind(room, offset);
+        }
+        for data in restored.replacements.iter().rev() {
+            recovered::accept_version(room, data, &mut self.shared, cx);
+        }
     }
 
     /// Writes what is not written yet.
     pub async fn save(&mut self) {
-        features::run_if(|| features::OUTBOX.is_built, self.save_outbox()).await;
-        self.moderation.file().flush().await;
-        self.privacy.flush_names().await;
-        features::run_if(|| features::HISTORY.is_built, self.save_history()).await;
-        self.endings.file.flush().await;
+        features::run_if(|| features::OUTBOX.is_built, self.sending.save_outbox(&self.shared)).await;
+        self.shared.membership.moderation().file().flush().await;
+        self.shared.membership.privacy_mut().flush_names().await;
+        features::run_if(|| features::HISTORY.is_built, self.shared.log.save_history(&self.shared.clocks))
+            .await;
+        self.route_answers();
+        self.sending.save_endings().await;
         // What two owners changed at the same time may not be merged yet.
-        self.privacy.keys.tidy(self.clock.time());
-        self.privacy.keys.save().await;
+        self.shared.membership.privacy_mut().keys.tidy(self.shared.clocks.time());
+        self.shared.membership.privacy_mut().keys.save().await;
     }
 
     /// Closes the history on disk, so that another node can open it. To be called after the last [`Self::save`].
     pub(crate) fn close(&mut self) {
-        self.memory.store.with(|store| *store = None);
-    }
-
-    /// Says goodbye in all rooms.
-    pub fn end(&mut self, cx: &mut Context<'_>) {
-        self.clock.end();
-        for room in self.order().to_vec() {
-            self.publish_gone(&room, cx);
-            self.end_order(&room, cx);
-        }
+        self.shared.log.close();
     }
 }
 
 /// Who gets the answer to a query.
-enum Asker {
+pub(crate) enum Asker {
     Exchange(Box<Errand>, Checkpoint),
     Reader(Page),
     Search(Box<Search>, Sender<Result<Answer, Refusal>>),
-    Lookup(Box<revising::Lookup>),
+    Lookup(Box<Lookup>),
     StrayEdits,
     Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
     /// People's frontends, for the latest messages before a turn.
@@ -407,4 +507,11 @@ enum Asker {
     },
     /// The ledger alone.
     Ledger,
+}
+
+impl Asker {
+    /// It wants nothing that has arrived before this time.
+    fn since(&self) -> Steady {
+        if let Asker::Reader(page) = self { page.since } else { Steady::MIN }
+    }
 }

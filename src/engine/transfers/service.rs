@@ -160,7 +160,7 @@ impl Transfers {
             let is_automatic =
                 rule(&self.rules, &peer, size, rooms).is_some_and(|(_, is_automatic)| is_automatic);
             let has_lost_right = is_inbound && state != State::Offered && !is_automatic;
-            if (is_all || has_lost_right) && rooms.includes(grantee, &peer) {
+            if (is_all || has_lost_right) && rooms.membership().includes(grantee, &peer) {
                 slot.end(State::Cancelled, "");
             }
         }
@@ -259,7 +259,7 @@ impl Transfers {
         if let Some(index) = known {
             return Ok(&mut self.slots[index]);
         }
-        if rooms.is_silenced(&peer) {
+        if rooms.membership().is_silenced(&peer) {
             return Err(OfferStatus::NotAllowed);
         }
         let (dir, is_automatic) = rule(&self.rules, &peer, offer.size, rooms).ok_or(OfferStatus::TooLarge)?;
@@ -495,23 +495,30 @@ fn rule<'a>(
     rooms: &Rooms,
 ) -> Option<(Option<&'a String>, bool)> {
     let mut is_named = false;
-    for rule in rules.iter().filter(|rule| rooms.includes(&rule.from, peer)) {
+    for rule in rules.iter().filter(|rule| rooms.membership().includes(&rule.from, peer)) {
         if size <= rule.most_bytes {
             return Some((rule.dir.as_ref(), rule.is_automatic));
         }
         is_named = true;
     }
-    let is_member = || rooms.order().iter().any(|room| rooms.includes(&Grantee::Room(room.clone()), peer));
-    let is_known = features::PAIRING.is_built && (rooms.contact_name(peer).is_some() || is_member());
+    let is_member = || {
+        rooms
+            .membership()
+            .order()
+            .iter()
+            .any(|room| rooms.membership().includes(&Grantee::Room(room.clone()), peer))
+    };
+    let is_known =
+        features::PAIRING.is_built && (rooms.membership().contact_name(peer).is_some() || is_member());
     let has_list = rules.iter().any(|rule| !rule.is_automatic);
     (is_known && !is_named && !has_list && size <= FILE_BYTES).then_some((None, false))
 }
 
 fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
     let mut transfer = slot.record.transfer.clone();
-    transfer.nick = rooms.name_of(&transfer.peer);
+    transfer.nick = rooms.membership().name_of(&transfer.peer);
     if transfer.cause == NOT_ALLOWED {
-        let local = rooms.local();
+        let local = rooms.membership().local();
         transfer.cause +=
             &format!("; on that machine, type 'warren allow {local} files', or configure --allow-files");
     }

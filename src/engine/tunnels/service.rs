@@ -129,7 +129,7 @@ impl Tunnels {
                 self.serve(service, from, Vec::new(), Arc::new(calls), rooms)
             }
             TunnelCommand::Resolve(name) => {
-                directory.address(&name).map(|peer| Answer::Peer(peer, rooms.name_of(&peer)))
+                directory.address(&name).map(|peer| Answer::Peer(peer, rooms.membership().name_of(&peer)))
             }
             TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms),
         };
@@ -252,7 +252,7 @@ impl Tunnels {
         }
         for grantee in &from {
             if let Grantee::Room(room) = grantee
-                && !rooms.is_private(room)
+                && !rooms.membership().is_private(room)
             {
                 return Err(Refusal::NotPrivate(room.clone()));
             }
@@ -269,22 +269,25 @@ impl Tunnels {
     }
 
     fn fleet(&self, or_members: bool, rooms: &Rooms) -> Result<Answer, Refusal> {
-        let mut nodes = vec![(self.initiator.local, Some(rooms.nick().clone()))];
+        let mut nodes = vec![(self.initiator.local, Some(rooms.membership().nick().clone()))];
         let mut add = |peer: &PeerId| {
             if nodes.iter().all(|(known, _)| known != peer) {
-                nodes.push((*peer, rooms.name_of(peer)));
+                nodes.push((*peer, rooms.membership().name_of(peer)));
             }
         };
         match &*self.config.fleet {
-            [] if or_members => {
-                rooms.iter().for_each(|(_, members)| members.iter().for_each(|(peer, _)| add(peer)))
-            }
+            [] if or_members => rooms
+                .membership()
+                .iter()
+                .for_each(|(_, members)| members.iter().for_each(|(peer, _)| add(peer))),
             [] => {
                 return Err(Refusal::Tunnel(
                     "this would go to all members of all rooms; name your nodes with --fleet".into(),
                 ));
             }
-            named => named.iter().for_each(|grantee| rooms.peers_of(grantee).iter().for_each(&mut add)),
+            named => named
+                .iter()
+                .for_each(|grantee| rooms.membership().peers_of(grantee).iter().for_each(&mut add)),
         }
         // Any peer can make up members. Of named nodes, those beyond the limit are reported.
         if self.config.fleet.is_empty() {
@@ -296,11 +299,11 @@ impl Tunnels {
     fn rights(&self, peer: &PeerId, rooms: &Rooms) -> Vec<Right> {
         let mut rights = Vec::new();
         let mut grant = |service: &Service, grantee: &Grantee, face: Option<&Arc<dyn Calls>>| {
-            if rooms.includes(grantee, peer) {
+            if rooms.membership().includes(grantee, peer) {
                 let count = |grants: &[(Service, Grantee)]| {
                     grants
                         .iter()
-                        .filter(|(granted, to)| granted == service && rooms.includes(to, peer))
+                        .filter(|(granted, to)| granted == service && rooms.membership().includes(to, peer))
                         .count()
                 };
                 rights.push((
@@ -317,7 +320,7 @@ impl Tunnels {
         {
             let lacks_name = namings
                 .iter()
-                .any(|naming| naming.peer == *peer && rooms.validity(naming) != Validity::Holds);
+                .any(|naming| naming.peer == *peer && rooms.membership().validity(naming) != Validity::Holds);
             for grantee in from.iter().filter(|grantee| !(lacks_name && **grantee == Grantee::Peer(*peer))) {
                 grant(service, grantee, Some(calls));
             }
@@ -328,7 +331,9 @@ impl Tunnels {
     /// Gives each peer's tunnel its rights, and ends it if there are none.
     pub(crate) fn review(&mut self, rooms: &Rooms) {
         for Served { from, namings, .. } in &mut self.served {
-            for ended in namings.iter().filter(|naming| rooms.validity(naming) == Validity::Ended) {
+            for ended in
+                namings.iter().filter(|naming| rooms.membership().validity(naming) == Validity::Ended)
+            {
                 from.retain(|grantee| *grantee != Grantee::Peer(ended.peer));
             }
         }

@@ -113,7 +113,9 @@ impl Mail {
         now: Instant,
     ) -> Verdict {
         let is_addressed = directory.is_addressed(&peer);
-        if directory.rooms.is_silenced(&peer) || !is_addressed && !directory.rooms.has_member(&peer) {
+        if directory.rooms.membership().is_silenced(&peer)
+            || !is_addressed && !directory.rooms.membership().has_member(&peer)
+        {
             return Verdict::Refused;
         }
         if data.is_empty() {
@@ -146,7 +148,7 @@ impl Mail {
         }
         if let Some(data) = sealed::open(&self.key, sealed)
             && let Some(envelope) = wire::verify(&data, &self.store.local)
-            && !directory.rooms.is_silenced(&envelope.author)
+            && !directory.rooms.membership().is_silenced(&envelope.author)
         {
             // A holder of the token can make up authors, so all that are not addressed have one bucket and one share.
             let is_addressed = directory.is_addressed(&envelope.author);
@@ -201,7 +203,7 @@ impl Mail {
         }
         // Muting a peer frees its share.
         for other in &mut self.store.letters {
-            if other.state == MailState::Unread && directory.rooms.is_silenced(&other.from) {
+            if other.state == MailState::Unread && directory.rooms.membership().is_silenced(&other.from) {
                 other.set(MailState::Read);
             }
         }

@@ -5,16 +5,14 @@ use std::time::{Duration, Instant};
 use heapless::LinearMap;
 use libp2p::PeerId;
 
-use super::{delivering::Backlog, retaining::Writer};
 use crate::{
-    base::model::{Room, Timestamp, cursor::Place, dating::Steady, limits::ROOMS},
+    base::model::{Room, limits::ROOMS, spans::Span},
     engine::rooms::{
         limits,
         members::{self, Announcer, Members},
-        order::Order,
         private::Source,
     },
-    net::gossip::TopicId,
+    net::gossip::{Router, TopicId},
 };
 
 pub(super) struct JoinedRooms {
@@ -47,36 +45,10 @@ pub(super) struct JoinedRoom {
     pub(super) announcer: Announcer,
     /// When this node last sent a typing mark.
     pub(super) typed: Option<Instant>,
-    pub(super) joined: Instant,
-    /// Messages from before it was joined are wanted. A visitor only says something, or listens.
-    pub(super) has_history: bool,
-    /// When all neighbours were last asked for it, because there was something new.
-    pub(super) compared: Instant,
-    /// When this node last came to want more of the past.
-    pub(super) rewound: Instant,
-    /// A neighbour has brought a message that this node could not take, since the room last changed.
-    pub(super) has_unread: bool,
     /// Since when this node holds the private room.
     pub(super) held: Option<Instant>,
-    /// Of this node's next line. It has no run before the first envelope.
-    pub(super) place: Place,
-    /// When that run began, and its latest timestamp.
-    pub(super) run_began: Instant,
-    pub(super) sealed: Timestamp,
-    /// When this node last took a line that no neighbour got.
-    pub(super) queued: Instant,
-    pub(super) order: Order,
-    pub(super) backlog: Backlog,
-    /// Until when some followers wait for the first comparison with a neighbour.
-    pub(super) pause: Option<Instant>,
-    /// Since it joined, this node has fetched all that its neighbours have, or has given up waiting for one.
-    pub(super) has_caught_up: bool,
-    /// This node is leaving, and gives up holes that it could fill when it is back.
-    pub(super) is_ending: bool,
-    pub(super) lagging: Vec<Lagging>,
     /// The neighbours that only send, and some that have left since the latest one came.
     pub(super) senders: Vec<PeerId>,
-    pub(super) writer: Writer,
 }
 
 impl JoinedRooms {
@@ -103,12 +75,6 @@ impl JoinedRooms {
 
     pub(super) fn get_mut(&mut self, room: &Room) -> Option<&mut JoinedRoom> {
         self.rooms.get_mut(room).map(|state| &mut **state)
-    }
-
-    /// The room at a place of [`Self::order`].
-    pub(super) fn nth_mut(&mut self, at: usize) -> Option<(&Room, &mut JoinedRoom)> {
-        let room = self.order.get(at)?;
-        Some((room, self.rooms.get_mut(room)?))
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Room, &JoinedRoom)> {
@@ -224,59 +190,32 @@ impl JoinedRooms {
 }
 
 impl JoinedRoom {
-    pub(super) fn new(topic: Option<TopicId>, members: Members, steady: Steady, now: Instant) -> Self {
+    pub(super) fn new(topic: Option<TopicId>, now: Instant) -> Self {
         JoinedRoom {
             topic,
             former: None,
-            members,
+            members: Members::default(),
             announcer: Announcer::new(now),
             typed: None,
-            joined: now,
-            has_history: true,
-            compared: now,
-            rewound: now,
-            has_unread: false,
             held: None,
-            place: Place::default(),
-            run_began: now,
-            sealed: Timestamp::default(),
-            queued: now,
-            order: Order::new(steady, now),
-            backlog: Backlog::default(),
-            pause: None,
-            has_caught_up: false,
-            is_ending: false,
-            lagging: Vec::new(),
             senders: Vec::new(),
-            writer: Writer::default(),
         }
     }
 
-    /// The time from which on messages are wanted. `time`: by this node's clock.
-    pub(super) fn since(&self, time: Timestamp, now: Instant) -> Timestamp {
-        if self.has_history { Timestamp::default() } else { time.back(now - self.joined) }
+    pub(super) fn receiving_neighbours(&self) -> usize {
+        self.members.neighbours() - self.senders.iter().filter(|peer| self.members.is_neighbour(peer)).count()
     }
-}
 
-/// A neighbour for which messages of a room were dropped.
-pub(super) struct Lagging {
-    pub(super) peer: PeerId,
-    /// What was dropped was said after this.
-    pub(super) from: Timestamp,
-    pub(super) state: State,
-    /// When it last made progress.
-    pub(super) active: Instant,
-    /// How many lines of this node it is known to have passed.
-    pub(super) passed: u32,
-}
+    /// Notes whether a neighbour only sends.
+    pub(super) fn note_role(&mut self, peer: PeerId, mesh: &Router) {
+        self.senders.retain(|other| *other != peer && self.members.is_neighbour(other));
+        self.senders.extend(self.topic.is_some_and(|topic| mesh.is_sender(&peer, topic)).then_some(peer));
+    }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum State {
-    Stalled,
-    /// It may lack lines of this node before this number.
-    Behind(u32),
-    /// It has passed them all. The latest gap that it has told its readers ends at this number, or it is 0.
-    Passed {
-        gap_end: u32,
-    },
+    /// A receiver has these lines of this node.
+    pub(super) fn note_received(&self, span: Span, mesh: &mut Router) {
+        if let Some(spans) = self.topic.and_then(|topic| mesh.acknowledged(topic)) {
+            spans.insert(span);
+        }
+    }
 }

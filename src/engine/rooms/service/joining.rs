@@ -1,192 +1,27 @@
-//! Joining, visiting and leaving rooms.
+//! Joining, visiting and leaving a room, which concerns all parts.
 
-use libp2p::PeerId;
-
-use super::{Context, RoomEvent, Rooms, joined::JoinedRoom, subscribing::unsubscribe};
+use super::{Context, Rooms, readers::rejoin_readers, shared::Shared};
 use crate::{
     base::{
         features, logs,
-        model::{Room, cursor::author_of, dating::LONGEST, spelling},
+        model::{
+            Role, Room, Secret, invitation::terms::Terms, recovery_code::RecoveryCode,
+            roster_name::RosterName,
+        },
     },
-    engine::{
-        api::{Event, Refusal},
-        rooms::members::Members,
-    },
+    engine::api::Refusal,
 };
 
 impl Rooms {
     pub(crate) fn join_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        self.joined.stay(&room);
-        match self.joined.contains_key(&room) {
-            true => _ = self.want_history(&room),
-            false => self.open_room(room.clone(), cx)?,
+        self.shared.membership.stay(&room);
+        match self.shared.membership.joined().contains_key(&room) {
+            true => _ = self.shared.want_history(&room),
+            false => self.enter(&room, false, cx)?,
         }
-        self.listen_since_first_stay(&room);
+        let Shared { membership, log, clocks, .. } = &mut self.shared;
+        log.listen_since_first_stay(&room, membership.is_private(&room), clocks);
         Ok(())
-    }
-
-    /// Enters a room that this node is not in, if it may.
-    fn open_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        let is_private = self.privacy.check_join(&room)?;
-        self.enter(room.clone(), self.privacy.topic(&room), is_private, cx)?;
-        if self.is_keyless(&room) {
-            self.outlet.tell(self.privacy.why_closed(&room).to_string());
-        }
-        if let Some(warning) = self.privacy.twin_warning(&room, self.joined.order()) {
-            self.outlet.report(warning);
-        }
-        if let Some(doubt) = spelling::doubt("room", room.as_str()).filter(|_| !is_private) {
-            logs::warn!("{doubt}");
-        }
-        Ok(())
-    }
-
-    /// Adds a room that this node is not in. `topic`: its name on the wire, unless it is closed.
-    pub(super) fn enter(
-        &mut self,
-        room: Room,
-        topic: Option<Room>,
-        is_private: bool,
-        cx: &mut Context<'_>,
-    ) -> Result<(), Refusal> {
-        if self.joined.is_full() {
-            return Err(Refusal::TooManyRooms);
-        }
-        let now = self.now;
-        let topic = match topic {
-            Some(topic) => Some(cx.mesh.subscribe(topic.as_str(), now).ok_or(Refusal::TooManyRooms)?),
-            None => None,
-        };
-        self.offer_abridging(&room, topic, cx.mesh);
-        let mut members = Members::default();
-        // In a private room a neighbour has to prove first that it is a member.
-        let open = topic.filter(|_| !self.privacy.is_confidential(&room));
-        let neighbours: Vec<PeerId> =
-            open.into_iter().flat_map(|topic| cx.mesh.subscribers(topic).copied()).collect();
-        for peer in &neighbours {
-            members.subscribed(*peer, now);
-        }
-        // The members of a private room must not be sent what a public one of its name has left.
-        if self.memory.store().is_some_and(|store| store.has_public(&room)) && self.privacy.keys.has(&room) {
-            self.memory.forget(&room, now);
-        }
-        let mut state = JoinedRoom::new(topic, members, self.steady(), now);
-        if let Some(ledger) =
-            self.memory.store_mut().and_then(|store| store.on_joined(&room, is_private, now))
-        {
-            state.order.ledger = ledger;
-        }
-        let (ledger, own) = (&state.order.ledger, author_of(&self.local));
-        self.endings.on_joined(&room, &|run| ledger.get((own, run)));
-        if let Some(time_ms) = ledger.unsearched_ms {
-            self.suspect_stray_edits(&room, time_ms);
-        }
-        self.endings.tell_of_restore(&room, self.clock.now(), self.steady());
-        neighbours.iter().for_each(|peer| state.note_role(*peer, cx.mesh));
-        self.joined.insert(room.clone(), state);
-        self.rejoin_readers(&room);
-        self.privacy.on_joined(&room, is_private, now);
-        self.show_rooms();
-        cx.metrics.joined(&room);
-        self.outlet.push(RoomEvent::Joined(room.clone()));
-        self.memory.exchanges.on_alone(&room);
-        for peer in neighbours {
-            self.memory.on_neighbour(&room, &self.local, peer, false, now);
-            self.outlet.push(RoomEvent::Neighbour(room.clone(), peer));
-            self.outlet.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
-        }
-        Ok(())
-    }
-
-    /// With a disk, this node misses all that was said since it first stayed in a room, also while it was off.
-    fn listen_since_first_stay(&mut self, room: &Room) {
-        let (steady, ms) = (self.steady(), self.clock.time().ms());
-        let (Some(store), Some(JoinedRoom { order, .. })) =
-            (self.memory.store_mut(), self.joined.get_mut(room))
-        else {
-            return;
-        };
-        order.ledger.is_public |= order.ledger.joined.is_none() && !self.privacy.is_private(room);
-        let (first, first_ms) = *order.ledger.joined.get_or_insert((steady, ms));
-        // Only the wall clock has counted the time in between. One that has gone back tells nothing.
-        let by_wall = ms.checked_sub(first_ms).map(|since| steady - since.cast_signed());
-        order.listening.start = first.min(by_wall.unwrap_or(first));
-        order.listening.horizon = order.listening.horizon.min(first).min(by_wall.unwrap_or(-LONGEST));
-        // Cursors name this start.
-        store.archive.touch(room, self.now);
-    }
-
-    /// Joins a private room of which this node has just got a key or an invitation. `was_keyless`: it may be there already, with
-    /// nothing that could open the room.
-    pub(super) fn join_private(
-        &mut self,
-        room: &Room,
-        was_keyless: bool,
-        cx: &mut Context<'_>,
-    ) -> Result<(), Refusal> {
-        self.privacy.note_private(room);
-        let order = self.order().to_vec();
-        if was_keyless {
-            // It need not be there.
-            let _ = self.part(room, cx);
-        }
-        self.join_room(room.clone(), cx)?;
-        self.sort(&order);
-        Ok(())
-    }
-
-    /// Leaves a room, but forgets neither a private one nor what the disk has of a stay.
-    pub(crate) fn part(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        if !self.joined.contains_key(room) {
-            return Err(Refusal::NotInRoom(room.clone()));
-        }
-        self.publish_gone(room, cx);
-        self.end_order(room, cx);
-        if let Some(left) = self.joined.remove(room) {
-            for topic in left.topic.into_iter().chain(left.former.map(|(topic, _)| topic)) {
-                unsubscribe(topic, &self.abridgers, cx.mesh, self.now);
-            }
-            match self.memory.store_mut().filter(|_| left.order.ledger.joined.is_some()) {
-                Some(store) => store.park(room, left.order.ledger),
-                None => self.memory.forget(room, self.now),
-            }
-        }
-        self.privacy.on_left(room);
-        cx.metrics.left(room);
-
-        self.memory.exchanges.on_left(room);
-        self.show_rooms();
-        self.outlet.push(RoomEvent::Left(room.clone()));
-        Ok(())
-    }
-
-    /// Keeps the place of a room that the configuration names and that cannot be joined, so that what is typed for it does not
-    /// go to the next one.
-    pub(crate) fn hold(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        match why {
-            Refusal::NotAdmitted(why) => self.outlet.tell(why),
-            why => self.outlet.report(why.to_string()),
-        }
-        match self.joined.contains_key(room) || self.privacy.keys.has(room) {
-            true => self.join_room(room.clone(), cx),
-            false => self.enter(room.clone(), None, true, cx),
-        }
-    }
-
-    /// Warns the frontends, and the log if no person reads them.
-    pub(crate) fn report(&mut self, problem: String) {
-        self.outlet.report(problem);
-    }
-
-    /// The user has joined a room, and not only visits it.
-    pub(crate) fn note_public(&mut self, room: &Room) {
-        self.privacy.note_public(room);
-    }
-
-    /// Notes whether an option or a `join` has named the lobby.
-    pub(crate) fn set_lobby_named(&mut self, is_named: bool) {
-        self.privacy.is_lobby_named = is_named;
-        self.show_rooms();
     }
 
     /// Joins a room for as long as a client is connected. `sends_only`: the client reads nothing there.
@@ -197,49 +32,204 @@ impl Rooms {
         sends_only: bool,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        let is_joined = self.joined.contains_key(&room);
+        let is_joined = self.shared.membership.joined().contains_key(&room);
         if !is_joined {
-            self.open_room(room.clone(), cx)?;
-            if let Some(state) = self.joined.get_mut(&room) {
-                state.has_history = false;
-            }
+            self.enter(&room, false, cx)?;
+            self.shared.log.forgo_history(&room);
         }
-        if !is_joined || self.joined.is_visited(&room) {
-            self.joined.add_visit(room, client, sends_only);
+        if !is_joined || self.shared.membership.joined().is_visited(&room) {
+            self.shared.membership.add_visit(room, client, sends_only);
         }
+        Ok(())
+    }
+
+    /// Keeps the place of a room that the configuration names and that cannot be joined, so that what is typed for it does not
+    /// go to the next one.
+    pub(crate) fn hold(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        self.shared.membership.report_refusal(why);
+        match self.shared.membership.joined().contains_key(room) || self.shared.membership.is_founded(room) {
+            true => self.join_room(room.clone(), cx),
+            false => self.enter(room, true, cx),
+        }
+    }
+
+    /// Joins a private room of which this node has just got a key or an invitation. `was_keyless`: it may be there already, with
+    /// nothing that could open the room.
+    fn join_private(&mut self, room: &Room, was_keyless: bool, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        self.shared.membership.privacy_mut().note_private(room);
+        let order = self.shared.membership.order().to_vec();
+        if was_keyless {
+            // It need not be there.
+            let _ = self.part(room, cx);
+        }
+        self.join_room(room.clone(), cx)?;
+        self.shared.membership.sort(&order);
+        Ok(())
+    }
+
+    /// Enters a room that this node is not in, if it may. `is_closed`: it only keeps the room's place.
+    fn enter(&mut self, room: &Room, is_closed: bool, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        let Shared { membership, log, clocks, .. } = &mut self.shared;
+        let is_private = membership.enter(room, is_closed, clocks, cx)?;
+        log.on_joined(room, is_private, membership.is_founded(room), clocks);
+        self.sending.on_joined(room, &self.shared);
+        rejoin_readers(room, &mut self.shared);
+        self.shared.exchanges.on_alone(room);
+        self.route(cx);
         Ok(())
     }
 
     /// Leaves the rooms that only this client visited.
     pub fn end_visits(&mut self, client: u32, cx: &mut Context<'_>) {
-        while let Some(room) = self.joined.end_visit(client) {
-            if !self.joined.is_visited(&room) {
+        while let Some(room) = self.shared.membership.end_visit(client) {
+            if !self.shared.membership.joined().is_visited(&room) {
                 // It may have been left already.
                 let _ = self.part(&room, cx);
             }
         }
     }
 
-    /// Sorts the rooms: those that are in `first` go first, in that order.
-    pub fn sort(&mut self, first: &[Room]) {
-        self.joined.sort(first);
-        self.show_rooms();
+    /// Leaves a room. A closed private room is forgotten at once. Any other private room that this node does not own is
+    /// forgotten when the user leaves it a second time.
+    pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        self.sending.drop_lines(room, &self.shared);
+        let left = self.part(room, cx);
+        let left =
+            if self.shared.membership.privacy_mut().forget(room, left.is_ok()) { Ok(()) } else { left };
+        self.shared.membership.show_rooms();
+        left.inspect(|()| self.shared.log.forget(room, self.shared.clocks.now()))
     }
 
-    /// Lets the frontends know which rooms this node is in, and which of them are private.
-    pub(super) fn show_rooms(&self) {
-        let mut rooms = Vec::new();
-        for room in self.joined.order() {
-            rooms.push((room.clone(), self.is_private(room)));
+    /// Leaves a room, but forgets neither a private one nor what the disk has of a stay.
+    pub(crate) fn part(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        if !self.shared.membership.joined().contains_key(room) {
+            return Err(Refusal::NotInRoom(room.clone()));
         }
-        self.outlet.faces().set_rooms(rooms, self.privacy.check_default(self.order()).err());
-        self.show_own_names();
+        self.say_goodbye(room, cx);
+        self.shared.membership.leave(room, &self.shared.clocks, cx);
+        self.shared.log.on_left(room, self.shared.clocks.now());
+        self.intake.take_unread(room);
+        self.recovery.on_left(room, &mut self.shared);
+        self.readers.on_left(room);
+        self.sending.on_left(room);
+        self.confirmations.on_left(room);
+        Ok(())
     }
 
-    /// Lets terminals know which words mention their user.
-    pub(super) fn show_own_names(&self) {
-        if features::EDITOR.is_built {
-            self.outlet.faces().set_own_names([Some(self.nick().clone()), self.person_of(&self.local)]);
+    /// Says goodbye in all rooms.
+    pub fn end(&mut self, cx: &mut Context<'_>) {
+        self.shared.clocks.hybrid_mut().end();
+        for room in self.shared.membership.order().to_vec() {
+            self.say_goodbye(&room, cx);
         }
+    }
+
+    fn say_goodbye(&mut self, room: &Room, cx: &mut Context<'_>) {
+        self.sending.end_run(room, &mut self.shared, cx);
+        self.shared.log.end_order(room, &self.shared.clocks);
+        self.route(cx);
+    }
+
+    /// Joins the private room of an invitation.
+    ///
+    /// Returns the name that it has here.
+    pub(crate) fn accept_secret(
+        &mut self,
+        name: &Room,
+        secret: &Secret,
+        cx: &mut Context<'_>,
+    ) -> Result<Room, Refusal> {
+        self.shared.membership.check_private(name)?;
+        let was_keyless = self.shared.membership.is_keyless(name);
+        let time = self.shared.membership.time_as_guest(&secret.room, &self.shared.clocks);
+        let here = self.shared.membership.privacy_mut().keys.redeem(name, secret, time)?;
+        self.join_private(&here, was_keyless && here == *name, cx)?;
+        Ok(here)
+    }
+
+    pub(super) fn retry_invitations(&mut self, cx: &mut Context<'_>) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
+        for (room, secret) in self.shared.membership.take_revived_invitations(&self.shared.clocks) {
+            if let Err(refusal) = self.accept_secret(&room, &secret, cx) {
+                logs::warn!("'{room}' stays closed: {refusal}");
+            }
+        }
+    }
+
+    /// The secret of a new invitation to a room. `None`: the room is public. `role`: make it private, if it is new.
+    pub(crate) fn invite_to(
+        &mut self,
+        name: &Room,
+        role: Option<Role>,
+        cx: &mut Context<'_>,
+    ) -> Result<Option<Secret>, Refusal> {
+        self.invite_as(name, role, None, Terms::default(), cx)
+    }
+
+    /// The same for a person or a device.
+    pub(crate) fn invite_as(
+        &mut self,
+        name: &Room,
+        role: Option<Role>,
+        guest: Option<&RosterName>,
+        terms: Terms,
+        cx: &mut Context<'_>,
+    ) -> Result<Option<Secret>, Refusal> {
+        if role.is_none() && !self.shared.membership.is_founded(name) {
+            return match guest {
+                _ if self.shared.membership.is_keyless(name) => {
+                    Err(self.shared.membership.privacy().why_closed(name))
+                }
+                None if !terms.are_chosen() => Ok(None),
+                _ => Err(Refusal::NotPrivate(name.clone())),
+            };
+        }
+        self.found(name, cx)?;
+        let Shared { membership, clocks, .. } = &mut self.shared;
+        guest.map_or(Ok(()), |guest| membership.check_name(name, guest, None))?;
+        membership.introduce_self(name);
+        let role = role.unwrap_or(Role::Member);
+        membership.privacy_mut().keys.invite_on(name, role, guest, terms, clocks.tick()).map(Some)
+    }
+
+    /// Joins a private room, and founds it first if this node has none of that name.
+    pub(crate) fn found(&mut self, name: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        let was_keyless = self.shared.membership.is_keyless(name);
+        // A new room of that name would not be the one that its members are in.
+        if was_keyless && self.shared.membership.privacy().is_known(name) {
+            return Err(self.shared.membership.privacy().why_closed(name));
+        }
+        if self.shared.membership.privacy().keys.is_given_up(name) {
+            return Err(Refusal::NotAdmitted(format!(
+                "'{name}' would not be a new room: this node still owns the one that it left, and all its members could read \
+                 on; choose another name, or join '{name}' to return to the old room"
+            )));
+        }
+        if !self.shared.membership.is_founded(name) {
+            self.shared.membership.check_private(name)?;
+            self.shared.membership.privacy_mut().keys.found_room(name, self.shared.clocks.tick())?;
+        }
+        self.join_private(name, was_keyless, cx)
+    }
+
+    /// Joins the room of a recovery code.
+    pub(crate) fn open_by_code(
+        &mut self,
+        name: &Room,
+        code: &RecoveryCode,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Refusal> {
+        self.shared.membership.check_private(name).map_err(|refusal| match refusal {
+            Refusal::NameTaken(_) => {
+                Refusal::Private(format!("this node is in a public room '{name}'; leave that first"))
+            }
+            refusal => refusal,
+        })?;
+        let was_keyless = self.shared.membership.is_keyless(name);
+        self.shared.membership.privacy_mut().keys.open_by_code(name, code)?;
+        self.shared.membership.introduce_self(name);
+        self.join_private(name, was_keyless, cx)
     }
 }

@@ -1,19 +1,27 @@
-//! What the bodies of large values need of the rooms: the references that are said there, and who may have a body.
+//! The references to large values that are said in the rooms, until the node passes them on to the store of bodies.
 
-use super::{Rooms, privacy::recall_post};
+use super::{privacy::recall_post, shared::Shared};
 use crate::{
     base::{
         features,
         model::{
             MessageId, Room, Timestamp,
             cursor::Author,
-            dating::{Steady, millis},
+            dating::Steady,
             large::BodyId,
             post::{Origin, Post},
         },
     },
-    engine::{limits::HISTORY_YOUNG, rooms::history::Entry},
+    engine::rooms::history::Entry,
 };
+
+#[derive(Default)]
+pub(super) struct References {
+    /// Large values that the log has got.
+    references: Vec<Reference>,
+    /// Lines that were replaced, for the bodies of those that were attachments.
+    replaced: Vec<(Room, Referrer)>,
+}
 
 /// A large value that was said in a room.
 pub(crate) struct Reference {
@@ -43,107 +51,63 @@ pub(crate) struct Claim {
     pub(crate) is_attachment: bool,
 }
 
-impl Rooms {
+impl References {
     /// Notes a post for [`Self::take_references`], if it has a large value.
-    pub(super) fn note_large(&mut self, room: &Room, post: &Post) {
+    pub(super) fn note_large(&mut self, room: &Room, post: &Post, shared: &Shared) {
         if features::HAS_LARGE {
-            self.references.extend(self.reference(room, post, self.steady()));
+            self.references.extend(reference(room, post, shared.clocks.steady(), shared));
         }
     }
 
     /// The same for the retained values that were read from disk: the older ones have no turn.
-    pub(crate) fn note_retained(&mut self, room: &Room) {
-        for entry in self.memory.history.retained(room) {
-            let post = recall_post(&self.privacy.keys, room, entry, Origin::Earlier);
-            self.references.extend(post.and_then(|post| self.reference(room, &post, entry.arrived)));
+    pub(super) fn note_retained(&mut self, room: &Room, shared: &Shared) {
+        for entry in shared.log.history().retained(room) {
+            self.note_stored(room, entry, shared);
         }
     }
 
     /// The same for another message from the disk.
-    pub(super) fn note_stored(&mut self, room: &Room, entry: &Entry) {
-        let post = recall_post(&self.privacy.keys, room, entry, Origin::Earlier);
-        self.references.extend(post.and_then(|post| self.reference(room, &post, entry.arrived)));
+    pub(super) fn note_stored(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
+        let post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier);
+        self.references.extend(post.and_then(|post| reference(room, &post, entry.arrived, shared)));
     }
 
-    pub(crate) fn take_references(&mut self) -> Vec<Reference> {
+    pub(super) fn note_replaced(&mut self, room: &Room, entry: &Entry) {
+        if features::HAS_LARGE {
+            self.replaced.push((room.clone(), (entry.author(), entry.time)));
+        }
+    }
+
+    pub(super) fn take_references(&mut self) -> Vec<Reference> {
         std::mem::take(&mut self.references)
     }
 
     /// The lines that were edited or deleted since the last call.
-    pub(crate) fn take_replaced(&mut self) -> Vec<(Room, Referrer)> {
+    pub(super) fn take_replaced(&mut self) -> Vec<(Room, Referrer)> {
         std::mem::take(&mut self.replaced)
     }
-
-    /// Whether a message is the last value of its subject.
-    pub(crate) fn is_current(&self, room: &Room, claim: &Claim) -> bool {
-        self.memory.history.is_last(room, claim.time, &claim.id)
-    }
-
-    /// Whether a message is older than the room keeps them. Its ID is zero if only its body is known.
-    pub(crate) fn has_expired(&self, room: &Room, claim: &Claim) -> bool {
-        self.steady() - claim.arrived > millis(self.memory.age(room, claim.is_attachment))
-    }
-
-    /// The `--keep-disk` that is in force. `None`: the default.
-    pub(crate) fn disk_bytes(&self) -> Option<u64> {
-        self.memory.store().and_then(|store| store.bytes)
-    }
-
-    /// Whether a stamp looks like one of a moment ago. That decides only how patiently a body is sought.
-    pub(crate) fn seems_young(&self, time: Timestamp) -> bool {
-        time.is_near(self.clock.time(), HISTORY_YOUNG)
-    }
-
-    /// The name of a room on the wire. `None`: this node is not in it, or has no key for it.
-    pub(crate) fn wire_name(&self, room: &Room) -> Option<Room> {
-        self.subscription(room).and_then(|_| self.privacy.topic(room))
-    }
-
-    /// Whether this node keeps a room that it cannot read.
-    pub(crate) fn is_kept(&self, room: &Room) -> bool {
-        self.privacy.is_kept(room)
-    }
-
-    /// Whether this node reads a room that others keep.
-    pub(crate) fn has_keeper(&self, room: &Room) -> bool {
-        self.privacy.keys.get(room).is_some_and(|access| access.has_keeper())
-    }
-
-    /// Whether this node is in a room only for as long as some clients are connected.
-    pub(crate) fn is_visited(&self, room: &Room) -> bool {
-        self.joined.is_visited(room)
-    }
-
-    /// Whether this node fetches the bodies of a room for which no client asks.
-    pub(crate) fn keeps_bodies(&self, room: &Room) -> bool {
-        self.joined.contains_key(room) && !self.is_visited(room)
-    }
-
-    /// The number of this node's next line in a room.
-    pub(crate) fn lines_sent(&self, room: &Room) -> u32 {
-        self.joined.get(room).map_or(0, |state| state.place.number)
-    }
-
-    fn reference(&self, room: &Room, post: &Post, arrived: Steady) -> Option<Reference> {
-        let message = post.message.as_ref()?;
-        let data = message.content.data()?;
-        let body = data.large().filter(|_| !self.moderation.is_muted(&post.author))?.id();
-        let subject = if data.is_retained { data.subject.hash() } else { 0 };
-        let claim = Claim {
-            subject,
-            time: post.time,
-            id: message.id,
-            arrived,
-            is_attachment: message.content.attachment().is_some(),
-        };
-        let own = post.is_own().then_some(post.place.number);
-        Some(Reference {
-            room: room.clone(),
-            body,
-            author: post.author,
-            claim,
-            own,
-            is_young: own.is_some() || matches!(post.origin, Origin::Gossip) || self.seems_young(post.time),
-        })
-    }
+}
+fn reference(room: &Room, post: &Post, arrived: Steady, shared: &Shared) -> Option<Reference> {
+    let message = post.message.as_ref()?;
+    let data = message.content.data()?;
+    let body = data.large().filter(|_| !shared.membership.moderation().is_muted(&post.author))?.id();
+    let subject = if data.is_retained { data.subject.hash() } else { 0 };
+    let claim = Claim {
+        subject,
+        time: post.time,
+        id: message.id,
+        arrived,
+        is_attachment: message.content.attachment().is_some(),
+    };
+    let own = post.is_own().then_some(post.place.number);
+    Some(Reference {
+        room: room.clone(),
+        body,
+        author: post.author,
+        claim,
+        own,
+        is_young: own.is_some()
+            || matches!(post.origin, Origin::Gossip)
+            || shared.clocks.seems_young(post.time),
+    })
 }

@@ -5,7 +5,6 @@ use std::time::Instant;
 
 use libp2p::{PeerId, identity::Keypair};
 
-use super::expiry::Expiry;
 use crate::{
     base::{
         features,
@@ -30,9 +29,8 @@ use crate::{
     net::protocols::Streams,
 };
 
-pub(super) struct Privacy {
+pub(crate) struct Privacy {
     pub(super) keys: PrivateRooms,
-    pub(super) expiry: Expiry,
     /// A private room has reported an event that the node has not heard of.
     pub(super) has_changed: bool,
     /// The standing faults of the rooms may have changed.
@@ -60,7 +58,6 @@ impl Privacy {
         });
         Privacy {
             keys,
-            expiry: Expiry::default(),
             has_changed: false,
             is_unreviewed: false,
             names,

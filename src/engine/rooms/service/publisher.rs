@@ -1,4 +1,4 @@
-//! This node as an author: its key and its name, sealing a message, and the messages that wait.
+//! This node as an author: its key, sealing a message, and the messages that wait.
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -8,12 +8,12 @@ use libp2p::{
     identity::{Keypair, SigningError},
 };
 
-use super::{Context, joined::JoinedRoom, privacy::Privacy};
+use super::{Context, joined::JoinedRoom, membership::Membership, privacy::Privacy};
 use crate::{
     base::{
         features, logs,
         model::{
-            Collector, Content, MessageId, Nick, Room, Timestamp,
+            Collector, Content, MessageId, Room, Timestamp,
             cursor::Place,
             dating::{Steady, millis},
             limits::TEXT_BYTES,
@@ -28,10 +28,10 @@ use crate::{
             clock::PersistentClock,
             endings::Endings,
             envelope::{self, Body, Header, links::Draft},
+            history::version::Version,
             limits,
             plain::Signer,
             private::Access,
-            replay::Echoes,
         },
     },
     net::gossip::{PublishError, RawMessage, Router, TopicId},
@@ -39,15 +39,12 @@ use crate::{
 
 pub(super) struct Publisher {
     key: Keypair,
-    nick: Nick,
     /// The encoded card of the mailbox, for announcements. Empty: there is none.
     card: Vec<u8>,
-    /// What announcements ask and answer.
-    pub(super) echoes: Echoes,
     /// For rooms of bare text, without envelopes.
     plain: Option<Signer>,
     /// While a message waits, others wait, too: that is the back-pressure on clients.
-    pub(super) sending: Option<Box<Sending>>,
+    pub(super) batch: Option<Box<Batch>>,
     /// The clients whose latest command has sent all of its lines, the latest first.
     pub(super) chains: Vec<u32>,
     /// Counts the edits and deletions that this node has sent.
@@ -62,14 +59,25 @@ pub(super) struct Publisher {
     codes: CodeGuard,
     /// Texts for the first room, until a peer is there.
     first_texts: Vec<String>,
-    mqtt_room: Option<Room>,
+}
+
+/// The run in which this node numbers its lines in a room.
+pub(super) struct OwnRun {
+    /// Of the next line. It has no run before the first envelope.
+    pub(super) place: Place,
+    began: Instant,
+    /// The latest timestamp of the run.
+    pub(super) sealed: Timestamp,
 }
 
 /// A joined room, with what the publisher needs of the other parts to speak there.
 pub(super) struct Target<'a> {
     pub(super) room: &'a Room,
-    pub(super) state: &'a mut JoinedRoom,
-    pub(super) privacy: &'a Privacy,
+    pub(super) state: &'a JoinedRoom,
+    pub(super) membership: &'a Membership,
+    pub(super) run: &'a mut OwnRun,
+    /// The version that a retained value has to exceed.
+    pub(super) seen: Version,
     pub(super) clock: &'a mut PersistentClock,
     pub(super) endings: &'a mut Endings,
     pub(super) steady: Steady,
@@ -77,7 +85,7 @@ pub(super) struct Target<'a> {
 }
 
 /// Messages of one client that were ready together.
-pub(super) struct Sending {
+pub(super) struct Batch {
     pub(super) room: Room,
     pub(super) client: u32,
     /// They need no receiver.
@@ -110,7 +118,7 @@ pub(super) struct Outgoing {
 }
 
 /// A message's data, and the time and the header that it names.
-pub(super) struct SealedMessage {
+pub(crate) struct SealedMessage {
     pub(super) data: Vec<u8>,
     pub(super) time: Timestamp,
     pub(super) header: Header,
@@ -118,7 +126,7 @@ pub(super) struct SealedMessage {
 
 /// Why a message was not published.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SendError {
+pub(crate) enum SendError {
     #[error("no peer is in the room")]
     NoPeers,
     /// A member lost its connection a moment ago, and may be back soon.
@@ -150,15 +158,19 @@ impl From<PublishError> for SendError {
     }
 }
 
+impl OwnRun {
+    pub(super) fn new(now: Instant) -> Self {
+        OwnRun { place: Place::default(), began: now, sealed: Timestamp::default() }
+    }
+}
+
 impl Publisher {
-    pub(super) fn new(settings: &Settings<'_>, key: &Keypair, nick: Nick) -> Self {
+    pub(super) fn new(settings: &Settings<'_>, key: &Keypair) -> Self {
         Publisher {
             key: key.clone(),
-            nick,
             card: Vec::new(),
-            echoes: Echoes::default(),
             plain: settings.plain.then(|| Signer::new(key)),
-            sending: None,
+            batch: None,
             chains: Vec::new(),
             corrections: 0,
             batch_texts: settings.batch_texts.to_vec(),
@@ -166,16 +178,7 @@ impl Publisher {
             invitations: Collector::default(),
             codes: CodeGuard::default(),
             first_texts: settings.publish.to_vec(),
-            mqtt_room: settings.mqtt_room.cloned(),
         }
-    }
-
-    pub(super) fn nick(&self) -> &Nick {
-        &self.nick
-    }
-
-    pub(super) fn set_nick(&mut self, nick: Nick) {
-        self.nick = nick;
     }
 
     pub(super) fn set_card(&mut self, card: Vec<u8>) {
@@ -183,13 +186,8 @@ impl Publisher {
     }
 
     /// Whether rooms have bare text instead of envelopes.
-    pub(super) fn is_plain(&self) -> bool {
+    fn is_plain(&self) -> bool {
         self.plain.is_some()
-    }
-
-    /// Whether this node is an MQTT broker of a room.
-    pub(super) fn is_broker(&self, room: &Room) -> bool {
-        features::MQTT.is_built && self.mqtt_room.as_ref() == Some(room)
     }
 
     pub(super) fn announcement(&self, addrs: &[Multiaddr]) -> Body {
@@ -202,9 +200,7 @@ impl Publisher {
 
     /// When the envelope that waits has its last try; `now` if the next one is to be sealed. `None`: no message waits.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        self.sending
-            .as_ref()
-            .map(|sending| sending.outgoing.as_ref().map_or(now, |outgoing| outgoing.give_up))
+        self.batch.as_ref().map(|batch| batch.outgoing.as_ref().map_or(now, |outgoing| outgoing.give_up))
     }
 
     /// A message of a client is on its way.
@@ -218,8 +214,8 @@ impl Publisher {
 
     /// Checks a message by itself.
     pub(super) fn check(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
-        let bytes = searched(content, target.privacy.is_private(target.room));
-        if features::PRIVATE.is_built && CodeGuard::has_code(bytes, &target.privacy.keys.code_heads()) {
+        let bytes = searched(content, target.privacy().is_private(target.room));
+        if features::PRIVATE.is_built && CodeGuard::has_code(bytes, &target.privacy().keys.code_heads()) {
             return Err(Refusal::RecoveryCode);
         }
         self.check_rest(target, content)
@@ -227,9 +223,9 @@ impl Publisher {
 
     /// The indices of the lines with a recovery code or a part of one. `stops`: no line is sent behind the first of them.
     pub(super) fn find_codes(&mut self, target: &Target<'_>, lines: &[Line], stops: bool) -> Vec<usize> {
-        let is_private = target.privacy.is_private(target.room);
+        let is_private = target.privacy().is_private(target.room);
         let lines: Vec<_> = lines.iter().map(|line| searched(&line.0, is_private)).collect();
-        self.codes.refused(target.room, &lines, &target.privacy.keys.code_heads(), stops, target.now)
+        self.codes.refused(target.room, &lines, &target.privacy().keys.code_heads(), stops, target.now)
     }
 
     /// Checks a message that has no recovery code.
@@ -244,7 +240,7 @@ impl Publisher {
         if self.plain.is_some() && !matches!(content, Content::Text(_)) {
             return Err(Refusal::TextOnly);
         }
-        if target.privacy.is_private(target.room) {
+        if target.privacy().is_private(target.room) {
             return Ok(());
         }
         let text = std::str::from_utf8(searched(content, false)).unwrap_or_default();
@@ -267,7 +263,7 @@ impl Publisher {
 
     /// Refuses a text for a public room that has an invitation to a private one, or a line of it.
     pub(super) fn check_secret(&mut self, target: &Target<'_>, text: &str) -> Result<(), SendError> {
-        let is_secret = !target.privacy.is_private(target.room)
+        let is_secret = !target.privacy().is_private(target.room)
             && self.invitations.feed(text, false, target.now).is_some();
         if is_secret { Err(SendError::Secret) } else { Ok(()) }
     }
@@ -279,30 +275,30 @@ impl Publisher {
         body: &Body,
         draft: Option<&Draft>,
     ) -> Result<Option<SealedMessage>, SendError> {
-        let Target { room, state, privacy, clock, endings, steady, now } = target;
-        let Some(topic) = privacy.topic(room) else { return Ok(None) };
+        let Target { room, membership, run, seen, clock, endings, steady, now, .. } = target;
+        let Some(topic) = membership.privacy().topic(room) else { return Ok(None) };
         let time = clock.tick();
         // The first line begins a run of its own, so that a reader which began before it knows that it should have all.
-        let is_first = state.place.run == 0 || state.place.number == 0 && body.is_said();
+        let is_first = run.place.run == 0 || run.place.number == 0 && body.is_said();
         // Timestamps rise within a run.
-        let is_set_back = time < std::mem::replace(&mut state.sealed, time);
+        let is_set_back = time < std::mem::replace(&mut run.sealed, time);
         // No envelope has as many lines as bytes.
-        if is_first || is_set_back || state.place.after(TEXT_BYTES as u32).number == u32::MAX {
-            endings.end(state.place, *steady);
-            (state.place, state.run_began) = (Place { run: time.bits(), number: 0 }, *now);
+        if is_first || is_set_back || run.place.after(TEXT_BYTES as u32).number == u32::MAX {
+            endings.end(run.place, *steady);
+            (run.place, run.began) = (Place { run: time.bits(), number: 0 }, *now);
         }
         let dated = if body.is_said() { clock.header_of_message(time) } else { clock.header(time) };
-        let mut header = Header { is_broker: self.is_broker(room), place: state.place, ..dated };
+        let mut header = Header { is_broker: membership.is_broker(room), place: run.place, ..dated };
         if matches!(body, Body::Here(..)) {
-            header.echoes = self.echoes.encode(room, *now);
+            header.echoes = membership.echoes().encode(room, *now);
         } else if body.retained() != 0 {
-            header.version = state.writer.seen.next(header.shown(time));
+            header.version = seen.next(header.shown(time));
         }
-        let run_age = now.saturating_duration_since(state.run_began);
-        if !state.place.began().ahead(run_age).is_near(time, limits::RUN_AGE_ERROR) {
+        let run_age = now.saturating_duration_since(run.began);
+        if !run.place.began().ahead(run_age).is_near(time, limits::RUN_AGE_ERROR) {
             header.run_age = millis(run_age).max(1).cast_unsigned();
         }
-        if state.place.number == 0 || !body.is_said() {
+        if run.place.number == 0 || !body.is_said() {
             header.endings = endings.encode(room, *steady);
         }
         if let Some(draft) = draft.filter(|_| features::HAS_EDITING) {
@@ -313,7 +309,7 @@ impl Publisher {
         }
         let data = match body {
             Body::Said(Content::Text(text)) if self.plain.is_some() => text.as_bytes().to_vec(),
-            _ => envelope::seal_at(&self.key, &topic, &self.nick, (time, &header), body)?,
+            _ => envelope::seal_at(&self.key, &topic, target.membership.nick(), (time, &header), body)?,
         };
         Ok(Some(SealedMessage { data: target.encrypt(body, time, data)?, time, header }))
     }
@@ -326,16 +322,18 @@ impl Publisher {
         peers: &[PeerId],
     ) -> Option<SealedMessage> {
         let topic =
-            target.privacy.topic(target.room).filter(|_| !self.is_plain() && !target.clock.is_unsure())?;
+            target.privacy().topic(target.room).filter(|_| !self.is_plain() && !target.clock.is_unsure())?;
         let time = target.clock.tick();
         let header = target.clock.header(time);
-        let data = envelope::marks::seal(&self.key, (&topic, &self.nick, time), &header, kind, peers).ok()?;
+        let data =
+            envelope::marks::seal(&self.key, (&topic, target.membership.nick(), time), &header, kind, peers)
+                .ok()?;
         Some(SealedMessage { data: target.encrypt(&Body::Unknown(kind), time, data).ok()?, time, header })
     }
 
     /// Seals a retained value again if this node has learnt of a greater version while it waited.
     pub(super) fn refresh(&self, target: &mut Target<'_>, mut outgoing: Outgoing) -> Outgoing {
-        if (1..=target.state.writer.seen.0).contains(&outgoing.sealed.header.version.0)
+        if (1..=target.seen.0).contains(&outgoing.sealed.header.version.0)
             && let Ok(Some(sealed)) = self.seal(target, &outgoing.body, None)
         {
             outgoing.sealed = sealed;
@@ -345,13 +343,13 @@ impl Publisher {
 
     /// Seals again what waits for a room.
     pub(super) fn reseal(&mut self, target: &mut Target<'_>) {
-        let Some(mut sending) = self.sending.take_if(|sending| sending.room == *target.room) else { return };
-        if let Some(outgoing) = &mut sending.outgoing
-            && let Ok(Some(sealed)) = self.seal(target, &outgoing.body, sending.draft.as_ref())
+        let Some(mut batch) = self.batch.take_if(|batch| batch.room == *target.room) else { return };
+        if let Some(outgoing) = &mut batch.outgoing
+            && let Ok(Some(sealed)) = self.seal(target, &outgoing.body, batch.draft.as_ref())
         {
             outgoing.sealed = sealed;
         }
-        self.sending = Some(sending);
+        self.batch = Some(batch);
     }
 
     pub(super) fn hand_over(
@@ -394,9 +392,13 @@ fn searched(content: &Content, is_private: bool) -> &[u8] {
 }
 
 impl Target<'_> {
+    pub(super) fn privacy(&self) -> &Privacy {
+        self.membership.privacy()
+    }
+
     /// Encrypts a message of a private room.
     fn encrypt(&self, body: &Body, time: Timestamp, data: Vec<u8>) -> Result<Vec<u8>, SendError> {
-        match self.privacy.keys.get(self.room) {
+        match self.privacy().keys.get(self.room) {
             Some(access) => {
                 access.seal(time, body.is_said(), data).map_err(|e| SendError::Private(e.to_string()))
             }
@@ -406,7 +408,7 @@ impl Target<'_> {
 
     /// The topic of a message and its name, if it may be published now.
     fn may_publish(&self, body: &Body, mesh: &Router) -> Result<(TopicId, Room), SendError> {
-        let Target { room, state, privacy, .. } = self;
+        let (Target { room, state, .. }, privacy) = (self, self.privacy());
         let topic = state.topic.zip(privacy.topic(room)).ok_or(SendError::NoPeers)?;
         if !privacy.is_confidential(room) {
             return Ok(topic);
@@ -425,7 +427,8 @@ impl Target<'_> {
 
     /// Why a message is not published. After a new key, members need a moment to subscribe to the new topic.
     fn publish_error(&self, error: PublishError) -> SendError {
-        let is_expected = || self.privacy.is_confidential(self.room) && self.state.receiving_neighbours() > 0;
+        let is_expected =
+            || self.privacy().is_confidential(self.room) && self.state.receiving_neighbours() > 0;
         match error {
             PublishError::NoPeers if is_expected() => SendError::Away,
             error => error.into(),

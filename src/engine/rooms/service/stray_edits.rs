@@ -4,7 +4,12 @@
 //! its history, may hold a version whose list lacks some: the **stray edits**. Only the author can sign their replacements. So
 //! it searches its history when it has deleted a line or has fetched a correction of its own, and deletes the line once more.
 
-use super::{Asker, Context, Rooms, dispatching::NO_CLIENT};
+use super::{
+    Asker, Context,
+    recovery::Recovery,
+    sending::{NO_CLIENT, Sending},
+    shared::Shared,
+};
 use crate::{
     base::{
         features,
@@ -50,7 +55,8 @@ struct Search {
 }
 
 impl StrayEdits {
-    fn suspect(&mut self, room: &Room, time_ms: u64) {
+    /// The line of this node at a shown time may have stray edits.
+    pub(super) fn suspect(&mut self, room: &Room, time_ms: u64) {
         match self.due.iter_mut().find(|(other, _)| other == room) {
             Some((_, since_ms)) => *since_ms = time_ms.min(*since_ms),
             None => self.due.push((room.clone(), time_ms)),
@@ -108,55 +114,45 @@ impl StrayEdits {
             _ => self.search = None,
         }
     }
-}
-
-impl Rooms {
-    /// The line of this node at a shown time may have stray edits. The ledger notes that, so the search outlasts a crash.
-    pub(super) fn suspect_stray_edits(&mut self, room: &Room, time_ms: u64) {
-        self.stray_edits.suspect(room, time_ms);
-        if let Some(state) = self.joined.get_mut(room) {
-            let unsearched_ms = state.order.ledger.unsearched_ms.get_or_insert(time_ms);
-            *unsearched_ms = time_ms.min(*unsearched_ms);
-        }
-    }
-
-    /// Whether [`Self::poll_stray_edits`] has something to do. Fetched messages come first, since a deletion may be among them.
-    pub(super) fn are_stray_edits_due(&self) -> bool {
-        features::HAS_EDITING
-            && self.stray_edits.has_work()
-            && !self.is_blocked()
-            && self.memory.received.is_empty()
+    /// Whether [`Self::poll`] has something to do. Fetched messages come first, since a deletion may be among them.
+    pub(super) fn is_due(&self, sending: &Sending, recovery: &Recovery, shared: &Shared) -> bool {
+        features::HAS_EDITING && self.has_work() && !sending.is_blocked(shared) && !recovery.has_received()
     }
 
     /// Sends one deletion, or asks for one page.
-    pub(super) fn poll_stray_edits(&mut self, cx: &mut Context<'_>) {
-        if !self.stray_edits.is_asking && !self.stray_edits.has_work() && !self.is_blocked() {
-            self.joined.iter_mut().for_each(|(_, state)| state.order.ledger.unsearched_ms = None);
+    pub(super) fn poll(
+        &mut self,
+        sending: &mut Sending,
+        recovery: &Recovery,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) {
+        if !self.is_asking && !self.has_work() && !sending.is_blocked(shared) {
+            shared.log.on_searched();
         }
-        if !self.are_stray_edits_due() {
+        if !self.is_due(sending, recovery, shared) {
             return;
         }
-        if let Some(change) = self.stray_edits.deletions.pop() {
+        if let Some(change) = self.deletions.pop() {
             let (room, lines) =
                 (change.envelope.room.clone(), vec![(Content::Action(DELETION_TEXT.into()), None)]);
-            let mode = SendMode { is_queued: self.check_queue(&room).is_ok(), ..SendMode::default() };
+            let mode = SendMode { is_queued: shared.check_queue(&room).is_ok(), ..SendMode::default() };
             let draft = Some(Draft::Correction(Box::new(change)));
-            self.send_linked(Some(room), (lines, draft), mode, (NO_CLIENT, None), cx);
-        } else if let Some((room, query)) = self.stray_edits.next_query() {
-            self.query(&room, query, Asker::StrayEdits);
+            sending.send_linked(Some(room), (lines, draft), mode, (NO_CLIENT, None), shared, cx);
+        } else if let Some((room, query)) = self.next_query() {
+            shared.log.query(&room, query, Asker::StrayEdits);
         }
     }
 
-    pub(super) fn find_stray_edits(&mut self, room: &Room, page: &Found) {
-        let own = author_of(&self.local);
+    pub(super) fn on_page(&mut self, room: &Room, page: &Found, shared: &Shared) {
+        let own = author_of(&shared.membership.local());
         for data in page.entries.iter().filter(|entry| entry.author() == own).flat_map(|entry| &entry.data) {
-            if let Ok((message, _)) = self.privacy.read(room, data, Source::Memory)
-                && message.author() == self.local
+            if let Ok((message, _)) = shared.membership.privacy().read(room, data, Source::Memory)
+                && message.author() == shared.membership.local()
             {
-                self.stray_edits
-                    .on_message(&message.header(), &Envelope { room: room.clone(), ..message.trust() });
+                self.on_message(&message.header(), &Envelope { room: room.clone(), ..message.trust() });
             }
         }
-        self.stray_edits.on_page_end(page);
+        self.on_page_end(page);
     }
 }

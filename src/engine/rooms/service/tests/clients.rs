@@ -8,14 +8,17 @@ use libp2p::PeerId;
 use super::node::Node;
 use crate::{
     base::model::{
-        Content, Data, Message,
+        Content, Data, Message, Room,
         cursor::{Author, Cursor},
         spans::Span,
     },
     engine::{
-        api::{Answer, Earlier, Event, Refusal, Start, event_bus::EventReader, queue::Item},
+        api::{Answer, Earlier, Event, Paging, Refusal, Start, event_bus::EventReader, queue::Item},
         limits,
-        rooms::series::{Position, Value},
+        rooms::{
+            series::{Position, Value},
+            service::{Rooms, listing},
+        },
     },
 };
 
@@ -236,6 +239,17 @@ impl Reader {
     }
 }
 
+/// A page of the history in memory.
+pub(super) fn latest(
+    rooms: &Rooms,
+    room: &Room,
+    before: Option<u64>,
+    limit: usize,
+    wanted: (&Earlier, Paging),
+) -> Vec<Message> {
+    listing::latest(room, before, limit, wanted, &rooms.shared)
+}
+
 /// Author and index of each line.
 pub(super) fn lines_in(message: &Message) -> Vec<(usize, usize)> {
     let mut lines = Vec::new();
@@ -251,8 +265,7 @@ pub(super) fn lines_in(message: &Message) -> Vec<(usize, usize)> {
 /// Author and index of the line that a node has as the value of a subject.
 pub(super) fn retained(node: &Node, subject: &str) -> Option<(usize, usize)> {
     let wanted = Earlier::Last(subject.parse().expect("a pattern"));
-    node.rooms
-        .latest(&super::network::room(), None, 1, (&wanted, Default::default()))
+    latest(&node.rooms, &super::network::room(), None, 1, (&wanted, Default::default()))
         .iter()
         .flat_map(lines_in)
         .next()

@@ -57,7 +57,8 @@ fn live_lines_are_in_order_after_a_power_cut_and_a_start_in_the_future() {
     fastrand::seed(1);
     let mut network = Network::new(&[64 << 20; 2], &[[0, 1]], false);
     network.machines[0].has_clock_file = true;
-    network.machines[0].node.rooms.clock = PersistentClock::after(None, wall(network.elapsed()), network.now);
+    *network.machines[0].node.rooms.clocks_mut().hybrid_mut() =
+        PersistentClock::after(None, wall(network.elapsed()), network.now);
     network.machines[0].node.rooms.begin();
     for (is_cut, hours) in [(true, 0), (true, -3), (true, 9600), (false, 0), (false, 0)] {
         network.machines[0].error = hours * 60 * 60;
@@ -81,7 +82,7 @@ fn the_boots_of_an_author_whose_state_and_clock_are_rolled_back_are_read_in_thei
     for hours in [3, 5, 1, 4, 2] {
         network.kill(0, false);
         network.machines[0].error = -3600 * hours;
-        (network.machines[0].node.rooms.endings.saved, network.links[0].cuts) = (Vec::new(), 1);
+        (network.machines[0].node.rooms.sending.simulated().0.saved, network.links[0].cuts) = (Vec::new(), 1);
         network.start_without_clock(0);
         network.machines[0].speaker.backlog.push_back(1);
         network.run(SECOND);
@@ -135,7 +136,7 @@ impl Story {
             let (wall, now) = (wall(story.network.elapsed()), story.network.now);
             let machine = &mut story.network.machines[at];
             // The clock of the first run has read the real date.
-            machine.node.rooms.clock = PersistentClock::after(None, wall, now);
+            *machine.node.rooms.clocks_mut().hybrid_mut() = PersistentClock::after(None, wall, now);
             machine.node.rooms.begin();
             (machine.disk, machine.has_clock_file) = (has_disk.then(TestDir::new), true);
             (machine.follower, machine.speaker.retains) = (Reader::from_now(), !is_tight);

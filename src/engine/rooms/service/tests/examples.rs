@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    clients::{Read, Reader, lines_in},
+    clients::{self, Read, Reader, lines_in},
     network::{Link, Machine, Network, room},
 };
 use crate::{
@@ -115,7 +115,10 @@ fn a_node_that_is_back_at_once_after_a_kill_knows_the_names() {
         network.kill(1, is_silent);
         network.start(1);
         network.run(5 * SECOND);
-        assert!(network.machines[1].node.rooms.nick_of(&network.machines[0].id).is_some(), "{is_silent}");
+        assert!(
+            network.machines[1].node.rooms.membership().nick_of(&network.machines[0].id).is_some(),
+            "{is_silent}"
+        );
     }
 }
 
@@ -178,10 +181,10 @@ fn pages_have_all_lines_of_authors_that_share_milliseconds() {
         network.run(SECOND);
     }
     let (rooms, wanted) = (&network.machines[0].node.rooms, (&Earlier::Conversation, Paging::default()));
-    assert_eq!(rooms.latest(&room(), None, 1, wanted).len(), 6, "a millisecond has lines of both");
+    assert_eq!(clients::latest(rooms, &room(), None, 1, wanted).len(), 6, "a millisecond has lines of both");
     for limit in 1..20 {
         let (mut read, mut before) = (Vec::new(), None);
-        while let page @ [oldest, ..] = &rooms.latest(&room(), before, limit, wanted)[..] {
+        while let page @ [oldest, ..] = &clients::latest(rooms, &room(), before, limit, wanted)[..] {
             before = Some(oldest.time_ms);
             read.extend(page.iter().flat_map(lines_in));
         }

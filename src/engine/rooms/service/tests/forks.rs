@@ -29,7 +29,7 @@ fn owners_that_were_apart_lose_none_of_each_others_lines_and_the_removed_get_non
         for owner in [0, 1] {
             network.machines[owner]
                 .node
-                .in_rooms(|rooms, _| rooms.expel(&room(), &removed))
+                .in_rooms(|rooms, _| rooms.edit_rosters().expel(&room(), &removed))
                 .expect("an owner");
         }
         // Once apart, and once together.

@@ -59,7 +59,7 @@ impl Gaps {
         links: &[Link],
         now: Instant,
     ) {
-        let Some(state) = machines[at].node.rooms.joined.get(&room()) else { return };
+        let Some(state) = machines[at].node.rooms.log().logged(&room()) else { return };
         // A node that has had a line and has evicted it need not wait.
         let is_given_up = |entry: &Entry| {
             entry.run() == (author, span.first.run)
@@ -70,7 +70,7 @@ impl Gaps {
         {
             let link = links.iter().position(|link| link.ends == [at.min(other), at.max(other)]);
             let is_near = link.is_some_and(|link| self.disturbed[link] + FETCH <= now);
-            let since = holder.node.rooms.steady() - millis(FETCH);
+            let since = holder.node.rooms.clocks().steady() - millis(FETCH);
             let settled = remembered_if(holder, &|entry| is_given_up(entry) && entry.arrived <= since);
             for line in remembered_if(holder, &is_given_up) {
                 let said = machines[line.0].speaker.times.get(line.1);

@@ -71,7 +71,7 @@ fn lines_that_a_stop_takes_along_are_told_exactly_and_those_of_a_crash_as_unknow
 #[test]
 fn lines_count_as_queued_until_a_member_has_fetched_them() {
     let mut network = apart(false);
-    let queued = |network: &Network| network.machines[0].node.rooms.reach(&room()).queued;
+    let queued = |network: &Network| network.machines[0].node.rooms.log().reach(&room()).queued;
     say(&mut network, 7);
     assert_eq!(queued(&network), 7);
     assert_eq!((reunite(&mut network), queued(&network)), ((Vec::from_iter(0..9), vec![]), 0));
@@ -85,7 +85,7 @@ fn a_disk_holds_more_than_the_memory_through_power_cuts_at_both_ends() {
         say(&mut network, 300);
         (0..2).for_each(|at| restart(&mut network, at, false));
     }
-    assert_eq!(network.machines[0].node.rooms.reach(&room()).queued, 600);
+    assert_eq!(network.machines[0].node.rooms.log().reach(&room()).queued, 600);
     network.machines[1].paces[0] = 1;
     assert_eq!(reunite(&mut network), (Vec::from_iter(0..602), vec![]));
 }
@@ -114,7 +114,7 @@ fn the_time_between_two_starts_expires_messages_only_if_another_clock_confirms_i
         }
         reunite(&mut network);
         network.run(HISTORY_INTERVAL);
-        assert_eq!(network.machines[0].node.rooms.reach(&room()).messages, kept, "{jumping}");
+        assert_eq!(network.machines[0].node.rooms.log().reach(&room()).messages, kept, "{jumping}");
     }
 }
 

@@ -204,7 +204,7 @@ impl Network {
         let machine = &mut self.machines[at];
         machine.speaker.backlog.clear();
         machine.node.in_rooms(|rooms, cx| rooms.end(cx));
-        smol::future::block_on(machine.node.rooms.save_history());
+        smol::future::block_on(machine.node.rooms.shared.log.save_history(&machine.node.rooms.shared.clocks));
     }
 
     /// `is_silent`: the whole machine is gone, so no peer is told that its connection has ended.
@@ -213,7 +213,7 @@ impl Network {
         machine.state = State::Ended;
         machine.speaker.is_answered(machine.run);
         if machine.disk.is_none()
-            && machine.node.rooms.joined.get(&room()).is_some_and(|state| !state.is_ending)
+            && machine.node.rooms.log().logged(&room()).is_some_and(|state| !state.is_ending)
         {
             machine.crashes.push(machine.run);
         }
@@ -237,7 +237,8 @@ impl Network {
     pub(super) fn start_without_clock(&mut self, at: usize) {
         self.boot(at);
         let (elapsed, machine) = (self.elapsed(), &mut self.machines[at]);
-        machine.node.rooms.clock = PersistentClock::after(None, machine.wall(elapsed), self.now);
+        *machine.node.rooms.clocks_mut().hybrid_mut() =
+            PersistentClock::after(None, machine.wall(elapsed), self.now);
         machine.node.rooms.begin();
         machine.join();
     }
@@ -255,20 +256,33 @@ impl Network {
         let mut former = std::mem::replace(&mut machine.node, node);
         let (wall, rooms) = (machine.wall(elapsed), &mut machine.node.rooms);
         if machine.has_clock_file {
-            rooms.clock = PersistentClock::after(Some(&former.rooms.clock), wall, self.now);
+            *rooms.clocks_mut().hybrid_mut() =
+                PersistentClock::after(Some(former.rooms.clocks().hybrid()), wall, self.now);
             rooms.begin();
         } else {
-            rooms.clock.follow(former.rooms.clock.time().ahead(limits::CLOCK_LEADS[0]));
+            rooms
+                .clocks_mut()
+                .hybrid_mut()
+                .follow(former.rooms.clocks_mut().hybrid_mut().time().ahead(limits::CLOCK_LEADS[0]));
         }
-        rooms.endings = crate::engine::rooms::endings::Endings::decode(
+        *rooms.sending.simulated().0 = crate::engine::rooms::endings::Endings::decode(
             Default::default(),
-            &former.rooms.endings.saved,
-            rooms.steady(),
+            &former.rooms.sending.simulated().0.saved,
+            rooms.clocks().steady(),
         );
-        rooms.endings.on_history_opened(rooms.memory.is_cut(), rooms.steady());
-        former.sockets.iter().for_each(|socket| former.rooms.privacy.keys.on_disconnected(&socket.peer));
-        former.rooms.privacy.keys.on_left(&room());
-        std::mem::swap(&mut rooms.privacy.keys, &mut former.rooms.privacy.keys);
+        rooms
+            .sending
+            .simulated()
+            .0
+            .on_history_opened(rooms.shared.log.is_cut(), rooms.shared.clocks.steady());
+        former.sockets.iter().for_each(|socket| {
+            former.rooms.membership_mut().privacy_mut().keys.on_disconnected(&socket.peer)
+        });
+        former.rooms.membership_mut().privacy_mut().keys.on_left(&room());
+        std::mem::swap(
+            &mut rooms.membership_mut().privacy_mut().keys,
+            &mut former.rooms.membership_mut().privacy_mut().keys,
+        );
         (machine.state, machine.run) = (State::Running, machine.run + 1);
         for link in self.links.iter_mut().filter(|link| link.ends.contains(&at)) {
             link.dial = Some(self.now + link.delay * 3);
@@ -301,7 +315,13 @@ impl Network {
             let [one, other] = self.machines.get_disjoint_mut(link.ends).expect("two machines");
             if link.cuts == 0
                 && [one.state, other.state] == [State::Running; 2]
-                && one.node.rooms.privacy.keys.exchange_with(&mut other.node.rooms.privacy.keys, self.now)
+                && one
+                    .node
+                    .rooms
+                    .membership_mut()
+                    .privacy_mut()
+                    .keys
+                    .exchange_with(&mut other.node.rooms.membership_mut().privacy_mut().keys, self.now)
             {
                 one.node.in_rooms(|_, _| ());
                 other.node.in_rooms(|_, _| ());
@@ -434,7 +454,7 @@ impl Machine {
     pub(super) fn restore(&mut self) {
         self.node.rooms.close();
         self.disk = self.disk.take().map(|_| self.backup.take().unwrap_or_else(TestDir::new));
-        self.node.rooms.endings.saved = crate::engine::rooms::endings::file_after_restore();
+        self.node.rooms.sending.simulated().0.saved = crate::engine::rooms::endings::file_after_restore();
         self.crashes.extend(0..=self.run);
     }
 
@@ -465,14 +485,14 @@ impl Machine {
 }
 
 pub(super) fn held(network: &Network, at: usize) -> Vec<Arc<[u8]>> {
-    network.machines[at].node.rooms.memory.history.stored().map(|(_, data)| data).collect()
+    network.machines[at].node.rooms.log().history().stored().map(|(_, data)| data).collect()
 }
 
 /// A neighbour that compares by time has sent these envelopes.
 pub(super) fn offer(network: &mut Network, at: usize, envelopes: &[Arc<[u8]>]) {
     let now = network.now;
     network.machines[at].node.in_rooms(|rooms, cx| {
-        let mut ended = rooms.memory.exchanges.answer(room(), PeerId::random(), now).expect("a place");
+        let mut ended = rooms.shared.exchanges.answer(room(), PeerId::random(), now).expect("a place");
         (ended.envelopes, ended.result) = (envelopes.iter().map(|data| data.to_vec()).collect(), Ok(()));
         rooms.on_ended(ended, cx);
     });

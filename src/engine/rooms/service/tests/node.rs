@@ -92,9 +92,9 @@ impl Node {
         let mut rooms = Rooms::from_settings(&settings, key, nick, &streams, event_bus.clone(), now);
         rooms.set_clocks(wall, now);
         rooms.begin();
-        rooms.memory.exchanges.stay_in_memory();
+        rooms.shared.exchanges.stay_in_memory();
         #[cfg(feature = "private")]
-        rooms.privacy.keys.stay_in_memory();
+        rooms.membership_mut().privacy_mut().keys.stay_in_memory();
         Node {
             rooms,
             router: Router::new(fastrand::u64(..), now),
@@ -126,7 +126,7 @@ impl Node {
         self.sockets.push(socket);
         self.router.on_connected(peer, id, is_outbound, self.now);
         self.router.on_program(&peer, id, program);
-        self.in_rooms(|rooms, _| rooms.on_private_peer(peer));
+        self.in_rooms(|rooms, _| rooms.membership_mut().on_private_peer(peer));
     }
 
     pub(super) fn on_closed(&mut self, id: ConnectionId) {
@@ -144,7 +144,7 @@ impl Node {
 
     /// A peer has opened a stream to compare histories.
     pub(super) fn on_stream(&mut self, connection: ConnectionId, peer: PeerId, stream: Stream) {
-        if self.rooms.memory.exchanges.admit(peer, self.now) {
+        if self.rooms.shared.exchanges.admit(peer, self.now) {
             self.spawn(connection, stream, None, async move |mut stream| {
                 Outcome::Greeted(peer, exchange::read(&mut stream).await, stream)
             });
@@ -184,12 +184,10 @@ impl Node {
         for _ in 0..10_000 {
             self.in_rooms(|rooms, cx| rooms.poll(&[], now, cx));
             let has_reported = self.poll_router();
-            while self.rooms.next_event().is_some() {}
+            while self.rooms.membership_mut().next_event().is_some() {}
             self.begin_exchanges();
             // The disk takes no time.
-            if let Some(store) = self.rooms.memory.store_mut() {
-                smol::future::block_on(store.archive.finish(now));
-            }
+            self.rooms.shared.log.finish_disk(now);
             self.due = None;
             let has_reported = self.run_tasks() || self.due.is_some() || has_reported;
             self.due = self.rooms.next_timeout(now).into_iter().chain(self.router.next_timeout()).min();
@@ -226,7 +224,7 @@ impl Node {
     }
 
     fn begin_exchanges(&mut self) {
-        for (mut ended, offer, link, end) in self.rooms.memory.exchanges.take_begun() {
+        for (mut ended, offer, link, end) in self.rooms.shared.exchanges.take_begun() {
             let Some(socket) = self.sockets.iter_mut().rfind(|socket| socket.peer == ended.peer) else {
                 self.in_rooms(|rooms, cx| rooms.on_ended(ended, cx));
                 continue;
@@ -264,14 +262,16 @@ impl Node {
                 Poll::Ready(Outcome::Greeted(..)) => {}
             }
         }
-        !self.rooms.memory.errands.1.is_empty()
+        self.rooms.recovery.has_errand()
     }
 
     fn respond(&mut self, connection: ConnectionId, peer: PeerId, hello: Hello, stream: Stream) {
-        let Some((room, offer, link)) = self.in_rooms(|rooms, cx| rooms.offer_for(&peer, &hello, cx)) else {
+        let Some((room, offer, link)) =
+            self.in_rooms(|rooms, cx| rooms.recovery.offer_for(&peer, &hello, &rooms.shared, cx))
+        else {
             return;
         };
-        let Some(mut ended) = self.rooms.memory.exchanges.answer(room, peer, self.now) else { return };
+        let Some(mut ended) = self.rooms.shared.exchanges.answer(room, peer, self.now) else { return };
         self.spawn(connection, stream, None, async move |stream| {
             ended.result = exchange::respond(stream, &hello, offer, Some(link), &mut ended).await;
             Outcome::Ended(ended)

@@ -18,7 +18,7 @@ fn a_slow_member_keeps_getting_lines_that_a_history_brought_to_its_neighbour() {
     network.machines[0].speaker.backlog.extend([1; LINES]);
     network.run(STEP);
     let (author, now) = (network.machines[0].id, network.now);
-    network.machines[1].node.in_rooms(|rooms, _| rooms.memory.exchanges.request(&room(), author, now));
+    network.machines[1].node.in_rooms(|rooms, _| rooms.shared.exchanges.request(&room(), author, now));
     let mut counts = vec![0];
     while counts.last() < Some(&LINES) {
         network.run(STEP);

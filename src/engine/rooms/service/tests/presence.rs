@@ -20,7 +20,7 @@ fn row(is_private: bool) -> Network {
 }
 
 fn members(network: &Network, at: usize) -> Vec<usize> {
-    let members = network.machines[at].node.rooms.members(&room()).expect("it is there");
+    let members = network.machines[at].node.rooms.membership().members(&room()).expect("it is there");
     (0..4).filter(|other| members.member(&network.machines[*other].id).is_some()).collect()
 }
 
@@ -67,7 +67,13 @@ fn a_member_that_asks_for_a_live_one_again_and_again_removes_nobody() {
     let (readers, victim) = ([0, 1, 2].map(|at| reader(&network, at)), network.machines[3].id);
     for _ in 0..30 {
         let asker = &mut network.machines[1].node;
-        assert!(asker.in_rooms(|rooms, cx| rooms.publish_mark(&room(), marks::MISSING, &[victim], cx)));
+        assert!(asker.in_rooms(|rooms, cx| rooms.sending.publish_mark(
+            &room(),
+            marks::MISSING,
+            &[victim],
+            &mut rooms.shared,
+            cx
+        )));
         network.run(SECOND);
     }
     network.run(2 * limits::MISSING_WAIT);
@@ -85,7 +91,7 @@ fn a_short_outage_removes_no_distant_member() {
     let neighbour = network.machines[2].id;
     let is_other = |event: &Event| matches!(event, Event::MemberLeft { peer, .. } if *peer != neighbour);
     assert_eq!(count(&last, is_other), 0);
-    assert!(network.machines[3].node.rooms.nick_of(&distant).is_some());
+    assert!(network.machines[3].node.rooms.membership().nick_of(&distant).is_some());
 }
 
 #[test]
@@ -102,7 +108,9 @@ fn typing_marks_have_a_rate_and_leave_no_trace() {
     // A member that does not hold back.
     network.run(2 * SECOND);
     for _ in 0..10 {
-        network.machines[0].node.in_rooms(|rooms, cx| rooms.publish_mark(&room(), marks::TYPING, &[], cx));
+        network.machines[0].node.in_rooms(|rooms, cx| {
+            rooms.sending.publish_mark(&room(), marks::TYPING, &[], &mut rooms.shared, cx)
+        });
     }
     network.run(SECOND);
     assert_eq!(count(&last, is_typing), 1);

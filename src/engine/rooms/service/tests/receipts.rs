@@ -50,10 +50,10 @@ fn confirmed(network: &mut Network, peer: PeerId) -> Vec<usize> {
     let need = Need::Runs(numbers::encode_request(Default::default(), i64::MIN, 0));
     network.machines[1]
         .node
-        .in_rooms(|rooms, _| rooms.run_errand(Errand { room: room(), peer, need, answer }));
+        .in_rooms(|rooms, _| rooms.on_errand(Errand { room: room(), peer, need, answer }));
     network.run(SECOND);
     let (member, author) = (network.machines[1].id, &mut network.machines[0].node.rooms);
-    author.note_listed(&room(), &member, &supply.try_recv().expect("runs").bytes);
+    author.sending.note_listed(&room(), &member, &supply.try_recv().expect("runs").bytes, &author.shared);
     let Answer::Outbox(waiting) = author.list_outbox() else { panic!("no outbox") };
     (0..LINES)
         .filter(|index| waiting.iter().all(|line| line.content.text().0 != format!("0 {index}")))

@@ -143,7 +143,7 @@ fn assert_forgotten(network: &mut Network, at: usize) {
     network.run(2 * SECOND);
     let machine = &network.machines[at];
     for data in held(network, at) {
-        let envelope = recall(&machine.node.rooms.privacy.keys, &room(), &data).expect("readable");
+        let envelope = recall(machine.node.rooms.membership().private(), &room(), &data).expect("readable");
         assert!(!format!("{envelope:?}").contains("secret"), "{envelope:?}");
     }
     for file in machine.disk.iter().flat_map(|dir| std::fs::read_dir(&dir.0).expect("a directory")) {
@@ -183,7 +183,7 @@ fn a_latecomer_is_not_shown_what_a_keeper_still_has_and_does_not_fetch_it_twice(
         offer(&mut network, at, &all);
         assert_reads_story(&mut network, &events);
         assert_forgotten(&mut network, at);
-        let known = network.machines[at].node.rooms.memory.history.entries(&room(), Timestamp::default());
+        let known = network.machines[at].node.rooms.log().history().entries(&room(), Timestamp::default());
         assert!(all.iter().all(|data| known.clone().any(|entry| entry.id == message_id(data))));
     }
 }
@@ -252,10 +252,12 @@ fn the_search_for_forgotten_edits_outlasts_a_crash() {
     network.machines[0].node.rooms.stray_edits.stall();
     offer(&mut network, 0, &edited);
     say(&mut network, "it commits");
-    let deletions = |network: &Network| network.machines[0].node.rooms.publisher.corrections;
-    assert_eq!(deletions(&network), 1);
     restart(&mut network, 0);
-    assert_eq!(deletions(&network), 1, "the new run deletes the line once more");
+    assert_eq!(
+        network.machines[0].node.rooms.lines_sent(&room()),
+        1,
+        "the new run deletes the line once more"
+    );
 }
 
 #[test]
@@ -315,7 +317,7 @@ fn an_upgrade_applies_the_corrections_that_0_3_has_only_shown() {
     for data in all.iter().filter(|data| envelope::read(data).expect("valid").header().revision() == 0) {
         files.add(&room(), data, network.now);
     }
-    smol::block_on(files.end(&network.machines[1].node.rooms.memory.history));
+    smol::block_on(files.end(network.machines[1].node.rooms.log().history()));
     drop(files);
     let _in_use = network.machines[1].disk.replace(dir);
     restart(&mut network, 1);

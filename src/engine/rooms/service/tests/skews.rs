@@ -27,20 +27,22 @@ fn row(hours: [u32; 4], is_private: bool) -> Network {
 }
 
 fn members(network: &Network, at: usize) -> usize {
-    network.machines[at].node.rooms.members(&room()).expect("it is there").len()
+    network.machines[at].node.rooms.membership().members(&room()).expect("it is there").len()
 }
 
 /// Whether all others take an announcement of a member for new.
 fn is_live(network: &mut Network, at: usize) -> bool {
     let here = Body::Here(Vec::new(), Vec::new());
-    let (sealed, _) =
-        network.machines[at].node.in_rooms(|rooms, cx| rooms.publish(&room(), &here, cx)).expect("sent");
+    let (sealed, _) = network.machines[at]
+        .node
+        .in_rooms(|rooms, cx| rooms.sending.publish(&room(), &here, &mut rooms.shared, cx))
+        .expect("sent");
     network.run(2 * SECOND);
     let author = network.machines[at].id;
     network
         .machines
         .iter()
-        .all(|other| other.id == author || other.node.rooms.replay.has(&author, sealed.time))
+        .all(|other| other.id == author || other.node.rooms.intake.has_seen(&author, sealed.time))
 }
 
 #[test]
@@ -51,8 +53,8 @@ fn members_with_wrong_clocks_are_listed_until_they_die_and_the_questions_end() {
             assert_eq!([0, 1, 2, 3].map(|at| members(&network, at)), [3; 4], "{hours:?} {is_private}");
             assert!((0..4).all(|at| is_live(&mut network, at)), "{hours:?}");
             for rooms in network.machines.iter().map(|machine| &machine.node.rooms) {
-                assert!(rooms.publisher.echoes.encode(&room(), network.now).is_empty());
-                assert!(!rooms.is_announcement_due(network.now + 60 * SECOND));
+                assert!(rooms.membership().echoes().encode(&room(), network.now).is_empty());
+                assert!(!rooms.membership().is_announcement_due(network.now + 60 * SECOND));
             }
             network.kill(3, false);
             network.run(30 * SECOND);

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use super::network::{Network, State, room};
+use super::{
+    clients,
+    network::{Network, State, room},
+};
 use crate::{
     base::model::{Content, Data, Message},
-    engine::{
-        api::{Earlier, Event, EventReader, Item, Paging, Start, limits},
-        rooms::history::inquiry::Step,
-    },
+    engine::api::{Earlier, Event, EventReader, Item, Paging, Start, limits},
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -24,18 +24,14 @@ impl Network {
         for link in self.links.iter().filter(|link| link.cuts == 0) {
             for ends in [link.ends, [link.ends[1], link.ends[0]]] {
                 let Ok([writer, other]) = self.machines.get_disjoint_mut(ends) else { continue };
-                let peer = other.node.rooms.local;
-                let inquiry =
-                    writer.node.rooms.joined.values().find_map(|state| state.writer.inquiry.as_ref());
-                if let Some(subject) =
-                    inquiry.filter(|one| one.awaited.contains(&peer)).map(|one| one.subject)
-                    && writer.state == State::Running
-                    && other.state == State::Running
+                let version = |subject| other.node.rooms.log().history().version(&room(), subject);
+                if [writer.state, other.state] == [State::Running; 2]
+                    && writer.node.rooms.sending.simulated().1.answer_for(other.id, &version)
                 {
-                    let version = other.node.rooms.memory.history.version(&room(), subject);
-                    *writer.node.rooms.inquiries.step.get_mut() =
-                        Some(Step::Answered(peer, subject, Ok(version)));
-                    writer.node.in_rooms(|rooms, cx| rooms.on_inquiry(cx));
+                    writer.node.in_rooms(|rooms, cx| {
+                        rooms.sending.on_inquiry(&mut rooms.shared, cx);
+                        rooms.route(cx);
+                    });
                 }
             }
         }
@@ -64,7 +60,8 @@ fn text(message: &Message) -> String {
 fn values(network: &Network) -> Vec<String> {
     let last = Earlier::Last("#".parse().expect("a pattern"));
     let wanted = || (&last, Paging { has_attachments: false, is_exact: true });
-    let values = network.machines.iter().flat_map(|one| one.node.rooms.latest(&room(), None, 9, wanted()));
+    let values =
+        network.machines.iter().flat_map(|one| clients::latest(&one.node.rooms, &room(), None, 9, wanted()));
     values.map(|message| text(&message)).collect()
 }
 

@@ -27,7 +27,8 @@ fn lines_of_forgotten_runs_do_not_come_twice_and_an_absent_authors_older_lines_s
         for _ in 0..runs {
             let author = &mut network.machines[0];
             // The next line begins a run.
-            author.node.rooms.joined.get_mut(&room()).expect("a member").sealed = Timestamp::END;
+            author.node.rooms.sending.simulated().2.get_mut(&room()).expect("a member").sealed =
+                Timestamp::END;
             author.speaker.backlog.push_back(1);
             network.run(SECOND / 2);
         }

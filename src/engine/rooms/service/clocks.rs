@@ -1,0 +1,161 @@
+//! The clocks of the rooms, and the ages of messages. Ages go by a steady clock, and by the wall clock only where another
+//! node's clock confirms it.
+
+use std::time::{Duration, Instant, SystemTime};
+
+use crate::{
+    base::{
+        files,
+        model::{
+            MessageId, Timestamp,
+            dating::{Dating, Steady, millis},
+            limits::CLOCKS_AGREE,
+            post::{Origin, Post},
+        },
+    },
+    engine::{
+        limits::HISTORY_YOUNG,
+        rooms::{
+            clock::PersistentClock,
+            envelope::{Envelope, Header},
+            limits,
+        },
+    },
+};
+
+/// The time of the event that is being handled. No other part of the rooms reads a clock.
+pub(crate) struct Clocks {
+    now: Instant,
+    /// Gives the timestamps of messages.
+    hybrid: PersistentClock,
+    steady: SteadyClock,
+}
+
+/// Counts how long a node has run, with the time for which its machine has slept.
+struct SteadyClock {
+    started: Instant,
+    /// What it showed then.
+    first: Steady,
+    /// For how long the machine had been up then.
+    uptime: Option<Steady>,
+    slept: Steady,
+}
+
+impl Clocks {
+    /// `steady`: what the steady clock shows `now`.
+    pub(super) fn new(hybrid: PersistentClock, steady: Steady, now: Instant) -> Self {
+        Clocks { now, hybrid, steady: SteadyClock::new(steady, now) }
+    }
+
+    pub(super) fn set(&mut self, wall: SystemTime, now: Instant) {
+        self.now = now;
+        self.hybrid.set_clocks(wall, now);
+    }
+
+    pub(super) fn on_wake(&mut self, now: Instant) {
+        self.steady.on_wake(now);
+    }
+
+    pub(super) fn now(&self) -> Instant {
+        self.now
+    }
+
+    pub(crate) fn steady(&self) -> Steady {
+        self.steady.at(self.now)
+    }
+
+    /// The time of day, as far as this node knows it.
+    pub(super) fn time(&self) -> Timestamp {
+        self.hybrid.time()
+    }
+
+    pub(super) fn hybrid(&self) -> &PersistentClock {
+        &self.hybrid
+    }
+
+    pub(super) fn hybrid_mut(&mut self) -> &mut PersistentClock {
+        &mut self.hybrid
+    }
+
+    /// A timestamp that is later than all that this node has used.
+    pub(crate) fn tick(&mut self) -> Timestamp {
+        self.hybrid.tick()
+    }
+
+    /// The header of a direct message with the timestamp `time`.
+    pub(crate) fn header_at(&self, time: Timestamp) -> Header {
+        self.hybrid.header(time)
+    }
+
+    /// The post of an envelope that gossip has just brought, or that this node has just made.
+    pub(super) fn live_post(
+        &self,
+        envelope: Envelope,
+        header: &Header,
+        id: MessageId,
+        origin: Origin,
+    ) -> Post {
+        let (at, post) = (self.steady(), Post::new(envelope, header, id, origin));
+        let is_dated =
+            self.agrees(post.time.shown_ms(post.lead), at) && (!post.is_own() || self.hybrid.is_confirmed());
+        Post { said: Dating { at, is_exact: true, is_dated }, ..post }
+    }
+
+    /// Of a message of which only its own time tells the age.
+    pub(super) fn date_by_time(&self, shown_ms: u64) -> Dating {
+        Dating { at: self.steady_at(shown_ms).min(self.steady()), is_exact: false, is_dated: true }
+    }
+
+    /// Of a message whose age a neighbour has told. That may have been under way for some milliseconds.
+    pub(super) fn date_told(&self, mut said: Dating, shown_ms: u64, under_way: Steady) -> Dating {
+        let at = self.steady_at(shown_ms);
+        said.is_dated |= said.is_exact && self.agrees(shown_ms, said.at);
+        if at >= said.at - under_way || said.is_dated && !said.is_exact && self.hybrid.is_confirmed() {
+            said.at = said.at.min(at);
+        }
+        said
+    }
+
+    /// Whether a message that goes by its time is so far ahead that neighbours would bring it back for ever.
+    pub(super) fn is_future(&self, time: Timestamp) -> bool {
+        time > self.hybrid.now().ahead(limits::CLOCK_AHEAD)
+    }
+
+    /// Whether a stamp looks like one of a moment ago. That decides only how patiently a body is sought.
+    pub(crate) fn seems_young(&self, time: Timestamp) -> bool {
+        time.is_near(self.hybrid.time(), HISTORY_YOUNG)
+    }
+
+    /// The steady time at which this node's clock showed so many milliseconds since 1970, unless it was set since.
+    fn steady_at(&self, ms: u64) -> Steady {
+        self.steady() - (self.hybrid.time().ms().cast_signed() - ms.cast_signed())
+    }
+
+    fn agrees(&self, shown_ms: u64, at: Steady) -> bool {
+        Timestamp::from_ms(shown_ms).is_plausible()
+            && (self.steady_at(shown_ms) - at).abs() < millis(CLOCKS_AGREE)
+    }
+}
+
+impl SteadyClock {
+    fn new(first: Steady, started: Instant) -> Self {
+        SteadyClock { started, first, uptime: uptime(), slept: 0 }
+    }
+
+    fn at(&self, now: Instant) -> Steady {
+        self.first + self.slept + millis(now.saturating_duration_since(self.started))
+    }
+
+    /// The machine may have slept, during which an [`Instant`] stands still.
+    fn on_wake(&mut self, now: Instant) {
+        if let Some((before, after)) = self.uptime.zip(uptime()) {
+            // Both are whole seconds.
+            self.slept += (after - before - 1000 - (self.at(now) - self.first)).max(0);
+        }
+    }
+}
+
+fn uptime() -> Option<Steady> {
+    let seconds: u64 = files::system_text("/proc/uptime").split_once('.')?.0.parse().ok()?;
+    Some(millis(Duration::from_secs(seconds)))
+}

@@ -1,0 +1,274 @@
+//! The way in for the rest of the node: each command goes to the part that it concerns.
+
+use async_channel::Sender;
+use libp2p::PeerId;
+
+use super::{
+    Context, Rooms,
+    clocks::Clocks,
+    large::{Claim, Reference, Referrer},
+    listing,
+    membership::{Membership, RosterEditor},
+    readers,
+    room_log::RoomLog,
+    search,
+};
+use crate::{
+    base::{
+        features,
+        memory::Usage,
+        model::{Content, Nick, Reach, Room, invitation::secret::RoomId},
+    },
+    engine::{
+        api::{
+            Answer, Earlier, Line, Paging, Refusal, SendMode, Start, reply, revising::LineWish,
+            roster::Roster, search::Search, walk::Walk,
+        },
+        rooms::Settings,
+    },
+};
+
+impl Rooms {
+    pub(crate) fn membership(&self) -> &Membership {
+        &self.shared.membership
+    }
+
+    pub(crate) fn membership_mut(&mut self) -> &mut Membership {
+        &mut self.shared.membership
+    }
+
+    pub(crate) fn edit_rosters(&mut self) -> RosterEditor<'_> {
+        self.shared.membership.edit_rosters(&mut self.shared.clocks)
+    }
+
+    pub(crate) fn log(&self) -> &RoomLog {
+        &self.shared.log
+    }
+
+    pub(crate) fn clocks(&self) -> &Clocks {
+        &self.shared.clocks
+    }
+
+    pub(crate) fn clocks_mut(&mut self) -> &mut Clocks {
+        &mut self.shared.clocks
+    }
+
+    pub fn set_nick(&mut self, nick: Nick) {
+        self.shared.membership.set_nick(nick, &self.shared.clocks);
+    }
+
+    /// For a room that has shut this node out, it is the last one that the node could read.
+    pub(crate) fn roster(&self, room: &Room) -> Result<Roster, Refusal> {
+        self.shared.membership.roster(room, &self.shared.clocks)
+    }
+
+    /// Those of the private rooms that this node is in and can read.
+    pub(crate) fn rosters(&self) -> Vec<Roster> {
+        self.shared.membership.rosters(&self.shared.clocks)
+    }
+
+    /// Reports the standing faults of the joined rooms, and of the clock.
+    pub(crate) fn review_faults(&self) {
+        self.shared.membership.review_faults(&self.shared.clocks);
+    }
+
+    /// A pairing has just given a peer an invitation to a room of this node.
+    pub(crate) fn on_guest_paired(&mut self, room: &Room, guest: PeerId) {
+        self.shared.membership.on_guest_paired(room, guest, &self.shared.clocks);
+    }
+
+    /// A pairing has just given `guest` an invitation.
+    pub(crate) fn on_paired(&mut self, room: RoomId, guest: PeerId) {
+        self.shared.membership.on_paired(room, guest, &self.shared.clocks);
+    }
+
+    /// The operator may have changed whose messages this node accepts. What it remembers of others, it forgets.
+    pub(crate) fn configure_authors(&mut self, settings: &Settings<'_>) {
+        if features::MODERATION.is_built {
+            self.shared.membership.configure_authors(settings, &self.shared.clocks);
+            self.shared.log.deny(settings.deny, self.shared.membership.privacy(), self.shared.clocks.now());
+        }
+    }
+
+    /// Publishes what a user says, and answers when it is on its way, which may be later. `client` sends it.
+    pub(crate) fn send_message(
+        &mut self,
+        room: Option<Room>,
+        content: Content,
+        (client, answer): (u32, Sender<Result<Answer, Refusal>>),
+        cx: &mut Context<'_>,
+    ) {
+        self.send_lines(room, vec![(content, Some(answer))], SendMode::default(), (client, None), cx);
+    }
+
+    /// The same for messages that are ready together. With one `answer` for all, none is sent after one that is refused.
+    pub(crate) fn send_lines(
+        &mut self,
+        room: Option<Room>,
+        lines: Vec<Line>,
+        mode: SendMode,
+        client: (u32, Option<Sender<Result<Answer, Refusal>>>),
+        cx: &mut Context<'_>,
+    ) {
+        self.sending.send_lines(room, lines, mode, client, &mut self.shared, cx);
+        self.route(cx);
+    }
+
+    /// Looks up the line of a wish, or fulfils a wish whose line was found.
+    pub(crate) fn revise(
+        &mut self,
+        wish: LineWish,
+        mode: SendMode,
+        client: (u32, Sender<Result<Answer, Refusal>>),
+        cx: &mut Context<'_>,
+    ) {
+        self.sending.revise(wish, mode, client, &mut self.shared, cx);
+        self.route(cx);
+    }
+
+    /// Tells a room that the user is typing, unless this node has just done that.
+    pub(crate) fn send_typing(&mut self, room: Room, cx: &mut Context<'_>) -> Result<Answer, Refusal> {
+        self.sending.send_typing(room, &mut self.shared, cx)
+    }
+
+    /// Answers when the neighbours in a room have the latest `lines` of this node, or are known not to.
+    pub(crate) fn confirm(
+        &mut self,
+        room: Option<Room>,
+        lines: u32,
+        answer: Sender<Result<Answer, Refusal>>,
+    ) {
+        self.confirmations.confirm(room, lines, answer, &self.sending, &self.shared);
+    }
+
+    /// All lines that wait, room by room.
+    pub(crate) fn list_outbox(&self) -> Answer {
+        self.sending.list_outbox()
+    }
+
+    /// Takes back a line that has not left: the one with this ID, or else the latest of a room.
+    pub(crate) fn unsend(
+        &mut self,
+        room: Option<Room>,
+        id: Option<u64>,
+        answer: Sender<Result<Answer, Refusal>>,
+    ) {
+        self.sending.unsend(room, id, answer, &self.shared);
+    }
+
+    /// Fails with the reason if a message that no receiver takes would be lost at once.
+    pub(crate) fn check_queue(&self, room: &Room) -> Result<(), &'static str> {
+        self.shared.check_queue(room)
+    }
+
+    /// Whether a message waits for a slow peer or a slow disk.
+    pub fn is_blocked(&self) -> bool {
+        self.sending.is_blocked(&self.shared)
+    }
+
+    /// Whether a message was sent a moment ago, and may still be on its way.
+    pub fn has_just_sent(&self) -> bool {
+        self.sending.has_just_sent(&self.shared)
+    }
+
+    /// Announcements carry this card from now on.
+    pub fn set_card(&mut self, card: Vec<u8>) {
+        self.sending.set_card(card);
+    }
+
+    /// The number of this node's next line in a room.
+    pub(crate) fn lines_sent(&self, room: &Room) -> u32 {
+        self.sending.place(room).number
+    }
+
+    /// A client follows a room from now on.
+    pub(crate) fn follow(
+        &mut self,
+        room: Option<Room>,
+        start: Start,
+        has_last: bool,
+        client: u32,
+    ) -> Result<Answer, Refusal> {
+        let own_run = |room: &Room| self.sending.place(room).run;
+        self.readers.follow(room, start, has_last, client, &own_run, &mut self.shared)
+    }
+
+    /// The next retained values and deletions of a walk, or without one the subjects of all.
+    pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>) -> Result<Answer, Refusal> {
+        readers::list_retained(room, walk, &mut self.shared)
+    }
+
+    /// Answers with the latest messages of a room from before a time, the oldest first.
+    pub(crate) fn list_history(
+        &mut self,
+        room: Option<Room>,
+        before: Option<u64>,
+        limit: usize,
+        wanted: (&Earlier, Paging),
+        answer: Sender<Result<Answer, Refusal>>,
+    ) {
+        match self.membership().named(room.clone()) {
+            Ok(room) if self.log().has_disk() && !matches!(wanted.0, Earlier::Last(_)) => {
+                listing::list_stored(&room, before, limit, wanted, answer, &mut self.shared);
+            }
+            _ => reply(&answer, self.list_in_memory(room, before, limit, wanted)),
+        }
+    }
+
+    /// The same without waiting for a disk.
+    pub(crate) fn list_in_memory(
+        &mut self,
+        room: Option<Room>,
+        before: Option<u64>,
+        limit: usize,
+        wanted: (&Earlier, Paging),
+    ) -> Result<Answer, Refusal> {
+        let room = self.membership().named(room)?;
+        self.shared.want_history(&room);
+        let messages = listing::latest(&room, before, limit, wanted, &self.shared);
+        Ok(Answer::History(room, messages))
+    }
+
+    /// Scans the next page of the history, and answers with the search.
+    pub(crate) fn scan(&mut self, search: Box<Search>, answer: Sender<Result<Answer, Refusal>>) {
+        search::scan(search, answer, &mut self.shared);
+        self.route_answers();
+    }
+
+    /// The bytes of the retained values of some subjects.
+    pub(crate) fn payloads(&self, room: &Room, subjects: &[u64]) -> Answer {
+        listing::payloads(room, subjects, &self.shared)
+    }
+
+    /// Visits the authors of the latest messages, with the nicknames that they had then.
+    pub(crate) fn visit_authors(&self, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
+        listing::visit_authors(visit, &self.shared);
+    }
+
+    pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
+        self.membership().order().iter().map(|room| (room.clone(), self.log().reach(room))).collect()
+    }
+
+    pub(crate) fn on_memory(&mut self, usage: &Usage) {
+        self.shared.log.on_memory(usage);
+    }
+
+    /// Whether a message is older than the room keeps them. Its ID is zero if only its body is known.
+    pub(crate) fn has_expired(&self, room: &Room, claim: &Claim) -> bool {
+        self.shared.log.has_expired(room, claim, &self.shared.clocks)
+    }
+
+    /// Notes the large values among the retained ones that were read from disk, for [`Self::take_references`].
+    pub(crate) fn note_retained(&mut self, room: &Room) {
+        self.references.note_retained(room, &self.shared);
+    }
+
+    pub(crate) fn take_references(&mut self) -> Vec<Reference> {
+        self.references.take_references()
+    }
+
+    /// The lines that were edited or deleted since the last call.
+    pub(crate) fn take_replaced(&mut self) -> Vec<(Room, Referrer)> {
+        self.references.take_replaced()
+    }
+}

@@ -1,0 +1,205 @@
+//! Clients that wait until the neighbours have their lines. A neighbour that stood still and was left behind is sent what it
+//! lacks when it goes on, and the client learns whether that has happened.
+
+mod handover;
+
+use std::time::Instant;
+
+use async_channel::Sender;
+use libp2p::PeerId;
+
+use self::handover::Handover;
+use super::{Context, sending::Sending, shared::Shared};
+use crate::{
+    base::model::{Room, Timestamp, spans::Span},
+    engine::{
+        api::{Answer, Refusal, reply},
+        limits::{DELIVERY, DELIVERY_LOOK, HISTORY_YOUNG},
+        rooms::{
+            history::{exchange::Ended, limits::HISTORY_DELAY, sweep::Sweep},
+            limits,
+        },
+    },
+};
+
+#[derive(Default)]
+pub(super) struct Confirmations {
+    /// Confirmations that wait for a first receiver, before they join the others.
+    handovers: Vec<Handover>,
+    confirmations: Vec<Confirmation>,
+    /// At most [`limits::LAGGING`] for each joined room.
+    lagging: Vec<Lagging>,
+}
+
+/// A client that waits until the neighbours have its lines.
+struct Confirmation {
+    room: Room,
+    /// The number of the first of them.
+    first: u32,
+    answer: Sender<Result<Answer, Refusal>>,
+    give_up: Instant,
+}
+
+/// A neighbour for which messages of a room were dropped.
+struct Lagging {
+    room: Room,
+    peer: PeerId,
+    /// What was dropped was said after this.
+    from: Timestamp,
+    state: State,
+    /// When it last made progress.
+    active: Instant,
+    /// How many lines of this node it is known to have passed.
+    passed: u32,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Stalled,
+    /// It may lack lines of this node before this number.
+    Behind(u32),
+    /// It has passed them all. The latest gap that it has told its readers ends at this number, or it is 0.
+    Passed {
+        gap_end: u32,
+    },
+}
+
+impl Confirmations {
+    /// Answers when the neighbours in a room have the latest `lines` of this node, or are known not to.
+    pub(super) fn confirm(
+        &mut self,
+        room: Option<Room>,
+        lines: u32,
+        answer: Sender<Result<Answer, Refusal>>,
+        sending: &Sending,
+        shared: &Shared,
+    ) {
+        match shared.membership.named(room) {
+            Ok(room) => {
+                let place = sending.place(&room);
+                let (first, give_up) = (place.number.saturating_sub(lines), shared.clocks.now() + DELIVERY);
+                let confirmation = Confirmation { room, first, answer, give_up };
+                if shared.membership.joined().sends_only(&confirmation.room) && !shared.membership.is_plain()
+                {
+                    let span = Span { first: place.before(lines), lines: place.number - first };
+                    self.handovers.push(Handover::new(confirmation, span, shared.clocks.now()));
+                } else {
+                    self.confirmations.push(confirmation);
+                }
+            }
+            // Nothing may wait for the answer any more.
+            Err(refusal) => reply(&answer, Err(refusal)),
+        }
+    }
+
+    /// gossipsub has dropped the queue of a peer.
+    pub(super) fn on_stalled(&mut self, peer: PeerId, shared: &Shared) {
+        for (room, state) in shared.membership.joined().iter() {
+            if !state.members.is_neighbour(&peer) || state.senders.contains(&peer) {
+                continue;
+            }
+            let open =
+                self.take_lagging(room, &peer).filter(|before| !matches!(before.state, State::Passed { .. }));
+            let from = open.map_or(shared.clocks.time().back(HISTORY_YOUNG), |before| before.from);
+            let mut of_room = (0..self.lagging.len()).filter(|at| self.lagging[*at].room == *room);
+            if let Some(oldest) = of_room.nth_back(limits::LAGGING - 1) {
+                self.lagging.remove(oldest);
+            }
+            let (room, active) = (room.clone(), shared.clocks.now());
+            self.lagging.push(Lagging { room, peer, from, state: State::Stalled, active, passed: 0 });
+        }
+    }
+
+    fn take_lagging(&mut self, room: &Room, peer: &PeerId) -> Option<Lagging> {
+        self.lagging.extract_if(.., |other| other.room == *room && other.peer == *peer).next()
+    }
+
+    /// A neighbour has said how far it has come, or is of 0.2 and has been sent all.
+    pub(super) fn on_progress(&mut self, ended: &Ended, sending: &Sending, shared: &Shared) {
+        let is_meant = |other: &&mut Lagging| other.room == ended.room && other.peer == ended.peer;
+        let Some(lagging) = self.lagging.iter_mut().find(is_meant) else { return };
+        let progress = ended.window.progress;
+        let State::Behind(until) = lagging.state else { return };
+        let passed =
+            if progress.next.shares_run(sending.place(&ended.room)) { progress.next.number } else { 0 };
+        if passed > lagging.passed || ended.has_pushed {
+            (lagging.passed, lagging.active) = (passed, shared.clocks.now());
+        }
+        let is_done = if ended.window.terms.is_some() { passed >= until } else { !ended.has_pushed };
+        if is_done && ended.result.is_ok() && ended.sweep.is_some() {
+            lagging.state = State::Passed { gap_end: progress.gap_end };
+        }
+    }
+
+    pub(super) fn on_left(&mut self, room: &Room) {
+        self.lagging.retain(|lagging| lagging.room != *room);
+    }
+
+    pub(super) fn poll(&mut self, sending: &Sending, shared: &mut Shared, cx: &mut Context<'_>) {
+        self.poll_acknowledgements(shared, cx);
+        let now = shared.clocks.now();
+        for lagging in &mut self.lagging {
+            let (room, sweep, peer) = (&lagging.room, Sweep::since(lagging.from), lagging.peer);
+            if lagging.state == State::Stalled && !cx.mesh.is_peer_stalled(&peer) {
+                (lagging.state, lagging.active) = (State::Behind(sending.place(room).number), now);
+                // The announcement shows it that the last lines are missing, if no more follow.
+                if let Some(announcer) = shared.membership.announcer(room) {
+                    announcer.answer(now, limits::ORDER_TICK);
+                }
+                shared.exchanges.sweep(room, peer, now, sweep);
+            } else if matches!(lagging.state, State::Behind(_))
+                && self.confirmations.iter().any(|confirmation| confirmation.room == *room)
+                && shared.membership.members(room).is_some_and(|members| members.is_neighbour(&peer))
+            {
+                shared.exchanges.sweep(room, peer, now + HISTORY_DELAY, sweep);
+            }
+        }
+        for confirmation in std::mem::take(&mut self.confirmations) {
+            match self.verdict(&confirmation, cx.mesh.has_own_unsent(), shared) {
+                Some(verdict) => reply(&confirmation.answer, verdict),
+                None => self.confirmations.push(confirmation),
+            }
+        }
+    }
+
+    /// When [`Self::poll`] has something to do. No event tells that a stream has taken bytes.
+    pub(super) fn next_timeout(&self, shared: &Shared) -> Option<Instant> {
+        (!self.confirmations.is_empty() || !self.handovers.is_empty())
+            .then_some(shared.clocks.now() + DELIVERY_LOOK)
+    }
+
+    /// `None`: it is too early to tell.
+    fn verdict(
+        &self,
+        confirmation: &Confirmation,
+        has_unsent: bool,
+        shared: &Shared,
+    ) -> Option<Result<Answer, Refusal>> {
+        let Confirmation { room, first, give_up, .. } = confirmation;
+        let is_late = shared.clocks.now() >= *give_up;
+        let mut verdict = (is_late || !has_unsent).then_some(Ok(Answer::Done));
+        for lagging in self.lagging.iter().filter(|lagging| lagging.room == *room) {
+            let why = match lagging.state {
+                State::Behind(end) | State::Passed { gap_end: end } if end <= *first => continue,
+                State::Passed { .. } => "the history no longer had them; raise --keep-bytes",
+                _ if is_late || shared.clocks.now() >= lagging.active + limits::CONFIRM_PATIENCE => {
+                    // A member waits longer than this before it gives up the lines that this node has dropped.
+                    match shared.log.reach(room).whole_since_ms > Some(lagging.from.ms()) {
+                        true if lagging.state != State::Stalled => {
+                            "it is far behind, and the history no longer has all recent lines; raise --keep-bytes"
+                        }
+                        _ => {
+                            "it stands still or is far behind, and fetches them later if a member still has them"
+                        }
+                    }
+                }
+                _ => return None,
+            };
+            let (peer, nick) = (lagging.peer, shared.membership.nick_of(&lagging.peer));
+            let name = nick.as_ref().map_or("a member", |nick| nick.as_str());
+            let sentence = format!("some lines have not reached {name} ({peer}): {why}");
+            verdict = verdict.map(|_| Err(Refusal::Undelivered(sentence)));
+        }
+        verdict
+    }
+}

@@ -1,0 +1,205 @@
+//! A node that is in a room only to send takes its lines along when it leaves. So it confirms them to its client only when a
+//! *receiver* has them: a member that stays or reads.
+//!
+//! A receiver acknowledges lines as they arrive (`net/gossip/router/senders.rs`). Older versions, browsers and keepers do not, so
+//! the sender compares histories with them. That also brings any receiver what a lost connection took along.
+
+use std::{io::ErrorKind, time::Instant};
+
+use libp2p::PeerId;
+
+use super::{Confirmation, Confirmations};
+use crate::{
+    base::model::{Room, Timestamp, spans::Span},
+    engine::{
+        api::{Refusal, reply},
+        limits::DELIVERY,
+        rooms::{
+            history::{exchange::Ended, sweep::Sweep},
+            limits,
+            service::{Context, sending::Sending, shared::Shared},
+        },
+    },
+};
+
+/// A client's lines, until receivers have them all.
+pub(super) struct Handover {
+    confirmation: Confirmation,
+    span: Span,
+    /// How many of the lines no receiver is known to have.
+    missing: u32,
+    began: Instant,
+    /// When lines were last acknowledged, or still waited for a slow link.
+    active: Instant,
+    /// When receivers were last asked to compare.
+    asked: Option<Instant>,
+    /// Receivers of an older version that have the lines, but may be publishers themselves.
+    candidates: Vec<Candidate>,
+}
+
+struct Candidate {
+    peer: PeerId,
+    /// It counts if it is still there then.
+    due: Instant,
+    /// It is known to visit the room, so it is a publisher if it speaks.
+    is_visitor: bool,
+}
+
+impl Confirmations {
+    /// Repeats an acknowledgement that may have been lost, and learns what a receiver has that sends none.
+    pub(crate) fn acknowledge_by_exchange(
+        &mut self,
+        ended: &Ended,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) {
+        shared.acknowledge(&ended.room, &ended.peer, cx.mesh);
+        let (Some(state), peer) = (shared.membership.joined().get(&ended.room), ended.peer) else { return };
+        let is_keeper = ended.window.terms.is_some_and(|terms| terms.is_keeper);
+        if ended.sweep.is_none() || cx.mesh.acknowledges(&peer) && !is_keeper {
+            return;
+        }
+        let is_meant = |one: &&mut Handover| one.confirmation.room == ended.room && one.began <= ended.began;
+        for handover in self.handovers.iter_mut().filter(is_meant) {
+            let is_visitor = match ended.result.as_ref().map_err(std::io::Error::kind) {
+                Ok(()) if !has_span(ended, handover.span) => continue,
+                Ok(()) if ended.wants_last || is_keeper => {
+                    state.note_received(handover.span, cx.mesh);
+                    continue;
+                }
+                Ok(()) => true,
+                // It has no history, or is too busy to compare. Its refusal shows that it reads what came behind the lines.
+                Err(ErrorKind::Unsupported | ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)
+                    if state.members.is_neighbour(&peer) && !cx.mesh.has_own_unsent() =>
+                {
+                    false
+                }
+                Err(_) => continue,
+            };
+            handover.add_candidate(peer, is_visitor, shared.clocks.now());
+        }
+    }
+
+    /// A member has said goodbye. `was_reader`: it was a neighbour, and has said nothing.
+    pub(crate) fn on_goodbye(
+        &mut self,
+        room: &Room,
+        peer: &PeerId,
+        was_reader: bool,
+        sending: &Sending,
+        shared: &Shared,
+        cx: &mut Context<'_>,
+    ) {
+        self.take_lagging(room, peer);
+        // A `warren sub --count` of an older version leaves before it can be asked.
+        if was_reader
+            && !cx.mesh.acknowledges(peer)
+            && !cx.mesh.has_own_unsent()
+            && let Some(state) = shared.membership.joined().get(room)
+        {
+            let place = sending.place(room);
+            state.note_received(Span { first: place.before(place.number), lines: place.number }, cx.mesh);
+        }
+    }
+
+    /// Tells the neighbours where this node only sends, and ends the handovers that have succeeded or failed.
+    pub(super) fn poll_acknowledgements(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
+        for (room, state) in shared.membership.joined().iter() {
+            state
+                .topic
+                .into_iter()
+                .for_each(|topic| cx.mesh.set_sends_only(topic, shared.membership.joined().sends_only(room)));
+        }
+        for mut handover in std::mem::take(&mut self.handovers) {
+            let has_hope = pursue(&mut handover, shared, cx);
+            let Handover { confirmation: Confirmation { room, answer, .. }, span, missing, .. } = &handover;
+            if *missing == 0
+                || shared.membership.joined().contains_key(room)
+                    && !shared.membership.joined().is_visited(room)
+            {
+                self.confirmations.push(handover.confirmation);
+            } else if has_hope {
+                self.handovers.push(handover);
+            } else {
+                let why = format!(
+                    "{missing} of {} messages may be lost: no member that stays in '{room}' or reads it has confirmed \
+                     them; send them again",
+                    span.lines
+                );
+                reply(answer, Err(Refusal::Undelivered(why)));
+            }
+        }
+    }
+}
+/// Counts what is missing, and asks the receivers if that is due. Returns whether to wait longer.
+fn pursue(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
+    let (room, now) = (&handover.confirmation.room.clone(), shared.clocks.now());
+    let Some((state, topic)) = shared.membership.joined().get(room).zip(shared.membership.subscription(room))
+    else {
+        return false;
+    };
+    let receivers: Vec<PeerId> = cx.mesh.receivers(topic).copied().collect();
+    handover.candidates.retain(|one| {
+        receivers.contains(&one.peer) && !(one.is_visitor && state.members.has_spoken(&one.peer))
+    });
+    if handover.candidates.iter().any(|candidate| candidate.due <= now) {
+        state.note_received(handover.span, cx.mesh);
+    }
+    let missing = cx.mesh.acknowledged(topic).map_or(handover.missing, |spans| spans.missing(handover.span));
+    if std::mem::replace(&mut handover.missing, missing) > missing || cx.mesh.has_own_unsent() {
+        handover.active = now;
+    } else if handover.asked.is_none_or(|asked| now >= asked + limits::CONFIRM_AGAIN) {
+        handover.asked = Some(now);
+        for peer in &receivers {
+            let is_older = !cx.mesh.acknowledges(peer);
+            if is_older && !shared.log.history().is_on() {
+                // Without a history this node has no question that the peer understands.
+                handover.add_candidate(*peer, false, now);
+            } else if is_older || now >= handover.active + limits::CONFIRM_AGAIN {
+                shared.exchanges.sweep(
+                    room,
+                    *peer,
+                    now,
+                    Sweep::awaited(Timestamp::default(), Timestamp::END),
+                );
+            }
+        }
+    }
+    // An older receiver shows no progress while it reads what a slow link has buffered.
+    let has_older = receivers.iter().any(|peer| !cx.mesh.acknowledges(peer));
+    let patience = if has_older { DELIVERY } else { limits::CONFIRM_PATIENCE };
+    now < (handover.active + patience).min(handover.began + limits::CONFIRM_PATIENCE_MOST)
+}
+
+impl Handover {
+    pub(super) fn new(confirmation: Confirmation, span: Span, now: Instant) -> Self {
+        Handover {
+            confirmation,
+            span,
+            missing: span.lines,
+            began: now,
+            active: now,
+            asked: None,
+            candidates: Vec::new(),
+        }
+    }
+
+    fn add_candidate(&mut self, peer: PeerId, is_visitor: bool, now: Instant) {
+        match self.candidates.iter_mut().find(|candidate| candidate.peer == peer) {
+            Some(known) => known.is_visitor |= is_visitor,
+            None => self.candidates.push(Candidate { peer, due: now + limits::CONFIRM_STAY, is_visitor }),
+        }
+    }
+}
+
+/// Whether the peer of an exchange that has succeeded has these lines: it says so, or it was sent all that it lacked.
+fn has_span(ended: &Ended, span: Span) -> bool {
+    let progress = ended.window.progress;
+    let is_same_run = progress.next.shares_run(span.first);
+    let has_passed = is_same_run && progress.next.number >= span.first.after(span.lines).number;
+    let has_gap = is_same_run && progress.gap_end > span.first.number;
+    let is_level = ended.until == Timestamp::END
+        && !ended.has_pushed
+        && ended.sweep.is_some_and(|sweep| !sweep.has_pushed);
+    !has_gap && (has_passed || is_level)
+}

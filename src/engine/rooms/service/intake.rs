@@ -1,0 +1,348 @@
+//! Decides which received messages are valid and new, and gives those to the log. This file takes them from gossip.
+
+mod fetched;
+
+use std::net::IpAddr;
+
+use libp2p::PeerId;
+
+pub(super) use self::fetched::Received;
+use super::{Context, recovered::accept_replacements, shared::Shared};
+use crate::{
+    base::{
+        logs,
+        metrics::Validation,
+        model::{MessageId, Room, Timestamp, limits::TEXT_BYTES, post::Origin},
+    },
+    engine::{
+        api::Stats,
+        rooms::{
+            envelope::{Body, Envelope, Header, OpenError, Unverified, marks},
+            history::{Entry, Key},
+            limits, plain,
+            private::Source,
+            replay::{Arrival, Freshness, Replay, Seen},
+        },
+    },
+    net::gossip::RawMessage,
+};
+
+#[derive(Default)]
+pub(super) struct Intake {
+    replay: Replay,
+    /// Messages of plain rooms that were shown.
+    plain_seen: Seen,
+    /// The rooms in which a neighbour has brought a message that this node could not take, since the room last changed.
+    unread: Vec<Room>,
+}
+
+/// How a message reached this node.
+#[derive(Clone, Copy)]
+struct Delivery {
+    /// The peer that sent it.
+    from: PeerId,
+    /// The SHA-256 of its data, which gossipsub knows.
+    id: MessageId,
+    source: Source,
+}
+
+impl Intake {
+    /// Validates the next message that gossipsub has received. Returns whether there was one.
+    pub(super) fn take_gossip(&mut self, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
+        let Some(received) = cx.mesh.next_received() else { return false };
+        let Some((room, source)) = shared.membership.joined().source_of(received.topic) else { return true };
+        let (from, raw, id) = (received.from, received.message.raw(), *received.message.id());
+        let result = match shared.membership.is_plain() {
+            true => self.validate_plain(&room, &raw, &id, shared, cx),
+            false if shared.membership.privacy().is_kept(&room) => {
+                validate_kept(&room, raw.data, (id, source), cx.stats, shared)
+            }
+            false => self.validate(&room, raw.data, Delivery { from, id, source }, shared, cx),
+        };
+        match result {
+            Ok(author) => {
+                cx.metrics.validated(&room, Validation::Accepted);
+                cx.mesh.accept(received, author.as_ref(), shared.clocks.now());
+            }
+            Err(validation) => {
+                cx.metrics.validated(&room, validation);
+                // Other results say nothing about the peer: the message may be good for others.
+                if validation == Validation::Invalid {
+                    logs::debug!("{from} forwarded an invalid message");
+                    cx.mesh.reject(&received, shared.clocks.now());
+                } else if validation == Validation::Known && cx.mesh.take_overtaken(&id) {
+                    let read = shared.membership.privacy().read(&room, raw.data, source);
+                    let author = read.ok().map(|(message, _)| message.author());
+                    cx.mesh.accept(received, author.as_ref(), shared.clocks.now());
+                }
+            }
+        }
+        true
+    }
+
+    /// Validates an envelope, and shows it if it is valid and new. Returns its author.
+    fn validate(
+        &mut self,
+        room: &Room,
+        data: &[u8],
+        delivery: Delivery,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) -> Result<Option<PeerId>, Validation> {
+        // A copy that arrives late, when gossipsub has forgotten the first one, is not worth a check of the signature.
+        let is_known = |message: &Unverified| {
+            self.replay.has(&message.author(), message.time())
+                || shared.log.has_had(room, message, &delivery.id)
+        };
+        let mut missing = Vec::new();
+        let opened = match shared.membership.privacy().read(room, data, delivery.source) {
+            Ok((message, _)) if is_known(&message) => {
+                cx.stats.duplicate = cx.stats.duplicate.wrapping_add(1);
+                return Err(Validation::Known);
+            }
+            Ok((message, admission)) => {
+                let header = message.header();
+                missing = message.missing();
+                let verified = message
+                    .verify_signature()
+                    .map_err(|error| shared.membership.privacy().signature_error(room, error));
+                verified.map(|envelope| (envelope, header, admission))
+            }
+            Err(error) => Err(error),
+        };
+        let (envelope, header) = match opened {
+            Ok((envelope, header, admission))
+                if shared.membership.admits(room, &envelope.author, admission.as_ref(), &shared.clocks) =>
+            {
+                (envelope, header)
+            }
+            Ok((envelope, ..)) => {
+                logs::debug!("{} was not invited to '{room}', and is not shown", envelope.author);
+                cx.stats.unknown = cx.stats.unknown.wrapping_add(1);
+                return Err(Validation::Unknown);
+            }
+            Err(error) => return Err(reject(&error, cx.stats)),
+        };
+        if shared.membership.moderation().denies(&envelope.author) {
+            shared.ignore(shared.clocks.live_post(envelope, &header, delivery.id, Origin::Gossip), room, cx);
+            return Err(Validation::Ignored);
+        }
+        let (place, is_live) = (header.place, delivery.from == envelope.author);
+        let from = (cx.ip_of)(&delivery.from);
+        let (counter, validation) =
+            match self.check_time(&envelope, (&header, &delivery.id), from, is_live, shared) {
+                Freshness::Fresh => {
+                    let (author, id) = (envelope.author, delivery.id);
+                    if let Body::Unknown(kind @ (marks::TYPING | marks::MISSING)) = envelope.body {
+                        return shared
+                            .membership
+                            .on_mark(&envelope, &header, kind, &missing, &shared.clocks)
+                            .map(|()| Some(author));
+                    }
+                    // Even above its rate, an author can take back a line.
+                    accept_replacements(room, &header, shared, cx);
+                    if !shared.membership.take_rate(&author, envelope.body.lines(), &shared.clocks) {
+                        shared.ignore(
+                            shared.clocks.live_post(envelope, &header, id, Origin::Gossip),
+                            room,
+                            cx,
+                        );
+                        return Err(Validation::Ignored);
+                    }
+                    accept_live(envelope, &header, (id, data), from, shared, cx);
+                    return Ok(Some(author));
+                }
+                Freshness::Duplicate => (&mut cx.stats.duplicate, Validation::Known),
+                Freshness::Stale => {
+                    // If it is no replay, the neighbour has it under a number that this node lacks.
+                    if place.run != 0 && envelope.body.is_said() {
+                        shared.exchanges.request(
+                            room,
+                            delivery.from,
+                            shared.clocks.now() + limits::HISTORY_PACE,
+                        );
+                    }
+                    (&mut cx.stats.stale, Validation::Stale)
+                }
+            };
+        *counter = counter.wrapping_add(1);
+        Err(validation)
+    }
+
+    /// Whether a message with a valid signature is new. Moves the clock along. `from`: the address of the peer that delivered
+    /// it. `is_live`: that is its author.
+    fn check_time(
+        &mut self,
+        envelope: &Envelope,
+        (header, id): (&Header, &MessageId),
+        from: IpAddr,
+        is_live: bool,
+        shared: &mut Shared,
+    ) -> Freshness {
+        let local = shared.membership.local();
+        if envelope.author == local {
+            return Freshness::Duplicate;
+        }
+        let before = shared.clocks.hybrid().now();
+        if is_live {
+            let (time, was_unsure) = (shared.clocks.time(), shared.clocks.hybrid().is_unsure());
+            shared.clocks.hybrid_mut().on_envelope(envelope.author, from, (envelope.time, header));
+            // Announcements have waited for the time.
+            if was_unsure && !shared.clocks.hybrid().is_unsure() {
+                shared.membership.announce_soon(shared.clocks.now());
+            }
+            if !shared.clocks.time().is_near(time, limits::STALE_AFTER) {
+                shared.compare_all();
+            }
+        }
+        let arrival = Arrival { now: shared.clocks.time(), from, is_live };
+        let Envelope { author, room, time, .. } = envelope;
+        let mut freshness = self.replay.check(*author, *time, arrival);
+        if freshness == Freshness::Stale
+            && shared.membership.echoes().is_answer(author, &header.echoes, shared.clocks.now())
+        {
+            freshness = self.replay.restart(*author, *time, arrival);
+        }
+        // A stale question is answered, too: two members may each doubt the other.
+        if shared.membership.echoes_mut().on_tokens(room, &local, &header.echoes, id, shared.clocks.now())
+            && let Some(announcer) = shared.membership.announcer(room)
+        {
+            announcer.hurry(shared.clocks.now());
+        }
+        match freshness {
+            Freshness::Fresh => {
+                shared.membership.echoes_mut().settle(room, author);
+                shared.clocks.hybrid_mut().follow(envelope.time);
+                // The clock was far behind, and peers took this node's announcement for old: repeat it.
+                if shared.clocks.hybrid().now().back(limits::STALE_AFTER) > before {
+                    shared.membership.announce_soon(shared.clocks.now());
+                }
+            }
+            // A clock may be wrong. An announcement asks the author for a proof, and sets a clock that was never set.
+            Freshness::Stale => {
+                shared.membership.echoes_mut().ask(room, author, shared.clocks.now());
+                shared.membership.answer_newcomer(room, shared.clocks.now());
+            }
+            Freshness::Duplicate => {}
+        }
+        freshness
+    }
+
+    /// Validates a message of a plain room. Returns its author, if it has one.
+    fn validate_plain(
+        &mut self,
+        room: &Room,
+        raw: &RawMessage<'_>,
+        id: &MessageId,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) -> Result<Option<PeerId>, Validation> {
+        let stats = &mut *cx.stats;
+        let is_long = raw.data.len() > TEXT_BYTES;
+        let verified = if is_long { Err(OpenError::Oversized(raw.data.len())) } else { plain::verify(raw) };
+        let (counter, validation) = match verified {
+            Ok((author, _)) if shared.membership.moderation().denies(&author) => {
+                (&mut stats.ignored, Validation::Ignored)
+            }
+            Ok((author, number)) => match std::str::from_utf8(raw.data) {
+                Ok(text) if self.plain_seen.insert(author, number) => {
+                    if !shared.membership.take_rate(&author, 1, &shared.clocks) {
+                        stats.ignored = stats.ignored.wrapping_add(1);
+                        return Err(Validation::Ignored);
+                    }
+                    shared.log.append_plain(
+                        room,
+                        author,
+                        text.to_owned(),
+                        (*id, Origin::Gossip),
+                        &mut shared.clocks,
+                    );
+                    return Ok(Some(author));
+                }
+                Ok(_) => (&mut stats.duplicate, Validation::Known),
+                // The program that forwarded it may not know that messages are text.
+                Err(_) => (&mut stats.malformed, Validation::Unknown),
+            },
+            Err(OpenError::Oversized(_)) => (&mut stats.oversized, Validation::Unknown),
+            Err(OpenError::WeakKey) => (&mut stats.forged, Validation::Unknown),
+            Err(_) => (&mut stats.forged, Validation::Invalid),
+        };
+        *counter = counter.wrapping_add(1);
+        Err(validation)
+    }
+
+    /// Whether gossip has brought the message of an author with a timestamp.
+    pub(super) fn has_seen(&self, author: &PeerId, time: Timestamp) -> bool {
+        self.replay.has(author, time)
+    }
+}
+/// Remembers and posts a new envelope. `from`: the address of the peer that delivered it.
+fn accept_live(
+    envelope: Envelope,
+    header: &Header,
+    (id, data): (MessageId, &[u8]),
+    from: IpAddr,
+    shared: &mut Shared,
+    cx: &mut Context<'_>,
+) {
+    let (room, place) = (&envelope.room.clone(), header.place);
+    // A member that was killed and is back at once has never seemed to leave, but knows nobody's name.
+    let run = shared.log.logged(room).map(|state| state.order.progress(&envelope.author).next.run);
+    if matches!(envelope.body, Body::Here(..)) && run.is_some_and(|run| run != 0 && run != place.run) {
+        shared.membership.answer_newcomer(room, shared.clocks.now());
+    }
+    if !shared.membership.on_envelope(&envelope, header, from, &shared.clocks, cx) {
+        return;
+    }
+
+    let entry = envelope.body.is_said().then(|| Entry::of(&envelope, header, id, data));
+    let post = shared.clocks.live_post(envelope, header, id, Origin::Gossip);
+    shared.log.post_endings(room, &post, &header.endings, &shared.clocks);
+    if let Some(entry) = entry {
+        shared.log.store_post(room, &post, entry, &shared.clocks);
+    }
+    shared.post(room, post, true, cx);
+}
+
+/// Validates a message that this node keeps and cannot read: a member made it, and it is new.
+fn validate_kept(
+    room: &Room,
+    data: &[u8],
+    (id, source): (MessageId, Source),
+    stats: &mut Stats,
+    shared: &mut Shared,
+) -> Result<Option<PeerId>, Validation> {
+    let (time, is_kept) = shared
+        .membership
+        .privacy()
+        .keys
+        .check_kept(room, data, source)
+        .map_err(|error| reject(&error, stats))?;
+    if shared.log.history().has(room, time, &id) {
+        return Err(Validation::Known);
+    }
+    let now = shared.clocks.time();
+    if time < shared.log.history().since(now) || time > now.ahead(limits::CLOCK_AHEAD) {
+        return Err(Validation::Stale);
+    }
+    if is_kept {
+        let author = shared.membership.local();
+        shared.log.store_unread(room, Key::new(&author, time, id), Some(data), &shared.clocks);
+    }
+    Ok(None)
+}
+
+/// Counts a message that cannot be read.
+fn reject(error: &OpenError, stats: &mut Stats) -> Validation {
+    let (counter, validation) = match error {
+        OpenError::Oversized(_) => (&mut stats.oversized, Validation::Invalid),
+        OpenError::Malformed(_) => (&mut stats.malformed, Validation::Invalid),
+        OpenError::Forged => (&mut stats.forged, Validation::Invalid),
+        // Version 0.1 forwards it.
+        OpenError::WeakKey => (&mut stats.forged, Validation::Unknown),
+        OpenError::Version(_) | OpenError::Unreadable => (&mut stats.unknown, Validation::Unknown),
+    };
+    *counter = counter.wrapping_add(1);
+    logs::debug!("a message is not shown: {error}");
+    validation
+}

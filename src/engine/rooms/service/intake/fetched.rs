@@ -1,0 +1,327 @@
+//! The messages that an exchange with a neighbour has brought are validated, remembered and posted.
+
+use std::cmp::Reverse;
+
+use libp2p::PeerId;
+
+use super::{Intake, validate_kept};
+use crate::{
+    base::{
+        features, logs,
+        model::{
+            Room, Timestamp,
+            dating::{Dating, Steady, millis},
+            post::{Origin, Post},
+        },
+    },
+    engine::{
+        limits::HISTORY_YOUNG,
+        rooms::{
+            authors::AuthorRates,
+            envelope::{self, OpenError},
+            history::{Entry, Key, limits::HISTORY_PER_TURN, numbers, service::Ended},
+            limits,
+            private::Source,
+            service::{
+                Context,
+                recovered::{Fetch, accept_replacements, accept_version, post_recovered},
+                room_log::RoomLog,
+                shared::Shared,
+            },
+        },
+    },
+    net::gossip::message_id,
+};
+
+/// The timestamp, the revision and the data of a replacement.
+type Previewed = ((Timestamp, Reverse<u8>), Vec<u8>);
+
+/// An exchange whose envelopes are validated one after the other.
+pub(crate) struct Received {
+    pub(crate) ended: Ended,
+    /// How many envelopes are validated.
+    done: usize,
+    /// The latest timestamp among the envelopes.
+    pub(crate) latest: Timestamp,
+    pub(crate) has_news: bool,
+    paces: AuthorRates,
+    /// Of each envelope, if the neighbour has told its age.
+    datings: Vec<Option<Dating>>,
+    /// How long the exchange has taken.
+    lasted: Steady,
+    /// Gossip is still spreading all of the envelopes.
+    pub(crate) is_spreading: bool,
+    /// How many envelopes were searched for replacements.
+    previewed: usize,
+    /// Those replacements. The last one is due first.
+    replacements: Vec<Previewed>,
+}
+
+impl Received {
+    /// Sorts the envelopes of an exchange by their timestamps.
+    pub(crate) fn new(mut ended: Ended, shared: &Shared) -> Self {
+        let (room, clocks) = (&ended.room, &shared.clocks);
+        let words = ended.by_numbers.iter().flat_map(|outcome| &outcome.datings);
+        let mut told = words.map(|word| numbers::decode_dating(*word, clocks.steady()));
+        let mut dated: Vec<_> = ended
+            .envelopes
+            .drain(..)
+            .map(|data| (time_of(room, &data, shared), (data, told.next())))
+            .collect();
+        dated.sort_by_key(|(time, _)| *time);
+        let recent = clocks.time().back(limits::SPREADING);
+        ended.envelopes.extend(dated.iter_mut().map(|(_, (data, _))| std::mem::take(data)));
+        Received {
+            done: 0,
+            latest: dated.last().map_or_else(Timestamp::default, |(time, _)| *time),
+            has_news: false,
+            datings: dated.iter().map(|(_, (_, said))| *said).collect(),
+            lasted: millis(clocks.now() - ended.began),
+            paces: AuthorRates::default(),
+            is_spreading: dated.first().is_some_and(|(time, _)| *time >= recent),
+            previewed: 0,
+            replacements: Vec::new(),
+            ended,
+        }
+    }
+
+    /// Whether no envelope is left to validate.
+    pub(crate) fn is_done(&self) -> bool {
+        debug_assert_eq!(self.datings.len(), self.ended.envelopes.len());
+        self.done == self.ended.envelopes.len()
+    }
+}
+
+impl Intake {
+    /// Takes one step with the envelopes of an exchange, which costs about one check of a signature.
+    pub(crate) fn take_fetched(
+        &mut self,
+        received: &mut Received,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) {
+        if features::HAS_EDITING && (preview(received, shared) || accept_previewed(received, shared, cx)) {
+            return;
+        }
+        match self.accept_old(received, shared, cx) {
+            Ok(is_new) => {
+                received.has_news |= is_new;
+                if is_new && received.latest >= shared.clocks.time().back(HISTORY_YOUNG) {
+                    tell_gossip(received, shared, cx);
+                }
+                received.done += 1;
+            }
+            Err(error) => {
+                let ended = &mut received.ended;
+                logs::info!("{} sends what is no message of '{}': {error}", ended.peer, ended.room);
+                // It is not asked again.
+                ended.result = Err(std::io::ErrorKind::Unsupported.into());
+                received.done = ended.envelopes.len();
+            }
+        }
+    }
+
+    /// Whether a neighbour has brought a message that this node could not take, since the last call.
+    pub(crate) fn take_unread(&mut self, room: &Room) -> bool {
+        self.unread.extract_if(.., |other| other == room).count() > 0
+    }
+
+    /// Validates the next message that a neighbour has sent, remembers it and posts it. Returns whether it is new.
+    ///
+    /// # Errors
+    /// The envelope is malformed or forged, so an honest peer would not have stored it.
+    fn accept_old(
+        &mut self,
+        received: &mut Received,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) -> Result<bool, OpenError> {
+        let Received {
+            ended: Ended { peer, room, began, envelopes, .. }, paces, done, datings, lasted, ..
+        } = received;
+        let (data, told) = (&envelopes[*done], datings[*done]);
+        let (id, now) = (message_id(data), shared.clocks.time());
+        let count = |counter: &mut u32| *counter = counter.wrapping_add(1);
+        if shared.membership.privacy().is_kept(room) {
+            // Honest members do not send others, but may have some of an earlier epoch.
+            return Ok(validate_kept(room, data, (id, Source::Neighbour), cx.stats, shared).is_ok());
+        }
+
+        let mut is_version = false;
+        let opened = shared.membership.privacy().read(room, data, Source::Neighbour).and_then(
+            |(message, admission)| {
+                let (author, time, header) = (message.author(), message.time(), message.header());
+                // A retained value that was dropped may come back.
+                let was_here = shared.log.has_had(room, &message, &id);
+                if was_here && (!message.is_retained() || shared.log.history().is_last(room, time, &id)) {
+                    is_version = message.may_have_versions() && (told.is_none() || header.revision() > 0);
+                    return Ok(None);
+                }
+                let is_old = told.is_none() && time < shared.log.history().since(now);
+                if is_old && !message.is_retained() || header.place.run == 0 && shared.clocks.is_future(time)
+                {
+                    count(&mut cx.stats.stale);
+                    return Ok(None);
+                }
+                // In a private room a member could wrap another one's message as often as it likes.
+                let is_twin = !was_here
+                    && shared.membership.privacy().is_confidential(room)
+                    && shared.log.history().has_of(room, time, &author);
+                if is_twin
+                    || !shared.membership.privacy().admitted(
+                        room,
+                        &author,
+                        admission.as_ref(),
+                        header.written(time),
+                    )
+                {
+                    return Err(OpenError::Unreadable);
+                }
+                let verified = message
+                    .verify_signature()
+                    .map_err(|error| shared.membership.privacy().signature_error(room, error));
+                Ok(Some((verified?, header, is_old || was_here)))
+            },
+        );
+        if is_version {
+            accept_version(room, data, shared, cx);
+        }
+        let (envelope, header, is_last_only) = match opened {
+            Ok(Some(opened)) if opened.0.body.is_said() => opened,
+            Ok(_) => return Ok(false),
+            // Other nodes may not know these keys, or may know later versions.
+            Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
+                self.note_unread(room, data, peer, told.is_some(), shared);
+                return Ok(false);
+            }
+            Err(error) => {
+                count(if error == OpenError::Forged {
+                    &mut cx.stats.forged
+                } else {
+                    &mut cx.stats.malformed
+                });
+                return Err(error);
+            }
+        };
+        accept_replacements(room, &header, shared, cx);
+        let (author, time) = (&envelope.author, envelope.time);
+        let may_send = *author == shared.membership.local()
+            || shared.membership.moderation().take_old(author, (time, envelope.body.lines()), paces, *began);
+        let (is_ignored, mut entry) = (
+            shared.membership.moderation().denies(author) || !may_send,
+            Entry::of(&envelope, &header, id, data),
+        );
+        let shown_ms = entry.shown_ms();
+        (entry.said, entry.arrived) = (
+            told.map_or(shared.clocks.date_by_time(shown_ms), |said| {
+                shared.clocks.date_told(said, shown_ms, *lasted)
+            }),
+            shared.clocks.steady(),
+        );
+        let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
+        if is_last_only || shared.log.is_below_floor(room, &entry) {
+            return Ok(!is_ignored && shared.log.append_retained(room, post, entry, &shared.clocks, cx));
+        }
+        if is_ignored {
+            shared.ignore(post, room, cx);
+            return Ok(false);
+        }
+        shared.log.post_endings(room, &post, &header.endings, &shared.clocks);
+        let source = Fetch {
+            lasted: *lasted,
+            is_from_author: post.author == *peer,
+            was_live: self.has_seen(&post.author, post.time),
+        };
+        Ok(post_recovered(room, post, entry, source, shared, cx))
+    }
+
+    /// A neighbour has sent a message that this node cannot take now.
+    fn note_unread(
+        &mut self,
+        room: &Room,
+        data: &[u8],
+        peer: &PeerId,
+        is_by_numbers: bool,
+        shared: &mut Shared,
+    ) {
+        if !self.unread.contains(room) {
+            self.unread.push(room.clone());
+        }
+        // A checkpoint keeps a neighbour that compares numbers from sending it again.
+        if !is_by_numbers {
+            refuse(room, data, peer, shared);
+        }
+    }
+}
+/// The message that was just validated may be on its way by gossip, too.
+fn tell_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
+    let Ended { room, peer, envelopes, .. } = &received.ended;
+    let id = message_id(&envelopes[received.done]);
+    cx.mesh.on_overtaken(&id, shared.clocks.now());
+    if let Some(topic) = shared.membership.subscription(room).filter(|_| received.is_spreading) {
+        cx.mesh.on_recovered(peer, topic, &id);
+    }
+}
+
+/// Remembers the ID of a message that members do not want, so that the neighbour does not send it again.
+fn refuse(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
+    if shared
+        .membership
+        .privacy()
+        .keys
+        .get(room)
+        .is_some_and(|access| !access.may_be_of_fork(data, shared.clocks.time()))
+        && let Some(time) = shared
+            .membership
+            .privacy()
+            .keys
+            .time_of(room, data)
+            .filter(|time| !shared.clocks.is_future(*time))
+    {
+        shared.log.store_unread(room, Key::new(from, time, message_id(data)), None, &shared.clocks);
+    }
+}
+
+/// Looks for replacements in the next envelopes of an exchange. Returns `false` if it has seen all. Keepers and older nodes,
+/// which tell no ages, send deleted lines along with their deletions.
+fn preview(received: &mut Received, shared: &Shared) -> bool {
+    let Received { ended, previewed, datings, replacements, .. } = received;
+    let unseen = (*previewed..datings.len()).filter(|at| datings[*at].is_none());
+    let read =
+        |data: &[u8]| Some(shared.membership.privacy().read(&ended.room, data, Source::Memory).ok()?.0);
+    let mut count = 0;
+    for at in unseen.take(HISTORY_PER_TURN) {
+        (*previewed, count) = (at + 1, count + 1);
+        let data = &ended.envelopes[at];
+        let Some(header) = read(data).map(|message| message.header()) else { continue };
+        for data in if header.revision() > 0 { vec![&data[..]] } else { header.replacements() } {
+            let Some(message) = read(data) else { continue };
+            let key = (message.time(), Reverse(message.header().revision()));
+            replacements.insert(replacements.partition_point(|other| other.0 > key), (key, data.to_vec()));
+        }
+    }
+    if count == 0 {
+        *previewed = datings.len();
+    }
+    count > 0
+}
+
+/// Takes a previewed replacement, if one is due before the next envelope. Returns whether one was.
+fn accept_previewed(received: &mut Received, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
+    let (room, next) = (&received.ended.room, &received.ended.envelopes[received.done]);
+    let due = received.replacements.pop_if(|((time, _), _)| *time <= time_of(room, next, shared));
+    let Some((_, data)) = due else { return false };
+    let changes = |log: &RoomLog| log.logged(room).map(|state| state.order.ledger.counts.changes);
+    let before = changes(&shared.log);
+    accept_version(room, &data, shared, cx);
+    received.has_news |= changes(&shared.log) != before;
+    true
+}
+
+/// The timestamp that a message names, unchecked.
+fn time_of(room: &Room, data: &[u8], shared: &Shared) -> Timestamp {
+    match shared.membership.privacy().keys.has(room) {
+        true => shared.membership.privacy().keys.time_of(room, data).unwrap_or_default(),
+        false => envelope::time_of(data),
+    }
+}

@@ -1,0 +1,171 @@
+//! Pages of the history. A program asks for the next page by the time of its oldest message, so a page never ends within a
+//! millisecond.
+
+use async_channel::Sender;
+use libp2p::PeerId;
+
+use super::{
+    Asker,
+    presentation::{lines_of, quote_within},
+    privacy::recall_post,
+    shared::Shared,
+};
+use crate::{
+    base::{
+        features,
+        model::{Data, Message, MessageId, Nick, Room, Timestamp, dating::Steady, post::Origin},
+    },
+    engine::{
+        api::{Answer, Earlier, Paging, Refusal, limits::HISTORY_SHOWN, reply},
+        rooms::history::{
+            limits,
+            query::{Found, Query},
+        },
+    },
+};
+
+/// A page that is being collected.
+pub(crate) struct Listing {
+    wanted: Earlier,
+    has_attachments: bool,
+    limit: usize,
+    /// With the lines by which it may exceed the limit.
+    most: usize,
+    /// Where it goes on.
+    before: (u64, Timestamp, MessageId),
+    /// The latest first.
+    lines: Vec<Message>,
+    /// How many of them count against the limit, and the time of the last of those.
+    counted: usize,
+    oldest_ms: u64,
+}
+
+/// Answers with the latest messages on the disk from before a time, the oldest first.
+pub(super) fn list_stored(
+    room: &Room,
+    before: Option<u64>,
+    limit: usize,
+    wanted: (&Earlier, Paging),
+    answer: Sender<Result<Answer, Refusal>>,
+    shared: &mut Shared,
+) {
+    shared.want_history(room);
+    let listing = Box::new(listing(before, limit, wanted, shared));
+    shared.log.query(room, listing.query(), Asker::Listing(listing, answer));
+}
+
+/// Takes the disk's answer to the query of a listing.
+pub(super) fn on_listing_page(
+    room: &Room,
+    mut listing: Box<Listing>,
+    found: &Found,
+    answer: Sender<Result<Answer, Refusal>>,
+    shared: &mut Shared,
+) {
+    match list_on(room, &mut listing, found, shared) {
+        Some(messages) => reply(&answer, Ok(Answer::History(room.clone(), messages))),
+        None if answer.is_closed() => {}
+        None => shared.log.query(room, listing.query(), Asker::Listing(listing, answer)),
+    }
+}
+
+/// The bytes of the retained values of some subjects.
+pub(super) fn payloads(room: &Room, subjects: &[u64], shared: &Shared) -> Answer {
+    let payload = |subject: &u64| {
+        let entry = shared.log.history().last(room, *subject)?;
+        let post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
+        Some(post.message?.content.data()?.bytes.clone())
+    };
+    Answer::Payloads(subjects.iter().map(|subject| payload(subject).unwrap_or_default()).collect())
+}
+
+/// Visits the authors of the latest messages, with the nicknames that they had then.
+pub(super) fn visit_authors(visit: &mut dyn FnMut(&PeerId, Option<&Nick>), shared: &Shared) {
+    let paging = Paging { has_attachments: false, is_exact: true };
+    for room in shared.membership.joined().order() {
+        for message in latest(room, None, HISTORY_SHOWN, (&Earlier::Conversation, paging), shared) {
+            message.author.iter().for_each(|author| visit(author, message.nick.as_ref()));
+        }
+    }
+}
+
+pub(super) fn latest(
+    room: &Room,
+    before: Option<u64>,
+    limit: usize,
+    wanted: (&Earlier, Paging),
+    shared: &Shared,
+) -> Vec<Message> {
+    let (history, mut listing) = (shared.log.history(), listing(before, limit, wanted, shared));
+    loop {
+        let found = match wanted.0 {
+            Earlier::Last(_) => history.retained_page(room, listing.before),
+            _ => history.answer(room, &listing.query(), Steady::MIN),
+        };
+        if let Some(messages) = list_on(room, &mut listing, &found, shared) {
+            return messages;
+        }
+    }
+}
+
+/// Takes the answer to a listing's query. Returns the page, unless that needs another query.
+fn list_on(room: &Room, listing: &mut Listing, found: &Found, shared: &Shared) -> Option<Vec<Message>> {
+    let wants_more = found.entries.iter().all(|entry| {
+        listing.before = entry.page_key();
+        let lines = lines_of(room, entry, &listing.wanted, listing.has_attachments, shared);
+        let is_expired =
+            !matches!(listing.wanted, Earlier::Last(_)) && shared.log.is_expired(room, entry, &shared.clocks);
+        is_expired || lines.into_iter().rev().all(|line| listing.take(line))
+    });
+    if wants_more && found.next.is_some() {
+        return None;
+    }
+    listing.lines.retain(|line| line.time_ms >= listing.oldest_ms);
+    listing.lines.reverse();
+    if features::HAS_EDITING {
+        quote_within(&mut listing.lines);
+    }
+    Some(std::mem::take(&mut listing.lines))
+}
+
+fn listing(
+    before: Option<u64>,
+    limit: usize,
+    (wanted, Paging { has_attachments, is_exact }): (&Earlier, Paging),
+    shared: &Shared,
+) -> Listing {
+    let surplus =
+        (shared.log.keep().bytes / limits::HISTORY_PAGE_LINE_BYTES).max(limits::HISTORY_PAGE_SURPLUS);
+    Listing {
+        wanted: wanted.clone(),
+        has_attachments,
+        limit,
+        most: if is_exact { limit } else { limit.saturating_add(surplus) },
+        before: (before.unwrap_or(u64::MAX), Timestamp::default(), [0; _]),
+        lines: Vec::new(),
+        counted: 0,
+        oldest_ms: u64::MAX,
+    }
+}
+
+impl Listing {
+    /// Takes `limit` lines, and more until as many are counted or no such line is left. Then it takes the rest of that millisecond.
+    /// Returns `false` when it has enough.
+    fn take(&mut self, line: Message) -> bool {
+        if self.lines.len() >= self.most || self.counted >= self.limit && line.time_ms < self.oldest_ms {
+            return false;
+        }
+        // A program of 0.2 does not see large values, and would take a page of them for the end of the history.
+        let is_counted = self.has_attachments || !line.content.data().is_some_and(Data::is_large);
+        if is_counted || self.lines.len() < self.limit {
+            self.oldest_ms = line.time_ms;
+        }
+        self.counted += usize::from(is_counted);
+        self.lines.push(line);
+        true
+    }
+
+    fn query(&self) -> Query {
+        Query::Page { before: self.before, is_chat: matches!(self.wanted, Earlier::Conversation) }
+    }
+}

@@ -1,0 +1,105 @@
+//! Finds the line that a user wants to answer, edit or delete. That may need the disk.
+
+use async_channel::Sender;
+
+use super::{
+    Asker,
+    presentation::{lines_of, may_have},
+    shared::Shared,
+};
+use crate::{
+    base::model::{MessageId, Room, Timestamp, dating::Steady},
+    engine::{
+        api::{
+            Answer, Earlier, Refusal, reply,
+            revising::{Deed, FoundLine, LineName, LineWish},
+        },
+        rooms::history::query::{Found, Query},
+    },
+};
+
+type Reply = Sender<Result<Answer, Refusal>>;
+
+/// A search for a line, from the latest one backwards.
+pub(crate) struct Lookup {
+    wish: LineWish,
+    answer: Reply,
+    /// The key of the entry before which the search goes on.
+    before: (u64, Timestamp, MessageId),
+    /// A line of another author has fitted.
+    has_met_other: bool,
+    /// See [`FoundLine::corrections`].
+    corrections: u32,
+}
+
+pub(super) fn look_up(wish: LineWish, corrections: u32, answer: Reply, shared: &mut Shared) {
+    let room = match shared.membership.named(wish.room.clone()) {
+        Ok(room) => room,
+        Err(refusal) => return reply(&answer, Err(refusal)),
+    };
+    let before = (u64::MAX, Timestamp::END, [0; _]);
+    let mut lookup = Box::new(Lookup { wish, answer, before, has_met_other: false, corrections });
+    if shared.log.has_disk() {
+        return shared.log.query(&room, lookup.query(), Asker::Lookup(lookup));
+    }
+    loop {
+        let found = shared.log.history().answer(&room, &lookup.query(), Steady::MIN);
+        if look_on(&room, &mut lookup, &found, shared) {
+            return;
+        }
+    }
+}
+
+/// Takes the disk's answer to the query of a lookup.
+pub(super) fn on_lookup(room: &Room, mut lookup: Box<Lookup>, found: &Found, shared: &mut Shared) {
+    if !look_on(room, &mut lookup, found, shared) && !lookup.answer.is_closed() {
+        shared.log.query(room, lookup.query(), Asker::Lookup(lookup));
+    }
+}
+
+/// Searches a page. Returns whether the lookup is answered.
+fn look_on(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared) -> bool {
+    let LineWish { name, deed, .. } = &lookup.wish;
+    for entry in &found.entries {
+        lookup.before = entry.page_key();
+        let Some(data) = entry.data.as_ref().filter(|_| !shared.log.is_expired(room, entry, &shared.clocks))
+        else {
+            continue;
+        };
+        if matches!(name, LineName::Id(id) if !may_have(entry, id)) {
+            continue;
+        }
+        let mut lines = lines_of(room, entry, &Earlier::Conversation, true, shared).into_iter();
+        let Some(message) = lines.rfind(|line| name.fits(line)) else { continue };
+        let is_own = message.author == Some(shared.membership.local());
+        let is_meant = match deed {
+            Deed::Reply(_) => !is_own || *name != LineName::Latest,
+            Deed::Edit(_) | Deed::Delete => is_own,
+        };
+        if is_meant {
+            let line = FoundLine {
+                room: room.clone(),
+                message,
+                data: data.clone(),
+                corrections: lookup.corrections,
+            };
+            reply(&lookup.answer, Ok(Answer::Found(Box::new(line))));
+            return true;
+        }
+        lookup.has_met_other = *name != LineName::Latest;
+    }
+    if found.next.is_none() {
+        let why = match lookup.has_met_other {
+            true => Refusal::NotAuthor(name.to_string()),
+            false => Refusal::NoSuchMessage(room.clone(), lookup.wish.describe()),
+        };
+        reply(&lookup.answer, Err(why));
+    }
+    found.next.is_none()
+}
+
+impl Lookup {
+    fn query(&self) -> Query {
+        Query::Page { before: self.before, is_chat: true }
+    }
+}

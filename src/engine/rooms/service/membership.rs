@@ -1,0 +1,385 @@
+//! The rooms that this node is in: their topics, their keys, their members, and the names of those.
+
+mod exclusion;
+mod expiry;
+mod names;
+mod presence;
+mod rosters;
+mod topics;
+
+use std::{collections::VecDeque, time::Instant};
+
+use libp2p::{PeerId, identity::Keypair};
+
+use self::expiry::Expiry;
+pub(crate) use self::rosters::RosterEditor;
+use super::{
+    Context, RoomEvent,
+    clocks::Clocks,
+    joined::{JoinedRoom, JoinedRooms},
+    moderation::Moderation,
+    outlet::Outlet,
+    privacy::Privacy,
+};
+use crate::{
+    base::{
+        features, logs,
+        model::{Nick, Room, recovery_code::CodeGuard, spelling},
+    },
+    engine::{
+        api::{Event, EventBus, Refusal},
+        rooms::{Settings, history::Pass, members::Members, private::PrivateRooms, replay::Echoes},
+    },
+    net::{
+        gossip::{TopicId, link::Abridgers},
+        protocols::Streams,
+    },
+};
+
+pub(crate) struct Membership {
+    local: PeerId,
+    nick: Nick,
+    joined: JoinedRooms,
+    privacy: Privacy,
+    expiry: Expiry,
+    moderation: Moderation,
+    /// Lets links abridge the messages of each topic.
+    abridgers: Abridgers,
+    /// What announcements ask and answer.
+    echoes: Echoes,
+    outlet: Outlet,
+    /// For the other parts, which [`Rooms`](super::Rooms) tells after each step.
+    events: VecDeque<MemberEvent>,
+    /// Rooms have bare text instead of envelopes.
+    is_plain: bool,
+    /// Typing marks are sent and shown.
+    has_typing: bool,
+    /// The room whose MQTT broker this node is.
+    mqtt_room: Option<Room>,
+}
+
+/// A change in a room that concerns another part.
+pub(super) enum MemberEvent {
+    /// A peer is worth comparing histories with. `is_spare`: this node has enough other neighbours.
+    Neighbour { room: Room, peer: PeerId, is_spare: bool },
+    /// A message that has waited for a member, or for this node's admission, may be able to leave.
+    MayPublish(Room),
+    /// What waits for the room has to be sealed again.
+    NewKey(Room),
+    /// A new notice may have unlocked messages that this node could not read.
+    NewNotice(Room),
+    /// A member has said goodbye. `was_reader`: it was a neighbour, and has said nothing.
+    Goodbye { room: Room, peer: PeerId, was_reader: bool },
+}
+
+impl Membership {
+    pub(super) fn new(
+        settings: &Settings<'_>,
+        key: &Keypair,
+        nick: Nick,
+        streams: &Streams,
+        event_bus: EventBus,
+        now: Instant,
+    ) -> Self {
+        let local = key.public().to_peer_id();
+        Membership {
+            local,
+            joined: JoinedRooms::new(now),
+            privacy: Privacy::new(settings, key, streams),
+            expiry: Expiry::default(),
+            moderation: Moderation::new(settings, local, &nick),
+            nick,
+            abridgers: Abridgers::default(),
+            echoes: Echoes::default(),
+            outlet: Outlet::new(event_bus, settings.logs_problems),
+            events: VecDeque::new(),
+            is_plain: settings.plain,
+            has_typing: settings.has_typing,
+            mqtt_room: settings.mqtt_room.cloned(),
+        }
+    }
+
+    /// Joins a room if that is allowed, and subscribes to its topic unless it `is_closed`. Returns whether the room is private.
+    pub(super) fn enter(
+        &mut self,
+        room: &Room,
+        is_closed: bool,
+        clocks: &Clocks,
+        cx: &mut Context<'_>,
+    ) -> Result<bool, Refusal> {
+        let (is_private, now) = (is_closed || self.privacy.check_join(room)?, clocks.now());
+        if self.joined.is_full() {
+            return Err(Refusal::TooManyRooms);
+        }
+        let topic = match self.privacy.topic(room) {
+            Some(topic) if !is_closed => {
+                Some(cx.mesh.subscribe(topic.as_str(), now).ok_or(Refusal::TooManyRooms)?)
+            }
+            _ => None,
+        };
+        self.offer_abridging(room, topic, cx.mesh);
+        let (mut state, mut neighbours) = (JoinedRoom::new(topic, now), Vec::<PeerId>::new());
+        // In a private room a neighbour has to prove first that it is a member.
+        if let Some(topic) = topic
+            && !self.privacy.is_confidential(room)
+        {
+            neighbours.extend(cx.mesh.subscribers(topic));
+        }
+        for peer in &neighbours {
+            state.members.subscribed(*peer, now);
+            state.note_role(*peer, cx.mesh);
+        }
+        self.joined.insert(room.clone(), state);
+        self.privacy.on_joined(room, is_private, now);
+        self.show_rooms();
+        cx.metrics.joined(room);
+        self.outlet.push(RoomEvent::Joined(room.clone()));
+        for peer in neighbours {
+            self.events.push_back(MemberEvent::Neighbour { room: room.clone(), peer, is_spare: false });
+            self.outlet.push(RoomEvent::Neighbour(room.clone(), peer));
+            self.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
+        }
+        if !is_closed {
+            self.warn_of(room, is_private);
+        }
+        Ok(is_private)
+    }
+
+    /// Tells the user if a room that was just joined may not be what was meant.
+    fn warn_of(&mut self, room: &Room, is_private: bool) {
+        if self.is_keyless(room) {
+            self.outlet.tell(self.privacy.why_closed(room).to_string());
+        }
+        if let Some(warning) = self.privacy.twin_warning(room, self.joined.order()) {
+            self.outlet.report(warning);
+        }
+        if !is_private && let Some(doubt) = spelling::doubt("room", room.as_str()) {
+            logs::warn!("{doubt}");
+        }
+    }
+
+    pub(super) fn leave(&mut self, room: &Room, clocks: &Clocks, cx: &mut Context<'_>) {
+        self.leave_topics(room, clocks.now(), cx.mesh);
+        self.joined.remove(room);
+        self.privacy.on_left(room);
+        cx.metrics.left(room);
+        self.show_rooms();
+        self.outlet.push(RoomEvent::Left(room.clone()));
+    }
+
+    /// Being in a room no longer depends on its visitors.
+    pub(super) fn stay(&mut self, room: &Room) {
+        self.joined.stay(room);
+    }
+
+    pub(super) fn add_visit(&mut self, room: Room, client: u32, sends_only: bool) {
+        self.joined.add_visit(room, client, sends_only);
+    }
+
+    /// Ends one visit of a client, and returns its room.
+    pub(super) fn end_visit(&mut self, client: u32) -> Option<Room> {
+        self.joined.end_visit(client)
+    }
+
+    /// Sorts the rooms: those that are in `first` go first, in that order.
+    pub(crate) fn sort(&mut self, first: &[Room]) {
+        self.joined.sort(first);
+        self.show_rooms();
+    }
+
+    /// The user has joined a room, and not only visits it.
+    pub(crate) fn note_public(&mut self, room: &Room) {
+        self.privacy.note_public(room);
+    }
+
+    /// Notes whether an option or a `join` has named the lobby.
+    pub(crate) fn set_lobby_named(&mut self, is_named: bool) {
+        self.privacy.is_lobby_named = is_named;
+        self.show_rooms();
+    }
+
+    /// Warns the frontends, and the log if no person reads them.
+    pub(crate) fn report(&mut self, problem: String) {
+        self.outlet.report(problem);
+    }
+
+    /// Tells the user why a room of the configuration cannot be joined.
+    pub(super) fn report_refusal(&mut self, why: Refusal) {
+        match why {
+            Refusal::NotAdmitted(why) => self.outlet.tell(why),
+            why => self.outlet.report(why.to_string()),
+        }
+    }
+
+    /// Lets the frontends know which rooms this node is in, and which of them are private.
+    pub(super) fn show_rooms(&self) {
+        let mut rooms = Vec::new();
+        for room in self.joined.order() {
+            rooms.push((room.clone(), self.is_private(room)));
+        }
+        self.faces().set_rooms(rooms, self.privacy.check_default(self.order()).err());
+        self.show_own_names();
+    }
+
+    /// Stores the names of rooms that have changed, and gives the frontends the warnings that have waited.
+    pub(super) fn flush(&mut self) {
+        self.privacy.save_names();
+        self.outlet.poll();
+    }
+
+    pub(super) fn next_member_event(&mut self) -> Option<MemberEvent> {
+        self.events.pop_front()
+    }
+
+    /// The next event for the connection manager and the DHT.
+    pub(crate) fn next_event(&mut self) -> Option<RoomEvent> {
+        self.outlet.next_event()
+    }
+
+    pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        let announcements =
+            self.joined.values().filter(|_| !self.is_plain).map(|state| state.announcer.due());
+        announcements.chain(self.privacy.keys.next_timeout(now)).chain([self.joined.next_timeout()]).min()
+    }
+
+    /// The peer ID of this node.
+    pub(crate) fn local(&self) -> PeerId {
+        self.local
+    }
+
+    /// In the order of joining.
+    pub(crate) fn order(&self) -> &[Room] {
+        self.joined.order()
+    }
+
+    /// The room that a command names, or else the first one.
+    pub(crate) fn named(&self, room: Option<Room>) -> Result<Room, Refusal> {
+        match room {
+            Some(room) if self.joined.contains_key(&room) => Ok(room),
+            Some(room) => Err(Refusal::NotInRoom(room)),
+            None => {
+                self.privacy.check_default(self.order())?;
+                self.order().first().cloned().ok_or(Refusal::NoRoom)
+            }
+        }
+    }
+
+    /// The members of a room that this node is in.
+    pub(crate) fn members(&self, room: &Room) -> Option<&Members> {
+        self.joined.get(room).map(|state| &state.members)
+    }
+
+    /// The members of all rooms.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Room, &Members)> {
+        self.joined.iter().map(|(room, state)| (room, &state.members))
+    }
+
+    /// What this node has subscribed to for a room. `None`: it is not there, or the room is private and not open yet.
+    pub(crate) fn subscription(&self, room: &Room) -> Option<TopicId> {
+        self.joined.get(room)?.topic
+    }
+
+    /// The name of a room on the wire. `None`: this node is not in it, or has no key for it.
+    pub(crate) fn wire_name(&self, room: &Room) -> Option<Room> {
+        self.subscription(room).and_then(|_| self.privacy.topic(room))
+    }
+
+    /// Whether this node is in a room only for as long as some clients are connected.
+    pub(crate) fn is_visited(&self, room: &Room) -> bool {
+        self.joined.is_visited(room)
+    }
+
+    /// Whether this node fetches the bodies of a room for which no client asks.
+    pub(crate) fn keeps_bodies(&self, room: &Room) -> bool {
+        self.joined.contains_key(room) && !self.is_visited(room)
+    }
+
+    /// The number of neighbours in a room that stay or read.
+    pub(crate) fn receiving_neighbours(&self, room: &Room) -> usize {
+        self.joined.get(room).map_or(0, JoinedRoom::receiving_neighbours)
+    }
+
+    /// Whether only invited peers read a room.
+    pub(crate) fn is_private(&self, room: &Room) -> bool {
+        self.privacy.is_private(room)
+    }
+
+    /// Whether this node has a private room, or may have had one.
+    pub(crate) fn has_private(&self) -> bool {
+        self.privacy.has_any()
+    }
+
+    /// Whether founding a room of this name would lead to one that exists.
+    pub(crate) fn is_founded(&self, room: &Room) -> bool {
+        self.privacy.keys.has(room)
+    }
+
+    /// Whether a room counts as private although this node has nothing that could open it.
+    pub(crate) fn is_keyless(&self, room: &Room) -> bool {
+        self.privacy.is_keyless(room)
+    }
+
+    /// Whether this node keeps a room that it cannot read.
+    pub(crate) fn is_kept(&self, room: &Room) -> bool {
+        self.privacy.is_kept(room)
+    }
+
+    /// Whether this node reads a room that others keep.
+    pub(crate) fn has_keeper(&self, room: &Room) -> bool {
+        self.privacy.keys.get(room).is_some_and(|access| access.has_keeper())
+    }
+
+    /// The name under which members of a room find each other in the DHT. It stays when the key changes.
+    pub(crate) fn meeting_point(&self, room: &Room) -> Room {
+        self.privacy.keys.meeting_point(room).unwrap_or_else(|| room.clone())
+    }
+
+    /// A name for a room that says nothing of it.
+    pub(crate) fn kept_name(&self, room: &Room) -> Room {
+        let short: String = self.meeting_point(room).as_str().chars().take(8).collect();
+        format!("kept-{short}").parse().unwrap_or_else(|_| room.clone())
+    }
+
+    pub(crate) fn pass(&self, room: &Room, peer: &PeerId) -> Pass {
+        self.privacy.keys.get(room).map_or_else(Pass::default, |access| access.pass(&self.local, peer))
+    }
+
+    /// Whether a text has a recovery code.
+    pub(crate) fn has_code(&self, text: &str) -> bool {
+        features::PRIVATE.is_built && CodeGuard::has_code(text.as_bytes(), &self.privacy.keys.code_heads())
+    }
+
+    /// The private rooms.
+    pub(crate) fn private(&self) -> &PrivateRooms {
+        &self.privacy.keys
+    }
+
+    pub(super) fn is_plain(&self) -> bool {
+        self.is_plain
+    }
+
+    /// Whether this node is an MQTT broker of a room.
+    pub(super) fn is_broker(&self, room: &Room) -> bool {
+        features::MQTT.is_built && self.mqtt_room.as_ref() == Some(room)
+    }
+
+    pub(super) fn faces(&self) -> &EventBus {
+        self.outlet.faces()
+    }
+
+    pub(super) fn joined(&self) -> &JoinedRooms {
+        &self.joined
+    }
+
+    pub(super) fn privacy(&self) -> &Privacy {
+        &self.privacy
+    }
+
+    pub(super) fn privacy_mut(&mut self) -> &mut Privacy {
+        &mut self.privacy
+    }
+
+    pub(super) fn moderation(&self) -> &Moderation {
+        &self.moderation
+    }
+}

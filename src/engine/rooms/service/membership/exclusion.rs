@@ -1,0 +1,249 @@
+//! Whom a private room admits, and why it may not admit this node.
+
+use libp2p::PeerId;
+
+use super::Membership;
+use crate::{
+    base::{
+        faults::{Kind, faults},
+        features,
+        model::{Room, Secret, Timestamp, invitation::secret::RoomId},
+    },
+    engine::{
+        api::{Event, Refusal},
+        rooms::{
+            private::{Admission, Hold, limits},
+            service::clocks::Clocks,
+        },
+    },
+    net::gossip::limits::PUBLISH_PATIENCE,
+};
+
+/// Why this node does not write in a room that it can read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Exclusion {
+    Expired,
+    Full,
+    /// Only the places of removed members are free. Members that run 0.2 or 0.3 count those as taken.
+    AwaitsOwner,
+    Held(Hold),
+}
+
+impl Exclusion {
+    /// The sentence for people.
+    pub(crate) fn why(self, room: &Room) -> String {
+        match self {
+            Exclusion::Held(Hold::Removal) => format!(
+                "nothing is sent in '{room}', since a removed device has the room's present key; an owner has to be online \
+                 to change it"
+            ),
+            Exclusion::Held(Hold::Succession) => format!(
+                "nothing is sent in '{room}', since an owner was removed and this node has yet to get the new key; connect to \
+                 another member, or use 'warren recover'"
+            ),
+            Exclusion::Held(Hold::Dispute) => format!(
+                "nothing is sent in '{room}', and its members have no rights here, since two owners claim the room and one \
+                 may be a thief; use 'warren recover' with the recovery code, or move to a new room"
+            ),
+            Exclusion::Held(Hold::CodeDispute) => format!(
+                "nothing is sent in '{room}', and its members have no rights here, since its recovery code was replaced \
+                 twice and one of the new codes may be a thief's; to end this dispute, join with a new invitation from an \
+                 owner whom you trust, while that owner is online"
+            ),
+            Exclusion::Expired => format!(
+                "the invitation to '{room}' expired before an owner admitted this node; ask for a new one, or set \
+                 the clock if it is wrong"
+            ),
+            Exclusion::Full => format!(
+                "the private room '{room}' is full with {} members, and does not admit this node; ask an owner to \
+                 remove a member",
+                limits::PRIVATE_MEMBERS
+            ),
+            Exclusion::AwaitsOwner => format!(
+                "the private room '{room}' was full, and this node waits for the place of a removed member; an owner \
+                 with warren 0.4 or later has to be online"
+            ),
+        }
+    }
+}
+
+impl Membership {
+    /// Whether an author may speak in a room.
+    pub(crate) fn admits(
+        &mut self,
+        room: &Room,
+        author: &PeerId,
+        admission: Option<&Admission>,
+        clocks: &Clocks,
+    ) -> bool {
+        if !self.privacy.keys.has(room) {
+            return true;
+        }
+        let time = self.time_for_guest(room, author, admission, clocks);
+        self.privacy.keys.admits(room, author, admission, time)
+    }
+
+    /// Whether this node is in a private room whose owners have yet to list it.
+    pub(crate) fn is_newcomer(&self) -> bool {
+        self.order().iter().filter(|room| self.privacy.is_confidential(room)).any(|room| {
+            match self.privacy.keys.get(room) {
+                Some(access) => !access.lists(&self.local),
+                None => self.privacy.keys.why_refused(room).is_none(),
+            }
+        })
+    }
+
+    /// A private room cannot have the name of a public one that this node is in.
+    pub(crate) fn check_private(&self, name: &Room) -> Result<(), Refusal> {
+        match (self.is_plain(), self.joined.contains_key(name)) {
+            (true, _) => Err(Refusal::PlainOnly),
+            (_, true) if !self.privacy.was_private(name) => Err(Refusal::NameTaken(name.clone())),
+            _ => Ok(()),
+        }
+    }
+
+    /// `None`: the room admits this node, is public, or is closed.
+    pub(crate) fn exclusion(&self, room: &Room, clocks: &Clocks) -> Option<Exclusion> {
+        if let Some(hold) = self.privacy.keys.hold(room) {
+            return Some(Exclusion::Held(hold));
+        }
+        let access = self.privacy.keys.get(room).filter(|access| access.awaits_listing())?;
+        let (present, removed) = access.entries();
+        if access.has_invitation_expired(self.time_as_guest(access.id(), clocks)) {
+            Some(Exclusion::Expired)
+        } else if present >= limits::PRIVATE_MEMBERS {
+            Some(Exclusion::Full)
+        } else {
+            (present + removed >= limits::PRIVATE_MEMBERS).then_some(Exclusion::AwaitsOwner)
+        }
+    }
+
+    /// Whether an owner that is online may end an exclusion in a moment. A message that waits for that holds up all rooms.
+    pub(crate) fn may_end_soon(&self, room: &Room, exclusion: Exclusion, clocks: &Clocks) -> bool {
+        let held = self.joined.get(room).and_then(|state| state.held);
+        exclusion == Exclusion::AwaitsOwner
+            || held.is_some_and(|since| clocks.now() < since + PUBLISH_PATIENCE)
+    }
+
+    /// Tells the user when a hold begins.
+    pub(super) fn review_hold(&mut self, room: &Room, clocks: &Clocks) {
+        let (Some(state), hold) = (self.joined.get_mut(room), self.privacy.keys.hold(room)) else { return };
+        if let Some(hold) = hold.filter(|_| state.held.is_none()) {
+            self.outlet.faces().emit(Event::Problem(Exclusion::Held(hold).why(room)));
+        }
+        state.held = hold.map(|_| state.held.unwrap_or(clocks.now()));
+    }
+
+    /// Whether a room was joined or left, or has a new notice, since the last call.
+    pub(crate) fn take_unreviewed(&mut self) -> bool {
+        std::mem::take(&mut self.privacy.is_unreviewed)
+    }
+
+    /// Reports the standing faults of the joined rooms, and of the clock.
+    pub(crate) fn review_faults(&self, clocks: &Clocks) {
+        let (mut closed, mut full, mut doubted) = (Vec::new(), Vec::new(), Vec::new());
+        for room in self.order() {
+            if let Some(access) = self.privacy.keys.get(room).filter(|access| access.doubts_recovery_key()) {
+                doubted.push((room.to_string(), why_doubted(room, access.recovery_key().is_some())));
+            }
+            if self.is_keyless(room) || self.privacy.keys.why_refused(room).is_some() {
+                closed.push((room.to_string(), self.privacy.why_closed(room).to_string()));
+            } else if let Some(exclusion) = self.exclusion(room, clocks) {
+                let list = if matches!(exclusion, Exclusion::Expired | Exclusion::Held(_)) {
+                    &mut closed
+                } else {
+                    &mut full
+                };
+                list.push((room.to_string(), exclusion.why(room)));
+            } else if self.privacy.keys.get(room).is_some_and(|access| access.invites_in_vain()) {
+                let why = format!(
+                    "the private room '{room}' is full with {} members, so its invitations admit nobody; remove a \
+                     member, or revoke them",
+                    limits::PRIVATE_MEMBERS
+                );
+                full.push((room.to_string(), why));
+            }
+        }
+        faults!(Kind::RoomClosed).shown(self.outlet.is_read_by_person()).set_all(closed);
+        faults!(Kind::RoomFull).set_all(full);
+        faults!(Kind::RecoveryKey).set_all(doubted);
+        let advice = |what| {
+            format!(
+                "the clock of this machine {what}; invitations, browsers and the mainline DHT need the right date"
+            )
+        };
+        faults!(Kind::Clock).set(&"system clock", clocks.hybrid().fault().map(advice));
+    }
+
+    /// A pairing has just given a peer an invitation to a room of this node.
+    pub(crate) fn on_guest_paired(&mut self, room: &Room, guest: PeerId, clocks: &Clocks) {
+        if let Some(access) = self.privacy.keys.get(room) {
+            self.on_paired(*access.id(), guest, clocks);
+        }
+    }
+
+    /// A pairing has just given `guest` an invitation.
+    pub(crate) fn on_paired(&mut self, room: RoomId, guest: PeerId, clocks: &Clocks) {
+        self.expiry.on_paired(room, guest, clocks.now());
+    }
+
+    /// Takes an invitation that has expired once more if the clock is set back.
+    pub(crate) fn retry_when_clock_is_set(&mut self, room: &Room, secret: &Secret) {
+        if features::PRIVATE.is_built {
+            self.expiry.on_refused(room, secret);
+        }
+    }
+
+    /// The invitations of [`Self::retry_when_clock_is_set`] that are worth another try now.
+    pub(crate) fn take_revived_invitations(&mut self, clocks: &Clocks) -> Vec<(Room, Secret)> {
+        let is_needed = |room: &Room| self.joined.contains_key(room) && self.privacy.keys.get(room).is_none();
+        self.expiry.take_valid(clocks.time(), &is_needed)
+    }
+
+    /// Has owners list newcomers, and end or shorten invitations.
+    pub(super) fn tidy_private(&mut self, clocks: &Clocks) {
+        self.privacy.keys.tidy(clocks.time());
+        if features::PRIVATE.is_built && clocks.hybrid().is_confirmed() {
+            self.privacy.keys.shorten_invitations(clocks.time());
+        }
+    }
+
+    /// The time by which this node judges its own invitation to a room.
+    pub(crate) fn time_as_guest(&self, room: &RoomId, clocks: &Clocks) -> Timestamp {
+        if self.expiry.is_paired(room, &self.local, clocks.now()) {
+            Timestamp::default()
+        } else {
+            clocks.time()
+        }
+    }
+
+    /// The time by which it judges that of a peer. Timestamps do not go back with a clock that has lost its time.
+    fn time_for_guest(
+        &self,
+        room: &Room,
+        guest: &PeerId,
+        proof: Option<&Admission>,
+        clocks: &Clocks,
+    ) -> Timestamp {
+        match self.privacy.keys.get(room).zip(proof) {
+            Some((access, proof))
+                if self.expiry.is_paired(access.id(), guest, clocks.now()) && !access.is_for_owner(proof) =>
+            {
+                Timestamp::default()
+            }
+            _ => clocks.hybrid().now(),
+        }
+    }
+}
+
+/// The fault of a room whose recovery key is not verified. `is_sealed`: the notice has the room's key for that key.
+fn why_doubted(room: &Room, is_sealed: bool) -> String {
+    let harm = match is_sealed {
+        true => "a stranger may be able to read the room",
+        false => "the code does not open the room on a new machine",
+    };
+    format!(
+        "the key of the recovery code of '{room}' cannot be verified, so {harm}; to repair that, use 'warren recover \
+         {room} --new-code' on the machine of an owner"
+    )
+}

@@ -1,0 +1,380 @@
+//! Members come and go, and this node announces itself. `members/suspicion.rs` decides who is gone.
+
+use std::{
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use libp2p::PeerId;
+
+use super::{MemberEvent, Membership};
+use crate::{
+    base::{
+        features, logs,
+        metrics::Validation,
+        model::{MessageId, Nick, Room, cursor::Place},
+    },
+    engine::{
+        api::{Event, EventBus, Refusal, RoomInfo},
+        rooms::{
+            envelope::{
+                Body, Envelope, Header,
+                marks::{MISSING, TYPING},
+            },
+            limits,
+            members::{self, Announcer, MemberChange, Members, Sign},
+            replay::Echoes,
+            service::{Context, RoomEvent, clocks::Clocks},
+        },
+    },
+    net::{
+        connections::limits::ROOM_LINKS,
+        gossip::{Router, TopicId},
+    },
+};
+
+impl Membership {
+    /// Announces this node again in all rooms, as soon as the interval between announcements allows it.
+    pub(crate) fn announce_soon(&mut self, now: Instant) {
+        self.joined.announce_soon(now);
+    }
+
+    /// Whether this node announces itself at the next poll.
+    pub(crate) fn is_announcement_due(&self, now: Instant) -> bool {
+        !self.is_plain() && self.joined.values().any(|state| state.announcer.is_due(now))
+    }
+
+    pub(crate) fn announcer(&mut self, room: &Room) -> Option<&mut Announcer> {
+        self.joined.get_mut(room).map(|state| &mut state.announcer)
+    }
+
+    pub(crate) fn echoes(&self) -> &Echoes {
+        &self.echoes
+    }
+
+    pub(crate) fn echoes_mut(&mut self) -> &mut Echoes {
+        &mut self.echoes
+    }
+
+    /// This node has announced itself. Returns whether it was cut off before, and so has to ask who is there.
+    pub(crate) fn on_announced(&mut self, room: &Room, id: &MessageId, now: Instant) -> bool {
+        let Some(state) = self.joined.get_mut(room) else { return false };
+        state.announcer.done(now);
+        self.echoes.on_announced(room, id, now);
+        state.members.take_cut_off()
+    }
+
+    pub(crate) fn answer_newcomer(&mut self, room: &Room, now: Instant) {
+        self.joined.answer_newcomer(room, now);
+    }
+
+    /// Whether a peer is in a room of this node.
+    pub(crate) fn has_member(&self, peer: &PeerId) -> bool {
+        self.joined.values().any(|state| state.members.member(peer).is_some())
+    }
+
+    pub(crate) fn infos(&self, mesh: &Router) -> Vec<RoomInfo> {
+        let info = |room: &Room| {
+            let members = self.members(room).into_iter().flat_map(Members::iter);
+            let nick_of = |peer, nick: &Nick| self.name_in(room, peer, nick.clone());
+            RoomInfo {
+                room: room.clone(),
+                is_private: self.is_private(room),
+                members: members
+                    .map(|(peer, member)| (*peer, member.nick.as_ref().map(|nick| nick_of(peer, nick))))
+                    .collect(),
+                mesh: self.subscription(room).map_or(0, |topic| mesh.mesh(topic).count()),
+            }
+        };
+        self.order().iter().map(info).collect()
+    }
+
+    pub(crate) fn on_subscribed(
+        &mut self,
+        peer: PeerId,
+        topic: TopicId,
+        clocks: &Clocks,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(room) = self.joined.room_of(topic) else { return };
+        let is_known = self.members(&room).is_some_and(|members| members.member(&peer).is_some());
+        if !self.privacy.is_confidential(&room) || is_known {
+            self.on_neighbour(room, peer, clocks, cx);
+        } else if let Some(state) = self.joined.get_mut(&room) {
+            // Both have to prove that they are members: an announcement does, and so does an exchange.
+            let now = clocks.now();
+            state.announcer.answer(now, Duration::ZERO);
+            self.events.push_back(MemberEvent::Neighbour { room, peer, is_spare: false });
+        }
+    }
+
+    /// A connected peer is in a room.
+    pub(super) fn on_neighbour(&mut self, room: Room, peer: PeerId, clocks: &Clocks, cx: &mut Context<'_>) {
+        let now = clocks.now();
+        if let Some(state) = self.joined.get_mut(&room) {
+            let is_full = state.members.is_full();
+            let is_new = state.members.subscribed(peer, now) == MemberChange::Joined;
+            state.note_role(peer, cx.mesh);
+            if is_new {
+                let evicted = state.members.take_evicted();
+                self.outlet.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
+                on_evicted(self.outlet.faces(), &room, evicted);
+            }
+            // Lookups in the DHT make many connections that are pruned as soon as they may be. They are worth nothing until then.
+            let is_spare = !is_new && state.members.neighbours() > ROOM_LINKS;
+            // A new neighbour gets an announcement at once: no other peer may be there to send one. One that was a
+            // member before is likely to know this node; should it have restarted, other members of a large room answer
+            // it, too. An answer to each would be 38 announcements a second among 1,000 (`warren-bench sim`).
+            if is_new && !is_full
+                || !is_spare && fastrand::f64() < members::answer_chance(state.members.len())
+            {
+                state.announcer.answer(now, Duration::ZERO);
+            }
+            self.outlet.push(RoomEvent::Neighbour(room.clone(), peer));
+            self.events.push_back(MemberEvent::Neighbour { room: room.clone(), peer, is_spare });
+        }
+        self.events.push_back(MemberEvent::MayPublish(room));
+    }
+
+    /// A member has spoken. In a private room it counts as a neighbour from now on, if it is one.
+    pub(crate) fn meet(&mut self, room: &Room, peer: PeerId, clocks: &Clocks, cx: &mut Context<'_>) {
+        let Some(state) = self.joined.get(room).filter(|_| self.privacy.is_confidential(room)) else {
+            return;
+        };
+        if !state.members.is_neighbour(&peer)
+            && state.topic.is_some_and(|topic| cx.mesh.subscribers(topic).any(|other| *other == peer))
+        {
+            self.on_neighbour(room.clone(), peer, clocks, cx);
+        }
+    }
+
+    /// The last connection to a peer is closed. Returns the rooms in which this node is alone from now on.
+    pub(crate) fn on_lost(&mut self, peer: &PeerId, was_in_mesh: bool, clocks: &Clocks) -> Vec<Room> {
+        self.privacy.keys.on_disconnected(peer);
+        let (mut left, mut alone) = (Vec::new(), Vec::new());
+        for (room, state) in self.joined.iter_mut() {
+            let had_neighbour = state.members.has_neighbour();
+            if state.members.is_neighbour(peer) {
+                state.members.disconnected(peer);
+                state.members.on_lost(peer, was_in_mesh, clocks.now());
+            }
+            if had_neighbour && !state.members.has_neighbour() {
+                alone.push(room.clone());
+                self.privacy.keys.on_alone(room, clocks.now());
+            }
+            if !state.members.has_neighbour() && state.members.member(peer).is_some() {
+                left.push(room.clone());
+            }
+        }
+        for room in left {
+            self.remove_member(room, *peer, clocks);
+        }
+        alone
+    }
+
+    /// Notes what a new message shows of its author. Returns whether this node knows its kind.
+    pub(crate) fn on_envelope(
+        &mut self,
+        envelope: &Envelope,
+        header: &Header,
+        from: IpAddr,
+        clocks: &Clocks,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let Envelope { author, room, nick, body, .. } = envelope;
+        match body {
+            Body::Said(_) | Body::Here(..) => {
+                self.on_member(room, *author, Sign { nick, is_chat: body.is_said(), from }, clocks);
+                self.privacy.keys.on_heard(room, author, nick);
+                self.meet(room, *author, clocks, cx);
+            }
+            Body::Gone => {
+                if let Some(state) = self.joined.get(room) {
+                    let was_reader = state.members.is_neighbour(author) && !state.members.has_spoken(author);
+                    self.events.push_back(MemberEvent::Goodbye {
+                        room: room.clone(),
+                        peer: *author,
+                        was_reader,
+                    });
+                    state.topic.into_iter().for_each(|topic| cx.mesh.on_goodbye(author, topic));
+                }
+                self.on_left(room.clone(), *author, clocks);
+            }
+            Body::Unknown(_) | Body::Letter(_) => {
+                cx.stats.unknown = cx.stats.unknown.wrapping_add(1);
+                logs::debug!("{author} sent a message of an unknown kind");
+                return false;
+            }
+        }
+        if let Body::Here(addrs, card) = body {
+            if features::HAS_LEASES {
+                self.outlet.push(RoomEvent::Card(*author, card.clone()));
+            }
+            self.outlet.push(RoomEvent::Addresses(room.clone(), *author, addrs.clone()));
+        }
+        self.note_version(envelope, header, clocks);
+        self.note_broker(envelope, header.place, header.is_broker);
+        true
+    }
+
+    /// A member sent a message.
+    fn on_member(&mut self, room: &Room, peer: PeerId, sign: Sign<'_>, clocks: &Clocks) {
+        let (now, nick) = (clocks.now(), sign.nick.clone());
+        let Some(state) = self.joined.get_mut(room) else { return };
+        match state.members.heard(peer, sign, now) {
+            MemberChange::Joined => {
+                let evicted = state.members.take_evicted();
+                self.joined.answer_newcomer(room, now);
+                let nick = self.shown_name(room, &peer, Some(nick));
+                self.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick });
+                on_evicted(self.faces(), room, evicted);
+            }
+            MemberChange::Renamed => {
+                if let Some(nick) = self.shown_name(room, &peer, Some(nick)) {
+                    self.faces().emit(Event::MemberRenamed { room: room.clone(), peer, nick });
+                }
+            }
+            MemberChange::None => {}
+        }
+    }
+
+    /// Notes whether an author is of 0.1 or 0.2, which number no lines and do not answer who asks for them.
+    fn note_version(
+        &mut self,
+        Envelope { author, room, time, body, .. }: &Envelope,
+        header: &Header,
+        clocks: &Clocks,
+    ) {
+        let Some(state) = self.joined.get_mut(room) else { return };
+        state.members.set_older(author, header.place.run == 0);
+        if matches!(body, Body::Here(..)) {
+            state.members.compare_clock(author, header.shown(*time), clocks.time());
+            let time = state.members.own_time(author, header.shown(*time));
+            state.members.announced(author, (header.place.run != 0).then_some(time));
+        }
+    }
+
+    /// Tells the MQTT server what a live envelope shows: whether its author is a broker, too. One of 0.2, which numbers no lines,
+    /// does not announce that, and is known by its series.
+    fn note_broker(&mut self, envelope: &Envelope, place: Place, is_announced: bool) {
+        let Envelope { author, room, nick, body, .. } = envelope;
+        let is_broker = match body {
+            _ if !self.is_broker(room) => return,
+            Body::Here(..) if place.run != 0 => is_announced,
+            Body::Said(content) if place.run == 0 && content.is_of_series() => true,
+            _ => return,
+        };
+        // A broker goes by its nickname, since one person may have several.
+        let name = (is_broker && !self.moderation.is_muted(author))
+            .then(|| self.moderation.mark_taken(self.members(room), author, nick.clone()));
+        self.faces().emit(Event::Broker(*author, name));
+    }
+
+    /// The user is typing. Returns whether the room is to be told, which is not so if it just was.
+    pub(crate) fn on_typing(&mut self, room: &Room, now: Instant) -> Result<bool, Refusal> {
+        let state = self.joined.get_mut(room).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
+        let is_due = self.has_typing && state.typed.is_none_or(|last| now >= last + limits::ROOM_TYPING_SENT);
+        if is_due {
+            state.typed = Some(now);
+        }
+        Ok(is_due)
+    }
+
+    /// Takes a new mark. `missing`: the members that it asks for.
+    pub(crate) fn on_mark(
+        &mut self,
+        mark: &Envelope,
+        header: &Header,
+        kind: u32,
+        missing: &[PeerId],
+        clocks: &Clocks,
+    ) -> Result<(), Validation> {
+        let (Envelope { author, room, nick, time, .. }, now) = (mark, clocks.now());
+        let is_muted = self.moderation.is_muted(author);
+        let Some(state) = self.joined.get_mut(room) else { return Ok(()) };
+        // The typing marks of a member have a rate of their own, and leave that of its lines alone.
+        if features::MAIL.is_built
+            && kind == TYPING
+            && let Some(is_due) = state.members.on_typing(author, now)
+        {
+            if is_due && self.has_typing && !is_muted {
+                let nick = self.shown_name(room, author, Some(nick.clone()));
+                self.faces().emit(Event::RoomTyping { room: room.clone(), peer: *author, nick });
+            }
+            return if is_due { Ok(()) } else { Err(Validation::Ignored) };
+        }
+        if !self.moderation.take(author, 1, now) {
+            return Err(Validation::Ignored);
+        }
+        let time = state.members.own_time(author, header.shown(*time));
+        let is_believed = !is_muted && time.is_near(clocks.time(), limits::MISSING_AGE);
+        for peer in missing {
+            if *peer == self.local {
+                state.announcer.hurry(now);
+            } else if is_believed {
+                state.members.on_asked(peer, Some(time), now);
+            }
+        }
+        if kind == MISSING && missing.is_empty() {
+            self.joined.answer_newcomer(room, now);
+        }
+        Ok(())
+    }
+
+    /// The lost members for which this node has to ask a room. `None`: no doubt is due there.
+    pub(crate) fn take_missing(&mut self, room: &Room, now: Instant) -> Option<Vec<PeerId>> {
+        let members = &mut self.joined.get_mut(room)?.members;
+        (members.next_doubt()? <= now).then(|| members.take_missing(now))
+    }
+
+    /// This node has asked a room for some members. Those that have not answered an earlier question are removed.
+    pub(crate) fn on_asked(&mut self, room: &Room, peers: &[PeerId], clocks: &Clocks) {
+        let now = clocks.now();
+        if let Some(state) = self.joined.get_mut(room) {
+            peers.iter().for_each(|peer| state.members.on_asked(peer, None, now));
+        }
+        while let Some(peer) = self.joined.get_mut(room).and_then(|state| state.members.next_gone(now)) {
+            self.remove_member(room.clone(), peer, clocks);
+        }
+    }
+
+    /// Removes the members that have been silent for long, if that is due.
+    pub(crate) fn expire(&mut self, now: Instant, clocks: &Clocks) {
+        let faces = self.outlet.faces();
+        let mut on_left =
+            |room: &Room, peer| faces.emit(Event::MemberLeft { room: room.clone(), peer, nick: None });
+        if self.joined.expire(now, &mut on_left) {
+            self.tidy_private(clocks);
+        }
+    }
+
+    /// A member unsubscribed or said goodbye.
+    pub(crate) fn on_left(&mut self, room: Room, peer: PeerId, clocks: &Clocks) {
+        if self.members(&room).is_some_and(|members| members.member(&peer).is_some()) {
+            self.outlet.push(RoomEvent::Gone(room.clone(), peer));
+            self.remove_member(room, peer, clocks);
+        }
+    }
+
+    pub(super) fn remove_member(&mut self, room: Room, peer: PeerId, clocks: &Clocks) {
+        let Some(state) = self.joined.get_mut(&room) else { return };
+        let nick = state.members.member(&peer).and_then(|member| member.nick.clone());
+        let had_neighbour = state.members.has_neighbour();
+        // While it still has the name.
+        let nick = self.shown_name(&room, &peer, nick);
+        let Some(state) = self.joined.get_mut(&room) else { return };
+        if state.members.left(&peer) {
+            if had_neighbour && !state.members.has_neighbour() {
+                self.privacy.keys.on_alone(&room, clocks.now());
+            }
+            self.faces().emit(Event::MemberLeft { room, peer, nick });
+        }
+    }
+}
+
+/// A member had to make room for another one. Frontends show both.
+fn on_evicted(event_bus: &EventBus, room: &Room, evicted: Option<(PeerId, Option<Nick>)>) {
+    if let Some((peer, nick)) = evicted {
+        event_bus.emit(Event::MemberLeft { room: room.clone(), peer, nick });
+    }
+}

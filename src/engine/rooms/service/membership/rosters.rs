@@ -1,0 +1,293 @@
+//! The roster of a private room: listing and naming its devices, removing them, and regaining the room by its recovery code.
+
+use libp2p::PeerId;
+
+use super::Membership;
+use crate::{
+    base::{
+        features,
+        model::{
+            Role, Room, invitation::terms::InvitationId, recovery_code::RecoveryCode, roster_name::RosterName,
+        },
+    },
+    engine::{
+        api::{
+            Answer, Refusal,
+            roster::{Device, Roster},
+        },
+        rooms::{
+            private::{Change, FrameError},
+            service::clocks::Clocks,
+        },
+        settings::{
+            Grantee,
+            naming::{Naming, Validity},
+        },
+    },
+};
+
+/// Changes the rosters of the rooms that this node owns. Each change takes a timestamp.
+pub(crate) struct RosterEditor<'a> {
+    membership: &'a mut Membership,
+    clocks: &'a mut Clocks,
+}
+
+impl Membership {
+    /// For a room that has shut this node out, it is the last one that the node could read.
+    pub(crate) fn roster(&self, room: &Room, clocks: &Clocks) -> Result<Roster, Refusal> {
+        let mut roster = self.privacy.keys.roster(room).ok_or_else(|| self.why_no_roster(room))?;
+        self.add_presence(&mut roster);
+        roster.trouble =
+            self.exclusion(room, clocks).map(|why| why.why(room)).or(self.privacy.keys.why_refused(room));
+        Ok(roster)
+    }
+
+    /// Those of the private rooms that this node is in and can read.
+    pub(crate) fn rosters(&self, clocks: &Clocks) -> Vec<Roster> {
+        let open = self
+            .order()
+            .iter()
+            .filter(|room| features::PRIVATE.is_built && self.privacy.keys.get(room).is_some());
+        open.filter_map(|room| self.roster(room, clocks).ok()).collect()
+    }
+
+    /// What this node is in each of its rooms that is private and open.
+    pub(crate) fn roles(&self) -> Vec<Option<Role>> {
+        let role = |room| {
+            let access = self.privacy.keys.get(room)?;
+            let role = if access.is_owner() { Role::Owner } else { Role::Member };
+            Some(if access.is_keeper() { Role::Keeper } else { role })
+        };
+        self.order().iter().map(role).collect()
+    }
+
+    /// The members that a private room lists, also those that are away.
+    pub(crate) fn listed(&self, room: &Room) -> Option<Vec<PeerId>> {
+        self.privacy.keys.get(room).map(|access| access.listed())
+    }
+
+    /// Whether a private room that this node is in lists a peer.
+    pub(crate) fn lists(&self, peer: &PeerId) -> bool {
+        self.order().iter().any(|room| self.privacy.keys.get(room).is_some_and(|access| access.lists(peer)))
+    }
+
+    /// Whether a peer has the rights of a grantee.
+    pub(crate) fn includes(&self, grantee: &Grantee, peer: &PeerId) -> bool {
+        match grantee {
+            Grantee::Peer(named) => named == peer,
+            Grantee::Room(room) => {
+                self.members(room).is_some()
+                    && self.privacy.keys.get(room).is_some_and(|access| access.grants(peer))
+            }
+        }
+    }
+
+    /// The peers that have the rights of a grantee. A room that this node has left has none: its list may be outdated.
+    pub(crate) fn peers_of(&self, grantee: &Grantee) -> Vec<PeerId> {
+        match grantee {
+            Grantee::Peer(peer) => vec![*peer],
+            Grantee::Room(room) => self
+                .members(room)
+                .and(self.privacy.keys.get(room))
+                .map(|access| access.grantees())
+                .unwrap_or_default(),
+        }
+    }
+
+    /// The name that a device has in a room now.
+    pub(crate) fn naming(&self, room: &Room, peer: PeerId) -> Option<Naming> {
+        let access = self.privacy.keys.get(room)?;
+        Some(Naming { peer, room: *access.id(), name: access.name_of(&peer)?.clone() })
+    }
+
+    /// The roster of a room that this node has left may be outdated, so it does not count.
+    pub(crate) fn validity(&self, naming: &Naming) -> Validity {
+        let mut open = self.order().iter().filter_map(|room| self.privacy.keys.get(room));
+        open.find(|access| *access.id() == naming.room)
+            .map_or(Validity::Unknown, |access| access.validity(naming))
+    }
+
+    pub(super) fn roster_name(&self, room: &Room, peer: &PeerId) -> Option<&RosterName> {
+        self.privacy.keys.get(room)?.name_of(peer)
+    }
+
+    pub(crate) fn is_code_bound(&self, room: &Room, code: &RecoveryCode) -> bool {
+        self.privacy.keys.is_code_bound(room, code)
+    }
+
+    /// Refuses the name of a device if any but `holder` has it.
+    pub(crate) fn check_name(
+        &self,
+        room: &Room,
+        name: &RosterName,
+        holder: Option<&PeerId>,
+    ) -> Result<(), Refusal> {
+        let has_it = |peer: &PeerId| {
+            self.roster_name(room, peer).is_some_and(|other| other.looks_like(name.whole().as_str()))
+        };
+        match self.listed(room).iter().flatten().any(|peer| Some(peer) != holder && has_it(peer)) {
+            true => Err(Refusal::Private(format!(
+                "'{name}' is in '{room}' already; remove that device first, or choose another name"
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    pub(crate) fn edit_rosters<'a>(&'a mut self, clocks: &'a mut Clocks) -> RosterEditor<'a> {
+        RosterEditor { membership: self, clocks }
+    }
+
+    fn add_presence(&self, roster: &mut Roster) {
+        let members = self.members(&roster.room);
+        for device in &mut roster.devices {
+            device.is_online |= members.is_some_and(|members| members.member(&device.peer).is_some());
+            if device.is_local {
+                device.nick = Some(self.nick().clone());
+            }
+        }
+    }
+
+    fn why_no_roster(&self, room: &Room) -> Refusal {
+        match self.is_private(room) {
+            true if self.privacy.is_kept(room) => Refusal::NotAdmitted(FrameError::Keeper.to_string()),
+            true => self.privacy.why_closed(room),
+            false => Refusal::NotPrivate(room.clone()),
+        }
+    }
+}
+
+impl RosterEditor<'_> {
+    pub(crate) fn rename(&mut self, room: &Room, peer: &PeerId, name: &RosterName) -> Result<(), Refusal> {
+        let roster = self.membership.roster(room, self.clocks)?;
+        let nick = &present(&roster, peer)?.nick;
+        self.membership.check_name(room, name, Some(peer))?;
+        self.membership.privacy.keys.edit(room, self.clocks.tick(), &mut |amendment| {
+            amendment.name(peer, name, nick.clone());
+            Ok(())
+        })
+    }
+
+    /// Removes a member of a private room.
+    pub(crate) fn expel(&mut self, room: &Room, peer: &PeerId) -> Result<Answer, Refusal> {
+        self.remove_devices(room, &[*peer], false)
+    }
+
+    /// The answer is about the first one. `is_forced`: also if older nodes stay behind with a removed owner.
+    pub(crate) fn remove_devices(
+        &mut self,
+        room: &Room,
+        peers: &[PeerId],
+        is_forced: bool,
+    ) -> Result<Answer, Refusal> {
+        let access =
+            self.membership.privacy.keys.get(room).ok_or_else(|| self.membership.why_no_roster(room))?;
+        let (&peer, mut companions) = (peers.first().unwrap_or(&self.membership.local), Vec::new());
+        for removed in peers {
+            let others = access.companions(removed).filter(|_| *removed != self.membership.local);
+            for other in others.ok_or(Refusal::NotAMember(*removed))? {
+                if !peers.contains(&other) && !companions.contains(&other) {
+                    companions.push(other);
+                }
+            }
+        }
+        self.membership.privacy.keys.owned(room)?;
+        if let Some(owner) = peers.iter().find(|peer| access.is_other_owner(peer)) {
+            if !self.membership.privacy.keys.may_succeed(room) {
+                return Err(Refusal::IsOwner(*owner));
+            }
+            check_versions(&self.membership.roster(room, self.clocks)?, peers, is_forced)?;
+        }
+        self.membership.privacy.keys.edit(room, self.clocks.tick(), &mut |amendment| {
+            peers.iter().for_each(|peer| amendment.remove(peer));
+            Ok(())
+        })?;
+        Ok(Answer::Removed { peer, companions })
+    }
+
+    /// Ends all open invitations to a private room, or has no keeper keep it any more.
+    pub(crate) fn revoke_invitations(&mut self, name: &Room, keepers: bool) -> Result<(), Refusal> {
+        if !self.membership.privacy.keys.has(name) {
+            return Err(Refusal::NotPrivate(name.clone()));
+        }
+        let time = self.clocks.tick();
+        self.membership.privacy.keys.amend(name, &Change::Revoke { keepers }, time)
+    }
+
+    /// Ends one invitation, unless it is closed already.
+    pub(crate) fn revoke_invitation(&mut self, name: &Room, id: InvitationId) -> Result<(), Refusal> {
+        self.membership.privacy.keys.edit(name, self.clocks.tick(), &mut |amendment| {
+            amendment.revoke(id);
+            Ok(())
+        })
+    }
+
+    pub(crate) fn make_recovery_code(&mut self, room: &Room) -> Result<RecoveryCode, Refusal> {
+        self.membership.roster(room, self.clocks)?;
+        self.membership.privacy.keys.make_code(room, self.clocks.tick())
+    }
+
+    /// The roster that [`Self::recover`] would make. `devices`: those to remove, and those to keep.
+    pub(crate) fn roster_after_recovery(
+        &mut self,
+        room: &Room,
+        code: &RecoveryCode,
+        devices: [&[PeerId]; 2],
+    ) -> Result<Roster, Refusal> {
+        let mut roster =
+            self.membership.privacy.keys.roster_after_recovery(room, code, devices, self.clocks.tick())?;
+        self.membership.add_presence(&mut roster);
+        Ok(roster)
+    }
+
+    /// Makes this node an owner, and overrules all others. Returns the next code, if it `renews_code`.
+    pub(crate) fn recover(
+        &mut self,
+        room: &Room,
+        code: &RecoveryCode,
+        remove: &[PeerId],
+        keep: &[PeerId],
+        renews_code: bool,
+        is_forced: bool,
+    ) -> Result<Option<RecoveryCode>, Refusal> {
+        let roster = self.membership.roster(room, self.clocks)?;
+        let is_known = |peer: &PeerId| {
+            roster.devices.iter().any(|device| device.peer == *peer && device.role != Role::Keeper)
+        };
+        if let Some(wrong) = remove
+            .iter()
+            .chain(keep)
+            .find(|peer| !is_known(peer))
+            .or(remove.iter().find(|peer| **peer == self.membership.local))
+        {
+            return Err(Refusal::NotAMember(*wrong));
+        }
+        check_versions(&roster, remove, is_forced)?;
+        self.membership.privacy.keys.recover(room, code, [remove, keep], renews_code, self.clocks.tick())
+    }
+}
+
+fn present<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
+    let is_it = |device: &&Device| device.peer == *peer && !device.is_removed && device.role != Role::Keeper;
+    roster.devices.iter().find(is_it).ok_or(Refusal::NotAMember(*peer))
+}
+
+/// Names the devices that cannot follow a new owners' key.
+fn check_versions(roster: &Roster, removed: &[PeerId], is_forced: bool) -> Result<(), Refusal> {
+    let mut old = Vec::new();
+    for device in roster
+        .devices
+        .iter()
+        .filter(|device| device.is_old && !device.is_removed && !removed.contains(&device.peer))
+    {
+        let name = device.name.as_ref().map(RosterName::whole).or(device.nick.as_ref());
+        old.push(name.map_or_else(|| device.peer.to_string(), ToString::to_string));
+    }
+    if is_forced || old.is_empty() {
+        return Ok(());
+    }
+    Err(Refusal::Private(format!(
+        "these devices run warren 0.3 or earlier, and would stay in a room with the removed owner until they are upgraded: {}; \
+         upgrade them first, or give --force",
+        old.join(", ")
+    )))
+}

@@ -1,0 +1,248 @@
+//! The topic of a private room changes with its key. Each subscription comes with what lets links abridge its messages.
+
+use std::{
+    io,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use async_channel::{Receiver, Sender};
+use libp2p::PeerId;
+
+use super::{MemberEvent, Membership};
+use crate::{
+    base::{features, logs, model::Room, store::StateFile},
+    engine::{
+        api::{
+            Answer, Event, Refusal,
+            roster::{OwnersChanged, RosterChange, if_private},
+        },
+        rooms::{
+            abridging::Envelopes,
+            members::Announcer,
+            private::{OwnershipChange, PrivateEvent, limits::EPOCH_OVERLAP},
+            service::{Context, Stored, clocks::Clocks},
+        },
+    },
+    net::gossip::{
+        Router, TopicId,
+        link::{self, Abridgers},
+    },
+};
+
+impl Membership {
+    /// A peer speaks the protocol of private rooms.
+    pub(crate) fn on_private_peer(&mut self, peer: PeerId) {
+        self.privacy.keys.on_peer(peer);
+    }
+
+    /// See `PrivateRooms::open_when_stored`.
+    pub(crate) fn open_when_stored(&mut self) {
+        self.privacy.keys.open_when_stored();
+    }
+
+    /// Whether the list of a private room may have changed since the last call.
+    pub(crate) fn take_list_change(&mut self) -> bool {
+        features::PRIVATE.is_built && std::mem::take(&mut self.privacy.has_changed)
+    }
+
+    /// The table for the node's connections.
+    pub(crate) fn abridgers(&self) -> Abridgers {
+        self.abridgers.clone()
+    }
+
+    /// Does what is due in the private rooms. [`Self::take_private_event`] handles what follows from that.
+    pub(crate) fn poll_private(&mut self, now: Instant, mesh: &mut Router, clocks: &Clocks) {
+        self.privacy.keys.poll(clocks.time(), now);
+        self.tell_of_owners();
+        for state in self.joined.values_mut() {
+            if let Some((topic, _)) = state.former.take_if(|(_, until)| *until <= now) {
+                unsubscribe(topic, &self.abridgers, mesh, now);
+            }
+        }
+    }
+
+    /// Handles one event of a private room. Returns whether there was one.
+    pub(crate) fn take_private_event(&mut self, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) -> bool {
+        let Some((room, event)) = self.privacy.keys.next_event() else { return false };
+        (self.privacy.has_changed, self.privacy.is_unreviewed) = (true, true);
+        self.introduce_self(&room);
+        self.events.push_back(MemberEvent::NewNotice(room.clone()));
+        self.review_hold(&room, clocks);
+        self.show_own_names();
+        match event {
+            PrivateEvent::Opened => {
+                self.faces().emit(Event::RoomOpened(room.clone()));
+                self.on_key(&room, now, clocks, cx);
+            }
+            PrivateEvent::NewKey => self.on_key(&room, now, clocks, cx),
+            // Messages may have waited until an owner lists this node.
+            PrivateEvent::Changed => {
+                self.drop_removed(&room, clocks);
+                self.events.push_back(MemberEvent::MayPublish(room));
+            }
+            PrivateEvent::Confirmed => {
+                if let Some(announcer) = self.announcer(&room) {
+                    announcer.answer(now, Duration::ZERO);
+                }
+                self.events.push_back(MemberEvent::MayPublish(room));
+            }
+            PrivateEvent::Closed(why) => {
+                self.faces().emit(Event::Problem(why));
+                self.on_closed(&room, now, clocks, cx);
+            }
+        }
+        true
+    }
+
+    /// Tells the user of each change of owners.
+    fn tell_of_owners(&mut self) {
+        while let Some((room, change)) = self.privacy.keys.next_ownership_change() {
+            let Some(roster) = self.privacy.keys.roster(&room) else { continue };
+            self.faces().emit(match change {
+                OwnershipChange::Owners { added, removed, is_recovery } => {
+                    let changed = OwnersChanged::new(&roster, added, removed, is_recovery);
+                    logs::info!("{}", changed.message);
+                    Event::OwnersChanged(if_private(changed))
+                }
+                OwnershipChange::DisputeEnded => Event::Problem(format!("the dispute over '{room}' has ended at this node; check its members")),
+                OwnershipChange::RivalRefused => Event::Problem(format!(
+                    "somebody has used a replaced recovery code of '{room}'; this node ignores that, but members \
+                     that report a dispute need a new invitation"
+                )),
+            });
+        }
+    }
+
+    /// This node is no longer a member. It stays in the room, closed, so that what is typed does not go to a public one.
+    fn on_closed(&mut self, room: &Room, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) {
+        self.leave_topics(room, now, cx.mesh);
+        let Some(state) = self.joined.get(room) else { return };
+        let members: Vec<PeerId> = state.members.iter().map(|(peer, _)| *peer).collect();
+        members.into_iter().for_each(|peer| self.remove_member(room.clone(), peer, clocks));
+    }
+
+    pub(super) fn leave_topics(&mut self, room: &Room, now: Instant, mesh: &mut Router) {
+        let Some(state) = self.joined.get_mut(room) else { return };
+        for topic in state.topic.take().into_iter().chain(state.former.take().map(|(topic, _)| topic)) {
+            unsubscribe(topic, &self.abridgers, mesh, now);
+        }
+    }
+
+    /// A private room can be read now, or has another key.
+    fn on_key(&mut self, room: &Room, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) {
+        let (Some(name), Some(state)) = (self.privacy.keys.topic(room), self.joined.get_mut(room)) else {
+            return;
+        };
+        let mut topic = cx.mesh.subscribe(name.as_str(), now);
+        if topic.is_some() && topic == state.topic {
+            // A keeper may have become a member.
+            return self.offer_abridging(room, topic, cx.mesh);
+        }
+        // Those that have no new key yet still use the former topic.
+        if let Some((former, _)) = state.former.take().filter(|(former, _)| Some(*former) != topic) {
+            unsubscribe(former, &self.abridgers, cx.mesh, now);
+        }
+        if let Some(former) = state.topic.take() {
+            if topic.is_some() {
+                state.former = Some((former, now + EPOCH_OVERLAP));
+            } else {
+                unsubscribe(former, &self.abridgers, cx.mesh, now);
+                topic = cx.mesh.subscribe(name.as_str(), now);
+            }
+        }
+        state.topic = topic;
+        state.announcer = Announcer::new(now);
+        self.offer_abridging(room, topic, cx.mesh);
+        logs::info!("the private room '{room}' has a new key");
+        self.events.push_back(MemberEvent::NewKey(room.clone()));
+        self.drop_removed(room, clocks);
+        // Members have no need to prove anything to a keeper.
+        let subscribers = topic.filter(|_| self.privacy.is_kept(room)).into_iter();
+        let subscribers: Vec<PeerId> =
+            subscribers.flat_map(|topic| cx.mesh.subscribers(topic).copied()).collect();
+        subscribers.into_iter().for_each(|peer| self.on_neighbour(room.clone(), peer, clocks, cx));
+    }
+
+    fn drop_removed(&mut self, room: &Room, clocks: &Clocks) {
+        let members = self.members(room).filter(|_| !self.privacy.is_kept(room)).into_iter();
+        let members: Vec<PeerId> =
+            members.flat_map(|members| members.iter()).map(|(peer, _)| *peer).collect();
+        for peer in members {
+            if !self.admits(room, &peer, None, clocks) {
+                self.remove_member(room.clone(), peer, clocks);
+            }
+        }
+    }
+
+    /// This node has just subscribed to the present topic of a room.
+    pub(super) fn offer_abridging(&self, room: &Room, topic: Option<TopicId>, mesh: &Router) {
+        if link::IS_BUILT
+            && !self.is_plain()
+            && let Some(name) = topic.and_then(|topic| mesh.name(topic))
+        {
+            let abridger = match self.privacy.keys.get(room) {
+                Some(access) => access.abridger(),
+                None => Some(Arc::new(Envelopes) as _),
+            };
+            self.abridgers.set(name, abridger);
+        }
+    }
+
+    /// Logs if the key of a room that the configuration has just brought does not reach the disk.
+    pub(crate) fn warn_unless_stored(&mut self, room: Room) {
+        let Some(file) = self.privacy.keys.store() else { return };
+        file.when_written(Box::new(move |failure| {
+            if failure.is_some() {
+                logs::warn!("the key of '{room}' is not stored: give its invitation again at the next start");
+            }
+        }));
+    }
+
+    /// Tells when the keys of private rooms are on the disk, or why they are not.
+    pub(crate) fn keys_written(&mut self) -> Option<Receiver<io::Result<()>>> {
+        self.privacy.keys.store().map(StateFile::written)
+    }
+
+    /// Answers a command when what it has changed is on the disk: success means stored.
+    pub(crate) fn answer_when_stored(
+        &mut self,
+        stored: Stored,
+        result: Result<Answer, Refusal>,
+        asker: Sender<Result<Answer, Refusal>>,
+    ) {
+        self.privacy.save_names();
+        let none = StateFile::default();
+        let file = match stored {
+            Stored::PrivateRooms => self.privacy.keys.store().unwrap_or(&none),
+            Stored::Muted => self.moderation.file(),
+        };
+        file.when_written(Box::new(move |failure| {
+            // The client may be gone.
+            let _ = asker.try_send(match failure {
+                Some(why) => not_stored(result, why),
+                None => result,
+            });
+        }));
+    }
+}
+
+/// Leaves a topic, and takes its key from the links.
+fn unsubscribe(topic: TopicId, abridgers: &Abridgers, mesh: &mut Router, now: Instant) {
+    if let Some(name) = mesh.name(topic).filter(|_| link::IS_BUILT) {
+        abridgers.set(name, None);
+    }
+    mesh.unsubscribe(topic, now);
+}
+
+/// The answer to a command whose change is not on the disk. A recovery code is shown all the same.
+fn not_stored(mut result: Result<Answer, Refusal>, why: &str) -> Result<Answer, Refusal> {
+    if let Ok(Answer::Roster(answer)) = &mut result
+        && let Some(answer) = answer.get_mut().and_then(Arc::get_mut)
+        && let RosterChange::Code { failure, .. } = &mut answer.change
+    {
+        *failure = Some(why.into());
+        return result;
+    }
+    Err(Refusal::NotStored(why.into()))
+}

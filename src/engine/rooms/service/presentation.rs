@@ -1,0 +1,126 @@
+//! Turns stored messages into what frontends show: with today's names, with quotes, and without what muted peers have said.
+
+use super::{privacy::recall_post, shared::Shared};
+use crate::{
+    base::{
+        features,
+        model::{
+            Content, Message, MessageId, Room, Timestamp,
+            links::LineRef,
+            post::{Origin, Post},
+        },
+    },
+    engine::{
+        api::Earlier,
+        rooms::{
+            history::{Entry, limits::QUERY_ENTRIES},
+            limits,
+        },
+    },
+};
+
+/// Makes a post what frontends show now: a muted peer has neither name nor message.
+pub(super) fn present(room: &Room, post: &mut Post, shared: &Shared) {
+    post.nick = shared.membership.shown_name(room, &post.author, post.nick.take());
+    if shared.membership.moderation().is_muted(&post.author) {
+        post.message = None;
+    }
+    post.standing = shared.log.standing(room, post, &shared.clocks);
+    let is_earlier = post.is_earlier();
+    if let Some(message) = &mut post.message {
+        message.nick = post.nick.clone();
+        if let Some(links) = &mut message.links {
+            message.id = links.original.unwrap_or(message.id);
+            let reply = links.reply.filter(|_| features::HAS_EDITING);
+            links.quote = reply.and_then(|line| quote(room, line, post.time, shared));
+        }
+        if is_earlier {
+            update_retained(message, post.time, shared);
+        }
+    }
+}
+
+/// Data from before counts as retained if it still is the last of its subject.
+fn update_retained(message: &mut Message, time: Timestamp, shared: &Shared) {
+    if let Content::Data(data) = &mut message.content {
+        // An empty one deletes the last.
+        data.is_retained &=
+            !data.bytes.is_empty() && shared.log.history().is_last(&message.room, time, &message.id);
+    }
+}
+
+/// The wanted lines of an envelope, the oldest first.
+pub(super) fn lines_of(
+    room: &Room,
+    entry: &Entry,
+    wanted: &Earlier,
+    has_attachments: bool,
+    shared: &Shared,
+) -> Vec<Message> {
+    let mut lines = Vec::new();
+    let Some(mut post) = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier) else {
+        return lines;
+    };
+    present(room, &mut post, shared);
+    let Some(message) = post.message.filter(|message| message.corrects().is_none()) else { return lines };
+    if has_attachments && message.content.attachment().is_some() {
+        lines.push(*message);
+    } else if message.content.is_chat() == matches!(wanted, Earlier::Conversation) {
+        message.unpack(&mut |line| lines.extend(wanted.includes(&line.content).then(|| line.clone())));
+    }
+    lines
+}
+
+/// An excerpt of a line, if the memory has it. `reply`: the timestamp of the line that quotes it.
+fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Option<Message> {
+    let history = shared.log.history();
+    let mut near = history.entries(room, Timestamp::from_ms(line.time_ms.min(Timestamp::END.ms())));
+    if line.time_ms == 0 {
+        let earlier = near.len() - history.entries(room, reply).len();
+        earlier.checked_sub(QUERY_ENTRIES + 1).and_then(|count| near.nth(count));
+    }
+    let is_candidate = |entry: &&Entry| {
+        entry.is_chat() && may_have(entry, &line.id) && [0, entry.shown_ms()].contains(&line.time_ms)
+    };
+    near.take(QUERY_ENTRIES).filter(is_candidate).find_map(|entry| {
+        let mut post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
+        // A quote has no quote of its own.
+        post.message.as_mut()?.links.iter_mut().for_each(|links| links.reply = None);
+        present(room, &mut post, shared);
+        let mut found = None;
+        post.message?.unpack(&mut |other| {
+            if other.id == line.id {
+                found = Some(excerpt(other));
+            }
+        });
+        found
+    })
+}
+
+/// Completes the quotes in a page of the history from the page itself, since the memory has only the latest lines.
+pub(super) fn quote_within(lines: &mut [Message]) {
+    for at in 0..lines.len() {
+        let (earlier, rest) = lines.split_at_mut(at);
+        if let Some(links) = rest[0].links.as_mut().filter(|links| links.quote.is_none())
+            && let Some(reply) = links.reply
+        {
+            links.quote =
+                earlier.iter().rev().take(QUERY_ENTRIES).find(|line| line.id == reply.id).map(excerpt);
+        }
+    }
+}
+
+/// Whether an entry is worth decoding for the line of an ID. The lines of a batch differ in the last two bytes.
+pub(super) fn may_have(entry: &Entry, id: &MessageId) -> bool {
+    entry.revision > 0 || entry.id[..30] == id[..30]
+}
+
+fn excerpt(line: &Message) -> Message {
+    let whole = line.words();
+    let mut text: String =
+        whole.lines().next().unwrap_or_default().chars().take(limits::QUOTE_CHARS).collect();
+    if text.len() < whole.trim_end().len() {
+        text.push('…');
+    }
+    Message { content: Content::Text(text), links: None, ..line.clone() }
+}

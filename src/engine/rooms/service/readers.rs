@@ -1,0 +1,240 @@
+//! Gives the log's posts to the readers: at once to those that keep up, and page by page to those that are behind.
+
+mod backlog;
+mod pages;
+mod retained;
+
+use std::time::Instant;
+
+use self::backlog::Backlog;
+pub(super) use self::{pages::Page, retained::list_retained};
+use super::{Context, presentation::present, privacy::recall_post, shared::Shared};
+use crate::{
+    base::{
+        flat::FlatMap,
+        logs,
+        model::{
+            Room,
+            cursor::author_of,
+            post::{Origin, Post, Turn},
+        },
+    },
+    engine::{
+        api::{
+            Answer, Event, Refusal, Start,
+            feed::{Delivery, Feed},
+            outset::Outset,
+            walk::Walk,
+        },
+        rooms::{
+            history::{Entry, limits::HISTORY_FIRST, query::Found},
+            limits,
+        },
+    },
+};
+
+#[derive(Default)]
+pub(super) struct Readers {
+    /// What readers that are behind read next.
+    pages: Vec<Page>,
+    /// Only for the rooms that have one.
+    backlogs: FlatMap<Room, Backlog>,
+    /// Until when some followers of a room wait for the first comparison with a neighbour.
+    pauses: FlatMap<Room, Instant>,
+}
+
+impl Readers {
+    /// The log has got a post. `end`: the offset behind it.
+    pub(super) fn deliver(
+        &mut self,
+        room: &Room,
+        mut turn: Turn,
+        end: u64,
+        shared: &Shared,
+        cx: &mut Context<'_>,
+    ) {
+        let (post, is_ending) =
+            (&mut turn.post, shared.log.logged(room).is_some_and(|state| state.is_ending));
+
+        present(room, post, shared);
+        if turn.gap > 0 || post.message.is_some() && !post.is_earlier() {
+            self.show_backlog(room, shared);
+        }
+        // A gap of 0 lines is one of an unknown size.
+        let gaps = [(turn.gap > 0).then_some(turn.gap), (post.is_cut && turn.is_heard).then_some(0)];
+        for count in gaps.into_iter().flatten().filter(|_| post.nick.is_some()) {
+            let peer = post.author;
+            let why = if is_ending { "this node leaves" } else { "no neighbour has them" };
+            match count {
+                0 => logs::info!("{peer} has crashed, and its last messages in '{room}' may be lost"),
+                _ => logs::info!("{count} messages of {peer} in '{room}' did not arrive: {why}"),
+            }
+            cx.metrics.lost(room, count);
+            shared.membership.faces().emit(Event::Gap {
+                room: room.clone(),
+                peer: Some(peer),
+                nick: post.nick.clone(),
+                count,
+            });
+        }
+        let now = shared.clocks.time();
+        match &post.message {
+            Some(message) if post.is_earlier() => self.backlog(room).push(message, now),
+            Some(_) if !post.is_own() => {
+                cx.stats.delivered =
+                    cx.stats.delivered.wrapping_add(if post.is_of_series() { 1 } else { post.lines })
+            }
+            _ => {}
+        }
+        let age = shared.log.age_of(room, post, &shared.clocks);
+        let precedes = &|author, run, other| {
+            shared.log.logged(room)?.order.ledger.run_order.precedes(author, run, other)
+        };
+        let mut delivery = Delivery { room, turn: &turn, mark: end, now, age, precedes, event: None };
+        shared.membership.faces().deliver(&mut delivery, is_ending);
+    }
+
+    /// A line has a later version.
+    pub(super) fn on_replaced(&mut self, room: &Room, mut post: Post, entry: &Entry, shared: &Shared) {
+        self.pages.iter_mut().for_each(|page| page.update(room, entry));
+        present(room, &mut post, shared);
+        if let Some((backlog, message)) = self.backlogs.get_mut(room).zip(post.message) {
+            backlog.replace(&message);
+        }
+    }
+
+    /// A client follows a room from now on. `own_run`: this node's present run in a room.
+    pub(super) fn follow(
+        &mut self,
+        room: Option<Room>,
+        start: Start,
+        has_last: bool,
+        client: u32,
+        own_run: &dyn Fn(&Room) -> u64,
+        shared: &mut Shared,
+    ) -> Result<Answer, Refusal> {
+        let (room, is_behind) = (shared.membership.named(room)?, !start.is_now());
+        let was_visited = (is_behind || has_last) && shared.want_history(&room);
+        let outset = outset(&room, start, shared).ok_or(Refusal::NoRoom)?;
+        let (state, cursor) = (shared.log.logged(&room).ok_or(Refusal::NoRoom)?, outset.cursor.clone());
+        // What has had its turn must not overtake what this node has yet to fetch: its own lines from before a restart, which
+        // wait for nothing, or all from before a visit.
+        let own = cursor
+            .latest(author_of(&shared.membership.local()))
+            .filter(|read| read.next.run != own_run(&room) && !outset.is_native);
+        let is_overtaken = own.is_some() || was_visited && state.order.ledger.len() > 0;
+        let mut walk = has_last.then(Walk::default);
+        if let Some(walk) = &mut walk {
+            walk.begin(shared.log.history().serial);
+        }
+        let mut feed = Feed::follow(room.clone(), outset, walk, state.order.ledger.counts.turns);
+        if is_behind && is_overtaken && !state.order.is_settled() && shared.log.history().is_on() {
+            feed.is_paused = true;
+            self.pauses.get_or_insert(room.clone(), shared.clocks.now() + HISTORY_FIRST);
+        }
+        shared.membership.faces().follow(client, feed);
+        Ok(Answer::Following(room, cursor))
+    }
+
+    pub(super) fn on_left(&mut self, room: &Room) {
+        self.backlogs.remove(room);
+        self.pauses.remove(room);
+    }
+
+    /// Shows the backlogs that are complete, ends the pauses that are over, and gives the readers that are behind some more.
+    pub(super) fn poll(&mut self, shared: &mut Shared) {
+        let (schedule, now) = (&shared.exchanges.schedule, shared.clocks.now());
+        for room in shared.membership.order() {
+            if self.backlogs.contains_key(room) && !schedule.is_fetching(room) {
+                self.show_backlog(room, shared);
+            }
+        }
+        self.pauses.retain(|room, until| {
+            if schedule.is_fetching(room) {
+                *until = now + limits::ORDER_SETTLE;
+            }
+            // The last lines of a killed run may have reached only one of the neighbours.
+            let is_settled = shared.log.logged(room).is_some_and(|state| state.order.is_settled());
+            now < *until && (!is_settled || schedule.has_work(room))
+        });
+        self.feed_readers(shared);
+    }
+
+    /// When [`Self::poll`] has something to do, unless a reader wakes the node.
+    pub(super) fn next_timeout(&self, shared: &Shared) -> Option<Instant> {
+        let behind = shared
+            .membership
+            .order()
+            .iter()
+            .filter_map(|room| shared.log.logged(room))
+            .filter(|state| !state.has_caught_up);
+        let ends = behind
+            .flat_map(|state| [HISTORY_FIRST, limits::ORDER_PATIENCE_MOST].map(|time| state.joined + time));
+        self.pauses.values().copied().chain(ends.filter(|end| *end > shared.clocks.now())).min()
+    }
+
+    /// The disk has found the latest messages of a room that was just joined. People's frontends get those before an offset.
+    pub(super) fn on_stored_backlog(
+        &mut self,
+        room: &Room,
+        found: Found,
+        is_chat: bool,
+        end: u64,
+        shared: &mut Shared,
+    ) {
+        let is_meant =
+            |entry: &Entry| entry.is_chat() == is_chat && entry.turn.is_some_and(|turn| turn.0 < end);
+        for entry in found.entries.into_iter().rev().filter(is_meant) {
+            self.add_to_backlog(room, &entry, shared);
+            // The names of the latest authors are looked up in memory.
+            shared.log.cache(room, entry);
+        }
+    }
+
+    /// People's frontends are to get a stored message.
+    fn add_to_backlog(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
+        let post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier);
+        let Some(mut post) = post.filter(|_| !shared.log.is_expired(room, entry, &shared.clocks)) else {
+            return;
+        };
+        present(room, &mut post, shared);
+        if let Some(message) = post.message
+            && shared.membership.joined().contains_key(room)
+        {
+            self.backlog(room).push(&message, shared.clocks.time());
+        }
+    }
+
+    fn backlog(&mut self, room: &Room) -> &mut Backlog {
+        self.backlogs.get_or_insert(room.clone(), Backlog::default())
+    }
+
+    fn show_backlog(&mut self, room: &Room, shared: &Shared) {
+        if let Some(backlog) = self.backlogs.remove(room)
+            && shared.log.logged(room).is_some_and(|state| state.has_history)
+        {
+            for messages in
+                backlog.finish(shared.clocks.time()).into_iter().filter(|messages| !messages.is_empty())
+            {
+                shared.membership.faces().emit(Event::History(messages));
+            }
+        }
+    }
+}
+/// Clients may have followed a room since before this node left it.
+pub(super) fn rejoin_readers(room: &Room, shared: &mut Shared) {
+    shared.membership.faces().clone().each_feed(room, &mut |feed| {
+        let start = if feed.is_follower() { Start::Cursor(feed.cursor().clone()) } else { Start::Now };
+        if let Some(outset) = outset(room, start.with_late_if(feed.cursor().wants_late), shared) {
+            feed.rejoin(outset);
+        }
+    });
+}
+
+fn outset(room: &Room, start: Start, shared: &mut Shared) -> Option<Outset> {
+    let (outset, wants_older) = shared.log.add_reader(room, start, &shared.clocks)?;
+    if wants_older {
+        shared.compare_anew(room);
+    }
+    Some(outset)
+}

@@ -1,0 +1,79 @@
+//! The messages from before that people's frontends get together. Pure.
+
+use crate::{
+    base::{
+        features,
+        model::{Message, Timestamp},
+    },
+    engine::rooms::{history::limits::RETAINED_SUBJECTS, limits, service::presentation::quote_within},
+};
+
+/// The latest messages from before that have had their turns. People's frontends get them together, and have no use for all.
+#[derive(Default)]
+pub(super) struct Backlog {
+    messages: Vec<Message>,
+    /// Of those that were added since it was last cut.
+    bytes: usize,
+}
+
+impl Backlog {
+    /// Takes a later version of a line, and drops the earlier text from corrections and quotes.
+    pub(super) fn replace(&mut self, version: &Message) {
+        for message in &mut self.messages {
+            let corrects = |message: &Message| message.links.as_ref()?.corrects;
+            let is_same = message.id == version.id
+                || message.time_ms == version.time_ms
+                    && corrects(version).is_some()
+                    && corrects(message) == corrects(version);
+            if is_same && message.author == version.author && message.revision() < version.revision() {
+                *message = version.clone();
+            } else if let Some(links) = &mut message.links {
+                links.quote.take_if(|quote| quote.id == version.id);
+            }
+        }
+    }
+
+    pub(super) fn push(&mut self, message: &Message, now: Timestamp) {
+        message.unpack(&mut |line| self.push_line(line, now));
+    }
+
+    /// The chat, and the other messages.
+    pub(super) fn finish(mut self, now: Timestamp) -> [Vec<Message>; 2] {
+        self.cut(now);
+        if features::HAS_EDITING {
+            quote_within(&mut self.messages);
+        }
+        self.messages.into_iter().partition(|message| message.content.is_conversation()).into()
+    }
+
+    fn push_line(&mut self, message: &Message, now: Timestamp) {
+        let at = self.messages.partition_point(|other| other.time_ms <= message.time_ms);
+        self.messages.insert(at, message.clone());
+        self.bytes += size(message);
+        if self.bytes > limits::EARLIER_BYTES {
+            self.cut(now);
+        }
+    }
+
+    /// Keeps the latest of chat and of data, and last values. Those from the future leave half to the others.
+    fn cut(&mut self, now: Timestamp) {
+        // What is left for chat and data, each of the past and of the future, and for last values.
+        let most = limits::EARLIER_BYTES;
+        let (mut left, mut last) = ([most, most / 2, most, most / 2], RETAINED_SUBJECTS);
+        self.messages.reverse();
+        self.messages.retain(|message| {
+            let data = message.content.data();
+            let is_ahead = message.time_ms > now.ahead(limits::CLOCK_FOLLOWED).ms();
+            let left = &mut left[2 * usize::from(!message.content.is_conversation()) + usize::from(is_ahead)];
+            *left = left.saturating_sub(size(message));
+            last = last.saturating_sub(usize::from(*left == 0 && data.is_some_and(|data| data.is_retained)));
+            *left > 0 || last > 0 && data.is_some_and(|data| data.is_retained)
+        });
+        self.messages.reverse();
+        self.bytes = 0;
+    }
+}
+
+fn size(message: &Message) -> usize {
+    size_of::<Message>() + message.content.size()
+}

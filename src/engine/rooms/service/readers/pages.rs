@@ -1,0 +1,343 @@
+//! A reader that is behind reads on in the log, page by page and in the order of the offsets.
+
+use std::{
+    collections::VecDeque,
+    ops::Range,
+    sync::{Arc, Weak},
+};
+
+use super::{Readers, retained::give_retained};
+use crate::{
+    base::{
+        features,
+        model::{
+            Room, Timestamp,
+            cursor::author_of,
+            dating::{Steady, millis},
+            post::{Origin, Post, Turn},
+        },
+    },
+    engine::{
+        api::{
+            feed::{Delivery, Feed},
+            outset::Outset,
+            queue::Queue,
+        },
+        rooms::{
+            history::{
+                Entry,
+                ledger::Ledger,
+                limits::{HISTORY_FIRST, QUERY_BYTES},
+                query::{Found, Query, Want},
+                runs::{End, Heard, Run},
+            },
+            limits,
+            order::Order,
+            service::{Asker, presentation::present, privacy::recall_post, shared::Shared},
+        },
+    },
+};
+
+/// A part of the history for one reader.
+pub(crate) struct Page {
+    reader: Weak<()>,
+    room: Room,
+    entries: VecDeque<Entry>,
+    /// The turns of the room when it was asked for.
+    turns: u64,
+    /// More entries follow.
+    has_more: bool,
+    /// The reader wants nothing that has arrived before.
+    pub(crate) since: Steady,
+    /// It has lines that had their turns late, and that their author said before the one at the reader's bookmark.
+    is_detour: bool,
+}
+
+/// What a reader reads next.
+enum Next {
+    Page(Page),
+    /// A page that a query has to fill.
+    Query(Query, Page),
+    /// What is at its bookmark then, if it is still behind.
+    Later,
+}
+
+impl Page {
+    pub(super) fn filled(self, found: Found) -> Self {
+        Page { entries: found.entries.into(), has_more: found.next.is_some(), ..self }
+    }
+
+    /// A line has a later version.
+    pub(super) fn update(&mut self, room: &Room, version: &Entry) {
+        if self.room == *room {
+            self.entries.iter_mut().for_each(|entry| entry.update(version));
+        }
+    }
+
+    fn new(feed: &Feed, turns: u64) -> Self {
+        Page {
+            reader: Arc::downgrade(&feed.token),
+            room: feed.room.clone(),
+            entries: VecDeque::new(),
+            turns,
+            has_more: false,
+            since: Steady::MIN,
+            is_detour: false,
+        }
+    }
+}
+
+impl Readers {
+    /// Gives each reader that is behind, and has read most of its queue, some more.
+    pub(super) fn feed_readers(&mut self, shared: &mut Shared) {
+        debug_assert!(
+            shared.log.is_drained(),
+            "a reader that catches up must not be offered the same posts afterwards"
+        );
+        let (mut pages, mut queries) = (std::mem::take(&mut self.pages), Vec::new());
+        pages.retain(|page| page.reader.strong_count() > 0);
+        shared.membership.faces().catch_up(&mut |feed, queue| {
+            let own = pages.iter().position(|page| page.reader.as_ptr() == Arc::as_ptr(&feed.token));
+            feed.is_waiting &= own.is_none();
+            let was_paused = feed.is_paused;
+            feed.is_paused &= self.pauses.contains_key(&feed.room);
+            feed.is_paused |=
+                feed.is_follower() && shared.log.logged(&feed.room).is_some_and(|state| state.is_ending);
+            if !give_retained(feed, queue, shared) || feed.is_paused || feed.is_waiting {
+                return;
+            }
+            let Some(state) = shared.log.logged(&feed.room) else { return feed.on_end(queue) };
+            // A detour that has waited for earlier lines is looked up again when some have come.
+            let is_current =
+                |page: &Page| !(page.is_detour && was_paused) || page.turns > state.order.ledger.late_turn;
+            let next = own
+                .map(|at| pages.swap_remove(at))
+                .filter(is_current)
+                .map_or_else(|| next_page(feed, &state.order, shared), Next::Page);
+            match if let Next::Page(page) = next {
+                read_page(feed, queue, page, &state.order, shared)
+            } else {
+                next
+            } {
+                Next::Page(rest) => pages.push(rest),
+                Next::Later => {}
+                Next::Query(query, page) => {
+                    feed.is_waiting = shared.log.has_disk();
+                    queries.push((feed.room.clone(), query, page));
+                }
+            }
+        });
+        self.pages = pages;
+        queries
+            .into_iter()
+            .for_each(|(room, query, page)| shared.log.query(&room, query, Asker::Reader(page)));
+    }
+
+    /// The log has answered the query for a page.
+    pub(crate) fn on_page(&mut self, page: Page, found: Found) {
+        self.pages.push(page.filled(found));
+    }
+}
+/// The page at a reader's bookmark, or the query for it if the memory does not have it.
+fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
+    let (from, end) = (feed.bookmark.unwrap_or_default(), order.ledger.counts.turns);
+    let mut found = shared.log.history().answer(&feed.room, &Query::Turns(from), Steady::MIN);
+    if shared.log.has_disk() && from < end {
+        let mut next = from;
+        let follows =
+            |entry: &&Entry| turns_of(entry).contains(&std::mem::replace(&mut next, turns_of(entry).end));
+        let count = found.entries.iter().take_while(follows).count();
+        if count == 0 {
+            // No line arrives before it is said, and none waits longer than this for its turn.
+            let since = feed.outset().filter(|outset| !outset.is_resumed && from == 0).and_then(Outset::left);
+            let since = since.map_or(Steady::MIN, |since| since - millis(2 * limits::ORDER_PATIENCE_MOST));
+            return Next::Query(Query::Turns(from), Page { since, ..Page::new(feed, end) });
+        }
+        found.entries.truncate(count);
+        found.next = found.entries.last().filter(|last| turns_of(last).end < end).map(|last| last.time);
+    }
+    Next::Page(Page::new(feed, end).filled(found))
+}
+
+/// Returns what is left of the page, or the query for a detour.
+fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, shared: &Shared) -> Next {
+    let (room, now) = (&feed.room.clone(), shared.clocks.time());
+    let mut has_moved = false;
+    while let Some(entry) = page.entries.front() {
+        let (line, turns, bookmark) = (entry.sighting(), turns_of(entry), feed.bookmark.unwrap_or_default());
+        if queue.is_fed() {
+            return Next::Page(page);
+        }
+        if turns.start > bookmark && !page.is_detour {
+            skip_to(feed, queue, turns.start, order, shared);
+            continue;
+        }
+        // What is about to be removed is only for those that would miss it.
+        let is_optional = match feed.outset() {
+            Some(outset) => !outset.is_resumed && turns.start < outset.mark().turn,
+            None => matches!(entry.turn, Some((_, Origin::Earlier))),
+        };
+        let is_gone = is_optional && shared.log.is_expired(room, entry, &shared.clocks);
+        let (mark, is_wanted) =
+            (if page.is_detour { bookmark } else { turns.end }, feed.wants(&line) && !is_gone);
+        let origin = entry.turn.filter(|_| is_wanted && turns.end > bookmark).map(|(_, origin)| origin);
+        if let Some(mut post) =
+            origin.and_then(|origin| recall_post(&shared.membership.privacy().keys, room, entry, origin))
+        {
+            if let Some(query) = detour(feed, entry, &order.ledger).filter(|_| !page.is_detour) {
+                return Next::Query(
+                    query,
+                    Page { is_detour: true, ..Page::new(feed, order.ledger.counts.turns) },
+                );
+            }
+            if awaits_earlier(feed, &post, shared) {
+                feed.is_paused = true;
+                return Next::Page(page);
+            }
+            present(room, &mut post, shared);
+            let is_late = !page.is_detour && order.ledger.was_overtaken(entry.run(), turns.start);
+            let age = shared.log.age_of(room, &post, &shared.clocks);
+            let turn = &Turn { number: Some(turns.start), is_late, ..post.into() };
+            let precedes = &|author, run, other| order.ledger.run_order.precedes(author, run, other);
+            if !feed.catch_up(&mut Delivery { room, turn, mark, now, age, precedes, event: None }, queue) {
+                return Next::Page(page);
+            }
+        } else if !is_wanted {
+            feed.leave_out(line.end, now);
+        }
+        has_moved |= !feed.wants(&line);
+        feed.bookmark = Some(mark);
+        page.entries.pop_front();
+    }
+    if page.is_detour && !has_moved {
+        // The same query would find the same.
+        feed.detoured = feed.bookmark.zip(Some(page.turns));
+    } else if !page.is_detour && !page.has_more {
+        read_to(feed, queue, page.turns, order, shared);
+    }
+    Next::Later
+}
+
+/// Whether a cursor has to wait before a post. A node that was stopped while it caught up has stored what came behind the
+/// hole, and that may have had its turn before the reader was back.
+fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
+    let Some(state) = shared.log.logged(&feed.room).filter(|state| !state.has_caught_up) else {
+        return false;
+    };
+    if !feed.outset().is_some_and(|outset| outset.is_resumed)
+        || !post.is_earlier()
+        || post.author == shared.membership.local()
+    {
+        return false;
+    }
+    let (author, schedule) = (author_of(&post.author), &shared.exchanges.schedule);
+    // No number tells whether the end of a run is missing, so a node without neighbours does not wait long for that.
+    let leaves_run = feed.cursor().latest(author).is_some_and(|read| {
+        read.next.run != post.place.run
+            && state.order.ledger.get((author, read.next.run)).is_none_or(|run| run.end == End::Open)
+    });
+    let is_asking = shared.clocks.now() < state.joined + HISTORY_FIRST && !state.order.is_settled()
+        || schedule.is_running(&feed.room)
+        || schedule.is_fetching(&feed.room);
+    feed.missing(post) > 0 || leaves_run && is_asking
+}
+
+/// The history has nothing more before a turn.
+fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: &Shared) {
+    if feed.bookmark < Some(end) {
+        skip_to(feed, queue, end, order, shared);
+    }
+    if end < order.ledger.counts.turns {
+        return;
+    }
+    feed.end_skip();
+    for run in order.ledger.runs() {
+        if let Some(head) = head_for(feed, run, order, shared) {
+            feed.is_paused = feed.missing(&head) > 0 && awaits_earlier(feed, &head, shared);
+            if feed.is_paused {
+                return;
+            }
+            // A late line has moved the run's turn away from that of its crash.
+            let is_cut = run.end == End::Unknown
+                && feed.cursor().position(run.id().0, run.id().1).is_some()
+                && feed.outset().is_some_and(|outset| run.turn > outset.turn);
+            feed.give_gap(&Post { is_cut, ..head }, false, end, shared.clocks.time(), queue);
+        }
+    }
+    feed.on_end(queue);
+}
+
+/// Moves a reader over turns that the history does not have, and tells it of the runs that have ended there.
+fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: &Shared) {
+    let start = feed.bookmark.unwrap_or_default();
+    feed.skip_to(end, order.ledger.forgotten_turn);
+    for run in order.ledger.runs() {
+        if let Some(Heard { turn, number: number @ 1.. }) = run.heard
+            && (start..end).contains(&turn)
+        {
+            feed.on_heard(&run.head(), number, turn, shared.clocks.time());
+        }
+    }
+    for run in order.ledger.runs().filter(|run| run.turn > start && run.turn <= end) {
+        if let Some(head) = head_for(feed, run, order, shared) {
+            feed.give_gap(
+                &Post { is_cut: run.end == End::Unknown, ..head },
+                false,
+                start,
+                shared.clocks.time(),
+                queue,
+            );
+        }
+    }
+}
+
+/// How far a run has come, if a follower may have missed some of it.
+fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Post> {
+    let outset = feed.outset()?;
+    let is_news = (run.turn > outset.turn || !outset.is_native)
+        && (outset.is_resumed || run.said >= order.listening.start);
+    let is_begun = feed.cursor().position(run.id().0, run.id().1).is_some();
+    let mut head = (is_begun || is_news).then(|| run.head())?;
+    if features::HISTORY.is_built && head.nick.is_none() {
+        // The disk has no names of a private room's members.
+        head.nick = shared.membership.nick_of(&run.author).or_else(|| "a member".parse().ok());
+    }
+    present(&feed.room, &mut head, shared);
+    Some(head)
+}
+
+/// The query for the unread lines that the author of an entry has said before it, and that had their turns after it.
+fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
+    let (turns, (author, own)) = (turns_of(entry), entry.run());
+    let next_in = |run| feed.cursor().position(author, run).map(|read| read.next.number);
+    let is_done =
+        feed.detoured.is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_turn);
+    if !feed.is_follower()
+        || ledger.late_turn < turns.end
+        || is_done
+        || next_in(own) >= Some(entry.place.number)
+    {
+        return None;
+    }
+    let mut wants = Vec::new();
+    let is_earlier = |run: &&Run| {
+        let (id, by_age) = (run.id().1, run.said <= entry.said.at);
+        // Of runs whose order is forgotten, IDs and ages have to agree.
+        id == own || ledger.run_order.precedes(author, id, own).unwrap_or(id < own && by_age)
+    };
+    let later_turns = ledger.runs().filter(|run| run.turn > turns.end && run.id().0 == author);
+    for (_, run) in later_turns.filter(is_earlier).map(Run::id) {
+        let numbers = next_in(run).unwrap_or(0)..if run == own { entry.place.number } else { u32::MAX };
+        wants.extend((!numbers.is_empty()).then_some(Want {
+            run: (author, run),
+            numbers,
+            is_chat: false,
+            since: Steady::MIN,
+        }));
+    }
+    (!wants.is_empty()).then_some(Query::Lines { wants, after: Timestamp::default(), most: QUERY_BYTES })
+}
+
+fn turns_of(entry: &Entry) -> Range<u64> {
+    entry.turn.map_or(0..0, |(first, _)| first..first + u64::from(entry.lines))
+}

@@ -1,0 +1,96 @@
+//! Walks through the retained values of a room, a part at a time.
+
+use crate::{
+    base::model::{
+        Content, Room,
+        post::{Origin, Post},
+    },
+    engine::{
+        api::{Answer, Refusal, feed::Feed, queue::Queue, walk::Walk},
+        limits::FEED_BYTES,
+        rooms::{
+            history::Entry,
+            limits,
+            service::{presentation::present, privacy::recall_post, shared::Shared},
+        },
+    },
+};
+
+/// Gives a reader some retained values, if it wants any. Returns whether it has all.
+pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared) -> bool {
+    let room = &feed.room.clone();
+    let state = shared.log.logged(room);
+
+    if let Some(before) = feed.walk() {
+        let history = shared.log.history();
+        let walk = walk_on(
+            room,
+            before,
+            &mut |post, entry| {
+                let data = post.message.as_ref().and_then(|message| message.content.data());
+                // A deletion is for those that may have got a value.
+                if data.is_some_and(|data| !data.bytes.is_empty())
+                    || before.had(entry.first_serial, history.serial)
+                {
+                    let is_stored = shared.log.has_disk()
+                        && !shared.log.is_expired(room, entry, &shared.clocks)
+                        && state.is_some_and(|state| state.order.ledger.has(entry.author(), entry.place));
+                    feed.give_last(
+                        &post,
+                        &entry.sighting(),
+                        is_stored || history.is_message(room, entry.time, &entry.id),
+                        queue,
+                    );
+                }
+                !queue.is_fed()
+            },
+            shared,
+        );
+        feed.on_walked(walk, queue);
+        return walk.bookmark.is_none();
+    }
+    true
+}
+
+/// The next retained values and deletions of a walk, or without one the subjects of all.
+pub(crate) fn list_retained(room: Room, walk: Option<Walk>, shared: &mut Shared) -> Result<Answer, Refusal> {
+    let (room, mut messages) = (shared.membership.named(Some(room))?, Vec::new());
+    let Some(walk) = walk else { return Ok(Answer::Subjects(shared.log.history().subjects(&room))) };
+    shared.want_history(&room);
+    let walk = walk_on(
+        &room,
+        walk,
+        &mut |post, _| {
+            let age = shared.log.age_of(&room, &post, &shared.clocks);
+            messages.extend(post.message.map(|message| (*message, post.standing.rank, age)));
+            true
+        },
+        shared,
+    );
+    Ok(Answer::Retained(messages, Box::new(walk)))
+}
+
+/// Hands `take` some more retained values and deletions, while it returns `true`. Returns how far the walk has come.
+fn walk_on(room: &Room, mut walk: Walk, take: &mut dyn FnMut(Post, &Entry) -> bool, shared: &Shared) -> Walk {
+    let (history, mut work) = (shared.log.history(), 0);
+    for entry in history.retained_behind(room, &walk.begin(history.serial)) {
+        (walk.bookmark, work) = (Some((entry.time, entry.id)), work + 1);
+        if walk.has(entry.serial, history.serial)
+            && let Some(mut post) =
+                recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
+        {
+            present(room, &mut post, shared);
+            if let Some(Content::Data(data)) = post.message.as_mut().map(|message| &mut message.content) {
+                data.is_retained = true;
+                work += limits::FEED_DECODED + data.bytes.len() / (FEED_BYTES / limits::FEED_PASSED);
+            }
+            if !take(post, entry) {
+                return walk;
+            }
+        }
+        if work > limits::FEED_PASSED {
+            return walk;
+        }
+    }
+    Walk { bookmark: None, from: Some(walk.until), ..walk }
+}

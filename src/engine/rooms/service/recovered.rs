@@ -1,0 +1,130 @@
+//! Posts that gossip has not brought: lines from a neighbour's history, and the [replacements](crate::base::model::links) of
+//! edited or deleted lines.
+//!
+//! The ledger has a replaced line's number, so an outdated version is never taken for a new line. The history keeps that
+//! version's ID, so a neighbour that compares by time sends it only once.
+
+use std::time::Duration;
+
+use super::{Context, shared::Shared};
+use crate::{
+    base::{
+        logs,
+        metrics::Recall,
+        model::{
+            Room, Timestamp,
+            dating::Steady,
+            post::{Origin, Post},
+        },
+    },
+    engine::{
+        limits::HISTORY_YOUNG,
+        rooms::{
+            envelope::Header,
+            history::{Entry, limits::BORROWED_TIME_LAG},
+            private::Source,
+        },
+    },
+    net::gossip::message_id,
+};
+
+/// How a line was fetched.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Fetch {
+    /// How long its exchange has taken.
+    pub(super) lasted: Steady,
+    pub(super) is_from_author: bool,
+    /// Gossip has brought it before, perhaps before this node left the room and came back.
+    pub(super) was_live: bool,
+}
+/// Remembers and posts a valid message from before. Returns whether it is new.
+pub(super) fn post_recovered(
+    room: &Room,
+    mut post: Post,
+    entry: Entry,
+    Fetch { lasted, is_from_author, was_live }: Fetch,
+    shared: &mut Shared,
+    cx: &mut Context<'_>,
+) -> bool {
+    let Some(state) = shared.log.logged(room) else { return false };
+    let (here, now, bytes) = (shared.clocks.now() - state.joined, shared.clocks.time(), entry.size());
+    let was_shown = post.place.run == 0 && post.time >= now.back(here) && was_live;
+    let young = if post.is_of_series() { here } else { here.min(HISTORY_YOUNG) };
+    let is_young = |later: Steady| post.said.age(shared.clocks.steady() + later) <= young;
+    // Any neighbour but the author can give any age to a replay, so the author's time has to fit.
+    if is_young(0) && is_only_late(&post, here, now, shared)
+        || post.said.is_exact && is_young(lasted) && (is_from_author || state.order.vouches_for(&post))
+    {
+        post.origin = Origin::Recovered;
+    }
+    let is_stored = shared.log.store_post(room, &post, entry, &shared.clocks);
+    if is_stored {
+        logs::trace!("missed {bytes} bytes");
+    }
+    if is_stored && !was_shown {
+        cx.metrics.recalled(Recall::Recovered);
+    }
+    shared.post(room, post, is_stored && !was_shown, cx);
+    is_stored
+}
+
+/// Takes the replacements of a valid correction.
+pub(super) fn accept_replacements(room: &Room, header: &Header, shared: &mut Shared, cx: &mut Context<'_>) {
+    for data in header.replacements() {
+        accept_version(room, data, shared, cx);
+    }
+}
+
+/// Validates and takes a version of a line. An invalid one is skipped, because older nodes pass it on unchecked.
+pub(super) fn accept_version(
+    room: &Room,
+    data: &[u8],
+    shared: &mut Shared,
+    cx: &mut Context<'_>,
+) -> Option<()> {
+    let (message, admission) = shared.membership.privacy().read(room, data, Source::Neighbour).ok()?;
+    let (id, author, time, header) = (message_id(data), message.author(), message.time(), message.header());
+    let was_here = shared.log.has_had(room, &message, &id);
+    if !message.may_have_versions()
+        || !was_here && header.revision() == 0
+        || shared.log.history().is_message(room, time, &id)
+        || shared.membership.moderation().denies(&author)
+        || !shared.membership.privacy().admitted(room, &author, admission.as_ref(), header.written(time))
+    {
+        return None;
+    }
+    let envelope = message.verify_signature().ok()?;
+    let mut entry = Entry::of(&envelope, &header, id, data);
+    (entry.said, entry.arrived) = (shared.clocks.date_by_time(entry.shown_ms()), shared.clocks.steady());
+    let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
+    shared.log.replace(room, &post, &entry, &shared.clocks);
+
+    for other in shared.log.history().entries(room, time).take_while(|other| other.time == time) {
+        if entry.replaces(other) {
+            cx.mesh.withdraw(&other.id);
+        }
+    }
+    if !was_here
+        && (author == shared.membership.local() || shared.membership.take_rate(&author, 1, &shared.clocks))
+    {
+        post_recovered(room, post, entry, Fetch::default(), shared, cx);
+    }
+    Some(())
+}
+
+/// What was said a moment ago, and since this node is here, was not missed: it was only late. A series is delivered in
+/// full, however long the outage was. `here`: for how long this node has been in the room.
+fn is_only_late(post: &Post, here: Duration, now: Timestamp, shared: &Shared) -> bool {
+    let since = match post.is_of_series() {
+        true => now.back(here),
+        false => now.back(HISTORY_YOUNG).max(latest_arrival(here, shared)),
+    };
+    (since.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&post.time.shown_ms(post.lead))
+}
+
+/// The latest time at which this node may have joined a room that it has been in for so long. An earlier run may have shown
+/// what was said before then.
+fn latest_arrival(here: Duration, shared: &Shared) -> Timestamp {
+    let lag = if shared.clocks.hybrid().is_borrowed() { BORROWED_TIME_LAG } else { Duration::ZERO };
+    shared.clocks.time().back(here).ahead(lag)
+}

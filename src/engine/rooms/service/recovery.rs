@@ -1,0 +1,429 @@
+//! Decides when this node compares its log with a neighbour's, and tells the ordering stage what has come of that.
+
+mod supply;
+
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
+
+use async_channel::{Receiver, Sender};
+use libp2p::PeerId;
+
+pub(super) use self::supply::{run_errand, supply};
+use super::{Context, intake::Received, shared::Shared};
+use crate::{
+    base::{
+        features,
+        flat::FlatMap,
+        logs,
+        metrics::Recall,
+        model::{Room, Timestamp},
+    },
+    engine::{
+        api::Stats,
+        limits::HISTORY_YOUNG,
+        rooms::{
+            history::{
+                Pass,
+                limits::{
+                    HISTORY_FIRST, HISTORY_IDLE_ROUNDS, HISTORY_INTERVAL, HISTORY_RECEIVED, HISTORY_SECOND,
+                    HISTORY_SPARE, RETAINED_SUBJECTS, SHORT_HALVINGS,
+                },
+                link::{Errand, Link},
+                log::Remembered,
+                service::{Ended, ExchangeResult, Offer, delay},
+                sweep::Sweep,
+                sync::Hello,
+                window::{Terms, Window},
+            },
+            limits,
+            order::{Neighbours, Order, Question},
+        },
+    },
+    net::{connections::limits::ROOM_LINKS, gossip::Router, protocols::StreamEvent},
+};
+
+pub(super) struct Recovery {
+    /// The exchanges whose envelopes are yet to be validated, the oldest first.
+    received: VecDeque<Received>,
+    /// From the tasks of the exchanges, each of which has one at most.
+    errands: (Sender<Errand>, Receiver<Errand>),
+    /// The errand that has woken the node.
+    errand: Option<Errand>,
+    /// When to compare with any neighbour.
+    due: Instant,
+    /// The messages that were sent and delivered until the latest regular comparison, and the rounds left out since.
+    compared: u32,
+    idle_rounds: u8,
+    /// When the latest neighbour came.
+    met: Instant,
+    /// The earliest time at which news in a room lead to another comparison with all its neighbours.
+    next_sweeps: FlatMap<Room, Instant>,
+}
+
+impl Recovery {
+    pub(super) fn new(now: Instant) -> Self {
+        Recovery {
+            received: VecDeque::new(),
+            errands: async_channel::unbounded(),
+            errand: None,
+            due: now + HISTORY_INTERVAL,
+            compared: 0,
+            idle_rounds: 0,
+            met: now,
+            next_sweeps: FlatMap::default(),
+        }
+    }
+
+    /// A peer is a new neighbour in a room. The one with the greater peer ID begins to compare. `is_spare`: this node has
+    /// enough others, and waits whether the connection lasts.
+    pub(super) fn on_neighbour(
+        &mut self,
+        room: &Room,
+        peer: PeerId,
+        is_spare: bool,
+        now: Instant,
+        shared: &mut Shared,
+    ) {
+        self.met = now;
+        if shared.log.history().is_on() {
+            let turn = if shared.membership.local() > peer { Duration::ZERO } else { HISTORY_SECOND };
+            let (mut sweep, turn) = (Sweep::ALL, if is_spare { turn + HISTORY_SPARE } else { turn });
+            sweep.asked = is_spare.then_some(now);
+            shared.exchanges.sweep(room, peer, now + turn + delay(), sweep);
+        }
+    }
+
+    /// One of several connections to a peer is closed. Messages may be lost with it, in both directions: gossipsub sends each
+    /// over one connection.
+    pub(super) fn on_connection_closed(&mut self, peer: PeerId, now: Instant, shared: &mut Shared) {
+        for room in &shared.membership.order().to_vec() {
+            let Some(members) = shared.membership.members(room).filter(|members| members.is_neighbour(&peer))
+            else {
+                continue;
+            };
+            match members.neighbours() > ROOM_LINKS {
+                true => self.on_neighbour(room, peer, true, now, shared),
+                false => shared.exchanges.request(room, peer, now),
+            }
+        }
+    }
+
+    pub(super) fn on_left(&mut self, room: &Room, shared: &mut Shared) {
+        self.next_sweeps.remove(room);
+        shared.exchanges.on_left(room);
+    }
+
+    /// Waits until an exchange needs something of the log.
+    pub(super) async fn errand_arrived(&mut self) {
+        self.errand = self.errands.1.recv().await.ok();
+    }
+
+    pub(super) fn next_errand(&mut self) -> Option<Errand> {
+        self.errand.take().or_else(|| self.errands.1.try_recv().ok())
+    }
+
+    #[cfg(test)]
+    pub(super) fn has_errand(&self) -> bool {
+        !self.errands.1.is_empty()
+    }
+
+    pub(super) fn next_timeout(&self, now: Instant, shared: &Shared) -> Option<Instant> {
+        if !shared.log.history().is_on() {
+            return None;
+        }
+        let received = (!self.received.is_empty() && !shared.log.is_behind()).then_some(now);
+        let exchanges = shared.exchanges.next_timeout().filter(|_| self.received.len() < HISTORY_RECEIVED);
+        received.into_iter().chain(exchanges).chain([self.due]).min()
+    }
+
+    /// Expires messages and compares each room with some neighbour, if that is due.
+    pub(super) fn poll_regular(&mut self, stats: &Stats, shared: &mut Shared) {
+        let now = shared.clocks.now();
+        if now < self.due {
+            return;
+        }
+        self.due = now + HISTORY_INTERVAL;
+        shared.log.expire(&shared.clocks);
+        if self.is_worth_comparing(stats.sent.wrapping_add(stats.delivered), now) {
+            for (room, members) in shared.membership.iter() {
+                let any = fastrand::usize(..members.neighbours().max(1));
+                if let Some(peer) = members.iter_neighbours().nth(any) {
+                    shared.exchanges.request(room, *peer, now + delay());
+                }
+            }
+        }
+    }
+
+    /// Whether to make the regular comparison that is due. `messages`: those sent and delivered so far.
+    fn is_worth_comparing(&mut self, messages: u32, now: Instant) -> bool {
+        let is_idle =
+            std::mem::replace(&mut self.compared, messages) == messages && now > self.met + HISTORY_INTERVAL;
+        self.idle_rounds = if is_idle { (self.idle_rounds + 1) % HISTORY_IDLE_ROUNDS } else { 0 };
+        self.idle_rounds == 0
+    }
+
+    /// Begins the exchanges that are due.
+    pub(super) fn begin_exchanges(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
+        while self.received.len() < HISTORY_RECEIVED
+            && let Some((room, peer)) = shared.exchanges.next_due(shared.clocks.now())
+        {
+            let is_there = shared.membership.joined().get(&room).is_some_and(|state| {
+                // In a private room this may be how it proves that it is a member.
+                let mut subscribers = state.topic.into_iter().flat_map(|topic| cx.mesh.subscribers(topic));
+                state.members.is_neighbour(&peer) || subscribers.any(|other| *other == peer)
+            });
+            let Sweep { from, needed, terms, halvings, has_pushed: only_fetches, is_optional, .. } =
+                shared.exchanges.schedule.sweep(&room, peer);
+            let halvings = halvings.max(if shared.log.is_short() { SHORT_HALVINGS } else { 0 });
+            if is_optional
+                && shared
+                    .membership
+                    .subscription(&room)
+                    .is_some_and(|topic| !cx.mesh.take_unconfirmed(&peer, topic))
+            {
+                shared.exchanges.on_gone(&room, &peer);
+                continue;
+            }
+            let own = own_terms(&room, shared);
+            let terms = terms.map_or(Some(own), |terms| terms.map(|terms| terms.and(own)));
+            let window = Window {
+                from,
+                until: Timestamp::END,
+                needed,
+                terms,
+                halvings,
+                only_fetches,
+                ..Window::default()
+            };
+            // The neighbour may have as much again that this node lacks.
+            let most = if halvings > 0 { window.step() } else { usize::MAX };
+            if is_there
+                && let Some(offer) =
+                    self.offer(&room, &peer, window, shared.membership.pass(&room, &peer), shared)
+            {
+                cx.metrics.recalled(Recall::Asked);
+                let link = self.link(&room, &peer, most, shared);
+                shared.exchanges.begin_at(room, peer, (offer, Some(link)), shared.clocks.now());
+                continue;
+            }
+            shared.exchanges.on_gone(&room, &peer);
+            on_no_answer(&room, &peer, shared);
+        }
+    }
+
+    /// Handles an event of an exchange with a neighbour. Returns the exchange if it has ended.
+    pub(super) fn on_exchange(
+        &mut self,
+        event: StreamEvent<ExchangeResult>,
+        is_connected: impl Fn(&PeerId) -> bool,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) -> Option<Ended> {
+        let offer = match &event {
+            StreamEvent::Done(ExchangeResult::Greeted(caller, hello, _)) if is_connected(&caller.peer) => {
+                self.offer_for(&caller.peer, hello, shared, cx)
+            }
+            _ => None,
+        };
+        let (offer, link) = offer.map(|(room, offer, link)| ((room, offer), link)).unzip();
+        shared.exchanges.handle(event, shared.clocks.now(), link, |_, _, _| offer)
+    }
+
+    /// The room that a peer asks for, and what to bring to the exchange, if this node may share it.
+    pub(super) fn offer_for(
+        &self,
+        peer: &PeerId,
+        hello: &Hello,
+        shared: &Shared,
+        cx: &mut Context<'_>,
+    ) -> Option<(Room, Offer, Link)> {
+        let topic = hello.room().filter(|_| self.received.len() < HISTORY_RECEIVED)?;
+        // A private room without a key has no topic, and must not be taken for the public one of its name.
+        let mut open = shared
+            .membership
+            .joined()
+            .iter()
+            .filter(|(_, state)| state.topic.is_some())
+            .map(|(room, _)| room);
+        let room =
+            open.find(|room| shared.membership.privacy().keys.topic(room).is_some_and(|name| name == topic))?;
+        let pass = Some(shared.membership.pass(room, peer)).filter(|pass| pass.accepts(&hello.proof))?;
+        cx.metrics.recalled(Recall::Answered);
+        let window = hello.window();
+        let mut offer = self.offer(room, peer, window, pass, shared)?;
+        offer.own.window.terms = window.terms.map(|_| own_terms(room, shared));
+        // A member page compares by time alone. After a holiday it asks for chat that only a lasting conversation still has.
+        if features::HISTORY.is_built && window.terms.is_none() && shared.log.age(room, true) == Duration::MAX
+        {
+            offer.since = shared.log.logged(room)?.since(shared.clocks.time(), shared.clocks.now());
+        }
+        Some((room.clone(), offer, self.link(room, peer, usize::MAX, shared)))
+    }
+
+    /// It names a window, whose messages the exchange reads when it needs them.
+    fn offer(
+        &self,
+        room: &Room,
+        peer: &PeerId,
+        mut window: Window,
+        pass: Pass,
+        shared: &Shared,
+    ) -> Option<Offer> {
+        let (state, history, time) = (shared.log.logged(room)?, shared.log.history(), shared.clocks.time());
+        let mut since = history.since(time).max(state.since(time, shared.clocks.now()));
+        // Members of 0.4 compare what has no numbers without regard to budgets, so a full room leaves out what it has dropped.
+        if let Some(ms) =
+            shared.log.reach(room).whole_since_ms.filter(|_| state.order.ledger.checkpoint(peer).is_some())
+        {
+            since = since.max(Timestamp::from_ms(ms).min(time.back(HISTORY_YOUNG)));
+        }
+        let has_last = state.has_history
+            && !shared.membership.privacy().is_kept(room)
+            && self.has_last(room, &window, shared.clocks.now(), shared);
+        let members = shared.membership.members(room)?;
+        window.is_fetching = shared.exchanges.schedule.is_fetching(room);
+        window.awaits_neighbour = state.order.awaits_neighbour(&|author| members.is_neighbour(author));
+        window.progress = state.order.progress(peer);
+        Some(Offer {
+            topic: shared.membership.privacy().topic(room)?,
+            since,
+            own: Remembered::naming(window, has_last),
+            pass,
+        })
+    }
+
+    /// Whether last values are compared in a window. 0.2 compares all of its own at once, and keeps a part of many that this
+    /// node can only guess. Only a new neighbour gets that, or the difference would be sent in each exchange.
+    fn has_last(&self, room: &Room, window: &Window, now: Instant, shared: &Shared) -> bool {
+        let are_few = shared.log.history().retained(room).len() <= RETAINED_SUBJECTS;
+        window.terms.is_some()
+            || window.from == Timestamp::default() && (are_few || now < self.met + HISTORY_YOUNG)
+    }
+
+    /// An exchange has brought envelopes, which wait for their validation.
+    pub(super) fn push_received(&mut self, received: Received) {
+        let Ended { peer, room, envelopes, .. } = &received.ended;
+        logs::debug!("{peer} sends {} messages of '{room}' from before", envelopes.len());
+        self.received.push_back(received);
+    }
+
+    pub(super) fn has_received(&self) -> bool {
+        !self.received.is_empty()
+    }
+
+    /// The oldest exchange that waits for validation.
+    pub(super) fn first_received(&mut self) -> Option<&mut Received> {
+        self.received.front_mut()
+    }
+
+    /// Takes that exchange if all of it is validated, or its room was left.
+    pub(super) fn take_validated(&mut self, shared: &Shared) -> Option<Received> {
+        self.received.pop_front_if(|received| {
+            received.is_done() || !shared.membership.joined().contains_key(&received.ended.room)
+        })
+    }
+
+    /// Goes on with the sweep, and compares with the other neighbours: they may have missed the same. Returns whether the
+    /// neighbour was sent all that it wants. `None`: the room was left.
+    pub(super) fn on_validated(&mut self, received: &Received, shared: &mut Shared) -> Option<bool> {
+        let &Received { ref ended, latest, has_news, is_spreading, .. } = received;
+        let (room, now, latest_old) = (&ended.room, shared.clocks.now(), (!has_news).then_some(latest));
+        let members = shared.membership.members(room)?;
+        let has_served = shared.log.note_compared(ended, latest_old, &shared.clocks);
+        let is_last = shared.exchanges.schedule.on_ended(ended, latest_old, now);
+        shared.log.in_order(room, |order| tell_order(order, received, is_last, now), &shared.clocks);
+        if has_news {
+            // However often peers have something new, members do not compare all the time.
+            let next = self.next_sweeps.get_or_insert(room.clone(), now);
+            let at = if is_spreading { now + limits::SPREADING } else { now }.max(*next);
+            *next = at.max(now + HISTORY_FIRST);
+            let mut sweep = Sweep::since(ended.sweep.map_or(ended.window.from, |sweep| sweep.from));
+            sweep.is_optional = is_spreading;
+            for neighbour in members.iter_neighbours().filter(|neighbour| **neighbour != ended.peer) {
+                shared.exchanges.sweep(room, *neighbour, at + delay(), sweep);
+            }
+        }
+        Some(has_served)
+    }
+}
+/// Ends the waits in a room that are over, and asks neighbours for what is missing.
+pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
+    let now = shared.clocks.now();
+    if shared.log.logged(room).and_then(|state| state.order.next_timeout()).is_none_or(|due| now < due) {
+        return;
+    }
+    let peers = shared
+        .membership
+        .subscription(room)
+        .into_iter()
+        .flat_map(|topic| mesh.subscribers(topic).copied())
+        .collect();
+    let mut holders = if shared.membership.has_keeper(room) { None } else { shared.membership.listed(room) };
+    holders.iter_mut().for_each(|holders| holders.retain(|peer| *peer != shared.membership.local()));
+    let neighbours = Neighbours { peers, is_exchanging: shared.exchanges.schedule.is_running(room), holders };
+    if let Some(Some(question)) =
+        shared.log.in_order(room, |order| order.poll(&neighbours, now), &shared.clocks)
+    {
+        ask(room, question, shared);
+    }
+}
+
+/// Whether this node has just fetched all that its neighbours have of a room, or has waited long enough for one.
+pub(super) fn has_just_caught_up(room: &Room, mesh: &Router, shared: &Shared) -> bool {
+    let Some(state) = shared.log.logged(room).filter(|state| !state.has_caught_up) else { return false };
+    let schedule = &shared.exchanges.schedule;
+    let has_receiver =
+        || shared.membership.subscription(room).is_some_and(|topic| mesh.receivers(topic).next().is_some());
+    state.order.is_settled() && !schedule.has_work(room) && has_receiver()
+        || shared.clocks.now() >= state.joined + limits::ORDER_PATIENCE_MOST && !schedule.is_fetching(room)
+}
+
+fn ask(room: &Room, Question { peers, from, needed }: Question, shared: &mut Shared) {
+    logs::debug!("asks {} neighbours for what was said in '{room}' since {from}", peers.len());
+    let sweep = Sweep::awaited(from, needed);
+    for (place, peer) in (0..).zip(peers) {
+        // In their order.
+        shared.exchanges.sweep(room, peer, shared.clocks.now() + limits::ORDER_TICK / 100 * place, sweep);
+        if !shared.log.history().is_on() {
+            on_no_answer(room, &peer, shared);
+        }
+    }
+}
+
+/// A neighbour cannot be asked.
+fn on_no_answer(room: &Room, peer: &PeerId, shared: &mut Shared) {
+    let now = shared.clocks.now();
+    shared.log.in_order(room, |order| order.on_answer(peer, now, false, now), &shared.clocks);
+}
+
+fn own_terms(room: &Room, shared: &Shared) -> Terms {
+    let (budget, is_keeper) =
+        (shared.log.budget(room).min(1 << 30) as usize, shared.membership.privacy().is_kept(room));
+    Terms { budget, is_keeper, since: Timestamp::default() }
+}
+
+/// Tells the ordering stage how an exchange has ended. `is_last`: the neighbour has nothing more to send.
+fn tell_order(order: &mut Order, received: &Received, is_last: bool, now: Instant) {
+    let &Received { ref ended, latest, has_news, .. } = received;
+    let is_complete = ended.result.is_ok() && !ended.is_cut() && !ended.window.is_fetching;
+    // An exchange that a peer begins must not keep a round going unless it brings something.
+    if ended.result.is_ok() && ended.sweep.is_some() || has_news {
+        order.on_exchanged(ended.window.is_fetching || has_news, now);
+    }
+    if is_complete {
+        order.on_compared(ended.until, now);
+    } else if ended.has_more_lines() {
+        order.on_fetched(latest, now);
+    }
+    if is_last && ended.sweep.is_some() {
+        if ended.window.is_fetching {
+            order.on_fetching();
+        }
+        if ended.window.awaits_neighbour {
+            order.on_passed_on();
+        }
+        order.on_answer(&ended.peer, ended.began, is_complete, now);
+    }
+}

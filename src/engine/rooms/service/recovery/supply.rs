@@ -1,0 +1,152 @@
+//! What the tasks of exchanges need of the log.
+
+use std::time::Duration;
+
+use libp2p::PeerId;
+
+use super::Recovery;
+use crate::{
+    base::model::{
+        Room,
+        cursor::author_of,
+        dating::{Dating, Steady, millis},
+    },
+    engine::{
+        api::outset::Sighting,
+        rooms::{
+            history::{
+                ledger::Checkpoint,
+                link::{Errand, Link, Need, Supply},
+                numbers::{self, Interest},
+                query::{Found, Query},
+                window::Window,
+            },
+            limits,
+            order::Order,
+            service::{Asker, room_log::report_floor, shared::Shared},
+        },
+    },
+};
+
+impl Recovery {
+    /// For an exchange with a peer. `most`: see [`Link::most`].
+    pub(super) fn link(&self, room: &Room, peer: &PeerId, most: usize, shared: &Shared) -> Link {
+        // A keeper cannot read numbers.
+        let order = shared
+            .log
+            .logged(room)
+            .filter(|_| !shared.membership.privacy().is_kept(room))
+            .map(|state| &state.order);
+        let checkpoint = order.and_then(|order| order.ledger.checkpoint(peer));
+        let request = order.map(|order| {
+            numbers::encode_request(
+                checkpoint.unwrap_or_default(),
+                horizon(room, order, shared),
+                shared.clocks.steady(),
+            )
+        });
+        Link {
+            errands: self.errands.0.clone(),
+            request: request.unwrap_or_default(),
+            is_known: checkpoint.is_some(),
+            began: shared.clocks.steady(),
+            most,
+        }
+    }
+}
+/// Dropping an errand ends its exchange.
+pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
+    let (room, now) = (&errand.room.clone(), shared.clocks.steady());
+    let ledger = &shared.log.logged(room)?.order.ledger;
+    let end = Checkpoint { id: ledger.id, changes: ledger.counts.changes, ..Checkpoint::default() };
+    let has_disk = shared.log.has_disk();
+    let query = match errand.need {
+        Need::Runs(ref request) => Some(numbers::decode_request(request, ledger, now)?),
+        Need::Wants(ref runs) if has_disk && ledger.forgotten_turn > 0 => {
+            Some(Query::Runs(numbers::decode_runs(runs, now).iter().map(|run| run.id).collect()))
+        }
+        Need::Lines(ref wants, most) => Some(numbers::decode_wants(wants, most, now)?),
+        Need::Window { mut window, most, is_rest, .. } if has_disk || is_rest => {
+            let since = shared.log.history().since(shared.clocks.time());
+            window.terms.iter_mut().for_each(|terms| terms.since = terms.since.max(since));
+            Some(Query::Window { window, most: most.min(limits::HISTORY_SYNC_BYTES), is_rest })
+        }
+        Need::Wants(_) | Need::Window { .. } => None,
+    };
+    match query {
+        Some(query) => shared.log.query(room, query, Asker::Exchange(Box::new(errand), end)),
+        None => supply(errand, None, end, shared),
+    }
+    Some(())
+}
+
+/// `found`: the answer to its query, if it had one. `end`: the ledger's checkpoint when that was asked.
+pub(crate) fn supply(
+    Errand { room, peer, need, answer }: Errand,
+    found: Option<Found>,
+    end: Checkpoint,
+    shared: &mut Shared,
+) {
+    let (history, mut supply) =
+        (shared.log.history(), Supply { now: shared.clocks.steady(), ..Supply::default() });
+    match need {
+        Need::Runs(_) => {
+            supply.found = found.unwrap_or_default();
+            supply.bytes = numbers::encode_runs(&supply.found, end, author_of(&peer), supply.now);
+            supply.found.runs = Vec::new();
+        }
+        Need::Wants(runs) => {
+            supply.bytes = wants(&room, &peer, &runs, shared).unwrap_or_default();
+        }
+        Need::Lines(_, bytes) => {
+            supply.found = found.unwrap_or_default();
+            if let Some((first, until)) = supply.found.entries.first().zip(supply.found.next) {
+                shared
+                    .exchanges
+                    .on_served(peer, &Window { from: first.time, until, bytes, ..Window::default() });
+            }
+        }
+        Need::Window { window, most, has_last, is_rest } => {
+            supply.own = match found {
+                Some(found) => history.window_with(&room, found, window, most, has_last),
+                None => history.window(&room, window, most, has_last),
+            };
+            supply.own.cost = shared.log.reach(&room).bytes;
+            if !is_rest {
+                // A peer that goes by time would refuse them at each exchange.
+                supply.own.leave_out_after(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
+            }
+            shared.exchanges.on_served(peer, &supply.own.window);
+        }
+    }
+    // The exchange may have ended.
+    let _ = answer.try_send(supply);
+}
+
+fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec<u8>> {
+    let (order, now) = (&shared.log.logged(room)?.order, shared.clocks.steady());
+    let horizon = horizon(room, order, shared);
+    let mut wants = numbers::wants(&numbers::decode_runs(runs, now), shared.log.budget(room), &|run| {
+        let said = Dating { at: run.began, is_exact: true, is_dated: false };
+        // What the ledger has forgotten must not come twice.
+        let forgotten = Some(order.listening.forgotten).filter(|forgotten| run.began <= *forgotten);
+        let since = forgotten.map_or(horizon, |forgotten| horizon.max(forgotten + millis(limits::SPREADING)));
+        let needed = order.needed(&Sighting::first(run.id.0, run.id.1, said));
+        Interest { had: order.ledger.get(run.id).map(|run| &run.had), needed, since }
+    });
+    for want in &mut wants {
+        let floor = order.ledger.floor(want.run, want.numbers.start);
+        if floor > want.since {
+            want.since = floor;
+            report_floor(room);
+        }
+    }
+    Some(numbers::encode_wants(&wants, order.ledger.checkpoint(peer).unwrap_or_default().after, now))
+}
+
+/// Since when lines are wanted. A request takes some time, which the peer cannot count.
+fn horizon(room: &Room, order: &Order, shared: &Shared) -> Steady {
+    let has_history = shared.log.logged(room).is_some_and(|state| state.has_history);
+    let age = if has_history { shared.log.age(room, true) } else { Duration::ZERO };
+    order.listening.horizon - millis(age.max(limits::SPREADING))
+}

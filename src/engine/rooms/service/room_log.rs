@@ -1,0 +1,419 @@
+//! The log of each room. A post is stored, waits in the ordering stage for its author's earlier lines, and then gets its offset.
+//!
+//! An offset counts the lines of a room in the order in which this node delivers them. The ledger and the database call it a *turn*.
+
+mod lone;
+mod queries;
+mod rooms;
+mod store;
+
+use std::{collections::VecDeque, time::Instant};
+
+use libp2p::PeerId;
+
+use self::store::Store;
+pub(super) use self::{
+    rooms::LoggedRoom,
+    store::{Restored, report_floor},
+};
+use super::{
+    Asker, Context,
+    clocks::Clocks,
+    membership::Membership,
+    privacy::{Privacy, recall},
+};
+use crate::{
+    base::{
+        accounts::Account,
+        faults::{Kind, faults},
+        features::{self, Optional},
+        flat::FlatMap,
+        memory::{Pressure, Share, Usage, limits::MESSAGES},
+        metrics::Recall,
+        model::{
+            Content, Keep, Message, MessageId, Room, Timestamp,
+            cursor::Place,
+            dating::{Dating, Steady, millis},
+            post::{Origin, Post, Turn},
+        },
+    },
+    engine::rooms::{
+        Settings, endings,
+        history::{
+            Entry, History, Key,
+            limits::{CACHE_BYTES, RETAINED_REPORT, RUN_BYTES, RUNS},
+            query::Found,
+            record::{Tidy, Write},
+        },
+        limits,
+        order::Order,
+    },
+};
+
+pub(crate) struct RoomLog {
+    local: PeerId,
+    /// With a disk, this is a cache of the latest messages, beside all retained values.
+    history: History,
+    /// `None`: the log is in memory only.
+    store: Optional<Option<Box<Store>>, { features::HISTORY.is_built as usize }>,
+    rooms: FlatMap<Room, Box<LoggedRoom>>,
+    /// For the other parts, which [`Rooms`](super::Rooms) tells after each step.
+    events: VecDeque<LogEvent>,
+    /// Answers to queries, which are passed on in the same way.
+    answers: VecDeque<(Room, Asker, Found)>,
+    /// The history's part of the memory budget.
+    share: Share,
+    /// The memory of the process is full, so what was missed is fetched in small parts.
+    is_short: bool,
+    /// No warning about evicted retained values is given before this time.
+    quiet: Instant,
+}
+
+/// A change of the log that concerns another part.
+pub(super) enum LogEvent {
+    /// A post has left the ordering stage. `end`: the offset behind it.
+    Appended { room: Room, turn: Turn, end: u64 },
+    /// A line has a later version. `is_latest`: the node knows no version that is later still.
+    Replaced { room: Room, post: Post, entry: Box<Entry>, is_latest: bool },
+    /// The line of this node at a shown time may have edits that its deletion has missed.
+    MayHaveStrayEdits { room: Room, time_ms: u64 },
+}
+
+impl RoomLog {
+    /// Returns the log, and what the steady clock showed at its latest commit.
+    pub(super) fn open(
+        settings: &Settings<'_>,
+        membership: &Membership,
+        time: Timestamp,
+        now: Instant,
+    ) -> (Self, Steady) {
+        // Only envelopes prove their authors to others.
+        let keep = if settings.plain { Keep { bytes: 0, ..settings.keep } } else { settings.keep };
+        let (mut history, mut steady) = (History::new(keep), 0);
+        let store = Optional::new(|| {
+            let dir = if history.is_on() { settings.history_dir? } else { return None };
+            let store;
+            (store, steady) = Store::open(dir, settings, membership.privacy(), &mut history, (time, now));
+            Some(Box::new(store))
+        });
+        let log = RoomLog {
+            local: membership.local(),
+            history,
+            store,
+            rooms: FlatMap::default(),
+            events: VecDeque::new(),
+            answers: VecDeque::new(),
+            share: Share::default(),
+            is_short: false,
+            quiet: now,
+        };
+        (log, steady)
+    }
+
+    /// Remembers the message of a post. Returns `false` if the history refuses it.
+    pub(super) fn store_post(&mut self, room: &Room, post: &Post, mut entry: Entry, clocks: &Clocks) -> bool {
+        (entry.said, entry.place, entry.lines) = (post.said, post.place, post.lines);
+        self.look_up_run(room, post);
+        if let Some(line) = post.message.as_ref().and_then(|message| message.corrects())
+            && post.author == self.local
+            && !post.is_own()
+        {
+            self.suspect_stray_edits(room, line.time_ms);
+        }
+        if let Some(state) = self.rooms.get_mut(room).filter(|_| post.place.run != 0) {
+            state.order.ledger.add(post, &entry);
+        }
+        self.insert(room, entry, post.message.is_none(), clocks)
+    }
+
+    /// Gives a valid post to the ordering stage. `is_new`: it has not been here before.
+    pub(super) fn push(&mut self, room: &Room, post: Post, is_new: bool, clocks: &Clocks) {
+        // Only its number could tell whether it has had its turn, or give a post without lines any meaning.
+        let is_void = post.place.run == 0 && !(is_new && post.message.is_some());
+        self.look_up_run(room, &post);
+        let Some(state) = self.rooms.get_mut(room).filter(|_| !is_void) else { return };
+
+        state.order.push(post, is_new, clocks.now());
+        let is_holding = state.order.bytes() > 0;
+
+        self.append_ready(room, clocks);
+        let most = limits::ORDER_BYTES.max(self.keep().bytes / limits::ORDER_SHARE);
+        let most = if self.is_short { most / 2 } else { most };
+        while is_holding
+            && self.rooms.values().map(|state| state.order.bytes()).sum::<usize>() > most
+            && let Some((room, state)) = self.rooms.iter_mut().max_by_key(|(_, state)| state.order.bytes())
+        {
+            state.order.relieve(clocks.now());
+            let room = room.clone();
+            self.append_ready(&room, clocks);
+        }
+    }
+
+    /// Takes what a post says about the ends of its author's earlier runs.
+    pub(super) fn post_endings(&mut self, room: &Room, post: &Post, endings: &[u8], clocks: &Clocks) {
+        if endings.is_empty() {
+            return;
+        }
+        let goodbyes = endings::goodbyes(post, endings);
+        self.rooms.get_mut(room).into_iter().for_each(|state| state.order.note_runs(post, &goodbyes));
+        for goodbye in goodbyes {
+            if self.rooms.get(room).is_some_and(|state| state.order.is_news(&goodbye)) {
+                self.push(room, goodbye, false, clocks);
+            }
+        }
+    }
+
+    /// Lets the ordering stage of a room handle something, and appends the posts that it releases.
+    pub(super) fn in_order<T>(
+        &mut self,
+        room: &Room,
+        handle: impl FnOnce(&mut Order) -> T,
+        clocks: &Clocks,
+    ) -> Option<T> {
+        let result = handle(&mut self.rooms.get_mut(room)?.order);
+        self.append_ready(room, clocks);
+        Some(result)
+    }
+
+    /// Appends a message of a plain room, which has neither names nor numbers.
+    pub(super) fn append_plain(
+        &mut self,
+        room: &Room,
+        author: PeerId,
+        text: String,
+        (id, origin): (MessageId, Origin),
+        clocks: &mut Clocks,
+    ) {
+        let (time, content) = (clocks.tick(), Content::Text(text));
+        let message = Message {
+            room: room.clone(),
+            author: Some(author),
+            nick: None,
+            content,
+            time_ms: clocks.hybrid().header(time).shown(time).ms(),
+            id,
+            links: None,
+        };
+        let said = Dating { at: clocks.steady(), is_exact: true, is_dated: true };
+        let head = Post::head(author, None, time, Place::default());
+        let post = Post { lines: 1, message: Some(Box::new(message)), origin, said, ..head };
+        if let Some(turn) = self.rooms.get_mut(room).map(|state| state.order.ledger.on_turn(post.into())) {
+            self.append(room, turn, clocks);
+        }
+    }
+
+    /// Takes a retained value that has outlasted the messages around it, and so has no place in an order. Returns whether it wins.
+    pub(super) fn append_retained(
+        &mut self,
+        room: &Room,
+        post: Post,
+        mut entry: Entry,
+        clocks: &Clocks,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        entry.turn = self.rooms.get(room).map(|state| (state.order.ledger.counts.turns, Origin::Earlier));
+        let is_last = self.retain(room, &entry, clocks.now());
+        if is_last {
+            cx.metrics.recalled(Recall::Recovered);
+            self.append(room, Turn { is_late: true, ..post.into() }, clocks);
+        }
+        is_last
+    }
+
+    fn append_ready(&mut self, room: &Room, clocks: &Clocks) {
+        while let Some(turn) = self.rooms.get_mut(room).and_then(|state| state.order.next_turn()) {
+            self.append(room, turn, clocks);
+        }
+    }
+
+    fn append(&mut self, room: &Room, turn: Turn, clocks: &Clocks) {
+        let post = &turn.post;
+        if let Some((message, offset)) = post.message.as_ref().zip(turn.number) {
+            self.set_offset(room, (post.time, message.id), (offset, post.origin), clocks.now());
+        }
+        if turn.gap > 0 || post.is_cut {
+            self.touch(room, clocks.now());
+        }
+        let length = self.logged(room).map_or(0, |state| state.order.ledger.counts.turns);
+        let lines = post.message.as_ref().map_or(0, |_| post.lines);
+        let end = turn.number.map_or(length, |offset| offset + u64::from(lines));
+        debug_assert!(end <= length, "the ledger has counted each line that has an offset");
+        self.events.push_back(LogEvent::Appended { room: room.clone(), turn, end });
+    }
+
+    pub(super) fn next_log_event(&mut self) -> Option<LogEvent> {
+        let event = self.events.pop_front();
+        if event.is_none() {
+            // A hole that is filled releases many posts at once.
+            self.events.shrink_to(1);
+        }
+        event
+    }
+
+    /// Whether the readers have been offered all that the log has.
+    pub(super) fn is_drained(&self) -> bool {
+        self.events.is_empty()
+    }
+
+    /// Lets the later one win, of this version and of the one that the node has.
+    pub(super) fn replace(&mut self, room: &Room, post: &Post, entry: &Entry, clocks: &Clocks) {
+        let _entered = Account::History.enter();
+        self.history.replace(room, entry.clone());
+        if let Some(store) = self.store_mut() {
+            store.replace(room, entry, clocks.now());
+        }
+        if entry.revision == 0 {
+            return;
+        }
+        if let Some(state) = self.rooms.get_mut(room) {
+            state.order.replace(post);
+        }
+        let mut versions =
+            self.history.entries(room, entry.time).take_while(|other| other.time == entry.time);
+        let is_latest = !versions.any(|other| other.replaces(entry));
+        let (room, post, entry) = (room.clone(), post.clone(), Box::new(entry.clone()));
+        self.events.push_back(LogEvent::Replaced { room, post, entry, is_latest });
+    }
+
+    /// Remembers a message that this node cannot read, or without its data only that there is one.
+    pub(super) fn store_unread(&mut self, room: &Room, key: Key<'_>, data: Option<&[u8]>, clocks: &Clocks) {
+        let _entered = Account::History.enter();
+        let mut entry = Entry::new(key, data.map(Into::into));
+        entry.said = clocks.date_by_time(key.time.ms());
+        self.insert(room, entry, true, clocks);
+    }
+
+    /// `has_no_post`: the ordering stage will not give it a turn.
+    fn insert(&mut self, room: &Room, mut entry: Entry, has_no_post: bool, clocks: &Clocks) -> bool {
+        let (key, now, _entered) = ((entry.time, entry.id), clocks.now(), Account::History.enter());
+        if !self.history.is_on() || entry.place.run == 0 && clocks.is_future(entry.time) {
+            return false;
+        }
+        entry.arrived = clocks.steady();
+        let is_last = self.retain(room, &entry, now);
+        // The memory also refuses what it has just dropped, which the disk has room for.
+        let is_known = self.history.is_message(room, entry.time, &entry.id);
+        let (lines, store) = (entry.lines, self.store_mut().filter(|_| !is_known));
+        let is_written =
+            store.map(|store| store.archive.write(room, Write::Add(entry.clone()), now)).is_some();
+        let is_new = self.history.put(room, entry) || is_written;
+        if let Some(state) = self.rooms.get_mut(room).filter(|_| is_new && has_no_post) {
+            let offset = state.order.ledger.take_turns(lines);
+            self.set_offset(room, key, (offset, Origin::Earlier), now);
+        }
+        is_new || is_last
+    }
+
+    /// Notes the offset of a stored message, and how the message has arrived.
+    fn set_offset(
+        &mut self,
+        room: &Room,
+        (time, id): (Timestamp, MessageId),
+        turn: (u64, Origin),
+        now: Instant,
+    ) {
+        self.history.set_turn(room, time, &id, turn);
+        if let Some(store) = self.store_mut() {
+            store.archive.write(room, Write::Turn(time, id, turn), now);
+        }
+    }
+
+    /// Keeps a message if it is the last value of its subject. Returns whether it is.
+    fn retain(&mut self, room: &Room, entry: &Entry, now: Instant) -> bool {
+        let _entered = Account::History.enter();
+        let is_last = entry.subject != 0 && self.history.is_on() && self.history.retain(room, entry.clone());
+        if let Some(Some(store)) = self.store.get_mut() {
+            if is_last {
+                store.archive.write(room, Write::Retain(entry.clone()), now);
+            }
+            self.history
+                .released
+                .drain(..)
+                .for_each(|(room, subject)| store.archive.write(&room, Write::Release(subject), now));
+        }
+        is_last
+    }
+
+    /// Forgets all of a room.
+    pub(super) fn forget(&mut self, room: &Room, now: Instant) {
+        self.history.forget(room);
+        if let Some(store) = self.store_mut() {
+            store.forget(room, now);
+        }
+    }
+
+    /// Forgets the messages of the authors that the operator has denied.
+    pub(super) fn deny(&mut self, authors: &[PeerId], privacy: &Privacy, now: Instant) {
+        self.history.drop_data(|room: &Room, data: &[u8]| {
+            recall(&privacy.keys, room, data).is_some_and(|message| authors.contains(&message.author))
+        });
+        if let Some(store) = self.store_mut() {
+            store.deny(authors, now);
+        }
+    }
+
+    pub(super) fn set_time(&mut self, time: Timestamp) {
+        self.history.now = time;
+    }
+
+    pub(super) fn on_memory(&mut self, usage: &Usage) {
+        self.is_short = usage.pressure() == Pressure::Full;
+        let RoomLog { history, share, .. } = self;
+        if let Some(bytes) = share.follow(usage, MESSAGES, &|| history.message_cost()) {
+            history.allow(bytes);
+        }
+    }
+
+    /// Tells the user of evicted retained values, unless that was done a moment ago.
+    pub(super) fn report_evictions(&mut self, now: Instant) {
+        if now >= self.quiet
+            && let count @ 1.. = std::mem::take(&mut self.history.evicted)
+        {
+            self.quiet = now + RETAINED_REPORT;
+            let message = format!(
+                "{count} retained values were evicted to make room for later ones; raise --keep-bytes"
+            );
+            faults!(Kind::OverBudget).occur(&"retained values", message);
+        }
+    }
+
+    pub(super) fn expire(&mut self, clocks: &Clocks) {
+        let steady = clocks.steady();
+        self.history.expire_arrived(steady - millis(self.keep().age));
+        if let Some(Some(store)) = self.store.get_mut() {
+            let confirmed_ms = clocks.hybrid().is_confirmed().then(|| clocks.time().ms());
+            store.archive.tidy(Tidy { steady, confirmed_ms, joined: self.rooms.keys().cloned().collect() });
+        }
+    }
+
+    /// Keeps the ledgers within their bounds, and tells the history what is left of its budget.
+    pub(super) fn prune_ledgers(&mut self) {
+        let (RoomLog { history, store, rooms, .. }, mut runs) = (self, 0);
+        let mut archive = store
+            .get_mut()
+            .and_then(Option::as_mut)
+            .map(|store| &mut store.archive)
+            .filter(|archive| !archive.has_failed());
+        for (room, state) in rooms.iter_mut() {
+            let order = &mut state.order;
+            if order.ledger.is_crowded() {
+                archive.iter_mut().for_each(|archive| archive.flush(room, Some(&order.ledger)));
+                let forgotten =
+                    order.ledger.prune(&mut history.entries(room, Timestamp::default()).map(Entry::run));
+                if archive.is_none() {
+                    order.listening.forgotten = order.listening.forgotten.max(forgotten);
+                }
+            }
+            runs += order.ledger.len().saturating_sub(RUNS);
+        }
+        let all = history.keep().bytes;
+        history.reserved =
+            if archive.is_some() { all.saturating_sub(CACHE_BYTES) } else { (runs * RUN_BYTES).min(all / 2) };
+    }
+
+    pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        let orders = self.rooms.values().filter_map(|state| state.order.next_timeout());
+        let disk = self.store().and_then(|store| store.next_timeout(now));
+        orders.chain(disk).chain((self.history.evicted > 0).then_some(self.quiet)).min()
+    }
+}

@@ -1,0 +1,124 @@
+//! Retained values that this node wrote while it was alone, and so without knowing the room's. If such a value loses to one that
+//! turns out to be older, readers disregard the older one, and the node writes its own once more.
+
+use std::time::Instant;
+
+use super::RoomLog;
+use crate::{
+    base::{
+        model::{
+            Data, MessageId, Room,
+            cursor::author_of,
+            dating::Steady,
+            post::{Origin, Post, Standing},
+        },
+        mutex::Mutex,
+    },
+    engine::rooms::{
+        history::{Entry, limits, version::Version},
+        limits::CLOCK_FOLLOWED,
+        series::HEADER_BYTES,
+        service::clocks::Clocks,
+    },
+};
+
+/// A value that this node wrote while it was alone.
+pub(super) struct LoneValue {
+    subject: u64,
+    id: MessageId,
+    data: Data,
+    client: u32,
+    /// When that was, by two clocks that nobody sets.
+    written: (Instant, Steady),
+    /// The node had no value of the subject then.
+    was_blind: bool,
+    /// The value that readers were told to disregard for it. That stands even if the clock is set afterwards.
+    overruled: Mutex<MessageId>,
+}
+
+impl RoomLog {
+    /// This node has sent a post, and the history has it. `seen`: the version that it had to exceed.
+    pub(crate) fn note_written(
+        &mut self,
+        room: &Room,
+        post: &Post,
+        is_alone: bool,
+        seen: Version,
+        clocks: &Clocks,
+    ) {
+        let (Some((data, id)), Some(state)) = (retained(post), self.rooms.get_mut(room)) else { return };
+        let (lone, subject) = (&mut state.lone, data.subject.hash());
+        lone.retain(|other| other.subject != subject);
+        // A second copy has no place in a series, which alone carries MQTT's properties.
+        if let (true, Origin::Client(client), ..=HEADER_BYTES) = (is_alone, post.origin, data.series.len())
+            && lone.iter().map(|one| one.data.bytes.len() + limits::LONE_VALUE_BYTES).sum::<usize>()
+                < limits::LONE_BYTES
+            && let Some(entry) = self.history.last(room, subject)
+        {
+            let (data, written) =
+                (Data { series: Vec::new(), ..data.clone() }, (clocks.now(), entry.said.at));
+            lone.push(LoneValue {
+                subject,
+                id,
+                data,
+                client,
+                written,
+                was_blind: seen.0 == 0,
+                overruled: Mutex::default(),
+            });
+        }
+    }
+
+    /// What has become of a post, if it is a retained value.
+    pub(crate) fn standing(&self, room: &Room, post: &Post, clocks: &Clocks) -> Standing {
+        let Some((data, id)) = retained(post) else { return Standing::default() };
+        let (history, subject) = (&self.history, data.subject.hash());
+        let mut lone = self.rooms.get(room).into_iter().flat_map(|state| &state.lone);
+        // Readers that have a value which this node wrote alone must not go back to one from before it.
+        let is_last = || history.last(room, subject).is_none_or(|last| last.id == id);
+        if let Some(own) = lone.find(|own| own.subject == subject && own.id != id && !post.is_own())
+            && (self.overrules(room, own, clocks) || post.is_earlier() && !is_last())
+        {
+            return Standing { rank: 0, winner_turn: Some(0) };
+        }
+        history.standing(room, subject, &id)
+    }
+
+    pub(crate) fn lone_count(&self, room: &Room) -> usize {
+        self.logged(room).map_or(0, |state| state.lone.len())
+    }
+
+    /// Forgets the oldest lone value. Returns it with its client if it has to be written again.
+    pub(crate) fn take_lone(&mut self, room: &Room, clocks: &Clocks) -> Option<(Data, u32)> {
+        let own = self.rooms.get_mut(room).filter(|state| !state.lone.is_empty())?.lone.remove(0);
+        self.overrules(room, &own, clocks).then_some((own.data, own.client))
+    }
+
+    /// Whether a value of this node has lost to one that was written before it.
+    fn overrules(&self, room: &Room, own: &LoneValue, clocks: &Clocks) -> bool {
+        let history = &self.history;
+        let is_earlier = |rival: &Entry| {
+            let age = clocks.now() - own.written.0;
+            if rival.said.is_exact {
+                return rival.said.at < own.written.1;
+            }
+            let is_ahead = rival.shown_ms() > history.now.ahead(CLOCK_FOLLOWED).ms();
+            rival.author() == author_of(&self.local)
+                || rival.shown_ms() < history.now.back(age).ms()
+                || is_ahead && own.was_blind && age < limits::LONE_RECENT
+        };
+        let Some(rival) = history.last(room, own.subject).filter(|last| last.id != own.id) else {
+            return false;
+        };
+        // The writer of what gossip brings may have seen this node's value.
+        if !matches!(rival.turn, Some((_, Origin::Gossip))) && is_earlier(rival) {
+            *own.overruled.lock() = rival.id;
+        }
+        *own.overruled.lock() == rival.id
+    }
+}
+
+fn retained(post: &Post) -> Option<(&Data, MessageId)> {
+    let message = post.message.as_ref()?;
+    Some((message.content.data().filter(|data| data.is_retained)?, message.id))
+}

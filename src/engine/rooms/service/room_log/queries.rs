@@ -1,0 +1,213 @@
+//! Questions to the log. The memory answers a query within the same step, and the disk a moment later.
+
+use std::time::Duration;
+
+use super::{LoggedRoom, RoomLog, report_floor, store::Store};
+use crate::{
+    base::{
+        features,
+        model::{
+            Keep, MessageId, Reach, Room, Timestamp,
+            cursor::author_of,
+            dating::{Steady, millis},
+            post::{Origin, Post},
+        },
+    },
+    engine::{
+        api::{Refusal, reply},
+        limits::HISTORY_YOUNG,
+        rooms::{
+            envelope::Unverified,
+            history::{
+                Entry, History,
+                query::{Found, Query},
+            },
+            service::{Asker, clocks::Clocks, large::Claim},
+        },
+    },
+};
+
+impl RoomLog {
+    pub(crate) fn history(&self) -> &History {
+        &self.history
+    }
+
+    /// Bytes of memory that the history of all rooms takes.
+    pub(crate) fn history_bytes(&self) -> usize {
+        self.history.bytes()
+    }
+
+    pub(crate) fn keep(&self) -> Keep {
+        self.history.keep()
+    }
+
+    /// The `--keep-disk` that is in force. `None`: the default.
+    pub(crate) fn disk_bytes(&self) -> Option<u64> {
+        self.store().and_then(|store| store.bytes)
+    }
+
+    /// Bytes of a room's messages that this node would keep.
+    pub(crate) fn budget(&self, room: &Room) -> u64 {
+        self.store().and_then(|store| store.bytes).unwrap_or_else(|| self.history.budget(room) as u64)
+    }
+
+    pub(crate) fn reach(&self, room: &Room) -> Reach {
+        let stored =
+            self.store().and_then(|store| store.archive.reaches.iter().find(|(other, _)| other == room));
+        let queued = self.rooms.get(room).map_or(0, |state| state.order.ledger.queued);
+        Reach {
+            queued,
+            is_on_disk: self.store().is_some(),
+            ..stored.map_or_else(|| self.history.reach(room), |(_, reach)| *reach)
+        }
+    }
+
+    pub(crate) fn is_short(&self) -> bool {
+        self.is_short
+    }
+
+    /// For how long the chat of a room is kept, or its other messages.
+    pub(crate) fn age(&self, room: &Room, is_chat: bool) -> Duration {
+        let is_lasting =
+            |store: &Store| store.archive.keep.age.is_none() && store.conversations.contains(room);
+        if is_chat && self.store().is_some_and(is_lasting) { Duration::MAX } else { self.history.keep().age }
+    }
+
+    /// Whether the history has had a message for as long as it keeps one.
+    pub(crate) fn is_expired(&self, room: &Room, entry: &Entry, clocks: &Clocks) -> bool {
+        let by_wall = clocks.date_told(entry.said, entry.shown_ms(), 0).at - entry.said.at;
+        entry.arrived + by_wall < clocks.steady() - millis(self.age(room, entry.is_chat()))
+    }
+
+    /// Whether a message is older than the room keeps them. Its ID is zero if only its body is known.
+    pub(crate) fn has_expired(&self, room: &Room, claim: &Claim, clocks: &Clocks) -> bool {
+        clocks.steady() - claim.arrived > millis(self.age(room, claim.is_attachment))
+    }
+
+    /// Whether a message is the last value of its subject.
+    pub(crate) fn is_current(&self, room: &Room, claim: &Claim) -> bool {
+        self.history.is_last(room, claim.time, &claim.id)
+    }
+
+    /// Whether the line at a place has been here, or else a message without a number.
+    pub(crate) fn has_had(&self, room: &Room, message: &Unverified, id: &MessageId) -> bool {
+        match (message.place_of_lines(), self.rooms.get(room)) {
+            (Some(place), Some(state)) => state.order.ledger.has(author_of(&message.author()), place),
+            _ => self.history.has(room, message.time(), id),
+        }
+    }
+
+    /// Whether a line may have been here in a run that the disk has forgotten. Neighbours send such lines if they compare by
+    /// time, or have not counted the time for which they were off.
+    pub(crate) fn is_below_floor(&self, room: &Room, entry: &Entry) -> bool {
+        let floor =
+            self.rooms.get(room).map(|state| state.order.ledger.floor(entry.run(), entry.place.number));
+        let is_below = entry.place.run != 0 && Some(entry.said.at) < floor;
+        // A retained value is still taken if it wins.
+        if is_below && entry.subject == 0 {
+            report_floor(room);
+        }
+        is_below
+    }
+
+    /// How long ago a post was said, at least. Only the MQTT server asks.
+    pub(crate) fn age_of(&self, room: &Room, post: &Post, clocks: &Clocks) -> Duration {
+        if !features::MQTT.is_built {
+            return Duration::ZERO;
+        }
+        // Gossip, too, brings messages that have waited.
+        let state = self.rooms.get(room).filter(|_| post.origin == Origin::Gossip);
+        let reading = state.and_then(|state| state.order.author_time(post, clocks.now())).unwrap_or_default();
+        let by_author = Some(Duration::from_millis(reading.ms().saturating_sub(post.time.ms())))
+            .filter(|age| *age < HISTORY_YOUNG);
+        clocks
+            .date_told(post.said, post.time.shown_ms(post.lead), 0)
+            .age(clocks.steady())
+            .max(by_author.unwrap_or_default())
+    }
+
+    /// The disk may know the run of a post, although the ledger in memory does not.
+    pub(super) fn look_up_run(&mut self, room: &Room, post: &Post) {
+        let run = (author_of(&post.author), post.place.run);
+        let is_forgotten = |state: &LoggedRoom| {
+            state.order.ledger.forgotten_turn > 0 && state.order.ledger.get(run).is_none()
+        };
+        if self.store().is_some() && post.place.number > 0 && self.logged(room).is_some_and(is_forgotten) {
+            self.query(room, Query::Runs(vec![run]), Asker::Ledger);
+        }
+    }
+
+    /// The answer comes from [`Self::next_answer`].
+    pub(crate) fn query(&mut self, room: &Room, query: Query, asker: Asker) {
+        let Some(Some(store)) = self.store.get_mut() else {
+            return self.answers.push_back((room.clone(), asker, self.find(room, &query, Steady::MIN)));
+        };
+        let since = asker.since();
+        store.flush(room, &self.rooms);
+        store.archive.ask(room, query.clone(), since, (room.clone(), query, asker));
+    }
+
+    pub(crate) fn next_answer(&mut self) -> Option<(Room, Asker, Found)> {
+        self.answers.pop_front()
+    }
+
+    /// `found`: `None` if the disk cannot be read.
+    pub(super) fn on_disk_answer(&mut self, room: &Room, query: &Query, asker: Asker, found: Option<Found>) {
+        let Some(Some(store)) = self.store.get() else { return };
+        // The little that the memory has must not pass for the whole history.
+        if let (Asker::Search(_, answer), None) = (&asker, &found) {
+            let why = "the history on disk cannot be read; 'warren status' says what to do";
+            return reply(answer, Err(Refusal::File(why.into())));
+        }
+        if let (Query::Runs(_), Some(found), Some(state)) = (query, &found, self.rooms.get_mut(room)) {
+            found.runs.iter().for_each(|run| state.order.ledger.merge(run.clone()));
+            state.order.ledger.floors.clone_from(&found.floors);
+        }
+        let mut found = match found {
+            Some(found) if store.archive.has_failed() => self.add_unstored(room, query, found, store),
+            Some(found) => found,
+            None => self.find(room, query, Steady::MIN),
+        };
+        store.update(room, &mut found.entries);
+        self.answers.push_back((room.clone(), asker, found));
+    }
+
+    /// The answer of the memory, with the messages that have arrived since a time.
+    fn find(&self, room: &Room, query: &Query, since: Steady) -> Found {
+        match (query, self.rooms.get(room)) {
+            (Query::Changed { after, since }, Some(state)) => state.order.ledger.changed(*after, *since),
+            _ => self.history.answer(room, query, since),
+        }
+    }
+
+    /// Completes the answer of a disk that cannot be written.
+    fn add_unstored(&self, room: &Room, query: &Query, mut found: Found, store: &Store) -> Found {
+        let (counts, committed) = (store.archive.counts(room), store.archive.committed);
+        let unstored = match *query {
+            Query::Turns(from) => self.find(room, &Query::Turns(from.max(counts.turns)), Steady::MIN),
+            Query::Changed { after, since } => {
+                self.find(room, &Query::Changed { after: after.max(counts.changes), since }, committed)
+            }
+            _ => self.find(room, query, committed),
+        };
+        // A page has the latest messages first.
+        if matches!(query, Query::Page { .. }) && !unstored.entries.is_empty() {
+            return Found { next: Some(Timestamp::default()), ..unstored };
+        }
+        if found.next.is_none() {
+            found.entries.retain(|entry| unstored.entries.iter().all(|other| other.id != entry.id));
+            found.runs.retain(|run| unstored.runs.iter().all(|other| other.id() != run.id()));
+            found.next = unstored
+                .entries
+                .first()
+                .map(|entry| entry.time)
+                .or(unstored.runs.first().map(|run| run.time));
+        }
+        if found.entries.is_empty() && found.runs.is_empty() { unstored } else { found }
+    }
+
+    /// Keeps a message from the disk in memory, too.
+    pub(crate) fn cache(&mut self, room: &Room, entry: Entry) {
+        self.history.put(room, entry);
+    }
+}

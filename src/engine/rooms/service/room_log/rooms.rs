@@ -1,0 +1,235 @@
+//! What the log notes of each joined room beside its messages: since when it listens, and how far it is with the neighbours.
+
+use std::time::Instant;
+
+use super::{LogEvent, RoomLog, lone::LoneValue};
+use crate::{
+    base::model::{
+        Room, Timestamp,
+        cursor::{Mark, Position},
+        dating::{LONGEST, millis},
+    },
+    engine::{
+        api::{
+            Start,
+            outset::{Outset, Present},
+        },
+        rooms::{
+            history::{ledger::Checkpoint, runs::End, service::Ended},
+            order::Order,
+            service::clocks::Clocks,
+        },
+    },
+};
+
+/// Other parts read it, and reach its ordering stage only through [`RoomLog::in_order`].
+pub(crate) struct LoggedRoom {
+    pub(crate) order: Order,
+    pub(crate) joined: Instant,
+    /// Messages from before it was joined are wanted. A visitor only says something, or listens.
+    pub(crate) has_history: bool,
+    /// Since it joined, this node has fetched all that its neighbours have, or has given up waiting for one.
+    pub(crate) has_caught_up: bool,
+    /// This node is leaving, and gives up holes that it could fill when it is back.
+    pub(crate) is_ending: bool,
+    pub(super) lone: Vec<LoneValue>,
+    /// When this node last came to want more of the past.
+    rewound: Instant,
+    /// When this node last took a line that no neighbour got.
+    queued: Instant,
+}
+
+impl LoggedRoom {
+    /// The time from which on messages are wanted. `time`: by this node's clock.
+    pub(crate) fn since(&self, time: Timestamp, now: Instant) -> Timestamp {
+        if self.has_history { Timestamp::default() } else { time.back(now - self.joined) }
+    }
+}
+
+impl RoomLog {
+    pub(crate) fn logged(&self, room: &Room) -> Option<&LoggedRoom> {
+        self.rooms.get(room).map(|state| &**state)
+    }
+
+    /// This node has joined a room. `has_key`: it has a key or an invitation for it.
+    pub(crate) fn on_joined(&mut self, room: &Room, is_private: bool, has_key: bool, clocks: &Clocks) {
+        debug_assert!(!self.rooms.contains_key(room), "a room is left before it is joined again");
+        let (mut order, now) = (Order::new(clocks.steady(), clocks.now()), clocks.now());
+        // The members of a private room must not be sent what a public one of its name has left.
+        if has_key && self.store().is_some_and(|store| store.has_public(room)) {
+            self.forget(room, now);
+        }
+        if let Some(ledger) = self.store_mut().and_then(|store| store.on_joined(room, is_private, now)) {
+            order.ledger = ledger;
+        }
+        if let Some(time_ms) = order.ledger.unsearched_ms {
+            self.suspect_stray_edits(room, time_ms);
+        }
+        let state = LoggedRoom {
+            order,
+            joined: now,
+            has_history: true,
+            has_caught_up: false,
+            is_ending: false,
+            lone: Vec::new(),
+            rewound: now,
+            queued: now,
+        };
+        self.rooms.insert(room.clone(), Box::new(state));
+    }
+
+    /// With a disk, this node misses all that was said since it first stayed in a room, also while it was off.
+    pub(crate) fn listen_since_first_stay(&mut self, room: &Room, is_private: bool, clocks: &Clocks) {
+        let (steady, ms) = (clocks.steady(), clocks.time().ms());
+        let (Some(Some(store)), Some(state)) = (self.store.get_mut(), self.rooms.get_mut(room)) else {
+            return;
+        };
+        let order = &mut state.order;
+        order.ledger.is_public |= order.ledger.joined.is_none() && !is_private;
+        let (first, first_ms) = *order.ledger.joined.get_or_insert((steady, ms));
+        // Only the wall clock has counted the time in between. One that has gone back tells nothing.
+        let by_wall = ms.checked_sub(first_ms).map(|since| steady - since.cast_signed());
+        order.listening.start = first.min(by_wall.unwrap_or(first));
+        order.listening.horizon = order.listening.horizon.min(first).min(by_wall.unwrap_or(-LONGEST));
+        // Cursors name this start.
+        store.archive.touch(room, clocks.now());
+    }
+
+    /// This node only visits a room, so it wants no messages from before.
+    pub(crate) fn forgo_history(&mut self, room: &Room) {
+        self.rooms.get_mut(room).into_iter().for_each(|state| state.has_history = false);
+    }
+
+    /// Messages from before are wanted, too. Returns `true` if they were not.
+    pub(crate) fn begin_wanting_history(&mut self, room: &Room) -> bool {
+        let Some(state) = self.rooms.get_mut(room).filter(|state| !state.has_history) else { return false };
+        state.has_history = true;
+        state.order.unsettle();
+        true
+    }
+
+    /// This node wants more than it did, so it looks at all runs of its neighbours again.
+    pub(crate) fn rewind(&mut self, room: &Room, clocks: &Clocks) {
+        if let Some(state) = self.rooms.get_mut(room) {
+            state.order.ledger.rewind_checkpoints();
+            state.rewound = clocks.now();
+        }
+    }
+
+    pub(crate) fn on_caught_up(&mut self, room: &Room, now: Instant) {
+        if let Some(state) = self.rooms.get_mut(room) {
+            state.has_caught_up = true;
+            state.order.listening.on_caught_up(now);
+        }
+    }
+
+    /// Where a reader begins. From now on the room waits for what that reader would miss. Also returns whether neighbours
+    /// have to be asked for older lines than before.
+    pub(crate) fn add_reader(
+        &mut self,
+        room: &Room,
+        start: Start,
+        clocks: &Clocks,
+    ) -> Option<(Outset, bool)> {
+        let (time, steady, age) = (clocks.time(), clocks.steady(), millis(self.keep().age));
+        let Order { ledger, listening, .. } = &mut self.rooms.get_mut(room)?.order;
+        let present = Present { mark: Mark { log: ledger.id, turn: ledger.counts.turns }, time, steady };
+        let mut outset = Outset::new(start, present, &|id| Some(ledger.counts_of(id)?.turns));
+        if outset.is_from_now {
+            for run in ledger
+                .runs()
+                .filter(|run| run.end == End::Open && run.next > 0 && run.said >= listening.start)
+            {
+                outset.cursor.advance(Position::new(run.id().0, run.time, run.place()), time);
+            }
+            return Some((outset, false));
+        }
+        listening.add_reader(outset.clone());
+        // A cursor from before this node began gets what others have kept for it, however old.
+        let left = outset.left().unwrap_or(-LONGEST);
+        let wants_older = outset.is_resumed && !outset.is_native && left < listening.horizon - age / 2;
+        if wants_older {
+            listening.horizon = left;
+        }
+        Some((outset, wants_older))
+    }
+
+    /// This node has accepted lines of its own that no neighbour gets now.
+    pub(crate) fn on_queued(&mut self, room: &Room, lines: u32, clocks: &Clocks) {
+        if let Some(state) = self.rooms.get_mut(room) {
+            state.order.ledger.queued += u64::from(lines);
+            state.queued = clocks.now();
+        }
+    }
+
+    /// Notes how far this node has come in a neighbour's ledger. Returns whether the neighbour was sent all that it wants.
+    pub(crate) fn note_compared(
+        &mut self,
+        ended: &Ended,
+        latest_old: Option<Timestamp>,
+        clocks: &Clocks,
+    ) -> bool {
+        let Some(state) = self.rooms.get_mut(&ended.room) else { return false };
+        let (ledger, outcome) = (&mut state.order.ledger, ended.by_numbers.as_ref());
+        let before = ledger.checkpoint(&ended.peer).unwrap_or_default();
+        match outcome {
+            // This node has come to want more meanwhile.
+            Some(_) if ended.began <= state.rewound => {}
+            Some(outcome) => {
+                // The next exchange goes on behind lines that this node has no use for.
+                let after = latest_old.filter(|_| outcome.has_more).unwrap_or(before.after);
+                ledger
+                    .set_checkpoint(&ended.peer, outcome.checkpoint.or(Some(Checkpoint { after, ..before })));
+            }
+            None if ended.window.until > Timestamp::default() => ledger.set_checkpoint(&ended.peer, None),
+            None => {}
+        }
+        let has_pushed = ended.has_pushed || ended.sweep.is_some_and(|sweep| sweep.has_pushed);
+        let has_served =
+            outcome.map_or(ended.until == Timestamp::END && !has_pushed, |outcome| outcome.has_served);
+        let stays = ended.wants_last || ended.window.terms.is_some_and(|terms| terms.is_keeper);
+        if ended.result.is_ok()
+            && has_served
+            && stays
+            && ended.began >= state.queued
+            && std::mem::take(&mut ledger.queued) > 0
+        {
+            self.touch(&ended.room, clocks.now());
+        }
+        has_served
+    }
+
+    /// The line of this node at a shown time may have stray edits. The ledger notes that, so the search outlasts a crash.
+    pub(crate) fn suspect_stray_edits(&mut self, room: &Room, time_ms: u64) {
+        self.events.push_back(LogEvent::MayHaveStrayEdits { room: room.clone(), time_ms });
+        if let Some(state) = self.rooms.get_mut(room) {
+            let unsearched_ms = state.order.ledger.unsearched_ms.get_or_insert(time_ms);
+            *unsearched_ms = time_ms.min(*unsearched_ms);
+        }
+    }
+
+    /// No search for stray edits is left.
+    pub(crate) fn on_searched(&mut self) {
+        self.rooms.values_mut().for_each(|state| state.order.ledger.unsearched_ms = None);
+    }
+
+    /// This node leaves a room: readers without a cursor get what waits, and are told what it waits for. Followers get
+    /// neither, so their cursors stay before the holes.
+    pub(crate) fn end_order(&mut self, room: &Room, clocks: &Clocks) {
+        if let Some(state) = self.rooms.get_mut(room) {
+            state.is_ending = true;
+            state.order.end(clocks.now());
+            self.append_ready(room, clocks);
+        }
+    }
+
+    /// This node has left a room. The disk keeps what it has of a stay.
+    pub(crate) fn on_left(&mut self, room: &Room, now: Instant) {
+        debug_assert!(self.is_drained(), "readers get a room's last posts before it is left");
+        let Some(left) = self.rooms.remove(room) else { return };
+        match self.store_mut() {
+            Some(store) if left.order.ledger.joined.is_some() => store.park(room, left.order.ledger),
+            _ => self.forget(room, now),
+        }
+    }
+}

@@ -1,0 +1,454 @@
+//! The log on disk: what a start finds there, and when a message counts as stored.
+
+use std::{path::Path, time::Instant};
+
+use async_channel::Sender;
+use libp2p::PeerId;
+use smol::future;
+
+use super::{LoggedRoom, RoomLog};
+use crate::{
+    base::{
+        faults::{Kind, faults},
+        flat::FlatMap,
+        model::{Keep, Room, Timestamp, cursor::author_of, dating::Steady, post::Origin, spans::Spans},
+    },
+    engine::{
+        api::{Answer, Refusal, reply},
+        rooms::{
+            Settings,
+            history::{
+                Entry, History, Key,
+                archive::{Archive, News},
+                database::Database,
+                disk,
+                ledger::{Counts, Ledger},
+                limits::{FIRST_EXPIRY, HISTORY_SAVE, UNSTORED_REPLACEMENT_BYTES},
+                query::Query,
+                record::{Import, Opened, StoredRoom, Write},
+            },
+            private::Source,
+            service::{
+                Asker, Context,
+                clocks::Clocks,
+                privacy::{Privacy, recall_with_header},
+            },
+        },
+    },
+    net::gossip::{Router, TopicId, message_id},
+};
+
+/// What only a node with a history on disk has.
+pub(super) struct Store {
+    pub(super) archive: Archive<(Room, Query, Asker), Waiter>,
+    /// What the database may take. `None`: it could not be opened.
+    pub(super) bytes: Option<u64>,
+    /// See [`Opened::is_cut`].
+    pub(super) is_cut: bool,
+    /// The ledgers of the rooms that the disk has, and that this node is not in.
+    parked: FlatMap<Room, Ledger>,
+    /// Of the rooms that it has not been in since its start: the messages without a turn, and those with large values.
+    unopened: FlatMap<Room, [Vec<Entry>; 2]>,
+    /// Joined rooms whose stored messages readers have yet to hear of, each with its turns at that time.
+    restored: Vec<(Room, u64)>,
+    /// The rooms whose chat does not expire.
+    pub(super) conversations: Vec<Room>,
+    /// When messages first expire in this run of the node, unless they have.
+    first_expiry: Option<Instant>,
+    /// Replacements that are not committed yet. The memory may not have their lines.
+    replacements: Vec<(Room, Entry)>,
+    /// The replacements within imported corrections, which an older version has not applied.
+    imported: Vec<(Room, Vec<u8>)>,
+}
+
+/// What is passed on when the messages so far are stored.
+pub(super) enum Waiter {
+    Answer(Sender<Result<Answer, Refusal>>, Box<Result<Answer, Refusal>>),
+    /// To an author that only sends.
+    Acknowledgement(PeerId, TopicId, Spans),
+}
+
+/// What the disk has had of a room that was just joined.
+#[derive(Default)]
+pub(crate) struct Restored {
+    /// The offset from which clients that want all history get its messages, at the first join since the start.
+    pub(crate) replay_from: Option<u64>,
+    /// The messages with large values.
+    pub(crate) large: Vec<Entry>,
+    /// Versions of lines that an older warren has not applied, the latest last.
+    pub(crate) replacements: Vec<Vec<u8>>,
+}
+
+impl Store {
+    /// Opens the database, and fills the history with the retained values. Returns the steady time, too.
+    pub(super) fn open(
+        dir: &Path,
+        settings: &Settings<'_>,
+        privacy: &Privacy,
+        history: &mut History,
+        (time, now): (Timestamp, Instant),
+    ) -> (Self, Steady) {
+        let mut imported = Vec::new();
+        let mut import = |room: &Room, data: &[u8]| {
+            describe(privacy, room, data, &mut |data| imported.push((room.clone(), data.to_vec())))
+        };
+        let (database, opened) = match Database::open(dir, settings.disk, time, &mut import) {
+            Ok((database, opened)) => (Ok(database), opened),
+            Err(e) => (Err(e), Opened { age: settings.keep.age, ..Opened::default() }),
+        };
+        *history = History::new(Keep { age: opened.age, ..settings.keep });
+        if database.is_err() {
+            read_unimported(dir, privacy, settings.deny, history);
+        }
+        let mut store = Store {
+            archive: Archive::new(dir, settings.disk, database, &opened, now),
+            bytes: Some(opened.bytes).filter(|bytes| *bytes > 0),
+            is_cut: opened.is_cut,
+            parked: FlatMap::default(),
+            unopened: FlatMap::default(),
+            restored: Vec::new(),
+            conversations: Vec::new(),
+            first_expiry: Some(now + FIRST_EXPIRY),
+            replacements: Vec::new(),
+            imported,
+        };
+        for stored in opened.rooms {
+            let StoredRoom { room, turns, changes, .. } = stored;
+            for Entry { data, said, arrived, turn, .. } in stored.retained {
+                if let Some(Import::Message(mut entry, author, _)) =
+                    data.map(|data| describe(privacy, &room, &data, &mut |_| {}))
+                    && !settings.deny.contains(&author)
+                {
+                    (entry.said, entry.arrived, entry.turn) = (said, arrived, turn);
+                    history.retain(&room, entry);
+                }
+            }
+            let mut ledger = Ledger::restore(Counts { turns, changes }, &stored.state, stored.runs);
+            ledger.floors = stored.floors;
+            store.parked.insert(room.clone(), ledger);
+            store.unopened.insert(room.clone(), [stored.waiting, stored.large]);
+            store.conversations.extend(stored.keeps_conversation.then_some(room));
+        }
+        // What a smaller `--keep-bytes` has no room for stays on the disk.
+        history.released.clear();
+        store.deny(settings.deny, now);
+        (store, opened.steady)
+    }
+
+    pub(super) fn deny(&mut self, authors: &[PeerId], now: Instant) {
+        for room in self.archive.rooms() {
+            authors.iter().for_each(|author| self.archive.write(&room, Write::Deny(author_of(author)), now));
+        }
+    }
+
+    /// Writes another version of a line.
+    pub(super) fn replace(&mut self, room: &Room, version: &Entry, now: Instant) {
+        self.archive.write(room, Write::Replace(version.clone()), now);
+        self.replacements.retain(|(other, entry)| other != room || !version.replaces(entry));
+        let bytes: usize = self.replacements.iter().map(|(_, entry)| entry.size()).sum();
+        if version.revision > 0 && bytes < UNSTORED_REPLACEMENT_BYTES {
+            self.replacements.push((room.clone(), version.clone()));
+        }
+    }
+
+    /// Brings an answer of the disk up to date: a replacement may have come after the query, or may not be written.
+    pub(super) fn update(&self, room: &Room, entries: &mut [Entry]) {
+        for (_, version) in self.replacements.iter().filter(|(other, _)| other == room) {
+            entries.iter_mut().for_each(|entry| entry.update(version));
+        }
+    }
+
+    pub(super) fn has_public(&self, room: &Room) -> bool {
+        self.parked.get(room).is_some_and(|ledger| ledger.is_public)
+    }
+
+    /// This node joins a room. Returns its ledger, if the disk has one.
+    pub(super) fn on_joined(&mut self, room: &Room, is_private: bool, now: Instant) -> Option<Ledger> {
+        let ledger = self.parked.remove(room);
+        if ledger.is_none()
+            && is_private
+            && self.archive.keep.keeps_conversations
+            && self.archive.keep.age.is_none()
+        {
+            self.conversations.push(room.clone());
+            self.archive.write(room, Write::KeepConversation, now);
+        }
+        self.restored.extend(ledger.as_ref().map(|ledger| (room.clone(), ledger.counts.turns)));
+        ledger
+    }
+
+    /// This node is no longer in a room, but keeps what it has.
+    pub(super) fn park(&mut self, room: &Room, mut ledger: Ledger) {
+        ledger.is_ending = false;
+        self.parked.insert(room.clone(), ledger);
+    }
+
+    pub(super) fn forget(&mut self, room: &Room, now: Instant) {
+        self.parked.remove(room);
+        self.unopened.remove(room);
+        self.replacements.retain(|(other, _)| other != room);
+        self.conversations.retain(|other| other != room);
+        self.archive.write(room, Write::Forget, now);
+    }
+
+    pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        [(!self.restored.is_empty()).then_some(now), self.archive.next_timeout(now), self.first_expiry]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    pub(super) fn flush(&mut self, room: &Room, joined: &FlatMap<Room, Box<LoggedRoom>>) {
+        let ledger = joined.get(room).map(|state| &state.order.ledger).or(self.parked.get(room));
+        self.archive.flush(room, ledger);
+    }
+}
+
+impl RoomLog {
+    pub(crate) fn has_disk(&self) -> bool {
+        self.store().is_some()
+    }
+
+    /// Whether messages are acknowledged only when the disk has them.
+    pub(crate) fn is_synced(&self) -> bool {
+        self.store().is_some_and(|store| !store.archive.keep.is_lazy)
+    }
+
+    /// Whether this start has found that the disk has lost its latest commits.
+    pub(crate) fn is_cut(&self) -> bool {
+        self.store().is_some_and(|store| store.is_cut)
+    }
+
+    /// Whether the disk is so far behind that the node takes no more messages.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.store().is_some_and(|store| store.archive.is_behind())
+    }
+
+    /// Answers a client when its messages are stored, as far as this node promises that.
+    pub(crate) fn answer_sent(
+        &mut self,
+        to: Option<Sender<Result<Answer, Refusal>>>,
+        answer: Result<Answer, Refusal>,
+        clocks: &Clocks,
+    ) {
+        match (to, self.synced_store()) {
+            (Some(to), Some(store)) => store.archive.wait(Waiter::Answer(to, Box::new(answer)), clocks.now()),
+            (Some(to), None) => reply(&to, answer),
+            (None, _) => {}
+        }
+    }
+
+    /// The same for an author that only sends: tells it which of its lines this node has.
+    pub(crate) fn acknowledge_when_stored(
+        &mut self,
+        room: &Room,
+        (author, topic): (&PeerId, TopicId),
+        mesh: &mut Router,
+        clocks: &Clocks,
+    ) {
+        let state = self.logged(room).filter(|state| !state.is_ending);
+        let Some(spans) = state.and_then(|state| state.order.arrived(author)).cloned() else { return };
+        match self.synced_store() {
+            Some(store) => store.archive.wait(Waiter::Acknowledgement(*author, topic, spans), clocks.now()),
+            None => mesh.acknowledge(author, topic, &spans),
+        }
+    }
+
+    /// Waits until the disk has done something, which the next [`Self::poll_store`] takes.
+    pub(crate) async fn disk_done(&mut self) {
+        let done = self.store.next(async |store| match store {
+            Some(store) => store.archive.next(Instant::now).await,
+            None => future::pending().await,
+        });
+        done.await;
+    }
+
+    /// Lets the disk take no time.
+    #[cfg(test)]
+    pub(crate) fn finish_disk(&mut self, now: Instant) {
+        if let Some(store) = self.store_mut() {
+            future::block_on(store.archive.finish(now));
+        }
+    }
+
+    pub(crate) fn poll_store(&mut self, clocks: &Clocks, cx: &mut Context<'_>) {
+        if !self.has_disk() {
+            return self.history.released.clear();
+        }
+        if self.store_mut().and_then(|store| store.first_expiry.take_if(|due| *due <= clocks.now())).is_some()
+        {
+            self.expire(clocks);
+        }
+        self.take_news(Some(cx.mesh));
+        self.commit(false, clocks);
+        cx.mesh.set_busy(self.is_behind());
+    }
+
+    /// Writes what is not written yet, and waits for that.
+    pub(crate) async fn save_history(&mut self, clocks: &Clocks) {
+        for is_before in [true, false] {
+            let Some(Some(store)) = self.store.get_mut() else { return };
+            store.archive.finish(clocks.now()).await;
+            if is_before {
+                self.rooms.keys().for_each(|room| store.archive.touch(room, clocks.now()));
+                self.commit(true, clocks);
+            } else {
+                store.archive.end();
+            }
+        }
+        self.take_news(None);
+    }
+
+    /// Closes the history on disk, so that another node can open it.
+    pub(crate) fn close(&mut self) {
+        self.store.with(|store| *store = None);
+    }
+
+    /// Has the ledger of a room written with the next commit, and makes sure that one follows.
+    pub(super) fn touch(&mut self, room: &Room, now: Instant) {
+        if let Some(store) = self.store_mut() {
+            store.archive.touch(room, now + store.archive.delay());
+        }
+    }
+
+    /// Posts the stored messages without an offset, of the next room that was just joined.
+    pub(crate) fn restore_next(&mut self, privacy: &Privacy, clocks: &Clocks) -> Option<(Room, Restored)> {
+        let ((ref room, turns), mut restored) = (self.store_mut()?.restored.pop()?, Restored::default());
+        let mut waiting: Vec<Entry> = self
+            .history
+            .entries(room, Timestamp::default())
+            .filter(|entry| entry.turn.is_none())
+            .cloned()
+            .collect();
+        if let Some([stored, large]) = self.store_mut().and_then(|store| store.unopened.remove(room)) {
+            restored.large = large;
+            // About as many as a history in memory would have.
+            let share = self.keep().bytes as f64 / self.reach(room).bytes.max(1) as f64;
+            restored.replay_from = Some(turns.saturating_sub((turns as f64 * share) as u64));
+            for is_chat in [true, false] {
+                let before = (u64::MAX, Timestamp::END, [u8::MAX; _]);
+                self.query(room, Query::Page { before, is_chat }, Asker::Backlog { is_chat, turns });
+            }
+            waiting = stored;
+        }
+        for entry in waiting {
+            if let Some((post, header)) = recall_with_header(&privacy.keys, room, &entry, Origin::Earlier) {
+                // The first line of a run may have waited for the end of the previous run.
+                self.post_endings(room, &post, &header.endings, clocks);
+                self.push(room, post, true, clocks);
+            }
+        }
+        let imported = self.store_mut()?.imported.extract_if(.., |(other, _)| other == room);
+        restored.replacements = imported.map(|(_, data)| data).collect();
+        Some((room.clone(), restored))
+    }
+
+    fn take_news(&mut self, mut mesh: Option<&mut Router>) {
+        while let Some(news) = self.store_mut().and_then(|store| store.archive.next_news()) {
+            match (news, &mut mesh) {
+                (News::Found((room, query, asker), found), _) => {
+                    self.on_disk_answer(&room, &query, asker, found)
+                }
+                (News::Stored(Waiter::Answer(to, answer), failure), _) => {
+                    reply(&to, failure.map_or(*answer, |why| Err(Refusal::NotStored(why))));
+                }
+                (News::Stored(Waiter::Acknowledgement(author, topic, spans), None), Some(mesh)) => {
+                    mesh.acknowledge(&author, topic, &spans);
+                }
+                (News::Stored(Waiter::Acknowledgement(..), _), _) => {}
+            }
+        }
+    }
+
+    /// Commits if that is due. `is_last`: the node ends, so it is.
+    fn commit(&mut self, is_last: bool, clocks: &Clocks) {
+        let (steady, now, history) = (clocks.steady(), clocks.now(), &self.history);
+        let Some(Some(store)) = self.store.get_mut() else { return };
+        let archive = &mut store.archive;
+        store.replacements.retain(|(_, entry)| entry.arrived >= archive.committed);
+        if archive.resume(is_last, now) {
+            // Memory may also have messages from the files of 0.3.
+            let has_had_data = archive.has_had_data;
+            for room in archive.rooms() {
+                let (since, turns) = (archive.committed, archive.counts(&room).turns);
+                let is_new =
+                    |entry: &&Entry| entry.arrived >= since || entry.turn.is_some_and(|turn| turn.0 >= turns);
+                let messages =
+                    history.entries(&room, Timestamp::default()).filter(is_new).cloned().map(Write::Add);
+                let values = history.retained(&room).filter(is_new).cloned().map(Write::Retain);
+                let rule = store.conversations.contains(&room).then_some(Write::KeepConversation);
+                messages.chain(values).chain(rule).for_each(|write| archive.write(&room, write, now));
+            }
+            for (room, entry) in &store.replacements {
+                archive.write(room, Write::Replace(entry.clone()), now);
+            }
+            archive.has_had_data = has_had_data;
+        }
+        if archive.is_commit_due(if is_last { now + HISTORY_SAVE } else { now }) {
+            store.archive.rooms().iter().for_each(|room| store.flush(room, &self.rooms));
+            store.archive.commit(steady, now);
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn store(&self) -> Option<&Store> {
+        self.store.get()?.as_deref()
+    }
+
+    #[inline(always)]
+    pub(super) fn store_mut(&mut self) -> Option<&mut Store> {
+        self.store.get_mut()?.as_deref_mut()
+    }
+
+    /// The store, if messages are acknowledged only when it has them.
+    #[inline(always)]
+    fn synced_store(&mut self) -> Option<&mut Store> {
+        self.store_mut().filter(|store| !store.archive.keep.is_lazy)
+    }
+}
+
+/// Tells the user that lines below a [floor](Ledger::floor) are left out, since some of them may never have been here.
+pub(crate) fn report_floor(room: &Room) {
+    let message = format!(
+        "old messages of '{room}' are left out, since the history no longer knows whether it has had them; if it is full, raise --keep-disk"
+    );
+    faults!(Kind::OverBudget).occur(room, message);
+}
+
+/// Without a database, as on a disk that is full or read-only, memory takes the files of 0.2 and 0.3.
+fn read_unimported(dir: &Path, privacy: &Privacy, denied: &[PeerId], history: &mut History) {
+    // The database's fault tells of a directory that cannot be read.
+    for number in disk::own_files(dir).unwrap_or_default() {
+        disk::decode(&disk::read(&disk::path(dir, number)).unwrap_or_default(), &mut |room, data| {
+            if let Import::Message(entry, author, _) = describe(privacy, &room, data, &mut |_| {})
+                && !denied.contains(&author)
+            {
+                if entry.subject != 0 {
+                    history.retain(&room, entry.clone());
+                }
+                history.put(&room, entry);
+            }
+        });
+    }
+}
+
+/// What the history has to know of a stored message. `carried` gets the replacements of a correction.
+fn describe(privacy: &Privacy, room: &Room, data: &[u8], carried: &mut dyn FnMut(&[u8])) -> Import {
+    let id = message_id(data);
+    if let Ok((message, _)) = privacy.read(room, data, Source::Memory) {
+        let (header, envelope) = (message.header(), message.trust());
+        header.replacements().into_iter().for_each(carried);
+        return Import::Message(
+            Entry::of(&envelope, &header, id, data),
+            envelope.author,
+            Some(envelope.nick).filter(|_| !privacy.is_private(room)),
+        );
+    }
+    match privacy.keys.kept(room, data) {
+        Some((time, author)) => {
+            Import::Message(Entry::new(Key::new(&author, time, id), Some(data.into())), author, None)
+        }
+        None if privacy.may_be_lost(room) => Import::Later,
+        None => Import::Never,
+    }
+}

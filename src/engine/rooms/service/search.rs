@@ -1,0 +1,79 @@
+//! One slice of a search. There is no index, since that would hold the words of private rooms in the clear.
+
+use async_channel::Sender;
+
+use super::{Asker, presentation::lines_of, shared::Shared};
+use crate::{
+    base::model::{Room, cursor::author_of, words::Words},
+    engine::{
+        api::{
+            Answer, Earlier, Refusal, reply,
+            search::{Bookmark, Search},
+        },
+        rooms::{
+            envelope::peek,
+            history::{
+                Entry,
+                query::{Found, Query},
+            },
+            private::Source,
+        },
+    },
+};
+
+/// Scans the next page of the history, and answers with the search.
+pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusal>>, shared: &mut Shared) {
+    let room = match shared.membership.named(search.room.take()) {
+        Ok(room)
+            if shared.membership.privacy().is_kept(&room)
+                || shared.membership.privacy().is_keyless(&room) =>
+        {
+            return reply(&answer, Err(shared.membership.privacy().why_closed(&room)));
+        }
+        Ok(room) => room,
+        Err(refusal) => return reply(&answer, Err(refusal)),
+    };
+    search.room = Some(room.clone());
+    let before = search.next.unwrap_or(Bookmark::before(0)).before;
+    shared.log.query(&room, Query::Page { before, is_chat: true }, Asker::Search(search, answer));
+}
+
+/// Takes the hits of that page. Returns where the search goes on.
+pub(super) fn scan_page(
+    room: &Room,
+    search: &mut Search,
+    found: &Found,
+    shared: &Shared,
+) -> Option<Bookmark> {
+    let mut next = search.next?;
+    let muted: Vec<_> = shared.membership.moderation().muted().map(author_of).collect();
+    for entry in &found.entries {
+        if !muted.contains(&entry.author())
+            && may_match(room, entry, &search.words, shared)
+            && !shared.log.is_expired(room, entry, &shared.clocks)
+        {
+            let mut lines = lines_of(room, entry, &Earlier::Conversation, true, shared);
+            lines.truncate(lines.len().saturating_sub(next.lines as usize));
+            while let Some(line) = lines.pop() {
+                if !search.take(line) {
+                    return Some(next);
+                }
+                next.lines += 1;
+            }
+        }
+        next = Bookmark { before: entry.page_key(), lines: 0 };
+    }
+    found.next.map(|_| next)
+}
+
+/// Rules out most envelopes without decoding their author's key, which takes longer than all the rest.
+fn may_match(room: &Room, entry: &Entry, words: &Words, shared: &Shared) -> bool {
+    let (Some(data), keys) = (&entry.data, &shared.membership.privacy().keys) else { return false };
+    match keys.has(room) {
+        _ if words.is_empty() => true,
+        true => {
+            keys.read(room, data, Source::Memory).is_ok_and(|opened| peek::has_words(&opened.envelope, words))
+        }
+        false => peek::has_words(data, words),
+    }
+}

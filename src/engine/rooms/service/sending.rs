@@ -1,0 +1,521 @@
+//! This node as an author. A client's lines are checked, sealed and given to gossip, and then enter the log as any others do.
+
+mod announcements;
+mod dispatch;
+mod receipts;
+mod revisions;
+
+use std::{collections::VecDeque, time::Instant};
+
+use async_channel::Sender;
+use libp2p::identity::Keypair;
+use smol::future;
+
+pub(super) use self::dispatch::NO_CLIENT;
+use super::{
+    Context,
+    publisher::{Batch, Outgoing, OwnRun, Publisher, SealedMessage, SendError, Target},
+    recovered::accept_replacements,
+    shared::Shared,
+    writers::Writers,
+};
+use crate::{
+    base::{
+        features::{self, Optional},
+        flat::FlatMap,
+        model::{
+            Content, MessageId, Room,
+            cursor::Place,
+            post::{Origin, Post},
+            spans::Span,
+        },
+    },
+    engine::{
+        api::{Answer, Line, Refusal, SendMode, limits::SEND_LINES_TIME, line_id, reply},
+        rooms::{
+            Settings,
+            endings::{self, Endings},
+            envelope::{Body, Envelope, links::Draft},
+            history::{Entry, inquiry::Inquiries},
+            limits,
+            outbox::{self, Outbox},
+        },
+    },
+    net::{
+        gossip::{limits::PUBLISH_PATIENCE, message_id},
+        protocols::Streams,
+    },
+};
+
+pub(super) struct Sending {
+    publisher: Publisher,
+    /// The present run of this node in each joined room.
+    runs: FlatMap<Room, OwnRun>,
+    endings: Endings,
+    outbox: Optional<Outbox, { features::OUTBOX.is_built as usize }>,
+    writers: Writers,
+}
+
+impl Sending {
+    pub(super) fn new(settings: &Settings<'_>, key: &Keypair, streams: &Streams, shared: &Shared) -> Self {
+        let mut endings = Endings::open(settings.runs_file.as_deref(), shared.clocks.steady());
+        endings.on_history_opened(shared.log.is_cut(), shared.clocks.steady());
+        Sending {
+            publisher: Publisher::new(settings, key),
+            runs: FlatMap::default(),
+            endings,
+            outbox: Optional::new(|| Outbox::open(settings.outbox_file.as_deref(), key)),
+            writers: Writers::new(Inquiries::new(streams, shared.log.history().is_on())),
+        }
+    }
+
+    /// Publishes messages that are ready together, and answers when they are on their way, which may be later.
+    /// With one `answer` for all, none is sent after one that is refused.
+    pub(super) fn send_lines(
+        &mut self,
+        room: Option<Room>,
+        lines: Vec<Line>,
+        mode: SendMode,
+        (client, answer): (u32, Option<Sender<Result<Answer, Refusal>>>),
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) {
+        self.send_linked(room, (lines, mode.reply.map(Draft::Reply)), mode, (client, answer), shared, cx);
+    }
+
+    /// The same for lines with links to another one.
+    pub(super) fn send_linked(
+        &mut self,
+        room: Option<Room>,
+        (mut lines, draft): (Vec<Line>, Option<Draft>),
+        mode: SendMode,
+        (client, answer): (u32, Option<Sender<Result<Answer, Refusal>>>),
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) {
+        let was_whole = self.break_chain(client);
+        let room = match admit_lines(room, mode, shared) {
+            Ok(room) => room,
+            Err(refusal) => {
+                let own = lines.into_iter().map(|line| line.1);
+                return own.chain([answer]).for_each(|to| reply_if_asked(to, Err(refusal.clone())));
+            }
+        };
+        let (is_dropped, mut refusal) = (mode.is_chained && !was_whole, None);
+        if features::PRIVATE.is_built && !is_dropped {
+            refusal = self.refuse_codes(&room, &mut lines, answer.is_some(), shared);
+        }
+        if features::OUTBOX.is_built && mode.is_kept && refusal.is_none() && may_keep(&room, &lines, shared) {
+            for (content, answer) in lines {
+                if let Some(answer) = answer {
+                    let mut line = outbox::Line::new(Some(client), shared.clocks.time().ms(), content);
+                    line.reply = mode.reply;
+                    self.keep_line(&room, line, answer, shared, cx);
+                }
+            }
+            return;
+        }
+        if is_dropped {
+            let none = Answer::SentLines { room, ids: Vec::new(), refusal: None, is_brief: mode.is_brief };
+            return reply_if_asked(answer, Ok(none));
+        }
+        let mut checked = VecDeque::with_capacity(lines.len());
+        let Some((publisher, target)) = self.target(&room, shared) else { return };
+        for line in lines {
+            match publisher.check_rest(&target, &line.0) {
+                Ok(()) => checked.push_back(line),
+                Err(why) if answer.is_none() => reply_if_asked(line.1, Err(why)),
+                Err(why) => {
+                    refusal = Some(Box::new(why));
+                    break;
+                }
+            }
+        }
+        let batch = Batch {
+            room,
+            client,
+            is_queued: mode.is_queued,
+            is_brief: mode.is_brief,
+            is_kept: false,
+            began: shared.clocks.now(),
+            ids: Vec::with_capacity(checked.len()),
+            lines: checked,
+            draft,
+            outgoing: None,
+            answer,
+            refusal,
+        };
+        self.publisher.batch = Some(Box::new(batch));
+        self.retry(shared, cx);
+    }
+
+    /// Takes out the lines of recovery codes. If all lines share an answer, the later ones go too, and the refusal is returned.
+    fn refuse_codes(
+        &mut self,
+        room: &Room,
+        lines: &mut Vec<Line>,
+        shares_answer: bool,
+        shared: &mut Shared,
+    ) -> Option<Box<Refusal>> {
+        let (publisher, target) = self.target(room, shared)?;
+        let refused = publisher.find_codes(&target, lines, shares_answer);
+        if shares_answer {
+            lines.truncate(*refused.first()?);
+            return Some(Box::new(Refusal::RecoveryCode));
+        }
+        refused.iter().rev().for_each(|at| reply_if_asked(lines.remove(*at).1, Err(Refusal::RecoveryCode)));
+        None
+    }
+
+    /// Breaks a client's chain until [`Self::extend_chain`]. Returns whether it was whole.
+    fn break_chain(&mut self, client: u32) -> bool {
+        let chains = &mut self.publisher.chains;
+        chains.iter().position(|other| *other == client).map(|at| chains.remove(at)).is_some()
+    }
+
+    /// All lines of a client's command are sent.
+    fn extend_chain(&mut self, client: u32) {
+        self.publisher.chains.insert(0, client);
+        self.publisher.chains.truncate(limits::CHAINS);
+    }
+
+    /// Publishes the next envelope of the messages that wait: one, so that other events have their turn.
+    pub(super) fn retry(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
+        let Some(mut batch) = self.publisher.batch.take() else { return };
+        if let Err(refusal) = self.try_send(&mut batch, shared, cx) {
+            batch.lines.drain(..).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
+            batch.refusal = Some(Box::new(refusal));
+        }
+        if batch.lines.is_empty() && batch.refusal.is_none() && batch.answer.is_some() {
+            self.extend_chain(batch.client);
+        }
+        let is_overdue = batch.outgoing.is_none() && shared.clocks.now() > batch.began + SEND_LINES_TIME;
+        if is_overdue && !batch.ids.is_empty() && !batch.lines.is_empty() {
+            (batch.lines, batch.refusal) = Default::default();
+        }
+        if batch.lines.is_empty() {
+            self.outbox.with(|outbox| outbox.take_back(shared.clocks.now()));
+            let Batch { room, answer, ids, refusal, is_brief, .. } = *batch;
+            let (is_empty, sent) = (ids.is_empty(), Ok(Answer::SentLines { room, ids, refusal, is_brief }));
+            return if is_empty {
+                reply_if_asked(answer, sent)
+            } else {
+                shared.log.answer_sent(answer, sent, &shared.clocks)
+            };
+        }
+        self.publisher.batch = Some(batch);
+    }
+
+    /// Publishes an envelope, or keeps it for later if a peer has to take earlier ones first or is to come back.
+    fn try_send(
+        &mut self,
+        batch: &mut Batch,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Refusal> {
+        let Batch { room, client, is_queued, lines, draft, outgoing: kept, ids, .. } = batch;
+        let give_up = shared.clocks.now() + PUBLISH_PATIENCE;
+        if lines.is_empty() {
+            return Ok(());
+        }
+        let exclusion = shared.membership.exclusion(room, &shared.clocks);
+        let is_asking = self.writers.awaits_version(room, &lines[0].0, shared);
+        let may_pass = is_asking
+            || exclusion.is_some_and(|why| shared.membership.may_end_soon(room, why, &shared.clocks));
+        let (publisher, mut target) =
+            self.target(room, shared).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
+        let outgoing = match kept.take() {
+            Some(outgoing) => publisher.refresh(&mut target, outgoing),
+            None => {
+                let (body, count) = publisher.pack(&target, lines, draft.is_some());
+                let sealed = publisher.seal(&mut target, &body, draft.as_ref());
+                match sealed.map_err(|e| Refusal::Publish(e.to_string()))? {
+                    Some(sealed) => Outgoing { body, count, sealed, give_up },
+                    None => return Err(shared.membership.privacy().why_closed(room)),
+                }
+            }
+        };
+        // An envelope that has waited is sealed again before it leaves: a removed device may have its key.
+        if may_pass && target.now < outgoing.give_up || target.privacy().keys.is_changing_key(room) {
+            *kept = Some(outgoing);
+            return Ok(());
+        }
+        if let Some(exclusion) = exclusion {
+            return Err(Refusal::NotAdmitted(exclusion.why(room)));
+        }
+        if self.awaits_outbox(&outgoing, shared) {
+            *kept = Some(outgoing);
+            return Ok(());
+        }
+        let (publisher, target) =
+            self.target(room, shared).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
+        let Outgoing { body, sealed, .. } = &outgoing;
+        let id = match publisher.hand_over(&target, sealed, body, cx) {
+            Ok(id) => id,
+            // A series or a queue goes on while no peer takes messages: they get it from the history, and put it in order.
+            Err(error) if is_for_later(room, &outgoing, *is_queued, &error, shared, cx) => {
+                shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
+                queue(room, &outgoing, shared)
+            }
+            Err(SendError::Busy | SendError::Away) if shared.clocks.now() < outgoing.give_up => {
+                *kept = Some(outgoing);
+                return Ok(());
+            }
+            // Members that come later get it, too.
+            Err(SendError::NoPeers | SendError::Away) if is_wanted_here(*client, room, body, shared) => {
+                queue(room, &outgoing, shared)
+            }
+            Err(error) => {
+                let refusal = match error {
+                    SendError::NoPeers | SendError::Away => Refusal::NoPeers(room.clone()),
+                    error => Refusal::Publish(error.to_string()),
+                };
+                if batch.answer.is_some() {
+                    return Err(refusal);
+                }
+                // The next one may need no peer, or be no repeat.
+                lines.drain(..outgoing.count).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
+                return Ok(());
+            }
+        };
+        self.on_handed_over(room, &outgoing.sealed, draft.as_ref(), shared, cx);
+        self.on_sent(room, outgoing.body, &outgoing.sealed, (id, Origin::Client(*client)), shared, cx);
+        for (index, line) in lines.drain(..outgoing.count).enumerate() {
+            let id = line_id(id, index);
+            match line.1 {
+                None => ids.push(id),
+                own => {
+                    shared.log.answer_sent(own, Ok(Answer::Sent { room: room.clone(), id }), &shared.clocks)
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A client's envelope is published or queued. If it is a correction, it takes effect here, too.
+    fn on_handed_over(
+        &mut self,
+        room: &Room,
+        sealed: &SealedMessage,
+        draft: Option<&Draft>,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) {
+        self.publisher.on_sent(shared.clocks.now());
+        if features::HAS_EDITING
+            && let Some(Draft::Correction(change)) = draft
+        {
+            accept_replacements(room, &sealed.header, shared, cx);
+            self.on_corrected(room, change, shared);
+        }
+        self.on_line_sent(sealed, shared);
+    }
+
+    /// Whether an envelope has to be stored before it leaves. A disk that hangs does not stop the chat.
+    fn awaits_outbox(&mut self, outgoing: &Outgoing, shared: &Shared) -> bool {
+        self.outbox.get_mut().is_some_and(|outbox| !outbox.has_stored(&outgoing.sealed.data))
+            && shared.clocks.now() < outgoing.give_up
+    }
+
+    /// A message of this node is accepted: it takes its numbers, is remembered, and is shown to the other clients.
+    fn on_sent(
+        &mut self,
+        room: &Room,
+        body: Body,
+        sealed: &SealedMessage,
+        (id, origin): (MessageId, Origin),
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) {
+        cx.stats.sent = cx.stats.sent.wrapping_add(body.lines());
+        if shared.membership.is_plain()
+            && let Body::Said(content) = &body
+        {
+            let (author, text) = (shared.membership.local(), content.text().0.to_owned());
+            return shared.log.append_plain(room, author, text, (id, origin), &mut shared.clocks);
+        }
+        let envelope = Envelope {
+            author: shared.membership.local(),
+            room: room.clone(),
+            nick: shared.membership.nick().clone(),
+            time: sealed.time,
+            body,
+        };
+        let entry = Entry::of(&envelope, &sealed.header, id, &sealed.data);
+        let post = shared.clocks.live_post(envelope, &sealed.header, id, origin);
+        shared.log.store_post(room, &post, entry, &shared.clocks);
+        // A receiver confirms each line of a node that only sends.
+        if post.place.number == 0 && !shared.membership.joined().sends_only(room) {
+            self.endings.begin(room, &post, shared.log.is_synced());
+        }
+        if post.place.number == 0 {
+            // The IDs of this node's own runs can be out of order, too.
+            let goodbyes = endings::goodbyes(&post, &sealed.header.endings);
+            shared.log.in_order(room, |order| order.note_runs(&post, &goodbyes), &shared.clocks);
+        }
+        if let Some(run) = self.runs.get_mut(room) {
+            run.place = post.place.after(post.lines);
+        }
+        let (is_alone, seen) = (self.writers.is_alone(room), self.writers.seen(room));
+        shared.log.note_written(room, &post, is_alone, seen, &shared.clocks);
+        expect_acknowledgement(room, &post, shared, cx);
+        shared.post(room, post, true, cx);
+    }
+
+    /// A room has another key, or another message has taken the number: what waits is sealed again.
+    pub(super) fn reseal(&mut self, room: &Room, shared: &mut Shared) {
+        if let Some((publisher, mut target)) = self.target(room, shared) {
+            publisher.reseal(&mut target);
+        }
+    }
+
+    /// The publisher, and what it needs for a room that this node is in.
+    fn target<'a>(
+        &'a mut self,
+        room: &'a Room,
+        shared: &'a mut Shared,
+    ) -> Option<(&'a mut Publisher, Target<'a>)> {
+        let Shared { clocks, membership, .. } = shared;
+        let target = Target {
+            room,
+            state: membership.joined().get(room)?,
+            membership,
+            run: self.runs.get_mut(room)?,
+            endings: &mut self.endings,
+            seen: self.writers.seen(room),
+            steady: clocks.steady(),
+            now: clocks.now(),
+            clock: clocks.hybrid_mut(),
+        };
+        Some((&mut self.publisher, target))
+    }
+
+    /// Whether a message waits for a slow peer or a slow disk.
+    pub(super) fn is_blocked(&self, shared: &Shared) -> bool {
+        self.publisher.batch.is_some() || shared.log.is_behind()
+    }
+
+    /// Whether a message was sent a moment ago, and may still be on its way.
+    pub(super) fn has_just_sent(&self, shared: &Shared) -> bool {
+        self.publisher.has_just_sent(shared.clocks.now())
+    }
+
+    /// The place of this node's next line in a room.
+    pub(super) fn place(&self, room: &Room) -> Place {
+        self.runs.get(room).map_or_else(Place::default, |run| run.place)
+    }
+
+    /// Waits until a neighbour has sent a question or an answer about a version, or the outbox is written.
+    pub(super) async fn woken(&mut self) {
+        future::or(self.writers.inquiry_arrived(), self.outbox.next(Outbox::written)).await;
+    }
+
+    /// Handles such a question or answer, if one has come.
+    pub(super) fn on_inquiry(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
+        if self.writers.take_step(self.publisher.batch.as_ref().map(|batch| &batch.room), shared) {
+            self.retry(shared, cx);
+        }
+    }
+
+    /// Writes those retained values again that this node wrote alone, and that have lost to older ones.
+    pub(super) fn repeat_lone(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
+        if !self.writers.review(room, cx.mesh, shared) {
+            return;
+        }
+        // One that is repeated while the node is alone again goes to the end.
+        for _ in 0..shared.log.lone_count(room) {
+            if self.publisher.batch.is_none()
+                && let Some((data, client)) = shared.log.take_lone(room, &shared.clocks)
+            {
+                let lines = vec![(Content::Data(data), None)];
+                self.send_lines(Some(room.clone()), lines, SendMode::default(), (client, None), shared, cx);
+            }
+        }
+    }
+
+    /// Sends what has waited long enough, and what the outbox has.
+    pub(super) fn poll(&mut self, now: Instant, shared: &mut Shared, cx: &mut Context<'_>) {
+        if self.writers.expire(shared.clocks.now())
+            || self.publisher.next_timeout(now).is_some_and(|due| due <= now)
+        {
+            self.retry(shared, cx);
+        }
+        self.poll_outbox(shared, cx);
+    }
+
+    pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        let outbox = self.outbox.get().and_then(Outbox::next_timeout);
+        [self.publisher.next_timeout(now), self.writers.next_timeout(), outbox].into_iter().flatten().min()
+    }
+
+    /// The parts that a simulated machine stores, or drives without streams.
+    #[cfg(test)]
+    pub(super) fn simulated(&mut self) -> (&mut Endings, &mut Writers, &mut FlatMap<Room, OwnRun>) {
+        (&mut self.endings, &mut self.writers, &mut self.runs)
+    }
+}
+/// The room for a client's messages.
+fn admit_lines(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Room, Refusal> {
+    let room = shared.membership.named(room)?;
+    if mode.is_queued {
+        shared.check_queue(&room).map_err(Refusal::NoQueue)?;
+    }
+    Ok(room)
+}
+
+/// Whether messages can wait in the outbox. A keeper can never write, and receipts need a history.
+fn may_keep(room: &Room, lines: &[Line], shared: &Shared) -> bool {
+    lines.iter().all(|(content, answer)| content.is_chat() && answer.is_some())
+        && shared.check_queue(room).is_ok()
+        && !shared.membership.privacy().is_kept(room)
+}
+
+/// An envelope is accepted although no neighbour gets it now. Returns its ID.
+fn queue(room: &Room, Outgoing { body, sealed, .. }: &Outgoing, shared: &mut Shared) -> MessageId {
+    shared.log.on_queued(room, body.lines(), &shared.clocks);
+    message_id(&sealed.data)
+}
+
+/// Whether a message needs no peer: another client of this node reads it, or the node stays and retains it.
+fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> bool {
+    let is_visited = shared.membership.joined().is_visited(room);
+    shared.membership.faces().has_other_listener(client, room, is_visited)
+        || body.retained() != 0 && !is_visited
+}
+
+/// Whether a message that was not published is only remembered.
+fn is_for_later(
+    room: &Room,
+    outgoing: &Outgoing,
+    is_queued: bool,
+    error: &SendError,
+    shared: &Shared,
+    cx: &Context<'_>,
+) -> bool {
+    (is_queued || matches!(&outgoing.body, Body::Said(content) if content.is_of_series()))
+        && shared.membership.subscription(room).is_some_and(|topic| match error {
+            SendError::Busy => {
+                cx.mesh.is_stalled(topic) || is_queued && shared.clocks.now() >= outgoing.give_up
+            }
+            error => matches!(error, SendError::NoPeers | SendError::Away),
+        })
+}
+
+/// This node has sent a post. If it is a receiver itself, the post needs no other one.
+fn expect_acknowledgement(room: &Room, post: &Post, shared: &Shared, cx: &mut Context<'_>) {
+    let Some(spans) = shared.membership.subscription(room).and_then(|topic| cx.mesh.acknowledged(topic))
+    else {
+        return;
+    };
+    spans.set_run(post.place.run);
+    if !shared.membership.joined().sends_only(room) {
+        spans.insert(Span { first: post.place, lines: post.lines });
+    }
+}
+
+/// Not every line has a client that wants an answer.
+fn reply_if_asked(to: Option<Sender<Result<Answer, Refusal>>>, answer: Result<Answer, Refusal>) {
+    if let Some(to) = to {
+        reply(&to, answer);
+    }
+}

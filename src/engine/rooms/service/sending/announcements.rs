@@ -1,0 +1,202 @@
+//! What the node itself says in a room: that it is there, who is missing, how its runs have ended, and goodbye.
+
+use std::time::Instant;
+
+use libp2p::Multiaddr;
+
+use super::Sending;
+use crate::{
+    base::model::{
+        MessageId, Room,
+        cursor::{Place, author_of},
+        dating::Dating,
+        post::{Origin, Post},
+    },
+    engine::{
+        api::{Answer, Event, Refusal},
+        rooms::{
+            envelope::{Body, marks},
+            members::Announcer,
+            service::{
+                Context,
+                publisher::{OwnRun, SealedMessage, SendError},
+                shared::Shared,
+            },
+        },
+    },
+};
+
+impl Sending {
+    pub(crate) fn on_joined(&mut self, room: &Room, shared: &Shared) {
+        let (state, own) = (shared.log.logged(room), author_of(&shared.membership.local()));
+        self.endings.on_joined(room, &|run| state?.order.ledger.get((own, run)));
+        self.endings.tell_of_restore(room, shared.clocks.hybrid().now(), shared.clocks.steady());
+        self.runs.insert(room.clone(), OwnRun::new(shared.clocks.now()));
+        self.writers.on_joined(room);
+    }
+
+    /// Announcements carry this card from now on.
+    pub(crate) fn set_card(&mut self, card: Vec<u8>) {
+        self.publisher.set_card(card);
+    }
+
+    /// Announces this node in a room, if that is due.
+    pub(crate) fn announce(
+        &mut self,
+        room: &Room,
+        addrs: &[Multiaddr],
+        now: Instant,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) -> Option<()> {
+        let state = shared
+            .membership
+            .joined()
+            .get(room)
+            .filter(|state| !shared.membership.is_plain() && state.announcer.is_due(now))?;
+        if state.topic.is_none_or(|topic| cx.mesh.subscribers(topic).next().is_none()) {
+            // The next newcomer makes it due again.
+            shared.membership.announcer(room)?.postpone(now);
+        } else if let Some(until) = shared.clocks.hybrid_mut().wait_for_time(now) {
+            *shared.membership.announcer(room)? = Announcer::new(until);
+        } else {
+            match self.publish(room, &self.publisher.announcement(addrs), shared, cx) {
+                Ok((_, id)) => {
+                    if shared.membership.on_announced(room, &id, now) {
+                        self.publish_mark(room, marks::MISSING, &[], shared, cx);
+                    }
+                }
+                // All queues are full.
+                Err(_) => shared.membership.announcer(room)?.postpone(now),
+            }
+            self.publish_first(room, shared, cx);
+        }
+        Some(())
+    }
+
+    /// Publishes what the operator wants said in the first room, when a member is there.
+    pub(crate) fn publish_first(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
+        let has_neighbour = shared.membership.receiving_neighbours(room) > 0;
+        // The first announcement ends the wait for the time.
+        let is_ready = has_neighbour
+            && shared.membership.privacy().keys.is_confirmed(room)
+            && !shared.clocks.hybrid().is_unsure();
+        if shared.membership.order().first() == Some(room)
+            && is_ready
+            && shared.membership.exclusion(room, &shared.clocks).is_none()
+        {
+            let texts = self.publisher.take_first_texts();
+            if !texts.is_empty() && shared.membership.has_code(&texts.join("\n")) {
+                return shared.membership.report(format!("--publish failed: {}", Refusal::RecoveryCode));
+            }
+            for text in texts {
+                if let Err(why) = shared.membership.named(None) {
+                    return shared.membership.report(format!("--publish failed: {why}"));
+                }
+                let checked = self
+                    .target(room, shared)
+                    .map_or(Ok(()), |(publisher, target)| publisher.check_secret(&target, &text));
+                let body = Body::text(text);
+                match checked.and_then(|()| self.publish(room, &body, shared, cx)) {
+                    Ok((sealed, id)) => {
+                        self.on_sent(room, body, &sealed, (id, Origin::Configuration), shared, cx);
+                        self.reseal(room, shared);
+                    }
+                    Err(e) => {
+                        let trouble = format!("--publish failed in '{room}': {e}");
+                        shared.membership.faces().emit(Event::Problem(trouble));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Tells a room that the user is typing, unless this node has just done that.
+    pub(crate) fn send_typing(
+        &mut self,
+        room: Room,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) -> Result<Answer, Refusal> {
+        if shared.membership.on_typing(&room, shared.clocks.now())? {
+            self.publish_mark(&room, marks::TYPING, &[], shared, cx);
+        }
+        Ok(Answer::Done)
+    }
+
+    /// Asks a room for lost members, and removes those that have not answered.
+    pub(crate) fn poll_doubts(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
+        if let Some(peers) = shared.membership.take_missing(room, shared.clocks.now()) {
+            let has_asked = !peers.is_empty() && self.publish_mark(room, marks::MISSING, &peers, shared, cx);
+            shared.membership.on_asked(room, if has_asked { &peers } else { &[] }, &shared.clocks);
+        }
+    }
+
+    /// Lets the readers here learn of this node's own lines that no member has.
+    pub(crate) fn post_own_endings(&self, room: &Room, shared: &mut Shared) {
+        let time = shared.clocks.time();
+        let said = Dating {
+            at: shared.clocks.steady(),
+            is_exact: true,
+            is_dated: shared.clocks.hybrid().is_confirmed(),
+        };
+        let head = Post::head(
+            shared.membership.local(),
+            Some(shared.membership.nick().clone()),
+            time,
+            Place { run: time.bits(), number: 0 },
+        );
+        shared.log.post_endings(
+            room,
+            &Post { said, ..head },
+            &self.endings.encode(room, said.at),
+            &shared.clocks,
+        );
+    }
+
+    /// Says goodbye in a room, and notes where the run has ended.
+    pub(crate) fn end_run(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
+        // While its clock is unsure, this node has not said that it is there.
+        if !shared.membership.is_plain() && !shared.clocks.hybrid().is_unsure() {
+            // Without peers there is none to miss it.
+            let _ = self.publish(room, &Body::Gone, shared, cx);
+        }
+        self.endings.end(self.place(room), shared.clocks.steady());
+    }
+
+    pub(crate) fn on_left(&mut self, room: &Room) {
+        self.runs.remove(room);
+        self.writers.on_left(room);
+    }
+
+    pub(crate) async fn save_endings(&mut self) {
+        self.endings.file.flush().await;
+    }
+
+    /// Signs and publishes.
+    pub(crate) fn publish(
+        &mut self,
+        room: &Room,
+        body: &Body,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) -> Result<(SealedMessage, MessageId), SendError> {
+        let (publisher, mut target) = self.target(room, shared).ok_or(SendError::NoPeers)?;
+        let sealed = publisher.seal(&mut target, body, None)?.ok_or(SendError::NoPeers)?;
+        publisher.hand_over(&target, &sealed, body, cx).map(|id| (sealed, id))
+    }
+
+    /// Publishes a [mark](crate::engine::rooms::envelope::marks), if a peer takes it now. Returns whether one has.
+    pub(crate) fn publish_mark(
+        &mut self,
+        room: &Room,
+        kind: u32,
+        peers: &[libp2p::PeerId],
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let Some((publisher, mut target)) = self.target(room, shared) else { return false };
+        let sealed = publisher.seal_mark(&mut target, kind, peers);
+        sealed.is_some_and(|sealed| publisher.hand_over(&target, &sealed, &Body::Unknown(kind), cx).is_ok())
+    }
+}

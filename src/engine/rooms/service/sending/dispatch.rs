@@ -1,0 +1,331 @@
+//! Typed lines enter the [outbox](crate::engine::rooms::outbox), and leave in their order when the room can take them.
+
+use async_channel::Sender;
+
+use super::Sending;
+use crate::{
+    base::{
+        logs,
+        model::{
+            Content, Room,
+            cursor::author_of,
+            links::edited_text,
+            post::{Origin, Post},
+        },
+    },
+    engine::{
+        api::{Answer, Event, EventBus, LineState, OutboxLine, Refusal, reply},
+        rooms::{
+            envelope::links::{Change, Draft},
+            history::Entry,
+            outbox::{Destination, Line, Sent, Tray, limits},
+            private::{Access, Source},
+            service::{
+                Context,
+                publisher::{Batch, SealedMessage},
+                recovered::accept_replacements,
+                shared::Shared,
+            },
+        },
+    },
+    net::gossip::{Router, message_id},
+};
+
+const ALONE: &str = "no other member is online";
+
+const UNCONFIRMED: &str = "no member has confirmed it yet";
+
+/// Stands for the client of a line from before a restart, or of one that the node sends by itself.
+pub(crate) const NO_CLIENT: u32 = u32::MAX;
+
+impl Sending {
+    /// Takes a line for a room that this node is in, and answers when the line is stored.
+    pub(super) fn keep_line(
+        &mut self,
+        room: &Room,
+        line: Line,
+        answer: Sender<Result<Answer, Refusal>>,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) {
+        if let Err(refusal) = self.check_line(room, &line.content, shared) {
+            return reply(&answer, Err(refusal));
+        }
+        let (to, id) = (destination(room, shared), line.id);
+        let (obstacle, Some(outbox)) = (obstacle(&to, cx.mesh, shared), self.outbox.get_mut()) else {
+            return;
+        };
+        let tray = outbox.tray(to);
+        tray.reason = tray.reason.or(obstacle);
+        tray.lines.push(line);
+        let view = Box::new(tray.view(tray.lines.len() - 1));
+        shared.membership.faces().emit(Event::Line(view.clone()));
+        self.poll_outbox(shared, cx);
+        let Some(outbox) = self.outbox.get_mut() else { return };
+        // A line that was signed at once is being written already.
+        if outbox.current != Some(id) || outbox.writing.is_none() {
+            outbox.save();
+        }
+        // A line that leaves now does not depend on the disk.
+        outbox.answer_when_written(view, obstacle.is_some(), answer);
+    }
+
+    /// Whether the outbox takes a text for a room.
+    pub(super) fn check_line(
+        &mut self,
+        room: &Room,
+        content: &Content,
+        shared: &mut Shared,
+    ) -> Result<(), Refusal> {
+        self.target(room, shared).map_or(Ok(()), |(publisher, target)| publisher.check(&target, content))?;
+        let has_room = self.outbox.get().is_some_and(|outbox| outbox.has_room(content));
+        if has_room { Ok(()) } else { Err(Refusal::NoQueue(Refusal::OUTBOX_FULL)) }
+    }
+
+    /// All lines that wait, room by room.
+    pub(crate) fn list_outbox(&self) -> Answer {
+        let mut lines = Vec::new();
+        for tray in self.outbox.get().into_iter().flat_map(|outbox| &outbox.trays) {
+            (0..tray.lines.len()).for_each(|at| lines.push(tray.view(at)));
+        }
+        Answer::Outbox(lines)
+    }
+
+    /// Takes back a line that has not left: the one with this ID, or else the latest of a room.
+    pub(crate) fn unsend(
+        &mut self,
+        room: Option<Room>,
+        id: Option<u64>,
+        answer: Sender<Result<Answer, Refusal>>,
+        shared: &Shared,
+    ) {
+        let (room, Some(outbox)) =
+            (room.or(shared.membership.order().first().cloned()), self.outbox.get_mut())
+        else {
+            return;
+        };
+        let latest = outbox
+            .trays
+            .iter()
+            .filter(|tray| Some(&tray.to.room) == room.as_ref())
+            .flat_map(|tray| &tray.lines)
+            .next_back();
+        let (id, current) = (id.or(latest.map(|line| line.id)), outbox.current);
+        let Some((tray, at)) = id.and_then(|id| outbox.find(id)) else {
+            return reply(
+                &answer,
+                Err(Refusal::NotWaiting("no such line waits; the outbox lists those that do")),
+            );
+        };
+        if id == current || tray.lines[at].envelope().is_some() {
+            return reply(
+                &answer,
+                Err(Refusal::NotWaiting("the line is sent, and a member may have it; delete it instead")),
+            );
+        }
+        let view = finish(tray, at, LineState::Dropped, shared.membership.faces());
+        outbox.save();
+        shared.membership.faces().emit(Event::Withdrawn(view.content.text().0.into()));
+        outbox.answer_when_written(view, true, answer);
+    }
+
+    /// The user has left a room, and its lines go with its history.
+    pub(crate) fn drop_lines(&mut self, room: &Room, shared: &Shared) {
+        let Some(outbox) = self.outbox.get_mut() else { return };
+        if self.publisher.batch.take_if(|batch| batch.is_kept && batch.room == *room).is_some() {
+            outbox.take_back(shared.clocks.now());
+        }
+        while let Some(at) = outbox.trays.iter().position(|tray| tray.to.room == *room) {
+            let mut tray = outbox.trays.remove(at);
+            while !tray.lines.is_empty() {
+                finish(&mut tray, 0, LineState::Dropped, shared.membership.faces());
+            }
+            outbox.save();
+        }
+    }
+
+    /// Sends the lines that can leave, and tells frontends why the others wait.
+    pub(super) fn poll_outbox(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
+        let Some(outbox) = self.outbox.get_mut() else { return };
+        outbox.trays.retain(|tray| !tray.lines.is_empty());
+        let count = outbox.trays.len();
+        if outbox.current.is_some() && outbox.writing.is_none() {
+            self.retry(shared, cx);
+        }
+        for at in 0..count {
+            self.poll_tray(at, shared, cx);
+        }
+    }
+
+    fn poll_tray(&mut self, at: usize, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
+        let (to, now) = (self.tray(at)?.to.clone(), shared.clocks.now());
+        let obstacle = obstacle(&to, cx.mesh, shared);
+        if matches!(obstacle, None | Some(ALONE)) {
+            self.restore_lines(at, shared, cx);
+        }
+        self.tray(at)?.set_contact(obstacle.is_none(), now);
+        self.ask_for_receipts(at, cx.mesh, shared);
+        let tray = self.outbox.get_mut()?.trays.get_mut(at)?;
+        let reason = obstacle.or((tray.asked >= limits::QUIET_QUESTIONS).then_some(UNCONFIRMED));
+        if std::mem::replace(&mut tray.reason, reason) != reason && reason.is_some() {
+            (0..tray.lines.len())
+                .for_each(|line| shared.membership.faces().emit(Event::Line(Box::new(tray.view(line)))));
+        }
+        while !self.is_blocked(shared) && matches!(obstacle, None | Some(ALONE)) {
+            self.send_next(at, obstacle.is_some(), shared, cx)?;
+        }
+        Some(())
+    }
+
+    /// Gives the publisher the next line of a tray. `None`: no line is due.
+    fn send_next(
+        &mut self,
+        at: usize,
+        is_alone: bool,
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) -> Option<()> {
+        let (outbox, faces) = (self.outbox.get_mut()?, shared.membership.faces());
+        let tray = outbox.trays.get_mut(at).filter(|tray| tray.pause.is_none())?;
+        let (room, first) =
+            (tray.to.room.clone(), tray.lines.iter().position(|line| line.envelope().is_none())?);
+        // Without a member, a correction still takes effect here, and a program that listens here still gets its line.
+        let is_wanted = !is_alone
+            || tray.lines.last()?.client.is_some_and(|client| faces.has_other_program(client, &room));
+        let at =
+            if is_wanted { first } else { tray.lines.iter().position(|line| !line.corrected.is_empty())? };
+        let line = &tray.lines[at];
+        let draft = match line
+            .corrects
+            .map(|of| (of, shared.membership.privacy().read(&room, &line.corrected, Source::Memory)))
+        {
+            None => line.reply.map(Draft::Reply),
+            Some((of, Ok((read, _)))) => {
+                let (header, text) = (read.header(), edited_text(line.content.text().0).map(String::from));
+                Some(Draft::Correction(Box::new(Change { line: of, header, envelope: read.trust(), text })))
+            }
+            // The node no longer has the key of the line to correct.
+            Some((_, Err(_))) => {
+                finish(tray, at, LineState::Dropped, faces);
+                outbox.save();
+                return Some(());
+            }
+        };
+        outbox.current = Some(line.id);
+        self.publisher.batch = Some(Box::new(Batch {
+            room,
+            client: line.client.unwrap_or(NO_CLIENT),
+            is_queued: true,
+            is_brief: false,
+            is_kept: true,
+            lines: [(line.content.clone(), None)].into(),
+            draft,
+            outgoing: None,
+            began: shared.clocks.now(),
+            answer: None,
+            ids: Vec::new(),
+            refusal: None,
+        }));
+        self.retry(shared, cx);
+        Some(())
+    }
+
+    /// The current line is published, or is in the history for members to fetch.
+    pub(super) fn on_line_sent(&mut self, sealed: &SealedMessage, shared: &Shared) -> Option<()> {
+        let outbox = self.outbox.get_mut()?;
+        let (tray, at) = outbox.current.take().and_then(|id| outbox.find(id))?;
+        tray.lines[at].sent =
+            Some(Sent { at: shared.clocks.now(), place: sealed.header.place, time: sealed.time, misses: 0 });
+        tray.lines[at].corrected = Vec::new();
+        tray.ask_soon(shared.clocks.now());
+        shared.membership.faces().emit(Event::Line(Box::new(tray.view(at))));
+        Some(())
+    }
+
+    /// The node ends. A line that is about to leave waits for the next run.
+    pub(crate) async fn save_outbox(&mut self, shared: &Shared) {
+        let Some(outbox) = self.outbox.get_mut() else { return };
+        self.publisher.batch.take_if(|batch| batch.is_kept);
+        outbox.take_back(shared.clocks.now());
+        outbox.file.flush().await;
+        if !outbox.file.is_on_disk() {
+            for tray in outbox.trays.drain(..).filter(|tray| tray.reason.is_some()) {
+                logs::warn!(
+                    "the lines that wait for '{}' end with this run; --state-dir keeps them",
+                    tray.to.room
+                );
+            }
+        }
+    }
+
+    /// Puts the envelopes of an earlier run into the history, which lacks them after a crash or without a disk.
+    fn restore_lines(&mut self, at: usize, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
+        let current = self.outbox.get()?.current;
+        let is_earlier =
+            |line: &Line| line.sent.is_none() && line.envelope().is_some() && Some(line.id) != current;
+        loop {
+            let Tray { to, lines, .. } = self.outbox.get_mut()?.trays.get_mut(at)?;
+            let line = lines.iter_mut().find(|line| is_earlier(line))?;
+            let (room, data) = (&to.room.clone(), line.envelope()?);
+            let Ok((message, _)) = shared.membership.privacy().read(room, data, Source::Memory) else {
+                // The node no longer has the key of that time.
+                line.set_envelope(&[]);
+                continue;
+            };
+            let (id, header, envelope) = (message_id(data), message.header(), message.trust());
+            let entry = Entry::of(&envelope, &header, id, data);
+            line.sent =
+                Some(Sent { at: shared.clocks.now(), place: header.place, time: envelope.time, misses: 0 });
+            // A neighbour tells of a run once, and the crash may have come just after that.
+            shared.log.in_order(room, |order| order.ledger.rewind_checkpoints(), &shared.clocks);
+            if !shared.log.logged(room)?.order.ledger.has(author_of(&shared.membership.local()), header.place)
+            {
+                let said = shared.clocks.date_by_time(entry.shown_ms());
+                let post = Post { said, ..Post::new(envelope, &header, id, Origin::Earlier) };
+                accept_replacements(room, &header, shared, cx);
+                self.endings.extend(post.place.after(post.lines));
+                shared.log.store_post(room, &post, entry, &shared.clocks);
+                shared.post(room, post, true, cx);
+            }
+        }
+    }
+
+    fn tray(&mut self, at: usize) -> Option<&mut Tray> {
+        self.outbox.get_mut()?.trays.get_mut(at)
+    }
+}
+fn destination(room: &Room, shared: &Shared) -> Destination {
+    let meeting_point = shared.membership.privacy().keys.meeting_point(room);
+    Destination { room: room.clone(), is_private: shared.membership.is_private(room), meeting_point }
+}
+
+/// Why no line can leave for a room now.
+fn obstacle(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'static str> {
+    let (room, keys) = (&to.room, &shared.membership.privacy().keys);
+    let Some(state) = shared.membership.joined().get(room) else {
+        return Some("this node is not in the room");
+    };
+    if let Err(why) = shared.check_queue(room) {
+        return Some(why);
+    }
+    if shared.membership.is_keyless(room)
+        || keys.why_refused(room).is_some()
+        || shared.membership.exclusion(room, &shared.clocks).is_some()
+    {
+        return Some("this node cannot write in the room; its status says why");
+    }
+    if !to.allows(&destination(room, shared)) {
+        return Some("it is for another room of this name");
+    }
+    let Some(topic) = state.topic else { return Some("the room is not open yet") };
+    let has_member = state.receiving_neighbours() > 0 || keys.get(room).is_some_and(Access::has_keeper);
+    (!has_member || !keys.is_confirmed(room) || mesh.receivers(topic).next().is_none()).then_some(ALONE)
+}
+
+/// Removes a line, and tells frontends what has become of it.
+pub(super) fn finish(tray: &mut Tray, at: usize, state: LineState, faces: &EventBus) -> Box<OutboxLine> {
+    let view = Box::new(OutboxLine { state, ..tray.view(at) });
+    tray.lines.remove(at);
+    faces.emit(Event::Line(view.clone()));
+    view
+}

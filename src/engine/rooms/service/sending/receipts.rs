@@ -1,0 +1,155 @@
+//! Finds out which lines of the outbox another member has. An exchange of histories tells that, and also brings the neighbour
+//! what it lacks.
+//!
+//! A member that compares by numbers lists the lines that it has accepted. Keepers, member pages and older nodes compare by
+//! time: they have a line when an exchange that covers its time is complete.
+
+use std::io::ErrorKind;
+
+use libp2p::PeerId;
+
+use super::{Sending, dispatch::finish};
+use crate::{
+    base::{
+        limits::HISTORY_AGE,
+        model::{Room, Timestamp, cursor::author_of, spans::Span},
+    },
+    engine::{
+        api::{EventBus, LineState},
+        rooms::{
+            history::{exchange::Ended, numbers, sweep::Sweep},
+            outbox::{Outbox, Sent, limits},
+            service::shared::Shared,
+        },
+    },
+    net::gossip::{Router, message_id},
+};
+
+/// What an exchange shows of a line.
+enum Finding {
+    Nothing,
+    Received,
+    /// The neighbour lacks it, and no exchange will bring it there.
+    Lost,
+}
+
+impl Sending {
+    /// Compares the room of a tray with one neighbour, if that is due.
+    pub(super) fn ask_for_receipts(&mut self, at: usize, mesh: &Router, shared: &mut Shared) -> Option<()> {
+        let (Outbox { trays, questions, .. }, now) = (self.outbox.get_mut()?, shared.clocks.now());
+        let tray = trays.get_mut(at)?;
+        tray.question.take_if(|due| *due <= now)?;
+        // Lines that wait behind others, or a long paste, must not depend on the rate.
+        let is_urgent = tray.pause.is_some() || tray.lines.len() > limits::LINES / 2;
+        if !limits::QUESTIONS.admit(questions, now) && !is_urgent {
+            tray.question = Some(now + limits::RETRY);
+            return None;
+        }
+        tray.asked += 1;
+        tray.question = Some(now + limits::FIRST_QUESTION * (1 << tray.asked.min(limits::DOUBLINGS)));
+        let topic = shared.membership.joined().get(&tray.to.room)?.topic?;
+        let peer = mesh.receivers(topic).nth(fastrand::usize(..mesh.receivers(topic).count().max(1)))?;
+        shared.exchanges.sweep(
+            &tray.to.room,
+            *peer,
+            now,
+            Sweep::awaited(Timestamp::default(), Timestamp::END),
+        );
+        Some(())
+    }
+
+    /// A neighbour lists what it has had of some runs.
+    pub(crate) fn note_listed(
+        &mut self,
+        room: &Room,
+        peer: &PeerId,
+        runs: &[u8],
+        shared: &Shared,
+    ) -> Option<()> {
+        let (own, steady) = (author_of(&shared.membership.local()), shared.clocks.steady());
+        let outbox = self.outbox.get_mut().filter(|outbox| !outbox.trays.is_empty())?;
+        shared.membership.joined().get(room).filter(|state| !state.senders.contains(peer))?;
+        let mut runs = numbers::decode_runs(runs, steady);
+        runs.retain(|run| run.id.0 == own);
+        // A member of 0.4 lists closed holes even to their author.
+        for run in &mut runs {
+            run.had.doubt_if_full();
+            run.had.remove_doubtful();
+        }
+        review(outbox, room, shared.membership.faces(), &|sent, _| {
+            let span = Span { first: sent.place, lines: 1 };
+            let is_listed = runs.iter().any(|run| run.id.1 == sent.place.run && run.had.missing(span) == 0);
+            if is_listed { Finding::Received } else { Finding::Nothing }
+        });
+        Some(())
+    }
+
+    /// An exchange has ended. `is_level`: the neighbour was sent all that it wants.
+    pub(crate) fn note_exchanged(&mut self, ended: &Ended, is_level: bool, shared: &Shared) -> Option<()> {
+        let (outbox, room, terms) = (self.outbox.get_mut()?, &ended.room, ended.window.terms);
+        let tray = outbox.trays.iter_mut().find(|tray| tray.to.room == *room && tray.contact.is_some())?;
+        let (contact, oldest) = (tray.contact?, tray.lines.iter().find_map(|line| line.sent)?);
+        if ended.result.is_ok() && oldest.misses == 0 {
+            // A neighbour answers at last, and may have just got the lines.
+            tray.ask_soon(shared.clocks.now());
+        }
+        let state = shared
+            .membership
+            .joined()
+            .get(room)
+            .filter(|state| ended.sweep.is_some() && !state.senders.contains(&ended.peer))?;
+        // Its refusal shows that it reads what came behind the line.
+        let has_no_history = ended.result.as_ref().is_err_and(|e| e.kind() == ErrorKind::Unsupported)
+            && state.members.is_neighbour(&ended.peer);
+        let stays = ended.wants_last || terms.is_none_or(|terms| terms.is_keeper);
+        if !(has_no_history || ended.result.is_ok() && is_level && stays) {
+            return None;
+        }
+        let (history, time) = (shared.log.history(), shared.clocks.time());
+        let since = history.since(time).max(terms.map_or(time.back(HISTORY_AGE), |terms| terms.since));
+        review(outbox, room, shared.membership.faces(), &|sent, envelope| {
+            if sent.at > ended.began {
+                return Finding::Nothing;
+            }
+            let is_remembered = shared.log.has_disk() || history.has(room, sent.time, &message_id(envelope));
+            let is_covered =
+                if has_no_history { sent.at >= contact } else { is_remembered && sent.time >= since };
+            sent.misses += 1;
+            match is_covered {
+                true if ended.by_numbers.is_none() => Finding::Received,
+                // A line is signed again once at most while a member is there, whatever that member claims.
+                false if sent.misses >= limits::MISSES && sent.at <= contact => Finding::Lost,
+                _ => Finding::Nothing,
+            }
+        });
+        Some(())
+    }
+}
+
+/// Applies a finding to each sent line of a room. `examine` also gets the line's envelope.
+fn review(outbox: &mut Outbox, room: &Room, faces: &EventBus, examine: &dyn Fn(&mut Sent, &[u8]) -> Finding) {
+    let mut has_changed = false;
+    for tray in outbox.trays.iter_mut().filter(|tray| tray.to.room == *room) {
+        let mut at = 0;
+        while let Some(line) = tray.lines.get_mut(at) {
+            let mut sent = line.sent;
+            let finding = sent.as_mut().zip(line.envelope()).map(|(sent, envelope)| examine(sent, envelope));
+            match finding.unwrap_or(Finding::Nothing) {
+                Finding::Nothing => {
+                    (line.sent, at) = (sent, at + 1);
+                    continue;
+                }
+                Finding::Received => drop(finish(tray, at, LineState::Delivered, faces)),
+                Finding::Lost if line.can_be_repeated() => line.set_envelope(&[]),
+                Finding::Lost => drop(finish(tray, at, LineState::Dropped, faces)),
+            }
+            (has_changed, tray.asked) = (true, 0);
+        }
+        if tray.lines.iter().all(|line| line.sent.is_none()) {
+            (tray.question, tray.pause) = (None, None);
+        }
+    }
+    if has_changed {
+        outbox.save();
+    }
+}

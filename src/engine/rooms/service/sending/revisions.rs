@@ -1,0 +1,193 @@
+//! This node's user answers, edits or deletes a line, which may still be in the outbox.
+
+use async_channel::Sender;
+
+use super::{Sending, dispatch::finish};
+use crate::{
+    base::model::{
+        Content, Room,
+        links::{DELETION_TEXT, EDIT_TEXT, LineRef},
+        post::Post,
+    },
+    engine::{
+        api::{
+            Answer, Event, LineState, Refusal, SendMode, reply,
+            revising::{Deed, FoundLine, LineName, LineWish},
+        },
+        rooms::{
+            envelope::{
+                Body,
+                links::{Change, Draft},
+            },
+            limits,
+            outbox::Line,
+            private::Source,
+            service::{Context, lookup::look_up, shared::Shared},
+        },
+    },
+};
+
+type Reply = Sender<Result<Answer, Refusal>>;
+
+impl Sending {
+    /// Looks up the line of a wish, or fulfils a wish whose line was found.
+    pub(crate) fn revise(
+        &mut self,
+        mut wish: LineWish,
+        mode: SendMode,
+        (client, answer): (u32, Reply),
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) {
+        if wish.found.is_none() && self.amend_unsent(&wish, &answer, shared).is_some() {
+            return;
+        }
+        let Some(found) = wish.found.take() else {
+            return look_up(wish, self.publisher.corrections, answer, shared);
+        };
+        let room = Some(found.room.clone());
+        let (words, text) = match wish.deed {
+            Deed::Reply(text) => {
+                let mode = SendMode { reply: Some(found.line()), ..mode };
+                return self.send_lines(
+                    room,
+                    vec![(Content::Text(text), Some(answer))],
+                    mode,
+                    (client, None),
+                    shared,
+                    cx,
+                );
+            }
+            Deed::Edit(text) => (format!("{EDIT_TEXT}: {text}"), Some(text)),
+            Deed::Delete => (DELETION_TEXT.into(), None),
+        };
+        let draft = match self.change(&found, text, shared) {
+            Ok(change) => Some(Draft::Correction(Box::new(change))),
+            Err(refusal) => return reply(&answer, Err(refusal)),
+        };
+        self.drop_correction(found.line(), shared);
+        if mode.is_kept && self.outbox.get().is_some() && shared.check_queue(&found.room).is_ok() {
+            let mut line = Line::new(Some(client), shared.clocks.time().ms(), Content::Action(words));
+            (line.corrects, line.corrected) = (Some(found.line()), found.data.to_vec());
+            return self.keep_line(&found.room, line, answer, shared, cx);
+        }
+        // The text leaves this node now, even if no member is online.
+        let mode = SendMode { is_queued: shared.check_queue(&found.room).is_ok(), ..SendMode::default() };
+        let lines = vec![(Content::Action(words), Some(answer))];
+        self.send_linked(room, (lines, draft), mode, (client, None), shared, cx);
+    }
+
+    /// A correction of this node is on its way.
+    pub(super) fn on_corrected(&mut self, room: &Room, change: &Change, shared: &mut Shared) {
+        self.publisher.corrections = self.publisher.corrections.wrapping_add(1);
+        if let Body::Said(Content::Text(text) | Content::Action(text)) = &change.envelope.body {
+            shared.membership.faces().emit(Event::Withdrawn(text.clone()));
+        }
+        if change.is_first_deletion() {
+            shared.log.suspect_stray_edits(room, change.line.time_ms);
+        }
+        // A keeper cannot unpack a correction. With the replacement, it hands latecomers both versions at once.
+        if shared.membership.has_keeper(room) {
+            shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
+        }
+    }
+
+    fn change(&self, found: &FoundLine, text: Option<String>, shared: &Shared) -> Result<Change, Refusal> {
+        let FoundLine { room, message, data, corrections } = found;
+        let (read, _) = shared
+            .membership
+            .privacy()
+            .read(room, data, Source::Memory)
+            .map_err(|_| shared.membership.privacy().why_closed(room))?;
+        let why = match &text {
+            _ if *corrections != self.publisher.corrections => {
+                "another client has just changed a message; try again".into()
+            }
+            _ if message.is_deleted() => "it is deleted already".into(),
+            _ if !read.may_have_versions() => "it was sent in a batch, or by warren 0.2".into(),
+            Some(_) if message.content.data().is_some() => "an attachment can only be deleted".into(),
+            Some(text) if text.trim().is_empty() => return Err(Refusal::EmptyText),
+            Some(text) if text.len() > limits::EDIT_BYTES => format!(
+                "an edit takes {} bytes, and this one has {}; delete the message and send a new one",
+                limits::EDIT_BYTES,
+                text.len()
+            ),
+            Some(_) if message.revision() >= limits::EDITS => {
+                format!("it was edited {} times; delete it and send a new one", limits::EDITS)
+            }
+            _ => {
+                return Ok(Change {
+                    line: found.line(),
+                    header: read.header(),
+                    envelope: read.trust(),
+                    text,
+                });
+            }
+        };
+        Err(Refusal::NotChangeable(format!("message {} cannot be changed: {why}", message.handle())))
+    }
+
+    /// Fulfils a wish that means a line which has not left, so that no member learns of its first text. `None`: it means
+    /// another line.
+    fn amend_unsent(
+        &mut self,
+        wish: &LineWish,
+        answer: &Sender<Result<Answer, Refusal>>,
+        shared: &mut Shared,
+    ) -> Option<()> {
+        let (room, outbox) = (shared.membership.named(wish.room.clone()).ok()?, self.outbox.get()?);
+        let fits = |line: &Line| match &wish.name {
+            LineName::Latest => true,
+            LineName::Word(_, phrase) => phrase.are_in(line.content.text().0.as_bytes()),
+            LineName::Id(_) => false,
+        };
+        let mut lines = outbox.trays.iter().filter(|tray| tray.to.room == room).flat_map(|tray| &tray.lines);
+        let line = lines.rfind(|line| line.envelope().is_none() && line.corrects.is_none() && fits(line))?;
+        let (id, before) = (line.id, line.content.text().0.to_owned());
+        let content = match (&wish.deed, &line.content) {
+            (Deed::Reply(_), _) => return None,
+            (Deed::Delete, _) => {
+                self.unsend(None, Some(id), answer.clone(), shared);
+                return Some(());
+            }
+            (Deed::Edit(text), Content::Action(_)) => Content::Action(text.clone()),
+            (Deed::Edit(text), _) => Content::Text(text.clone()),
+        };
+        if let Err(refusal) = self.check_line(&room, &content, shared) {
+            reply(answer, Err(refusal));
+            return Some(());
+        }
+        let outbox = self.outbox.get_mut()?;
+        let (tray, at) = outbox.find(id)?;
+        tray.lines[at].replace(content, &[]);
+        let view = Box::new(tray.view(at));
+        shared.membership.faces().emit(Event::Line(view.clone()));
+        shared.membership.faces().emit(Event::Withdrawn(before));
+        outbox.save();
+        outbox.answer_when_written(view, true, answer.clone());
+        Some(())
+    }
+
+    /// A new correction of a line takes the place of one that is not signed yet: both would be the same revision.
+    fn drop_correction(&mut self, of: LineRef, shared: &Shared) -> Option<()> {
+        let outbox = self.outbox.get_mut()?;
+        let mut lines = outbox.trays.iter().flat_map(|tray| &tray.lines);
+        let id = lines
+            .find(|line| line.envelope().is_none() && line.corrects.is_some_and(|other| other.id == of.id))?
+            .id;
+        let (tray, at) = outbox.find(id)?;
+        finish(tray, at, LineState::Dropped, shared.membership.faces());
+        outbox.save();
+        Some(())
+    }
+
+    /// A line has a later version, which is `data`. The outbox must neither keep nor send the earlier one.
+    pub(crate) fn replace_sent(&mut self, post: &Post, data: &[u8], shared: &Shared) -> Option<()> {
+        let outbox = self.outbox.get_mut().filter(|_| post.author == shared.membership.local())?;
+        let mut lines = outbox.trays.iter_mut().flat_map(|tray| &mut tray.lines);
+        let line = lines.find(|line| line.sent.is_some_and(|sent| sent.time == post.time))?;
+        line.replace(post.message.as_ref()?.content.clone(), data);
+        outbox.save();
+        Some(())
+    }
+}

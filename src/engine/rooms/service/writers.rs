@@ -1,0 +1,216 @@
+//! This node's retained values replace the room's even if it has not seen those. So a writer that has not fetched the room's
+//! values asks its neighbours for the subject's version first.
+
+use std::{io, time::Instant};
+
+use libp2p::PeerId;
+
+use super::shared::Shared;
+use crate::{
+    base::{
+        flat::FlatMap,
+        model::{Content, Room},
+    },
+    engine::rooms::history::{
+        inquiry::{Inquiries, Question, Step},
+        limits,
+        version::Version,
+    },
+    net::gossip::Router,
+};
+
+pub(super) struct Writers {
+    rooms: FlatMap<Room, Box<Writer>>,
+    /// The streams on which versions are asked for.
+    inquiries: Inquiries,
+}
+
+/// This node as a writer of retained values in one room.
+#[derive(Default)]
+struct Writer {
+    /// The version that the value which is being sent has to exceed.
+    seen: Version,
+    /// Since when it has neighbours.
+    met: Option<Instant>,
+    /// It has fetched their values since then.
+    is_informed: bool,
+    /// The latest one.
+    inquiry: Option<Inquiry>,
+    /// Neighbours that gave no answer, and until when they are not asked again.
+    silent: Vec<(PeerId, Instant)>,
+}
+
+struct Inquiry {
+    subject: u64,
+    began: Instant,
+    /// Those that have yet to answer, and until when.
+    awaited: Vec<PeerId>,
+    until: Instant,
+    /// The greatest answer.
+    version: Version,
+}
+
+impl Writers {
+    pub(super) fn new(inquiries: Inquiries) -> Self {
+        Writers { rooms: FlatMap::default(), inquiries }
+    }
+
+    pub(super) fn on_joined(&mut self, room: &Room) {
+        self.rooms.insert(room.clone(), Box::default());
+    }
+
+    pub(super) fn on_left(&mut self, room: &Room) {
+        self.rooms.remove(room);
+    }
+
+    /// The version that the value which is being sent has to exceed.
+    pub(super) fn seen(&self, room: &Room) -> Version {
+        self.rooms.get(room).map_or_else(Version::default, |writer| writer.seen)
+    }
+
+    pub(super) fn is_alone(&self, room: &Room) -> bool {
+        self.rooms.get(room).is_none_or(|writer| writer.met.is_none())
+    }
+
+    /// Finds [`Self::seen`] for what is to be sent. Returns whether that has to wait for the neighbours' answers.
+    pub(super) fn awaits_version(&mut self, room: &Room, content: &Content, shared: &Shared) -> bool {
+        let Some(data) = content.data().filter(|data| data.is_retained) else { return false };
+        let subject = data.subject.hash();
+        self.inquire(room, subject, shared);
+        let Some(writer) = self.rooms.get_mut(room) else { return false };
+        writer.seen = shared.log.history().version(room, subject);
+        let Some(inquiry) = writer.inquiry.as_ref().filter(|one| one.subject == subject) else {
+            return false;
+        };
+        writer.seen = writer.seen.max(inquiry.version);
+        !inquiry.awaited.is_empty()
+    }
+
+    fn inquire(&mut self, room: &Room, subject: u64, shared: &Shared) {
+        let (Some(state), Some(writer)) = (shared.membership.joined().get(room), self.rooms.get_mut(room))
+        else {
+            return;
+        };
+        let (now, until) = (shared.clocks.now(), shared.clocks.now() + limits::INQUIRY_PATIENCE);
+        let is_recent = |one: &Inquiry| one.subject == subject && now < one.began + limits::INQUIRY_VALID;
+        if writer.is_informed || writer.inquiry.as_ref().is_some_and(is_recent) {
+            return;
+        }
+        writer.silent.retain(|(_, until)| now < *until);
+        let may_know =
+            |peer: &PeerId| !state.senders.contains(peer) && writer.silent.iter().all(|(one, _)| one != peer);
+        let peers: Vec<_> =
+            state.members.iter_neighbours().copied().filter(may_know).take(limits::INQUIRY_PEERS).collect();
+        let Some(topic) = shared.membership.privacy().topic(room).filter(|_| !peers.is_empty()) else {
+            return;
+        };
+        writer.inquiry =
+            Some(Inquiry { subject, began: now, awaited: peers.clone(), until, version: Version(0) });
+        for peer in peers {
+            let proof = shared.membership.pass(room, &peer).proof().to_vec();
+            self.inquiries.ask(peer, Question { room: topic.as_str().into(), subject, proof });
+        }
+    }
+
+    /// Waits for a neighbour's question or answer.
+    pub(super) async fn inquiry_arrived(&mut self) {
+        self.inquiries.wait().await;
+    }
+
+    /// Handles a neighbour's question or answer, if one has come. Returns whether it is an answer for the room in which
+    /// a message is `waiting`.
+    pub(super) fn take_step(&mut self, waiting: Option<&Room>, shared: &Shared) -> bool {
+        match self.inquiries.step.get_mut().take() {
+            Some(Step::Asked(caller, Question { room: topic, subject, proof }, stream)) => {
+                let room = shared.membership.order().iter().find(|room| {
+                    shared.membership.wire_name(room).is_some_and(|name| name.as_str() == topic)
+                        && shared.membership.pass(room, &caller.peer).accepts(&proof)
+                });
+                let version = room.map(|room| shared.log.history().version(room, subject));
+                self.inquiries.answer(caller, stream, version.unwrap_or_default());
+            }
+            Some(Step::Answered(peer, subject, answer)) => {
+                let answer = answer.map(|version| version.unless_void(shared.log.history().now));
+                if let Some(writer) = waiting.and_then(|room| self.rooms.get_mut(room)) {
+                    writer.on_answer(peer, subject, answer, shared.clocks.now());
+                    return true;
+                }
+            }
+            None => {}
+        }
+        false
+    }
+
+    /// Notes whether this node has fetched its neighbours' values. Returns whether the values that it wrote alone can be judged.
+    pub(super) fn review(&mut self, room: &Room, mesh: &Router, shared: &Shared) -> bool {
+        let (Some(writer), Some(state)) = (self.rooms.get_mut(room), shared.log.logged(room)) else {
+            return false;
+        };
+        let has_receiver = || {
+            shared.membership.subscription(room).is_some_and(|topic| mesh.receivers(topic).next().is_some())
+        };
+        let has_company = shared.membership.receiving_neighbours(room) > 0
+            || shared.membership.has_keeper(room) && has_receiver();
+        let (has_parted, now) = (!has_company && writer.met.is_some(), shared.clocks.now());
+        writer.met = has_company.then(|| writer.met.unwrap_or(now));
+        writer.is_informed = writer.met.is_some_and(|met| {
+            writer.is_informed
+                || state.has_history
+                    && shared.log.history().is_on()
+                    && state.order.is_settled()
+                    && (!shared.exchanges.schedule.has_work(room) || now >= met + limits::HISTORY_TIMEOUT)
+        });
+        writer.is_informed || has_parted
+    }
+
+    /// Returns whether an inquiry has ended without some answers.
+    pub(super) fn expire(&mut self, now: Instant) -> bool {
+        self.rooms.values_mut().any(|writer| writer.expire(now))
+    }
+
+    /// When [`Self::expire`] has something to do.
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        let inquiries = self.rooms.values().filter_map(|writer| writer.inquiry.as_ref());
+        inquiries.filter(|one| !one.awaited.is_empty()).map(|one| one.until).min()
+    }
+
+    /// Has a peer answer what it was asked, without a stream. Returns whether it was asked anything.
+    #[cfg(test)]
+    pub(super) fn answer_for(&mut self, peer: PeerId, version: &dyn Fn(u64) -> Version) -> bool {
+        let inquiry = self.rooms.values().find_map(|writer| writer.inquiry.as_ref());
+        let Some(&Inquiry { subject, .. }) = inquiry.filter(|one| one.awaited.contains(&peer)) else {
+            return false;
+        };
+        *self.inquiries.step.get_mut() = Some(Step::Answered(peer, subject, Ok(version(subject))));
+        true
+    }
+}
+
+impl Writer {
+    fn on_answer(&mut self, peer: PeerId, subject: u64, answer: io::Result<Version>, now: Instant) {
+        let is_meant = |one: &&mut Inquiry| one.subject == subject && one.awaited.contains(&peer);
+        let Some(inquiry) = self.inquiry.as_mut().filter(is_meant) else { return };
+        inquiry.awaited.retain(|other| *other != peer);
+        match answer.map_err(|e| e.kind()) {
+            Ok(version) => {
+                inquiry.version = inquiry.version.max(version);
+                inquiry.until = inquiry.until.min(now + limits::INQUIRY_GRACE);
+            }
+            Err(io::ErrorKind::Unsupported | io::ErrorKind::TimedOut) => {
+                self.silent.push((peer, now + limits::INQUIRY_PAUSE));
+            }
+            // It was busy, or its connection has ended.
+            Err(_) => {}
+        }
+    }
+
+    /// Returns whether an inquiry has ended without some answers.
+    fn expire(&mut self, now: Instant) -> bool {
+        let is_overdue = |one: &&mut Inquiry| one.until <= now && !one.awaited.is_empty();
+        let Some(inquiry) = self.inquiry.as_mut().filter(is_overdue) else { return false };
+        while let Some(peer) = inquiry.awaited.pop() {
+            self.silent.push((peer, now + limits::INQUIRY_PAUSE));
+        }
+        true
+    }
+}
