@@ -202,10 +202,8 @@ fn the_tail_of_an_earlier_run_is_a_loss_unless_late_messages_are_wanted() {
         let envelope =
             WholeEnvelope { message, rank: u64::MAX, position, age, is_earlier: false, is_outdated: false };
         broker.on_late_envelope(&envelope, is_wanted);
-        assert_eq!(
-            (talk(broker, client, &[]), broker.losses.count(Loss::Late)),
-            (Ok(expected), (!is_wanted).into())
-        );
+        assert_eq!(broker.losses.count(Loss::Late), usize::from(!is_wanted));
+        assert_eq!(talk(broker, client, &[]), Ok(expected));
     }
 }
 
