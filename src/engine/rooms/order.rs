@@ -134,7 +134,7 @@ impl Order {
         let id = (author_of(&goodbye.author), goodbye.place.run);
         match self.ledger.get(id) {
             _ if goodbye.place.number == 0 && !goodbye.is_cut => false,
-            Some(run) => run.end == End::Open,
+            Some(run) => run.end == End::Open || run.next < goodbye.place.number,
             // The disk may have had all its lines.
             None if goodbye.said.at < self.ledger.floor(id, 0) => false,
             // In a large room, the runs from before would push out those that matter.

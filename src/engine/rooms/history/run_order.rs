@@ -10,6 +10,7 @@ use crate::{
     base::model::{
         cursor::{Author, author_of},
         dating::{Steady, millis},
+        limits::CLOCKS_AGREE,
         post::Post,
     },
     engine::rooms::limits::SPREADING,
@@ -35,8 +36,8 @@ struct Dated {
     alive: Steady,
     /// The run that the author's endings name next, or 0.
     successor: u64,
-    /// Another clock has confirmed the author's.
-    is_confirmed: bool,
+    /// When the run began by the author's clock, in milliseconds since 1970, if another clock has confirmed that one.
+    shown: Option<i64>,
     /// This node has been off since `began`, so the run is older than it seems.
     is_stored: bool,
 }
@@ -68,15 +69,18 @@ impl RunOrder {
     }
 
     /// Author, count and runs, for each author whose runs are not in the order of both their IDs and their ages.
-    pub(super) fn encode(&self, began: &dyn Fn(RunId) -> Option<Steady>) -> Vec<u64> {
+    pub(super) fn encode(&self, stored: &[(RunId, Steady)]) -> Vec<u64> {
         let mut words = Vec::new();
         for known in self.runs.chunk_by(|one, other| one.author == other.author) {
-            let runs = known.iter().filter_map(|known| Some((known.run, began((known.author, known.run))?)));
-            let runs: Vec<_> = runs.collect();
-            let is_plain = runs.is_sorted_by(|one, next| one.0 <= next.0 && one.1 <= next.1);
+            let author = known[0].author;
+            let stored = &stored[stored.partition_point(|(id, _)| id.0 < author)
+                ..stored.partition_point(|(id, _)| id.0 <= author)];
+            let is_stored = |run: &u64| stored.binary_search_by_key(run, |(id, _)| id.1).is_ok();
+            let runs: Vec<_> = known.iter().map(|known| known.run).filter(is_stored).collect();
+            let is_plain = runs.is_sorted() && stored.is_sorted_by_key(|(_, began)| began);
             if !is_plain && words.len() + runs.len() < limits::STORED_ORDER_WORDS {
-                words.extend([known[0].author, runs.len() as u64]);
-                words.extend(runs.iter().map(|(run, _)| run));
+                words.extend([author, runs.len() as u64]);
+                words.extend(runs);
             }
         }
         words
@@ -162,7 +166,8 @@ impl RunOrder {
         if known.len() > limits::ORDERED_RUNS {
             self.runs.remove(known.start);
         } else if self.runs.len() >= limits::RUNS
-            && let Some(oldest) = (0..self.runs.len()).min_by_key(|at| self.runs[*at].latest())
+            && let Some(oldest) =
+                (0..self.runs.len()).filter(|at| !known.contains(at)).min_by_key(|at| self.runs[*at].latest())
         {
             self.note_change(self.runs[oldest].author);
             self.runs.remove(oldest);
@@ -180,18 +185,19 @@ impl Dated {
     fn of(post: &Post) -> Self {
         Dated {
             alive: if post.said.is_exact { post.said.at } else { Steady::MIN },
-            is_confirmed: post.said.is_dated,
+            shown: post.said.is_dated.then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
             is_stored: false,
             ..Dated::stored((author_of(&post.author), post.place.run), post.began())
         }
     }
 
     fn stored((author, run): RunId, began: Steady) -> Self {
-        Dated { author, run, began, alive: Steady::MIN, successor: 0, is_confirmed: false, is_stored: true }
+        Dated { author, run, began, alive: Steady::MIN, successor: 0, shown: None, is_stored: true }
     }
 
     fn merge(&mut self, other: Dated) {
         (self.began, self.alive) = (self.began.min(other.began), self.alive.max(other.alive));
+        self.shown = self.shown.map(|shown| other.shown.map_or(shown, |other| other.min(shown)));
     }
 
     fn latest(&self) -> Steady {
@@ -200,13 +206,20 @@ impl Dated {
 
     /// Whether this run went on after another had begun. An exact age leaves out the time for which its post was under way.
     fn was_alive_after(&self, other: &Dated) -> bool {
-        self.alive > other.began + millis(SPREADING)
+        let under_way = if self.shares_clock(other) { CLOCKS_AGREE } else { SPREADING };
+        self.alive > other.began.saturating_add(millis(under_way))
     }
 
     /// Whether this run seems older than another, and that says more than their IDs do.
     fn seems_older(&self, other: &Dated) -> bool {
-        let have_right_ids = self.is_confirmed && other.is_confirmed;
-        self.began + millis(SPREADING) < other.began && !other.is_stored && !have_right_ids
+        let are_confirmed = self.shown.is_some() && other.shown.is_some();
+        self.began.saturating_add(millis(SPREADING)) < other.began && !other.is_stored && !are_confirmed
+    }
+
+    /// Whether both runs were dated by a confirmed clock that was not set in between.
+    fn shares_clock(&self, other: &Dated) -> bool {
+        let offset = |run: &Dated| Some(run.shown? - run.began);
+        offset(self).zip(offset(other)).is_some_and(|(one, other)| (one - other).abs() < millis(CLOCKS_AGREE))
     }
 
     fn precedes(&self, other: &Dated) -> bool {
@@ -215,6 +228,8 @@ impl Dated {
             (false, true) => false,
             (false, false) if self.seems_older(other) => true,
             (false, false) if other.seems_older(self) => false,
+            // After a crash, IDs are ahead of the clock for a while.
+            _ if self.shares_clock(other) => (self.shown, self.run) < (other.shown, other.run),
             _ => self.run < other.run,
         }
     }

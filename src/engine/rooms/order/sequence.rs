@@ -341,9 +341,11 @@ impl Sequence {
         }
     }
 
-    /// Whether a post is of a run before the current one.
-    fn is_former(&self, held: &Held, ledger: &Ledger) -> bool {
-        self.next.is_some_and(|next| self.precedes(held.place.run, next.run, ledger))
+    /// Whether a post is of a run before the current one. If the order of the two is forgotten, a live line is of the later run.
+    fn is_former(&self, Held { post, place, .. }: &Held, ledger: &Ledger) -> bool {
+        let Some(next) = self.next else { return false };
+        let is_forgotten = || ledger.run_order.precedes(self.key(), place.run, next.run).is_none();
+        self.precedes(place.run, next.run, ledger) && !(is_live(post) && post.lines > 0 && is_forgotten())
     }
 
     fn follows(&self, first: &Held, stage: &Stage<'_>) -> bool {

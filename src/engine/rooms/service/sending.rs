@@ -355,6 +355,10 @@ impl Sending {
         }
         if let Some(run) = self.runs.get_mut(room) {
             run.place = post.place.after(post.lines);
+            // A line that has waited for a slow peer can leave after the goodbye.
+            if shared.log.logged(room).is_some_and(|state| state.is_ending) {
+                self.endings.end(run.place, post.said.at);
+            }
         }
         let (is_alone, seen) = (self.writers.is_alone(room), self.writers.seen(room));
         shared.log.note_written(room, &post, is_alone, seen, &shared.clocks);

@@ -3,7 +3,15 @@
 use prost::Message as _;
 
 use super::{Checkpoint, Counts, Ledger};
-use crate::engine::rooms::history::{limits, record::Write, run_order::RunOrder, runs::Run};
+use crate::{
+    base::model::dating::Steady,
+    engine::rooms::history::{
+        limits,
+        record::Write,
+        run_order::RunOrder,
+        runs::{Run, RunId},
+    },
+};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct State {
@@ -54,9 +62,9 @@ impl Ledger {
         let latest = ledger.runs().map(|run| (run.said, run.time.ms())).max().unwrap_or((0, u64::MAX));
         let joined =
             state.joined.map(|steady| (steady, state.joined_ms)).or(starts.is_empty().then_some(latest));
-        let beginnings: Vec<_> = ledger.runs().map(|run| (run.id(), run.began)).collect();
+
         Ledger {
-            run_order: RunOrder::restore(&state.run_order, &beginnings),
+            run_order: RunOrder::restore(&state.run_order, &ledger.beginnings()),
             unsearched_ms: state.unsearched_ms,
             counts,
             joined,
@@ -65,6 +73,10 @@ impl Ledger {
             is_public: state.is_public,
             ..ledger
         }
+    }
+
+    fn beginnings(&self) -> Vec<(RunId, Steady)> {
+        self.runs().map(|run| (run.id(), run.began)).collect()
     }
 
     /// What has changed since it had these counts.
@@ -79,7 +91,7 @@ impl Ledger {
             late_turn: self.late_turn,
             is_public: self.is_public,
             has_left: self.is_ending,
-            run_order: self.run_order.encode(&|id| Some(self.get(id)?.began)),
+            run_order: self.run_order.encode(&self.beginnings()),
             unsearched_ms: self.unsearched_ms,
         };
         let Counts { turns, changes } = self.counts;

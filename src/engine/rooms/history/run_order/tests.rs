@@ -44,7 +44,7 @@ fn the_order_outlasts_a_restart_and_the_time_off_makes_no_new_run_older() {
         ((author_of(&ada), run), 1000 * second)
     });
     assert_eq!(RunOrder::restore(&[], &stored).precedes(author_of(&ada), 3, 7), None, "0.4 stores no order");
-    let mut order = RunOrder::restore(&order.encode(&|_| Some(0)), &stored);
+    let mut order = RunOrder::restore(&order.encode(&stored), &stored);
     order.note(&post(ada, 5, -5000, true));
     assert_eq!(sorted(&order, ada, [3, 5, 7]), [7, 3, 5]);
 }
@@ -57,5 +57,21 @@ fn right_clocks_cost_no_sorting_and_no_storage_and_the_list_stays_bounded() {
         assert!(order.of(author_of(&author)).len() <= limits::ORDERED_RUNS);
     }
     assert!(order.runs.len() < limits::RUNS && !order.take_change());
-    assert_eq!(order.encode(&|_| Some(0)), [0; 0]);
+    let stored: Vec<_> = order.runs.iter().map(|known| ((known.author, known.run), known.began)).collect();
+    assert_eq!(order.encode(&stored), [0; 0]);
+    let ada = PeerId::random();
+    order.note_endings(&post(ada, 1, 900, true), &[post(ada, 2, 0, false)]);
+    assert_eq!(sorted(&order, ada, [1, 2]), [2, 1], "a full list takes the old run that an ending names");
+}
+
+#[test]
+fn with_a_right_clock_a_post_that_was_long_under_way_keeps_its_place() {
+    let (mut order, ada) = (RunOrder::default(), PeerId::random());
+    let runs = [99_000, 100_000].map(|ms| Timestamp::from_ms(ms).bits());
+    for (run, second) in [(runs[1], 100), (runs[0], 120)] {
+        let mut post = post(ada, run, second, true);
+        post.said.is_dated = true;
+        order.note(&post);
+    }
+    assert_eq!(sorted(&order, ada, runs), runs);
 }

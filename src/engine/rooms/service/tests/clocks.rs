@@ -21,9 +21,10 @@ const QUIET: Duration = Duration::from_secs(120);
 /// whose timestamps lie before those of a run that the follower has read (the others).
 const RARE_SEEDS: [u64; 6] = [133, 266, 315, 550, 602, 932];
 
+/// Lines arrive after their counted gap (21, 33).
 /// A node writes while lines of its earlier run are out of reach (78). A follower is owed all of a run that its node hears only
 /// from the middle (85). A clock goes back while the follower's node is off (149), or between two lines (237).
-const RARE_TIGHT_SEEDS: [u64; 4] = [78, 85, 149, 237];
+const RARE_TIGHT_SEEDS: [u64; 6] = [21, 33, 78, 85, 149, 237];
 
 struct Story {
     network: Network,
@@ -197,6 +198,11 @@ impl Story {
         if fastrand::bool() {
             self.restart(reader, fastrand::bool());
         }
+        self.note("all meet".into());
+        self.network.links.iter_mut().for_each(|link| link.cuts = 0);
+        self.talk(between(TICK, 20 * SECOND));
+        // Without a disk, the node fetches the late lines once more.
+        self.restart(reader, fastrand::bool());
     }
 
     fn restart(&mut self, at: usize, is_clean: bool) {

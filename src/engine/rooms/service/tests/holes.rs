@@ -152,6 +152,28 @@ fn a_restart_leaves_the_hole_at_the_end_of_a_run_open() {
 }
 
 #[test]
+fn a_line_that_is_accepted_after_the_goodbye_counts_in_the_gap() {
+    fastrand::seed(1);
+    let mut network = Network::new(&[64 << 20; 2], &[[0, 1]], false);
+    network.machines[0].speaker.backlog.push_back(1);
+    network.run(SECOND);
+    network.say_goodbye(0);
+    network.run(SECOND);
+    network.links[0].cuts = 1;
+    network.machines[0].speaker.backlog.push_back(1);
+    network.run(SECOND);
+    network.kill(0, false);
+    network.run(60 * SECOND);
+    network.links[0].cuts = 0;
+    network.start(0);
+    network.run(60 * SECOND);
+    assert_eq!(
+        network.machines[1].follower.log[1..],
+        [Read::Gap { peer: Some(network.machines[0].id), count: 1 }]
+    );
+}
+
+#[test]
 fn a_stop_leaves_the_hole_open() {
     let mut network = catching_up(1);
     network.say_goodbye(1);
