@@ -232,7 +232,7 @@ impl Blobs {
         entry.said = is_young.then_some(view.now).or(entry.said);
         if claim.subject == 0 {
             entry.floor = entry.floor.max(Rank::Passing);
-        } else if view.rooms.log().is_current(&room, &claim) {
+        } else if view.rooms.is_current(&room, &claim) {
             entry.claims.retain(|other| other.subject != claim.subject);
             entry.claims.truncate(limits::BODY_CLAIMS - 1);
             entry.claims.push(claim);

@@ -170,7 +170,7 @@ impl Blobs {
         for at in (0..self.cache.entries.len()).rev() {
             let entry = &mut self.cache.entries[at];
             let (room, rank) = (&entry.room, entry.rank());
-            entry.claims.retain(|claim| view.rooms.log().is_current(room, claim));
+            entry.claims.retain(|claim| view.rooms.is_current(room, claim));
             if entry.rank() != rank {
                 self.serial += 1;
                 entry.serial = self.serial;

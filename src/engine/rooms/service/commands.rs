@@ -17,7 +17,7 @@ use crate::{
     base::{
         features,
         memory::Usage,
-        model::{Content, Nick, Reach, Room, invitation::secret::RoomId},
+        model::{Content, Nick, Reach, Room, dating::millis, invitation::secret::RoomId},
     },
     engine::{
         api::{
@@ -255,7 +255,12 @@ impl Rooms {
 
     /// Whether a message is older than the room keeps them. Its ID is zero if only its body is known.
     pub(crate) fn has_expired(&self, room: &Room, claim: &Claim) -> bool {
-        self.shared.log.has_expired(room, claim, &self.shared.clocks)
+        self.clocks().steady() - claim.arrived > millis(self.log().age(room, claim.is_attachment))
+    }
+
+    /// Whether a message is the last value of its subject.
+    pub(crate) fn is_current(&self, room: &Room, claim: &Claim) -> bool {
+        self.log().history().is_last(room, claim.time, &claim.id)
     }
 
     /// Notes the large values among the retained ones that were read from disk, for [`Self::take_references`].

@@ -132,24 +132,13 @@ impl Intake {
         let (counter, validation) =
             match self.check_time(&envelope, (&header, &delivery.id), from, is_live, shared) {
                 Freshness::Fresh => {
-                    let (author, id) = (envelope.author, delivery.id);
-                    if let Body::Unknown(kind @ (marks::TYPING | marks::MISSING)) = envelope.body {
-                        return shared
-                            .membership
-                            .on_mark(&envelope, &header, kind, &missing, &shared.clocks)
-                            .map(|()| Some(author));
+                    let author = envelope.author;
+                    match envelope.body {
+                        Body::Unknown(kind @ (marks::TYPING | marks::MISSING)) => {
+                            shared.membership.on_mark(&envelope, &header, kind, &missing, &shared.clocks)?;
+                        }
+                        _ => accept_within_rate(envelope, &header, (delivery.id, data), from, shared, cx)?,
                     }
-                    // Even above its rate, an author can take back a line.
-                    accept_replacements(room, &header, shared, cx);
-                    if !shared.membership.take_rate(&author, envelope.body.lines(), &shared.clocks) {
-                        shared.ignore(
-                            shared.clocks.live_post(envelope, &header, id, Origin::Gossip),
-                            room,
-                            cx,
-                        );
-                        return Err(Validation::Ignored);
-                    }
-                    accept_live(envelope, &header, (id, data), from, shared, cx);
                     return Ok(Some(author));
                 }
                 Freshness::Duplicate => (&mut cx.stats.duplicate, Validation::Known),
@@ -276,6 +265,26 @@ impl Intake {
         self.replay.has(author, time)
     }
 }
+/// Accepts a new envelope, unless its author sends more than the operator allows.
+fn accept_within_rate(
+    envelope: Envelope,
+    header: &Header,
+    (id, data): (MessageId, &[u8]),
+    from: IpAddr,
+    shared: &mut Shared,
+    cx: &mut Context<'_>,
+) -> Result<(), Validation> {
+    let room = &envelope.room.clone();
+    // Even above its rate, an author can take back a line.
+    accept_replacements(room, header, shared, cx);
+    if !shared.membership.take_rate(&envelope.author, envelope.body.lines(), &shared.clocks) {
+        shared.ignore(shared.clocks.live_post(envelope, header, id, Origin::Gossip), room, cx);
+        return Err(Validation::Ignored);
+    }
+    accept_live(envelope, header, (id, data), from, shared, cx);
+    Ok(())
+}
+
 /// Remembers and posts a new envelope. `from`: the address of the peer that delivered it.
 fn accept_live(
     envelope: Envelope,

@@ -79,16 +79,6 @@ impl RoomLog {
         entry.arrived + by_wall < clocks.steady() - millis(self.age(room, entry.is_chat()))
     }
 
-    /// Whether a message is older than the room keeps them. Its ID is zero if only its body is known.
-    pub(crate) fn has_expired(&self, room: &Room, claim: &Claim, clocks: &Clocks) -> bool {
-        clocks.steady() - claim.arrived > millis(self.age(room, claim.is_attachment))
-    }
-
-    /// Whether a message is the last value of its subject.
-    pub(crate) fn is_current(&self, room: &Room, claim: &Claim) -> bool {
-        self.history.is_last(room, claim.time, &claim.id)
-    }
-
     /// Whether the line at a place has been here, or else a message without a number.
     pub(crate) fn has_had(&self, room: &Room, message: &Unverified, id: &MessageId) -> bool {
         match (message.place_of_lines(), self.rooms.get(room)) {
