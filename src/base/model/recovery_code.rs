@@ -16,7 +16,7 @@ use data_encoding::BASE32HEX_NOPAD;
 use zeroize::Zeroizing;
 
 pub(crate) use self::{
-    guard::CodeGuard,
+    guard::{Channel, CodeGuard},
     scanner::{Head, Scanner},
 };
 use super::code::{ALPHABET, GROUP};

@@ -64,7 +64,9 @@ pub(crate) enum Refusal {
     Contact(String),
     #[error("the message could not be published: {0}")]
     Publish(String),
-    #[error("not sent: this has a recovery code, which is only for 'warren recover'")]
+    #[error(
+        "not sent: this has a recovery code, which is only for 'warren recover'; if a part of it was sent, replace the code"
+    )]
     RecoveryCode,
     #[error("nothing was queued: {0}")]
     NoQueue(&'static str),

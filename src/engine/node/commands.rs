@@ -218,7 +218,7 @@ impl Node {
                 Ok(()) => Ok(Answer::Done),
                 Err(()) => Err(Refusal::NotConnected(peer)),
             },
-            Command::Mail(MailCommand::Send(_, text)) if self.rooms.membership().has_code(&text) => {
+            Command::Mail(MailCommand::Send(_, text)) if self.rooms.refuses_direct(&text) => {
                 Err(Refusal::RecoveryCode)
             }
             Command::Mail(command) => {

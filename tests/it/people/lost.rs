@@ -170,7 +170,9 @@ fn a_long_pipe_sends_no_line_of_a_wrapped_code_even_without_a_private_room() {
 
 #[test]
 fn a_code_that_is_sent_group_by_group_is_stopped_before_its_secret() {
-    let (mut laptop, _other, code) = lobby_and_code();
+    let (mut laptop, other, code) = lobby_and_code();
+    let direct = |group: &&str| run(&laptop, &format!("ctl msg {} {group}", other.peer)).code == Some(0);
+    assert_eq!(code.split('-').filter(direct).count(), 2);
     let mut is_sent = |text| !laptop.ask("send", &[("room", "lobby"), ("text", text)]).has("error");
     assert_eq!(code.split('-').filter(|group| is_sent(group)).count(), 2);
     assert!(is_sent("1234"));
@@ -183,8 +185,11 @@ fn an_attachment_or_a_large_value_with_a_code_is_refused_in_a_public_room() {
     let long = format!("{}{code}\n", "log\n".repeat(4090));
     let answer = other.ask("send", &[("room", "lobby"), ("subject", "log"), ("text", &long)]);
     assert!(answer.has("error") && answer.text("message").contains("recovery code"));
-    let ended = run(&other, &format!("ctl attach --room lobby {}", other.dir.file("code.txt", &code, 0o600)));
-    assert!(ended.code == Some(2) && ended.stderr.contains("recovery code"), "{ended:?}");
+    refuses_code(&other, &format!("pub lobby/{code}"), "hello");
+    for (name, text) in [("code.txt", code.as_str()), (&format!("{code}.txt"), "hello")] {
+        let ended = run(&other, &format!("ctl attach --room lobby {}", other.dir.file(name, text, 0o600)));
+        assert!(ended.code == Some(2) && ended.stderr.contains("recovery code"), "{ended:?}");
+    }
 }
 
 #[test]

@@ -5,25 +5,41 @@ use std::time::Instant;
 use super::{DIGITS, GROUP, Head, Scanner, words};
 use crate::base::model::{Room, limits};
 
-/// Remembers the latest messages for each room. All clients share it, since a script may start one for each line.
+/// Two for each room, and one for direct messages.
+const CHANNELS: usize = 2 * limits::ROOMS + 1;
+
+/// Messages that may continue each other. A slip in the chat must not hold up a sensor's values.
+#[derive(PartialEq)]
+pub(crate) enum Channel {
+    Chat(Room),
+    Values(Room),
+    Direct,
+}
+
+/// Remembers the latest messages for each channel. All clients share it, since a script may start one for each line.
 #[derive(Default)]
 pub(crate) struct CodeGuard {
-    /// At most [`limits::ROOMS`], the latest last.
+    /// At most [`CHANNELS`], the latest last.
     streams: Vec<Stream>,
 }
 
 struct Stream {
-    room: Room,
+    channel: Channel,
     scanner: Scanner,
     /// Digits of a refused code that have yet to come.
     rest: u64,
     /// When those digits are no longer expected.
     until: Instant,
+    /// The refused line was in capitals, so the rest will be, too.
+    is_in_capitals: bool,
 }
 
 impl CodeGuard {
     /// Whether a text has a code, whatever was sent before it.
     pub(crate) fn has_code(text: &[u8], heads: &[Head]) -> bool {
+        if heads.is_empty() && text.len() < DIGITS {
+            return false;
+        }
         let mut scanner = Scanner::new();
         [text, b"\n"].iter().any(|bytes| !scanner.feed(bytes, heads).is_empty())
     }
@@ -32,18 +48,18 @@ impl CodeGuard {
     /// client may offer the later ones again.
     pub(crate) fn refused(
         &mut self,
-        room: &Room,
+        channel: Channel,
         lines: &[&[u8]],
         heads: &[Head],
         stops: bool,
         now: Instant,
     ) -> Vec<usize> {
-        let mut stream = match self.streams.iter().rposition(|stream| stream.room == *room) {
+        let mut stream = match self.streams.iter().rposition(|stream| stream.channel == channel) {
             Some(at) => self.streams.remove(at),
-            None => Stream { room: room.clone(), scanner: Scanner::new(), rest: 0, until: now },
+            None => Stream { channel, scanner: Scanner::new(), rest: 0, until: now, is_in_capitals: false },
         };
         let refused = stream.refused(lines, heads, stops, now);
-        if self.streams.len() == limits::ROOMS {
+        if self.streams.len() == CHANNELS {
             self.streams.remove(0);
         }
         self.streams.push(stream);
@@ -68,7 +84,9 @@ impl Stream {
                 ends.iter().rfind(|end| (span.start + 1..span.end + DIGITS as u64).contains(end))
             {
                 (self.rest, self.until) = (end.saturating_sub(span.end), now + limits::INVITATION_REST);
-            } else if self.rest > 0 && now < self.until && may_continue(lines[at]) {
+                self.is_in_capitals = lines[at].iter().any(u8::is_ascii_uppercase)
+                    && !lines[at].iter().any(u8::is_ascii_lowercase);
+            } else if self.rest > 0 && now < self.until && may_continue(lines[at], self.is_in_capitals) {
                 self.rest = self.rest.saturating_sub(span.end - span.start);
             } else {
                 continue;
@@ -83,11 +101,17 @@ impl Stream {
 }
 
 /// Whether a line begins with further groups of a code, rather than with a word that somebody says between two of them.
-fn may_continue(line: &[u8]) -> bool {
-    words(&String::from_utf8_lossy(line)).find(|word| !word.is_empty()).is_some_and(|word| {
-        !word.iter().any(|byte| byte.eq_ignore_ascii_case(&b'u'))
-            && (word.len() <= GROUP || !word[1..].iter().all(u8::is_ascii_lowercase))
-    })
+fn may_continue(line: &[u8], is_in_capitals: bool) -> bool {
+    let line = String::from_utf8_lossy(line);
+    // A line break may have cut the first group.
+    let first: Vec<_> = words(&line).filter(|word| !word.is_empty()).take(2).collect();
+    let has = |test: fn(&u8) -> bool| first.iter().any(|word| word.iter().any(test));
+    let is_mixed =
+        |word: &&[u8]| word.iter().any(u8::is_ascii_digit) && word.iter().any(u8::is_ascii_alphabetic);
+    let is_grouped = first.iter().skip(line.contains('-').into()).all(|word| word.len() == GROUP);
+    first.iter().any(|word| word.len() >= GROUP)
+        && !has(|byte| byte.eq_ignore_ascii_case(&b'u'))
+        && (!has(u8::is_ascii_lowercase) || !is_in_capitals && (is_grouped || first.iter().any(is_mixed)))
 }
 
 #[cfg(test)]
@@ -98,15 +122,15 @@ mod tests {
         RecoveryCode { room: *b"the ID of a room", seed: (*b"a seed, at will.").into() }
     }
 
-    fn room(name: &str) -> Room {
-        name.parse().expect("a name")
+    fn room(name: &str) -> Channel {
+        Channel::Chat(name.parse().expect("a name"))
     }
 
     #[test]
     fn all_lines_of_a_code_are_refused_and_no_others() {
         let text = format!("1\n2\n{}\n3", code().to_string().replace('-', "\n"));
         let lines: Vec<_> = text.lines().map(str::as_bytes).collect();
-        let refused = CodeGuard::default().refused(&room("a"), &lines, &[], false, Instant::now());
+        let refused = CodeGuard::default().refused(room("a"), &lines, &[], false, Instant::now());
         assert_eq!(refused, Vec::from_iter(2..16));
     }
 
@@ -114,10 +138,13 @@ mod tests {
     fn the_rest_of_a_code_is_expected_in_its_room_and_for_a_while() {
         let (mut guard, text, now) = (CodeGuard::default(), code().to_string(), Instant::now());
         let mut is_sent = |name, line: &str, now| {
-            guard.refused(&room(name), &[line.as_bytes()], &[Head::of(&code().room)], true, now).is_empty()
+            guard.refused(room(name), &[line.as_bytes()], &[Head::of(&code().room)], true, now).is_empty()
         };
         assert!(!is_sent("a", &text[..20], now));
-        assert!(is_sent("a", "Hello", now) && is_sent("b", "1234", now));
+        for line in ["Hello", "oops", "OK", "21.5", "well, so much for that"] {
+            assert!(is_sent("a", line, now), "{line}");
+        }
+        assert!(is_sent("b", "1234", now));
         assert!(!is_sent("a", &text[20..40], now));
         assert!(is_sent("a", "1234", now + limits::INVITATION_REST));
     }
@@ -127,7 +154,7 @@ mod tests {
         let (mut guard, text, now) = (CodeGuard::default(), code().to_string(), Instant::now());
         let halves = [&text[..33], &text[33..]];
         assert_eq!(
-            halves.map(|half| guard.refused(&room("a"), &[half.as_bytes()], &[], true, now).len()),
+            halves.map(|half| guard.refused(room("a"), &[half.as_bytes()], &[], true, now).len()),
             [0, 1]
         );
     }

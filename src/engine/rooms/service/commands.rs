@@ -126,6 +126,11 @@ impl Rooms {
         self.route(cx);
     }
 
+    /// Whether a direct message has a recovery code or a part of one.
+    pub(crate) fn refuses_direct(&mut self, text: &str) -> bool {
+        features::PRIVATE.is_built && self.sending.refuses_direct(text, &self.shared)
+    }
+
     /// Tells a room that the user is typing, unless this node has just done that.
     pub(crate) fn send_typing(&mut self, room: Room, cx: &mut Context<'_>) -> Result<Answer, Refusal> {
         self.sending.send_typing(room, &mut self.shared, cx)

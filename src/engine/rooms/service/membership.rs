@@ -345,7 +345,7 @@ impl Membership {
     }
 
     /// Whether a text has a recovery code.
-    pub(crate) fn has_code(&self, text: &str) -> bool {
+    pub(super) fn has_code(&self, text: &str) -> bool {
         features::PRIVATE.is_built && CodeGuard::has_code(text.as_bytes(), &self.privacy.keys.code_heads())
     }
 

@@ -13,11 +13,11 @@ use crate::{
     base::{
         features, logs,
         model::{
-            Collector, Content, MessageId, Room, Timestamp,
+            Collector, Content, Data, MessageId, Room, Timestamp,
             cursor::Place,
             dating::{Steady, millis},
             limits::TEXT_BYTES,
-            recovery_code::CodeGuard,
+            recovery_code::{Channel, CodeGuard},
         },
     },
     engine::{
@@ -224,11 +224,23 @@ impl Publisher {
     /// The indices of the lines with a recovery code or a part of one. `stops`: no line is sent behind the first of them.
     pub(super) fn find_codes(&mut self, target: &Target<'_>, lines: &[Line], stops: bool) -> Vec<usize> {
         let is_private = target.privacy().is_private(target.room);
+        let channel = match lines.first() {
+            Some((content, _)) if !content.is_chat() => Channel::Values(target.room.clone()),
+            _ => Channel::Chat(target.room.clone()),
+        };
         let lines: Vec<_> = lines.iter().map(|line| searched(&line.0, is_private)).collect();
-        self.codes.refused(target.room, &lines, &target.privacy().keys.code_heads(), stops, target.now)
+        self.codes.refused(channel, &lines, &target.privacy().keys.code_heads(), stops, target.now)
     }
 
-    /// Checks a message that has no recovery code.
+    /// Whether a direct message has a recovery code or a part of one.
+    pub(super) fn refuses_direct(&mut self, text: &str, privacy: &Privacy, now: Instant) -> bool {
+        !self
+            .codes
+            .refused(Channel::Direct, &[text.as_bytes()], &privacy.keys.code_heads(), true, now)
+            .is_empty()
+    }
+
+    /// Checks a message whose bytes have no recovery code.
     pub(super) fn check_rest(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
         let size = content.size();
         if size == 0 {
@@ -242,6 +254,9 @@ impl Publisher {
         }
         if target.privacy().is_private(target.room) {
             return Ok(());
+        }
+        if features::PRIVATE.is_built && content.data().is_some_and(is_named_by_code) {
+            return Err(Refusal::RecoveryCode);
         }
         let text = std::str::from_utf8(searched(content, false)).unwrap_or_default();
         self.check_secret(target, text).map_err(|e| Refusal::Publish(e.to_string()))
@@ -380,6 +395,13 @@ impl Publisher {
         cx.metrics.published(room, data.len());
         Ok(id)
     }
+}
+
+/// Whether the subject of a value, or the name of a file, has a recovery code.
+fn is_named_by_code(data: &Data) -> bool {
+    let has_code = |name: &str| CodeGuard::has_code(name.as_bytes(), &[]);
+    data.series.is_empty()
+        && (has_code(data.subject.as_str()) || data.large().is_some_and(|large| has_code(&large.name)))
 }
 
 /// The bytes of a message that are searched for secrets.

@@ -167,6 +167,11 @@ impl Sending {
         None
     }
 
+    /// Whether a direct message has a recovery code or a part of one.
+    pub(super) fn refuses_direct(&mut self, text: &str, shared: &Shared) -> bool {
+        self.publisher.refuses_direct(text, shared.membership.privacy(), shared.clocks.now())
+    }
+
     /// Breaks a client's chain until [`Self::extend_chain`]. Returns whether it was whole.
     fn break_chain(&mut self, client: u32) -> bool {
         let chains = &mut self.publisher.chains;
