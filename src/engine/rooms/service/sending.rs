@@ -270,14 +270,9 @@ impl Sending {
             Err(SendError::NoPeers | SendError::Away) if is_wanted_here(*client, room, body, shared) => {
                 queue(room, &outgoing, shared)
             }
+            Err(error) if batch.answer.is_some() => return Err(refusal_of(error, room)),
             Err(error) => {
-                let refusal = match error {
-                    SendError::NoPeers | SendError::Away => Refusal::NoPeers(room.clone()),
-                    error => Refusal::Publish(error.to_string()),
-                };
-                if batch.answer.is_some() {
-                    return Err(refusal);
-                }
+                let refusal = refusal_of(error, room);
                 // The next one may need no peer, or be no repeat.
                 lines.drain(..outgoing.count).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
                 return Ok(());
@@ -519,6 +514,13 @@ fn expect_acknowledgement(room: &Room, post: &Post, shared: &Shared, cx: &mut Co
     spans.set_run(post.place.run);
     if !shared.membership.joined().sends_only(room) {
         spans.insert(Span { first: post.place, lines: post.lines });
+    }
+}
+
+fn refusal_of(error: SendError, room: &Room) -> Refusal {
+    match error {
+        SendError::NoPeers | SendError::Away => Refusal::NoPeers(room.clone()),
+        error => Refusal::Publish(error.to_string()),
     }
 }
 

@@ -9,7 +9,7 @@ use crate::{
     base::{
         features, logs,
         model::{
-            Room, Timestamp,
+            MessageId, Room, Timestamp,
             dating::{Dating, Steady, millis},
             post::{Origin, Post},
         },
@@ -18,7 +18,7 @@ use crate::{
         limits::HISTORY_YOUNG,
         rooms::{
             authors::AuthorRates,
-            envelope::{self, OpenError},
+            envelope::{self, Envelope, Header, OpenError},
             history::{Entry, Key, limits::HISTORY_PER_TURN, numbers, service::Ended},
             limits,
             private::Source,
@@ -140,53 +140,14 @@ impl Intake {
             ended: Ended { peer, room, began, envelopes, .. }, paces, done, datings, lasted, ..
         } = received;
         let (data, told) = (&envelopes[*done], datings[*done]);
-        let (id, now) = (message_id(data), shared.clocks.time());
+        let id = message_id(data);
         let count = |counter: &mut u32| *counter = counter.wrapping_add(1);
         if shared.membership.privacy().is_kept(room) {
             // Honest members do not send others, but may have some of an earlier epoch.
             return Ok(validate_kept(room, data, (id, Source::Neighbour), cx.stats, shared).is_ok());
         }
 
-        let mut is_version = false;
-        let opened = shared.membership.privacy().read(room, data, Source::Neighbour).and_then(
-            |(message, admission)| {
-                let (author, time, header) = (message.author(), message.time(), message.header());
-                // A retained value that was dropped may come back.
-                let was_here = shared.log.has_had(room, &message, &id);
-                if was_here && (!message.is_retained() || shared.log.history().is_last(room, time, &id)) {
-                    is_version = message.may_have_versions() && (told.is_none() || header.revision() > 0);
-                    return Ok(None);
-                }
-                let is_old = told.is_none() && time < shared.log.history().since(now);
-                if is_old && !message.is_retained() || header.place.run == 0 && shared.clocks.is_future(time)
-                {
-                    count(&mut cx.stats.stale);
-                    return Ok(None);
-                }
-                // In a private room a member could wrap another one's message as often as it likes.
-                let is_twin = !was_here
-                    && shared.membership.privacy().is_confidential(room)
-                    && shared.log.history().has_of(room, time, &author);
-                if is_twin
-                    || !shared.membership.privacy().admitted(
-                        room,
-                        &author,
-                        admission.as_ref(),
-                        header.written(time),
-                    )
-                {
-                    return Err(OpenError::Unreadable);
-                }
-                let verified = message
-                    .verify_signature()
-                    .map_err(|error| shared.membership.privacy().signature_error(room, error));
-                Ok(Some((verified?, header, is_old || was_here)))
-            },
-        );
-        if is_version {
-            accept_version(room, data, shared, cx);
-        }
-        let (envelope, header, is_last_only) = match opened {
+        let (envelope, header, is_last_only) = match open_old(room, (id, data), told.is_some(), shared, cx) {
             Ok(Some(opened)) if opened.0.body.is_said() => opened,
             Ok(_) => return Ok(false),
             // Other nodes may not know these keys, or may know later versions.
@@ -253,6 +214,40 @@ impl Intake {
         }
     }
 }
+/// Decodes and verifies a fetched message. `has_age`: the neighbour has told its age. Also returns whether it counts only as a
+/// retained value. `None`: it is known or too old. Another version of a known line is taken here.
+fn open_old(
+    room: &Room,
+    (id, data): (MessageId, &[u8]),
+    has_age: bool,
+    shared: &mut Shared,
+    cx: &mut Context<'_>,
+) -> Result<Option<(Envelope, Header, bool)>, OpenError> {
+    let (privacy, history) = (shared.membership.privacy(), shared.log.history());
+    let (message, admission) = privacy.read(room, data, Source::Neighbour)?;
+    let (author, time, header) = (message.author(), message.time(), message.header());
+    // A retained value that was dropped may come back.
+    let was_here = shared.log.has_had(room, &message, &id);
+    if was_here && (!message.is_retained() || history.is_last(room, time, &id)) {
+        if message.may_have_versions() && (!has_age || header.revision() > 0) {
+            accept_version(room, data, shared, cx);
+        }
+        return Ok(None);
+    }
+    let is_old = !has_age && time < history.since(shared.clocks.time());
+    if is_old && !message.is_retained() || header.place.run == 0 && shared.clocks.is_future(time) {
+        cx.stats.stale = cx.stats.stale.wrapping_add(1);
+        return Ok(None);
+    }
+    // In a private room a member could wrap another one's message as often as it likes.
+    let is_twin = !was_here && privacy.is_confidential(room) && history.has_of(room, time, &author);
+    if is_twin || !privacy.admitted(room, &author, admission.as_ref(), header.written(time)) {
+        return Err(OpenError::Unreadable);
+    }
+    let envelope = message.verify_signature().map_err(|error| privacy.signature_error(room, error))?;
+    Ok(Some((envelope, header, is_old || was_here)))
+}
+
 /// The message that was just validated may be on its way by gossip, too.
 fn tell_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
     let Ended { room, peer, envelopes, .. } = &received.ended;

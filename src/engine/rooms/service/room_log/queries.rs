@@ -22,7 +22,7 @@ use crate::{
                 Entry, History,
                 query::{Found, Query},
             },
-            service::{Asker, clocks::Clocks, large::Claim},
+            service::{Asker, clocks::Clocks},
         },
     },
 };
