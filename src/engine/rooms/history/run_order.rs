@@ -40,6 +40,8 @@ struct Dated {
     shown: Option<i64>,
     /// This node has been off since `began`, so the run is older than it seems.
     is_stored: bool,
+    /// This node has heard the run live, so it would probably have met an older run by then.
+    was_live: bool,
 }
 
 impl RunOrder {
@@ -187,17 +189,32 @@ impl Dated {
             alive: if post.said.is_exact { post.said.at } else { Steady::MIN },
             shown: post.said.is_dated.then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
             is_stored: false,
+            was_live: !post.is_earlier(),
             ..Dated::stored((author_of(&post.author), post.place.run), post.began())
         }
     }
 
     fn stored((author, run): RunId, began: Steady) -> Self {
-        Dated { author, run, began, alive: Steady::MIN, successor: 0, shown: None, is_stored: true }
+        Dated {
+            author,
+            run,
+            began,
+            alive: Steady::MIN,
+            successor: 0,
+            shown: None,
+            is_stored: true,
+            was_live: false,
+        }
     }
 
     fn merge(&mut self, other: Dated) {
         (self.began, self.alive) = (self.began.min(other.began), self.alive.max(other.alive));
+        self.was_live |= other.was_live;
         self.shown = self.shown.map(|shown| other.shown.map_or(shown, |other| other.min(shown)));
+    }
+
+    fn is_exact(&self) -> bool {
+        self.alive > Steady::MIN
     }
 
     fn latest(&self) -> Steady {
@@ -213,7 +230,9 @@ impl Dated {
     /// Whether this run seems older than another, and that says more than their IDs do.
     fn seems_older(&self, other: &Dated) -> bool {
         let are_confirmed = self.shown.is_some() && other.shown.is_some();
-        self.began.saturating_add(millis(SPREADING)) < other.began && !other.is_stored && !are_confirmed
+        // Beside an exact age, one from a member that has been off may be far too low.
+        let is_doubtful = other.is_stored || self.is_exact() && !other.is_exact() && !self.was_live;
+        self.began.saturating_add(millis(SPREADING)) < other.began && !is_doubtful && !are_confirmed
     }
 
     /// Whether both runs were dated by a confirmed clock that was not set in between.

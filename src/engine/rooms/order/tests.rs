@@ -331,7 +331,7 @@ fn a_beginning_does_not_wait_long_for_neighbours_that_do_not_answer() {
 fn an_author_whose_clock_was_set_back_goes_on_in_order() {
     let mut test = Test::settled();
     test.say(START + 9000, &[0]);
-    test.lag_ms = 20_000;
+    test.lag_ms = 3_600_000;
     test.say(START + 1, &[1, 0]);
     test.answer(true);
     test.say(START + 1, &[2]);

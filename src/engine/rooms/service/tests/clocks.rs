@@ -24,7 +24,8 @@ const RARE_SEEDS: [u64; 6] = [133, 266, 315, 550, 602, 932];
 /// Lines arrive after their counted gap (21, 33).
 /// A node writes while lines of its earlier run are out of reach (78). A follower is owed all of a run that its node hears only
 /// from the middle (85). A clock goes back while the follower's node is off (149), or between two lines (237).
-const RARE_TIGHT_SEEDS: [u64; 6] = [21, 33, 78, 85, 149, 237];
+/// A restored member tells ages that are too low (87).
+const RARE_TIGHT_SEEDS: [u64; 7] = [21, 33, 78, 85, 87, 149, 237];
 
 struct Story {
     network: Network,

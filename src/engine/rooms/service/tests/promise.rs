@@ -80,12 +80,12 @@ fn check(Story { network, spread, .. }: &mut Story, setting: Setting) -> Result<
             let of =
                 |reader: &'static str| move |why| format!("the {reader} at {at}, lines of {author}: {why}");
             check_once(follower, author).map_err(of("follower"))?;
-            check_follower(network, follower, author, is_whole).map_err(of("follower"))?;
+            // A node's new lines do not wait for its own from before its start, nor for their gap.
+            let is_held_back = is_whole && (author != at || machine.run == 0);
+            check_follower(network, follower, author, is_held_back).map_err(of("follower"))?;
             check_whole(follower, author, &(&survived - &given_up), 0).map_err(of("follower"))?;
-            // A node's new lines do not wait for its own from before its start, and a full queue then misses those.
-            let is_in_order = is_whole
-                && given_up.iter().all(|line| line.0 != author)
-                && (author != at || machine.run == 0);
+            // A full queue misses the lines that come late.
+            let is_in_order = is_held_back && given_up.iter().all(|line| line.0 != author);
             check_once(listener, author).map_err(of("listener"))?;
             check_listener(&network.machines[author].speaker.runs, listener, author, is_in_order)
                 .map_err(of("listener"))?;
