@@ -8,9 +8,10 @@ use std::ops::Range;
 use super::{limits, runs::RunId};
 use crate::{
     base::model::{
+        Timestamp,
         cursor::{Author, author_of},
         dating::{Steady, millis},
-        limits::CLOCKS_AGREE,
+        limits::{CLOCKS_AGREE, SET_BACK},
         post::Post,
     },
     engine::rooms::limits::SPREADING,
@@ -32,7 +33,7 @@ struct Dated {
     run: u64,
     /// The run began no later than this. An age can only be too low, since no node counts the time for which it is off.
     began: Steady,
-    /// The run went on at least until this time. Only exact ages tell that.
+    /// The run went on at least until this time. Only exact ages tell that, and it only matters for a run with lines.
     alive: Steady,
     /// The run that the author's endings name next, or 0.
     successor: u64,
@@ -42,6 +43,14 @@ struct Dated {
     is_stored: bool,
     /// This node has heard the run live, so it would probably have met an older run by then.
     was_live: bool,
+}
+
+/// Why one run is before another, the weakest reason first. IDs are none: they only give a new run its place.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Reason {
+    Age,
+    ExactAge,
+    Ending,
 }
 
 impl RunOrder {
@@ -96,14 +105,7 @@ impl RunOrder {
             Some(at) => self.runs[at].merge(new),
             None => self.insert(self.place_for(&new), new),
         }
-        for at in self.of(new.author).skip(1) {
-            let (first, second) = (&self.runs[at - 1], &self.runs[at]);
-            let has_evidence = first.was_alive_after(second) || second.seems_older(first);
-            if first.successor != second.run && has_evidence && second.precedes(first) {
-                self.runs.swap(at - 1, at);
-                self.has_changed = true;
-            }
-        }
+        self.review((new.author, new.run));
     }
 
     /// Takes the goodbyes of the runs that a post names as ended, the earliest first.
@@ -113,14 +115,30 @@ impl RunOrder {
         for goodbye in goodbyes.iter().rev() {
             self.note(goodbye);
             let run = goodbye.place.run;
-            let (Some(at), Some(next)) = (self.position((author, run)), self.position((author, successor)))
-            else {
-                return;
-            };
+            let Some(at) = self.position((author, run)) else { return };
             self.runs[at].successor = std::mem::replace(&mut successor, run);
-            if at > next {
-                let moved = self.runs.remove(at);
-                self.runs.insert(next, moved);
+            self.review((author, run));
+        }
+    }
+
+    /// Sorts an author's runs anew if there is a reason against the place of one of them.
+    fn review(&mut self, id: RunId) {
+        let (Range { start, end }, Some(at)) = (self.of(id.0), self.position(id)) else { return };
+        let (runs, run) = (&self.runs, &self.runs[at]);
+        if runs[start..at].iter().all(|before| run.reason_to_precede(before).is_none())
+            && runs[at + 1..end].iter().all(|behind| behind.reason_to_precede(run).is_none())
+        {
+            return;
+        }
+        // Reasons can contradict each other. The first run with the weakest objection is next.
+        for next in start..end {
+            let rest = &self.runs[next..end];
+            let objection =
+                |at: &usize| rest.iter().filter_map(|other| other.reason_to_precede(&rest[*at])).max();
+            let free = (0..rest.len()).find(|at| objection(at).is_none());
+            if let Some(chosen @ 1..) = free.or_else(|| (0..rest.len()).min_by_key(objection)) {
+                let run = self.runs.remove(next + chosen);
+                self.runs.insert(next, run);
                 self.has_changed = true;
             }
         }
@@ -153,11 +171,9 @@ impl RunOrder {
         self.of(author).rfind(|at| self.runs[*at].run == run)
     }
 
-    /// Behind the last run that seems earlier, but before each that is surely later.
+    /// Behind the last run that seems earlier.
     fn place_for(&self, new: &Dated) -> usize {
         let Range { start, end } = self.of(new.author);
-        let is_later = |at: &usize| self.runs[*at].was_alive_after(new) && new.precedes(&self.runs[*at]);
-        let end = (start..end).find(is_later).unwrap_or(end);
         (start..end).rfind(|at| self.runs[*at].precedes(new)).map_or(start, |at| at + 1)
     }
 
@@ -185,8 +201,9 @@ impl RunOrder {
 
 impl Dated {
     fn of(post: &Post) -> Self {
+        let has_lines = post.place.after(post.lines).number > 0;
         Dated {
-            alive: if post.said.is_exact { post.said.at } else { Steady::MIN },
+            alive: if post.said.is_exact && has_lines { post.said.at } else { Steady::MIN },
             shown: post.said.is_dated.then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
             is_stored: false,
             was_live: !post.is_earlier(),
@@ -229,16 +246,33 @@ impl Dated {
 
     /// Whether this run seems older than another, and that says more than their IDs do.
     fn seems_older(&self, other: &Dated) -> bool {
-        let are_confirmed = self.shown.is_some() && other.shown.is_some();
-        // Beside an exact age, one from a member that has been off may be far too low.
-        let is_doubtful = other.is_stored || self.is_exact() && !other.is_exact() && !self.was_live;
-        self.began.saturating_add(millis(SPREADING)) < other.began && !is_doubtful && !are_confirmed
+        // Beside an exact age, one from a member that has been off may be too low. IDs that are days apart are worth still less.
+        let are_near = Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), SET_BACK);
+        let is_doubtful =
+            other.is_stored || self.is_exact() && !other.is_exact() && !self.was_live && are_near;
+        self.began.saturating_add(millis(SPREADING)) < other.began
+            && !is_doubtful
+            && !self.shares_clock(other)
     }
 
     /// Whether both runs were dated by a confirmed clock that was not set in between.
     fn shares_clock(&self, other: &Dated) -> bool {
         let offset = |run: &Dated| Some(run.shown? - run.began);
         offset(self).zip(offset(other)).is_some_and(|(one, other)| (one - other).abs() < millis(CLOCKS_AGREE))
+    }
+
+    fn reason_to_precede(&self, other: &Dated) -> Option<Reason> {
+        if self.run == other.run || other.successor == self.run {
+            None
+        } else if self.successor == other.run {
+            Some(Reason::Ending)
+        } else if !self.precedes(other) {
+            None
+        } else if other.was_alive_after(self) {
+            Some(Reason::ExactAge)
+        } else {
+            self.seems_older(other).then_some(Reason::Age)
+        }
     }
 
     fn precedes(&self, other: &Dated) -> bool {
@@ -249,6 +283,8 @@ impl Dated {
             (false, false) if other.seems_older(self) => false,
             // After a crash, IDs are ahead of the clock for a while.
             _ if self.shares_clock(other) => (self.shown, self.run) < (other.shown, other.run),
+            // Runs cannot overlap, so a post was long under way. That moves the middle of its run least.
+            (true, true) => self.began.midpoint(self.alive) < other.began.midpoint(other.alive),
             _ => self.run < other.run,
         }
     }

@@ -61,8 +61,8 @@ impl Occasion<'_> {
         match self {
             Occasion::Alone => has_waited_longest,
             Occasion::Asked(round, state) if state.has_ended && sequence.was_waiting_at(round.began) => {
-                // The author may be a newcomer that is not listed yet.
-                if state.has_all_answers && round.has_answer_of(&sequence.author) {
+                // The author may be a newcomer that is not listed yet. While lines spread, an answer may be out of date.
+                if state.has_all_answers && !round.has_hope && round.has_answer_of(&sequence.author) {
                     true
                 } else if round.has_hope_for(&sequence.author) {
                     has_waited_longest

@@ -1,12 +1,12 @@
 use libp2p::PeerId;
 
 use super::*;
-use crate::base::model::{Timestamp, cursor::Place, dating::Dating};
+use crate::base::model::{cursor::Place, dating::Dating};
 
 /// The first post of a run, said at a second of the steady clock.
 fn post(author: PeerId, run: u64, second: Steady, is_exact: bool) -> Post {
     let said = Dating { at: 1000 * second, is_exact, is_dated: false };
-    Post { said, ..Post::head(author, None, Timestamp::from_bits(run), Place { run, number: 0 }) }
+    Post { said, lines: 1, ..Post::head(author, None, Timestamp::from_bits(run), Place { run, number: 0 }) }
 }
 
 fn sorted<const N: usize>(order: &RunOrder, author: PeerId, mut runs: [u64; N]) -> [u64; N] {
@@ -32,7 +32,7 @@ fn a_run_that_goes_on_passes_one_whose_only_post_was_long_under_way() {
     order.note(&post(ada, 2, 100, true));
     order.note(&post(ada, 1, 120, true));
     assert!(order.take_change());
-    order.note(&Post { run_age: 30_000, ..post(ada, 2, 130, true) });
+    order.note(&Post { run_age: 50_000, ..post(ada, 2, 150, true) });
     assert_eq!((sorted(&order, ada, [1, 2]), order.take_change()), ([1, 2], true));
 }
 

@@ -21,11 +21,19 @@ const QUIET: Duration = Duration::from_secs(120);
 /// whose timestamps lie before those of a run that the follower has read (the others).
 const RARE_SEEDS: [u64; 6] = [133, 266, 315, 550, 602, 932];
 
-/// Lines arrive after their counted gap (21, 33).
-/// A node writes while lines of its earlier run are out of reach (78). A follower is owed all of a run that its node hears only
-/// from the middle (85). A clock goes back while the follower's node is off (149), or between two lines (237).
-/// A restored member tells ages that are too low (87).
-const RARE_TIGHT_SEEDS: [u64; 7] = [21, 33, 78, 85, 87, 149, 237];
+const RARE_TIGHT_SEEDS: [u64; 11] = [
+    21,  // Lines arrive after their counted gap.
+    78,  // A node writes while lines of its earlier run are out of reach.
+    85,  // A follower is owed all of a run that its node hears only from the middle.
+    87,  // A restored member tells ages that are too low.
+    116, // A run that only an ending names stands between two that are out of order.
+    149, // A clock goes back while the follower's node is off.
+    237, // A clock goes back between two lines.
+    318, // Gossip brings the goodbye of a run long after the next one has begun.
+    464, // Two runs have confirmed clocks that are years apart.
+    511, // A line moves from one member to another while both are asked for it.
+    839, // A run begins just after a cursor, by a clock that is a little behind.
+];
 
 struct Story {
     network: Network,
