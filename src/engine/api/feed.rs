@@ -236,11 +236,8 @@ impl Feed {
             self.follower.as_ref().is_some_and(|follower| u64::from(post.place.number) <= follower.skipped);
         let first = first_at(post, self.bookmark.filter(|_| is_skipped));
         // A run without a position may also be one that the reader has read, and its cursor has forgotten.
-        let unread = || match self.outset()? {
-            _ if self.cursor.has_forgotten && !is_skipped => None,
-            outset if post.lines > 0 => outset.first_owed(&first),
-            outset => outset.first_unread(&first),
-        };
+        let unread =
+            || self.outset().filter(|_| is_skipped || !self.cursor.has_forgotten)?.first_unread(&first);
         self.next_in(first.end).or_else(unread).map_or(0, |next| post.place.number.saturating_sub(next))
     }
 

@@ -131,15 +131,11 @@ impl Outset {
     /// The first number that the reader has not read of a run, given its first line. `None`: it need not have all of the run.
     pub(crate) fn first_unread(&self, first: &Sighting) -> Option<u32> {
         let read = self.cursor.position(first.end.author, first.end.next.run);
-        read.map(|read| read.next.number).or(self.wants(first).then_some(0))
-    }
-
-    /// The same for a run of which the reader gets a line. Clocks that agree still differ a little, so a cursor from elsewhere is
-    /// also owed a run that seems to have begun just before it did.
-    pub(crate) fn first_owed(&self, first: &Sighting) -> Option<u32> {
+        // Clocks that agree still differ a little, so a cursor from elsewhere is also owed a run that seems to have begun just
+        // before the cursor did.
         let is_close = Timestamp::from_ms(first.shown_ms).is_near(self.beginning.start, CLOCKS_AGREE);
         let is_foreign = self.is_resumed && !self.is_native && self.cursor.latest(first.end.author).is_none();
-        self.first_unread(first).or((is_foreign && is_close).then_some(0))
+        read.map(|read| read.next.number).or((self.wants(first) || is_foreign && is_close).then_some(0))
     }
 
     /// Whether a line was said since the reader began, by its age or by one of the clocks.

@@ -33,6 +33,8 @@ struct Dated {
     run: u64,
     /// The run began no later than this. An age can only be too low, since no node counts the time for which it is off.
     began: Steady,
+    /// That time rests on an exact age.
+    is_exact: bool,
     /// The run went on at least until this time. Only exact ages tell that, and it only matters for a run with lines.
     alive: Steady,
     /// The run that the author's endings name next, or 0.
@@ -205,6 +207,7 @@ impl Dated {
         Dated {
             alive: if post.said.is_exact && has_lines { post.said.at } else { Steady::MIN },
             shown: post.said.is_dated.then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
+            is_exact: post.said.is_exact,
             is_stored: false,
             was_live: !post.is_earlier(),
             ..Dated::stored((author_of(&post.author), post.place.run), post.began())
@@ -219,19 +222,23 @@ impl Dated {
             alive: Steady::MIN,
             successor: 0,
             shown: None,
+            is_exact: false,
             is_stored: true,
             was_live: false,
         }
     }
 
     fn merge(&mut self, other: Dated) {
-        (self.began, self.alive) = (self.began.min(other.began), self.alive.max(other.alive));
+        // An age that is not exact may have come from a wrong clock.
+        self.began = match (self.is_exact, other.is_exact) {
+            (true, false) => self.began,
+            (false, true) => other.began,
+            _ => self.began.min(other.began),
+        };
+        self.alive = self.alive.max(other.alive);
+        self.is_exact |= other.is_exact;
         self.was_live |= other.was_live;
         self.shown = self.shown.map(|shown| other.shown.map_or(shown, |other| other.min(shown)));
-    }
-
-    fn is_exact(&self) -> bool {
-        self.alive > Steady::MIN
     }
 
     fn latest(&self) -> Steady {
@@ -248,8 +255,7 @@ impl Dated {
     fn seems_older(&self, other: &Dated) -> bool {
         // Beside an exact age, one from a member that has been off may be too low. IDs that are days apart are worth still less.
         let are_near = Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), SET_BACK);
-        let is_doubtful =
-            other.is_stored || self.is_exact() && !other.is_exact() && !self.was_live && are_near;
+        let is_doubtful = other.is_stored || self.is_exact && !other.is_exact && !self.was_live && are_near;
         self.began.saturating_add(millis(SPREADING)) < other.began
             && !is_doubtful
             && !self.shares_clock(other)

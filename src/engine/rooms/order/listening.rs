@@ -57,6 +57,6 @@ impl Listening {
     /// The lowest number of a run that a reader would miss.
     pub(super) fn unread_from(&self, first: &Sighting) -> u32 {
         let readers = self.readers.iter().filter(|_| first.said.at > self.forgotten);
-        readers.filter_map(|reader| reader.first_owed(first)).fold(u32::MAX, u32::min)
+        readers.filter_map(|reader| reader.first_unread(first)).fold(u32::MAX, u32::min)
     }
 }

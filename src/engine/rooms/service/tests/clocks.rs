@@ -21,11 +21,13 @@ const QUIET: Duration = Duration::from_secs(120);
 /// whose timestamps lie before those of a run that the follower has read (the others).
 const RARE_SEEDS: [u64; 6] = [133, 266, 315, 550, 602, 932];
 
-const RARE_TIGHT_SEEDS: [u64; 11] = [
+const RARE_TIGHT_SEEDS: [u64; 14] = [
+    18,  // An ending is dated by a clock that has jumped ahead.
     21,  // Lines arrive after their counted gap.
     78,  // A node writes while lines of its earlier run are out of reach.
     85,  // A follower is owed all of a run that its node hears only from the middle.
     87,  // A restored member tells ages that are too low.
+    111, // The node has dropped all of a run that began just after a cursor from before its restart.
     116, // A run that only an ending names stands between two that are out of order.
     149, // A clock goes back while the follower's node is off.
     237, // A clock goes back between two lines.
@@ -33,6 +35,7 @@ const RARE_TIGHT_SEEDS: [u64; 11] = [
     464, // Two runs have confirmed clocks that are years apart.
     511, // A line moves from one member to another while both are asked for it.
     839, // A run begins just after a cursor, by a clock that is a little behind.
+    966, // A run without lines has a lower ID than a run that arrives late.
 ];
 
 struct Story {
