@@ -15,7 +15,12 @@ use crate::{
     base::{
         features,
         hash::sha256,
-        model::{Content, Invitation, Room, large::Large, limits::TEXT_BYTES, recovery_code::Scanner},
+        model::{
+            Content, Invitation, Room,
+            large::Large,
+            limits::TEXT_BYTES,
+            recovery_code::{CodeGuard, Scanner},
+        },
     },
     engine::limits::BODY_PIECE_BYTES,
 };
@@ -169,6 +174,9 @@ impl Handle {
 
 /// Refuses a body that has a recovery code.
 async fn check_for_code(bytes: &[u8]) -> Result<(), Refusal> {
+    if CodeGuard::is_note_with_code(&[bytes]) {
+        return Err(Refusal::RecoveryCode);
+    }
     let mut scanner = Scanner::new();
     for piece in bytes.chunks(BODY_PIECE_BYTES).chain([&b"\n"[..]]) {
         if !scanner.feed(piece, &[]).is_empty() {

@@ -2,11 +2,14 @@
 
 use std::time::Instant;
 
-use super::{DIGITS, GROUP, Head, Scanner, words};
+use super::{DIGITS, GROUP, Head, RecoveryCode, Scanner, words};
 use crate::base::model::{Room, limits};
 
 /// Two for each room, and one for direct messages.
 const CHANNELS: usize = 2 * limits::ROOMS + 1;
+
+/// Bytes of a note with a code and some words. The batches of a fast pipe are longer, and are only scanned.
+const NOTE_BYTES: usize = 512;
 
 /// Messages that may continue each other. A slip in the chat must not hold up a sensor's values.
 #[derive(PartialEq)]
@@ -42,6 +45,13 @@ impl CodeGuard {
         }
         let mut scanner = Scanner::new();
         [text, b"\n"].iter().any(|bytes| !scanner.feed(bytes, heads).is_empty())
+            || Self::is_note_with_code(&[text])
+    }
+
+    /// Whether some short lines have a code. Unlike the [`Scanner`], this also finds one that is spelt like base32 or base64.
+    pub(crate) fn is_note_with_code(lines: &[&[u8]]) -> bool {
+        (DIGITS..=NOTE_BYTES).contains(&lines.iter().map(|line| line.len()).sum())
+            && RecoveryCode::find(&String::from_utf8_lossy(&lines.join(&b'\n'))).is_some()
     }
 
     /// The indices of the lines that must not be sent, in order. `stops`: no line is sent behind the first of them, so the
@@ -75,6 +85,9 @@ impl Stream {
             ends.append(&mut self.scanner.feed(line, heads));
             ends.append(&mut self.scanner.feed(b"\n", &[]));
             spans.push(start..self.scanner.position());
+        }
+        if ends.is_empty() && CodeGuard::is_note_with_code(lines) {
+            return (0..lines.len()).collect();
         }
         if ends.is_empty() && (self.rest == 0 || now >= self.until) {
             return refused;
@@ -132,6 +145,15 @@ mod tests {
         let lines: Vec<_> = text.lines().map(str::as_bytes).collect();
         let refused = CodeGuard::default().refused(room("a"), &lines, &[], false, Instant::now());
         assert_eq!(refused, Vec::from_iter(2..16));
+    }
+
+    #[test]
+    fn a_code_of_an_unknown_room_is_refused_although_it_is_spelt_like_base64() {
+        let mut text = code().to_string().replace('-', "").into_bytes();
+        text.iter_mut().step_by(2).for_each(u8::make_ascii_lowercase);
+        assert!(CodeGuard::has_code(&text, &[]));
+        let halves = [&text[..30], &text[30..]];
+        assert_eq!(CodeGuard::default().refused(room("a"), &halves, &[], false, Instant::now()), [0, 1]);
     }
 
     #[test]
