@@ -37,6 +37,8 @@ const SEPARATOR: u8 = 32;
 /// The letter U, which no code has, or a control character, which shows binary data.
 const BARRIER: u8 = 33;
 
+const LINE_END: u8 = 34;
+
 /// The value of each byte as a digit, or its other meaning. Zero is a separator, since `recover` reads UTF-16.
 static VALUES: [u8; 256] = {
     let (mut values, mut at) = ([SEPARATOR; 256], 0);
@@ -50,6 +52,7 @@ static VALUES: [u8; 256] = {
             b'O' => 0,
             b'I' | b'L' => 1,
             b'U' | 1..=8 | 14..=31 => BARRIER,
+            b'\n' => LINE_END,
             upper => values[upper as usize],
         };
         at += 1;
@@ -122,7 +125,7 @@ impl Scanner {
             at += 1;
             let is_letter = matches!(byte, b'U' | b'u');
             if self.word_starts & FIRST != 0 && !is_letter {
-                let fills_lines = byte == b'\n' && self.is_in_line && self.line_starts & FIRST != 0;
+                let fills_lines = value == LINE_END && self.is_in_line && self.line_starts & FIRST != 0;
                 if (self.is_in_word || fills_lines) && self.is_candidate(fills_lines) && self.has_checksum() {
                     ends.push(self.position);
                 }
@@ -130,7 +133,12 @@ impl Scanner {
             if value == BARRIER {
                 (self.word_starts, self.line_starts) = (0, 0);
             }
-            (self.is_in_word, self.is_in_line) = (is_letter, is_letter || self.is_in_line && byte != b'\n');
+            (self.is_in_word, self.is_in_line) =
+                (is_letter, is_letter || self.is_in_line && value != LINE_END);
+            // Only the first of several separators ends a word.
+            while !is_letter && at < bytes.len() && VALUES[bytes[at] as usize] == SEPARATOR {
+                at += 1;
+            }
         }
         ends
     }
