@@ -106,7 +106,7 @@ def lost_untold(record: Record, reading: Reading) -> list[Line]:
         missed, ends = missed - ends, set()
     # Limit (delivery.md, When an author restarts): one gap of unknown size stands for the end of an uncounted run.
     uncounted = {line for line in ends if record.runs[line.author][line.run].is_uncounted}
-    tails = [list(tail) for _, tail in itertools.groupby(sorted(uncounted), run_of)]
+    tails = [list(tail) for _, tail in itertools.groupby(sorted(uncounted), lambda line: reported_as(record, line))]
     if reading.is_mqtt:
         # The server only counts its losses, and counts a gap of unknown size as one.
         told = sum(run.mqtt_losses for run in record.runs[reading.node] if run.ended > reading.began)
@@ -124,6 +124,13 @@ def lost_untold(record: Record, reading: Reading) -> list[Line]:
 
 def run_of(line: Line) -> tuple[str, int]:
     return line.author, line.run
+
+
+def reported_as(record: Record, line: Line) -> tuple[str, int]:
+    """The run whose gap of unknown size also stands for the end of this line's run."""
+    # Limit (delivery.md, When an author restarts): a restore erases the record of earlier runs, so they share its gap.
+    restored = [at for at, run in enumerate(record.runs[line.author]) if run.is_restored]
+    return line.author, max([line.run, *restored])
 
 
 def skips(record: Record, reading: Reading) -> Iterator[tuple[Line, float, float]]:

@@ -87,7 +87,7 @@ class Member:
 
     def restore(self) -> None:
         self.kill()
-        self.runs[-1].is_uncounted = True
+        self.runs[-1].is_uncounted = self.runs[-1].is_restored = True
         self.machine.run(self.machine.warren, "restore", "--replace", "backup")
         self.start()
 

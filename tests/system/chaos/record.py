@@ -12,6 +12,7 @@ class Run:
     ended: float = math.inf
     # The node was restored, or was killed without a disk, so it cannot know how many lines it wrote.
     is_uncounted: bool = False
+    is_restored: bool = False
     # Time of the backup that was restored after this run.
     rolled_back_to: float = math.inf
     # Messages that the node's MQTT server has reported as lost.

@@ -19,6 +19,9 @@ CASES = [
     ("0 1 2 4 5", "crashed", "lost untold 3"),
     ("0 1 2 ada-0 4 5", "", "lost untold 3"),
     ("0 ada-0 2 3 4 5", "crashed", "lost untold 1"),
+    ("0 1 2 4 ada-0", "crashed twice", "lost untold 5"),
+    ("0 1 2 4 ada-0", "crashed twice erased", ""),
+    ("0 1 2 4", "crashed twice erased", "lost untold 3, lost untold 5"),
     ("0 1 2 4 3! 5", "", ""),
     ("0 1 2 4 3 5", "", "disordered 3"),
     ("0 ada-1 2 1! 3 4 5", "", "disordered 1"),
@@ -61,10 +64,11 @@ def record_of(events: str, circumstances: list[str]) -> Record:
             reading.events.append(Gap(time, word[:3], int(word[4:])))
         elif word != "...":
             reading.events.append(Arrival(time, lines[int(word[0])], word.endswith("!"), len(runs) - 1))
+    second = Run(is_uncounted="twice" in circumstances, is_restored="erased" in circumstances)
     return Record(
         lines={str(line): line for line in lines},
         acknowledged=set(lines),
-        runs={"ada": [Run(is_uncounted="crashed" in circumstances), Run()], "bob": runs},
+        runs={"ada": [Run(is_uncounted="crashed" in circumstances), second], "bob": runs},
         readings=[reading],
         held={"ada": set(lines), "bob": set(lines[:1] + lines[2:] if "evicted" in circumstances else lines)},
         archives=["bob"] * ("archive" in circumstances),
