@@ -46,20 +46,26 @@ pub(crate) struct Database {
     file: File,
     books: Books,
     space: Space,
-    /// Those of the latest window, since the next window of a sweep needs the same.
-    cutoffs: Option<Cutoffs>,
+    cutoffs: Cutoffs,
     /// Why a query has lost the open transaction. The next change or commit reports it.
     lost: Option<io::Error>,
 }
 
-/// The database during one call.
+/// Read access to the tables during one call. A view sees the open transaction, too.
+struct View<'a, 'sql> {
+    sql: &'a Sql<'sql>,
+    books: &'a Books,
+    /// The file's path, for reports of damage.
+    path: &'a Path,
+}
+
+/// Write access to the tables during one call, within the open transaction. Its methods keep the counters in step with the rows.
 struct Work<'a> {
     sql: Sql<'a>,
     file: &'a File,
-    path: &'a Path,
     books: &'a mut Books,
     space: &'a mut Space,
-    cutoffs: &'a mut Option<Cutoffs>,
+    cutoffs: &'a mut Cutoffs,
 }
 
 impl Database {
@@ -77,12 +83,12 @@ impl Database {
         let path = dir.join(file::NAME);
         let mut database = Self::load(&path, keep).map_err(|failure| failure.explain(&path))?;
         // Reading comes first, so that nothing is written to a file in which it finds damage.
-        let mut opened = database.read(|work| work.opened())?;
+        let mut opened = database.read(|view, _| view.opened())?;
         database.file.is_sound = true;
         let is_cut = database.file.check_wal().map_err(|failure| failure.explain(&path))?;
         if database.import(dir, now, describe)? {
             opened.rooms.clear();
-            opened = database.read(|work| work.opened())?;
+            opened = database.read(|view, _| view.opened())?;
         }
         // On a full disk the history can still be read, and a later commit stores the options.
         let _ = database.commit(opened.steady);
@@ -93,7 +99,7 @@ impl Database {
         let file = File::open(path)?;
         let books = Books::load(&Sql::new(&file.connection), keep, path)?;
         let space = Space::new(&file, books.bytes())?;
-        Ok(Database { file, books, space, cutoffs: None, lost: None })
+        Ok(Database { file, books, space, cutoffs: Cutoffs::default(), lost: None })
     }
 
     /// Adds changes to the open transaction. An error discards the whole transaction.
@@ -127,7 +133,7 @@ impl Database {
 
     /// Answers from all that was written, committed or not.
     pub(crate) fn query(&mut self, room: &Room, query: &Query) -> io::Result<Found> {
-        self.read(|work| work.query(room, query))
+        self.read(|view, cutoffs| view.query(room, query, cutoffs))
     }
 
     /// Removes some of what is too old, forgotten, denied or beyond the bound, within the open transaction. Returns whether
@@ -141,13 +147,15 @@ impl Database {
     }
 
     fn work(&mut self) -> Work<'_> {
+        debug_assert!(self.file.is_in_transaction(), "a change outside a transaction cannot be rolled back");
         let Database { file, books, space, cutoffs, .. } = self;
-        Work { sql: Sql::new(&file.connection), file, path: &file.path, books, space, cutoffs }
+        Work { sql: Sql::new(&file.connection), file, books, space, cutoffs }
     }
 
-    fn read<T>(&mut self, read: impl FnOnce(&mut Work<'_>) -> Result<T>) -> io::Result<T> {
+    fn read<T>(&mut self, read: impl FnOnce(&View<'_, '_>, &mut Cutoffs) -> Result<T>) -> io::Result<T> {
         let was_open = self.file.is_in_transaction();
-        let result = read(&mut self.work());
+        let Database { file, books, cutoffs, .. } = self;
+        let result = read(&View { sql: &Sql::new(&file.connection), books, path: &file.path }, cutoffs);
         result.map_err(|failure| {
             self.file.is_sound &= !failure.is_damage();
             // A read can push changed pages out of the cache, and SQLite rolls back if it cannot write them.
@@ -194,7 +202,7 @@ impl Database {
         self.file.roll_back();
         self.books.roll_back();
         self.space.on_rolled_back(&self.file);
-        self.cutoffs = None;
+        self.cutoffs.clear();
     }
 }
 

@@ -4,7 +4,7 @@
 //! latest first, so that its cost depends on the budget and not on the length of the history.
 
 use super::{
-    Work,
+    View,
     books::Share,
     failure::Result,
     limits,
@@ -28,11 +28,17 @@ pub(super) enum Cut {
     ByShare(Vec<Mark>),
 }
 
-/// A cut, and what it was made for.
+/// Computes cuts and caches the latest one, since the next window of a sweep needs the same cut.
+#[derive(Default)]
 pub(super) struct Cutoffs {
+    latest: Option<Cached>,
+}
+
+/// A cut, and the budget for which it was computed.
+struct Cached {
     cut: Cut,
     budget: Budget,
-    /// The room's counts at that time.
+    /// The room's counts when the cut was computed.
     added: i64,
     total: Share,
     /// How many messages fit.
@@ -43,24 +49,23 @@ pub(super) struct Cutoffs {
 struct Budget {
     room: RoomId,
     most: i64,
-    /// It counts messages, as 0.2 does, and not bytes.
+    /// The budget counts messages, as 0.2 does, and not bytes.
     is_count: bool,
     has_shares: bool,
 }
 
-impl Budget {
-    fn of_share(self, share: &Share) -> i64 {
-        if self.is_count { share.count } else { share.cost }
+impl Cutoffs {
+    pub(super) fn is_cached(&self) -> bool {
+        self.latest.is_some()
     }
 
-    fn of_message(self, size: i64) -> i64 {
-        if self.is_count { 1 } else { cost_of(size) }
+    pub(super) fn clear(&mut self) {
+        self.latest = None;
     }
-}
 
-impl Work<'_> {
-    pub(super) fn cut(&mut self, room: RoomId, terms: Option<Terms>) -> Result<Cut> {
-        let tally = self.books.tally(room);
+    /// The cut for a member with these terms. A member with 0.2 sends no terms.
+    pub(super) fn cut(&mut self, view: &View<'_, '_>, room: RoomId, terms: Option<Terms>) -> Result<Cut> {
+        let tally = view.books.tally(room);
         let (added, total) = (tally.added, tally.total);
         let mut budget = Budget {
             room,
@@ -72,7 +77,7 @@ impl Work<'_> {
             return Ok(Cut::Common(i64::MIN));
         }
         budget.most = budget.most.min(signed(HISTORY_BYTES_MOST));
-        if let Some(known) = self.cutoffs.as_ref().filter(|known| known.budget == budget) {
+        if let Some(known) = self.latest.as_ref().filter(|known| known.budget == budget) {
             let drift = added.abs_diff(known.added) + total.count.abs_diff(known.total.count);
             let is_near = known.rows > limits::CUTOFF_ROWS && drift < known.rows / HISTORY_EVICTED as u64;
             if is_near || (added, total) == (known.added, known.total) {
@@ -80,15 +85,25 @@ impl Work<'_> {
             }
         }
         let (cut, rows) =
-            if budget.has_shares { self.cut_by_share(budget)? } else { self.cut_in_common(budget)? };
-        *self.cutoffs = Some(Cutoffs { cut: cut.clone(), budget, added, total, rows });
+            if budget.has_shares { budget.cut_by_share(view)? } else { budget.cut_in_common(view)? };
+        self.latest = Some(Cached { cut: cut.clone(), budget, added, total, rows });
         Ok(cut)
     }
+}
 
-    fn cut_in_common(&self, budget: Budget) -> Result<(Cut, u64)> {
-        let (mut left, mut cutoff, mut rows) = (budget.most, i64::MIN, 0);
-        self.walk_kinds(budget.room, 0, i64::MAX, Direction::Back, &mut |mark| {
-            (left, rows) = (left - budget.of_message(mark.size), rows + 1);
+impl Budget {
+    fn of_share(self, share: &Share) -> i64 {
+        if self.is_count { share.count } else { share.cost }
+    }
+
+    fn of_message(self, size: i64) -> i64 {
+        if self.is_count { 1 } else { cost_of(size) }
+    }
+
+    fn cut_in_common(self, view: &View<'_, '_>) -> Result<(Cut, u64)> {
+        let (mut left, mut cutoff, mut rows) = (self.most, i64::MIN, 0);
+        view.walk_kinds(self.room, 0, i64::MAX, Direction::Back, &mut |mark| {
+            (left, rows) = (left - self.of_message(mark.size), rows + 1);
             if left < 0 {
                 cutoff = mark.time;
             }
@@ -97,29 +112,29 @@ impl Work<'_> {
         Ok((Cut::Common(cutoff), rows))
     }
 
-    fn cut_by_share(&self, budget: Budget) -> Result<(Cut, u64)> {
-        let Budget { room, most, .. } = budget;
-        let shares = self.books.largest_shares(&self.sql, room, limits::COMPARED_SHARES as usize)?;
+    fn cut_by_share(self, view: &View<'_, '_>) -> Result<(Cut, u64)> {
+        let Budget { room, most, .. } = self;
+        let shares = view.books.largest_shares(view.sql, room, limits::COMPARED_SHARES as usize)?;
         // The largest share with which all would fit.
         let mut level = 0;
         for bit in (0..=most.max(1).ilog2()).rev() {
             let tried = level | 1 << bit;
-            if shares.iter().map(|share| budget.of_share(share).clamp(0, tried)).sum::<i64>() <= most {
+            if shares.iter().map(|share| self.of_share(share).clamp(0, tried)).sum::<i64>() <= most {
                 level = tried;
             }
         }
         let (mut marks, mut starts, mut left, mut rows) = (Vec::new(), Vec::new(), most, 0);
         for share in shares {
-            let (mut kept, mut cutoff) = (budget.of_share(&share).max(0), i64::MIN);
+            let (mut kept, mut cutoff) = (self.of_share(&share).max(0), i64::MIN);
             if kept > level {
                 kept = 0;
                 let text = "SELECT time, ifnull(size, 0) FROM messages INDEXED BY by_share \
                             WHERE room = ? AND share = ? ORDER BY time DESC";
-                self.sql.each(text, &[&room, &share.id], &mut |row| {
+                view.sql.each(text, &[&room, &share.id], &mut |row| {
                     let [time, size] = numbers_of(row)?;
-                    let fits = kept + budget.of_message(size) <= level;
+                    let fits = kept + self.of_message(size) <= level;
                     if fits {
-                        (kept, rows) = (kept + budget.of_message(size), rows + 1);
+                        (kept, rows) = (kept + self.of_message(size), rows + 1);
                     } else {
                         cutoff = time;
                     }
@@ -132,10 +147,10 @@ impl Work<'_> {
         }
         // What the shares leave unused goes to the latest of the other messages.
         let mut last = Mark::before(i64::MIN, 0);
-        let step = |mark: &Mark| self.next_of_share(room, mark, Direction::Back);
+        let step = |mark: &Mark| view.next_of_share(room, mark, Direction::Back);
         let mut fitted = Vec::new();
         walk(starts, Direction::Back, &step, &mut |mark| {
-            left -= budget.of_message(mark.size);
+            left -= self.of_message(mark.size);
             if mark.time != last.time {
                 fitted.clear();
             }

@@ -41,7 +41,7 @@ impl Work<'_> {
         // In a crowd of authors with a message or two, the largest share is no flooder's. The oldest of the crowd go.
         if largest.cost < tally.total.cost / HISTORY_EVICTED as i64 {
             let (mean, mut seen) = (tally.total.cost / tally.shares.max(1) as i64, 0);
-            self.walk_kinds(room, 0, i64::MIN, Direction::Forward, &mut |mark| {
+            self.view().walk_kinds(room, 0, i64::MIN, Direction::Forward, &mut |mark| {
                 let share = self.sql.number("SELECT share FROM messages WHERE seq = ?", &[&mark.seq])?;
                 if self.books.share(&self.sql, room, share.unwrap_or_default())?.cost >= mean / 2 {
                     victims.push([mark.seq]);

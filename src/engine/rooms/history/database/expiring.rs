@@ -121,7 +121,8 @@ impl Work<'_> {
         }
         if !self.has_values_or_runs(room)? {
             self.books.remove(room);
-            (*self.cutoffs, self.space.wants_checkpoint) = (None, true);
+            self.cutoffs.clear();
+            self.space.wants_checkpoint = true;
         }
         Ok(())
     }
@@ -172,7 +173,7 @@ impl Work<'_> {
             }
         }
         if !messages.is_empty() {
-            self.books.edit(room).oldest_ms = self.oldest_ms(room)?;
+            self.books.edit(room).oldest_ms = self.view().oldest_ms(room)?;
         }
         runs.dedup();
         runs.into_iter().try_for_each(|run| self.note_emptiness(run).map(drop))

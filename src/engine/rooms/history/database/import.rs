@@ -74,7 +74,7 @@ impl Database {
         let (hash, steady) = (sha256(&bytes), self.books.head.steady);
         let text = "SELECT open FROM imports WHERE hash = ?";
         let was_open: Option<Vec<u8>> =
-            self.read(|work| work.sql.first(text, &[&hash], |row| Ok(row.get(0)?)))?;
+            self.read(|view, _| view.sql.first(text, &[&hash], |row| Ok(row.get(0)?)))?;
         let (mut messages, mut open, mut count) = (Vec::new(), Vec::new(), 0_usize);
         let damaged = disk::decode(&bytes, &mut |room, data| {
             let (byte, bit) = (count / 8, 1_u8 << (count % 8));
@@ -153,7 +153,7 @@ impl Work<'_> {
         if entry.place.run == 0 {
             return Ok(());
         }
-        let stored = self.run(room, entry.run())?;
+        let stored = self.view().run(room, entry.run())?;
         let mut run = stored.clone().unwrap_or_else(|| Run::new(author, entry.place.run, entry.said.at));
         run.add(&entry, changes);
         (run.nick, run.next, run.time, run.turn) = (nick, entry.span().numbers().end, entry.time, turns);

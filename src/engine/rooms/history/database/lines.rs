@@ -1,7 +1,7 @@
 //! Finds the lines that a member wants by their numbers.
 
 use super::{
-    Work,
+    View,
     failure::Result,
     limits,
     rows::{RoomId, ShareId, shares_of, time_column, time_of},
@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-impl Work<'_> {
+impl View<'_, '_> {
     pub(super) fn lines(&self, room: RoomId, wants: &[Want], after: Timestamp, most: usize) -> Result<Found> {
         let (after, mut stretches, mut starts) = (time_column(after), Vec::new(), Vec::new());
         for want in wants.iter().filter(|want| !want.numbers.is_empty()) {

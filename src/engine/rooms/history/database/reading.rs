@@ -1,7 +1,8 @@
 //! What a start reads, and the pages that readers ask for.
 
 use super::{
-    Work,
+    View,
+    cutoffs::Cutoffs,
     failure::Result,
     limits,
     rows::{AHEAD, NOT_CHAT, RoomId, signed, time_column, time_of},
@@ -20,12 +21,12 @@ use crate::{
 /// An answer that is being filled.
 struct Page {
     found: Found,
-    /// What is left for it.
+    /// The entries and bytes that the page can still take.
     entries: usize,
     bytes: usize,
 }
 
-impl Work<'_> {
+impl View<'_, '_> {
     pub(super) fn opened(&self) -> Result<Opened> {
         const WAITING: &str = "SELECT * FROM messages INDEXED BY waiting \
                                WHERE room = ? AND turn IS NULL AND size IS NOT NULL ORDER BY time, id";
@@ -60,7 +61,7 @@ impl Work<'_> {
         Ok(Opened { steady, age: self.books.age(), bytes: self.books.bytes(), rooms, is_cut: false })
     }
 
-    pub(super) fn query(&mut self, room: &Room, query: &Query) -> Result<Found> {
+    pub(super) fn query(&self, room: &Room, query: &Query, cutoffs: &mut Cutoffs) -> Result<Found> {
         let Some(room) = self.books.find(room.as_str()) else { return Ok(Found::default()) };
         match query {
             Query::Turns(from) => self.turns(room, *from),
@@ -71,7 +72,7 @@ impl Work<'_> {
                 Ok(Found { runs: self.runs(room, &mut ids.iter().copied())?, floors, ..Found::default() })
             }
             Query::Lines { wants, after, most } => self.lines(room, wants, *after, *most),
-            Query::Window { window, most, is_rest } => self.window(room, window, *most, *is_rest),
+            Query::Window { window, most, is_rest } => self.window(room, window, *most, *is_rest, cutoffs),
         }
     }
 

@@ -44,7 +44,7 @@ impl Work<'_> {
                     ORDER BY size DESC";
         let (mut current, mut count) = (None::<(i64, Entry)>, 0);
         self.sql.each(text, &[&room, &(line.author as ShareId), &time_column(line.time)], &mut |row| {
-            if let Some(other) = self.entry(room, row).filter(|other| other.is_same_line(line))
+            if let Some(other) = self.view().entry(room, row).filter(|other| other.is_same_line(line))
                 && current.as_ref().is_none_or(|(_, best)| other.replaces(best))
             {
                 current = Some((row.get(0)?, other));

@@ -14,7 +14,7 @@ use std::{ops::Range, sync::Arc};
 
 use rusqlite::{Row, types::ValueRef};
 
-use super::{Work, failure::Result};
+use super::{View, failure::Result};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -127,49 +127,7 @@ pub(super) fn unseal<T: prost::Message + Default>(row: &Row<'_>, column: usize) 
     T::decode(bytes).ok().filter(|_| sha256(bytes).starts_with(sum))
 }
 
-impl Work<'_> {
-    /// Inserts a row into `messages` or `retained`, which differ in their `first` column only.
-    pub(super) fn insert(
-        &mut self,
-        text: &'static str,
-        first: i64,
-        room: RoomId,
-        entry: &Entry,
-    ) -> Result<()> {
-        let Entry { place, said, arrived, .. } = entry;
-        let (start, shown) = (self.books.head.start, signed(entry.shown_ms()));
-        let values = rusqlite::params![
-            first,
-            room,
-            kind_of(entry),
-            shown,
-            said.is_dated.then(|| shown.saturating_add(arrived.saturating_sub(said.at))),
-            entry.data.as_ref().map(|data| data.len() as i64),
-            time_column(entry.time),
-            entry.id,
-            entry.author as ShareId,
-            entry.subject as i64,
-            place.run as i64,
-            place.number,
-            entry.lines,
-            entry.lead,
-            entry.is_large,
-            said.at,
-            if said.is_exact { start } else { 0 },
-            said.is_dated,
-            arrived,
-            entry.turn.map(|(turn, _)| signed(turn)),
-            entry.turn.map_or(0, |(_, origin)| origin_column(origin)),
-            start,
-            version_column(entry),
-            entry.data.as_deref(),
-        ];
-        self.sql.change(text, values)?;
-        self.books.advance(*arrived);
-        self.space.touch(entry.size() as u64);
-        Ok(())
-    }
-
+impl View<'_, '_> {
     /// A message by its `seq`. `None`: it is damaged.
     pub(super) fn message(&self, room: RoomId, seq: i64, has_data: bool) -> Result<Option<Entry>> {
         let text = match has_data {

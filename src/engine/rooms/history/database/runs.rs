@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 use libp2p::PeerId;
 
 use super::{
-    Work,
+    View, Work,
     failure::{Failure, Result},
     limits,
     rows::{RoomId, seal, shares_of, signed, unseal},
@@ -56,7 +56,7 @@ struct Record {
     heard: Option<Heard>,
 }
 
-impl Work<'_> {
+impl View<'_, '_> {
     pub(super) fn run(&self, room: RoomId, (author, run): RunId) -> Result<Option<Run>> {
         let text = "SELECT record FROM runs WHERE room = ? AND author = ? AND run = ?";
         let found = self.sql.first(text, &[&room, &(author as i64), &(run as i64)], |row| {
@@ -110,8 +110,10 @@ impl Work<'_> {
         let mut ids = page.into_iter().take(QUERY_RUNS).map(|[_, author, run]| (author as u64, run as u64));
         Ok(Found { runs: self.runs(room, &mut ids)?, next, ..Found::default() })
     }
+}
 
-    /// `stored`: what the room has of the run.
+impl Work<'_> {
+    /// Writes a run. `stored` is the record that the room has of that run already.
     pub(super) fn merge_run(&mut self, room: RoomId, mut new: Run, stored: Option<&Run>) -> Result<()> {
         if let Some(stored) = stored {
             new.merge(stored);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rusqlite::Row;
 
 use super::{
-    Work,
+    View,
     failure::{Failure, Result},
     rows::{RoomId, ShareId},
     sql::numbers_of,
@@ -78,7 +78,7 @@ impl Mark {
     }
 }
 
-impl Work<'_> {
+impl View<'_, '_> {
     /// Visits the messages of the kinds that have all bits of `mask`, by time and ID, from a time on.
     pub(super) fn walk_kinds(
         &self,

@@ -1,8 +1,8 @@
 //! The messages of a window by time, for members that do not compare numbers.
 
 use super::{
-    Work,
-    cutoffs::Cut,
+    View,
+    cutoffs::{Cut, Cutoffs},
     failure::Result,
     limits,
     rows::{RoomId, UNNUMBERED, time_column, time_of},
@@ -14,13 +14,14 @@ use crate::engine::rooms::history::{
     window::Window,
 };
 
-impl Work<'_> {
+impl View<'_, '_> {
     pub(super) fn window(
-        &mut self,
+        &self,
         room: RoomId,
         window: &Window,
         most: usize,
         is_rest: bool,
+        cutoffs: &mut Cutoffs,
     ) -> Result<Found> {
         let since = window.terms.map_or(window.from, |terms| terms.since.max(window.from));
         let [from, since, until, needed] = [window.from, since, window.until, window.needed].map(time_column);
@@ -44,7 +45,7 @@ impl Work<'_> {
         };
         // The time of the first message that is left out.
         let mut thinned = i64::MAX;
-        match if is_rest { None } else { Some(self.cut(room, window.terms)?) } {
+        match if is_rest { None } else { Some(cutoffs.cut(self, room, window.terms)?) } {
             None => self.walk_kinds(room, UNNUMBERED, since, Forward, &mut take)?,
             Some(Cut::Common(cutoff)) => {
                 let first = cutoff.min(needed).saturating_add(1).max(since);

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Work,
+    View, Work,
     books::{Denial, Share},
     failure::Result,
     rows::{
-        RoomId, ShareId, cost_of, kind_of, lane_of, lane_start, origin_column, shares_of, signed, time_column,
+        RoomId, ShareId, cost_of, kind_of, lane_of, lane_start, origin_column, shares_of, signed,
+        time_column, version_column,
     },
     sql::numbers_of,
 };
@@ -16,7 +17,11 @@ use crate::{
     engine::rooms::history::{Entry, record::Write},
 };
 
-impl Work<'_> {
+impl<'sql> Work<'sql> {
+    pub(super) fn view(&self) -> View<'_, 'sql> {
+        View { sql: &self.sql, books: self.books, path: &self.file.path }
+    }
+
     pub(super) fn write(&mut self, name: &Room, mut writes: Vec<Write>) -> Result<()> {
         anticipate_turns(&mut writes);
         for write in writes {
@@ -49,7 +54,7 @@ impl Work<'_> {
                 }
                 Write::Release(subject) => self.release(room, subject as i64)?,
                 Write::Run(run) => {
-                    let stored = self.run(room, run.id())?;
+                    let stored = self.view().run(room, run.id())?;
                     if stored.is_none() {
                         self.make_room(0)?;
                     }
@@ -100,8 +105,8 @@ impl Work<'_> {
             entry,
         )?;
         // Known cutoffs would hide a new share.
-        if self.cutoffs.is_some() && self.books.share(&self.sql, room, id)?.count == 0 {
-            *self.cutoffs = None;
+        if self.cutoffs.is_cached() && self.books.share(&self.sql, room, id)?.count == 0 {
+            self.cutoffs.clear();
         }
         self.books.count(&self.sql, room, Share { id, count: 1, cost: cost_of(entry.size() as i64) })
     }
@@ -109,6 +114,42 @@ impl Work<'_> {
     pub(super) fn retain(&mut self, room: RoomId, entry: &Entry, is_imported: bool) -> Result<()> {
         let text = "REPLACE INTO retained VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)";
         self.insert(text, is_imported.into(), room, entry)
+    }
+
+    /// Inserts a row into `messages` or `retained`, which differ in their `first` column only.
+    fn insert(&mut self, text: &'static str, first: i64, room: RoomId, entry: &Entry) -> Result<()> {
+        let Entry { place, said, arrived, .. } = entry;
+        let (start, shown) = (self.books.head.start, signed(entry.shown_ms()));
+        let values = rusqlite::params![
+            first,
+            room,
+            kind_of(entry),
+            shown,
+            said.is_dated.then(|| shown.saturating_add(arrived.saturating_sub(said.at))),
+            entry.data.as_ref().map(|data| data.len() as i64),
+            time_column(entry.time),
+            entry.id,
+            entry.author as ShareId,
+            entry.subject as i64,
+            place.run as i64,
+            place.number,
+            entry.lines,
+            entry.lead,
+            entry.is_large,
+            said.at,
+            if said.is_exact { start } else { 0 },
+            said.is_dated,
+            arrived,
+            entry.turn.map(|(turn, _)| signed(turn)),
+            entry.turn.map_or(0, |(_, origin)| origin_column(origin)),
+            start,
+            version_column(entry),
+            entry.data.as_deref(),
+        ];
+        self.sql.change(text, values)?;
+        self.books.advance(*arrived);
+        self.space.touch(entry.size() as u64);
+        Ok(())
     }
 
     pub(super) fn release(&mut self, room: RoomId, subject: i64) -> Result<()> {
