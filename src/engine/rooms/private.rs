@@ -17,8 +17,10 @@ mod epoch;
 mod frame;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+mod key_ring;
 pub(crate) mod keys;
 mod known;
+mod known_rooms;
 pub(crate) mod limits;
 mod lineage;
 mod notice;
@@ -45,5 +47,5 @@ pub(crate) use self::{
 #[doc(hidden)]
 pub fn stored_rooms(file: &std::path::Path, own: &Identity) -> Vec<Access> {
     let bytes = crate::base::store::read(file, stored::FILE_BYTES).unwrap_or_default();
-    stored::decode(&bytes, own).0.into_values().filter_map(known::Known::into_access).collect()
+    stored::decode(&bytes, own).0.into_readable()
 }

@@ -1,10 +1,8 @@
 //! What a node knows of one private room: it reads and writes there, changes the room as an owner, or keeps it unread. Pure,
 //! but for random keys.
 
-mod abridger;
 mod amendment;
 mod forks;
-mod lasting;
 mod membership;
 pub(super) mod relations;
 mod roster;
@@ -23,6 +21,7 @@ use super::{
     boxes::BoxContent,
     epoch::{Epoch, topic_of},
     frame::{Frame, public_key, verifier},
+    key_ring::KeyRing,
     keys::{self, Identity, Party, public, random, signer},
     limits,
     lineage::Lineage,
@@ -38,6 +37,7 @@ use crate::{
         },
     },
     engine::{limits::PRIVATE_INVITATIONS, rooms::history::Pass},
+    net::gossip::link::Abridger,
 };
 
 /// A private room.
@@ -68,9 +68,7 @@ struct KeeperKeys {
 }
 
 struct MemberKeys {
-    epoch: Epoch,
-    /// The latest first.
-    past: Vec<Epoch>,
+    ring: KeyRing,
     state: State,
     /// The secret of the owners' key.
     owner: Option<Zeroizing<keys::KeyBytes>>,
@@ -226,10 +224,9 @@ impl Access {
             admission = Some(proof);
         }
         let ticket = ticket.filter(|_| admission.is_some());
-        let (past, (forks, merged, hold, names, code_seal)) = (state.past(), Default::default());
+        let (forks, merged, hold, names, code_seal) = Default::default();
         let keys = MemberKeys {
-            epoch,
-            past,
+            ring: KeyRing::new(epoch, state.past()),
             state,
             owner,
             admission,
@@ -247,7 +244,7 @@ impl Access {
     /// The topic of the room now.
     pub fn topic(&self) -> &Room {
         match &self.keys {
-            Keys::Member(keys) => keys.epoch.topic(),
+            Keys::Member(keys) => keys.ring.present().topic(),
             Keys::Keeper(keys) => &keys.topic,
         }
     }
@@ -365,13 +362,12 @@ impl Access {
                     }
                 }
                 // A notice has only the latest epochs, and perhaps only one of two that owners began at once.
-                new.keep_epochs(Epoch::new(old.epoch.secret()).into_iter().collect());
-                new.keep_epochs(std::mem::take(&mut old.past));
+                new.ring.inherit(&mut old.ring);
                 new.forks.push(Fork {
                     notice: self.notice.clone(),
                     signer: self.owner.clone(),
                     owner: old.owner.take(),
-                    secret: Zeroizing::new(*old.epoch.secret()),
+                    secret: Zeroizing::new(*old.ring.present().secret()),
                     state: std::mem::take(&mut old.state),
                 });
                 new.forks.append(&mut old.forks);
@@ -392,29 +388,45 @@ impl Access {
         }
     }
 
+    /// The secrets of the earlier epochs that the notice lacks, for the file of private rooms.
+    pub(super) fn old_secrets(&self) -> Vec<u8> {
+        self.member().map(|keys| keys.ring.encode_unlisted(&keys.state.past)).unwrap_or_default()
+    }
+
+    /// Takes back the result of [`Self::old_secrets`].
+    pub(super) fn restore_secrets(&mut self, secrets: &[u8]) {
+        if let Keys::Member(keys) = &mut self.keys {
+            keys.ring.restore(secrets);
+        }
+    }
+
+    /// The key with which links abridge the frames of the present topic. A keeper has none.
+    pub(crate) fn abridger(&self) -> Option<Arc<dyn Abridger>> {
+        Some(Arc::new(Epoch::new(self.member()?.ring.present().secret()).ok()?))
+    }
+
     /// Encrypts an envelope for the present topic. `keep`: it is worth keeping.
     pub fn seal(&self, time: Timestamp, keep: bool, envelope: Vec<u8>) -> Result<Vec<u8>, FrameError> {
         let keys = self.member().ok_or(FrameError::Keeper)?;
         let letter = Letter { envelope, admission: keys.admission.clone() };
-        keys.epoch.seal(time, keep, &letter.encode_to_vec())
+        keys.ring.present().seal(time, keep, &letter.encode_to_vec())
     }
 
     /// The same without a proof that this node was invited: for tests.
     #[doc(hidden)]
     pub fn seal_plainly(&self, time: Timestamp, envelope: Vec<u8>) -> Result<Vec<u8>, FrameError> {
         let keys = self.member().ok_or(FrameError::Keeper)?;
-        keys.epoch.seal(time, true, &Letter { envelope, admission: None }.encode_to_vec())
+        keys.ring.present().seal(time, true, &Letter { envelope, admission: None }.encode_to_vec())
     }
 
     /// Checks and decrypts a frame, also one of an earlier epoch.
     pub fn read(&self, frame: Frame, source: Source) -> Result<Opened, FrameError> {
         let keys = self.member().ok_or(FrameError::Keeper)?;
-        let is_present = keys.epoch.is_key_of(&frame);
+        let is_present = keys.ring.present().is_key_of(&frame);
         if is_present && source == Source::FormerTopic || !is_present && source == Source::Topic {
             return Err(FrameError::Unknown);
         }
-        let mut epochs = [&keys.epoch].into_iter().chain(&keys.past);
-        let epoch = epochs.find(|epoch| epoch.is_key_of(&frame)).ok_or(FrameError::Unknown)?;
+        let epoch = keys.ring.iter().find(|epoch| epoch.is_key_of(&frame)).ok_or(FrameError::Unknown)?;
         let frame = if source == Source::Memory { frame } else { epoch.verify(frame)? };
         let time = frame.time();
         let letter = epoch.open(frame)?;
@@ -460,7 +472,7 @@ impl Access {
     pub fn pass(&self, own: &PeerId, peer: &PeerId) -> Pass {
         let (to_peer, from_peer) = (self.passed(own, peer), self.passed(peer, own));
         let proof = match &self.keys {
-            Keys::Member(keys) => keys.epoch.sign(&to_peer),
+            Keys::Member(keys) => keys.ring.present().sign(&to_peer),
             Keys::Keeper(keys) => keys.signer.sign(&to_peer).map_err(FrameError::from),
         };
         let keepers = self.keepers().filter_map(|keeper| verifier(&keeper.sign));

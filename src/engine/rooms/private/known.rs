@@ -163,6 +163,30 @@ impl Known {
         }
     }
 
+    pub(super) fn on_left(&mut self) {
+        (self.is_joined, self.is_confirmed, self.settled) = (false, false, None);
+    }
+
+    /// Whether the keys may be deleted when the user leaves the room for good.
+    pub(super) fn may_forget(&self, was_joined: bool) -> bool {
+        match &self.entrance {
+            Entrance::Open(access) => !was_joined && !access.is_owner(),
+            // Another identity may own the room.
+            Entrance::Closed(lock) => !was_joined || lock.unread.is_none(),
+        }
+    }
+
+    /// Marks the room as given up if this node, as an owner, leaves it twice or to another owner. Returns whether that is so.
+    pub(super) fn give_up(&mut self, own: &PeerId, was_joined: bool) -> bool {
+        let gives_up = self.access().is_some_and(|access| {
+            access.is_owner()
+                && (!was_joined
+                    || access.listed().iter().any(|peer| peer != own && access.is_other_owner(peer)))
+        });
+        self.is_given_up |= gives_up;
+        gives_up
+    }
+
     /// Whether only its name is left.
     pub(super) fn is_lost(&self) -> bool {
         matches!(&self.entrance, Entrance::Closed(lock) if lock.is_lost())

@@ -1,27 +1,16 @@
 //! All private rooms of a node: it asks peers for the notices of their owners, and hands them on.
 //!
-//! ```text
-//!   one stream of /warren/notice/1.0.0
-//!
-//!   caller  ── Message ──▶ peer     salt, hash of salt and room, the revision that the caller has, its proof of the key
-//!           ◀─ Message ──           another hash of both, the peer's revision, its proof, and its notice if that is newer.
-//!                                   A peer that does not know the room ends the stream
-//!           ── Message ──▶          the caller's notice, if that one is newer
-//! ```
-//! Both also send a digest of their lineage and forks. If the two differ, each sends these with its notice.
-//!
-//! A peer that does not know the room learns nothing. Any other gets the notice, which only its recipients can open.
+//! [`PrivateRooms`] decides when to ask, and passes events between four parts: `KnownRooms` has the rooms, `KeyFile` stores
+//! them, `Questions` queues the questions to each peer, and `Exchanges` runs them on streams.
 
 mod exchange;
 #[cfg(test)]
 mod in_memory;
 mod inviting;
-mod leaving;
+mod key_file;
+mod notices;
 mod owning;
 mod questions;
-mod relations;
-mod roster;
-mod storing;
 mod updating;
 
 use std::{
@@ -30,78 +19,63 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_channel::Receiver;
 use libp2p::{PeerId, identity::Keypair};
 use smol::future;
 
 pub use self::exchange::{Incoming, PROTOCOL};
 use self::{
-    exchange::{Exchanged, Message},
+    exchange::{Exchanged, Exchanges, Message, Question},
+    key_file::KeyFile,
     questions::{Outcome, Questions},
 };
 use super::{
     Access, Admission, Change, Frame, FrameError, Hold, Identity, Opened, OwnershipChange, Source,
-    access::{News, seconds},
+    access::seconds,
     known::{Entrance, Known, Lock},
+    known_rooms::KnownRooms,
     limits,
     notice::Revision,
 };
 use crate::{
     base::{
         backoff::Backoff,
-        base64, features,
-        flat::FlatMap,
-        logs,
-        model::{InvitationError, Room, Secret, Timestamp, invitation::secret::RoomId},
-        rate_limit::Bucket,
+        base64, features, logs,
+        model::{InvitationError, Nick, Role, Room, Secret, Timestamp, relation::Relation},
         store::StateFile,
     },
     engine::{
-        api::Refusal,
+        api::{Refusal, roster::Roster},
         rooms::{
             Settings,
             envelope::{self, OpenError},
         },
     },
-    net::protocols::{Protocol, StreamEvent, Streams},
+    net::protocols::{StreamEvent, Streams},
 };
 
-/// Between questions for a room that stays unconfirmed.
+/// Interval between questions for a room that stays unconfirmed.
 const RETRY: Backoff = Backoff { first: limits::NOTICE_RETRY, most: limits::NOTICE_RETRY_MOST };
 
 /// The private rooms.
 pub struct PrivateRooms {
     own: Identity,
-    rooms: FlatMap<Room, Known>,
-    protocol: Protocol<Exchanged>,
-    /// How often peers may ask.
-    paces: FlatMap<PeerId, Bucket>,
+    rooms: KnownRooms,
+    file: KeyFile,
     questions: Questions,
-    /// See [`Self::stay_in_memory`].
-    #[cfg(test)]
-    held: Option<Vec<exchange::Question>>,
+    exchanges: Exchanges,
     /// When to ask again for rooms whose key no peer has confirmed, and those that did not answer.
     retry: Option<Instant>,
-    /// Until the time after that.
+    /// The latest interval between two retries.
     pause: Duration,
     /// This node, as an owner, has to update a notice: [`Self::poll`] sets a time for that.
     is_untidy: bool,
-    /// That time.
+    /// Time at which this node updates its notices.
     tidy: Option<Instant>,
     events: VecDeque<(Room, PrivateEvent)>,
-    /// For [`Self::next_ownership_change`].
+    /// Changes of owners of which the user has not been told.
     ownership_changes: VecDeque<(Room, OwnershipChange)>,
-    file: StateFile,
-    is_unsaved: bool,
-    /// Devices were seen since the file was written.
-    has_sightings: bool,
-    /// From then on, that is a reason to write it.
-    sightings_due: Option<Instant>,
     /// What the clock showed at the latest [`Self::poll`], in seconds since 1970.
     seconds: u32,
-    /// See [`Self::open_when_stored`].
-    storing: Option<Receiver<io::Result<()>>>,
-    damage: storing::Damage,
 }
 
 /// What has happened to a room.
@@ -122,33 +96,20 @@ pub enum PrivateEvent {
 impl PrivateRooms {
     pub(crate) fn from_settings(settings: &Settings<'_>, key: &Keypair, streams: &Streams) -> Self {
         let own = Identity { key: key.clone(), peer: key.public().to_peer_id() };
-        let (rooms, file, damage) = storing::open(settings, &own);
+        let (file, rooms) = KeyFile::open(settings, &own);
         PrivateRooms {
             own,
             rooms,
-            protocol: Protocol::new(
-                streams,
-                PROTOCOL,
-                limits::NOTICE_EXCHANGES,
-                features::PRIVATE.is_built && !settings.plain,
-            ),
-            paces: FlatMap::default(),
+            file,
             questions: Questions::default(),
-            #[cfg(test)]
-            held: None,
+            exchanges: Exchanges::new(streams, features::PRIVATE.is_built && !settings.plain),
             retry: None,
             pause: Duration::ZERO,
             is_untidy: false,
             tidy: None,
             events: VecDeque::new(),
             ownership_changes: VecDeque::new(),
-            file,
-            is_unsaved: false,
-            has_sightings: false,
-            sightings_due: None,
             seconds: 0,
-            storing: None,
-            damage,
         }
     }
 
@@ -245,12 +206,59 @@ impl PrivateRooms {
         is_admitted
     }
 
+    /// The last roster that this node could read. Of the devices that are online, it knows only keepers and this one.
+    pub(crate) fn roster(&self, name: &Room) -> Option<Roster> {
+        let known = self.known(name)?;
+        Some(self.with_presence(known.last_access()?.roster(name, &known.sightings)?))
+    }
+
+    /// The rosters of all rooms that this node can read, also of those that it is not in now.
+    pub(crate) fn all_rosters(&self) -> Vec<Roster> {
+        self.rooms
+            .names_of(&|known| known.access().is_some())
+            .iter()
+            .filter_map(|name| self.roster(name))
+            .collect()
+    }
+
+    fn with_presence(&self, mut roster: Roster) -> Roster {
+        for device in &mut roster.devices {
+            device.is_local = device.peer == self.own.peer;
+            device.is_online =
+                device.is_local || device.role == Role::Keeper && self.questions.has(&device.peer);
+        }
+        roster
+    }
+
+    /// Notes that an admitted device has sent a message.
+    pub(crate) fn on_heard(&mut self, name: &Room, peer: &PeerId, nick: &Nick) {
+        if features::PRIVATE.is_built
+            && let Some(known) = self.rooms.get_mut(name)
+        {
+            match known.sightings.on_heard(peer, nick, self.seconds) {
+                _ if *peer == self.own.peer => {}
+                true => self.file.on_change(),
+                false => self.file.on_activity(),
+            }
+        }
+    }
+
+    /// The secrets by which this node meets the members of its rooms in the mainline DHT.
+    pub(crate) fn relations(&self) -> Vec<(Room, Relation)> {
+        self.rooms.relations(&self.own)
+    }
+
+    /// A number that changes whenever [`Self::relations`] may.
+    pub(crate) fn relations_stamp(&self) -> u64 {
+        self.rooms.relations_stamp()
+    }
+
     /// Takes an invitation. Returns the name under which this node knows the room.
     pub(crate) fn redeem(&mut self, name: &Room, secret: &Secret, time: Timestamp) -> Result<Room, Refusal> {
         if !features::PRIVATE.is_built {
             return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
         }
-        let same = self.rooms.iter_mut().find(|(_, known)| *known.id() == secret.room);
+        let same = self.rooms.find_mut(&secret.room);
         let is_expired = secret.expires() != 0 && secret.expires() <= seconds(time);
         if let Some((name, known)) = same {
             let name = name.clone();
@@ -263,7 +271,7 @@ impl PrivateRooms {
                 Entrance::Closed(_) if is_expired => return Err(Refusal::Expired(name)),
                 Entrance::Closed(lock) => (lock.secret, lock.refused) = (secret.clone(), Revision::default()),
             }
-            self.is_unsaved = true;
+            self.file.on_change();
             self.ask_all(&name, None);
             return Ok(name);
         }
@@ -291,10 +299,10 @@ impl PrivateRooms {
         if !features::PRIVATE.is_built {
             return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
         }
-        if let Some(why) = self.file.obstacle() {
+        if let Some(why) = self.file.state_file().obstacle() {
             return Err(Refusal::NotStored(why.into()));
         }
-        if !self.file.is_on_disk() {
+        if !self.file.state_file().is_on_disk() {
             logs::warn!("'{name}' is private only until this node ends; --state-dir keeps its keys");
         }
         let access = Access::found(name, &self.own, time).map_err(|e| Refusal::Private(e.to_string()))?;
@@ -306,7 +314,7 @@ impl PrivateRooms {
             return Err(Refusal::TooManyRooms);
         }
         self.rooms.insert(name.clone(), known);
-        self.is_unsaved = true;
+        self.file.on_change();
         Ok(())
     }
 
@@ -323,12 +331,44 @@ impl PrivateRooms {
         }
         let Some(known) = self.rooms.get_mut(name) else { return };
         known.is_joined = true;
-        self.is_unsaved |= std::mem::take(&mut known.is_given_up);
+        if std::mem::take(&mut known.is_given_up) {
+            self.file.on_change();
+        }
         if let Some(why) = self.why_refused(name) {
             self.events.push_back((name.clone(), PrivateEvent::Closed(why)));
         }
         self.ask_all(name, None);
         self.retry.get_or_insert(now + limits::NOTICE_RETRY);
+    }
+
+    /// This node has left a room. It can come back without an invitation.
+    pub fn on_left(&mut self, name: &Room) {
+        if features::PRIVATE.is_built
+            && let Some(known) = self.rooms.get_mut(name)
+        {
+            known.on_left();
+        }
+    }
+
+    /// The user leaves a room for good: one that refuses this node, or that was left before. Returns whether it is forgotten.
+    pub fn forget(&mut self, name: &Room, was_joined: bool) -> bool {
+        if !features::PRIVATE.is_built {
+            return false;
+        }
+        let Some(known) = self.rooms.get_mut(name) else { return false };
+        let is_forgotten = known.may_forget(was_joined);
+        if is_forgotten {
+            self.rooms.remove(name);
+            self.file.on_change();
+        } else if known.give_up(&self.own.peer, was_joined) {
+            self.file.on_change();
+        }
+        is_forgotten
+    }
+
+    /// Whether the user has tried to get rid of a room, and so expects a new one under its name.
+    pub(crate) fn is_given_up(&self, name: &Room) -> bool {
+        self.known(name).is_some_and(|known| known.is_given_up)
     }
 
     /// No member is a neighbour any more: the next one may have a later key.
@@ -347,11 +387,7 @@ impl PrivateRooms {
         if !features::PRIVATE.is_built {
             return;
         }
-        self.names_of(&|known| known.is_joined).iter().for_each(|name| self.on_alone(name, now));
-    }
-
-    fn names_of(&self, is_meant: &dyn Fn(&Known) -> bool) -> Vec<Room> {
-        self.rooms.iter().filter(|(_, known)| is_meant(known)).map(|(name, _)| name.clone()).collect()
+        self.rooms.names_of(&|known| known.is_joined).iter().for_each(|name| self.on_alone(name, now));
     }
 
     /// A peer speaks the protocol.
@@ -361,8 +397,7 @@ impl PrivateRooms {
         }
         if self.questions.on_peer(peer) {
             self.pause = Duration::ZERO;
-            let joined = self.rooms.iter().filter(|(_, known)| known.is_joined);
-            joined.for_each(|(name, _)| self.questions.ask(&peer, name));
+            self.rooms.joined().for_each(|(name, _)| self.questions.ask(&peer, name));
         }
     }
 
@@ -372,7 +407,7 @@ impl PrivateRooms {
         }
         self.questions.on_disconnected(peer);
         #[cfg(test)]
-        self.held.iter_mut().for_each(|held| held.retain(|question| question.peer != *peer));
+        self.exchanges.take_held(peer);
     }
 
     /// Asks all peers but one, members first.
@@ -383,15 +418,12 @@ impl PrivateRooms {
 
     /// Waits for the next event, which is for [`Self::on_event`].
     pub async fn next(&mut self) -> Incoming {
-        let Self { protocol, storing, .. } = self;
+        let Self { exchanges, file, .. } = self;
         let stored = async {
-            let Some(written) = storing else { return future::pending().await };
-            // The client gets the result.
-            let _ = written.recv().await;
-            *storing = None;
+            file.written().await;
             StreamEvent::Done(Exchanged::Nothing)
         };
-        features::next_if(|| features::PRIVATE.is_built, future::or(stored, protocol.next())).await
+        features::next_if(|| features::PRIVATE.is_built, future::or(stored, exchanges.next())).await
     }
 
     /// What has happened, and to which room.
@@ -399,8 +431,15 @@ impl PrivateRooms {
         if features::PRIVATE.is_built && self.has_event() { self.events.pop_front() } else { None }
     }
 
+    /// The next change of a room's owners of which the user has not been told.
+    pub(crate) fn next_ownership_change(&mut self) -> Option<(Room, OwnershipChange)> {
+        if features::PRIVATE.is_built { self.ownership_changes.pop_front() } else { None }
+    }
+
     fn has_event(&self) -> bool {
-        self.events.front().is_some_and(|(_, event)| *event != PrivateEvent::Opened || self.storing.is_none())
+        self.events
+            .front()
+            .is_some_and(|(_, event)| *event != PrivateEvent::Opened || !self.file.is_awaited())
     }
 
     /// When [`Self::poll`] has something to do.
@@ -408,11 +447,11 @@ impl PrivateRooms {
         if !features::PRIVATE.is_built {
             return None;
         }
-        if self.is_unsaved || self.is_untidy || self.has_event() {
+        if self.file.is_unsaved() || self.is_untidy || self.has_event() {
             return Some(now);
         }
-        let question = self.questions.next_timeout(now).filter(|_| self.protocol.has_room());
-        let settled = self.rooms.values().filter_map(|known| known.settled).min();
+        let question = self.questions.next_timeout(now).filter(|_| self.exchanges.has_room());
+        let settled = self.rooms.iter().filter_map(|(_, known)| known.settled).min();
         [question, settled, self.retry, self.tidy].into_iter().flatten().min()
     }
 
@@ -423,8 +462,7 @@ impl PrivateRooms {
         }
         self.end_lifetimes(time);
         self.seconds = seconds(time);
-        self.is_unsaved |=
-            self.has_sightings && *self.sightings_due.get_or_insert(now + limits::SIGHTINGS_PACE) <= now;
+        self.file.poll(now);
         if self.retry.take_if(|retry| *retry <= now).is_some() {
             self.ask_again(now);
         }
@@ -434,21 +472,40 @@ impl PrivateRooms {
         if std::mem::take(&mut self.is_untidy) {
             self.tidy.get_or_insert(now + limits::ADMISSION_DELAY.mul_f64(0.5 + fastrand::f64()));
         }
-        while self.protocol.has_room()
+        while self.exchanges.has_room()
             && let Some((peer, name)) = self.questions.next(now)
         {
-            match self.question(peer, &name) {
-                Some(question) => self.ask(question),
+            let joined = self.rooms.get(&name).filter(|known| known.is_joined);
+            match joined.and_then(|known| Question::new(&self.own.peer, peer, &name, known)) {
+                Some(question) => self.exchanges.ask(question),
                 None => self.questions.on_end(&peer, &name, Outcome::Dropped),
             }
         }
-        let settled = self.names_of(&|known| known.settled.is_some_and(|at| at <= now));
+        let settled = self.rooms.names_of(&|known| known.settled.is_some_and(|at| at <= now));
         settled.iter().for_each(|name| self.confirm(name));
         self.store();
     }
 
+    /// Decides whether a question that has ended is repeated.
+    fn end_question(&mut self, peer: &PeerId, name: &Room, answer: &io::Result<Message>, now: Instant) {
+        let matters = |known: &Known| !known.is_confirmed || known.lists(peer);
+        let outcome = match answer {
+            Ok(_) => Outcome::Answered,
+            // The peer does not know the room, or is busy.
+            Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
+                if self.rooms.get(name).is_some_and(matters) { Outcome::Missed } else { Outcome::Dropped }
+            }
+            Err(e) => {
+                logs::debug!("{peer} does not say whether '{name}' has a new key: {e}");
+                self.retry.get_or_insert(now + limits::NOTICE_RETRY);
+                Outcome::Failed
+            }
+        };
+        self.questions.on_end(peer, name, outcome);
+    }
+
     fn ask_again(&mut self, now: Instant) {
-        let open = self.names_of(&|known| known.is_joined && !known.is_confirmed);
+        let open = self.rooms.names_of(&|known| known.is_joined && !known.is_confirmed);
         self.questions.repeat_failed();
         if !open.is_empty() {
             self.pause = RETRY.after(self.pause);
@@ -464,7 +521,7 @@ impl PrivateRooms {
             return;
         }
         self.amend_untidy(time);
-        self.names_of(&|known| known.is_joined).iter().for_each(|name| self.questions.ask_any(name));
+        self.rooms.names_of(&|known| known.is_joined).iter().for_each(|name| self.questions.ask_any(name));
     }
 
     fn amend_untidy(&mut self, time: Timestamp) {
@@ -477,102 +534,38 @@ impl PrivateRooms {
                         && is_untidy(access)
                 })
         };
-        for name in self.names_of(&is_due) {
+        for name in self.rooms.names_of(&is_due) {
             if let Err(refusal) = self.amend(&name, &Change::Tidy, time) {
                 logs::warn!("the members of '{name}' cannot be listed: {refusal}");
             }
         }
     }
 
-    /// A peer has handed on a notice.
-    fn on_push(&mut self, peer: &PeerId, id: &RoomId, push: &Message, now: Instant) {
-        if let Some(name) = self.names_of(&|known| known.id() == id).first()
-            && let Some(news) = push.news(peer)
-        {
-            self.on_notice(peer, name, news, now);
+    /// Why the user may have private rooms that this node does not know, and what to do.
+    pub(crate) fn doubt(&self) -> Option<&str> {
+        if features::PRIVATE.is_built { self.file.doubt() } else { None }
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &Room> {
+        self.rooms.iter().map(|(name, _)| name).chain(self.file.truncated_room())
+    }
+
+    /// Begins to write what has changed, and returns the file.
+    pub(crate) fn store(&mut self) -> Option<&StateFile> {
+        self.file.store(&self.rooms);
+        features::PRIVATE.is_built.then_some(self.file.state_file())
+    }
+
+    /// A client waits until its invitation is stored. It gets that answer before it hears that the room has opened.
+    pub(crate) fn open_when_stored(&mut self) {
+        if features::PRIVATE.is_built {
+            self.file.await_write();
         }
     }
 
-    /// A peer has answered, or not.
-    fn on_answer(&mut self, peer: &PeerId, name: &Room, answer: io::Result<Message>, now: Instant) {
-        let matters = |known: &Known| !known.is_confirmed || known.lists(peer);
-        let outcome = match &answer {
-            Ok(_) => Outcome::Answered,
-            // It does not know the room, or is busy.
-            Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
-                if self.rooms.get(name).is_some_and(matters) { Outcome::Missed } else { Outcome::Dropped }
-            }
-            Err(e) => {
-                logs::debug!("{peer} does not say whether '{name}' has a new key: {e}");
-                self.retry.get_or_insert(now + limits::NOTICE_RETRY);
-                Outcome::Failed
-            }
-        };
-        self.questions.on_end(peer, name, outcome);
-        // Before a new notice has all peers asked once more.
-        let is_last = !self.questions.is_open(name);
-        if let Ok(answer) = answer {
-            if let Some(news) = answer.news(peer) {
-                self.on_notice(peer, name, news, now);
-            }
-            self.on_seen(name, peer, &answer);
-            if let Some(Known { entrance: Entrance::Open(access), .. }) = self.rooms.get_mut(name)
-                && !answer.lost.is_empty()
-            {
-                access.merge_lost(&answer.lost, &self.own);
-                self.is_untidy |= access.is_untidy(0);
-            }
-            self.on_proof(peer, name, &answer.proof, now);
-        }
-        if is_last && self.rooms.get(name).is_some_and(|known| known.settled.is_some()) {
-            self.confirm(name);
-        }
-    }
-
-    /// A peer may have proven that it has the same key. Others that are asked may still have a later one.
-    fn on_proof(&mut self, peer: &PeerId, name: &Room, proof: &[u8], now: Instant) {
-        let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined && !known.is_confirmed)
-        else {
-            return;
-        };
-        let is_proven = known.access().is_some_and(|access| access.pass(&self.own.peer, peer).accepts(proof));
-        if is_proven {
-            let pause = if self.questions.is_open(name) { limits::NOTICE_SETTLE } else { Duration::ZERO };
-            known.settled.get_or_insert(now + pause);
-        }
-    }
-
-    fn confirm(&mut self, name: &Room) {
-        if let Some(known) = self.rooms.get_mut(name) {
-            (known.is_confirmed, known.settled) = (true, None);
-            self.is_untidy |= known.access().is_some_and(|access| access.is_untidy(0));
-            self.events.push_back((name.clone(), PrivateEvent::Confirmed));
-        }
-    }
-
-    /// A peer has sent a notice.
-    fn on_notice(&mut self, peer: &PeerId, name: &Room, news: News<'_>, now: Instant) {
-        let Some(event) = self.update(name, news) else { return };
-        let Some(known) = self.rooms.get_mut(name) else { return };
-        match event {
-            // The invitation is young, but another peer may know a later notice.
-            PrivateEvent::Opened => known.settled = Some(now + limits::NOTICE_SETTLE),
-            PrivateEvent::Closed(_) => drop(self.retry.get_or_insert(now + limits::NOTICE_RETRY)),
-            _ => {}
-        }
-        // That peer has the notice, but may need a proof of the new key, or the notice that lost.
-        if event != PrivateEvent::Changed || known.access().is_some_and(Access::has_forks) {
-            self.questions.ask(peer, name);
-        }
-        self.on_update(name, event, Some(peer));
-    }
-
-    /// A room has a new notice, which all peers get but its `source`.
-    fn on_update(&mut self, name: &Room, event: PrivateEvent, source: Option<&PeerId>) {
-        self.is_untidy |= self.get(name).is_some_and(|access| access.is_untidy(0));
-        self.is_unsaved = true;
-        self.events.push_back((name.clone(), event));
-        self.ask_all(name, source);
+    /// Writes the file, if that is not done.
+    pub async fn save(&mut self) {
+        self.file.flush(&self.rooms).await;
     }
 }
 

@@ -19,18 +19,27 @@ pub(super) struct Sighting {
     #[prost(bytes = "vec", tag = "1")]
     peer: Vec<u8>,
     #[prost(string, tag = "2")]
-    pub(super) nick: String,
+    nick: String,
     /// In seconds since 1970, or 0.
     #[prost(fixed32, tag = "3")]
-    pub(super) seen: u32,
+    seen: u32,
     /// See [`Device::is_old`].
     #[prost(bool, tag = "4")]
-    pub(super) is_old: bool,
+    is_old: bool,
     /// The number of the invitation by which it keeps the room, or 0.
     #[prost(fixed32, tag = "5")]
-    pub(super) keeper: u32,
+    keeper: u32,
     /// It ran 0.5 or later when it was last connected, and so honours the terms of invitations.
     #[prost(bool, tag = "6")]
+    knows_terms: bool,
+}
+
+/// What an exchange of notices reveals of the release that a peer runs.
+#[derive(Clone, Copy)]
+pub(super) struct Release {
+    /// The peer runs 0.2 or 0.3.
+    pub(super) is_old: bool,
+    /// The peer runs 0.5 or later.
     pub(super) knows_terms: bool,
 }
 
@@ -50,7 +59,7 @@ impl Sightings {
     }
 
     /// The entry of a peer. For a new one, the peer that is away longest may make way.
-    pub(super) fn of(&mut self, peer: &PeerId) -> &mut Sighting {
+    fn of(&mut self, peer: &PeerId) -> &mut Sighting {
         if self.0.len() >= limits::SIGHTINGS
             && !self.0.contains_key(peer)
             && let Some((&oldest, _)) = self.0.iter().min_by_key(|(_, sighting)| sighting.seen)
@@ -58,6 +67,22 @@ impl Sightings {
             self.0.remove(&oldest);
         }
         self.0.get_or_insert(*peer, Sighting::default())
+    }
+
+    /// Notes a message of a device, at a time in seconds since 1970. Returns whether the device had no nickname before.
+    pub(super) fn on_heard(&mut self, peer: &PeerId, nick: &Nick, seconds: u32) -> bool {
+        let entry = self.of(peer);
+        let is_first = entry.nick.is_empty();
+        nick.as_str().clone_into(&mut entry.nick);
+        entry.seen = seconds;
+        is_first
+    }
+
+    /// Notes an exchange of notices with a device. `keeper` is the number of a keeper's invitation, and 0 for a member.
+    pub(super) fn on_exchange(&mut self, peer: &PeerId, keeper: u32, release: Release, seconds: u32) {
+        let entry = self.of(peer);
+        (entry.keeper, entry.seen) = (keeper, seconds);
+        (entry.is_old, entry.knows_terms) = (release.is_old, release.knows_terms);
     }
 
     pub(super) fn nick(&self, peer: &PeerId) -> Option<Nick> {

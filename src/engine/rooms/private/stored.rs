@@ -5,13 +5,13 @@ use prost::Message as _;
 use super::{
     Access, Identity,
     known::{Entrance, Known, Lock, StoredRoom},
+    known_rooms::KnownRooms,
     limits,
     lineage::Lineage,
     notice::Revision,
     sightings::Sightings,
 };
 use crate::base::{
-    flat::FlatMap,
     logs,
     model::{
         Role, Room,
@@ -37,8 +37,8 @@ struct Stored {
 
 /// The rooms in a file, and whether all of it was understood. Of a damaged one, the rooms before the damage are left, and
 /// perhaps the name of the next.
-pub(super) fn decode(bytes: &[u8], own: &Identity) -> (FlatMap<Room, Known>, bool, Option<Room>) {
-    let (mut stored, mut rooms) = (Stored::default(), FlatMap::default());
+pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<Room>) {
+    let (mut stored, mut rooms) = (Stored::default(), KnownRooms::default());
     let mut is_whole = bytes.strip_prefix(MAGIC).is_some_and(|mut bytes| stored.merge(&mut bytes).is_ok());
     let cut = bytes.get(MAGIC.len() + stored.encoded_len() + 1..).filter(|_| !is_whole).and_then(name_at);
     for room in stored.rooms {
@@ -88,7 +88,7 @@ fn access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
 }
 
 /// What the file has for these rooms.
-pub(super) fn encode(rooms: &FlatMap<Room, Known>) -> Vec<u8> {
+pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
     let stored = |(name, known): (&Room, &Known)| {
         let (name, sightings) = (name.as_str().to_owned(), known.sightings.encode());
         let mut room = StoredRoom { name, sightings, ..StoredRoom::default() };

@@ -17,6 +17,7 @@ use crate::{
     },
     engine::{
         api::roster::{RecoveryKey, Roster},
+        rooms::limits::CLOCK_AHEAD,
         rooms::private::{
             FrameError,
             keys::{CodeKeys, Derivation, Identity, KeyBytes, Party, public, random, signer},
@@ -98,6 +99,24 @@ impl Access {
             amendment.list(&own.peer, proof.member(&own.peer, false, listed.bits()), nick_of(&own.peer));
         }
         Ok(amendment)
+    }
+
+    /// A notice in which invitations that are dated in the future expire as if they were made at `time`. `None`: there are none,
+    /// or this node is no owner.
+    pub(in crate::engine::rooms::private) fn shorten_invitations(&self, time: Timestamp) -> Option<Vec<u8>> {
+        let keys = self.member().filter(|keys| keys.hold.is_none())?;
+        let owner = keys.owner.as_ref()?;
+        let end = |invited: &Invited, made| {
+            seconds(made).saturating_add(Lifetime::new(invited.lifetime.into()).unwrap_or_default().seconds())
+        };
+        let is_far = |invited: &Invited| invited.expires > end(invited, time.ahead(CLOCK_AHEAD));
+        keys.state.open_invitations().find(|invited| is_far(invited))?;
+        let mut state = keys.state.clone();
+        for invited in state.invitations.iter_mut().filter(|invited| is_far(invited)) {
+            invited.expires = end(invited, time);
+        }
+        let (epoch, time) = (self.revision.epoch, self.after_revision(time));
+        Draft { room: &self.id, epoch, time, secret: keys.ring.present().secret(), owner, state }.issue().ok()
     }
 
     /// The secrets of all heads, if this node is an owner under each.
@@ -294,9 +313,9 @@ impl Amendment<'_> {
         // A peer that has lost the right to read knows the present key.
         let needs_key =
             successor.is_some() || !keys.state.is_within(&state) || !keys.roster().is_within(&state);
-        let secret = Zeroizing::new(if needs_key { random()? } else { *keys.epoch.secret() });
+        let secret = Zeroizing::new(if needs_key { random()? } else { *keys.ring.present().secret() });
         if needs_key {
-            state.past.insert(0, keys.epoch.secret().to_vec());
+            state.past.insert(0, keys.ring.present().secret().to_vec());
         }
         state.past.truncate(limits::PRIVATE_EPOCHS);
         // Each owners' key counts anew, so that nobody can use up the numbers of its successor.

@@ -69,8 +69,8 @@ impl Access {
     /// Whether a merge may yet bring the key of a frame. An old one may also have a key that notices no longer list.
     pub(crate) fn may_be_of_fork(&self, data: &[u8], now: Timestamp) -> bool {
         let (Some(keys), Ok(frame)) = (self.member(), Frame::read(data)) else { return false };
-        keys.past.iter().chain([&keys.epoch]).all(|epoch| !frame.is_for(epoch.topic()))
-            && (keys.past.len() < limits::PRIVATE_EPOCHS || frame.time() > now.back(limits::FORK_AGE))
+        keys.ring.iter().all(|epoch| !frame.is_for(epoch.topic()))
+            && (!keys.ring.may_lack_old_epochs() || frame.time() > now.back(limits::FORK_AGE))
     }
 
     /// A notice that lost against the present one, for an owner.
@@ -203,7 +203,7 @@ impl Access {
             if is_rival {
                 merged.intersect(&fork.state);
             }
-            merged.merge_keys(keys.epoch.secret(), &fork.state, &*fork.secret);
+            merged.merge_keys(keys.ring.present().secret(), &fork.state, &*fork.secret);
             is_rival || !merged.is_like(&before)
         });
         let seal = self.lineage.verified_seal(&self.owner, &[&keys.state.code, &keys.code_seal]);
@@ -270,7 +270,7 @@ impl Access {
         {
             let mut epochs = fork.state.past();
             epochs.extend(Epoch::new(&fork.secret));
-            keys.keep_epochs(epochs);
+            keys.ring.keep(epochs);
             keys.forks.push(fork);
             self.review();
         }

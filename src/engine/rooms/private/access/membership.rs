@@ -55,6 +55,12 @@ impl Access {
         own.any(|invited| invited.has_expired(seconds(now)))
     }
 
+    /// Whether the chosen lifetime of an open invitation ends between two times, in seconds since 1970.
+    pub(in crate::engine::rooms::private) fn has_lifetime_ended(&self, before: u32, now: u32) -> bool {
+        let mut open = self.member().into_iter().flat_map(|keys| keys.state.open_invitations());
+        open.any(|invited| invited.lifetime != 0 && invited.has_expired(now) && !invited.has_expired(before))
+    }
+
     /// How many members the state lists as present, and how many as removed.
     pub(crate) fn entries(&self) -> (usize, usize) {
         let Some(MemberKeys { state, .. }) = self.member() else { return (0, 0) };

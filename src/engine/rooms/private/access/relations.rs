@@ -48,7 +48,7 @@ impl Access {
         if others.len() >= limits::BOARD_MEMBERS
             && member.hold.is_none()
             && let Ok(secret) =
-                keys::Derivation::new(b"warren-board", member.epoch.secret()).secret(b"meet", &[])
+                keys::Derivation::new(b"warren-board", member.ring.present().secret()).secret(b"meet", &[])
         {
             all.push(Relation { secret: *secret, with: With::Members });
         }

@@ -172,7 +172,7 @@ fn what_two_owners_change_at_the_same_time_both_counts() {
     let (guest, _) = invite(&owner, &mut access, Role::Member);
     let (other, third) = invite(&owner, &mut access, Role::Member);
     for peer in [&guest, &other] {
-        let proof = third.keys_of_guest(peer, &access);
+        let proof = keys_of_guest(&third, peer, &access);
         assert!(access.admits(&peer.peer, Some(&proof), TIME));
     }
     let notice = change(&owner, &mut access, &Change::Tidy);
@@ -208,7 +208,7 @@ fn a_guest_with_the_key_of_a_keeper_gives_nothing_away() {
     let (owner, mut access) = found();
     let (_, kept) = invite(&owner, &mut access, Role::Keeper);
     let (guest, opened) = invite(&owner, &mut access, Role::Member);
-    let mut proof = opened.keys_of_guest(&guest, &access);
+    let mut proof = keys_of_guest(&opened, &guest, &access);
     let keeper = Party::new(&kept.ticket().expect("it stays").seed).expect("a key");
     proof.seal = keeper.seal_key().to_vec();
     let invited = Party::new(&opened.ticket().expect("not listed yet").seed).expect("a key");
@@ -221,13 +221,11 @@ fn a_guest_with_the_key_of_a_keeper_gives_nothing_away() {
     assert_ne!(notice.open(BoxContent::Epoch, &keeper.seal), Some(topic));
 }
 
-impl Access {
-    /// The proof of a peer that came by the same invitation.
-    fn keys_of_guest(&self, peer: &Identity, room: &Access) -> Admission {
-        let invited = Party::new(&self.ticket.expect("not listed yet").seed).expect("a key");
-        let member = Party::of_member(peer, room.id()).expect("a key");
-        Admission::new(room.id(), &invited, &member, &peer.peer).expect("signs")
-    }
+/// The proof of a peer that came by the same invitation as `guest`.
+fn keys_of_guest(guest: &Access, peer: &Identity, room: &Access) -> Admission {
+    let invited = Party::new(&guest.ticket.expect("not listed yet").seed).expect("a key");
+    let member = Party::of_member(peer, room.id()).expect("a key");
+    Admission::new(room.id(), &invited, &member, &peer.peer).expect("signs")
 }
 
 #[test]
@@ -239,7 +237,7 @@ fn a_removal_by_an_owner_that_left_counts_although_another_one_was_away() {
     let (guest, _) = invite(&owner, &mut access, Role::Member);
     let (member, mut third) = invite(&owner, &mut access, Role::Member);
     for peer in [&guest, &member] {
-        let proof = third.keys_of_guest(peer, &access);
+        let proof = keys_of_guest(&third, peer, &access);
         assert!(access.admits(&peer.peer, Some(&proof), TIME));
     }
     let notice = change(&owner, &mut access, &Change::Tidy);
@@ -358,6 +356,7 @@ fn relations_outlast_a_restart_and_a_new_key_but_no_removal() {
 fn a_member_keeps_more_keys_than_a_notice_has_also_over_a_restart() {
     use crate::engine::rooms::private::{
         known::{Entrance, Known},
+        known_rooms::KnownRooms,
         stored,
     };
 
@@ -377,10 +376,10 @@ fn a_member_keeps_more_keys_than_a_notice_has_also_over_a_restart() {
     };
     assert_eq!(readable(&invite(&owner, &mut access, Role::Member).1), limits::PRIVATE_EPOCHS);
     assert_eq!(access.old_secrets().len(), 3 * 32);
-    let mut rooms = FlatMap::default();
+    let mut rooms = KnownRooms::default();
     rooms.insert("den".parse().expect("a name"), Known::new(Entrance::Open(Box::new(access))));
     let (rooms, ..) = stored::decode(&stored::encode(&rooms), &owner);
-    assert_eq!(rooms.values().find_map(Known::access).map(readable), Some(frames.len()));
+    assert_eq!(rooms.into_readable().first().map(readable), Some(frames.len()));
 }
 
 #[test]

@@ -2,11 +2,11 @@
 
 use super::{TIME, first_state, identity, lineage, notice};
 use crate::{
-    base::flat::FlatMap,
     engine::rooms::private::{
         Access,
         frame::Frame,
         known::{Entrance, Known},
+        known_rooms::KnownRooms,
         notice::Notice,
         stored,
     },
@@ -23,12 +23,13 @@ pub(crate) fn read(input: &[u8]) -> bool {
         assert!(again.get(name).is_some_and(|same| same.notice() == known.notice()), "{name}");
     }
     assert!(Frame::read(input).and_then(|frame| frame.verify(&parsed("den"))).is_err());
-    Notice::read(input).is_some() || is_whole && rooms.values().any(|known| known.access().is_some())
+    Notice::read(input).is_some() || is_whole && rooms.iter().any(|(_, known)| known.access().is_some())
 }
 
 pub(crate) fn samples() -> Vec<Vec<u8>> {
     let make = || {
-        let (own, notice, mut rooms) = (identity(3)?, notice(first_state()?, 1, TIME)?, FlatMap::default());
+        let (own, notice, mut rooms) =
+            (identity(3)?, notice(first_state()?, 1, TIME)?, KnownRooms::default());
         let mut access = Access::open(&notice, &own, None).ok()?;
         access.restore(lineage()?, &[], &own);
         rooms.insert(parsed("family"), Known::new(Entrance::Open(Box::new(access))));

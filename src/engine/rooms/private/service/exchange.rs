@@ -1,4 +1,23 @@
-//! The protocol by which peers hand on notices.
+//! The protocol by which two peers compare their notices of one private room, so that both end up with the newer one.
+//!
+//! - A *notice* is the room's signed state: its members, and its key sealed to each of them. *Revisions* order notices.
+//! - The *lineage* is the chain of keys with which the owners have signed notices.
+//! - A *fork* is a notice that has lost against a concurrent one, and that an owner has yet to merge.
+//!
+//! An exchange takes one stream, and has up to three messages of the same protobuf type:
+//!
+//! ```text
+//! caller ── request ──▶ responder   a salted hash of the room's ID; the caller's revision, digest and proof
+//!        ◀─ answer ───              the same of the responder, and its notice if the caller needs it
+//!        ── push ─────▶             the caller's notice, only if the responder needs it
+//! ```
+//!
+//! The digest covers lineage and forks. If the digests differ, each side sends its notice, lineage and forks.
+//!
+//! A responder that does not know the room learns nothing, and ends the stream. Any peer that knows the room's ID gets the
+//! notice, which only its recipients can open.
+//!
+//! [`Exchanges`] does the I/O, [`Question`] and [`Reply`] build the messages, and `notices.rs` acts on those that arrive.
 
 use std::{io, sync::Arc, time::Instant};
 
@@ -6,17 +25,18 @@ use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::{PeerId, Stream, StreamProtocol};
 use sha2::{Digest, Sha256};
 
-use super::PrivateRooms;
 use crate::{
     base::{
-        features,
+        flat::FlatMap,
         model::{Room, invitation::secret::RoomId},
-        rate_limit::Rate,
+        rate_limit::{Bucket, Rate},
         timeout::io_timeout,
     },
-    engine::rooms::private::{Access, access::News, keys::random, known::Known, limits, notice::Revision},
+    engine::rooms::private::{
+        Access, access::News, keys::random, known::Known, limits, notice::Revision, sightings::Release,
+    },
     net::{
-        protocols::{Caller, StreamEvent, frame},
+        protocols::{Caller, Protocol, StreamEvent, Streams, frame},
         relay::limits::CONNECTIONS,
     },
 };
@@ -26,88 +46,108 @@ pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/notice/1.0.0")
 /// Bytes of a message with two notices and a lineage.
 const ANSWER_BYTES: usize = 2 * limits::NOTICE_BYTES + limits::LINEAGE_BYTES + 512;
 
-/// Questions of one peer.
+/// Rate at which one peer may send requests.
 const PACE: Rate = Rate { burst: limits::NOTICE_BURST, interval: limits::NOTICE_PACE };
 
 /// An event of the protocol.
 pub type Incoming = StreamEvent<Exchanged>;
 
-/// The result of a task.
+/// The result of a task that has worked on a stream.
 pub enum Exchanged {
-    /// A peer asks.
+    /// A caller's request was read. The caller waits for the answer on this stream.
     Asked(Caller, Message, Stream),
-    /// A peer has handed on a notice.
+    /// A caller has pushed its notice after the answer of this node.
     Pushed(PeerId, RoomId, Message),
+    /// An exchange that this node began has ended.
     Answered(NoticeAnswer),
+    /// The task has left nothing to handle.
     Nothing,
 }
 
-/// What a peer has answered.
+/// A responder's answer, or the reason why none came.
 pub struct NoticeAnswer {
-    peer: PeerId,
-    room: Room,
-    result: io::Result<Message>,
+    pub(super) peer: PeerId,
+    pub(super) room: Room,
+    pub(super) result: io::Result<Message>,
 }
 
-/// The caller's side of one exchange.
+/// The streams of the exchanges that are under way, in both directions.
+pub(super) struct Exchanges {
+    protocol: Protocol<Exchanged>,
+    /// The token bucket of each caller, for [`PACE`].
+    paces: FlatMap<PeerId, Bucket>,
+    /// In tests without streams, the questions that wait to be delivered.
+    #[cfg(test)]
+    held: Option<Vec<Question>>,
+}
+
+/// The caller's side of one exchange: the request, and a copy of all that the push may need.
 pub(super) struct Question {
     pub(super) peer: PeerId,
     pub(super) room: Room,
-    pub(super) ask: Message,
-    /// What only a peer that knows the room can answer.
-    expected: Vec<u8>,
-    /// `None`: the room has never opened.
+    pub(super) request: Message,
+    /// The hash that the answer must have. Only a peer that knows the room can compute it.
+    answer_hash: Vec<u8>,
+    /// This node's notice, or `None` if the room has never opened.
     notice: Option<Arc<[u8]>>,
     lineage: Vec<u8>,
     forks: Vec<Vec<u8>>,
 }
 
-/// The other side.
+/// The responder's side of one exchange.
 pub(super) struct Reply {
     pub(super) room: RoomId,
     pub(super) answer: Message,
 }
 
+/// A request, an answer or a push. A field that does not apply is empty.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Message {
+    /// Random bytes of a request, so that strangers cannot link the hashes of one room.
     #[prost(bytes = "vec", tag = "1")]
     salt: Vec<u8>,
+    /// The room, as [`hash`] names it.
     #[prost(bytes = "vec", tag = "2")]
-    room: Vec<u8>,
+    room_hash: Vec<u8>,
+    /// This field and the next two are the [`Revision`] of the sender's notice.
     #[prost(uint32, tag = "3")]
     epoch: u32,
     #[prost(fixed64, tag = "4")]
     time: u64,
     #[prost(bytes = "vec", tag = "5")]
     sender: Vec<u8>,
+    /// The sender's notice, if the receiver needs it.
     #[prost(bytes = "vec", tag = "6")]
-    pub(super) notice: Vec<u8>,
+    notice: Vec<u8>,
+    /// A signature that shows that the sender has the room's present key, or is a keeper. See [`Access::pass`].
     #[prost(bytes = "vec", tag = "7")]
     pub(super) proof: Vec<u8>,
-    /// The sender has a notice that lost against the present one, and owners should know it.
+    /// The caller has a fork. An owner with 0.2 or 0.3 then asks back, and gets the fork in `lost`.
     #[prost(bool, tag = "8")]
     has_lost: bool,
+    /// One fork, in an answer to an owner with 0.2 or 0.3.
     #[prost(bytes = "vec", tag = "9")]
     pub(super) lost: Vec<u8>,
-    /// Of the sender's lineage and forks. Nodes with 0.2 or 0.3 send none, and use the two fields above for one fork.
+    /// Digest of the sender's lineage and forks. Nodes with 0.2 or 0.3 send none.
     #[prost(bytes = "vec", tag = "10")]
-    pub(super) digest: Vec<u8>,
+    digest: Vec<u8>,
+    /// The sender's lineage, if the digests differ.
     #[prost(bytes = "vec", tag = "11")]
     lineage: Vec<u8>,
-    /// Only to members.
+    /// Some of the sender's forks, if the digests differ and the receiver is a member.
     #[prost(bytes = "vec", repeated, tag = "12")]
     forks: Vec<Vec<u8>>,
     /// As an owner, the sender honours the terms of invitations. Nodes before 0.5 do not.
     #[prost(bool, tag = "13")]
-    pub(super) knows_terms: bool,
+    knows_terms: bool,
 }
 
 impl Message {
-    fn new(Revision { epoch, time, sender }: Revision, room: Vec<u8>, proof: Vec<u8>) -> Self {
-        Message { room, epoch, time, sender, proof, knows_terms: true, ..Message::default() }
+    fn new(Revision { epoch, time, sender }: Revision, room_hash: Vec<u8>, proof: Vec<u8>) -> Self {
+        Message { room_hash, epoch, time, sender, proof, knows_terms: true, ..Message::default() }
     }
 
-    /// `None`: it has none.
+    /// The notice in this message with its lineage and forks, or `None` if the message has no notice.
     pub(super) fn news<'a>(&'a self, from: &'a PeerId) -> Option<News<'a>> {
         let Message { notice, lineage, forks, .. } = self;
         (!notice.is_empty()).then_some(News { notice, lineage, forks, from: Some(from), settled: 0 })
@@ -118,22 +158,36 @@ impl Message {
         !self.digest.is_empty() && !other.digest.is_empty() && self.digest != other.digest
     }
 
-    /// Whether its sender is to get the notice of another one.
-    fn lacks(&self, other: &Message) -> bool {
+    /// Whether the sender of this message needs the notice of the sender of `other`.
+    fn needs_notice_of(&self, other: &Message) -> bool {
         self.revision() < other.revision() || self.differs_from(other)
     }
 
-    fn revision(&self) -> Revision {
+    /// Whether this request is about a room.
+    pub(super) fn asks_for(&self, room: &RoomId) -> bool {
+        self.room_hash == hash(b"ask", &self.salt, room)
+    }
+
+    /// Whether the caller has a fork and runs 0.2 or 0.3, which send a fork only in an answer.
+    pub(super) fn offers_legacy_fork(&self) -> bool {
+        self.has_lost && self.release().is_old
+    }
+
+    pub(super) fn release(&self) -> Release {
+        Release { is_old: self.digest.is_empty(), knows_terms: self.knows_terms }
+    }
+
+    pub(super) fn revision(&self) -> Revision {
         Revision { epoch: self.epoch, time: self.time, sender: self.sender.clone() }
     }
 }
 
-/// A peer that knows the room can tell that a message is about it. `role`: that of the sender, so that no peer can send it back.
+/// Names a room to peers that know its ID. Requests and answers differ in `role`, so that a stranger cannot echo the hash.
 fn hash(role: &[u8], salt: &[u8], room: &RoomId) -> Vec<u8> {
     Sha256::new_with_prefix(role).chain_update(salt).chain_update(room).finalize().to_vec()
 }
 
-/// As many forks as have the size of one notice. The others get their turn in later exchanges.
+/// A random choice of forks for a member, together no larger than a notice may be. Later exchanges carry the others.
 fn forks_for(access: &Access, peer: &PeerId) -> Vec<Vec<u8>> {
     let (mut forks, mut bytes) = (if access.lists(peer) { access.encode_forks() } else { Vec::new() }, 0);
     fastrand::shuffle(&mut forks);
@@ -144,26 +198,27 @@ fn forks_for(access: &Access, peer: &PeerId) -> Vec<Vec<u8>> {
     forks
 }
 
-impl PrivateRooms {
-    /// `None`: this node has left the room.
-    pub(super) fn question(&self, peer: PeerId, name: &Room) -> Option<Question> {
-        let known = self.rooms.get(name).filter(|known| known.is_joined)?;
-        let (salt, access) = (random::<16>().ok()?, known.access());
-        let proof = access.map(|access| access.pass(&self.own.peer, &peer).proof().to_vec());
-        let room = hash(b"ask", &salt, known.id());
-        let ask = Message {
-            salt: salt.to_vec(),
-            has_lost: access.is_some_and(|access| access.lost().is_some()),
-            digest: known.last_access().map_or(vec![0], Access::digest),
-            ..Message::new(known.revision().clone(), room, proof.unwrap_or_default())
-        };
-        let (expected, notice) = (hash(b"answer", &salt, known.id()), known.notice().cloned());
-        let lineage = known.last_access().map(Access::encode_lineage).unwrap_or_default();
-        let forks = access.map(|access| forks_for(access, &peer)).unwrap_or_default();
-        Some(Question { peer, room: name.clone(), ask, expected, notice, lineage, forks })
+impl Exchanges {
+    /// With `is_offered`, peers may open streams to this node.
+    pub(super) fn new(streams: &Streams, is_offered: bool) -> Self {
+        Exchanges {
+            protocol: Protocol::new(streams, PROTOCOL, limits::NOTICE_EXCHANGES, is_offered),
+            paces: FlatMap::default(),
+            #[cfg(test)]
+            held: None,
+        }
     }
 
-    /// Asks a peer for a newer notice, and hands on a newer one.
+    /// Whether another exchange may begin.
+    pub(super) fn has_room(&self) -> bool {
+        self.protocol.has_room()
+    }
+
+    pub(super) fn next(&mut self) -> impl Future<Output = Incoming> {
+        self.protocol.next()
+    }
+
+    /// Runs an exchange as the caller, which leads to [`Exchanged::Answered`].
     pub(super) fn ask(&mut self, question: Question) {
         #[cfg(test)]
         if let Some(held) = &mut self.held {
@@ -176,48 +231,34 @@ impl PrivateRooms {
         });
     }
 
-    /// Handles an event of [`Self::next`].
-    pub(crate) fn on_stream(&mut self, event: Incoming, now: Instant) {
-        if !features::PRIVATE.is_built {
+    /// Reads the request on a new stream, which leads to [`Exchanged::Asked`]. Drops the stream if the caller asks too often.
+    pub(super) fn accept(&mut self, caller: Caller, mut stream: Box<Stream>, now: Instant) {
+        if !self.admit(caller.peer, now) {
             return;
         }
-        match event {
-            StreamEvent::Inbound(caller, mut stream) => {
-                if !self.may_ask(caller.peer, now) {
-                    return;
-                }
-                let read = async move {
-                    let ask = frame::read(&mut stream, limits::NOTICE_ASK_BYTES);
-                    match io_timeout(limits::NOTICE_TIMEOUT, ask).await {
-                        Ok(ask) => Exchanged::Asked(caller, ask, *stream),
-                        Err(_) => Exchanged::Nothing,
-                    }
-                };
-                self.protocol.serve(caller, read, Exchanged::Nothing);
+        let read = async move {
+            let request = frame::read(&mut stream, limits::NOTICE_ASK_BYTES);
+            match io_timeout(limits::NOTICE_TIMEOUT, request).await {
+                Ok(request) => Exchanged::Asked(caller, request, *stream),
+                Err(_) => Exchanged::Nothing,
             }
-            StreamEvent::Done(Exchanged::Asked(caller, ask, stream)) => {
-                self.answer(caller, &ask, stream, now)
-            }
-            StreamEvent::Done(Exchanged::Pushed(peer, id, push)) => self.on_push(&peer, &id, &push, now),
-            StreamEvent::Done(Exchanged::Answered(NoticeAnswer { peer, room, result })) => {
-                self.on_answer(&peer, &room, result, now);
-            }
-            StreamEvent::Done(Exchanged::Nothing) => {}
-        }
+        };
+        self.protocol.serve(caller, read, Exchanged::Nothing);
     }
 
-    /// Counts a question of a peer, unless it asks too often.
-    pub(super) fn may_ask(&mut self, peer: PeerId, now: Instant) -> bool {
+    /// Counts a request of a peer. Returns `false` if the peer asks too often.
+    pub(super) fn admit(&mut self, peer: PeerId, now: Instant) -> bool {
         PACE.admit_key(&mut self.paces, CONNECTIONS as usize, peer, now)
     }
 
-    fn answer(&mut self, caller: Caller, ask: &Message, mut stream: Stream, now: Instant) {
-        let Some(Reply { room, answer }) = self.reply(&caller.peer, ask, now) else { return };
-        let is_behind = answer.lacks(ask);
+    /// Writes the answer. If this node needs the caller's notice, it then reads the push, which leads to [`Exchanged::Pushed`].
+    pub(super) fn answer(&mut self, caller: Caller, request: &Message, reply: Reply, mut stream: Stream) {
+        let Reply { room, answer } = reply;
+        let expects_push = answer.needs_notice_of(request);
         let respond = async move {
             let exchange = async {
                 frame::write(&mut stream, &answer).await?;
-                match is_behind {
+                match expects_push {
                     true => frame::read(&mut stream, ANSWER_BYTES).await.map(Some),
                     false => stream.close().await.map(|()| None),
                 }
@@ -230,59 +271,86 @@ impl PrivateRooms {
         self.protocol.serve(caller, respond, Exchanged::Nothing);
     }
 
-    /// Handles a question. `None`: this node is not in that room, or cannot read it.
-    pub(super) fn reply(&mut self, peer: &PeerId, ask: &Message, now: Instant) -> Option<Reply> {
-        let is_it =
-            |(_, known): &(&Room, &Known)| known.is_joined && ask.room == hash(b"ask", &ask.salt, known.id());
-        let (name, known) = self.rooms.iter().find(is_it)?;
-        // A member with another notice may have taken this node back in.
-        let is_shut_out = known.access().is_none() && known.notice().is_some();
-        if is_shut_out && !ask.proof.is_empty() && ask.revision() != *known.revision() {
-            self.questions.ask(peer, name);
-        }
-        let (name, access, room) = (name.clone(), known.access()?, *known.id());
-        let proof = access.pass(&self.own.peer, peer).proof().to_vec();
-        let mut answer = Message::new(access.revision().clone(), hash(b"answer", &ask.salt, &room), proof);
+    /// Has [`Self::ask`] queue its questions from now on, and open no streams.
+    #[cfg(test)]
+    pub(super) fn hold_questions(&mut self) {
+        self.held = Some(Vec::new());
+    }
+
+    #[cfg(test)]
+    pub(super) fn take_held(&mut self, peer: &PeerId) -> Vec<Question> {
+        let Some(held) = &mut self.held else { return Vec::new() };
+        held.extract_if(.., |question| question.peer == *peer).collect()
+    }
+}
+
+impl Reply {
+    /// Builds the answer to a peer's request for the room of `access`.
+    pub(super) fn new(own: &PeerId, peer: &PeerId, request: &Message, access: &Access) -> Self {
+        let room = *access.id();
+        debug_assert!(request.asks_for(&room), "only a peer that knows the room gets its notice");
+        let proof = access.pass(own, peer).proof().to_vec();
+        let mut answer =
+            Message::new(access.revision().clone(), hash(b"answer", &request.salt, &room), proof);
         answer.digest = access.digest();
-        if ask.lacks(&answer) {
+        if request.needs_notice_of(&answer) {
             answer.notice = access.notice().to_vec();
         }
-        if ask.differs_from(&answer) {
+        if request.differs_from(&answer) {
             (answer.lineage, answer.forks) = (access.encode_lineage(), forks_for(access, peer));
         }
-        let lost = access.lost().filter(|_| ask.digest.is_empty() && access.is_other_owner(peer));
-        answer.lost = lost.map(|lost| lost.to_vec()).unwrap_or_default();
-        let asks_back = ask.has_lost && ask.digest.is_empty() && access.is_owner();
-        self.on_proof(peer, &name, &ask.proof, now);
-        self.on_seen(&name, peer, ask);
-        if asks_back {
-            self.questions.ask(peer, &name);
+        if let Some(lost) = access.lost()
+            && request.release().is_old
+            && access.is_other_owner(peer)
+        {
+            answer.lost = lost.to_vec();
         }
-        Some(Reply { room, answer })
+        Reply { room, answer }
     }
 }
 
 impl Question {
-    /// What the peer gets after its answer: this node's notice, if the peer lacks something.
+    /// Prepares a question about a room. Returns `None` if the system has no random numbers.
+    pub(super) fn new(own: &PeerId, peer: PeerId, name: &Room, known: &Known) -> Option<Self> {
+        debug_assert!(known.is_joined, "peers are not asked about a room that this node has left");
+        let (salt, access) = (random::<16>().ok()?, known.access());
+        let proof = access.map(|access| access.pass(own, &peer).proof().to_vec());
+        let room_hash = hash(b"ask", &salt, known.id());
+        let request = Message {
+            salt: salt.to_vec(),
+            has_lost: access.is_some_and(|access| access.lost().is_some()),
+            // An empty digest would make this node look like 0.2 or 0.3.
+            digest: known.last_access().map_or(vec![0], Access::digest),
+            ..Message::new(known.revision().clone(), room_hash, proof.unwrap_or_default())
+        };
+        let (answer_hash, notice) = (hash(b"answer", &salt, known.id()), known.notice().cloned());
+        let lineage = known.last_access().map(Access::encode_lineage).unwrap_or_default();
+        let forks = access.map(|access| forks_for(access, &peer)).unwrap_or_default();
+        Some(Question { peer, room: name.clone(), request, answer_hash, notice, lineage, forks })
+    }
+
+    /// Checks an answer. Returns the push, if the responder needs this node's notice.
     ///
     /// # Errors
-    /// [`io::ErrorKind::UnexpectedEof`], as without an answer: the peer does not know the room.
+    /// [`io::ErrorKind::UnexpectedEof`] if the hash is wrong. Like a closed stream, that means that the peer does not know the room.
     pub(super) fn push_after(&self, answer: &Message) -> io::Result<Option<Message>> {
-        if answer.room != self.expected {
+        if answer.room_hash != self.answer_hash {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let notice = self.notice.as_ref().filter(|_| answer.lacks(&self.ask));
-        let (lineage, forks) = if answer.differs_from(&self.ask) {
-            (self.lineage.clone(), self.forks.clone())
-        } else {
-            Default::default()
-        };
-        Ok(notice.map(|notice| Message { notice: notice.to_vec(), lineage, forks, ..Message::default() }))
+        let Some(notice) = &self.notice else { return Ok(None) };
+        if !answer.needs_notice_of(&self.request) {
+            return Ok(None);
+        }
+        let mut push = Message { notice: notice.to_vec(), ..Message::default() };
+        if answer.differs_from(&self.request) {
+            (push.lineage, push.forks) = (self.lineage.clone(), self.forks.clone());
+        }
+        Ok(Some(push))
     }
 
     async fn exchange(&self, stream: impl Future<Output = io::Result<Stream>>) -> io::Result<Message> {
         let mut stream = stream.await?;
-        frame::write(&mut stream, &self.ask).await?;
+        frame::write(&mut stream, &self.request).await?;
         let answer: Message = frame::read(&mut stream, ANSWER_BYTES).await?;
         if let Some(push) = self.push_after(&answer)? {
             frame::write(&mut stream, &push).await?;
@@ -292,5 +360,41 @@ impl Question {
             stream.close().await?;
         }
         Ok(answer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use libp2p::identity::Keypair;
+
+    use super::*;
+    use crate::{
+        base::model::Timestamp,
+        engine::rooms::private::{Identity, known::Entrance},
+    };
+
+    /// A question, and the answer of a peer that has the same notice.
+    fn exchange() -> (Question, Message) {
+        let (key, name) = (Keypair::generate_ed25519(), "den".parse().expect("a room"));
+        let (own, peer) = (Identity { peer: key.public().to_peer_id(), key }, PeerId::random());
+        let access = Access::found(&name, &own, Timestamp::from_ms(1_800_000_000_000)).expect("a new room");
+        let known = Known { is_joined: true, ..Known::new(Entrance::Open(Box::new(access))) };
+        let question = Question::new(&own.peer, peer, &name, &known).expect("a salt");
+        let reply = Reply::new(&peer, &own.peer, &question.request, known.access().expect("open"));
+        (question, reply.answer)
+    }
+
+    #[test]
+    fn a_notice_travels_only_to_a_peer_that_is_behind() {
+        let (question, answer) = exchange();
+        assert!(answer.notice.is_empty() && matches!(question.push_after(&answer), Ok(None)));
+        let behind = Message { epoch: 0, ..answer };
+        assert!(matches!(question.push_after(&behind), Ok(Some(push)) if !push.notice.is_empty()));
+    }
+
+    #[test]
+    fn an_echo_of_the_request_is_no_answer() {
+        let (question, _) = exchange();
+        assert!(question.push_after(&question.request).is_err());
     }
 }

@@ -7,7 +7,7 @@ use super::PrivateRooms;
 impl PrivateRooms {
     /// From now on [`Self::poll`] opens no streams: its questions wait for [`Self::exchange_with`].
     pub(crate) fn stay_in_memory(&mut self) {
-        self.held = Some(Vec::new());
+        self.exchanges.hold_questions();
     }
 
     /// Does what the streams between two nodes would do, in both directions, for the questions that [`Self::poll`] has begun.
@@ -21,10 +21,10 @@ impl PrivateRooms {
 
     fn put_questions(&mut self, other: &mut PrivateRooms, now: Instant) -> bool {
         let (caller, peer) = (self.own.peer, other.own.peer);
-        let Some(held) = &mut self.held else { return false };
-        let questions: Vec<_> = held.extract_if(.., |question| question.peer == peer).collect();
+        let questions = self.exchanges.take_held(&peer);
         for question in &questions {
-            let reply = other.may_ask(caller, now).then(|| other.reply(&caller, &question.ask, now));
+            let reply =
+                other.exchanges.admit(caller, now).then(|| other.on_request(&caller, &question.request, now));
             let answer = reply.flatten().ok_or(io::ErrorKind::UnexpectedEof.into()).and_then(|reply| {
                 if let Some(push) = question.push_after(&reply.answer)? {
                     other.on_push(&caller, &reply.room, &push, now);

@@ -8,7 +8,12 @@ use crate::{
     },
     engine::{
         api::{Refusal, roster::Device},
-        rooms::private::{Change, access::seconds, invitation_id, known::Known},
+        rooms::private::{
+            Change,
+            access::{News, seconds},
+            invitation_id,
+            known::Known,
+        },
     },
 };
 
@@ -66,6 +71,17 @@ impl PrivateRooms {
         roster.devices
     }
 
+    /// It is certainly `time`. Invitations that an owner made under a fast clock must not stay open for years.
+    pub(crate) fn shorten_invitations(&mut self, time: Timestamp) {
+        for name in self.rooms.names_of(&|known| known.is_joined && known.is_confirmed) {
+            if let Some(notice) = self.get(&name).and_then(|access| access.shorten_invitations(time))
+                && let Some(event) = self.update(&name, News { notice: &notice, ..News::default() })
+            {
+                self.on_update(&name, event, None);
+            }
+        }
+    }
+
     /// Closes the invitations whose chosen lifetime has ended since the last poll. A lifetime may be a few seconds, so that
     /// does not wait for [`Self::tidy`]. A sole owner has the latest notice, and does not wait for a member either.
     pub(super) fn end_lifetimes(&mut self, time: Timestamp) {
@@ -81,7 +97,7 @@ impl PrivateRooms {
             access.may_amend(&self.own.peer)
                 && (known.is_confirmed || !access.listed().iter().any(is_other_owner))
         };
-        for name in self.names_of(&is_due) {
+        for name in self.rooms.names_of(&is_due) {
             if let Err(refusal) = self.amend(&name, &Change::Tidy, time) {
                 logs::warn!("an expired invitation to '{name}' cannot be closed: {refusal}");
             }

@@ -51,13 +51,17 @@ impl PrivateRooms {
 
     /// How the recovery codes of the known rooms begin.
     pub(crate) fn code_heads(&self) -> Vec<Head> {
-        self.rooms.values().filter(|known| !known.is_lost()).map(|known| Head::of(known.id())).collect()
+        self.rooms
+            .iter()
+            .filter(|(_, known)| !known.is_lost())
+            .map(|(_, known)| Head::of(known.id()))
+            .collect()
     }
 
     /// Checks a code, or asks peers for its room if this node never could read that.
     pub(crate) fn open_by_code(&mut self, name: &Room, code: &RecoveryCode) -> Result<(), Refusal> {
         if let Some(other) =
-            self.names_of(&|known| *known.id() == code.room).pop().filter(|other| other != name)
+            self.rooms.names_of(&|known| *known.id() == code.room).pop().filter(|other| other != name)
         {
             return Err(Refusal::Private(format!(
                 "the room of that code is called '{other}' here; give that name, or leave '{other}' twice to forget it"

@@ -9,7 +9,10 @@ mod terms;
 
 use self::family::{Family, room};
 use super::*;
-use crate::{base::model::Role, engine::rooms::private::lineage::Lineage};
+use crate::{
+    base::model::invitation::secret::RoomId,
+    engine::rooms::private::{access::News, lineage::Lineage},
+};
 
 const LAPTOP: usize = 0;
 const PI: usize = 1;

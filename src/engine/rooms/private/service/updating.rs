@@ -1,9 +1,9 @@
 //! What a notice changes in a room: its state, its key, or whether this node can open it.
 
-use super::{PrivateEvent, PrivateRooms};
+use super::PrivateEvent;
 use crate::{
     base::{
-        features, logs,
+        logs,
         model::{Role, Room, Secret, Timestamp, invitation::secret::Ticket},
     },
     engine::rooms::private::{
@@ -16,40 +16,27 @@ use crate::{
     },
 };
 
-impl PrivateRooms {
-    /// It is certainly `time`. Invitations that an owner made under a fast clock must not stay open for years.
-    pub(crate) fn shorten_invitations(&mut self, time: Timestamp) {
-        for name in self.names_of(&|known| known.is_joined && known.is_confirmed) {
-            if let Some(notice) = self.get(&name).and_then(|access| access.shorten_invitations(time))
-                && let Some(event) = self.update(&name, News { notice: &notice, ..News::default() })
-            {
-                self.on_update(&name, event, None);
-            }
-        }
-    }
-
-    /// The next change of a room's owners of which the user has not been told.
-    pub(crate) fn next_ownership_change(&mut self) -> Option<(Room, OwnershipChange)> {
-        if features::PRIVATE.is_built { self.ownership_changes.pop_front() } else { None }
-    }
-
-    /// Takes over what is new of a room. `None`: nothing is.
-    pub(super) fn update(&mut self, name: &Room, news: News<'_>) -> Option<PrivateEvent> {
-        let known = self.rooms.get_mut(name)?;
-        let before = known.last_access().and_then(Access::ownership);
-        let chosen = known.follow_choice(news, &self.own);
-        let mut event = known.receive(name, news, &self.own).or(chosen);
-        if let (Some(before), Some(after)) = (before, known.access().and_then(Access::ownership)) {
+impl Known {
+    /// Takes over what is new of the room, and passes each change of its owners to `report`. Returns `None` if nothing is new.
+    pub(super) fn update(
+        &mut self,
+        name: &Room,
+        news: News<'_>,
+        own: &Identity,
+        mut report: impl FnMut(OwnershipChange),
+    ) -> Option<PrivateEvent> {
+        let before = self.last_access().and_then(Access::ownership);
+        let chosen = self.follow_choice(news, own);
+        let mut event = self.receive(name, news, own).or(chosen);
+        if let (Some(before), Some(after)) = (before, self.access().and_then(Access::ownership)) {
             for change in after.changes_since(&before) {
-                self.ownership_changes.push_back((name.clone(), change));
+                report(change);
                 event.get_or_insert(PrivateEvent::Changed);
             }
         }
         event
     }
-}
 
-impl Known {
     /// Ends a dispute over the code if the news are of the side that the user has chosen: this node takes the lineage that a
     /// newcomer with that invitation would take.
     fn follow_choice(&mut self, news: News<'_>, own: &Identity) -> Option<PrivateEvent> {

@@ -1,0 +1,83 @@
+//! The keys with which a member reads a room: that of the present epoch, and those of earlier ones. Pure.
+//!
+//! A notice lists only the latest epochs. The ring keeps older ones too, so that the history stays readable.
+
+use super::{epoch::Epoch, limits};
+
+pub(super) struct KeyRing {
+    present: Epoch,
+    /// The earlier epochs, the latest first.
+    past: Vec<Epoch>,
+}
+
+impl KeyRing {
+    pub(super) fn new(present: Epoch, past: Vec<Epoch>) -> Self {
+        KeyRing { present, past }
+    }
+
+    /// The epoch in which members write now.
+    pub(super) fn present(&self) -> &Epoch {
+        &self.present
+    }
+
+    /// All epochs, the present one first.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Epoch> {
+        [&self.present].into_iter().chain(&self.past)
+    }
+
+    /// Whether the room has had so many epochs that notices may have dropped the oldest.
+    pub(super) fn may_lack_old_epochs(&self) -> bool {
+        self.past.len() >= limits::PRIVATE_EPOCHS
+    }
+
+    /// Adds distinct epochs as the oldest ones, as far as they are unknown and fit.
+    pub(super) fn keep(&mut self, epochs: Vec<Epoch>) {
+        let unknown =
+            epochs.into_iter().filter(|epoch| self.iter().all(|other| other.secret() != epoch.secret()));
+        let unknown: Vec<Epoch> = unknown.take(limits::KEPT_EPOCHS.saturating_sub(self.past.len())).collect();
+        self.past.extend(unknown);
+    }
+
+    /// Takes over the epochs of the ring that this one replaces.
+    pub(super) fn inherit(&mut self, old: &mut KeyRing) {
+        self.keep(Epoch::new(old.present.secret()).into_iter().collect());
+        self.keep(std::mem::take(&mut old.past));
+    }
+
+    /// The concatenated secrets of the earlier epochs that are not `listed`, the latest first.
+    pub(super) fn encode_unlisted(&self, listed: &[Vec<u8>]) -> Vec<u8> {
+        let is_unlisted = |secret: &&[u8; 32]| !listed.iter().any(|listed| listed == *secret);
+        self.past.iter().map(Epoch::secret).filter(is_unlisted).flatten().copied().collect()
+    }
+
+    /// Adds the epochs that [`Self::encode_unlisted`] has encoded.
+    pub(super) fn restore(&mut self, secrets: &[u8]) {
+        self.keep(secrets.as_chunks().0.iter().filter_map(|secret| Epoch::new(secret).ok()).collect());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ring(present: u8, past: &[u8]) -> KeyRing {
+        let epoch = |byte: &u8| Epoch::new(&[*byte; 32]).expect("a key");
+        KeyRing::new(epoch(&present), past.iter().map(epoch).collect())
+    }
+
+    #[test]
+    fn a_new_ring_inherits_each_epoch_once() {
+        let mut new = ring(4, &[3]);
+        new.inherit(&mut ring(2, &[3, 1]));
+        assert!(new.iter().map(|epoch| epoch.secret()[0]).eq([4, 3, 2, 1]));
+    }
+
+    #[test]
+    fn epochs_that_the_notice_has_dropped_outlast_a_restart() {
+        let stored = ring(4, &[3, 2, 1]).encode_unlisted(&[vec![3; 32]]);
+        assert_eq!(stored, [[2; 32], [1; 32]].concat());
+        let mut restored = ring(4, &[3]);
+        restored.restore(&stored);
+        assert!(restored.iter().map(|epoch| epoch.secret()[0]).eq([4, 3, 2, 1]));
+    }
+}

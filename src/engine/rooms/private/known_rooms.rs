@@ -1,0 +1,102 @@
+//! The table of the private rooms that a node knows, by their local names. Pure.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use super::{
+    Access, Identity,
+    access::relations::of_invitation,
+    known::{Entrance, Known},
+};
+use crate::{
+    base::{
+        flat::FlatMap,
+        model::{
+            Room,
+            invitation::secret::RoomId,
+            relation::{Relation, With},
+        },
+    },
+    engine::limits,
+};
+
+#[derive(Default)]
+pub(super) struct KnownRooms(FlatMap<Room, Known>);
+
+impl KnownRooms {
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn get(&self, name: &Room) -> Option<&Known> {
+        self.0.get(name)
+    }
+
+    pub(super) fn get_mut(&mut self, name: &Room) -> Option<&mut Known> {
+        self.0.get_mut(name)
+    }
+
+    /// The room with an ID, and its local name.
+    pub(super) fn find_mut(&mut self, id: &RoomId) -> Option<(&Room, &mut Known)> {
+        self.0.iter_mut().find(|(_, known)| known.id() == id)
+    }
+
+    pub(super) fn insert(&mut self, name: Room, known: Known) {
+        self.0.insert(name, known);
+    }
+
+    pub(super) fn remove(&mut self, name: &Room) {
+        self.0.remove(name);
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Room, &Known)> {
+        self.0.iter()
+    }
+
+    /// The rooms that this node is in now.
+    pub(super) fn joined(&self) -> impl Iterator<Item = (&Room, &Known)> {
+        self.iter().filter(|(_, known)| known.is_joined)
+    }
+
+    pub(super) fn names_of(&self, is_meant: &dyn Fn(&Known) -> bool) -> Vec<Room> {
+        self.iter().filter(|(_, known)| is_meant(known)).map(|(name, _)| name.clone()).collect()
+    }
+
+    pub(super) fn into_readable(self) -> Vec<Access> {
+        self.0.into_values().filter_map(Known::into_access).collect()
+    }
+
+    /// A number that changes whenever [`Self::relations`] may.
+    pub(super) fn relations_stamp(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        for (_, known) in self.joined() {
+            let seed = match &known.entrance {
+                Entrance::Open(access) => access.ticket().map(|ticket| ticket.seed),
+                Entrance::Closed(lock) => Some(lock.secret.seed),
+            };
+            (known.id(), known.revision().time, known.access().map(|access| access.hold().is_some()), seed)
+                .hash(&mut hasher);
+        }
+        hasher.finish()
+    }
+
+    /// The relations of the joined rooms: at most twice [`limits::RELATIONS`], and the boards.
+    /// Rooms take turns, so that a large one leaves some for the others.
+    pub(super) fn relations(&self, own: &Identity) -> Vec<(Room, Relation)> {
+        let mut all = Vec::new();
+        for (name, known) in self.joined() {
+            let mut relations = Vec::new();
+            match &known.entrance {
+                Entrance::Open(access) => access.relations(own, &mut relations),
+                Entrance::Closed(lock) if lock.is_refused() => {}
+                Entrance::Closed(lock) => relations.extend(of_invitation(&lock.secret.seed, With::Host)),
+            }
+            all.extend(relations.into_iter().enumerate().map(|(turn, relation)| (turn, name, relation)));
+        }
+        all.sort_by_key(|(turn, ..)| *turn);
+        let boards = all.iter().filter(|(.., relation)| relation.with == With::Members).count();
+        all.into_iter()
+            .take(2 * limits::RELATIONS + boards.min(limits::RELATIONS))
+            .map(|(_, name, relation)| (name.clone(), relation))
+            .collect()
+    }
+}

@@ -1,0 +1,151 @@
+//! The file with the keys of the private rooms: when it is written, and whether it was damaged. `stored.rs` has its format.
+
+use std::{io, time::Instant};
+
+use async_channel::Receiver;
+use smol::future;
+
+use crate::{
+    base::{
+        features, files,
+        model::Room,
+        store::{self, StateFile},
+    },
+    engine::rooms::{
+        Settings,
+        private::{Identity, known_rooms::KnownRooms, limits, stored},
+    },
+};
+
+#[derive(Default)]
+pub(super) struct KeyFile {
+    file: StateFile,
+    /// The rooms have a change that has to be written at once.
+    is_unsaved: bool,
+    /// Devices were seen since the last write. Their last-seen times can wait.
+    has_activity: bool,
+    /// Time from which that activity alone causes a write.
+    activity_due: Option<Instant>,
+    /// The result of the write for which a client waits.
+    awaited: Option<Receiver<io::Result<()>>>,
+    /// See [`Self::doubt`].
+    doubt: Option<String>,
+    /// The room within whose record the file was truncated.
+    truncated: Option<Room>,
+}
+
+impl KeyFile {
+    /// Reads the file. A damaged file is rewritten with the rooms that could be read.
+    pub(super) fn open(settings: &Settings<'_>, own: &Identity) -> (Self, KnownRooms) {
+        // A node with another identity cannot open the rooms of this user, but must not take them for public ones.
+        let Some(path) = settings.private_file.filter(|_| features::PRIVATE.is_built && !settings.plain)
+        else {
+            return Default::default();
+        };
+        let (mut file, bytes) = StateFile::open(Some(path), stored::FILE_BYTES);
+        let obstacle = file.obstacle().map(String::from);
+        if !settings.owns_files {
+            file = match settings.state_key {
+                // The user did not ask for a temporary identity, and no other node has the key.
+                Some(key) if files::open(key).is_err() => {
+                    StateFile::refusing(format!("this node cannot keep its key in '{}'", key.display()))
+                }
+                _ => StateFile::default(),
+            };
+        }
+        let (rooms, is_whole, truncated) =
+            bytes.map_or((KnownRooms::default(), true, None), |bytes| stored::decode(&bytes, own));
+        if !is_whole {
+            file.set_damaged();
+            file.write_now(stored::encode(&rooms));
+        }
+        let damaged = store::damaged_copy(path).or_else(|| (!is_whole).then(|| path.into()));
+        let doubt = damaged.map(|damaged| {
+        let damaged = damaged.display();
+        format!(
+                "'{damaged}' is a damaged file of private rooms; restore a backup or get new invitations, then remove it and restart"
+        )
+    });
+        (KeyFile { file, doubt: obstacle.or(doubt), truncated, ..KeyFile::default() }, rooms)
+    }
+
+    pub(super) fn state_file(&self) -> &StateFile {
+        &self.file
+    }
+
+    /// A sentence for the user, if the file may have had rooms that could not be read.
+    pub(super) fn doubt(&self) -> Option<&str> {
+        self.doubt.as_deref()
+    }
+
+    pub(super) fn truncated_room(&self) -> Option<&Room> {
+        self.truncated.as_ref()
+    }
+
+    pub(super) fn is_unsaved(&self) -> bool {
+        self.is_unsaved
+    }
+
+    /// Has the next [`Self::store`] write the file.
+    pub(super) fn on_change(&mut self) {
+        self.is_unsaved = true;
+    }
+
+    /// Notes that a device was seen. That alone is written once in [`limits::SIGHTINGS_PACE`] at most.
+    pub(super) fn on_activity(&mut self) {
+        self.has_activity = true;
+    }
+
+    pub(super) fn poll(&mut self, now: Instant) {
+        debug_assert!(self.has_activity || self.activity_due.is_none(), "a write clears the deadline");
+        self.is_unsaved |=
+            self.has_activity && *self.activity_due.get_or_insert(now + limits::SIGHTINGS_PACE) <= now;
+    }
+
+    /// Begins a write if the rooms have changed.
+    pub(super) fn store(&mut self, rooms: &KnownRooms) {
+        if features::PRIVATE.is_built && std::mem::take(&mut self.is_unsaved) {
+            (self.has_activity, self.activity_due) = (false, None);
+            self.file.write(stored::encode(rooms));
+        }
+    }
+
+    /// Writes all changes and all activity, and waits for the disk.
+    pub(super) async fn flush(&mut self, rooms: &KnownRooms) {
+        self.is_unsaved |= self.has_activity;
+        self.store(rooms);
+        self.file.flush().await;
+    }
+
+    /// Notes that a client waits for the writes that have begun.
+    pub(super) fn await_write(&mut self) {
+        self.awaited = Some(self.file.written());
+    }
+
+    pub(super) fn is_awaited(&self) -> bool {
+        self.awaited.is_some()
+    }
+
+    /// Completes when the awaited write has ended, and never if no client waits.
+    pub(super) async fn written(&mut self) {
+        let Some(written) = &self.awaited else { return future::pending().await };
+        // The client gets the result.
+        let _ = written.recv().await;
+        self.awaited = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn further_activity_does_not_postpone_the_write() {
+        let (mut file, start, pace) = (KeyFile::default(), Instant::now(), limits::SIGHTINGS_PACE);
+        for (now, is_due) in [(start, false), (start + pace / 2, false), (start + pace, true)] {
+            file.on_activity();
+            file.poll(now);
+            assert_eq!(file.is_unsaved(), is_due);
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! What a node does with the messages of an exchange: it answers, takes over newer notices, and confirms the room's key.
+
+use std::{
+    io,
+    time::{Duration, Instant},
+};
+
+use libp2p::PeerId;
+
+use super::{
+    PrivateEvent, PrivateRooms,
+    exchange::{Exchanged, Incoming, Message, NoticeAnswer, Reply},
+};
+use crate::{
+    base::{
+        features,
+        model::{Room, invitation::secret::RoomId},
+    },
+    engine::rooms::private::{
+        Access,
+        access::News,
+        known::{Entrance, Known},
+        limits,
+    },
+    net::protocols::StreamEvent,
+};
+
+impl PrivateRooms {
+    /// Handles an event of [`Self::next`].
+    pub(crate) fn on_stream(&mut self, event: Incoming, now: Instant) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
+        match event {
+            StreamEvent::Inbound(caller, stream) => self.exchanges.accept(caller, stream, now),
+            StreamEvent::Done(Exchanged::Asked(caller, request, stream)) => {
+                if let Some(reply) = self.on_request(&caller.peer, &request, now) {
+                    self.exchanges.answer(caller, &request, reply, stream);
+                }
+            }
+            StreamEvent::Done(Exchanged::Pushed(peer, id, push)) => self.on_push(&peer, &id, &push, now),
+            StreamEvent::Done(Exchanged::Answered(NoticeAnswer { peer, room, result })) => {
+                self.on_answer(&peer, &room, result, now);
+            }
+            StreamEvent::Done(Exchanged::Nothing) => {}
+        }
+    }
+
+    /// Handles a peer's request. Returns `None` if this node is not in that room, or has no access to it.
+    pub(super) fn on_request(&mut self, peer: &PeerId, request: &Message, now: Instant) -> Option<Reply> {
+        let (name, known) = self.rooms.joined().find(|(_, known)| request.asks_for(known.id()))?;
+        // A member with another notice may have taken this node back in.
+        let is_shut_out = known.access().is_none() && known.notice().is_some();
+        if is_shut_out && !request.proof.is_empty() && request.revision() != *known.revision() {
+            self.questions.ask(peer, name);
+        }
+        let (name, access) = (name.clone(), known.access()?);
+        let reply = Reply::new(&self.own.peer, peer, request, access);
+        let asks_back = request.offers_legacy_fork() && access.is_owner();
+        self.on_proof(peer, &name, &request.proof, now);
+        self.on_seen(&name, peer, request);
+        if asks_back {
+            self.questions.ask(peer, &name);
+        }
+        Some(reply)
+    }
+
+    /// A peer has handed on a notice.
+    pub(super) fn on_push(&mut self, peer: &PeerId, id: &RoomId, push: &Message, now: Instant) {
+        if let Some(name) = self.rooms.names_of(&|known| known.id() == id).first()
+            && let Some(news) = push.news(peer)
+        {
+            self.on_notice(peer, name, news, now);
+        }
+    }
+
+    /// A question of this node has ended, with an answer or an error.
+    pub(super) fn on_answer(
+        &mut self,
+        peer: &PeerId,
+        name: &Room,
+        answer: io::Result<Message>,
+        now: Instant,
+    ) {
+        self.end_question(peer, name, &answer, now);
+        // This is checked first, since a new notice queues another question to every peer.
+        let is_last = !self.questions.is_open(name);
+        if let Ok(answer) = answer {
+            if let Some(news) = answer.news(peer) {
+                self.on_notice(peer, name, news, now);
+            }
+            self.on_seen(name, peer, &answer);
+            if let Some(Known { entrance: Entrance::Open(access), .. }) = self.rooms.get_mut(name)
+                && !answer.lost.is_empty()
+            {
+                access.merge_lost(&answer.lost, &self.own);
+                self.is_untidy |= access.is_untidy(0);
+            }
+            self.on_proof(peer, name, &answer.proof, now);
+        }
+        if is_last && self.rooms.get(name).is_some_and(|known| known.settled.is_some()) {
+            self.confirm(name);
+        }
+    }
+
+    /// A peer may have proven that it has the same key. Others that are asked may still have a later one.
+    fn on_proof(&mut self, peer: &PeerId, name: &Room, proof: &[u8], now: Instant) {
+        let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined && !known.is_confirmed)
+        else {
+            return;
+        };
+        let is_proven = known.access().is_some_and(|access| access.pass(&self.own.peer, peer).accepts(proof));
+        if is_proven {
+            let pause = if self.questions.is_open(name) { limits::NOTICE_SETTLE } else { Duration::ZERO };
+            known.settled.get_or_insert(now + pause);
+        }
+    }
+
+    pub(super) fn confirm(&mut self, name: &Room) {
+        if let Some(known) = self.rooms.get_mut(name) {
+            (known.is_confirmed, known.settled) = (true, None);
+            self.is_untidy |= known.access().is_some_and(|access| access.is_untidy(0));
+            self.events.push_back((name.clone(), PrivateEvent::Confirmed));
+        }
+    }
+
+    /// A peer has sent a notice.
+    fn on_notice(&mut self, peer: &PeerId, name: &Room, news: News<'_>, now: Instant) {
+        let Some(event) = self.update(name, news) else { return };
+        let Some(known) = self.rooms.get_mut(name) else { return };
+        match event {
+            // The invitation is young, but another peer may know a later notice.
+            PrivateEvent::Opened => known.settled = Some(now + limits::NOTICE_SETTLE),
+            PrivateEvent::Closed(_) => drop(self.retry.get_or_insert(now + limits::NOTICE_RETRY)),
+            _ => {}
+        }
+        // That peer has the notice, but may need a proof of the new key, or the notice that lost.
+        if event != PrivateEvent::Changed || known.access().is_some_and(Access::has_forks) {
+            self.questions.ask(peer, name);
+        }
+        self.on_update(name, event, Some(peer));
+    }
+
+    /// A room has a new notice, which all peers get but its `source`.
+    pub(super) fn on_update(&mut self, name: &Room, event: PrivateEvent, source: Option<&PeerId>) {
+        self.is_untidy |= self.get(name).is_some_and(|access| access.is_untidy(0));
+        self.file.on_change();
+        self.events.push_back((name.clone(), event));
+        self.ask_all(name, source);
+    }
+
+    /// Takes over what is new of a room. Returns `None` if nothing is new.
+    pub(super) fn update(&mut self, name: &Room, news: News<'_>) -> Option<PrivateEvent> {
+        let report = |change| self.ownership_changes.push_back((name.clone(), change));
+        self.rooms.get_mut(name)?.update(name, news, &self.own, report)
+    }
+
+    /// Notes the sender of a request or an answer for the roster, if it is a member or a keeper.
+    pub(super) fn on_seen(&mut self, name: &Room, peer: &PeerId, message: &Message) {
+        let Some(known) = self.rooms.get_mut(name) else { return };
+        let Some(access) = known.access() else { return };
+        let keeper =
+            if access.knows(peer) { Some(0) } else { access.keeper_by(&self.own.peer, peer, &message.proof) };
+        if let Some(keeper) = keeper {
+            known.sightings.on_exchange(peer, keeper, message.release(), self.seconds);
+            self.file.on_activity();
+        }
+    }
+}
