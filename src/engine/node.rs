@@ -34,6 +34,7 @@ pub(crate) mod settings;
 mod shutdown;
 #[cfg_attr(not(feature = "metrics"), path = "node/inert/snapshot.rs")]
 mod snapshot;
+mod timer;
 mod waiting;
 
 use std::{
@@ -47,12 +48,11 @@ use smol::{Executor, future};
 
 use self::{
     behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, dht::Dht, listening::Listening,
-    paired_rooms::PairedRooms, reload::Reloads, remembered::Remembered, waiting::Task,
+    paired_rooms::PairedRooms, reload::Reloads, remembered::Remembered, timer::Timer, waiting::Task,
 };
 use crate::{
     base::{
         accounts::Account,
-        delay::Delay,
         faults::{FaultList, Kind, faults},
         features::{self, Optional},
         logs,
@@ -79,7 +79,7 @@ use crate::{
         protocols::{Streams, streams},
         relay::{Attestor, limits::NEGOTIATING_STREAMS},
         scope::peer_of,
-        transport::{self, Built, meter::Today},
+        transport::{self, Built, handshakes::Handshakes, meter::Today},
     },
 };
 
@@ -157,29 +157,6 @@ impl Api {
             reviewed: started,
             saved,
         }
-    }
-}
-
-/// Fires when a subsystem has something to do.
-struct Timer {
-    delay: Delay,
-    /// When the node waits no longer.
-    expected: Option<Instant>,
-    /// The wall clock at a time of the monotonic one, which stands still while the machine sleeps.
-    clocks: (Instant, SystemTime),
-}
-
-impl Timer {
-    fn new(now: Instant) -> Self {
-        Timer { delay: Delay::never(), expected: None, clocks: (now, SystemTime::now()) }
-    }
-
-    /// Whether this machine slept, or the program was stopped, since the last call.
-    fn has_slept(&mut self, now: Instant) -> bool {
-        let (before, wall) = std::mem::replace(&mut self.clocks, (now, SystemTime::now()));
-        let elapsed = self.clocks.1.duration_since(wall).unwrap_or_default();
-        let is_late = self.expected.is_some_and(|due| now > due + limits::SLEPT);
-        is_late || elapsed > now.duration_since(before) + limits::SLEPT
     }
 }
 
@@ -269,7 +246,7 @@ impl Node {
             paired_rooms: Optional::new(|| PairedRooms::open(kept)),
             exposure: Exposure::new(config),
             api: Api::new(inbox, event_bus, now),
-            timer: Timer::new(now),
+            timer: Timer::new(now, SystemTime::now()),
         };
         node.swarm.behaviour_mut().mesh.abridge(local, node.rooms.membership().abridgers());
         node.begin(config)?;
@@ -278,7 +255,7 @@ impl Node {
     }
 
     fn begin(&mut self, config: &Config) -> Result<(), StartFault> {
-        self.begin_dht();
+        self.dht.begin(self.exposure.is_relay, &self.swarm, &self.connections);
         self.guess_networks();
         self.listen(config)?;
         self.rooms.begin();
@@ -300,6 +277,11 @@ impl Node {
             self.on_swarm(event);
         }
         Ok(())
+    }
+
+    /// For the server of `--web`, which hands the connections of member pages over.
+    pub(crate) fn handshakes(&self) -> Handshakes {
+        self.browsers.handshakes()
     }
 
     /// Runs until `Command::Quit`, [`Handle::stop`], or until no handle is left.
@@ -328,7 +310,7 @@ impl Node {
             match task {
                 Some(Task::Swarm(event)) => self.on_swarm(*event),
                 Some(Task::Request(request)) if matches!(request.command, Command::Quit) => {
-                    self.on_quit(request)
+                    self.large.on_quit(request, &self.rooms, &self.swarm.behaviour().mesh)
                 }
                 Some(Task::Request(request)) => self.on_request(request),
                 Some(Task::Connection(event)) => {
@@ -341,7 +323,9 @@ impl Node {
                     self.transfers.with(|transfers| transfers.on_event(event, &self.rooms))
                 }
                 Some(Task::Rooms(result)) => self.on_rooms(result),
-                Some(Task::Blobs(event)) => self.on_bodies(event),
+                Some(Task::Blobs(event)) => {
+                    self.large.on_event(event, &self.rooms, &self.swarm.behaviour().mesh)
+                }
                 Some(Task::Mail(input)) => self
                     .mail
                     .with(|mail| mail.on_input(input, &mut Directory::new(&self.rooms, &mut self.seen))),
@@ -373,20 +357,20 @@ impl Node {
         self.poll_listening(now);
         self.poll_contacts(now);
         self.poll_pairing(now);
-        if self.timer.has_slept(now) {
+        if self.timer.has_slept(now, SystemTime::now()) {
             self.connections.on_wake(now);
             self.rooms.on_wake(now);
             self.traversal.port_mapping.on_wake();
         }
-        self.renew_webtransport(self.timer.clocks.1);
-        self.api.today.update(self.timer.clocks.1);
+        self.browsers.renew_webtransport(self.swarm.behaviour_mut(), self.timer.wall_clock());
+        self.api.today.update(self.timer.wall_clock());
         Account::Mail.switch();
         self.mail.with(|mail| mail.poll(&mut self.connections, &mut self.seen, now));
         Account::Connections.switch();
         self.poll_connections(now);
         self.poll_paths(now);
         Account::Discovery.switch();
-        self.poll_dht(now);
+        self.dht.poll(&self.rooms, &mut self.swarm, &mut self.connections.book, now);
         self.poll_meeting(now);
         Account::Nat.switch();
         self.poll_traversal(now);
@@ -396,16 +380,26 @@ impl Node {
             tunnels.poll(&self.rooms, now);
         }
         let addrs = match self.rooms.membership().is_announcement_due(now) {
-            true => self.announced(),
+            true => {
+                let addrs = self.advertised();
+                self.browsers.announced(addrs)
+            }
             false => Vec::new(),
         };
         // Bodies pass confirmations on to the rooms, which bring references in turn.
         Account::Bodies.switch();
-        self.poll_bodies();
+        self.large.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
         self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
-        self.poll_bodies();
+        self.large.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
         Account::Node.switch();
         self.poll_faults(now);
+    }
+
+    fn on_dht(&mut self, event: dht::Event) {
+        let (now, book, metrics) = (Instant::now(), &mut self.connections.book, &mut self.api.metrics);
+        if let Some((room, peers)) = self.dht.on_event(event, &mut self.swarm, book, metrics, now) {
+            self.on_providers(&room, peers, now);
+        }
     }
 
     /// Has the rooms do something, and passes on what they report.
@@ -469,7 +463,7 @@ impl Node {
             listening: self.swarm.listeners().cloned().collect(),
             external: self.swarm.external_addresses().cloned().collect(),
             browsers: self.swarm.behaviour().browser_addresses(*self.swarm.local_peer_id()),
-            no_webtransport: self.browsers.obstacle,
+            no_webtransport: self.browsers.obstacle(),
             rooms: self.rooms.membership().order().to_vec(),
         }
     }

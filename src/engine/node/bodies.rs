@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use async_channel::Sender;
 
-use super::{Node, settings};
+use super::settings;
 use crate::{
     base::{
         features::{self, Optional},
@@ -12,12 +12,15 @@ use crate::{
         model::{Content, Room},
     },
     engine::{
-        api::{Answer, BodyCommand, Refusal, Request, SendMode, Storage, reply},
+        api::{Answer, BodyCommand, Refusal, Request, Storage, reply},
         blobs::{Blobs, Event, View},
-        rooms::RoomEvent,
+        rooms::{RoomEvent, Rooms},
         settings::Config,
     },
-    net::{gossip, protocols::Streams},
+    net::{
+        gossip::{self, Router},
+        protocols::Streams,
+    },
 };
 
 /// The bodies, and what waits for them.
@@ -25,6 +28,14 @@ pub(super) struct LargeValues {
     bodies: Optional<Blobs, { features::HAS_LARGE as usize }>,
     /// The command to end, while neighbours are fetching what this node has published.
     quit: Option<Request>,
+}
+
+/// A message that refers to a body, ready to be sent.
+pub(super) struct Publication {
+    pub(super) room: Room,
+    pub(super) content: Content,
+    /// Takes the result of sending, which the client gets once the body is stored.
+    pub(super) answer: Sender<Result<Answer, Refusal>>,
 }
 
 impl LargeValues {
@@ -64,17 +75,16 @@ impl LargeValues {
     pub(super) fn take_quit(&mut self) -> Option<Request> {
         self.quit.take_if(|_| !self.bodies.get().is_some_and(Blobs::is_confirming))
     }
-}
 
-impl Node {
-    pub(super) fn on_body_command(
+    /// Carries out a command. Returns a message if the rooms have to send one.
+    pub(super) fn on_command(
         &mut self,
         command: BodyCommand,
-        mode: SendMode,
-        client: u32,
         answer: Sender<Result<Answer, Refusal>>,
-    ) {
-        let Some((bodies, view)) = self.bodies() else { return };
+        rooms: &Rooms,
+        mesh: &Router,
+    ) -> Option<Publication> {
+        let (bodies, view) = self.bodies(rooms, mesh)?;
         match command {
             BodyCommand::Get(room, large, may_fetch) => {
                 bodies.get(room, large.id(), may_fetch, answer, &view)
@@ -92,17 +102,10 @@ impl Node {
             }
             BodyCommand::Send(room, body, data) => {
                 let answer = bodies.when_stored(room.clone(), body, answer);
-                self.in_rooms(|rooms, cx| {
-                    rooms.send_lines(
-                        Some(room),
-                        vec![(Content::Data(data), Some(answer))],
-                        mode,
-                        (client, None),
-                        cx,
-                    )
-                });
+                return Some(Publication { room, content: Content::Data(data), answer });
             }
         }
+        None
     }
 
     /// Answers when the neighbours have the latest `lines` of this node, and one of them has each body.
@@ -111,68 +114,72 @@ impl Node {
         room: Option<Room>,
         lines: u32,
         answer: Sender<Result<Answer, Refusal>>,
+        rooms: &mut Rooms,
+        mesh: &Router,
     ) {
-        let Some((bodies, view)) = self.bodies() else { return self.rooms.confirm(room, lines, answer) };
+        let Some((bodies, view)) = self.bodies(rooms, mesh) else {
+            return rooms.confirm(room, lines, answer);
+        };
         match room.map_or_else(|| view.rooms.membership().named(None), Ok) {
             Ok(room) => bodies.confirm(room, lines, Some(answer), &view),
             Err(refusal) => reply(&answer, Err(refusal)),
         }
     }
 
-    /// The node ends when [`LargeValues::take_quit`] returns the request.
-    pub(super) fn on_quit(&mut self, request: Request) {
-        if let Some((bodies, view)) = self.bodies() {
+    /// The node ends when [`Self::take_quit`] returns the request.
+    pub(super) fn on_quit(&mut self, request: Request, rooms: &Rooms, mesh: &Router) {
+        if let Some((bodies, view)) = self.bodies(rooms, mesh) {
             view.rooms
                 .membership()
                 .order()
                 .iter()
                 .for_each(|room| bodies.confirm(room.clone(), u32::MAX, None, &view));
         }
-        if let Some(earlier) = self.large.quit.replace(request) {
+        if let Some(earlier) = self.quit.replace(request) {
             reply(&earlier.answer, Ok(Answer::Done));
         }
     }
 
-    pub(super) fn on_bodies(&mut self, event: Event) {
-        let Some((bodies, view)) = self.bodies() else { return };
+    pub(super) fn on_event(&mut self, event: Event, rooms: &Rooms, mesh: &Router) {
+        let Some((bodies, view)) = self.bodies(rooms, mesh) else { return };
         bodies.on_event(event, &view);
     }
 
-    pub(super) fn bodies_on_mesh(&mut self, event: &gossip::Event) {
+    pub(super) fn on_mesh(&mut self, event: &gossip::Event, rooms: &Rooms, mesh: &Router) {
         if let gossip::Event::Subscribed { peer, topic } = event {
-            let Some((bodies, view)) = self.bodies() else { return };
+            let Some((bodies, view)) = self.bodies(rooms, mesh) else { return };
             bodies.on_subscribed(peer, *topic, &view);
         }
     }
 
-    pub(super) fn bodies_on_room(&mut self, event: &RoomEvent, now: Instant) {
-        let Some(bodies) = self.large.bodies.get_mut() else { return };
+    pub(super) fn on_room(&mut self, event: &RoomEvent, rooms: &mut Rooms, now: Instant) {
+        let Some(bodies) = self.bodies.get_mut() else { return };
         match event {
-            RoomEvent::Joined(room) if bodies.has_disk() => self.rooms.note_retained(room),
+            RoomEvent::Joined(room) if bodies.has_disk() => rooms.note_retained(room),
             RoomEvent::Left(room) => bodies.on_left(room, now),
             _ => {}
         }
     }
 
-    pub(super) fn poll_bodies(&mut self) {
+    pub(super) fn poll(&mut self, rooms: &mut Rooms, mesh: &Router) {
         if !features::HAS_LARGE {
             return;
         }
-        let (references, replaced) = (self.rooms.take_references(), self.rooms.take_replaced());
-        let Some((bodies, view)) = self.bodies() else { return };
+        let (references, replaced) = (rooms.take_references(), rooms.take_replaced());
+        let Some((bodies, view)) = self.bodies(rooms, mesh) else { return };
         references.into_iter().for_each(|reference| bodies.on_reference(reference, &view));
         replaced.iter().for_each(|(room, line)| bodies.on_replaced(room, *line, view.now));
         bodies.poll(&view);
-        while let Some((bodies, view)) = self.bodies()
+        while let Some((bodies, view)) = self.bodies(rooms, mesh)
             && let Some((room, lines, answer)) = bodies.next_confirmed(&view)
         {
-            self.rooms.confirm(Some(room), lines, answer);
+            rooms.confirm(Some(room), lines, answer);
         }
     }
 
-    fn bodies(&mut self) -> Option<(&mut Blobs, View<'_>)> {
-        let bodies = self.large.bodies.get_mut()?;
-        let view = View { rooms: &self.rooms, mesh: &self.swarm.behaviour().mesh, now: Instant::now() };
+    fn bodies<'a>(&mut self, rooms: &'a Rooms, mesh: &'a Router) -> Option<(&mut Blobs, View<'a>)> {
+        let bodies = self.bodies.get_mut()?;
+        let view = View { rooms, mesh, now: Instant::now() };
         Some((bodies, view))
     }
 }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::SystemTime};
 
 use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol};
 
-use super::{Node, limits::USUAL_PORTS};
+use super::{behaviour::Behaviour, limits::USUAL_PORTS};
 use crate::{
     base::{features, logs},
     engine::{limits::PRESENCE_ADDRESSES, settings::Config},
@@ -19,7 +19,7 @@ pub(super) struct Browsers {
     handshakes: Handshakes,
     webtransport: Option<Arc<WebTransport>>,
     /// Why WebTransport is not offered, as the log has it already.
-    pub(super) obstacle: Option<&'static str>,
+    obstacle: Option<&'static str>,
     /// The port that the node tries first where any port will do.
     usual_port: Option<u16>,
 }
@@ -47,27 +47,21 @@ impl Browsers {
         let browser = if features::HAS_BROWSERS { self.handshakes.take_browser(addr) } else { None };
         browser.unwrap_or_else(|| addr.clone())
     }
-}
 
-/// It follows from the secret key, so it needs no file, moves with a backup, and does not reveal the peer ID.
-fn usual_port(key: &Keypair) -> Option<u16> {
-    let [high, low, ..] = key.derive_secret(b"warren port")?;
-    Some(USUAL_PORTS.start + u16::from_be_bytes([high, low]) % (USUAL_PORTS.end - USUAL_PORTS.start))
-}
-
-impl Node {
-    /// For the server of `--web`, which hands the connections of member pages over.
-    pub(crate) fn handshakes(&self) -> Handshakes {
-        self.browsers.handshakes.clone()
+    pub(super) fn handshakes(&self) -> Handshakes {
+        self.handshakes.clone()
     }
 
-    /// The addresses for an announcement. The last one may be `/webtransport/certhash/H/certhash/H`, which a page appends to
+    pub(super) fn obstacle(&self) -> Option<&'static str> {
+        self.obstacle
+    }
+
+    /// Completes the addresses for an announcement. The last one may be `/webtransport/certhash/H/certhash/H`, which a page appends to
     /// those of QUIC. Nodes skip it, as any address that they cannot dial.
-    pub(super) fn announced(&mut self) -> Vec<Multiaddr> {
-        let mut addrs = self.advertised();
+    pub(super) fn announced(&self, mut addrs: Vec<Multiaddr>) -> Vec<Multiaddr> {
         if features::WEBTRANSPORT.is_built
             && addrs.iter().any(|addr| scope::is_quic(addr) && !scope::is_circuit(addr))
-            && let Some(server) = &self.browsers.webtransport
+            && let Some(server) = &self.webtransport
             && let Ok(suffix) = server.suffix(SystemTime::now())
         {
             addrs.truncate(PRESENCE_ADDRESSES - 1);
@@ -77,14 +71,20 @@ impl Node {
     }
 
     /// Follows the wall clock whenever the node is awake anyway. The earlier address works for another period.
-    pub(super) fn renew_webtransport(&mut self, now: SystemTime) {
-        let Browsers { webtransport, obstacle, .. } = &mut self.browsers;
+    pub(super) fn renew_webtransport(&mut self, behaviour: &mut Behaviour, now: SystemTime) {
+        let Browsers { webtransport, obstacle, .. } = self;
         let Some(server) = webtransport.as_ref().filter(|_| features::WEBTRANSPORT.is_built) else { return };
         let suffix = server.suffix(now);
         let why = suffix.as_ref().err().copied();
         if let (None, Some(why)) = (std::mem::replace(obstacle, why), why) {
             logs::info!("{why}");
         }
-        self.swarm.behaviour_mut().upkeep.set_webtransport(suffix.ok());
+        behaviour.upkeep.set_webtransport(suffix.ok());
     }
+}
+
+/// The port follows from the secret key, so it needs no file, moves with a backup, and does not reveal the peer ID.
+fn usual_port(key: &Keypair) -> Option<u16> {
+    let [high, low, ..] = key.derive_secret(b"warren port")?;
+    Some(USUAL_PORTS.start + u16::from_be_bytes([high, low]) % (USUAL_PORTS.end - USUAL_PORTS.start))
 }

@@ -7,7 +7,7 @@ use std::{
 
 use libp2p::Multiaddr;
 
-use super::Node;
+use super::{Node, bodies::Publication};
 use crate::{
     base::{accounts::Account, features},
     engine::{
@@ -20,7 +20,7 @@ use crate::{
 
 impl Node {
     pub(super) fn on_request(&mut self, request: Request) {
-        self.renew_webtransport(SystemTime::now());
+        self.browsers.renew_webtransport(self.swarm.behaviour_mut(), SystemTime::now());
         if request.is_remote
             && let Some(refusal) = self.refuse_remote(&request.command)
         {
@@ -127,7 +127,12 @@ impl Node {
             }
             Command::Body(command) if features::HAS_LARGE => {
                 Account::Bodies.switch();
-                return self.on_body_command(command, mode, client, answer);
+                let publication =
+                    self.large.on_command(command, answer, &self.rooms, &self.swarm.behaviour().mesh);
+                let Some(Publication { room, content, answer }) = publication else { return };
+                let lines = vec![(content, Some(answer))];
+                return self
+                    .in_rooms(|rooms, cx| rooms.send_lines(Some(room), lines, mode, (client, None), cx));
             }
             Command::Body(_) | Command::SendLarge { .. } => Err(Refusal::NotBuilt("large values")),
             Command::Outbox => Ok(self.rooms.list_outbox()),
@@ -140,7 +145,15 @@ impl Node {
             Command::Scan(search) => return self.rooms.scan(search, answer),
             Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),
             Command::Payloads(room, subjects) => Ok(self.rooms.payloads(&room, &subjects)),
-            Command::Confirm { room, lines } => return self.confirm(room, lines, answer),
+            Command::Confirm { room, lines } => {
+                return self.large.confirm(
+                    room,
+                    lines,
+                    answer,
+                    &mut self.rooms,
+                    &self.swarm.behaviour().mesh,
+                );
+            }
             _ => Err(Refusal::LocalOnly),
         };
         reply(&answer, result);

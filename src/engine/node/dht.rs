@@ -9,10 +9,15 @@ use libp2p::{
 };
 use smol::future;
 
-use super::{Node, behaviour::Behaviour};
+use super::behaviour::Behaviour;
 use crate::{
-    base::{logs, model::Room, timeout::io_timeout},
-    engine::{peering::limits::ROOM_NEIGHBOURS, rendezvous::Rendezvous, settings::Config},
+    base::{logs, metrics::Metrics, model::Room, timeout::io_timeout},
+    engine::{
+        peering::{Connections, limits::ROOM_NEIGHBOURS},
+        rendezvous::Rendezvous,
+        rooms::Rooms,
+        settings::Config,
+    },
     net::{
         connections::address_book::Book,
         discovery::{
@@ -29,7 +34,7 @@ use crate::{
 };
 
 pub(super) struct Dht {
-    /// With `--dht off`, it learns of no peer, and so does nothing.
+    /// With `--dht off`, Kademlia learns of no peer, and so does nothing.
     kademlia: Kademlia,
     is_on: bool,
     is_server: bool,
@@ -142,7 +147,7 @@ impl Dht {
             let exchange = wire::exchange(&mut *stream, answer, Wanted::Sender(caller.peer));
             match io_timeout(limits::DHT_QUERY_TIMEOUT, exchange).await {
                 Ok(Some(request)) => return Exchanged::Request(caller, stream, request),
-                // It tells the peer that its record has arrived. A failure would change nothing here.
+                // Closing tells the peer that its record has arrived. A failure would change nothing here.
                 Ok(None) => drop(stream.close().await),
                 Err(e) => logs::debug!("a request of {} in the DHT is not answered: {e}", caller.peer),
             }
@@ -150,87 +155,110 @@ impl Dht {
         };
         self.protocol.serve(caller, task, Exchanged::Served);
     }
-}
 
-impl Node {
-    pub(super) fn begin_dht(&mut self) {
-        self.dht.kademlia.hearsay = self.connections.hearsay.clone();
-        self.dht.set_server(self.exposure.is_relay, &self.swarm);
+    pub(super) fn begin(&mut self, is_server: bool, swarm: &Swarm<Behaviour>, connections: &Connections) {
+        self.kademlia.hearsay = connections.hearsay.clone();
+        self.set_server(is_server, swarm);
     }
 
     /// Begins the queries that are due, and goes on with the others.
-    pub(super) fn poll_dht(&mut self, now: Instant) {
-        let Dht { kademlia, rendezvous, routes, .. } = &mut self.dht;
+    pub(super) fn poll(
+        &mut self,
+        rooms: &Rooms,
+        swarm: &mut Swarm<Behaviour>,
+        book: &mut Book,
+        now: Instant,
+    ) {
+        let Dht { kademlia, rendezvous, routes, .. } = self;
         if *routes != kademlia.routes() {
             *routes = kademlia.routes();
             logs::debug!("{routes} nodes of the DHT are known");
-            if *routes == 1 && self.swarm.behaviour().relay_client.reservations().is_awaited() {
+            if *routes == 1 && swarm.behaviour().relay_client.reservations().is_awaited() {
                 rendezvous.hold(now + limits::DHT_PROVIDE_DELAY);
             }
             rendezvous.routes(*routes, now);
         }
-        rendezvous.set_findable(self.connections.book.is_findable(), now);
-        for room in self.rooms.membership().order() {
-            rendezvous.satisfied(
-                room,
-                self.rooms.membership().receiving_neighbours(room) >= ROOM_NEIGHBOURS,
-                now,
-            );
+        rendezvous.set_findable(book.is_findable(), now);
+        for room in rooms.membership().order() {
+            rendezvous.satisfied(room, rooms.membership().receiving_neighbours(room) >= ROOM_NEIGHBOURS, now);
         }
         while let Some(query) = rendezvous.next(now) {
             kademlia.start(query, now);
         }
-        let (kademlia, mut wires) = Wires::of(&mut self.dht, &mut self.swarm, &mut self.connections.book);
+        let (kademlia, mut wires) = Wires::of(self, swarm, book);
         kademlia.poll(&mut wires, now);
     }
 
     /// A peer introduces itself: it may serve the DHT.
-    pub(super) fn dht_on_identified(&mut self, peer: PeerId, info: &Introduction, now: Instant) {
-        let serves = self.dht.is_on && info.protocols.contains(&kademlia::protocol(self.dht.kademlia.dht));
-        let dialled = self.connections.table.dialled(&peer);
-        let (kademlia, mut wires) = Wires::of(&mut self.dht, &mut self.swarm, &mut self.connections.book);
+    pub(super) fn on_identified(
+        &mut self,
+        peer: PeerId,
+        info: &Introduction,
+        swarm: &mut Swarm<Behaviour>,
+        connections: &mut Connections,
+        now: Instant,
+    ) {
+        let serves = self.is_on && info.protocols.contains(&kademlia::protocol(self.kademlia.dht));
+        let dialled = connections.table.dialled(&peer);
+        let (kademlia, mut wires) = Wires::of(self, swarm, &mut connections.book);
         kademlia.on_identified(peer, serves.then_some(&info.listen_addrs), dialled, &mut wires, now);
     }
 
-    pub(super) fn on_dht(&mut self, event: Event) {
-        let now = Instant::now();
+    /// Handles an event of [`Self::next`]. Returns a room and its providers, if a lookup has found some.
+    pub(super) fn on_event(
+        &mut self,
+        event: Event,
+        swarm: &mut Swarm<Behaviour>,
+        book: &mut Book,
+        metrics: &mut Metrics,
+        now: Instant,
+    ) -> Option<(Room, Vec<Contact>)> {
         match event {
             Event::Kademlia(kademlia::Event::Found(key, peers)) => {
-                let Some(room) = self.dht.rendezvous.room(&key).cloned() else { return };
+                let room = self.rendezvous.room(&key)?.clone();
                 logs::debug!("the DHT has {} peers in room '{room}'", peers.len());
-                self.on_providers(&room, peers, now);
+                return Some((room, peers));
             }
             Event::Kademlia(kademlia::Event::Done(query, succeeded)) => {
                 logs::debug!("{query} has {}", if succeeded { "ended" } else { "failed" });
-                self.api.metrics.queried(matches!(query, DhtQuery::Lookup(_)), succeeded);
-                self.dht.rendezvous.done(query, succeeded, now, fastrand::f64());
+                metrics.queried(matches!(query, DhtQuery::Lookup(_)), succeeded);
+                self.rendezvous.done(query, succeeded, now, fastrand::f64());
             }
             Event::Stream(event) => match *event {
-                StreamEvent::Inbound(caller, stream) => self.dht.serve(caller, stream, Vec::new()),
+                StreamEvent::Inbound(caller, stream) => self.serve(caller, stream, Vec::new()),
                 StreamEvent::Done(Exchanged::Request(caller, stream, request)) => {
-                    self.on_dht_request(caller, stream, request, now);
+                    self.on_request(caller, stream, request, swarm, book, now);
                 }
                 StreamEvent::Done(Exchanged::Answer(ticket, answer)) => {
-                    self.dht.requests -= 1;
-                    self.dht.kademlia.on_answer(ticket, answer, now);
+                    self.requests -= 1;
+                    self.kademlia.on_answer(ticket, answer, now);
                 }
                 StreamEvent::Done(Exchanged::Served) => {}
             },
         }
+        None
     }
 
-    fn on_dht_request(&mut self, caller: Caller, stream: Box<Stream>, request: Message, now: Instant) {
-        let (kademlia, wires) = Wires::of(&mut self.dht, &mut self.swarm, &mut self.connections.book);
+    fn on_request(
+        &mut self,
+        caller: Caller,
+        stream: Box<Stream>,
+        request: Message,
+        swarm: &mut Swarm<Behaviour>,
+        book: &mut Book,
+        now: Instant,
+    ) {
+        let (kademlia, wires) = Wires::of(self, swarm, book);
         let peer = caller.peer;
         match kademlia.on_request(caller, request, &wires, now) {
-            Ok(answer) => self.dht.serve(caller, stream, answer),
+            Ok(answer) => self.serve(caller, stream, answer),
             Err(Refusal::Unfit) => {
                 logs::debug!("{peer} asks the DHT for a value, or for a key that is too long")
             }
             Err(Refusal::TooFast) => {
                 logs::info!("{peer} sends requests of the DHT without end: closing its connections");
-                // It may have disconnected in the meantime.
-                let _ = self.swarm.disconnect_peer_id(peer);
+                // The peer may have disconnected in the meantime.
+                let _ = swarm.disconnect_peer_id(peer);
             }
         }
     }

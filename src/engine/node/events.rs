@@ -125,7 +125,7 @@ impl Node {
     fn on_behaviour(&mut self, event: BehaviourEvent, now: Instant) {
         match event {
             BehaviourEvent::Mesh(event) => {
-                self.bodies_on_mesh(&event);
+                self.large.on_mesh(&event, &self.rooms, &self.swarm.behaviour().mesh);
                 self.in_rooms(|rooms, cx| rooms.on_mesh(event, cx));
             }
             BehaviourEvent::Upkeep(upkeep::Event { peer, connection, news }) => match news {
@@ -294,7 +294,7 @@ impl Node {
             behaviour.mesh.set_peer_metered(&peer, info.is_metered);
         }
         self.traverse(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
-        self.dht_on_identified(peer, info, now);
+        self.dht.on_identified(peer, info, &mut self.swarm, &mut self.connections, now);
         if info.protocols.contains(&relay::HOP) {
             self.on_relay_found(peer, id, info);
         }
@@ -313,7 +313,7 @@ impl Node {
     pub(super) fn on_room_events(&mut self) {
         let now = Instant::now();
         while let Some(event) = self.rooms.membership_mut().next_event() {
-            self.bodies_on_room(&event, now);
+            self.large.on_room(&event, &mut self.rooms, now);
             match &event {
                 // Its meeting point would be that of the public room of its name.
                 rooms::RoomEvent::Joined(room) if self.rooms.membership().is_keyless(room) => {}

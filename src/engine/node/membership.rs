@@ -295,6 +295,30 @@ impl Node {
         Directory::new(&self.rooms, &mut self.seen)
     }
 
+    /// Joins the paired rooms after the others. A room that cannot be joined is no reason not to run.
+    fn return_to_paired_rooms(&mut self) {
+        let Some(paired) = self.paired_rooms.get() else { return };
+        for room in paired.rooms().to_vec() {
+            // If the keys were deleted, or an older warren has left the room, its name means a public one.
+            if self.rooms.membership().is_private(&room)
+                && let Err(why) = self.join(room.clone())
+            {
+                self.rooms.membership_mut().report(format!("room '{room}' was not joined: {why}"));
+            }
+        }
+    }
+
+    /// Leaves a room. For a paired one, the answer waits until no restart leads back there.
+    pub(super) fn leave_for_good(&mut self, room: &Room, answer: Sender<Result<Answer, Refusal>>) {
+        let result = self.leave(room).map(|()| Answer::Done);
+        let Some(paired) = self.paired_rooms.get_mut() else { return reply(&answer, result) };
+        if !paired.remove(room) {
+            return reply(&answer, result);
+        }
+        let others = [Some(self.remembered.file.written()), self.rooms.membership_mut().keys_written()];
+        paired.answer_when_stored(others, result, answer);
+    }
+
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {
         self.remembered.on_left(room);
         if is_lobby(room) {

@@ -6,9 +6,10 @@
 //! family
 //! ```
 
-use async_channel::Sender;
+use std::io;
 
-use super::Node;
+use async_channel::{Receiver, Sender};
+
 use crate::{
     base::{
         files,
@@ -26,9 +27,9 @@ use crate::{
 const HEADER: &str = "warren paired rooms 1";
 
 pub(super) struct PairedRooms {
-    pub(super) file: StateFile,
-    /// The oldest first.
-    pub(super) rooms: Vec<Room>,
+    file: StateFile,
+    /// The rooms, the oldest first.
+    rooms: Vec<Room>,
 }
 
 impl PairedRooms {
@@ -50,8 +51,21 @@ impl PairedRooms {
         PairedRooms { file, rooms }
     }
 
+    pub(super) fn rooms(&self) -> &[Room] {
+        &self.rooms
+    }
+
+    /// Delivers the result of the writes that have begun.
+    pub(super) fn written(&self) -> Receiver<io::Result<()>> {
+        self.file.written()
+    }
+
+    pub(super) fn flush(&self) -> impl Future<Output = ()> {
+        self.file.flush()
+    }
+
     /// `joined`: all rooms that the node is in. The others make way if there are too many.
-    fn add(&mut self, room: &Room, joined: &[Room]) {
+    pub(super) fn add(&mut self, room: &Room, joined: &[Room]) {
         if !self.rooms.contains(room) {
             if self.rooms.len() >= limits::ROOMS {
                 self.rooms.retain(|other| joined.contains(other));
@@ -61,7 +75,7 @@ impl PairedRooms {
         }
     }
 
-    /// Returns whether the room was one of them.
+    /// Returns whether the room was in the list.
     pub(super) fn remove(&mut self, room: &Room) -> bool {
         let was_there = self.rooms.contains(room);
         if was_there {
@@ -71,6 +85,20 @@ impl PairedRooms {
         was_there
     }
 
+    /// Answers a client when this file is written, and the writes of `others` have ended.
+    pub(super) fn answer_when_stored(
+        &self,
+        others: [Option<Receiver<io::Result<()>>>; 2],
+        result: Result<Answer, Refusal>,
+        answer: Sender<Result<Answer, Refusal>>,
+    ) {
+        // This waits on the thread of the file. A write that fails is a standing fault, and the room is left all the same.
+        self.file.when_written(Box::new(move |_| {
+            others.iter().flatten().for_each(|written| drop(written.recv_blocking()));
+            reply(&answer, result);
+        }));
+    }
+
     fn save(&self) {
         let mut text = format!("{HEADER}\n");
         self.rooms.iter().for_each(|room| text.extend([room.as_str(), "\n"]));
@@ -78,39 +106,16 @@ impl PairedRooms {
     }
 }
 
-impl Node {
-    /// A room that the options name is left to them, so that deleting its line still takes the node out of it.
-    pub(super) fn note_paired_room(&mut self, room: &Room) {
-        if !self.reloads.now.rooms.contains(room) {
-            self.paired_rooms.with(|paired| paired.add(room, self.rooms.membership().order()));
-        }
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-    /// Joins them behind the other rooms. One that cannot be joined is no reason not to run.
-    pub(super) fn return_to_paired_rooms(&mut self) {
-        let Some(paired) = self.paired_rooms.get() else { return };
-        for room in paired.rooms.clone() {
-            // If the keys were deleted, or an older warren has left the room, its name means a public one.
-            if self.rooms.membership().is_private(&room)
-                && let Err(why) = self.join(room.clone())
-            {
-                self.rooms.membership_mut().report(format!("room '{room}' was not joined: {why}"));
-            }
-        }
-    }
-
-    /// Leaves a room. For a paired one, the answer waits until no restart leads back there.
-    pub(super) fn leave_for_good(&mut self, room: &Room, answer: Sender<Result<Answer, Refusal>>) {
-        let result = self.leave(room).map(|()| Answer::Done);
-        let Some(paired) = self.paired_rooms.get_mut() else { return reply(&answer, result) };
-        if !paired.remove(room) {
-            return reply(&answer, result);
-        }
-        let others = [Some(self.remembered.file.written()), self.rooms.membership_mut().keys_written()];
-        // This waits on the thread of the file. A write that fails is a standing fault, and the room is left all the same.
-        paired.file.when_written(Box::new(move |_| {
-            others.iter().flatten().for_each(|written| drop(written.recv_blocking()));
-            reply(&answer, result);
-        }));
+    #[test]
+    fn rooms_that_were_left_make_way_when_the_list_is_full() {
+        let rooms: Vec<Room> =
+            (0..=limits::ROOMS).map(|n| format!("r{n}").parse().expect("a room")).collect();
+        let mut paired = PairedRooms::open(None);
+        rooms.iter().for_each(|room| paired.add(room, &rooms[..1]));
+        assert!(paired.rooms().iter().eq([&rooms[0], &rooms[limits::ROOMS]]));
     }
 }

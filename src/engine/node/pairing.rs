@@ -5,7 +5,7 @@ use std::time::Instant;
 use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, limits, nick_of};
+use super::{Node, limits, nick_of, paired_rooms::PairedRooms};
 use crate::{
     base::{
         features, files, logs,
@@ -139,7 +139,7 @@ impl Node {
                 let mut stored = vec![self.paired.file().written()];
                 if outcome.room.is_some() {
                     stored.extend(self.rooms.membership_mut().keys_written());
-                    stored.extend(self.paired_rooms.get().map(|paired| paired.file.written()));
+                    stored.extend(self.paired_rooms.get().map(PairedRooms::written));
                 }
                 self.pairing.with(|pairing| pairing.confirm(partner, stored, outcome));
             }
@@ -198,6 +198,13 @@ impl Node {
         open.unused = unused;
         self.dht.on_joined(&open.meeting_point, &open.meeting_point, Instant::now());
         Ok(Answer::Pairing { number: open.number, code: made, wait, founded })
+    }
+
+    /// A room that the options name is left to them, so that deleting its line still takes the node out of it.
+    fn note_paired_room(&mut self, room: &Room) {
+        if !self.reloads.now.rooms.contains(room) {
+            self.paired_rooms.with(|paired| paired.add(room, self.rooms.membership().order()));
+        }
     }
 
     /// The nickname if the user has chosen one, and otherwise the name of this machine.

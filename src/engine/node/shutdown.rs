@@ -40,7 +40,7 @@ impl Node {
         self.large.end().await;
         self.mail.run(|mail| mail.end(&mut self.seen)).await;
         features::run_if(|| features::PAIRING.is_built, self.paired.end()).await;
-        self.paired_rooms.run(|paired| paired.file.flush()).await;
+        self.paired_rooms.run(|paired| paired.flush()).await;
         if features::MAINLINE.is_built || features::HISTORY.is_built {
             self.remembered.file.flush().await;
         }

@@ -67,8 +67,7 @@ impl Node {
     pub(super) async fn next(&mut self) -> Option<Task> {
         let due = self.next_timeout();
         let Self { swarm, api, timer, .. } = self;
-        timer.delay.set(due);
-        timer.expected = due.map(|due| due.max(timer.clocks.0));
+        timer.set(due);
         let is_blocked = self.rooms.is_blocked();
         let inbox = &mut api.inbox;
         let swarm = async {
@@ -103,7 +102,7 @@ impl Node {
             // Late, since strangers can keep it busy.
             (Account::Discovery, pin!(self.dht.next().map(Task::Dht))),
             // Last: any event is followed by a poll, and work that is overdue may wait for one.
-            (Account::Node, pin!((&mut timer.delay).map(|()| Task::Timer))),
+            (Account::Node, pin!(timer.fired().map(|()| Task::Timer))),
         ];
         let rest = future::poll_fn(|cx| {
             let _entered = Account::Node.enter();

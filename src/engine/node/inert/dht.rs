@@ -2,18 +2,20 @@
 
 use std::time::Instant;
 
-use libp2p::{PeerId, Swarm};
+use libp2p::{Multiaddr, PeerId, Swarm};
 
-use super::{Node, behaviour::Behaviour};
+use super::behaviour::Behaviour;
 use crate::{
-    base::model::Room,
-    engine::settings::Config,
-    net::{introduction::Introduction, protocols::Streams, scope::Networks},
+    base::{metrics::Metrics, model::Room},
+    engine::{peering::Connections, rooms::Rooms, settings::Config},
+    net::{connections::address_book::Book, introduction::Introduction, protocols::Streams, scope::Networks},
 };
 
 pub(super) struct Dht;
 
 pub(super) enum Event {}
+
+type Contact = (PeerId, Vec<Multiaddr>);
 
 impl Dht {
     pub(super) fn new(_: &Config, _: PeerId, _: &Streams) -> Self {
@@ -45,14 +47,29 @@ impl Dht {
     pub(super) fn set_networks(&mut self, _: Networks) {}
 
     pub(super) fn set_server(&mut self, _: bool, _: &Swarm<Behaviour>) {}
-}
 
-impl Node {
-    pub(super) fn begin_dht(&mut self) {}
+    pub(super) fn begin(&mut self, _: bool, _: &Swarm<Behaviour>, _: &Connections) {}
 
-    pub(super) fn on_dht(&mut self, _: Event) {}
+    pub(super) fn poll(&mut self, _: &Rooms, _: &mut Swarm<Behaviour>, _: &mut Book, _: Instant) {}
 
-    pub(super) fn poll_dht(&mut self, _: Instant) {}
+    pub(super) fn on_identified(
+        &mut self,
+        _: PeerId,
+        _: &Introduction,
+        _: &mut Swarm<Behaviour>,
+        _: &mut Connections,
+        _: Instant,
+    ) {
+    }
 
-    pub(super) fn dht_on_identified(&mut self, _: PeerId, _: &Introduction, _: Instant) {}
+    pub(super) fn on_event(
+        &mut self,
+        event: Event,
+        _: &mut Swarm<Behaviour>,
+        _: &mut Book,
+        _: &mut Metrics,
+        _: Instant,
+    ) -> Option<(Room, Vec<Contact>)> {
+        match event {}
+    }
 }
