@@ -13,6 +13,9 @@ const FILE_LINES: usize = 600;
 /// Lines of a function, its signature and braces included: a screen.
 const FUNCTION_LINES: usize = 80;
 
+/// Files of `engine/rooms` that have methods of one type.
+const FILES_OF_TYPE: usize = 6;
+
 /// Lines of `src/` that ask for a Cargo feature.
 const FEATURE_GATES: usize = 200;
 
@@ -159,19 +162,44 @@ fn every_limit_has_a_reason_and_is_used() {
     let files = sources(&["src"]).into_iter().map(|(path, _)| path);
     let is_live = |path: &String| path.ends_with("/limits.rs") && !path.starts_with("src/compat");
     let limits: String = files.filter(is_live).map(|path| read(&path)).collect();
-    let lines: Vec<&str> = limits.lines().collect();
+    let lines: Vec<&str> = limits.lines().map(str::trim).filter(|line| !line.starts_with("#[")).collect();
     let code: String = sources(&["src"]).into_iter().map(|(_, code)| code).collect();
     let mut uses: BTreeMap<&str, usize> = BTreeMap::new();
     words(&code).for_each(|word| *uses.entry(word).or_default() += 1);
     let mut bounds = 0;
     for (i, line) in lines.iter().enumerate() {
-        let Some(rest) = line.strip_prefix("pub const ") else { continue };
-        let name = rest.split(':').next().expect("a name");
+        let Some(name) = constant_in(line) else { continue };
         assert!(i > 0 && lines[i - 1].starts_with("///"), "limits.rs: {name} has no doc comment");
         assert!(uses.get(name).is_some_and(|uses| *uses > 1), "limits.rs: {name} bounds nothing");
         bounds += 1;
     }
-    assert!(bounds > 30, "this test has lost its way into limits.rs");
+    assert!(bounds > 1300, "this test sees only {bounds} limits");
+}
+
+#[test]
+fn a_constant_is_seen_whatever_its_visibility() {
+    for visibility in ["", "pub ", "pub(crate) ", "pub(in crate::net) "] {
+        assert_eq!(constant_in(&format!("{visibility}const A_1: u8 = 1;")), Some("A_1"));
+    }
+    for other in ["const _: () = ();", "pub const fn a(b: u8) {", "/// const A: u8"] {
+        assert_eq!(constant_in(other), None);
+    }
+}
+
+/// A type with methods all over a folder has several jobs. Its state is to be divided among owners.
+#[test]
+fn no_type_of_the_rooms_has_its_methods_in_many_files() {
+    let mut files: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for (path, code) in sources(&["src/engine/rooms"]) {
+        for line in code.lines().filter(|line| line.starts_with("impl") && !line.contains(" for ")) {
+            let own = if line.starts_with("impl<") { line.split_once("> ") } else { line.split_once(' ') };
+            let name = own.and_then(|(_, own)| words(own).find(|word| word.starts_with(char::is_uppercase)));
+            files.entry(name.expect(line).into()).or_default().insert(path.clone());
+        }
+    }
+    assert!(files["Rooms"].len() > 1, "this test has lost its way into the rooms");
+    files.retain(|_, files| files.len() > FILES_OF_TYPE);
+    assert!(files.is_empty(), "{files:#?}");
 }
 
 #[test]
@@ -367,6 +395,13 @@ fn cargo_features() -> BTreeMap<String, Vec<String>> {
     let rows = lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once(" = ["));
     rows.map(|(name, list)| (name.into(), list.split('"').skip(1).step_by(2).map(String::from).collect()))
         .collect()
+}
+
+/// The name of the constant that a line defines.
+fn constant_in(line: &str) -> Option<&str> {
+    let (visibility, rest) = line.split_once("const ")?;
+    let is_item = visibility.is_empty() || visibility.starts_with("pub");
+    words(rest).next().filter(|name| is_item && name.starts_with(char::is_uppercase))
 }
 
 /// The features that a line of code asks for.

@@ -59,6 +59,7 @@ pub(crate) const BODY_ASKED: usize = 8;
 /// client makes the node ask again.
 pub(crate) const BODY_RETRY: Duration = Duration::from_millis(100);
 
+/// Rounds in which a node asks for a body by itself. They outlast the reboot of a router that has it.
 pub(crate) const BODY_ROUNDS: u32 = 12;
 
 /// Rounds for which a neighbour is believed that says it is fetching the body: ten minutes. Other members are dialled after

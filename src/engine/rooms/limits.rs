@@ -351,8 +351,10 @@ const _: () = assert!(RELAY_SLOW_BURST as usize * 1024 > ENVELOPE_BYTES);
 /// Earlier runs in a room that an announcement names, at some 16 bytes each.
 pub(crate) const ENDINGS: usize = 8;
 
-/// The same in all rooms together, and the bytes of their file.
+/// Endings of all rooms together. Their file is written whole at the start of each run, so it has to stay small.
 pub(crate) const ENDINGS_ALL: usize = 256;
+
+/// Bytes of the file of endings. The five varints of an ending take less than 40.
 pub(crate) const ENDINGS_FILE_BYTES: u64 = 40 * ENDINGS_ALL as u64;
 
 /// For so much of its running time, a restored node tells each room that it joins of the restore. That leaves time to be invited

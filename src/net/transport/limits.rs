@@ -397,8 +397,10 @@ pub const QUIC_KEEP_ALIVE: Duration = Duration::from_secs(13);
 /// both ends twice. The dialer has to keep the NAT mapping open: outbound packets refresh it.
 pub const QUIC_KEEP_ALIVE_ACCEPTED: Duration = Duration::from_millis(14_500);
 
-/// The idle timeouts that stand for the slower rhythms of keep-alives. Unit: time. Peers compare them, so they never change.
+/// The idle timeout that stands for the keep-alives of a punched path. Peers compare it, so it never changes.
 pub(crate) const QUIC_IDLE_PUNCHED: Duration = Duration::from_millis(120_001);
+
+/// The idle timeout that stands for the keep-alives of a metered line. Peers compare it, so it never changes.
 pub(crate) const QUIC_IDLE_METERED: Duration = Duration::from_millis(120_002);
 
 /// [`QUIC_KEEP_ALIVE`] on a punched path. Unit: time.
