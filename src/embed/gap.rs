@@ -24,7 +24,7 @@ impl Gap {
         self.author
     }
 
-    /// Whether nobody can tell how many are lost, if any, because their author has crashed.
+    /// Whether nobody can tell how many are lost, if any, as after a crash of their author.
     pub fn is_unknown(&self) -> bool {
         self.count == 0
     }
@@ -40,7 +40,10 @@ impl fmt::Display for Gap {
         let Gap { room, author, count, detail } = self;
         let author = author.map(|author| format!(" of {author}")).unwrap_or_default();
         if self.is_unknown() {
-            return write!(f, "messages{author} in '{room}' may be lost, because that node ended abruptly");
+            return write!(
+                f,
+                "messages{author} in '{room}' may be lost, because that node ended abruptly or was out of reach"
+            );
         }
         let (messages, are) = if *count == 1 { ("message", "is") } else { ("messages", "are") };
         write!(

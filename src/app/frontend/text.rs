@@ -45,7 +45,9 @@ pub(super) fn attachment(name: &str, size: u64, handle: &str) -> String {
 pub(super) fn gap(room: &str, author: Option<String>, count: u32) -> String {
     let from = author.map(|author| format!(" from {author}")).unwrap_or_default();
     if count == 0 {
-        return format!("[{room}] messages{from} may be missing, because that node ended abruptly");
+        return format!(
+            "[{room}] messages{from} may be missing, because that node ended abruptly or was out of reach"
+        );
     }
     format!("[{room}] {count} message{}{from} did not arrive", if count == 1 { "" } else { "s" })
 }

@@ -68,6 +68,8 @@ pub(crate) struct Turn {
     pub(crate) post: Post,
     /// Lines before it that were given up.
     pub(crate) gap: u32,
+    /// The lines of its run up to here were said no later than this.
+    pub(crate) said_by: Steady,
     /// An earlier post of its run has had its turn, so nothing but `gap` is missing.
     pub(crate) is_continued: bool,
     /// What is missing of its run was said while this node listened.
@@ -123,6 +125,7 @@ impl Post {
 
 impl From<Post> for Turn {
     fn from(post: Post) -> Self {
-        Turn { post, gap: 0, is_continued: false, is_heard: false, number: None, is_late: false }
+        let said_by = post.said.at;
+        Turn { post, gap: 0, said_by, is_continued: false, is_heard: false, number: None, is_late: false }
     }
 }

@@ -15,6 +15,7 @@ use super::{
 use crate::base::model::{
     Message, Room, Timestamp,
     cursor::{Author, Cursor, Mark, Place, Position, SkippedRange, Step},
+    dating::Steady,
     limits::SET_BACK,
     post::{Origin, Post, Turn},
 };
@@ -62,7 +63,7 @@ pub(crate) struct Delivery<'a> {
     pub(crate) mark: u64,
     pub(crate) now: Timestamp,
     pub(crate) age: Duration,
-    /// Whether an author has begun one run before another, if the node knows that.
+    /// Whether an author may have begun one run before another. `None`: the node has forgotten one of them.
     pub(crate) precedes: &'a dyn Fn(Author, u64, u64) -> Option<bool>,
     pub(crate) event: Option<Arc<Event>>,
 }
@@ -158,9 +159,13 @@ impl Feed {
         }
         let is_unread = self.next_in(line.end).is_none_or(|next| next < line.end.next.number);
         // Whatever their times, it wants the lines behind one that it has got.
-        let run = self.cursor.position(line.end.author, line.end.next.run);
-        let is_begun = run.is_some_and(|read| read.next.run != 0 && read.time > Timestamp::default());
-        self.outset().is_none_or(|outset| is_unread && (is_begun || outset.wants(line)))
+        self.outset().is_none_or(|outset| is_unread && (self.has_begun(line.end) || outset.wants(line)))
+    }
+
+    /// Whether the reader has got a line of a run, or is owed all its further lines.
+    fn has_begun(&self, line: Position) -> bool {
+        let run = self.cursor.position(line.author, line.next.run);
+        run.is_some_and(|read| read.next.run != 0 && read.time > Timestamp::default())
     }
 
     /// The reader does not want a line, so it misses nothing up to there. A position without a time says that it has read nothing
@@ -169,16 +174,18 @@ impl Feed {
         self.pass(Position { time: Timestamp::default(), ..line }, now);
     }
 
-    /// The cursor is about to get its first position in a run. The lines before that may yet arrive, and be meant for the
-    /// reader, unless it may have read them under a position that the cursor has lost.
+    /// The cursor is about to get its first position in a run. The lines before that may yet arrive, and be meant for the reader.
     fn enter_run(&mut self, first: Position) {
-        if self.cursor.wants_late
-            && self.next_in(first).is_none()
-            && !self.cursor.has_forgotten
-            && self.cursor.horizon(first.author).is_none()
-        {
+        if self.cursor.wants_late && self.has_read_nothing_of(first) {
             self.skip(first, first.next.number, false);
         }
+    }
+
+    /// Whether the cursor has no position in the run of a line, and cannot have lost one.
+    fn has_read_nothing_of(&self, line: Position) -> bool {
+        self.next_in(line).is_none()
+            && !self.cursor.has_forgotten
+            && self.cursor.horizon(line.author).is_none()
     }
 
     /// Notes so many lines before a position as skipped, if the reader wants late lines.
@@ -207,22 +214,39 @@ impl Feed {
         }
     }
 
-    /// At a skipped turn, the node began to hear an older run, whose `head` is given. A follower that was there is owed the lines
-    /// from a number on, unless it is owed all of them anyway.
-    pub(crate) fn on_heard(&mut self, head: &Post, number: u32, turn: u64, now: Timestamp) {
+    /// Whether a follower was there at a turn of the run of `head`, and would want a line of it that was said at a time.
+    pub(crate) fn has_heard(&self, head: &Post, turn: u64, said: Steady) -> bool {
+        let line = Sighting { end: Sighting::of(head, None).end, ..first_at(head, Some(turn)) }.said_by(said);
+        self.outset().is_some_and(|outset| outset.was_there(turn) && outset.wants(&line))
+    }
+
+    /// A follower has heard the run of `head` from a number on, so the numbers show what it loses from there.
+    pub(crate) fn on_heard(&mut self, head: &Post, number: u32, now: Timestamp) {
         let first = Sighting::first_of(head);
-        if self.outset().is_some_and(|outset| outset.was_there(turn) && !outset.wants(&first)) {
-            self.begin_run(first.end.author, Place { number, ..head.place }, now);
+        if !self.has_begun(first.end) && !self.outset().is_some_and(|outset| outset.wants(&first)) {
+            let start = Position { next: Place { number, ..head.place }, ..first.end };
+            self.enter_run(start);
+            self.leave_out(start, now);
         }
     }
 
-    /// From this place on, numbers show what the reader loses of a run of which it has read nothing.
-    fn begin_run(&mut self, author: Author, next: Place, now: Timestamp) {
-        let first = Position::new(author, next.began(), next);
-        if self.cursor.position(author, next.run).is_none_or(|read| read.time == Timestamp::default()) {
-            self.enter_run(first);
-            self.cursor.advance(first, now);
+    /// Tells a follower of a gap of unknown size if the histories of the neighbours did not reach back to its beginning. The
+    /// first line that they had of a run is then meant for the follower, and nothing tells when those before it were said.
+    fn tell_of_missing_start(&self, Turn { post, is_continued, .. }: &Turn, queue: &mut Queue) {
+        let is_fetched = post.lines > 0 && matches!(post.origin, Origin::Recovered | Origin::Earlier);
+        if *is_continued || !is_fetched || post.place.number == 0 || post.nick.is_none() {
+            return;
         }
+        if self.has_read_nothing_of(Sighting::first_of(post).end)
+            && self.missing(post) == 0
+            && self.outset().is_some_and(|outset| outset.was_following(post.said))
+        {
+            queue.push_at(self.gap_before(post, 0), None);
+        }
+    }
+
+    fn gap_before(&self, post: &Post, count: u32) -> Event {
+        Event::Gap { room: self.room.clone(), peer: Some(post.author), nick: post.nick.clone(), count }
     }
 
     /// All runs that have had their turns among the skipped ones are dealt with.
@@ -243,7 +267,7 @@ impl Feed {
 
     /// A post has its turn.
     pub(super) fn offer(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
-        let Turn { post, gap, is_continued, number, .. } = delivery.turn;
+        let Turn { post, gap, said_by, is_continued, number, .. } = delivery.turn;
         let line = Sighting::of(post, *number);
         let is_wanted = self.wants(&line);
         let Some(number) = number.filter(|_| is_wanted || post.lines == 0) else {
@@ -255,16 +279,24 @@ impl Feed {
                 && self.next_in(line.end).is_none()
                 && self.cursor.skipped.find(line.end).is_none()
         };
-        if is_current && is_wanted && (post.lines > 0 || *gap > 0) && is_new_run() {
-            let unread = || self.outset()?.first_unread(&first_at(post, Some(number).filter(|_| *gap > 0)));
-
-            let next = if *is_continued && self.is_follower() {
-                Some(post.place.before(*gap).number)
-            } else {
-                unread()
+        let is_meant =
+            if *gap > 0 { self.wants(&line.said_by(*said_by)) } else { is_wanted && post.lines > 0 };
+        if is_current && is_meant && is_new_run() {
+            let number = match self.outset() {
+                Some(_) if *is_continued || *gap > 0 => Some(post.place.before(*gap).number),
+                Some(outset) => outset.first_unread(&Sighting::first_of(post)),
+                None => None,
             };
-            let next = Place { number: next.unwrap_or(post.place.number), ..post.place };
-            self.begin_run(line.end.author, next, delivery.now);
+            if number.is_none() {
+                self.tell_of_missing_start(delivery.turn, queue);
+            }
+            let first = Position::new(
+                line.end.author,
+                post.place.began(),
+                Place { number: number.unwrap_or(post.place.number), ..post.place },
+            );
+            self.enter_run(first);
+            self.cursor.advance(first, delivery.now);
         }
         if self.bookmark.is_none() && queue.has_room(post) {
             return self.give(delivery, queue);
@@ -286,6 +318,7 @@ impl Feed {
         if delivery.turn.number >= Some(self.first_turn) {
             self.owed = self.owed.saturating_sub(self.counted(post, queue));
         }
+        self.tell_of_missing_start(delivery.turn, queue);
         self.give(delivery, queue);
         true
     }
@@ -344,13 +377,7 @@ impl Feed {
             self.cursor.advance(position, now);
             // A post without a nickname is that of a muted peer.
             if post.nick.is_some() {
-                let gap = Event::Gap {
-                    room: self.room.clone(),
-                    peer: Some(post.author),
-                    nick: post.nick.clone(),
-                    count,
-                };
-                queue.push_at(gap, Some(self.cursor.step_to(position, false)));
+                queue.push_at(self.gap_before(post, count), Some(self.cursor.step_to(position, false)));
             }
         }
     }

@@ -90,6 +90,11 @@ impl Outset {
         self.is_native || self.beginning.steady < self.present.steady || turn >= self.present.mark.turn
     }
 
+    /// Whether the reader was already following when a line that it wants was said.
+    pub(super) fn was_following(&self, said: Dating) -> bool {
+        self.is_resumed || said.at >= self.beginning.steady
+    }
+
     /// About when the reader has read last, or wants to begin, by this node's clock. `None`: one of the clocks is wrong.
     pub(crate) fn left(&self) -> Option<Steady> {
         let time = self.cursor.latest_time();
@@ -169,6 +174,12 @@ impl Sighting {
         let end = Position::new(author_of(&post.author), post.time, post.place.after(post.lines));
         let turn = turn.map(|turn| (turn, post.origin));
         Sighting { end, shown_ms: post.time.shown_ms(post.lead), said: post.said, turn }
+    }
+
+    /// The same line, if it was said as late as it can have been.
+    pub(crate) fn said_by(self, at: Steady) -> Self {
+        let shown_ms = self.shown_ms.saturating_add_signed(at - self.said.at);
+        Sighting { shown_ms, said: Dating { at, ..self.said }, ..self }
     }
 
     /// Of the first line of a post's run.

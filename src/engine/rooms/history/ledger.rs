@@ -90,9 +90,9 @@ impl Ledger {
 
     /// Whether a later run of the same author had all its turns so far before a turn of this run.
     pub(crate) fn was_overtaken(&self, (author, run): RunId, turn: u64) -> bool {
-        let mut before = self.runs().filter(|other| other.turn <= turn && other.next > 0).map(Run::id);
-        turn <= self.late_turn
-            && before.any(|id| id.0 == author && self.run_order.precedes(author, run, id.1) == Some(true))
+        let is_before =
+            |later| self.get((author, later)).is_some_and(|later| later.turn <= turn && later.next > 0);
+        turn <= self.late_turn && self.run_order.after((author, run)).any(is_before)
     }
 
     /// By author and run.
@@ -160,9 +160,10 @@ impl Ledger {
         let (next, turns) = (post.place.after(post.lines), self.counts.turns);
         if next.run != 0 && (next.number > 0 || post.is_cut) {
             let run = self.run_of(post);
-            if run.heard.is_none() && turns > first && (turn.is_heard || !post.is_earlier()) {
+            if turns > first && (turn.is_heard || !post.is_earlier()) {
                 let number = post.place.before(turn.gap).number.max(run.next);
-                run.heard = Some(Heard { turn: first, number });
+                let heard = run.heard.get_or_insert(Heard { turn: first, number, said_by: turn.said_by });
+                heard.said_by = heard.said_by.max(turn.said_by);
             }
             (run.next, run.turn, run.nick) = (run.next.max(next.number), turns, post.nick.clone());
             (run.time, run.said) = (run.time.max(post.time), run.said.max(post.said.at));

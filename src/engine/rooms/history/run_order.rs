@@ -151,6 +151,27 @@ impl RunOrder {
         Some(self.position((author, run))? < self.position((author, other))?)
     }
 
+    /// Like [`Self::precedes`], but true in both directions if nothing tells the order of the two runs.
+    pub(crate) fn may_precede(&self, author: Author, run: u64, other: u64) -> Option<bool> {
+        let (at, other_at) = (self.position((author, run))?, self.position((author, other))?);
+        Some(at < other_at || self.runs[other_at].is_first_by_chance(&self.runs[at]))
+    }
+
+    /// The runs that an author has begun after a known one.
+    pub(super) fn after(&self, (author, run): RunId) -> impl Iterator<Item = u64> {
+        self.runs[self.of(author)]
+            .iter()
+            .map(|known| known.run)
+            .skip_while(move |known| *known != run)
+            .skip(1)
+    }
+
+    /// When the run began that an author's endings name after this one.
+    pub(crate) fn ended_by(&self, id: RunId) -> Option<Steady> {
+        let successor = self.runs[self.position(id)?].successor;
+        Some(self.runs[self.position((id.0, successor))?].began)
+    }
+
     /// A key that sorts all runs of an author. Unknown runs go by their IDs.
     pub(crate) fn rank(&self, (author, run): RunId) -> (u64, isize) {
         let onwards = self.runs[self.of(author)].iter().skip_while(|known| known.run != run);
@@ -265,6 +286,16 @@ impl Dated {
     fn shares_clock(&self, other: &Dated) -> bool {
         let offset = |run: &Dated| Some(run.shown? - run.began);
         offset(self).zip(offset(other)).is_some_and(|(one, other)| (one - other).abs() < millis(CLOCKS_AGREE))
+    }
+
+    /// Whether nothing reliable puts this run before another. Lines that waited for a connection all get the age of their
+    /// arrival, and the IDs tell nothing if the author's clock was set between the runs.
+    fn is_first_by_chance(&self, other: &Dated) -> bool {
+        let offset = |run: &Dated| Timestamp::from_bits(run.run).ms().cast_signed() - run.began;
+        let was_set =
+            (offset(self) - offset(other)).abs() > millis(CLOCKS_AGREE) && !self.shares_clock(other);
+        let came_together = self.alive.saturating_add(millis(SPREADING)) >= other.latest();
+        self.successor == 0 && came_together && was_set && !other.was_live
     }
 
     fn reason_to_precede(&self, other: &Dated) -> Option<Reason> {

@@ -37,13 +37,16 @@ pub(crate) struct Run {
     pub(crate) heard: Option<Heard>,
 }
 
-/// The first line of a run that was said while this node listened. A reader that was there by its turn is owed the rest.
+/// The part of a run that may have been said while this node listened: the turn and the number of its first line, and its end.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Heard {
     #[prost(uint64, tag = "1")]
     pub(crate) turn: u64,
     #[prost(uint32, tag = "2")]
     pub(crate) number: u32,
+    /// Its last line was said no later than this.
+    #[prost(sint64, tag = "3")]
+    pub(crate) said_by: i64,
 }
 
 /// What its author has said about the end of a run.
@@ -114,7 +117,10 @@ impl Run {
         (self.changed, self.turn) = (self.changed.max(other.changed), self.turn.max(other.turn));
         (self.next, self.time) = (self.next.max(other.next), self.time.max(other.time));
         self.end = self.end.max(other.end);
-        self.heard = self.heard.into_iter().chain(other.heard).min_by_key(|heard| heard.turn);
+        self.heard = self.heard.into_iter().chain(other.heard).reduce(|one, other| Heard {
+            said_by: one.said_by.max(other.said_by),
+            ..if one.turn <= other.turn { one } else { other }
+        });
         self.had.doubt_below(other.had.exact_from());
         other.had.iter().for_each(|span| self.had.cover(span, self.next));
     }

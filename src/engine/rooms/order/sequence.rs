@@ -296,13 +296,7 @@ impl Sequence {
 
     /// The order of runs has changed.
     pub(super) fn sort(&mut self, ledger: &Ledger) {
-        if self.held.iter().is_sorted_by_key(|held| held.rank(ledger)) {
-            return;
-        }
-        for held in std::mem::take(&mut self.held) {
-            let rank = held.rank(ledger);
-            self.held.insert(self.held.partition_point(|other| other.rank(ledger) < rank), held);
-        }
+        self.held.make_contiguous().sort_by_key(|held| held.rank(ledger));
     }
 
     fn precedes(&self, run: u64, other: u64, ledger: &Ledger) -> bool {
@@ -386,6 +380,11 @@ impl Sequence {
             self.is_heard = is_heard || post.said.at >= stage.listening.start;
             (self.latest, self.has_ended) = (post.time, post.is_goodbye);
         }
-        Some(Turn { post, gap, is_continued: expected.is_some(), is_heard, is_late, number: None })
+        // A goodbye from an author's endings is dated as the first line of its run.
+        let is_ending = post.is_goodbye && post.is_earlier();
+        let ended_by =
+            if is_ending { stage.ledger.run_order.ended_by((self.key(), place.run)) } else { None };
+        let said_by = post.said.at.max(ended_by.unwrap_or(Steady::MIN));
+        Some(Turn { post, gap, said_by, is_continued: expected.is_some(), is_heard, is_late, number: None })
     }
 }

@@ -88,7 +88,7 @@ impl Readers {
         }
         let age = shared.log.age_of(room, post, &shared.clocks);
         let precedes = &|author, run, other| {
-            shared.log.logged(room)?.order.ledger.run_order.precedes(author, run, other)
+            shared.log.logged(room)?.order.ledger.run_order.may_precede(author, run, other)
         };
         let mut delivery = Delivery { room, turn: &turn, mark: end, now, age, precedes, event: None };
         shared.membership.faces().deliver(&mut delivery, is_ending);

@@ -197,8 +197,10 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             present(room, &mut post, shared);
             let is_late = !page.is_detour && order.ledger.was_overtaken(entry.run(), turns.start);
             let age = shared.log.age_of(room, &post, &shared.clocks);
-            let turn = &Turn { number: Some(turns.start), is_late, ..post.into() };
-            let precedes = &|author, run, other| order.ledger.run_order.precedes(author, run, other);
+            let is_continued = order.ledger.get(entry.run()).is_none()
+                || order.ledger.has(line.end.author, post.place.before(1));
+            let turn = &Turn { number: Some(turns.start), is_late, is_continued, ..post.into() };
+            let precedes = &|author, run, other| order.ledger.run_order.may_precede(author, run, other);
             if !feed.catch_up(&mut Delivery { room, turn, mark, now, age, precedes, event: None }, queue) {
                 return Next::Page(page);
             }
@@ -272,17 +274,19 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     let start = feed.bookmark.unwrap_or_default();
     feed.skip_to(end, order.ledger.forgotten_turn);
     for run in order.ledger.runs() {
-        if let Some(Heard { turn, number: number @ 1.. }) = run.heard
+        if let Some(Heard { turn, number, said_by }) = run.heard
             && (start..end).contains(&turn)
+            && feed.has_heard(&run.head(), turn, said_by)
         {
-            feed.on_heard(&run.head(), number, turn, shared.clocks.time());
+            feed.on_heard(&run.head(), number, shared.clocks.time());
         }
     }
     for run in order.ledger.runs().filter(|run| run.turn > start && run.turn <= end) {
         if let Some(head) = head_for(feed, run, order, shared) {
+            let is_heard = run.heard.is_some_and(|heard| feed.has_heard(&head, run.turn - 1, heard.said_by));
             feed.give_gap(
                 &Post { is_cut: run.end == End::Unknown, ..head },
-                false,
+                is_heard,
                 start,
                 shared.clocks.time(),
                 queue,

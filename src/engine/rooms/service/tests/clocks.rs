@@ -21,7 +21,7 @@ const QUIET: Duration = Duration::from_secs(120);
 /// whose timestamps lie before those of a run that the follower has read (the others).
 const RARE_SEEDS: [u64; 6] = [133, 266, 315, 550, 602, 932];
 
-const RARE_TIGHT_SEEDS: [u64; 14] = [
+const RARE_TIGHT_SEEDS: [u64; 15] = [
     18,  // An ending is dated by a clock that has jumped ahead.
     21,  // Lines arrive after their counted gap.
     78,  // A node writes while lines of its earlier run are out of reach.
@@ -34,6 +34,7 @@ const RARE_TIGHT_SEEDS: [u64; 14] = [
     318, // Gossip brings the goodbye of a run long after the next one has begun.
     464, // Two runs have confirmed clocks that are years apart.
     511, // A line moves from one member to another while both are asked for it.
+    631, // Two runs of a restored author reach the only other member at once, and their IDs are out of order.
     839, // A run begins just after a cursor, by a clock that is a little behind.
     966, // A run without lines has a lower ID than a run that arrives late.
 ];

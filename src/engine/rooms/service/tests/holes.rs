@@ -1,5 +1,6 @@
 //! A node that has many holes, or stops or leaves while it catches up: its follower gets all lines later.
 
+mod beginnings;
 mod damage;
 mod floors;
 

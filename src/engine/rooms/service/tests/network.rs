@@ -69,7 +69,6 @@ pub(super) struct Machine {
     pub(super) run: usize,
     /// The runs of which it cannot know how many lines they had: it has crashed without a disk, or was restored since.
     pub(super) crashes: Vec<usize>,
-    pub(super) was_restored: bool,
     pub(super) speaker: Speaker,
     pub(super) follower: Reader,
     /// The plain reader of the current run.
@@ -434,7 +433,6 @@ impl Machine {
             state: State::Running,
             run: 0,
             crashes: Vec::new(),
-            was_restored: false,
             speaker: Speaker::default(),
             follower: Reader::default(),
             listener: Reader::default(),
@@ -458,7 +456,6 @@ impl Machine {
         self.disk = self.disk.take().map(|_| self.backup.take().unwrap_or_else(TestDir::new));
         self.node.rooms.sending.simulated().0.saved = crate::engine::rooms::endings::file_after_restore();
         self.crashes.extend(0..=self.run);
-        self.was_restored = true;
     }
 
     fn wall(&self, elapsed: Duration) -> SystemTime {

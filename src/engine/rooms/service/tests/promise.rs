@@ -38,9 +38,7 @@ fn a_private_room_with_a_large_budget_keeps_the_promise() {
     // Here a node that has restarted fetches from a neighbour that has a hole itself.
     check_seeds(10..11, Setting { is_private: true, ..Setting::default() });
     // Here the lines of a hole stay out of reach for longer than a node waits.
-    for wants_late in [false, true] {
-        check_seeds(3..4, Setting { is_private: true, wants_late, ..Setting::default() });
-    }
+    check_seeds(3..4, Setting { is_private: true, ..Setting::default() });
 }
 
 #[cfg(feature = "private")]
@@ -61,6 +59,14 @@ fn check_seeds(usual: Range<u64>, setting: Setting) {
         if let Err(why) = check(&mut story, setting) {
             failures.push(format!("seed {seed}: {why}\n  {}", story.notes.join("\n  ")));
         }
+        // A reader that wants late lines has to get even those that were out of reach for too long.
+        let has_given_up =
+            (0..story.network.machines.len()).any(|at| !story.network.gaps.out_of_reach(at).is_empty());
+        if has_given_up && !setting.wants_late && !setting.is_tight && !setting.has_late_tails {
+            let setting = Setting { wants_late: true, ..setting };
+            let verdict = check(&mut Story::play(seed, setting), setting);
+            failures.extend(verdict.err().map(|why| format!("seed {seed}, with late lines: {why}")));
+        }
     }
     assert!(failures.is_empty(), "{} seeds fail:\n{}", failures.len(), failures.join("\n"));
 }
@@ -68,9 +74,7 @@ fn check_seeds(usual: Range<u64>, setting: Setting) {
 /// With right clocks and no restores, more holds than the oracle demands.
 fn check(Story { network, spread, .. }: &mut Story, setting: Setting) -> Result<(), String> {
     oracle::judge(network)?;
-    if setting.wants_late {
-        return Ok(());
-    }
+
     let is_whole = !setting.is_tight && !setting.has_late_tails;
     let survived = if is_whole { &*spread | &remembered(network) } else { Lines::new() };
     for (at, machine) in network.machines.iter().enumerate() {
@@ -80,9 +84,13 @@ fn check(Story { network, spread, .. }: &mut Story, setting: Setting) -> Result<
             let of =
                 |reader: &'static str| move |why| format!("the {reader} at {at}, lines of {author}: {why}");
             check_once(follower, author).map_err(of("follower"))?;
-            // A node's new lines do not wait for its own from before its start, nor for their gap.
+            if setting.wants_late {
+                check_whole(follower, author, &survived, 0).map_err(of("follower"))?;
+                continue;
+            }
+            // A node's new lines do not wait for the gap of its own from before its start.
             let is_held_back = is_whole && (author != at || machine.run == 0);
-            check_follower(network, follower, author, is_held_back).map_err(of("follower"))?;
+            check_follower(network, follower, author, is_whole, is_held_back).map_err(of("follower"))?;
             check_whole(follower, author, &(&survived - &given_up), 0).map_err(of("follower"))?;
             // A full queue misses the lines that come late.
             let is_in_order = is_held_back && given_up.iter().all(|line| line.0 != author);
@@ -120,9 +128,15 @@ fn check_whole(reader: &Reader, author: usize, survived: &Lines, told: usize) ->
 }
 
 /// Lines are in order, and the gaps between two of them are what is missing there. Only the tail of a run that has ended may go
-/// untold, since no later message says how long that run was. Unless `is_whole`, such a line may come later, marked as unordered,
-/// or a later gap may tell of it.
-fn check_follower(network: &Network, reader: &Reader, wanted: usize, is_whole: bool) -> Result<(), String> {
+/// untold, since no later message says how long that run was. Unless `is_whole`, such a line may come later, marked as unordered.
+/// Unless `is_held_back`, a later gap may tell of it.
+fn check_follower(
+    network: &Network,
+    reader: &Reader,
+    wanted: usize,
+    is_whole: bool,
+    is_held_back: bool,
+) -> Result<(), String> {
     let machine = &network.machines[wanted];
     let runs = &machine.speaker.runs;
     let (mut next, mut told, mut untold) = (0, 0_usize, Vec::new());
@@ -136,7 +150,7 @@ fn check_follower(network: &Network, reader: &Reader, wanted: usize, is_whole: b
                     runs.get(next..index).ok_or_else(|| format!("{index} comes after {}", next - 1))?;
                 let run = runs.get(index).unwrap_or(&machine.run);
                 let tail = missing.iter().filter(|other| *other != run).count();
-                let told_late = if is_whole { 0 } else { told.saturating_sub(missing.len()).min(lost) };
+                let told_late = if is_held_back { 0 } else { told.saturating_sub(missing.len()).min(lost) };
                 (told, lost) = (told - told_late, lost - told_late);
                 if !(missing.len() - tail..=missing.len()).contains(&told) {
                     return Err(format!(

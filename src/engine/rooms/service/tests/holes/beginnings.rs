@@ -1,0 +1,78 @@
+//! A reader begins while its node is cut off, in the middle of a run of which the node has heard nothing.
+
+use super::*;
+use crate::engine::limits::HISTORY_YOUNG;
+
+/// More lines than the author's history holds.
+const MANY: usize = 40;
+
+/// Member 0 says so many lines before and after the reader of member 1 begins. `is_newcomer`: that node begins with its reader.
+fn cut_off([before, after]: [usize; 2], is_newcomer: bool) -> Network {
+    fastrand::seed(1);
+    let mut network = Network::new(&[40_000, 64 << 20], &[[0, 1]], false);
+    let say = |network: &mut Network, lines| {
+        network.machines[0].speaker.backlog.extend(std::iter::repeat_n(1, lines));
+        network.run(20 * SECOND);
+    };
+    network.kill(0, false);
+    (network.links[0].cuts, network.machines[0].speaker.padding) = (1, 2000);
+    network.start(0);
+    say(&mut network, before);
+    network.run(HISTORY_YOUNG);
+    if is_newcomer {
+        network.kill(1, false);
+        network.start_unread(1);
+    }
+    network.machines[1].follower = Reader::from_now();
+    resume(&mut network);
+    network.run(SECOND);
+    say(&mut network, after);
+    network
+}
+
+/// The gaps and the lines that the reader gets once the members meet.
+fn meet(mut network: Network, is_away: bool) -> (Vec<usize>, Vec<usize>) {
+    network.machines[1].follower.events.take_if(|_| is_away);
+    network.links[0].cuts = 0;
+    network.run(60 * SECOND);
+    resume(&mut network);
+    network.run(SECOND);
+    let follower = &network.machines[1].follower;
+    let count = |read: &Read| if let Read::Gap { count, .. } = read { Some(*count) } else { None };
+    (follower.log.iter().filter_map(count).collect(), follower.lines_of(0))
+}
+
+#[test]
+fn evicted_lines_are_a_gap_that_only_a_newcomer_cannot_count() {
+    for (is_newcomer, is_away) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (gaps, lines) = meet(cut_off([1, MANY], is_newcomer), is_away);
+        assert!(lines[0] > 1 && lines == Vec::from_iter(lines[0]..=MANY), "{lines:?}");
+        assert_eq!(gaps, [if is_newcomer { 0 } else { lines[0] }], "{is_newcomer} {is_away}");
+    }
+}
+
+#[test]
+fn evicted_lines_are_no_gap_if_a_later_one_is_older_than_the_reader() {
+    for (is_newcomer, is_away) in [(false, false), (false, true), (true, false), (true, true)] {
+        let read = meet(cut_off([MANY, 1], is_newcomer), is_away);
+        assert_eq!(read, (vec![], vec![MANY]), "{is_newcomer} {is_away}");
+    }
+}
+
+#[test]
+fn a_run_that_its_author_has_lost_is_a_gap_unless_it_had_ended_before_the_reader_began() {
+    for (has_ended, is_away) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut network = cut_off([1, 1], false);
+        network.say_goodbye(0);
+        network.kill(0, false);
+        network.start(0);
+        network.machines[0].speaker.backlog.push_back(1);
+        network.run(2 * HISTORY_YOUNG);
+        if has_ended {
+            network.machines[1].follower = Reader::from_now();
+            resume(&mut network);
+        }
+        let wanted = if has_ended { (vec![], vec![]) } else { (vec![2], vec![2]) };
+        assert_eq!(meet(network, is_away), wanted, "{has_ended} {is_away}");
+    }
+}
