@@ -28,7 +28,6 @@ use crate::{
         accounts, features, memory,
         standard_streams::{print, print_error},
     },
-    net::transport::proxy,
 };
 
 /// What needs unsafe code, and so comes from the binary.
@@ -116,7 +115,6 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
 /// The functions need unsafe code, which the library forbids: `trim` gives freed memory back to the system, `ssh`
 /// replaces the process by OpenSSH, and `spawn` starts a child.
 pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn) -> ExitCode {
-    proxy::read_environment();
     let split = cli::split(args);
     let words: Vec<&str> = split.iter().map(String::as_str).collect();
     let is_version = |word: &&str| matches!(*word, "-V" | "--version");

@@ -65,6 +65,7 @@ use crate::{
             token_rights::{self, TokenRights},
         },
     },
+    net::transport::proxy::Proxy,
 };
 
 /// Why the program ends without success.
@@ -245,6 +246,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
         ports::raise_file_limit();
     }
     let host = Host::open(&mut config, KEY_LOCK_OF_CLIENT)?;
+    config.proxy = Proxy::from_environment();
     config.name_notes = NameNotes::of(&config);
     config.source.is_service = !config.stdin && !config.source.forbids_memory;
     if features::HISTORY.is_built {

@@ -27,7 +27,7 @@ use crate::{
             transports::everywhere,
         },
     },
-    net::transport::{TransportSet, egress},
+    net::transport::TransportSet,
 };
 
 /// The settings of a node, from [`Warren::builder`]. [`spawn`](Self::spawn) checks them, and starts the node.
@@ -192,7 +192,6 @@ impl Builder {
     pub async fn spawn(self) -> Result<Warren> {
         let (started, start) = async_channel::bounded(1);
         let run = move || {
-            let _table = egress::own_table();
             // Dropped last: whoever waits for the end may then use the directory and the ports.
             let (_running, over) = async_channel::bounded(1);
             let was_orderly = Arc::new(OnceLock::new());

@@ -79,7 +79,7 @@ use crate::{
         protocols::{Streams, streams},
         relay::{Attestor, limits::NEGOTIATING_STREAMS},
         scope::peer_of,
-        transport::{self, Built, handshakes::Handshakes, meter::Today},
+        transport::{self, Built, Outbound, handshakes::Handshakes, meter::Today},
     },
 };
 
@@ -182,7 +182,8 @@ impl Node {
         executor: Arc<Executor<'static>>,
     ) -> Result<(Self, Handle), StartFault> {
         let local = key.public().to_peer_id();
-        let built = transport::build_for(&key, config.transports, config.is_metered)
+        let outbound = Outbound { proxy: config.proxy.clone(), ..Outbound::default() };
+        let built = transport::build_for(&key, config.transports, config.is_metered, &outbound)
             .map_err(|e| StartFault::Transport(e.to_string()))?;
         let Built { transport, driver, circuits: mut relay_client, side, handshakes, traffic, budget } =
             built;
@@ -192,7 +193,14 @@ impl Node {
         let streams = Streams::new(stream_behaviour.control(), executor.clone());
         let browsers = Browsers::new(&handshakes, side.as_ref(), config, &key);
         let paths = Optional::new(|| {
-            Paths::new(&streams, config.transports, side.as_ref(), &handshakes, relay_client.resolved_names())
+            Paths::new(
+                &streams,
+                config.transports,
+                side.as_ref(),
+                &handshakes,
+                relay_client.resolved_names(),
+                &outbound,
+            )
         });
         let mut behaviour = Behaviour::new(&key, config, relay_client, stream_behaviour, handshakes);
         behaviour.set_unread(budget);
@@ -207,6 +215,7 @@ impl Node {
             Mail::new(&config.mail, file, config.stdin, &mut seen, &key, &streams, &event_bus)
         });
         let tunnels = Optional::new(|| Tunnels::new(&config.tunnels, local, &streams, side.as_ref()));
+        let of_rooms = settings::rooms(config);
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
@@ -217,16 +226,10 @@ impl Node {
                 others(&config.bootstrap, local),
                 &streams,
                 now,
+                outbound.given_up.clone(),
             ),
             paths,
-            rooms: Rooms::from_settings(
-                &settings::rooms(config),
-                &key,
-                nick,
-                &streams,
-                event_bus.clone(),
-                now,
-            ),
+            rooms: Rooms::from_settings(&of_rooms, &key, nick, &streams, event_bus.clone(), now),
             large: LargeValues::new(config, &streams, now),
             traffic,
             seen,
@@ -234,7 +237,7 @@ impl Node {
             pairing: Optional::new(|| Pairing::new(local, &streams)),
             meeting: meeting::new(config, &key, side.as_ref()),
             mail,
-            traversal: Traversal::from_settings(&settings::nat(config), &key, side, &streams),
+            traversal: Traversal::from_settings(&settings::nat(config), &key, side, &streams, &outbound),
             transfers: Optional::new(|| {
                 Transfers::new(kept.map(|kept| [&*kept.transfers, &*kept.files]), &streams, &event_bus)
             }),

@@ -52,10 +52,10 @@ use crate::{
         scope,
         server_name::ServerName,
         transport::{
-            Side, TransportSet,
+            Outbound, Side, TransportSet,
             gauge::{Strain, Strains},
             handshakes::Handshakes,
-            proxy, tcp,
+            tcp,
         },
     },
 };
@@ -80,6 +80,7 @@ pub(crate) struct Paths {
     streams: Streams,
     /// One trial, a knock for each lost host, and nudges while there is room.
     tasks: Protocol<Option<Event>>,
+    outbound: Outbound,
 }
 
 pub(crate) enum Event {
@@ -96,6 +97,7 @@ impl Paths {
         side: Option<&Side>,
         handshakes: &Handshakes,
         resolved: ResolvedNames,
+        outbound: &Outbound,
     ) -> Self {
         Paths {
             detours: Detours::default(),
@@ -108,6 +110,7 @@ impl Paths {
             strains: side.map(Side::strains).unwrap_or_default(),
             resolved,
             streams: streams.clone(),
+            outbound: outbound.clone(),
             tasks: Protocol::new(streams, PING, 1 + limits::ENTRIES, false),
         }
     }
@@ -162,7 +165,7 @@ impl Paths {
         while let Some((step, addr)) = self.detours.poll(now) {
             if step == Step::OtherTransport {
                 self.dial(vec![addr], None, network);
-            } else if let Some(proxied) = proxy::address(&addr) {
+            } else if let Some(proxied) = self.outbound.proxy.address(&addr) {
                 self.dial(vec![proxied], Some(addr), network);
             }
         }
@@ -170,7 +173,8 @@ impl Paths {
             match due {
                 Due::Dial(peer) => self.dial(connections.addresses_of(peer, now), None, network),
                 Due::Knock(peer, door) => {
-                    self.tasks.spawn(tcp::connect_plain(door, limits::KNOCK_PAUSE).map(move |result| {
+                    let knock = tcp::connect_plain(door, limits::KNOCK_PAUSE, &self.outbound.uplinks);
+                    self.tasks.spawn(knock.map(move |result| {
                         let is_silent = result.is_err_and(|e| e.kind() != io::ErrorKind::ConnectionRefused);
                         (!is_silent).then_some(Event::Answer(peer))
                     }))

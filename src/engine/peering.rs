@@ -9,10 +9,10 @@ pub(crate) mod limits;
 mod liveness;
 mod peer_records;
 mod pruner;
+mod settings;
 
 use std::{
     io,
-    path::Path,
     time::{Duration, Instant},
 };
 
@@ -24,12 +24,12 @@ use libp2p::{
 use smol::future;
 
 use self::candidates::{Candidates, ConnectionView};
+pub(crate) use self::settings::Settings;
 use crate::{
     base::{features, logs, model::Room},
     engine::rooms::{RoomEvent, Rooms, history},
     net::{
         connections::{
-            access::AccessLists,
             address_book::{Book, Source, store::Store},
             bootstrap::BootstrapPeers,
             checks::{Checked, Checks, NetworkWatch},
@@ -122,6 +122,7 @@ pub struct Connections {
     streams: Streams,
     /// When to dial a leased peer.
     lease_due: Option<Instant>,
+    given_up: tcp::GivenUp,
 }
 
 /// The smallest builds have no room for [`comebacks`].
@@ -233,6 +234,7 @@ impl Connections {
         bootstrap: impl Iterator<Item = Multiaddr>,
         streams: &Streams,
         now: Instant,
+        given_up: tcp::GivenUp,
     ) -> Self {
         let mut book = Book::new(local);
         book.set_access(settings.access);
@@ -263,6 +265,7 @@ impl Connections {
             same_key: SameKey::new(streams),
             streams: streams.clone(),
             lease_due: None,
+            given_up,
         }
     }
 
@@ -491,7 +494,7 @@ impl Connections {
         } else if !is_alive {
             logs::info!("{peer} does not answer at {} any more: closing that connection", connection.addr);
             connection.is_closing = true;
-            tcp::give_up(&connection.addr);
+            self.given_up.add(&connection.addr);
             network.close(id);
         }
     }
@@ -583,16 +586,4 @@ fn has_surplus(rooms: &Rooms) -> bool {
 /// The peer that all of these addresses lead to, if they name one.
 fn target(addrs: &[Multiaddr]) -> Option<PeerId> {
     addrs.first().and_then(peer_of)
-}
-
-/// What the operator sets for the connections of a node.
-pub(crate) struct Settings<'a> {
-    pub(crate) access: AccessLists,
-    /// Local networks in addition to those of the interfaces.
-    pub(crate) lan: &'a [Prefix],
-    /// Dial only the peers that the operator named.
-    pub(crate) is_static: bool,
-    pub(crate) is_metered: bool,
-    /// Where the address book is kept.
-    pub(crate) book_file: Option<&'a Path>,
 }

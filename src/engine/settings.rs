@@ -52,8 +52,11 @@ use crate::{
         model::{DiskKeep, Keep, Nick, Room, Secret},
     },
     net::{
-        discovery::dht_query::DhtNetwork, relay::settings::RelayLimits, scope::Prefix,
-        server_name::ServerName, transport::TransportSet,
+        discovery::dht_query::DhtNetwork,
+        relay::settings::RelayLimits,
+        scope::Prefix,
+        server_name::ServerName,
+        transport::{TransportSet, proxy::Proxy},
     },
 };
 
@@ -211,6 +214,8 @@ pub(crate) struct Config {
     pub(crate) mqtt_files: MqttFiles,
     /// Persistent MQTT sessions get the messages of a gap if they arrive later.
     pub(crate) mqtt_late: bool,
+    /// Only the program sets a proxy, from its environment.
+    pub(crate) proxy: Proxy,
 }
 
 impl Config {

@@ -33,7 +33,7 @@ use crate::{
         protocols::Streams,
         scope::{self, Networks},
         server_name::ServerName,
-        transport::{Side, TransportSet, egress},
+        transport::{Outbound, Side, TransportSet, egress},
     },
 };
 
@@ -114,15 +114,16 @@ impl Traversal {
         key: &Keypair,
         side: Option<Side>,
         streams: &Streams,
+        outbound: &Outbound,
     ) -> Self {
         let _entered = Account::Nat.enter();
         let (stun, punch) = Side::split(side);
         Traversal {
             stun: StunService::from_settings(settings, stun, streams),
             port_mapping: PortMapping::from_settings(settings, Some(key), streams),
-            autonat: AutoNat::from_settings(settings, key, streams),
+            autonat: AutoNat::from_settings(settings, key, streams, outbound),
             hole_punch: HolePunch::new(streams, punch),
-            uplinks: Uplinks::from_settings(settings),
+            uplinks: Uplinks::from_settings(settings, &outbound.uplinks),
             approaches: hole_punch::Approaches::default(),
         }
     }

@@ -133,6 +133,14 @@ impl From<libp2p::noise::Error> for BuildError {
     }
 }
 
+/// The state that all sockets of one node share. A clone is the same state.
+#[derive(Clone, Default)]
+pub(crate) struct Outbound {
+    pub(crate) uplinks: egress::UplinkTable,
+    pub(crate) proxy: proxy::Proxy,
+    pub(crate) given_up: tcp::GivenUp,
+}
+
 /// A transport, and what has to run beside it.
 #[doc(hidden)]
 pub struct Built {
@@ -183,18 +191,19 @@ impl Side {
 /// can do that.
 #[doc(hidden)]
 pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildError> {
-    build_for(key, transports, false)
+    build_for(key, transports, false, &Outbound::default())
 }
 
-/// The same for a line that may be metered.
+/// The same for a node, whose line may be metered.
 pub(crate) fn build_for(
     key: &Keypair,
     transports: TransportSet,
     is_metered: bool,
+    outbound: &Outbound,
 ) -> Result<Built, BuildError> {
     let (relayed, circuits) = circuit::new(key.public().to_peer_id());
     let unread = UNREAD_BYTES.min(memory::budget() / memory::limits::UNREAD_PART);
-    let (mut stack, driver, side) = stack(key, transports, Some(relayed), unread, is_metered)?;
+    let (mut stack, driver, side) = stack(key, transports, Some(relayed), unread, is_metered, outbound)?;
     let traffic = stack.traffic.insert(traffic::Traffic::default()).clone();
     let (handshakes, budget) = (stack.handshakes.clone(), Arc::clone(&stack.budget));
     let transport = with_quic::prefer(dns::Transport::system(stack, circuits.resolved_names())).boxed();
@@ -208,7 +217,17 @@ pub fn beside(
     key: &Keypair,
     transports: TransportSet,
 ) -> Result<(Authenticated, BoxFuture<'static, ()>), BuildError> {
-    stack(key, transports, None, UNREAD_BYTES_BESIDE, false).map(|(stack, driver, _)| (stack.boxed(), driver))
+    beside_node(key, transports, &Outbound::default())
+}
+
+/// The same with the uplinks and the proxy of a node.
+pub(crate) fn beside_node(
+    key: &Keypair,
+    transports: TransportSet,
+    outbound: &Outbound,
+) -> Result<(Authenticated, BoxFuture<'static, ()>), BuildError> {
+    stack(key, transports, None, UNREAD_BYTES_BESIDE, false, outbound)
+        .map(|(stack, driver, _)| (stack.boxed(), driver))
 }
 
 /// QUIC, circuits and TCP, in that order. `unread`: the bytes that their connections may hold together.
@@ -218,16 +237,20 @@ fn stack(
     relayed: Option<circuit::Transport>,
     unread: usize,
     is_metered: bool,
+    outbound: &Outbound,
 ) -> Result<(Stack, BoxFuture<'static, ()>, Option<Side>), BuildError> {
-    let mut stack = Stack::new(noise::Config::new(key)?, Budget::new(unread));
+    let mut stack = Stack::new(noise::Config::new(key)?, Budget::new(unread), outbound.clone());
     stack.handshakes.set_metered(is_metered);
     let (driver, side) = with_quic::add(&mut stack, key, transports)?;
     if let Some(relayed) = relayed {
         stack.add(relayed, Making::stream);
     }
     if transports.has_tcp() {
-        let mut tcp = tcp::Transport::new(tcp::Config::default());
-        tcp.set_handshakes(stack.handshakes.clone());
+        let tcp = tcp::Transport::of_node(
+            stack.handshakes.clone(),
+            outbound.uplinks.clone(),
+            outbound.given_up.clone(),
+        );
         websocket::add(&mut stack, tcp);
         stack.has_tcp = true;
     }

@@ -34,6 +34,7 @@ use crate::{
         settings::{Config, IdentitySource, MainlineConfig, user_file},
         state_dir::NoKey,
     },
+    net::transport::proxy::Proxy,
 };
 
 /// The node of this process, if its client has upgraded and so cannot ask it to quit.
@@ -206,6 +207,7 @@ fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
     // It has the user's nickname, and a room to which a pairing admits it is there for `warren run`.
     (config.history, config.remembers) = (None, is_user && !config.source.forbids_memory);
     config.mail.is_off = true;
+    config.proxy = Proxy::from_environment();
     logs::set(config.log);
     // A temporary identity would have no rights.
     if let IdentitySource::State(path) = &config.identity

@@ -67,7 +67,14 @@ impl Connections {
         streams: &Streams,
         now: Instant,
     ) -> Self {
-        Self::from_settings(settings::connections(&config.to_live()), local, bootstrap, streams, now)
+        Self::from_settings(
+            settings::connections(&config.to_live()),
+            local,
+            bootstrap,
+            streams,
+            now,
+            Default::default(),
+        )
     }
 
     /// Identify has received information from a peer, over this connection.
@@ -92,14 +99,14 @@ pub fn spare(links: &[Link], rooms: &[BTreeSet<PeerId>], now: Instant) -> PruneV
 impl Traversal {
     /// As the configuration says.
     pub fn new(config: &Config, key: &Keypair, side: Option<Side>, streams: &Streams) -> Self {
-        Self::from_settings(&settings::nat(&config.to_live()), key, side, streams)
+        Self::from_settings(&settings::nat(&config.to_live()), key, side, streams, &Default::default())
     }
 }
 
 impl AutoNat {
     /// As the configuration says.
     pub fn new(config: &Config, key: &Keypair, streams: &Streams) -> Self {
-        Self::from_settings(&settings::nat(&config.to_live()), key, streams)
+        Self::from_settings(&settings::nat(&config.to_live()), key, streams, &Default::default())
     }
 
     /// A peer may be a server.
@@ -147,7 +154,7 @@ impl StunService {
 impl Uplinks {
     /// As the configuration says.
     pub fn of_node(config: &Config) -> Option<Self> {
-        Self::from_settings(&settings::nat(&config.to_live()))
+        Self::from_settings(&settings::nat(&config.to_live()), &Default::default())
     }
 
     /// Applies a configuration that was read again.

@@ -29,7 +29,7 @@ use crate::{
         connections::upkeep::PING,
         nat::autonat::exchange::DrivenConnection,
         protocols::Streams,
-        transport::{self, Authenticated, TransportSet, Unsecured},
+        transport::{self, Authenticated, Outbound, TransportSet, Unsecured},
     },
 };
 
@@ -37,6 +37,7 @@ pub(super) struct Probes {
     pub(super) streams: Streams,
     pub(super) suspect: (PeerId, Option<ConnectionId>),
     pub(super) witness: Option<Witness>,
+    pub(super) outbound: Outbound,
 }
 
 /// A host that this node can dial.
@@ -60,7 +61,7 @@ impl Measure for Probes {
         let Witness { quic, tcp, has_quic } = self.witness.take()?;
         // With this node's key, the witness would take them for replacements of the connection that it has.
         let (mut transport, driver) =
-            transport::beside(&Keypair::generate_ed25519(), TransportSet::All).ok()?;
+            transport::beside_node(&Keypair::generate_ed25519(), TransportSet::All, &self.outbound).ok()?;
         self.streams.spawn(driver);
         let (quic, tcp) = future::zip(anew(&mut transport, quic), anew(&mut transport, tcp)).await;
         let (quic, tcp) = (quic.or(has_quic.then_some(0))?, tcp?);

@@ -78,7 +78,12 @@ impl Paths {
         if witness.is_some() || symptom == Symptom::Void {
             let tcp = witness.as_ref().map(|witness| witness.tcp.clone());
             self.replacing.trial = Some(Trial { strain, connection, witness: host, tcp });
-            let probes = Probes { streams: self.streams.clone(), suspect: (peer, connection), witness };
+            let probes = Probes {
+                streams: self.streams.clone(),
+                suspect: (peer, connection),
+                witness,
+                outbound: self.outbound.clone(),
+            };
             self.tasks.spawn(trial::judge(probes).map(|verdict| Some(Event::Verdict(verdict))));
         }
     }

@@ -104,6 +104,7 @@ impl CommonSettings {
             kept: None,
             private_rooms: None,
             name_notes: Default::default(),
+            proxy: Default::default(),
             identity: IdentitySource::Temporary,
             needs_key_file: false,
             identity_out: None,

@@ -27,7 +27,7 @@ use crate::{
     net::{
         scope,
         transport::{
-            egress::{self, Egress, Exit, Table},
+            egress::{self, Egress, Exit, Table, UplinkTable},
             nat64,
             netlink::{
                 uplinks::{Changes, routes},
@@ -68,6 +68,8 @@ pub struct Uplinks {
     /// Another examination is needed, after the pause behind the last one.
     is_suspect: bool,
     pause: Option<Delay>,
+    /// The sockets of the node follow this table.
+    table: UplinkTable,
 }
 
 struct UplinkEntry {
@@ -85,14 +87,20 @@ pub struct UplinkChange {
 
 impl Uplinks {
     /// `None`: the operator has chosen the addresses of the node, and with them its egress.
-    pub(crate) fn from_settings(settings: &Settings<'_>) -> Option<Self> {
+    pub(crate) fn from_settings(settings: &Settings<'_>, table: &UplinkTable) -> Option<Self> {
         let is_any = |addr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4() && ip.is_unspecified());
-        let mut uplinks = (egress::IS_BUILT && settings.listen.iter().any(is_any)).then(Self::start)?;
+        let mut uplinks = (egress::IS_BUILT && settings.listen.iter().any(is_any))
+            .then(|| Self::steering(table.clone()))?;
         uplinks.reconfigure(settings);
         Some(uplinks)
     }
 
+    /// Watches the uplinks, and steers no socket.
     pub fn start() -> Self {
+        Self::steering(UplinkTable::default())
+    }
+
+    pub(crate) fn steering(table: UplinkTable) -> Self {
         let mut uplinks = Uplinks {
             // The connection manager logs the same failure.
             changes: Changes::new().ok(),
@@ -110,6 +118,7 @@ impl Uplinks {
             examination: None,
             is_suspect: false,
             pause: None,
+            table,
         };
         uplinks.choose();
         uplinks
@@ -165,7 +174,7 @@ impl Uplinks {
         if self.settle.take_if(|delay| delay.poll_unpin(cx).is_ready()).is_some() {
             return Poll::Ready(self.choose());
         }
-        self.is_suspect |= egress::take_suspicion(cx);
+        self.is_suspect |= self.table.take_suspicion(cx);
         if self.is_suspect
             && self.examination.is_none()
             && (self.links.len() > 1 || self.ipv6_only.is_some())
@@ -213,7 +222,7 @@ impl Uplinks {
             needs_nat64: self.ipv6_only.is_some(),
             ..Examination::default()
         };
-        self.examination = Some(examination.run().boxed());
+        self.examination = Some(examination.run(self.table.clone()).boxed());
     }
 
     fn on_examined(&mut self, found: Examination) -> UplinkChange {
@@ -266,7 +275,7 @@ impl Uplinks {
         let exit = first(UplinkState::Standby).or(first(UplinkState::Silent)).map(|link| link.exit);
         let egress = exit.map(Egress::Uplink).or(nat64.map(Egress::Nat64)).unwrap_or(Egress::Kernel);
         let is_other = |exit: &Exit| kernel != Some(exit.ip.into());
-        egress::set(Table {
+        self.table.set(Table {
             default: if exit.as_ref().is_none_or(is_other) { egress } else { Egress::Kernel },
             active: exit.map(|exit| exit.ip.into()),
             exits: if exits.len() > 1 { exits } else { Vec::new() },

@@ -1,16 +1,14 @@
 //! How IPv4 packets leave this machine where the kernel's choice does not work: by another uplink, or through a NAT64.
 //!
-//! Sockets ask here, and everything above them sees plain IPv4. [`crate::net::nat::uplinks`] keeps the table. A node with a
-//! thread of its own has [its own](own_table), and all other threads share one. A machine with one uplink pays the load of a
-//! flag for a packet.
+//! Sockets ask here, and everything above them sees plain IPv4. [`crate::net::nat::uplinks`] keeps the table. Each node
+//! passes its own [`UplinkTable`] to its sockets. A machine with one uplink pays the load of a flag for a packet.
 
 use std::{
-    cell::Cell,
     io::{self, IoSlice},
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
     num::NonZeroU32,
     sync::{
-        MutexGuard,
+        Arc, MutexGuard,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     task::{Context, Waker},
@@ -37,13 +35,15 @@ pub(crate) struct Exit {
 }
 
 /// Where a packet leaves this machine.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Egress {
+    #[default]
     Kernel,
     Uplink(Exit),
     Nat64(nat64::Prefix),
 }
 
+#[derive(Default)]
 pub(crate) struct Table {
     /// For packets that have no source address yet.
     pub(crate) default: Egress,
@@ -75,6 +75,7 @@ impl Table {
 }
 
 /// Notices that packets go out and none comes back. It needs no timer, since QUIC repeats what is not acknowledged.
+#[derive(Default)]
 struct Silence {
     /// The first and the latest of the packets without an answer.
     sent: Option<(Instant, Instant)>,
@@ -90,6 +91,7 @@ impl Silence {
     }
 }
 
+#[derive(Default)]
 struct EgressState {
     table: Table,
     silence: Silence,
@@ -98,125 +100,81 @@ struct EgressState {
     waker: Option<Waker>,
 }
 
+#[derive(Default)]
 struct Shared {
     /// Whether the table has anything to say.
     is_used: AtomicBool,
     state: Mutex<EgressState>,
 }
 
-impl Shared {
-    const fn new() -> Self {
-        Shared { is_used: AtomicBool::new(false), state: Mutex::new(EgressState::NEW) }
+/// The [`Table`] of one node, and the signs of life of its uplink. A clone is the same table. Nodes that shared one would
+/// overwrite each other's choice, and take each other's signs of a dead uplink.
+#[derive(Clone, Default)]
+pub(crate) struct UplinkTable(Arc<Shared>);
+
+impl UplinkTable {
+    fn used(&self) -> Option<MutexGuard<'_, EgressState>> {
+        (IS_BUILT && self.0.is_used.load(Relaxed)).then(|| self.0.state.lock())
     }
-}
 
-impl EgressState {
-    const NEW: Self = EgressState {
-        table: Table { default: Egress::Kernel, active: None, exits: Vec::new(), routed: Vec::new() },
-        silence: Silence { sent: None },
-        is_suspect: false,
-        has_received: false,
-        waker: None,
-    };
-}
-
-static OF_PROCESS: Shared = Shared::new();
-
-/// Those of nodes that have ended, for the next ones: their memory is never freed.
-static SPARE: Mutex<Vec<&'static Shared>> = Mutex::new(Vec::new());
-
-thread_local! {
-    static OF_THREAD: Cell<Option<&'static Shared>> = const { Cell::new(None) };
-}
-
-/// While this exists, its thread has a table of its own.
-pub(crate) struct OwnTable(&'static Shared);
-
-/// For a thread that runs one node with all its sockets. Nodes that shared a table would overwrite each other's choice, and
-/// take each other's signs of a dead uplink.
-pub(crate) fn own_table() -> OwnTable {
-    let spare = SPARE.lock().pop();
-    let shared = spare.unwrap_or_else(|| Box::leak(Box::new(Shared::new())));
-    OF_THREAD.set(Some(shared));
-    OwnTable(shared)
-}
-
-impl Drop for OwnTable {
-    fn drop(&mut self) {
-        self.0.is_used.store(false, Relaxed);
-        *lock() = EgressState::NEW;
-        OF_THREAD.set(None);
-        SPARE.lock().push(self.0);
+    pub(crate) fn set(&self, table: Table) {
+        self.0.is_used.store(table.default != Egress::Kernel || !table.exits.is_empty(), Relaxed);
+        self.0.state.lock().table = table;
     }
-}
 
-fn shared() -> &'static Shared {
-    OF_THREAD.get().unwrap_or(&OF_PROCESS)
-}
-
-fn lock() -> MutexGuard<'static, EgressState> {
-    shared().state.lock()
-}
-
-fn used() -> Option<MutexGuard<'static, EgressState>> {
-    (IS_BUILT && shared().is_used.load(Relaxed)).then(lock)
-}
-
-pub(crate) fn set(table: Table) {
-    shared().is_used.store(table.default != Egress::Kernel || !table.exits.is_empty(), Relaxed);
-    lock().table = table;
-}
-
-/// The egress of a packet. `source`: the address at which the packet arrived that this one answers.
-pub(crate) fn lookup(to: IpAddr, source: Option<IpAddr>) -> Egress {
-    used().map_or(Egress::Kernel, |shared| shared.table.lookup(to, source))
-}
-
-/// [`Table::exits`], if they are not the `known` ones.
-pub(super) fn exits_unless(known: &[Exit]) -> Option<Vec<Exit>> {
-    let shared = used();
-    let exits = shared.as_ref().map_or(&[][..], |shared| &shared.table.exits);
-    (exits != known).then(|| exits.to_vec())
-}
-
-/// The IPv4 peer behind an address of the NAT64.
-pub(super) fn original(from: SocketAddr) -> Option<SocketAddr> {
-    let (Egress::Nat64(prefix), IpAddr::V6(ip)) = (used()?.table.default, from.ip()) else { return None };
-    let ip = prefix.extract(ip)?.into();
-    scope::is_public(ip).then_some(SocketAddr::new(ip, from.port()))
-}
-
-pub(super) fn on_sent(to: IpAddr) {
-    if let Some(mut shared) = used()
-        && shared.table.is_internet(to)
-        && shared.silence.on_sent(Instant::now())
-    {
-        shared.is_suspect = true;
-        wake(&mut shared.waker);
+    /// The egress of a packet. `source`: the address at which the packet arrived that this one answers.
+    pub(crate) fn lookup(&self, to: IpAddr, source: Option<IpAddr>) -> Egress {
+        self.used().map_or(Egress::Kernel, |shared| shared.table.lookup(to, source))
     }
-}
 
-/// `at`: the address of this machine at which the packet arrived.
-pub(super) fn on_received(from: IpAddr, at: Option<IpAddr>) {
-    if let Some(mut shared) = used()
-        && shared.table.is_internet(from)
-        && at == shared.table.active
-    {
-        (shared.silence.sent, shared.has_received) = (None, true);
+    /// [`Table::exits`], if they are not the `known` ones.
+    pub(super) fn exits_unless(&self, known: &[Exit]) -> Option<Vec<Exit>> {
+        let shared = self.used();
+        let exits = shared.as_ref().map_or(&[][..], |shared| &shared.table.exits);
+        (exits != known).then(|| exits.to_vec())
     }
-}
 
-/// Whether a datagram from the Internet has arrived by the active uplink since the last call.
-pub(crate) fn take_received() -> bool {
-    std::mem::take(&mut lock().has_received)
-}
+    /// The IPv4 peer behind an address of the NAT64.
+    pub(super) fn original(&self, from: SocketAddr) -> Option<SocketAddr> {
+        let (Egress::Nat64(prefix), IpAddr::V6(ip)) = (self.used()?.table.default, from.ip()) else {
+            return None;
+        };
+        let ip = prefix.extract(ip)?.into();
+        scope::is_public(ip).then_some(SocketAddr::new(ip, from.port()))
+    }
 
-/// Whether the default egress has been silent since the last call. The task is woken when it is.
-pub(crate) fn take_suspicion(cx: &Context<'_>) -> bool {
-    used().is_some_and(|mut shared| {
-        shared.waker = Some(cx.waker().clone());
-        std::mem::take(&mut shared.is_suspect)
-    })
+    pub(super) fn on_sent(&self, to: IpAddr) {
+        if let Some(mut shared) = self.used()
+            && shared.table.is_internet(to)
+            && shared.silence.on_sent(Instant::now())
+        {
+            shared.is_suspect = true;
+            wake(&mut shared.waker);
+        }
+    }
+
+    /// `at`: the address of this machine at which the packet arrived.
+    pub(super) fn on_received(&self, from: IpAddr, at: Option<IpAddr>) {
+        if let Some(mut shared) = self.used()
+            && shared.table.is_internet(from)
+            && at == shared.table.active
+        {
+            (shared.silence.sent, shared.has_received) = (None, true);
+        }
+    }
+
+    /// Whether a datagram from the Internet has arrived by the active uplink since the last call.
+    pub(crate) fn take_received(&self) -> bool {
+        std::mem::take(&mut self.0.state.lock().has_received)
+    }
+
+    /// Whether the default egress has been silent since the last call. The task is woken when it is.
+    pub(crate) fn take_suspicion(&self, cx: &Context<'_>) -> bool {
+        self.used().is_some_and(|mut shared| {
+            shared.waker = Some(cx.waker().clone());
+            std::mem::take(&mut shared.is_suspect)
+        })
+    }
 }
 
 impl Exit {
@@ -306,19 +264,15 @@ mod tests {
 
     #[test]
     #[cfg(feature = "stun")]
-    fn the_choice_of_a_node_steers_neither_its_neighbour_nor_its_successor() {
+    fn the_choice_of_a_node_steers_its_own_sockets_only() {
         let lte = Egress::Uplink(Exit { interface: NonZeroU32::MIN, ip: [10, 0, 2, 2].into() });
-        let chosen = || lookup([11, 0, 0, 1].into(), None);
-        let table = own_table();
-        set(Table { default: lte, active: None, exits: Vec::new(), routed: Vec::new() });
-        let neighbour = std::thread::spawn(move || {
-            let _table = own_table();
-            chosen()
-        });
-        assert!(neighbour.join().expect("no panic") == Egress::Kernel && chosen() == lte);
-        drop(table);
-        let _table = own_table();
-        assert!(chosen() == Egress::Kernel);
+        let chosen = |uplinks: &UplinkTable| uplinks.lookup([11, 0, 0, 1].into(), None);
+        let (own, neighbour) = (UplinkTable::default(), UplinkTable::default());
+        let of_socket = own.clone();
+        own.set(Table { default: lte, ..Table::default() });
+        assert!(chosen(&of_socket) == lte && chosen(&neighbour) == Egress::Kernel);
+        of_socket.on_received([11, 0, 0, 1].into(), None);
+        assert!(!neighbour.take_received() && own.take_received());
     }
 
     #[test]

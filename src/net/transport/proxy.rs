@@ -1,18 +1,18 @@
 //! TCP through an HTTP proxy, by CONNECT (RFC 9110, section 9.3.6).
 //!
-//! Only an address that [`address`] has made leads here. It has `/http` behind its port, and a name as `/sni`, which
+//! Only an address that [`Proxy::address`] has made leads here. It has `/http` behind its port, and a name as `/sni`, which
 //! this node does not resolve: behind a proxy, often only the proxy can.
 
 use std::{
-    io,
+    fmt, io,
     net::{IpAddr, SocketAddr},
-    sync::OnceLock,
+    sync::Arc,
 };
 
 use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
-use super::{Unsecured, dns, limits, tcp};
+use super::{Unsecured, dns, egress::UplinkTable, limits, tcp};
 use crate::{
     base::{
         base64, features,
@@ -27,64 +27,84 @@ use crate::{
 /// The smallest builds have no room for it.
 pub(crate) const IS_BUILT: bool = features::QUIC.is_built;
 
-/// The proxy's URL, and the hosts that are exempt from it.
-static SETTING: OnceLock<(String, String)> = OnceLock::new();
+/// The proxy of one node. The default is no proxy.
+#[derive(Clone, Default)]
+pub(crate) struct Proxy(Option<Arc<Setting>>);
 
-/// Takes the proxy from the usual variables. The program calls it; a node in another program uses no proxy.
-pub(crate) fn read_environment() {
-    let first = |names: &[&str]| {
-        names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
-    };
-    if IS_BUILT
-        && let Some(url) = first(&["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "http_proxy"])
-    {
-        SETTING.get_or_init(|| (url, first(&["no_proxy", "NO_PROXY"]).unwrap_or_default()));
+struct Setting {
+    url: String,
+    /// The hosts that are not reached through the proxy, as [`is_proxied`] reads them.
+    exempt: String,
+}
+
+/// The URL is left out, since it may have a password.
+impl fmt::Debug for Proxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Proxy").finish_non_exhaustive()
     }
 }
 
-/// The way through the proxy to a TCP address, if there is a proxy for its host.
-pub(crate) fn address(tcp: &Multiaddr) -> Option<Multiaddr> {
-    let ((_, exempt), ServerName { host, port }) = (SETTING.get()?, ServerName::at(tcp)?);
-    if !is_proxied(&host, exempt) {
-        return None;
-    }
-    let host = scope::ip_of(tcp).map_or(Protocol::Sni(host.into()), Protocol::from);
-    let addr = Multiaddr::empty().with(host).with(Protocol::Tcp(port)).with(Protocol::Http);
-    Some(tcp.iter().skip(2).fold(addr, Multiaddr::with))
-}
-
-/// Where an address of [`address`] leads.
-pub(super) fn target(addr: &Multiaddr) -> Option<ServerName> {
-    let mut parts = addr.iter();
-    match (parts.next()?, parts.next()?, parts.next()?) {
-        (Protocol::Sni(host), Protocol::Tcp(port), Protocol::Http) => {
-            Some(ServerName { host: host.into(), port })
+impl Proxy {
+    /// Takes the proxy from the usual variables. The program calls it; a node in another program uses no proxy.
+    pub(crate) fn from_environment() -> Self {
+        let first = |names: &[&str]| {
+            names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+        };
+        if IS_BUILT
+            && let Some(url) = first(&["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "http_proxy"])
+        {
+            let exempt = first(&["no_proxy", "NO_PROXY"]).unwrap_or_default();
+            return Proxy(Some(Arc::new(Setting { url, exempt })));
         }
-        (.., Protocol::Http) => ServerName::at(addr),
-        _ => None,
+        Proxy(None)
     }
-    .filter(|target| SETTING.get().is_some_and(|(_, exempt)| is_proxied(&target.host, exempt)))
-}
 
-pub(super) async fn connect(target: ServerName) -> io::Result<Unsecured> {
-    let (proxy, headers) = parse(SETTING.get().map_or("", |(url, _)| url)).map_err(io::Error::other)?;
-    let ips = match proxy.host.parse() {
-        Ok(ip) => vec![ip],
-        Err(_) => dns::addresses(&proxy.host, Default::default()).await.map_err(io::Error::other)?,
-    };
-    let mut stream = Err(io::Error::from(io::ErrorKind::NotFound));
-    for ip in ips {
-        if stream.is_err() {
-            stream = tcp::connect_plain(SocketAddr::new(ip, proxy.port), limits::PROXY_CONNECT).await;
+    /// The way through the proxy to a TCP address, if there is a proxy for its host.
+    pub(crate) fn address(&self, tcp: &Multiaddr) -> Option<Multiaddr> {
+        let (Setting { exempt, .. }, ServerName { host, port }) = (self.0.as_deref()?, ServerName::at(tcp)?);
+        if !is_proxied(&host, exempt) {
+            return None;
         }
+        let host = scope::ip_of(tcp).map_or(Protocol::Sni(host.into()), Protocol::from);
+        let addr = Multiaddr::empty().with(host).with(Protocol::Tcp(port)).with(Protocol::Http);
+        Some(tcp.iter().skip(2).fold(addr, Multiaddr::with))
     }
-    let mut stream =
-        Unsecured::new(stream.map_err(|e| io::Error::other(format!("{proxy} cannot be reached: {e}")))?);
-    stream
-        .write_all(format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{headers}\r\n").as_bytes())
-        .await?;
-    read_answer(&mut stream).await?;
-    Ok(stream)
+
+    /// Where an address of [`Proxy::address`] leads.
+    pub(super) fn target(&self, addr: &Multiaddr) -> Option<ServerName> {
+        let mut parts = addr.iter();
+        match (parts.next()?, parts.next()?, parts.next()?) {
+            (Protocol::Sni(host), Protocol::Tcp(port), Protocol::Http) => {
+                Some(ServerName { host: host.into(), port })
+            }
+            (.., Protocol::Http) => ServerName::at(addr),
+            _ => None,
+        }
+        .filter(|target| self.0.as_deref().is_some_and(|setting| is_proxied(&target.host, &setting.exempt)))
+    }
+
+    pub(super) async fn connect(self, target: ServerName, uplinks: UplinkTable) -> io::Result<Unsecured> {
+        let (proxy, headers) =
+            parse(self.0.as_deref().map_or("", |setting| &setting.url)).map_err(io::Error::other)?;
+        let ips = match proxy.host.parse() {
+            Ok(ip) => vec![ip],
+            Err(_) => dns::addresses(&proxy.host, Default::default()).await.map_err(io::Error::other)?,
+        };
+        let mut stream = Err(io::Error::from(io::ErrorKind::NotFound));
+        for ip in ips {
+            if stream.is_err() {
+                stream = tcp::connect_plain(SocketAddr::new(ip, proxy.port), limits::PROXY_CONNECT, &uplinks)
+                    .await;
+            }
+        }
+        let mut stream =
+            Unsecured::new(stream.map_err(|e| io::Error::other(format!("{proxy} cannot be reached: {e}")))?);
+        stream
+            .write_all(format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{headers}\r\n").as_bytes())
+            .await?;
+        read_answer(&mut stream).await?;
+        Ok(stream)
+    }
 }
 
 /// Reads the head and not a byte more: what follows is the peer's.
@@ -142,6 +162,15 @@ pub(crate) fn is_proxied(host: &str, exempt: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_node_that_has_a_proxy_goes_through_it() {
+        let own = Proxy(Some(Arc::new(Setting { url: "gate:3128".into(), exempt: String::new() })));
+        let (neighbour, tcp) = (Proxy::default(), "/dns/relay.example/tcp/443".parse().expect("an address"));
+        let proxied = own.address(&tcp).expect("a way");
+        assert!(own.target(&proxied).is_some());
+        assert!(neighbour.address(&tcp).is_none() && neighbour.target(&proxied).is_none());
+    }
 
     #[test]
     fn a_proxy_is_read_as_people_write_it() {

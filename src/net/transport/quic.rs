@@ -91,7 +91,7 @@ pub use self::{
     stream::Stream,
     webtransport::WebTransport,
 };
-use super::{handshakes::Handshakes, listeners::Listeners};
+use super::{egress::UplinkTable, handshakes::Handshakes, listeners::Listeners};
 use crate::{
     base::logs,
     net::{address, limits, unread::Budget},
@@ -120,7 +120,12 @@ impl Transport {
     /// # Errors
     /// If the key cannot sign, or the system has no random numbers.
     pub fn new(key: &Keypair) -> Result<(Self, Driver), Error> {
-        Transport::with_budget(key, Budget::new(limits::UNREAD_BYTES), Handshakes::default())
+        Transport::with_uplinks(key, UplinkTable::default())
+    }
+
+    /// The same with sockets that follow this table.
+    pub(crate) fn with_uplinks(key: &Keypair, uplinks: UplinkTable) -> Result<(Self, Driver), Error> {
+        Transport::with_budget(key, Budget::new(limits::UNREAD_BYTES), Handshakes::default(), uplinks)
     }
 
     /// The same with a budget of unread bytes and a pace of handshakes that other transports use, too.
@@ -128,6 +133,7 @@ impl Transport {
         key: &Keypair,
         budget: Arc<Budget>,
         handshakes: Handshakes,
+        uplinks: UplinkTable,
     ) -> Result<(Self, Driver), Error> {
         // Unbounded: one for each listener and each dial with its own port, both limited by the swarm.
         let (sender, receiver) = async_channel::unbounded();
@@ -137,7 +143,7 @@ impl Transport {
             listeners: Listeners::default(),
             dialers: [None, None],
             former: Vec::new(),
-            sockets: Arc::default(),
+            sockets: Arc::new(Sockets::new(uplinks)),
             webtransport: None,
         };
         Ok((transport, Driver::new(receiver)))
@@ -193,7 +199,8 @@ impl Transport {
         let Some(socket) = self.sockets.take_punched(SocketAddr::new(target.ip, target.port)) else {
             return Ok(None);
         };
-        self.drive(Endpoint::new(&self.setup, Socket::from_udp(socket)?, listening, &self.sockets)).map(Some)
+        let socket = Socket::from_udp(socket, &self.sockets.uplinks)?;
+        self.drive(Endpoint::new(&self.setup, socket, listening, &self.sockets)).map(Some)
     }
 
     /// The socket for a dial of `target`.

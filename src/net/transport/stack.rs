@@ -21,7 +21,8 @@ use libp2p::{
 };
 
 use super::{
-    Unsecured, handshakes::Handshakes, limits, noise, proxy, traffic::Traffic, upgrade::upgrade, yamux,
+    Outbound, Unsecured, handshakes::Handshakes, limits, noise, proxy, traffic::Traffic, upgrade::upgrade,
+    yamux,
 };
 use crate::{
     base::{features, timeout::timeout_or},
@@ -40,6 +41,7 @@ pub(super) struct Stack {
     pub(super) traffic: Option<Traffic>,
     /// Only then is a proxy of use.
     pub(super) has_tcp: bool,
+    pub(super) outbound: Outbound,
 }
 
 /// A connection that a transport is making.
@@ -61,7 +63,7 @@ impl Making {
 }
 
 impl Stack {
-    pub(super) fn new(noise: noise::Config, budget: Arc<Budget>) -> Self {
+    pub(super) fn new(noise: noise::Config, budget: Arc<Budget>, outbound: Outbound) -> Self {
         Stack {
             transports: Vec::new(),
             noise: Arc::new(noise),
@@ -69,6 +71,7 @@ impl Stack {
             handshakes: Handshakes::default(),
             traffic: None,
             has_tcp: false,
+            outbound,
         }
     }
 
@@ -129,9 +132,10 @@ impl Transport for Stack {
     fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Connecting, TransportError<io::Error>> {
         if proxy::IS_BUILT
             && self.has_tcp
-            && let Some(target) = proxy::target(&addr)
+            && let Some(target) = self.outbound.proxy.target(&addr)
         {
-            return Ok(self.finish(Making::Stream(proxy::connect(target).boxed()), &addr, true));
+            let stream = self.outbound.proxy.clone().connect(target, self.outbound.uplinks.clone());
+            return Ok(self.finish(Making::Stream(stream.boxed()), &addr, true));
         }
         for transport in &mut self.transports {
             match transport.dial(addr.clone(), opts) {

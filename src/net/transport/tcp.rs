@@ -34,7 +34,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::{dial::connect_plain, stream::give_up};
+pub(crate) use self::{dial::connect_plain, stream::GivenUp};
 
 use std::{
     io,
@@ -52,7 +52,7 @@ use libp2p::{
 
 use self::listener::Listener;
 pub use self::{error::Error, stream::Stream};
-use super::{handshakes::Handshakes, limits, listeners::Listeners};
+use super::{egress::UplinkTable, handshakes::Handshakes, limits, listeners::Listeners};
 use crate::{base::logs, net::address::Endpoint};
 
 type Event = TransportEvent<Ready<Result<Stream, Error>>, Error>;
@@ -78,6 +78,8 @@ pub struct Transport {
     config: Config,
     listeners: Listeners<Listener>,
     handshakes: Handshakes,
+    uplinks: UplinkTable,
+    pub(super) given_up: GivenUp,
 }
 
 impl Transport {
@@ -85,16 +87,29 @@ impl Transport {
         Transport { config, ..Transport::default() }
     }
 
-    /// Counts inbound handshakes together with those of other transports. For the listeners that are opened afterwards.
-    pub(super) fn set_handshakes(&mut self, handshakes: Handshakes) {
-        self.handshakes = handshakes;
+    /// A transport that shares this state with the rest of its node.
+    pub(super) fn of_node(handshakes: Handshakes, uplinks: UplinkTable, given_up: GivenUp) -> Self {
+        Transport {
+            config: Config::default(),
+            listeners: Listeners::default(),
+            handshakes,
+            uplinks,
+            given_up,
+        }
     }
 
     fn listen(&mut self, id: ListenerId, addr: SocketAddr) -> io::Result<()> {
         let shared = self.listeners.iter().any(|ours| {
             ours.bound.port() == addr.port() && ours.bound.is_ipv4() == addr.is_ipv4() && addr.port() != 0
         });
-        let listener = Listener::bind(addr, self.config.backlog, shared, self.handshakes.clone())?;
+        let listener = Listener::bind(
+            addr,
+            self.config.backlog,
+            shared,
+            self.handshakes.clone(),
+            &self.uplinks,
+            &self.given_up,
+        )?;
         let bound = listener.bound;
         self.listeners.add(id, listener)?;
         logs::debug!("listening on TCP {bound}");
@@ -136,7 +151,14 @@ impl libp2p::Transport for Transport {
             PortUse::Reuse => self.port_for(target.ip),
             PortUse::New => None,
         };
-        Ok(dial::dial(target, local_port, self.config.dial_timeout).boxed())
+        Ok(dial::dial(
+            target,
+            local_port,
+            self.config.dial_timeout,
+            self.uplinks.clone(),
+            self.given_up.clone(),
+        )
+        .boxed())
     }
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Event> {

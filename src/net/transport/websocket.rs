@@ -85,10 +85,10 @@ impl libp2p::Transport for Transport {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<TransportEvent<Upgrade, io::Error>> {
         while let Some((socket, remote)) = self.handshakes.take_over(cx) {
             let Ok(local) = socket.local_addr() else { continue };
-            let handshakes = self.handshakes.clone();
+            let (handshakes, given_up) = (self.handshakes.clone(), self.tcp.given_up.clone());
             return Poll::Ready(TransportEvent::Incoming {
                 listener_id: ListenerId::next(),
-                upgrade: Box::pin(async move { adopt(socket, remote, &handshakes) }),
+                upgrade: Box::pin(async move { adopt(socket, remote, &handshakes, given_up) }),
                 local_addr: tcp_multiaddr(local),
                 send_back_addr: tcp_multiaddr(remote),
             });
@@ -128,11 +128,16 @@ async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes)
 }
 
 /// The stream in a WebSocket that the server of `--web` has accepted.
-fn adopt(socket: TcpStream, remote: SocketAddr, handshakes: &Handshakes) -> io::Result<Unsecured> {
+fn adopt(
+    socket: TcpStream,
+    remote: SocketAddr,
+    handshakes: &Handshakes,
+    given_up: tcp::GivenUp,
+) -> io::Result<Unsecured> {
     socket.set_nodelay(true)?;
     sockopt::set_socket_keepalive(&socket, true)?;
     note_browser(&socket, remote, handshakes)?;
-    let stream = Unsecured::new(tcp::Stream::new(socket)?);
+    let stream = Unsecured::new(tcp::Stream::new(socket)?.reset_if_in(given_up));
     Ok(Unsecured::new(Framed::new(stream, false, limits::WEBSOCKET_FRAME_BYTES)))
 }
 

@@ -30,8 +30,12 @@ pub(super) fn add(
     if !transports.has_quic() {
         return Ok((Box::pin(ready(())), None));
     }
-    let (mut quic, driver) =
-        quic::Transport::with_budget(key, Arc::clone(&stack.budget), stack.handshakes.clone())?;
+    let (mut quic, driver) = quic::Transport::with_budget(
+        key,
+        Arc::clone(&stack.budget),
+        stack.handshakes.clone(),
+        stack.outbound.uplinks.clone(),
+    )?;
     let side = Side {
         stun: quic.datagrams(quic::DatagramKind::Stun),
         punch: quic.datagrams(quic::DatagramKind::Punch),

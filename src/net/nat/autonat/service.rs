@@ -34,7 +34,7 @@ use crate::{
         },
         protocols::{Caller, Protocol, StreamEvent, Streams},
         scope::{self, Networks},
-        transport::{self, Authenticated, TransportSet},
+        transport::{self, Authenticated, Outbound, TransportSet},
     },
 };
 
@@ -72,6 +72,7 @@ pub struct AutoNat {
     rejecting: usize,
     /// Dials from new ports. Created for the first request.
     dialler: Option<Authenticated>,
+    outbound: Outbound,
 }
 
 /// A request without a response.
@@ -127,7 +128,12 @@ pub enum Event {
 }
 
 impl AutoNat {
-    pub(crate) fn from_settings(settings: &Settings<'_>, key: &Keypair, streams: &Streams) -> Self {
+    pub(crate) fn from_settings(
+        settings: &Settings<'_>,
+        key: &Keypair,
+        streams: &Streams,
+        outbound: &Outbound,
+    ) -> Self {
         let mut client = Client::default();
         client.expects_closed = !settings.is_relay && settings.external.is_empty();
         AutoNat {
@@ -156,6 +162,7 @@ impl AutoNat {
             requests: Protocol::new(streams, DIAL_REQUEST, limits::AUTONAT_SERVING, false),
             rejecting: 0,
             dialler: None,
+            outbound: outbound.clone(),
         }
     }
 
@@ -509,7 +516,7 @@ impl AutoNat {
 
     fn dialler(&mut self) -> Option<&mut Authenticated> {
         if self.dialler.is_none() {
-            let created = transport::beside(&self.key, self.transports);
+            let created = transport::beside_node(&self.key, self.transports, &self.outbound);
             let (dialler, driver) =
                 created.inspect_err(|e| logs::warn!("AutoNAT cannot dial for others: {e}")).ok()?;
             self.streams.spawn(driver);

@@ -46,7 +46,7 @@ use crate::{
     net::{
         nat::stun::survey,
         transport::{
-            egress,
+            egress::{self, UplinkTable},
             quic::{Datagrams, PUNCH_MAGIC},
             readiness::Polled,
         },
@@ -187,12 +187,19 @@ pub async fn execute(
                 let sockets = sockets.min(*spare).max(1);
                 *spare = spare.saturating_sub(sockets);
                 let early = (limits::OPENER_HOPS, limits::PUNCH_PROBING);
-                open(sockets, to, token, (plan.kind == PlanKind::Birthday).then_some(early)).await
+                open(
+                    sockets,
+                    to,
+                    token,
+                    (plan.kind == PlanKind::Birthday).then_some(early),
+                    datagrams.uplinks(),
+                )
+                .await
             }
             Part::Search { ip, ports, is_dialer } => {
-                search::search(ip, &ports, is_dialer, token, spare).await
+                search::search(ip, &ports, is_dialer, token, spare, datagrams.uplinks()).await
             }
-            Part::Sweep { ip, ports } => sweep(ip, &ports, token).await,
+            Part::Sweep { ip, ports } => sweep(ip, &ports, token, datagrams.uplinks()).await,
         }
     };
     smol::future::or(part, late).await
@@ -234,8 +241,13 @@ async fn send_paced<T>(ip: Ipv4Addr, ports: &[u16], send: impl Fn(SocketAddr)) -
 }
 
 /// Two sequential NATs: sends probes from one new socket to port after port, until one arrives from the peer.
-async fn sweep(ip: Ipv4Addr, ports: &[u16], token: PunchToken) -> Result<PunchedPath, Error> {
-    let socket = survey::socket(ip.into()).and_then(Polled::new)?;
+async fn sweep(
+    ip: Ipv4Addr,
+    ports: &[u16],
+    token: PunchToken,
+    uplinks: &UplinkTable,
+) -> Result<PunchedPath, Error> {
+    let socket = survey::socket_by(ip.into(), uplinks).and_then(Polled::new)?;
     let send = send_paced(ip, ports, |to| {
         let _ = socket.get_ref().send_to(&packet(PacketType::Probe, token), to);
     });
@@ -258,10 +270,11 @@ async fn open(
     to: SocketAddr,
     token: PunchToken,
     early: Option<(u8, Duration)>,
+    uplinks: &UplinkTable,
 ) -> Result<PunchedPath, Error> {
     let mut sockets = Vec::with_capacity(count);
     for n in 0..count {
-        match survey::socket(to.ip()).and_then(Polled::new) {
+        match survey::socket_by(to.ip(), uplinks).and_then(Polled::new) {
             Ok(socket) => sockets.push(socket),
             // If the machine has no more sockets, fewer are enough; but one is needed.
             Err(e) if n == 0 => return Err(e.into()),
@@ -430,7 +443,8 @@ mod tests {
                 .expect("listens");
             let datagrams = transport.datagrams(crate::net::transport::quic::DatagramKind::Punch);
             let main = datagrams.local_addrs()[0];
-            let symmetric = open(3, main, [9; 16], None);
+            let uplinks = UplinkTable::default();
+            let symmetric = open(3, main, [9; 16], None, &uplinks);
             let independent = async {
                 // The source of the first probe stands for a port that was guessed correctly.
                 let first = datagrams.recv().await.expect("a probe");
@@ -466,7 +480,8 @@ mod tests {
                 }
             };
             let early = Some((limits::OPENER_HOPS, Duration::ZERO));
-            let (path, received) = future::join(open(2, to, [9; 16], early), answer).await;
+            let uplinks = UplinkTable::default();
+            let (path, received) = future::join(open(2, to, [9; 16], early, &uplinks), answer).await;
             assert_eq!(received, [None, None, Some(PacketType::Probe)]);
             let Ok(PunchedPath::Outbound(_, socket)) = path else { panic!("{path:?}") };
             assert_eq!(socket.ttl().ok(), peer.get_ref().ttl().ok(), "QUIC goes all the way");

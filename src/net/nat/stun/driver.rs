@@ -193,7 +193,7 @@ pub fn new(datagrams: Datagrams, config: Config) -> Result<(impl Future<Output =
         client: Client::new(seed),
         server: config.serve.is_some().then(|| Server::new(now)),
         schedule: Schedule::new(now),
-        findings: Family::ALL.map(Findings::new),
+        findings: Family::ALL.map(|family| Findings::new(family, datagrams.uplinks().clone())),
         depth: Depth::Full,
         unresponsive: Unresponsive::default(),
         resolving: None,
@@ -337,7 +337,7 @@ impl StunDriver {
         self.resolving = None;
         self.named.on_check(found, now);
         let found = targets::in_order(found).into_iter().filter_map(|server| {
-            let local = targets::local(self.datagrams.local_for(server)?, server)?;
+            let local = targets::local(self.datagrams.local_for(server)?, server, self.datagrams.uplinks())?;
             Some(Target { server, local })
         });
         let mut found: Vec<Target> = found.collect();
@@ -362,7 +362,7 @@ impl StunDriver {
             if self.alternates.iter().any(is_open) {
                 continue;
             }
-            match SideSocket::bind(*addr) {
+            match SideSocket::with_uplinks(*addr, self.datagrams.uplinks()) {
                 Ok(socket) => self.alternates.push(socket),
                 Err(e) => logs::info!(
                     "the STUN server runs without {addr}, so clients cannot find out their NAT's mapping and filtering: {e}"

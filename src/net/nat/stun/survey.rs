@@ -20,7 +20,7 @@ use crate::{
     net::{
         nat::limits,
         transport::{
-            egress::{self, Egress},
+            egress::{Egress, UplinkTable},
             limits::DATAGRAM_BYTES,
         },
     },
@@ -50,10 +50,10 @@ pub(super) fn servers(verdict: &Verdict, withheld: Option<SocketAddr>) -> Option
 }
 
 /// Surveys the NAT. `None`: too few requests had a response.
-pub(super) async fn run(servers: [Observation; 2]) -> Option<Survey> {
+pub(super) async fn run(servers: [Observation; 2], uplinks: UplinkTable) -> Option<Survey> {
     let mut samples = Samples::default();
     while let count @ 1.. = samples.next_round() {
-        let mut round = Round::send(count, &servers)?;
+        let mut round = Round::send(count, &servers, &uplinks)?;
         while round.mapped.contains(&0) && Instant::now() < round.until {
             Delay::new(limits::SURVEY_POLL).await;
             round.receive(&servers);
@@ -78,13 +78,18 @@ pub(super) async fn run(servers: [Observation; 2]) -> Option<Survey> {
     Some(Survey { block: samples.block(), is_independent, last })
 }
 
-/// A new non-blocking socket, for which the NAT has no mapping. It uses the uplink that leads to `to`.
+/// A new non-blocking socket, for which the NAT has no mapping.
 ///
 /// # Errors
 /// Those of the kernel.
 pub fn socket(to: IpAddr) -> std::io::Result<UdpSocket> {
+    socket_by(to, &UplinkTable::default())
+}
+
+/// The same for a node: the socket uses the uplink that leads to `to`.
+pub(crate) fn socket_by(to: IpAddr, uplinks: &UplinkTable) -> std::io::Result<UdpSocket> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
-    if let Egress::Uplink(exit) = egress::lookup(to, None) {
+    if let Egress::Uplink(exit) = uplinks.lookup(to, None) {
         socket2::SockRef::from(&socket).bind_device_by_index_v4(Some(exit.interface))?;
     }
     socket.set_nonblocking(true)?;
@@ -150,11 +155,11 @@ struct Round {
 }
 
 impl Round {
-    fn send(count: usize, servers: &[Observation; 2]) -> Option<Round> {
+    fn send(count: usize, servers: &[Observation; 2], uplinks: &UplinkTable) -> Option<Round> {
         let (mut id, mut sockets): (TransactionId, _) = (random::bytes().ok()?, Vec::new());
         for n in 0..2 * count {
             if n % 2 == 0 {
-                sockets.push(socket(servers[0].server.ip()).ok()?);
+                sockets.push(socket_by(servers[0].server.ip(), uplinks).ok()?);
             }
             id[0] = n as u8;
             // A request that cannot be sent counts as lost.

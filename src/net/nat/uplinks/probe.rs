@@ -14,7 +14,7 @@ use crate::{
     net::{
         nat::limits,
         scope,
-        transport::{dns, egress, nat64, netlink::routes::gateways},
+        transport::{dns, egress::UplinkTable, nat64, netlink::routes::gateways},
     },
 };
 
@@ -46,7 +46,7 @@ pub(super) struct Examination {
 }
 
 impl Examination {
-    pub(super) async fn run(mut self) -> Self {
+    pub(super) async fn run(mut self, uplinks: UplinkTable) -> Self {
         if self.needs_advertisement {
             // Without the privilege, the router's next advertisement comes within minutes.
             let _ = solicit_router();
@@ -59,7 +59,7 @@ impl Examination {
         }
         // The known targets come first: a lookup by a dead uplink would delay the change to the next one.
         loop {
-            self.probe().await;
+            self.probe(&uplinks).await;
             let known = self.targets.clone();
             while !self.has_answer
                 && let Some(addr) = self.named.pop()
@@ -78,12 +78,12 @@ impl Examination {
 
     /// A later uplink may cost money, and gets no packet while an earlier one works. The earlier ones are probed along
     /// with it, so a target that was only away for a moment causes no change.
-    async fn probe(&mut self) {
+    async fn probe(&mut self, uplinks: &UplinkTable) {
         if self.targets.is_empty() {
             return;
         }
         let mut sockets = Vec::new();
-        egress::take_received();
+        uplinks.take_received();
         for interface in &self.interfaces {
             for target in &self.targets {
                 sockets.extend(
@@ -101,7 +101,7 @@ impl Examination {
                 }
             }
             // Other peers get through, so the targets are at fault.
-            if self.active == Some(*interface) && egress::take_received() {
+            if self.active == Some(*interface) && uplinks.take_received() {
                 self.working = self.active;
                 return;
             }

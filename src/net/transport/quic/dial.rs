@@ -17,7 +17,7 @@ use crate::{
     net::{
         address,
         transport::{
-            egress::{self, Egress},
+            egress::{Egress, UplinkTable},
             limits,
         },
     },
@@ -45,7 +45,7 @@ pub(super) async fn dial(
     target: address::Endpoint,
     config: DialConfig,
 ) -> Result<(PeerId, Connection), Error> {
-    let remote = resolve(&target)?;
+    let remote = resolve(&target, &source.endpoint().socket.uplinks)?;
     let connection = source
         .endpoint()
         .connect(config, remote)
@@ -63,7 +63,7 @@ pub(super) async fn punch(
     endpoint: Arc<Endpoint>,
     target: address::Endpoint,
 ) -> Result<(PeerId, Connection), Error> {
-    let remote = resolve(&target)?;
+    let remote = resolve(&target, &endpoint.socket.uplinks)?;
     if !endpoint.expect_from(remote) {
         return Err(Error::PunchUnderWay { addr: target.to_string() });
     }
@@ -88,9 +88,9 @@ pub(super) async fn accept(socket: Lease, target: address::Endpoint) -> Result<(
 /// The target's address, if there is a route to it. Our sockets have many peers, so they are not connected and get no
 /// error for an unreachable target; a dial would wait in vain. A separate connected socket reports the error at once,
 /// and sends nothing.
-fn resolve(target: &address::Endpoint) -> Result<SocketAddr, Error> {
+fn resolve(target: &address::Endpoint, uplinks: &UplinkTable) -> Result<SocketAddr, Error> {
     let route = |remote: SocketAddr| {
-        if egress::lookup(remote.ip(), None) != Egress::Kernel {
+        if uplinks.lookup(remote.ip(), None) != Egress::Kernel {
             return Ok(remote);
         }
         let family = if remote.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };

@@ -65,7 +65,7 @@ impl Endpoint {
         listening: bool,
         sockets: &Arc<Sockets>,
     ) -> io::Result<Arc<Self>> {
-        Ok(Self::new(setup, Socket::bind(addr)?, listening, sockets))
+        Ok(Self::new(setup, Socket::bind(addr, &sockets.uplinks)?, listening, sockets))
     }
 
     /// The same with an existing socket.

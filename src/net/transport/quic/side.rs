@@ -11,7 +11,10 @@ use super::{
     socket::Datagram,
     socket::{Receiver, Socket},
 };
-use crate::net::{limits::STUN_TURNS, transport::limits};
+use crate::net::{
+    limits::STUN_TURNS,
+    transport::{egress::UplinkTable, limits},
+};
 
 pub struct SideSocket {
     socket: Socket,
@@ -24,7 +27,12 @@ impl SideSocket {
     /// # Errors
     /// Those of the kernel, such as a port in use.
     pub fn bind(addr: SocketAddr) -> io::Result<Self> {
-        let socket = Socket::bind(addr)?;
+        Self::with_uplinks(addr, &UplinkTable::default())
+    }
+
+    /// The same for a socket that follows this table.
+    pub(crate) fn with_uplinks(addr: SocketAddr, uplinks: &UplinkTable) -> io::Result<Self> {
+        let socket = Socket::bind(addr, uplinks)?;
         Ok(SideSocket { receiver: Receiver::new(&socket), socket, received: VecDeque::new() })
     }
 

@@ -18,7 +18,7 @@ use super::core::Meta;
 use crate::{
     base::{logs, memory},
     net::transport::{
-        egress::{self, Egress},
+        egress::{self, Egress, UplinkTable},
         limits,
         meter::{self, Way},
         readiness::Polled,
@@ -59,11 +59,12 @@ pub(super) struct Socket {
     translated: OnceLock<Box<Socket>>,
     /// The receiver, which has to learn of that socket.
     receiver: AtomicWaker,
+    pub(super) uplinks: UplinkTable,
 }
 
 impl Socket {
     /// Unlike TCP there is no lingering state: the port is either free or in use.
-    pub(super) fn bind(addr: SocketAddr) -> io::Result<Self> {
+    pub(super) fn bind(addr: SocketAddr, uplinks: &UplinkTable) -> io::Result<Self> {
         let socket = socket2::Socket::new_raw(
             Domain::for_address(addr),
             Type::DGRAM.nonblocking().cloexec(),
@@ -78,15 +79,22 @@ impl Socket {
             limits::QUIC_SOCKET_BYTES.min(memory::budget() / memory::limits::BUFFER_PART),
         );
         socket.bind(&addr.into())?;
-        Self::from_udp(socket.into())
+        Self::from_udp(socket.into(), uplinks)
     }
 
     /// Wraps a non-blocking socket that is already bound.
-    pub(super) fn from_udp(socket: UdpSocket) -> io::Result<Self> {
+    pub(super) fn from_udp(socket: UdpSocket, uplinks: &UplinkTable) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
         let io = Polled::unchanged(socket)?;
         let local = io.get_ref().local_addr()?;
-        Ok(Socket { io, state, local, translated: OnceLock::new(), receiver: AtomicWaker::new() })
+        Ok(Socket {
+            io,
+            state,
+            local,
+            translated: OnceLock::new(),
+            receiver: AtomicWaker::new(),
+            uplinks: uplinks.clone(),
+        })
     }
 
     /// Whether our datagrams are never fragmented, which MTU discovery requires.
@@ -113,7 +121,7 @@ impl Socket {
         };
         // A nudge gets no answer, which is no sign of a dead uplink.
         if transmit.contents.len() > limits::QUIC_NUDGE_BYTES {
-            egress::on_sent(transmit.destination.ip());
+            self.uplinks.on_sent(transmit.destination.ip());
         }
         match self.try_send(&transmit) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
@@ -141,7 +149,7 @@ impl Socket {
     /// See [`egress::send_opener`]. It takes the way that QUIC takes.
     pub(super) fn send_opener(&self, to: SocketAddr, hops: u8) -> io::Result<()> {
         let is_free = self.local.ip().is_unspecified();
-        let (socket, exit, to) = match (egress::lookup(to.ip(), None), to.ip()) {
+        let (socket, exit, to) = match (self.uplinks.lookup(to.ip(), None), to.ip()) {
             (Egress::Uplink(exit), _) if is_free => (self, Some(exit), to),
             (Egress::Nat64(prefix), IpAddr::V4(ip)) if is_free => {
                 (self.translated()?, None, (prefix.embed(ip), to.port()).into())
@@ -161,7 +169,7 @@ impl Socket {
     fn route(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
         let to = transmit.destination;
         let is_free = self.local.ip().is_unspecified();
-        match (egress::lookup(to.ip(), transmit.src_ip), to.ip()) {
+        match (self.uplinks.lookup(to.ip(), transmit.src_ip), to.ip()) {
             (Egress::Uplink(exit), _) if is_free => exit.send(
                 self.io.get_ref(),
                 transmit.contents,
@@ -182,7 +190,7 @@ impl Socket {
         if let Some(socket) = self.translated.get() {
             return Ok(socket);
         }
-        let new = Box::new(Socket::bind((Ipv6Addr::UNSPECIFIED, 0).into())?);
+        let new = Box::new(Socket::bind((Ipv6Addr::UNSPECIFIED, 0).into(), &self.uplinks)?);
         let socket = self.translated.get_or_init(|| new);
         self.receiver.wake();
         Ok(socket)
@@ -258,13 +266,13 @@ impl Receiver {
         }))?;
         for (buffer, meta) in self.buffers.chunks_exact(self.each).zip(&self.metas).take(count) {
             let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
-            let (from, local_ip) = match is_translated.then(|| egress::original(meta.addr)) {
+            let (from, local_ip) = match is_translated.then(|| socket.uplinks.original(meta.addr)) {
                 None => (meta.addr, meta.dst_ip),
                 Some(Some(from)) => (from, None),
                 // Only the NAT64 knows this port.
                 Some(None) => continue,
             };
-            egress::on_received(from.ip(), local_ip);
+            socket.uplinks.on_received(from.ip(), local_ip);
             meter::count(Way::In, from.ip(), meter::UDP, meta.len, meta.stride);
             let meta_of_each = Meta { from, local_ip, ecn };
             // An empty datagram has no stride, and is ignored.

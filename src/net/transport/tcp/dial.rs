@@ -2,10 +2,10 @@ use std::{io, net::SocketAddr, time::Duration};
 
 use futures::future::BoxFuture;
 
-use super::{Error, Stream, socket};
+use super::{Error, GivenUp, Stream, socket};
 use crate::{
     base::{delay::Delay, logs, timeout::io_timeout},
-    net::address::Endpoint,
+    net::{address::Endpoint, transport::egress::UplinkTable},
 };
 
 /// Connects to `target`, from `local_port` if that is possible.
@@ -15,8 +15,10 @@ pub(super) async fn dial(
     target: Endpoint,
     local_port: Option<u16>,
     timeout: Duration,
+    uplinks: UplinkTable,
+    given_up: GivenUp,
 ) -> Result<Stream, Error> {
-    let connected = async { connect(&target, local_port).await.map(Some) };
+    let connected = async { connect(&target, local_port, &uplinks).await.map(Some) };
     let late = async {
         Delay::new(timeout).await;
         Ok(None)
@@ -24,25 +26,32 @@ pub(super) async fn dial(
     let addr = || target.to_string();
     match smol::future::or(connected, late).await {
         Ok(Some(stream)) if is_self_connected(&stream) => Err(Error::DialSelf { addr: addr() }),
-        Ok(Some(stream)) => Ok(stream),
+        Ok(Some(stream)) => Ok(stream.reset_if_in(given_up)),
         Ok(None) => Err(Error::DialTimeout { addr: addr(), after: timeout }),
         Err(source) => Err(Error::Dial { addr: addr(), source }),
     }
 }
 
 /// A connection outside the transport, by the same uplink and with the same detection of a dead link.
-pub(crate) fn connect_plain(addr: SocketAddr, timeout: Duration) -> BoxFuture<'static, io::Result<Stream>> {
-    Box::pin(io_timeout(timeout, async move { Stream::new(socket::connect(addr, None)?)?.connected().await }))
+pub(crate) fn connect_plain(
+    addr: SocketAddr,
+    timeout: Duration,
+    uplinks: &UplinkTable,
+) -> BoxFuture<'static, io::Result<Stream>> {
+    let uplinks = uplinks.clone();
+    Box::pin(io_timeout(timeout, async move {
+        Stream::new(socket::connect(addr, None, &uplinks)?)?.connected().await
+    }))
 }
 
-async fn connect(target: &Endpoint, local_port: Option<u16>) -> io::Result<Stream> {
+async fn connect(target: &Endpoint, local_port: Option<u16>, uplinks: &UplinkTable) -> io::Result<Stream> {
     let addr = target.resolve()?;
-    let socket = match socket::connect(addr, local_port) {
+    let socket = match socket::connect(addr, local_port, uplinks) {
         // Port reuse is best effort. A connection between these two ends may exist already (or linger in TIME_WAIT), or
         // another program may hold the port on another address.
         Err(error) if local_port.is_some() && is_in_use(&error) => {
             logs::debug!("dialling {target} from a new port: {error}");
-            socket::connect(addr, None)?
+            socket::connect(addr, None, uplinks)?
         }
         socket => socket?,
     };

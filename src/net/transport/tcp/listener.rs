@@ -10,13 +10,13 @@ use libp2p::Multiaddr;
 use rustix::io::Errno;
 use socket2::SockRef;
 
-use super::{Error, Stream, socket};
+use super::{Error, GivenUp, Stream, socket};
 use crate::{
     base::{backoff::Backoff, delay::Delay, logs},
     net::{
         address::tcp_multiaddr,
         transport::{
-            egress::{self, Exit},
+            egress::{self, Exit, UplinkTable},
             handshakes::Handshakes,
             limits,
             listeners::{Incoming, Listen},
@@ -41,6 +41,8 @@ pub(super) struct Listener {
     /// The uplinks of a machine that has several, and a listener that is bound to each, so that answers leave by it.
     uplinks: Vec<Exit>,
     at_uplinks: Vec<Listener>,
+    table: UplinkTable,
+    given_up: GivenUp,
 }
 
 impl Listener {
@@ -49,6 +51,8 @@ impl Listener {
         backlog: i32,
         shared: bool,
         handshakes: Handshakes,
+        table: &UplinkTable,
+        given_up: &GivenUp,
     ) -> io::Result<Self> {
         let socket = Polled::unchanged(socket::listen(addr, backlog, shared)?)?;
         let bound = socket.get_ref().local_addr()?;
@@ -61,20 +65,28 @@ impl Listener {
             handshakes,
             uplinks: Vec::new(),
             at_uplinks: Vec::new(),
+            table: table.clone(),
+            given_up: given_up.clone(),
         })
     }
 
     fn follow_uplinks(&mut self) {
-        let Some(uplinks) = egress::exits_unless(&self.uplinks) else { return };
+        let Some(uplinks) = self.table.exits_unless(&self.uplinks) else { return };
         self.at_uplinks.clear();
         for exit in &uplinks {
             let addr = (exit.ip, self.bound.port()).into();
-            let bound = Self::bind(addr, limits::TCP_LISTEN_BACKLOG, true, self.handshakes.clone()).and_then(
-                |listener| {
-                    SockRef::from(listener.socket.get_ref()).bind_device_by_index_v4(Some(exit.interface))?;
-                    Ok(listener)
-                },
-            );
+            let bound = Self::bind(
+                addr,
+                limits::TCP_LISTEN_BACKLOG,
+                true,
+                self.handshakes.clone(),
+                &self.table,
+                &self.given_up,
+            )
+            .and_then(|listener| {
+                SockRef::from(listener.socket.get_ref()).bind_device_by_index_v4(Some(exit.interface))?;
+                Ok(listener)
+            });
             match bound {
                 Ok(listener) => self.at_uplinks.push(listener),
                 Err(error) => logs::debug!("no listener for the uplink of TCP {addr}: {error}"),
@@ -135,6 +147,7 @@ impl Listen for Listener {
         match ready!(self.poll_accept(cx)) {
             Ok((stream, local, remote)) => {
                 self.next_pause = RETRY.first;
+                let stream = stream.reset_if_in(self.given_up.clone());
                 Poll::Ready(Ok(Incoming { upgrade: futures::future::ready(Ok(stream)), local, remote }))
             }
             Err(source) => {

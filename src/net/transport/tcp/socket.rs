@@ -10,7 +10,7 @@ use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
 use crate::net::{
     transport::{
-        egress::{self, Egress},
+        egress::{Egress, UplinkTable},
         limits,
     },
     unspecified,
@@ -37,8 +37,12 @@ pub(super) fn listen(addr: SocketAddr, backlog: i32, shared: bool) -> io::Result
 }
 
 /// A non-blocking socket that connects to `addr`, from the given local port or from one that the kernel chooses.
-pub(super) fn connect(mut addr: SocketAddr, local_port: Option<u16>) -> io::Result<TcpStream> {
-    let egress = egress::lookup(addr.ip(), None);
+pub(super) fn connect(
+    mut addr: SocketAddr,
+    local_port: Option<u16>,
+    uplinks: &UplinkTable,
+) -> io::Result<TcpStream> {
+    let egress = uplinks.lookup(addr.ip(), None);
     if let (Egress::Nat64(prefix), SocketAddr::V4(peer)) = (egress, addr) {
         addr.set_ip(prefix.embed(*peer.ip()).into());
     }

@@ -3,6 +3,7 @@ use std::{
     io::{self, IoSlice, IoSliceMut, Read, Write},
     net::{IpAddr, Shutdown, SocketAddr, TcpStream},
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -24,18 +25,21 @@ use crate::{
     },
 };
 
-/// The far ends of connections that are dead and not yet dropped, the oldest first.
-static GIVEN_UP: Mutex<Vec<Multiaddr>> = Mutex::new(Vec::new());
+/// The far ends of a node's connections that are dead and not yet dropped, the oldest first. A clone is the same list.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct GivenUp(Arc<Mutex<Vec<Multiaddr>>>);
 
-/// Has the connection to `addr` reset when it is dropped, if it is one of TCP. After an orderly close the kernel would
-/// repeat the last bytes for [`limits::TCP_UNACKED`] and keep the pair of ports, which a hole punch to that peer needs.
-pub(crate) fn give_up(addr: &Multiaddr) {
-    let mut given_up = GIVEN_UP.lock();
-    if !scope::is_circuit(addr) && !scope::is_quic(addr) {
-        if given_up.len() == limits::TCP_GIVEN_UP {
-            given_up.remove(0);
+impl GivenUp {
+    /// Has the connection to `addr` reset when it is dropped, if it is one of TCP. After an orderly close the kernel would
+    /// repeat the last bytes for [`limits::TCP_UNACKED`] and keep the pair of ports, which a hole punch to that peer needs.
+    pub(crate) fn add(&self, addr: &Multiaddr) {
+        let mut given_up = self.0.lock();
+        if !scope::is_circuit(addr) && !scope::is_quic(addr) {
+            if given_up.len() == limits::TCP_GIVEN_UP {
+                given_up.remove(0);
+            }
+            given_up.push(addr.clone());
         }
-        given_up.push(addr.clone());
     }
 }
 
@@ -48,11 +52,19 @@ pub struct Stream {
     io: Polled<TcpStream>,
     /// For the meter. It is known once the socket is connected.
     peer: Option<IpAddr>,
+    /// Only the connections of a transport have this list.
+    given_up: Option<GivenUp>,
 }
 
 impl Stream {
     pub(crate) fn new(socket: TcpStream) -> io::Result<Self> {
-        Ok(Stream { io: Polled::new(socket)?, peer: None })
+        Ok(Stream { io: Polled::new(socket)?, peer: None, given_up: None })
+    }
+
+    /// The connection is reset if its far end is in this list when it is dropped.
+    pub(crate) fn reset_if_in(mut self, given_up: GivenUp) -> Self {
+        self.given_up = Some(given_up);
+        self
     }
 
     /// Begins a connection that is none of libp2p. The first write waits for it, and has its error.
@@ -103,7 +115,7 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        let mut given_up = GIVEN_UP.lock();
+        let Some(mut given_up) = self.given_up.as_ref().map(|list| list.0.lock()) else { return };
         if !given_up.is_empty()
             && let Ok(peer) = self.get_ref().peer_addr().map(address::tcp_multiaddr)
             && let Some(at) = given_up.iter().position(|addr| addr.starts_with(&peer))

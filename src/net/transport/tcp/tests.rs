@@ -501,7 +501,10 @@ fn a_connection_that_was_given_up_is_reset_and_no_other() {
         let (dead, mut far) = connected(LOOPBACKS[0]).await;
         let (alive, mut other) = connected(LOOPBACKS[0]).await;
         let addr = address::tcp_multiaddr(dead.get_ref().peer_addr().expect("a peer"));
-        give_up(&addr.with(Protocol::P2p(libp2p::PeerId::random())));
+        let (own, neighbour) = (GivenUp::default(), GivenUp::default());
+        let (dead, alive) = (dead.reset_if_in(own.clone()), alive.reset_if_in(own.clone()));
+        own.add(&addr.with(Protocol::P2p(libp2p::PeerId::random())));
+        neighbour.add(&address::tcp_multiaddr(alive.get_ref().peer_addr().expect("a peer")));
         drop((alive, dead));
         assert_eq!(other.read(&mut [0]).await.expect("an orderly end"), 0);
         assert_eq!(far.read(&mut [0]).await.map_err(|e| e.kind()), Err(io::ErrorKind::ConnectionReset));

@@ -36,6 +36,7 @@ use crate::{
             Action, Traversal, hole_punch::limits, limits::PUNCH_LEAST_PORT, report::quic_addr, stun::survey,
         },
         scope,
+        transport::egress::UplinkTable,
     },
 };
 
@@ -205,7 +206,7 @@ impl Attempt {
     fn tick(&mut self, udp: &mut UdpPunch, now: Instant, metrics: &mut Metrics, actions: &mut Vec<Action>) {
         let Approach { peer, may_guess, .. } = self.approach;
         let steps = self.schedule.tick(self.approach.is_hidden());
-        let goes_further = self.scout();
+        let goes_further = self.scout(&udp.uplinks);
         let mut addrs = Vec::new();
         for to in self.approach.targets() {
             if steps.opens || goes_further {
@@ -235,11 +236,11 @@ impl Attempt {
     }
 
     /// Raises the TTL to that of a scout that no gateway has refused, and sends the next one. Returns whether it rose.
-    fn scout(&mut self) -> bool {
+    fn scout(&mut self, uplinks: &UplinkTable) -> bool {
         if self.hops == 0 {
             self.hops = limits::OPENER_HOPS;
             self.scout = self.approach.targets().find(SocketAddr::is_ipv4).and_then(|to| {
-                let socket = survey::socket(to.ip()).ok()?;
+                let socket = survey::socket_by(to.ip(), uplinks).ok()?;
                 socket.connect(to).ok().map(|()| socket)
             });
         } else if self.scout.as_ref().is_some_and(|scout| matches!(scout.take_error(), Ok(None))) {

@@ -33,7 +33,7 @@ use crate::{
         protocols::{Protocol, StreamEvent, Streams},
         relay::attestation,
         scope,
-        transport::Datagrams,
+        transport::{Datagrams, egress::UplinkTable},
     },
 };
 
@@ -53,6 +53,8 @@ pub struct UdpPunch {
     /// When the latest guess gives way to another one. Closing the channel ends it.
     pub(super) turn: Option<(Instant, async_channel::Receiver<()>)>,
     pub(super) budget: PunchBudget,
+    /// The table that the listening sockets follow, for the sockets of scouts.
+    pub(super) uplinks: UplinkTable,
 }
 
 /// How a punch ended.
@@ -88,6 +90,7 @@ impl UdpPunch {
         UdpPunch {
             streams: streams.clone(),
             protocol: Protocol::new(streams, PROTOCOL, 1, true),
+            uplinks: datagrams.as_ref().map(Datagrams::uplinks).cloned().unwrap_or_default(),
             openers: datagrams.clone(),
             datagrams,
             nat: None,

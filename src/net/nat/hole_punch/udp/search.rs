@@ -11,10 +11,13 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use super::{Error, PacketType, PunchToken, PunchedPath, packet, read_packet};
 use crate::{
     base::delay::Delay,
-    net::nat::{
-        hole_punch::limits,
-        limits::{PUNCH_SEARCH, PUNCH_SEARCH_LINGER, PUNCH_SEARCH_SOCKETS},
-        stun::survey,
+    net::{
+        nat::{
+            hole_punch::limits,
+            limits::{PUNCH_SEARCH, PUNCH_SEARCH_LINGER, PUNCH_SEARCH_SOCKETS},
+            stun::survey,
+        },
+        transport::egress::UplinkTable,
     },
 };
 
@@ -26,6 +29,7 @@ pub(super) async fn search(
     is_dialer: bool,
     token: PunchToken,
     spare: &mut usize,
+    uplinks: &UplinkTable,
 ) -> Result<PunchedPath, Error> {
     let (mut sockets, mut sent) = (Vec::new(), 0);
     let probe = packet(PacketType::Probe, token);
@@ -34,7 +38,7 @@ pub(super) async fn search(
         for _ in 0..limits::PUNCH_BURST.min(most - sent) {
             let (socket, port) = (sent / ports.len(), ports[sent % ports.len()]);
             if socket == sockets.len() {
-                sockets.push(survey::socket(ip.into())?);
+                sockets.push(survey::socket_by(ip.into(), uplinks)?);
             }
             // A probe that cannot be sent does not matter: most of them are lost anyway.
             let _ = sockets[socket].send_to(&probe, SocketAddr::from((ip, port)));
@@ -84,7 +88,7 @@ mod tests {
                 dialer[0].send_to(&packet(PacketType::Probe, token), from).expect("sends");
                 assert_eq!(answer(&dialer[1], ip, true, token), Some(from));
             });
-            smol::block_on(search(ip, &ports, false, token, &mut spare))
+            smol::block_on(search(ip, &ports, false, token, &mut spare, &UplinkTable::default()))
         });
         assert!(matches!(path, Ok(PunchedPath::Accepting(from, _)) if from.port() == ports[1]), "{path:?}");
         assert_eq!(spare, 0);

@@ -12,13 +12,16 @@ use futures::{FutureExt, future::BoxFuture};
 use super::Event;
 use crate::{
     base::logs,
-    net::nat::{
-        limits,
-        stun::{
-            Family,
-            survey::{self, Survey},
-            verdict::{Allocation, Evidence, FilterTest, Filtering, Observation, Verdict},
+    net::{
+        nat::{
+            limits,
+            stun::{
+                Family,
+                survey::{self, Survey},
+                verdict::{Allocation, Evidence, FilterTest, Filtering, Observation, Verdict},
+            },
         },
+        transport::egress::UplinkTable,
     },
 };
 
@@ -44,6 +47,8 @@ pub(super) struct Findings {
     attempted: Option<Instant>,
     /// The survey under way. The verdict waits for it.
     surveying: Option<BoxFuture<'static, Option<Survey>>>,
+    /// The sockets of a survey follow this table.
+    uplinks: UplinkTable,
 }
 
 /// What a check has found beside the verdict.
@@ -56,7 +61,7 @@ pub(super) struct Conclusion {
 }
 
 impl Findings {
-    pub(super) fn new(family: Family) -> Self {
+    pub(super) fn new(family: Family, uplinks: UplinkTable) -> Self {
         Findings {
             family,
             evidence: Evidence::new(family),
@@ -70,6 +75,7 @@ impl Findings {
             survey: None,
             attempted: None,
             surveying: None,
+            uplinks,
         }
     }
 
@@ -134,8 +140,8 @@ impl Findings {
             && self.attempted.is_none_or(|at| at + limits::SURVEY_RETRY < now)
             && self.survey.is_none_or(|survey| survey.last.at + limits::STUN_BEHAVIOUR < now)
         {
-            self.surveying =
-                survey::servers(verdict, self.withheld).map(|servers| survey::run(servers).boxed());
+            self.surveying = survey::servers(verdict, self.withheld)
+                .map(|servers| survey::run(servers, self.uplinks.clone()).boxed());
             self.attempted = self.surveying.is_some().then_some(now);
         }
         outdated.is_some_and(|survey| survey.block.is_some())

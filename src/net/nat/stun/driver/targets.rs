@@ -18,7 +18,7 @@ use crate::{
         },
         transport::{
             dns,
-            egress::{self, Egress},
+            egress::{Egress, UplinkTable},
         },
     },
 };
@@ -67,11 +67,11 @@ async fn look_up(name: &ServerName, config: &Config) -> Lookup {
 
 /// The local address of a request to `server` that is sent on the socket bound at `bound`: its IP address is that of
 /// the kernel's route. `None`: there is no route. Sends nothing.
-pub(super) fn local(bound: SocketAddr, server: SocketAddr) -> Option<SocketAddr> {
+pub(super) fn local(bound: SocketAddr, server: SocketAddr, uplinks: &UplinkTable) -> Option<SocketAddr> {
     if !bound.ip().is_unspecified() {
         return Some(bound);
     }
-    match egress::lookup(server.ip(), None) {
+    match uplinks.lookup(server.ip(), None) {
         Egress::Uplink(exit) => return Some((exit.ip, bound.port()).into()),
         // The socket has no IPv4 address.
         Egress::Nat64(_) => return Some(bound),
@@ -116,7 +116,7 @@ mod tests {
     fn a_wildcard_gets_the_address_of_the_route() {
         let of = |bound: &str, server: &str| {
             let parse = |text: &str| text.parse().expect("an address");
-            local(parse(bound), parse(server)).map(|addr| addr.to_string())
+            local(parse(bound), parse(server), &UplinkTable::default()).map(|addr| addr.to_string())
         };
         assert_eq!(of("0.0.0.0:4001", "127.0.0.1:9").as_deref(), Some("127.0.0.1:4001"));
         assert_eq!(of("127.0.0.5:4001", "127.0.0.1:9").as_deref(), Some("127.0.0.5:4001"));

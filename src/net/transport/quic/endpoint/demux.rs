@@ -12,6 +12,7 @@ use crate::{
     net::{
         limits::MAINLINE_ANSWER_BYTES,
         transport::{
+            egress::UplinkTable,
             gauge::Strains,
             limits,
             listeners::can_reach,
@@ -129,6 +130,11 @@ impl Datagrams {
         self.sockets.strains.clone()
     }
 
+    /// The table that the sockets follow, for further sockets of the same node.
+    pub(crate) fn uplinks(&self) -> &UplinkTable {
+        &self.sockets.uplinks
+    }
+
     /// The bound addresses of the sockets.
     pub fn local_addrs(&self) -> Vec<SocketAddr> {
         self.sockets.table().sockets.iter().filter_map(Weak::upgrade).map(|socket| socket.local).collect()
@@ -147,6 +153,7 @@ pub(crate) struct Sockets {
     table: Mutex<Table>,
     pub(super) carriers: Arc<crate::net::transport::quic::Carriers>,
     pub(super) strains: Strains,
+    pub(crate) uplinks: UplinkTable,
 }
 
 #[derive(Default)]
@@ -161,6 +168,10 @@ struct Table {
 }
 
 impl Sockets {
+    pub(crate) fn new(uplinks: UplinkTable) -> Self {
+        Sockets { uplinks, ..Sockets::default() }
+    }
+
     pub(super) fn add(&self, socket: &Arc<Socket>) {
         self.table().sockets.push(Arc::downgrade(socket));
     }

@@ -48,7 +48,8 @@ impl UdpPunch {
         self.protocol.spawn(async move {
             let guess = async {
                 if let Part::Open { to, .. } = part {
-                    return open(mappings, to, token, Some((hops, limits::GUESS_ROUND))).await;
+                    return open(mappings, to, token, Some((hops, limits::GUESS_ROUND)), datagrams.uplinks())
+                        .await;
                 }
                 // What an earlier guess has left may have the same token.
                 while datagrams.recv().now_or_never().flatten().is_some() {}

@@ -133,7 +133,7 @@ fn openers_stop_short_of_a_host_that_refuses_the_scout() {
     let hops = || {
         let mut approaches = Approaches::default();
         approaches.add(approach(None, independent(Ipv4Addr::LOCALHOST, port)), Instant::now());
-        while approaches.0[0].scout() {}
+        while approaches.0[0].scout(&UplinkTable::default()) {}
         approaches.0[0].hops
     };
     assert_eq!(hops(), limits::APPROACH_HOPS);

@@ -1,0 +1,17 @@
+//! The part of the configuration that concerns connections.
+
+use std::path::Path;
+
+use crate::net::{connections::access::AccessLists, scope::Prefix};
+
+/// What the operator sets for the connections of a node.
+pub(crate) struct Settings<'a> {
+    pub(crate) access: AccessLists,
+    /// Local networks in addition to those of the interfaces.
+    pub(crate) lan: &'a [Prefix],
+    /// Dial only the peers that the operator named.
+    pub(crate) is_static: bool,
+    pub(crate) is_metered: bool,
+    /// Where the address book is kept.
+    pub(crate) book_file: Option<&'a Path>,
+}
