@@ -61,7 +61,8 @@ const NAMES: [&str; Account::Tunnels as usize + 1] = [
 static BYTES: [AtomicUsize; NAMES.len()] = [const { AtomicUsize::new(0) }; _];
 
 thread_local! {
-    /// Without a destructor and a lazy start, since either would allocate.
+    /// The account cannot be passed, since the global allocator takes no argument from the code that allocates. This
+    /// variable has no destructor and no lazy start, since either would allocate.
     static CURRENT: Cell<Account> = const { Cell::new(Account::Faces) };
 }
 

@@ -22,6 +22,8 @@ pub(crate) const IS_BUILT: bool = features::CONTROL.is_built
     || features::TRANSFERS.is_built;
 
 thread_local! {
+    /// The mark cannot be passed, since libp2p's `Stream` and `SubstreamBox` give no access to the stream inside them. It is
+    /// set only during one call of `poll_flush`, so no other task or node sees it.
     static IS_MARKING: Cell<bool> = const { Cell::new(false) };
 }
 
