@@ -40,7 +40,7 @@ use crate::{
         accounts::Account,
         bell::WhenWoken,
         delay::Delay,
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         features::{self, Feature},
         identity::{self, IdentityError},
         logs::{self, LogConfig},
@@ -253,7 +253,8 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
         config.settle_memory();
     }
     let kept = config.kept.as_ref().filter(|_| features::HAS_BACKUPS);
-    let _places = kept.and_then(|kept| places::note(kept, &config.identity, config.history.as_deref()));
+    let _places =
+        kept.and_then(|kept| places::note(kept, &config.identity, config.history.as_deref(), &config.faults));
     if let Some(path) = &config.identity_out {
         identity::save(&host.key, path)?;
     }
@@ -272,12 +273,11 @@ fn run_node(
     let is_reloadable = config.source.is_reloadable;
     let signals = Signals::stop(!is_reloadable && io::stdin().is_terminal()).map_err(Fault::Signals)?;
     let hangups = is_reloadable.then(Signals::hangup).transpose().map_err(Fault::Signals)?;
-    let control = open_control(&config.control)?;
+    let control = open_control(&config.control, &config.faults)?;
     let input = config.stdin.then(Lines::stdin).transpose().map_err(Fault::Stdio)?;
     let output = Output::stdout().map_err(Fault::Stdio)?;
-    let metrics = bind(features::METRICS, config.metrics, MetricsServer::bind)?;
-    let token = config.kept.as_ref().map(|kept| kept.web_token.clone());
-    let web = bind(features::WEB, config.web, move |addr| WebServer::open(addr, token.as_deref()))?;
+    let metrics = bind(features::METRICS, config.metrics, &config.faults, MetricsServer::bind)?;
+    let web = open_web(&config)?;
     // Before the node starts, since `--history` may name the former path of this file.
     let history = config.kept.as_ref().map(|kept| terminal::history_file(kept.history.clone()));
     let (node, handle) = host.start(&config)?;
@@ -342,6 +342,14 @@ fn run_node(
     result.map(drop)
 }
 
+/// Opens the server of `--web`.
+fn open_web(config: &Config) -> Result<Option<Named<WebServer>>, Fault> {
+    let (token, faults) = (config.kept.as_ref().map(|kept| kept.web_token.clone()), config.faults.clone());
+    bind(features::WEB, config.web, &config.faults, move |addr| {
+        WebServer::open_for(addr, token.as_deref(), &faults)
+    })
+}
+
 /// The handle of the node's page, with the rights of its token.
 fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let has_grants = config.source.has_web_grants;
@@ -363,7 +371,7 @@ fn page_handle(config: &Config, handle: &Handle) -> Handle {
 fn open_mqtt(config: &mut Config, host: &Host, handle: &Handle) -> Result<(), Fault> {
     if features::MQTT.is_built
         && let Some(mqtt) = config.mqtt.take()
-        && let Some(server) = bind(features::MQTT, Some(mqtt.addr), MqttServer::bind)?
+        && let Some(server) = bind(features::MQTT, Some(mqtt.addr), &config.faults, MqttServer::bind)?
     {
         let (bytes, _entered) = (config.keep.retained_bytes(), Account::Mqtt.enter());
         let (stored, files, origins) = (
@@ -409,29 +417,33 @@ fn when_open<T: Send + 'static, F: Future<Output = ()> + Send>(
 fn bind<T: Send + 'static>(
     Feature { name: option, is_built, .. }: Feature,
     addr: Option<SocketAddr>,
+    faults: &FaultList,
     listen: impl Fn(SocketAddr) -> io::Result<T> + Send + 'static,
 ) -> Result<Option<Named<T>>, Fault> {
     let Some(addr) = addr.filter(|_| is_built) else { return Ok(None) };
     let is_permanent = |e: &io::Error| e.kind() == io::ErrorKind::PermissionDenied;
-    Named::open(format!("--{option} {addr}"), move || listen(addr), is_permanent)
+    Named::open(format!("--{option} {addr}"), move || listen(addr), is_permanent, faults)
         .map(Some)
         .map_err(|why| Fault::Bind { option, addr, why })
 }
 
 /// Opens the control socket. A failure that does not pass is fatal only if the operator named the path.
-fn open_control(wanted: &settings::ControlSocket) -> Result<Option<Named<Control>>, Fault> {
+fn open_control(
+    wanted: &settings::ControlSocket,
+    faults: &FaultList,
+) -> Result<Option<Named<Control>>, Fault> {
     match wanted {
         _ if !features::CONTROL.is_built => Ok(None),
         settings::ControlSocket::At(path) => {
             let (option, path) = (format!("--control {}", path.display()), path.clone());
-            Named::open(option, move || Control::new(&path), ControlError::is_permanent)
+            Named::open(option, move || Control::new(&path), ControlError::is_permanent, faults)
                 .map(Some)
                 .map_err(|e| Fault::Control(e.to_string()))
         }
         settings::ControlSocket::Usual(path) => Ok(Control::new(path)
             .inspect_err(|e| {
                 let message = format!("{e}; this node runs without a control socket");
-                faults!(Kind::Unavailable).begin(&path.display(), message);
+                faults!(faults, Kind::Unavailable).begin(&path.display(), message);
             })
             .ok()
             .map(Named::from)),

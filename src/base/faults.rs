@@ -3,13 +3,11 @@
 //! One list feeds `status`, the page and the metrics. The log gets a line when a fault begins or its sentence changes, and
 //! one when it ends.
 //!
-//! Faults begin before the node exists, as with its key, and on the threads that write its files. So a module reports them as
-//! it logs, without a handle: each thread knows the list of the node that it works for, and passes it on to the threads that
-//! it starts.
+//! Faults begin before the node exists, as with its key, and on the threads that write its files. So the list is made with
+//! the node's configuration, and each part that reports faults is given a clone.
 
 use std::{
-    cell::RefCell,
-    fmt::Display,
+    fmt::{self, Display},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -18,10 +16,10 @@ use log::Level;
 
 use crate::base::{limits, model::Invitation, mutex::Mutex};
 
-/// A [`Reporter`] whose lines in the log are those of the calling module.
+/// A [`Reporter`] for a [`FaultList`], whose lines in the log are those of the calling module.
 macro_rules! faults {
-    ($kind:expr) => {
-        $crate::base::faults::Reporter::new($kind, $crate::base::logs::targets::target!())
+    ($list:expr, $kind:expr) => {
+        $list.reporter($kind, $crate::base::logs::targets::target!())
     };
 }
 pub(crate) use faults;
@@ -62,7 +60,7 @@ pub(crate) struct StandingFault {
 #[derive(Clone, Default)]
 pub(crate) struct FaultList(Arc<Mutex<Vec<Entry>>>);
 
-/// Begins and ends faults of one kind, in the list of this thread. Each subject has at most one.
+/// Begins and ends faults of one kind in one list. Each subject has at most one.
 pub(crate) struct Reporter {
     list: FaultList,
     kind: Kind,
@@ -82,10 +80,6 @@ struct Entry {
     target: &'static str,
     level: Level,
     probe: Option<Probe>,
-}
-
-thread_local! {
-    static CURRENT: RefCell<FaultList> = RefCell::default();
 }
 
 impl Kind {
@@ -132,19 +126,28 @@ impl Kind {
     }
 }
 
+impl fmt::Debug for FaultList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FaultList").finish_non_exhaustive()
+    }
+}
+
 impl FaultList {
-    /// The list of the node that this thread works for.
-    pub(crate) fn current() -> Self {
-        CURRENT.with_borrow(Self::clone)
+    /// The macro `faults!` calls this with the log target of its module.
+    pub(crate) fn reporter(&self, kind: Kind, target: &'static str) -> Reporter {
+        Reporter { list: self.clone(), kind, target, level: Level::Warn }
     }
 
-    /// This thread reports to this list from now on.
-    pub(crate) fn make_current(&self) {
-        CURRENT.with_borrow_mut(|current| {
-            if !Arc::ptr_eq(&current.0, &self.0) {
-                *current = self.clone();
-            }
-        });
+    /// Shows the present faults of another list for as long as they stand there. The other list has logged them.
+    pub(crate) fn include(&self, other: &FaultList) {
+        for StandingFault { kind, subject, message, .. } in other.standing(Instant::now()) {
+            let (other, name) = (other.clone(), subject.clone());
+            let stands = move || {
+                other.probe(Instant::now());
+                other.0.lock().iter().any(|entry| entry.kind == kind && entry.subject == name)
+            };
+            faults!(self, kind).shown(true).begin_while(&subject, message, stands);
+        }
     }
 
     /// Ends the faults whose probes find no cause any more.
@@ -180,10 +183,6 @@ impl FaultList {
 }
 
 impl Reporter {
-    pub(crate) fn new(kind: Kind, target: &'static str) -> Self {
-        Reporter { list: FaultList::current(), kind, target, level: Level::Warn }
-    }
-
     /// `is_shown`: the chat shows the same sentence as an event, so the log has it only with `-v`.
     pub(crate) fn shown(self, is_shown: bool) -> Self {
         Reporter { level: if is_shown { Level::Info } else { Level::Warn }, ..self }
@@ -257,42 +256,44 @@ impl Reporter {
 mod tests {
     use super::*;
 
-    fn subjects(now: Instant) -> Vec<String> {
-        let list = FaultList::current();
+    fn subjects(list: &FaultList, now: Instant) -> Vec<String> {
         list.probe(now);
         list.standing(now).into_iter().map(|fault| fault.subject).collect()
     }
 
     #[test]
     fn the_gravest_fault_comes_first_and_each_ends_in_its_own_way() {
-        FaultList::default().make_current();
-        faults!(Kind::OverBudget).occur(&"values", "evicted".into());
-        faults!(Kind::Damaged).begin_while(&"peers", "damaged".into(), || false);
-        faults!(Kind::RoomClosed).begin(&"den", "removed".into());
-        faults!(Kind::NotStored).begin(&"mail", "full".into());
-        faults!(Kind::NotStored).begin(&"mail", "read-only".into());
-        assert_eq!(subjects(Instant::now()), ["mail", "den", "values"]);
-        assert_eq!(FaultList::current().why_unsaved().as_deref(), Some("read-only"));
-        faults!(Kind::RoomClosed).set_all(vec![("attic".into(), "removed".into())]);
-        assert_eq!(subjects(Instant::now() + limits::FAULT_LAPSE), ["mail", "attic"]);
-        faults!(Kind::NotStored).end(&"mail");
-        assert_eq!(FaultList::current().why_unsaved(), None);
+        let list = FaultList::default();
+        faults!(list, Kind::OverBudget).occur(&"values", "evicted".into());
+        faults!(list, Kind::Damaged).begin_while(&"peers", "damaged".into(), || false);
+        faults!(list, Kind::RoomClosed).begin(&"den", "removed".into());
+        faults!(list, Kind::NotStored).begin(&"mail", "full".into());
+        faults!(list, Kind::NotStored).begin(&"mail", "read-only".into());
+        assert_eq!(subjects(&list, Instant::now()), ["mail", "den", "values"]);
+        assert_eq!(list.why_unsaved().as_deref(), Some("read-only"));
+        faults!(list, Kind::RoomClosed).set_all(vec![("attic".into(), "removed".into())]);
+        assert_eq!(subjects(&list, Instant::now() + limits::FAULT_LAPSE), ["mail", "attic"]);
+        faults!(list, Kind::NotStored).end(&"mail");
+        assert_eq!(list.why_unsaved(), None);
     }
 
     #[test]
     fn many_faults_of_one_kind_displace_no_other() {
-        FaultList::default().make_current();
-        (0..2 * limits::FAULTS_OF_KIND).for_each(|file| faults!(Kind::Damaged).begin(&file, String::new()));
-        faults!(Kind::Identity).begin(&"key", String::new());
-        assert_eq!(subjects(Instant::now())[limits::FAULTS_OF_KIND..], ["key"]);
+        let list = FaultList::default();
+        (0..2 * limits::FAULTS_OF_KIND)
+            .for_each(|file| faults!(list, Kind::Damaged).begin(&file, String::new()));
+        faults!(list, Kind::Identity).begin(&"key", String::new());
+        assert_eq!(subjects(&list, Instant::now())[limits::FAULTS_OF_KIND..], ["key"]);
     }
 
     #[test]
-    fn a_node_has_the_faults_of_its_own_threads_only() {
-        FaultList::default().make_current();
-        let report = |subject: &'static str| move || faults!(Kind::Damaged).begin(&subject, String::new());
-        crate::base::on_thread::on_thread(report("own")).expect("a thread").recv_blocking().expect("it ends");
-        std::thread::spawn(report("of another node")).join().expect("it ends");
-        assert_eq!(subjects(Instant::now()), ["own"]);
+    fn a_list_has_the_faults_of_another_only_if_it_includes_them() {
+        let (own, other) = (FaultList::default(), FaultList::default());
+        faults!(other, Kind::NotCached).begin(&"token", String::new());
+        assert!(subjects(&own, Instant::now()).is_empty());
+        own.include(&other);
+        assert_eq!(subjects(&own, Instant::now()), ["token"]);
+        faults!(other, Kind::NotCached).end(&"token");
+        assert!(subjects(&own, Instant::now()).is_empty());
     }
 }

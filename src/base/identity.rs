@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::base::{
-    faults::{Kind, faults},
+    faults::{FaultList, Kind, faults},
     features,
     files::{self, mounts::Mount},
     limits, logs,
@@ -85,6 +85,11 @@ pub fn from_seed(seed: u64) -> Keypair {
 /// A file that other users can write is refused. One that they can read is used with a warning: the key may have leaked
 /// already, and a router that stops does not change that.
 pub fn load(path: &Path) -> Result<Keypair, IdentityError> {
+    load_for(path, &FaultList::default())
+}
+
+/// The same for a node, where that warning is a standing fault.
+pub(crate) fn load_for(path: &Path, faults: &FaultList) -> Result<Keypair, IdentityError> {
     let read = |e| IdentityError::Read(path.into(), e);
     let file = files::open(path).map_err(|e| match e.kind() {
         io::ErrorKind::InvalidInput => IdentityError::NotAFile(path.into()),
@@ -101,7 +106,7 @@ pub fn load(path: &Path) -> Result<Keypair, IdentityError> {
     if mode & 0o044 != 0 {
         let (message, key) = (IdentityError::Exposed("read", path.into(), mode).to_string(), path.to_owned());
         let is_exposed = move || key.metadata().is_ok_and(|file| file.mode() & 0o044 != 0);
-        faults!(Kind::Identity).begin_while(&path.display(), message, is_exposed);
+        faults!(faults, Kind::Identity).begin_while(&path.display(), message, is_exposed);
     }
     let mut bytes = Zeroizing::new(Vec::with_capacity(metadata.len() as usize));
     file.take(limits::KEY_FILE_BYTES).read_to_end(&mut bytes).map_err(read)?;
@@ -183,11 +188,20 @@ pub(crate) fn encode(key: &Keypair) -> Option<Zeroizing<Vec<u8>>> {
 
 /// Reads the identity in `path`. If there is no file, generates an identity and writes it there.
 pub fn load_or_create(path: &Path, generate: fn() -> Keypair) -> Result<Keypair, IdentityError> {
+    load_or_create_for(path, generate, &FaultList::default())
+}
+
+/// The same for the node that has these faults.
+pub(crate) fn load_or_create_for(
+    path: &Path,
+    generate: fn() -> Keypair,
+    faults: &FaultList,
+) -> Result<Keypair, IdentityError> {
     if features::HAS_BACKUPS && is_being_restored(path) {
         let why = "a restore is under way there, or was interrupted; let it end, or repeat it with --replace";
         return Err(IdentityError::Read(path.into(), io::Error::new(io::ErrorKind::ResourceBusy, why)));
     }
-    match load(path) {
+    match load_for(path, faults) {
         Err(IdentityError::Read(_, e)) if e.kind() == io::ErrorKind::NotFound => {
             let key = generate();
             save(&key, path)?;

@@ -8,7 +8,7 @@ use std::{io, sync::Once, thread, time::Duration};
 use async_channel::{Receiver, bounded};
 use async_io::Async;
 
-use crate::base::{faults::FaultList, limits};
+use crate::base::limits;
 
 /// Runs `work` on a new thread. The receiver gets the result once. Fails if the system refuses another thread.
 pub fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<Receiver<T>> {
@@ -31,11 +31,6 @@ pub(crate) fn start(
     work: Box<dyn FnOnce() + Send>,
     stack_bytes: usize,
 ) -> io::Result<thread::JoinHandle<()>> {
-    let faults = FaultList::current();
-    let work = move || {
-        faults.make_current();
-        work();
-    };
     thread::Builder::new().name("on_thread".into()).stack_size(stack_bytes).spawn(work)
 }
 

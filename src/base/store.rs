@@ -25,7 +25,7 @@ use rustix::{fs::FlockOperation, io::Errno};
 
 pub(crate) use self::{disk::Disk, file::StateFile, retry::Retry};
 use crate::base::{
-    faults::{Kind, Reporter, faults},
+    faults::{FaultList, Kind, Reporter, faults},
     files, limits, text_input,
 };
 
@@ -133,11 +133,11 @@ pub(crate) fn report_damage(reporter: &Reporter, path: &Path, message: String) {
 }
 
 /// Reports what an earlier run has set aside of a file, until the user removes it.
-fn report_damaged_copy(path: &Path) {
+fn report_damaged_copy(path: &Path, faults: &FaultList) {
     if let Some(copy) = damaged_copy(path) {
         let (name, copy, file) = (path.display(), copy.display(), path.to_owned());
         let message = format!("'{name}' was damaged; restore what is missing, and remove '{copy}'");
-        faults!(Kind::Damaged).begin_while(&name, message, move || damaged_copy(&file).is_some());
+        faults!(faults, Kind::Damaged).begin_while(&name, message, move || damaged_copy(&file).is_some());
     }
 }
 

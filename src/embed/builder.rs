@@ -337,3 +337,25 @@ impl Warren {
         Builder::default()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use super::*;
+    use crate::base::faults::Kind;
+
+    #[test]
+    fn a_fault_from_before_the_start_reaches_only_its_own_node_of_two_in_a_thread() {
+        let [mut first, mut second] =
+            [(); 2].map(|()| Warren::builder().loopback().config().expect("settings"));
+        // Without a state directory, `open` reports a temporary identity.
+        let Ok(faulty) = Host::open(&mut first, Duration::ZERO) else { panic!("no key") };
+        let sound = Host::with_key(&mut second, identity::generate());
+        let has_fault = |host: &Host, config| {
+            let handle = host.start(config).expect("a node").1;
+            handle.faults.standing(Instant::now()).iter().any(|fault| fault.kind == Kind::Identity)
+        };
+        assert!(has_fault(&faulty, &first) && !has_fault(&sound, &second));
+    }
+}

@@ -125,7 +125,7 @@ impl Handle {
                 stop,
                 snapshots,
                 event_bus,
-                faults: FaultList::current(),
+                faults: FaultList::default(),
                 is_operator: false,
                 may_grant: false,
                 is_limited: false,

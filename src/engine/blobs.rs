@@ -36,6 +36,7 @@ use self::{
 };
 use crate::{
     base::{
+        faults::FaultList,
         memory::Share,
         model::{Room, cursor::author_of, dating::Steady, large::BodyId},
         store::Retry,
@@ -90,6 +91,7 @@ pub(crate) struct Blobs {
     serial: u32,
     losses: Losses,
     due: Option<Instant>,
+    faults: FaultList,
 }
 
 /// What bodies see of the rest of the node.
@@ -126,6 +128,7 @@ impl Blobs {
         is_lazy: bool,
         streams: &Streams,
         now: Instant,
+        faults: &FaultList,
     ) -> Self {
         let mut cache = Cache { entries: Vec::new(), budget, withheld: 0 };
         let folder = history.filter(|_| budget > 0).map(|history| Folder::open(history, &mut cache, now));
@@ -152,6 +155,7 @@ impl Blobs {
             told: Vec::new(),
             serial: 1,
             losses: Losses::default(),
+            faults: faults.clone(),
             due: Some(now),
         }
     }
@@ -306,7 +310,7 @@ impl Blobs {
         self.poll_retry(now);
         self.poll_receipts(now);
         self.poll_disk(now);
-        self.losses.report(Some(now));
+        self.losses.report(Some(now), &self.faults);
         if !self.cache.entries.is_empty() || self.losses.is_pending() {
             self.wake_at(now + limits::BODY_TIDY);
         }

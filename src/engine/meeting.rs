@@ -34,7 +34,7 @@ pub(crate) use self::{
 pub(crate) use crate::net::discovery::mainline::Event;
 use crate::{
     base::{
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         model::{Room, relation::Relation},
     },
     engine::{limits::RELATIONS, rooms::Rooms},
@@ -64,6 +64,7 @@ pub(crate) struct Meeting {
     probe: Option<Probe>,
     /// What the user was last told.
     told: Option<Obstacle>,
+    faults: FaultList,
 }
 
 /// What the meeting wants of the node.
@@ -75,7 +76,7 @@ pub(crate) struct Requests {
 }
 
 impl Meeting {
-    pub(crate) fn new(key: &Keypair, mainline: Option<Mainline>, now: Instant) -> Self {
+    pub(crate) fn new(key: &Keypair, mainline: Option<Mainline>, now: Instant, faults: &FaultList) -> Self {
         let (key, of_rooms) = (key.clone(), (0, Vec::new()));
         Meeting {
             key,
@@ -89,6 +90,7 @@ impl Meeting {
             is_metered: false,
             probe: None,
             told: None,
+            faults: faults.clone(),
         }
     }
 
@@ -103,9 +105,9 @@ impl Meeting {
                 mainline.stop();
                 (self.schedule, self.due, self.probe, self.told) = (None, None, None, None);
             }
-            None if is_on => faults!(Kind::Unavailable)
+            None if is_on => faults!(self.faults, Kind::Unavailable)
                 .begin(&"--mainline", "the mainline DHT needs QUIC, so it stays off".into()),
-            None => faults!(Kind::Unavailable).end(&"--mainline"),
+            None => faults!(self.faults, Kind::Unavailable).end(&"--mainline"),
         }
     }
 

@@ -143,9 +143,9 @@ struct Api {
 }
 
 impl Api {
-    fn new(inbox: Inbox, event_bus: EventBus, started: Instant) -> Self {
+    fn new(inbox: Inbox, event_bus: EventBus, started: Instant, faults: &FaultList) -> Self {
         let (stats, metrics) = (Stats::default(), Metrics::default());
-        let (faults, saved) = (FaultList::current(), Arc::default());
+        let (faults, saved) = (faults.clone(), Arc::default());
         Api {
             inbox,
             event_bus,
@@ -193,28 +193,20 @@ impl Node {
         let streams = Streams::new(stream_behaviour.control(), executor.clone());
         let browsers = Browsers::new(&handshakes, side.as_ref(), config, &key);
         let paths = Optional::new(|| {
-            Paths::new(
-                &streams,
-                config.transports,
-                side.as_ref(),
-                &handshakes,
-                relay_client.resolved_names(),
-                &outbound,
-            )
+            let resolved = relay_client.resolved_names();
+            Paths::new(&streams, config.transports, side.as_ref(), &handshakes, resolved, &outbound)
         });
         let mut behaviour = Behaviour::new(&key, config, relay_client, stream_behaviour, handshakes);
         behaviour.set_unread(budget);
         let remembered = Remembered::open(config);
         let nick = config.nick.clone().or(remembered.nick()).unwrap_or_else(|| nick_of(&local));
         let event_bus = EventBus::default();
-        let (handle, inbox) = Handle::new(event_bus.clone());
-        let (kept, now) = (config.kept.as_ref(), Instant::now());
+        let (mut handle, inbox) = Handle::new(event_bus.clone());
+        handle.faults = config.faults.clone();
+        let (kept, faults, now) = (config.kept.as_ref(), &config.faults, Instant::now());
         let mut seen = Seen::default();
-        let mail = Optional::new(|| {
-            let file = kept.map(|kept| &*kept.mail);
-            Mail::new(&config.mail, file, config.stdin, &mut seen, &key, &streams, &event_bus)
-        });
-        let tunnels = Optional::new(|| Tunnels::new(&config.tunnels, local, &streams, side.as_ref()));
+        let mail = Optional::new(|| Mail::new(config, &mut seen, &key, &streams, &event_bus));
+        let tunnels = Optional::new(|| Tunnels::new(&config.tunnels, local, &streams, side.as_ref(), faults));
         let of_rooms = settings::rooms(config);
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
@@ -233,22 +225,23 @@ impl Node {
             large: LargeValues::new(config, &streams, now),
             traffic,
             seen,
-            paired: Paired::open(kept),
+            paired: Paired::open(kept, faults),
             pairing: Optional::new(|| Pairing::new(local, &streams)),
             meeting: meeting::new(config, &key, side.as_ref()),
             mail,
             traversal: Traversal::from_settings(&settings::nat(config), &key, side, &streams, &outbound),
             transfers: Optional::new(|| {
-                Transfers::new(kept.map(|kept| [&*kept.transfers, &*kept.files]), &streams, &event_bus)
+                let dirs = kept.map(|kept| [&*kept.transfers, &*kept.files]);
+                Transfers::new(dirs, &streams, &event_bus, faults)
             }),
             dht: Dht::new(config, local, &streams),
             attestor: Optional::new(|| Attestor::new(&streams, config.is_relay)),
             tunnels,
             reloads: Reloads::new(config),
             remembered,
-            paired_rooms: Optional::new(|| PairedRooms::open(kept)),
+            paired_rooms: Optional::new(|| PairedRooms::open(kept, faults)),
             exposure: Exposure::new(config),
-            api: Api::new(inbox, event_bus, now),
+            api: Api::new(inbox, event_bus, now, faults),
             timer: Timer::new(now, SystemTime::now()),
         };
         node.swarm.behaviour_mut().mesh.abridge(local, node.rooms.membership().abridgers());
@@ -289,7 +282,6 @@ impl Node {
 
     /// Runs until `Command::Quit`, [`Handle::stop`], or until no handle is left.
     pub async fn run(mut self) {
-        self.api.faults.make_current();
         self.api.event_bus.emit(Event::Started(self.who_am_i()));
         self.mail.with(|mail| mail.begin(&mut self.rooms));
         // The short-lived node of a command may have taken them, and told nobody.
@@ -306,8 +298,6 @@ impl Node {
                 }
             }
             let task = self.next().await;
-            // A program may run several nodes on one thread.
-            self.api.faults.make_current();
             self.rooms.set_clocks(SystemTime::now(), Instant::now());
             let entered = task.as_ref().map_or(Account::Node, Task::account).enter();
             match task {
@@ -445,7 +435,7 @@ impl Node {
             match self.swarm.listen_on(addr.clone()) {
                 Ok(listener) => {
                     self.listening.on_listening(place, listener);
-                    faults!(Kind::NotListening).end(&addr);
+                    faults!(self.api.faults, Kind::NotListening).end(&addr);
                 }
                 Err(e) => self.on_listen_failure(place, &addr, detail(&e), now),
             }
@@ -455,7 +445,7 @@ impl Node {
     fn on_listen_failure(&mut self, place: usize, addr: &Multiaddr, why: String, now: Instant) {
         let message = format!("not listening on {addr} yet, and trying again until that works: {why}");
         if self.listening.on_failure(place, why, now) {
-            faults!(Kind::NotListening).begin(addr, message);
+            faults!(self.api.faults, Kind::NotListening).begin(addr, message);
         }
     }
 

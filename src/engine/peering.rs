@@ -122,6 +122,7 @@ pub struct Connections {
     streams: Streams,
     /// When to dial a leased peer.
     lease_due: Option<Instant>,
+    /// The transport resets the connections in this list when they are closed.
     given_up: tcp::GivenUp,
 }
 
@@ -239,7 +240,7 @@ impl Connections {
         let mut book = Book::new(local);
         book.set_access(settings.access);
         book.is_metered = settings.is_metered;
-        let (store, peers) = Store::load(settings.book_file, &mut book, now);
+        let (store, peers) = Store::load(settings.book_file, &mut book, now, settings.faults);
         Connections {
             local,
             table: ConnectionTable::default(),
@@ -262,7 +263,7 @@ impl Connections {
             replacements: Vec::new(),
             comebacks: comebacks::Comebacks::default(),
             talk: Talk::default(),
-            same_key: SameKey::new(streams),
+            same_key: SameKey::with_faults(streams, settings.faults),
             streams: streams.clone(),
             lease_due: None,
             given_up,

@@ -48,6 +48,7 @@ pub(crate) use self::{
 };
 use crate::{
     base::{
+        faults::FaultList,
         logs::LogConfig,
         model::{DiskKeep, Keep, Nick, Room, Secret},
     },
@@ -216,6 +217,8 @@ pub(crate) struct Config {
     pub(crate) mqtt_late: bool,
     /// Only the program sets a proxy, from its environment.
     pub(crate) proxy: Proxy,
+    /// The faults of the node, which begin before it exists. A clone of the configuration has the same list.
+    pub(crate) faults: FaultList,
 }
 
 impl Config {

@@ -8,7 +8,7 @@ use libp2p::identity::Keypair;
 
 use crate::{
     base::{
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         features, files,
         identity::{self, IdentityError},
         logs,
@@ -42,6 +42,7 @@ pub(crate) fn open_directory(
         }
         IdentitySource::Temporary => {
             report_temporary(
+                &config.faults,
                 "no home directory: using a temporary identity (--identity sets a permanent one)".into(),
             );
             return Ok((identity::generate(), None));
@@ -49,7 +50,8 @@ pub(crate) fn open_directory(
         IdentitySource::File(path) => (path, true),
         IdentitySource::State(path) => (path, false),
     };
-    match identity::load_or_create(path, identity::generate).map(|key| (key, store::lock(path, patience))) {
+    let loaded = identity::load_or_create_for(path, identity::generate, &config.faults);
+    match loaded.map(|key| (key, store::lock(path, patience))) {
         Ok((key, Ok(lock))) => {
             files::remove_leftovers(path);
             if let Some(kept) = &config.kept {
@@ -59,11 +61,14 @@ pub(crate) fn open_directory(
             return Ok((key, lock));
         }
         Ok((_, Err(InUse))) if is_named => return Err(NoKey::InUse(path.display().to_string())),
-        Ok((_, Err(InUse))) => report_temporary(format!(
-            "another warren uses '{}', perhaps a command such as 'warren ssh'; this one uses a temporary identity without \
+        Ok((_, Err(InUse))) => report_temporary(
+            &config.faults,
+            format!(
+                "another warren uses '{}', perhaps a command such as 'warren ssh'; this one uses a temporary identity without \
              your contacts and rooms (start it again when the other has ended, or give it its own --state-dir)",
-            path.display()
-        )),
+                path.display()
+            ),
+        ),
         // In the middle of a restore, nothing tells which rooms are private.
         Err(IdentityError::Read(path, why)) if why.kind() == io::ErrorKind::ResourceBusy => {
             return Err(NoKey::File(IdentityError::Read(path, why)));
@@ -72,7 +77,7 @@ pub(crate) fn open_directory(
         Err(e @ (IdentityError::Read(..) | IdentityError::Write(..)))
             if !is_named && !config.needs_key_file =>
         {
-            report_temporary(format!("{e}; using a temporary identity"));
+            report_temporary(&config.faults, format!("{e}; using a temporary identity"));
         }
         Err(e) => return Err(NoKey::File(e)),
     }
@@ -80,8 +85,8 @@ pub(crate) fn open_directory(
     Ok((identity::generate(), None))
 }
 
-fn report_temporary(why: String) {
-    faults!(Kind::Identity).begin(&"temporary key", why);
+fn report_temporary(faults: &FaultList, why: String) {
+    faults!(faults, Kind::Identity).begin(&"temporary key", why);
 }
 
 fn remove_leftovers(kept: &Kept) {

@@ -25,7 +25,7 @@ use self::{
     autonat::AutoNat, hole_punch::HolePunch, portmap::PortMapping, stun::StunService, uplinks::Uplinks,
 };
 use crate::{
-    base::{accounts::Account, features, metrics::Metrics},
+    base::{accounts::Account, faults::FaultList, features, metrics::Metrics},
     net::{
         connections::table::ConnectionTable,
         nat::report::{NatSummary, Reachability},
@@ -51,6 +51,7 @@ pub(crate) struct Settings<'a> {
     /// An uplink works if it reaches one of these, or of the bootstrap peers.
     pub(crate) relays: &'a [(PeerId, Multiaddr)],
     pub(crate) bootstrap: &'a [Multiaddr],
+    pub(crate) faults: &'a FaultList,
 }
 
 /// What NAT traversal reads of the rest of the node.

@@ -6,6 +6,7 @@ use libp2p::identity::Keypair;
 use smol::Executor;
 
 use crate::{
+    base::faults::FaultList,
     engine::{
         api::Handle,
         settings::{Config, MqttConfig, MqttFiles, sites::WebHost},
@@ -27,6 +28,10 @@ impl NoServer {
 
     pub fn open(addr: SocketAddr, _: Option<&Path>) -> io::Result<Self> {
         Self::bind(addr)
+    }
+
+    pub(crate) fn open_for(addr: SocketAddr, token: Option<&Path>, _: &FaultList) -> io::Result<Self> {
+        Self::open(addr, token)
     }
 
     pub(crate) fn guarded(self, _: MqttFiles, _: Vec<String>) -> Guarded {

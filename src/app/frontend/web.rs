@@ -37,7 +37,7 @@ use super::{
     peer_page::PeerPage,
 };
 use crate::{
-    base::{base64, features, logs, task},
+    base::{base64, faults::FaultList, features, logs, task},
     engine::{
         api::{Answer, Command, Handle},
         settings::sites::WebHost,
@@ -99,6 +99,8 @@ const NOTHING: &str = "default-src 'none'; frame-ancestors 'none'";
 pub struct WebServer {
     server: HttpServer,
     site: Site,
+    /// The faults of the token's file, if the server was opened without the list of its node.
+    own_faults: Option<FaultList>,
 }
 
 /// What the responses depend on.
@@ -121,20 +123,33 @@ impl WebServer {
     /// # Errors
     /// The address is in use or not of this machine, or there are no random numbers for a token.
     pub fn open(addr: SocketAddr, token: Option<&Path>) -> io::Result<Self> {
+        let faults = FaultList::default();
+        Self::open_for(addr, token, &faults).map(|server| Self { own_faults: Some(faults), ..server })
+    }
+
+    /// The same for the node that has these faults.
+    pub(crate) fn open_for(addr: SocketAddr, token: Option<&Path>, faults: &FaultList) -> io::Result<Self> {
         let server = HttpServer::bind(addr)?;
         let addr = server.local_addr()?;
-        let token = Token::load(token)?;
+        let token = Token::load(token, faults)?;
         for addr in external_addrs(addr) {
             // A browser does not send the part after '#'. Nothing follows the URL, so that it can be copied to the end.
             logs::warn!(
                 "whoever has this URL controls the node; the page is at http://{addr}/#token={token}"
             );
         }
-        Ok(Self { server, site: Site { addr, token, sites: Sites::default(), peers: Handshakes::default() } })
+        Ok(Self {
+            server,
+            site: Site { addr, token, sites: Sites::default(), peers: Handshakes::default() },
+            own_faults: None,
+        })
     }
 
     /// Serves requests until the node has ended and all pages have received the last events.
     pub async fn run(self, executor: Arc<Executor<'static>>, handle: Handle) {
+        if let Some(faults) = &self.own_faults {
+            handle.faults.include(faults);
+        }
         self.run_as(Vec::new(), Handshakes::default(), executor, handle).await;
     }
 
@@ -146,7 +161,7 @@ impl WebServer {
         executor: Arc<Executor<'static>>,
         handle: Handle,
     ) {
-        let Self { server, site } = self;
+        let Self { server, site, .. } = self;
         let site = Site { sites: Sites::new(&hosts, site.addr), peers, ..site };
         for origin in site.sites.origins() {
             logs::warn!(

@@ -41,7 +41,7 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
         return Err(Fault::Ctl { code: 1, why: why.into() });
     }
     // The start of a node reports what is wrong with the key.
-    let Ok(key) = identity::load(key) else { return Ok(false) };
+    let Ok(key) = identity::load_for(key, &config.faults) else { return Ok(false) };
     on_thread::start_reactor().map_err(Fault::Threads)?;
     let mut rooms = given.room.clone();
     rooms.extend(given.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());

@@ -9,7 +9,7 @@ use crate::{
     base::{
         backoff::Backoff,
         delay::Delay,
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         logs,
     },
     engine::{api::Handle, limits},
@@ -43,13 +43,14 @@ impl<T> Named<T> {
         option: String,
         open: impl Fn() -> Result<T, E> + Send + 'static,
         is_permanent: impl Fn(&E) -> bool,
+        faults: &FaultList,
     ) -> Result<Self, E> {
         let opened = match open() {
             Ok(opened) => Ok(opened),
             Err(e) if is_permanent(&e) => return Err(e),
             Err(e) => Err(e.to_string()),
         };
-        report(&option, opened.as_ref().err());
+        report(&option, opened.as_ref().err(), faults);
         Ok(Self { option, opened, open: Box::new(move || open().map_err(|e| e.to_string())) })
     }
 
@@ -64,7 +65,7 @@ impl<T> Named<T> {
                 }
                 Delay::new(RETRY.advance(&mut delay)).await;
                 opened = open();
-                report(&option, opened.as_ref().err());
+                report(&option, opened.as_ref().err(), &node.faults);
                 if opened.is_ok() {
                     logs::info!("{option} works now");
                 }
@@ -79,7 +80,7 @@ impl<T> Named<T> {
 }
 
 /// `why`: it does not work.
-fn report(option: &str, why: Option<&String>) {
+fn report(option: &str, why: Option<&String>, faults: &FaultList) {
     let message = |why| format!("{option} does not work yet ({why}): free that address, or give another one");
-    faults!(Kind::NotListening).set(&option, why.map(message));
+    faults!(faults, Kind::NotListening).set(&option, why.map(message));
 }

@@ -11,7 +11,7 @@ use async_channel::Receiver;
 
 use super::Retry;
 use crate::base::{
-    faults::{Kind, Reporter, faults},
+    faults::{FaultList, Kind, faults},
     files,
     mutex::Mutex,
     on_thread,
@@ -31,8 +31,9 @@ pub(crate) struct StateFile {
 /// What the node shares with the thread, which runs only while there is something to write.
 struct Writer {
     path: PathBuf,
-    /// For writes that fail.
-    faults: Reporter,
+    faults: FaultList,
+    /// The fault that a failed write is.
+    unwritten: Kind,
     queue: Mutex<Queue>,
     /// Ends the thread's pause after a failure.
     wake: Condvar,
@@ -57,17 +58,22 @@ struct Queue {
 impl StateFile {
     /// Reads a file of at most `most` bytes. Returns no bytes if it is missing, unreadable or of a later version; the last two
     /// are a standing fault, and an [obstacle](Self::obstacle).
-    pub(crate) fn open(path: Option<&Path>, most: u64) -> (Self, Option<Vec<u8>>) {
-        Self::open_as(Kind::NotStored, path, most)
+    pub(crate) fn open(path: Option<&Path>, most: u64, faults: &FaultList) -> (Self, Option<Vec<u8>>) {
+        Self::open_as(Kind::NotStored, path, most, faults)
     }
 
     /// The same for a file that the next start can do without: a node that could not write it still stops with success.
-    pub(crate) fn open_cache(path: Option<&Path>, most: u64) -> (Self, Option<Vec<u8>>) {
-        Self::open_as(Kind::NotCached, path, most)
+    pub(crate) fn open_cache(path: Option<&Path>, most: u64, faults: &FaultList) -> (Self, Option<Vec<u8>>) {
+        Self::open_as(Kind::NotCached, path, most, faults)
     }
 
     /// `unwritten`: the fault that a failed write is.
-    fn open_as(unwritten: Kind, path: Option<&Path>, most: u64) -> (Self, Option<Vec<u8>>) {
+    fn open_as(
+        unwritten: Kind,
+        path: Option<&Path>,
+        most: u64,
+        faults: &FaultList,
+    ) -> (Self, Option<Vec<u8>>) {
         let Some(path) = path else { return (Self::default(), None) };
         let name = path.display();
         let (bytes, obstacle) = match super::read(path, most + 1) {
@@ -79,12 +85,13 @@ impl StateFile {
             Err(e) => (None, Some(format!("'{name}' cannot be read, and is left alone: {e}"))),
         };
         if let Some(why) = obstacle {
-            faults!(Kind::Unreadable).begin(&name, format!("{why}; the next start reads it again"));
+            faults!(faults, Kind::Unreadable).begin(&name, format!("{why}; the next start reads it again"));
             return (Self::refusing(why), None);
         }
-        super::report_damaged_copy(path);
-        let faults = faults!(unwritten);
-        let writer = Writer { path: path.into(), faults, queue: Mutex::default(), wake: Condvar::new() };
+        super::report_damaged_copy(path, faults);
+        let faults = faults.clone();
+        let writer =
+            Writer { path: path.into(), faults, unwritten, queue: Mutex::default(), wake: Condvar::new() };
         let file = StateFile { writer: Some(Arc::new(writer)), obstacle: None };
         if bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 > most) {
             file.set_damaged();
@@ -117,7 +124,7 @@ impl StateFile {
             let message = format!(
                 "'{name}' is damaged; the node reads what it can, and keeps it as '{name}.damaged' until you remove that"
             );
-            super::report_damage(&faults!(Kind::Damaged), &writer.path, message);
+            super::report_damage(&faults!(writer.faults, Kind::Damaged), &writer.path, message);
         }
     }
 
@@ -212,7 +219,7 @@ impl Writer {
                 let (is_appended, is_damaged) = (queue.is_appended, queue.is_damaged);
                 drop(queue);
                 let failure = self.write(&bytes, is_appended, is_damaged);
-                self.faults.set(&self.path.display(), failure.clone());
+                faults!(self.faults, self.unwritten).set(&self.path.display(), failure.clone());
                 queue = self.queue.lock();
                 queue.is_damaged &= failure.is_some();
                 is_repeated = failure.is_some() && !is_appended && queue.bytes.is_none();

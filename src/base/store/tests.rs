@@ -2,7 +2,7 @@ use super::*;
 use crate::base::files::TestDir;
 
 fn open(path: &Path) -> (StateFile, Option<Vec<u8>>) {
-    StateFile::open(Some(path), 100)
+    StateFile::open(Some(path), 100, &FaultList::default())
 }
 
 fn result(file: &StateFile) -> Result<(), String> {

@@ -35,7 +35,6 @@ impl Node {
         key: Keypair,
         executor: Arc<Executor<'static>>,
     ) -> Result<(Self, Handle), StartError> {
-        crate::base::faults::FaultList::default().make_current();
         Ok(Self::from_config(&config.to_live(), key, executor)?)
     }
 }

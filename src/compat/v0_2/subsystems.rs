@@ -54,7 +54,7 @@ impl AccessLists {
 impl Store {
     /// Fills the book from its file, and returns the peers to dial.
     pub fn open(config: &Config, book: &mut Book, now: Instant) -> (Self, Vec<PeerId>) {
-        Self::load(settings::connections(&config.to_live()).book_file, book, now)
+        Self::load(settings::connections(&config.to_live()).book_file, book, now, &Default::default())
     }
 }
 

@@ -13,6 +13,7 @@ use std::{
 use super::{limits, names};
 use crate::{
     base::{
+        faults::FaultList,
         files::durable,
         store::{self, StateFile},
     },
@@ -29,7 +30,12 @@ pub(super) struct Places {
 
 /// Writes the file if it has to change. A start without a history, as that of a single command, keeps the noted one.
 /// A failed write is tried again until the result is dropped.
-pub(crate) fn note(kept: &Kept, identity: &IdentitySource, history: Option<&Path>) -> Option<StateFile> {
+pub(crate) fn note(
+    kept: &Kept,
+    identity: &IdentitySource,
+    history: Option<&Path>,
+    faults: &FaultList,
+) -> Option<StateFile> {
     let (IdentitySource::File(key) | IdentitySource::State(key)) = identity else { return None };
     let outside = |path: &Path| path::absolute(path).ok().filter(|path| !is_among(kept, path));
     let has_usual_key = *key == kept.named(names::KEY) || store::with_suffix(key, ".peers") == kept.peers;
@@ -40,7 +46,8 @@ pub(crate) fn note(kept: &Kept, identity: &IdentitySource, history: Option<&Path
     };
     (new != old).then(|| {
         let [key, history] = [new.key, new.history].map(|path| path.unwrap_or_default().into_os_string());
-        let (file, _) = StateFile::open_cache(Some(&kept.named(names::PLACES)), limits::PLACES_FILE_BYTES);
+        let (file, _) =
+            StateFile::open_cache(Some(&kept.named(names::PLACES)), limits::PLACES_FILE_BYTES, faults);
         file.write_now([FIRST_LINE, key.as_bytes(), b"\0", history.as_bytes()].concat());
         file
     })

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::limits;
 use crate::base::{
-    faults::{Kind, faults},
+    faults::{FaultList, Kind, faults},
     logs,
     metrics::BodyLoss,
     rate_limit::Tally,
@@ -31,7 +31,7 @@ impl Losses {
     }
 
     /// Logs the warnings that are due. `None`: all are.
-    pub(super) fn report(&mut self, now: Option<Instant>) {
+    pub(super) fn report(&mut self, now: Option<Instant>, faults: &FaultList) {
         for (kind, (tally, text)) in self.0.iter_mut().zip(WARNINGS).enumerate() {
             let due = match now {
                 Some(now) => tally.take(now, now + limits::BODY_TIDY),
@@ -40,7 +40,7 @@ impl Losses {
             if let Some(count) = due {
                 let message = format!("{count} large values were {text}");
                 match kind == BodyLoss::Skipped as usize || kind == BodyLoss::Evicted as usize {
-                    true => faults!(Kind::OverBudget).occur(&"large values", message),
+                    true => faults!(faults, Kind::OverBudget).occur(&"large values", message),
                     false => logs::warn!("{message}"),
                 }
             }

@@ -93,7 +93,7 @@ impl Blobs {
         if self.may_write {
             self.on_all_written();
         }
-        self.losses.report(None);
+        self.losses.report(None, &self.faults);
     }
 
     /// A body, if it is whole.
@@ -316,7 +316,7 @@ impl Blobs {
         (self.may_write, self.survey) = (false, now);
         if let Some(dir) = self.folder.as_ref().map(|folder| folder.0.display()) {
             self.failure = format!("cannot write large values in '{dir}': {error}");
-            faults!(Kind::NotStored).begin(&dir, self.failure.clone());
+            faults!(self.faults, Kind::NotStored).begin(&dir, self.failure.clone());
         }
     }
 
@@ -336,7 +336,7 @@ impl Blobs {
 
     fn on_all_written(&mut self) {
         if let (Some(_), Some(folder)) = (self.retry.take(), &self.folder) {
-            faults!(Kind::NotStored).end(&folder.0.display());
+            faults!(self.faults, Kind::NotStored).end(&folder.0.display());
         }
     }
 

@@ -19,7 +19,7 @@ use super::{
     store::{Letter, Store},
 };
 use crate::{
-    base::{hash::sha256, model::Nick, store::StateFile},
+    base::{faults::FaultList, hash::sha256, model::Nick, store::StateFile},
     engine::{api::MailState, directory::Seen},
 };
 
@@ -37,8 +37,8 @@ pub(super) struct Journal {
 
 impl Journal {
     /// Reads what earlier runs have left.
-    pub(super) fn open(path: Option<&Path>, store: &mut Store, seen: &mut Seen) -> Self {
-        let (file, bytes) = StateFile::open(path, limits::MAIL_JOURNAL_BYTES);
+    pub(super) fn open(path: Option<&Path>, store: &mut Store, seen: &mut Seen, faults: &FaultList) -> Self {
+        let (file, bytes) = StateFile::open(path, limits::MAIL_JOURNAL_BYTES, faults);
         let bytes = bytes.unwrap_or_default();
         let mut slack = 0;
         if decode(&bytes, store, seen) > 0 {

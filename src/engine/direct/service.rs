@@ -3,7 +3,7 @@
 mod receiving;
 mod sending;
 
-use std::{io, path::Path, pin::Pin, time::Instant};
+use std::{io, pin::Pin, time::Instant};
 
 use async_channel::Sender;
 use libp2p::{PeerId, Stream, identity::Keypair};
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     base::{
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         flat::FlatMap,
         logs,
         model::{PeerName, limits::TEXT_BYTES},
@@ -34,7 +34,7 @@ use crate::{
             Rooms,
             envelope::{self, Body, Envelope},
         },
-        settings::MailConfig,
+        settings::{Config, MailConfig},
     },
     net::protocols::{Caller, Protocol, StreamEvent, Streams},
 };
@@ -60,6 +60,7 @@ pub(crate) struct Mail {
     protocol: Protocol<Outcome>,
     streams: Streams,
     event_bus: EventBus,
+    faults: FaultList,
 }
 
 /// Token buckets.
@@ -104,20 +105,20 @@ pub(crate) enum Input {
 impl Mail {
     /// Reads the letters and the seen peers of earlier runs from `file`.
     pub(crate) fn new(
-        config: &MailConfig,
-        file: Option<&Path>,
-        is_attended: bool,
+        config: &Config,
         seen: &mut Seen,
         key: &Keypair,
         streams: &Streams,
         event_bus: &EventBus,
     ) -> Self {
         let mut store = Store { local: key.public().to_peer_id(), letters: Vec::new() };
-        let journal = Journal::open(file, &mut store, seen);
+        let file = config.kept.as_ref().map(|kept| &*kept.mail);
+        let journal = Journal::open(file, &mut store, seen, &config.faults);
         Mail {
             key: key.clone(),
-            config: config.clone(),
-            is_attended,
+            config: config.mail.clone(),
+            is_attended: config.stdin,
+            faults: config.faults.clone(),
             store,
             journal,
             effects: Vec::new(),
@@ -127,7 +128,7 @@ impl Mail {
             attempt: 0,
             paces: MailRates::default(),
             due: Some(Instant::now()),
-            protocol: Protocol::new(streams, wire::PROTOCOL, limits::MAIL_EXCHANGES, !config.is_off),
+            protocol: Protocol::new(streams, wire::PROTOCOL, limits::MAIL_EXCHANGES, !config.mail.is_off),
             streams: streams.clone(),
             event_bus: event_bus.clone(),
         }
@@ -213,10 +214,14 @@ impl Mail {
                         "the node at --mailbox holds no mail for this one; start it with --mailbox-for {}",
                         self.store.local
                     );
-                    faults!(Kind::Configuration).shown(self.is_attended).begin(&"--mailbox", why.clone());
+                    faults!(self.faults, Kind::Configuration)
+                        .shown(self.is_attended)
+                        .begin(&"--mailbox", why.clone());
                     self.event_bus.emit(Event::Problem(why));
                 }
-                StreamEvent::Done(Outcome::Owned) => return faults!(Kind::Configuration).end(&"--mailbox"),
+                StreamEvent::Done(Outcome::Owned) => {
+                    return faults!(self.faults, Kind::Configuration).end(&"--mailbox");
+                }
                 StreamEvent::Done(Outcome::Nothing) => return,
             },
         }

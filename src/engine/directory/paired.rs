@@ -9,6 +9,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::limits;
 use crate::{
     base::{
+        faults::FaultList,
         features,
         model::{
             Nick,
@@ -46,9 +47,9 @@ pub(crate) struct Paired {
 
 impl Paired {
     /// Begins with the file of an earlier run.
-    pub(crate) fn open(kept: Option<&Kept>) -> Self {
+    pub(crate) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
         let path = kept.filter(|_| features::PAIRING.is_built).map(Kept::contacts);
-        let (file, bytes) = StateFile::open(path.as_deref(), limits::CONTACTS_FILE_BYTES);
+        let (file, bytes) = StateFile::open(path.as_deref(), limits::CONTACTS_FILE_BYTES, faults);
         let (list, is_damaged) = match features::PAIRING.is_built {
             true => ContactList::parse(&bytes.unwrap_or_default()),
             false => Default::default(),
@@ -277,7 +278,8 @@ mod tests {
 
     #[test]
     fn a_name_is_bound_to_one_key() {
-        let (mut paired, pi, eve) = (Paired::open(None), PeerId::random(), PeerId::random());
+        let (mut paired, pi, eve) =
+            (Paired::open(None, &FaultList::default()), PeerId::random(), PeerId::random());
         assert_eq!(
             paired.add(nick("pi"), pi, [1; 32]).and(paired.grant_all(&Grantee::Peer(pi), &[Right::Files])),
             Ok(())
@@ -301,7 +303,8 @@ mod tests {
 
     #[test]
     fn a_removed_contact_loses_its_rights_and_then_its_connections() {
-        let (mut paired, pi, now) = (Paired::open(None), PeerId::random(), Instant::now());
+        let (mut paired, pi, now) =
+            (Paired::open(None, &FaultList::default()), PeerId::random(), Instant::now());
         assert_eq!(
             paired.add(nick("pi"), pi, [1; 32]).and(paired.grant_all(&Grantee::Peer(pi), &[Right::Operator])),
             Ok(())
@@ -314,7 +317,8 @@ mod tests {
 
     #[test]
     fn a_contact_keeps_its_relay_and_leaves_room_for_new_addresses() {
-        let (mut paired, pi, now) = (Paired::open(None), PeerId::random(), Instant::now());
+        let (mut paired, pi, now) =
+            (Paired::open(None, &FaultList::default()), PeerId::random(), Instant::now());
         let at = |ports: std::ops::Range<u16>| {
             ports.map(|port| format!("/ip4/11.0.0.1/tcp/{port}").parse::<Multiaddr>().expect("an address"))
         };
@@ -334,7 +338,7 @@ mod tests {
 
     #[test]
     fn contacts_and_rights_have_limits() {
-        let mut paired = Paired::open(None);
+        let mut paired = Paired::open(None, &FaultList::default());
         // Digits have twins among the letters, but not among each other.
         let mut add = |number| paired.add(nick(&format!("n{number}")), PeerId::random(), [0; 32]);
         assert_eq!((0..2 * CONTACTS).filter(|number| add(*number).is_ok()).count(), CONTACTS);

@@ -196,7 +196,7 @@ fn local_discovery(key: &Keypair, config: &Config) -> Option<mdns::Behaviour> {
 
     let found = mdns::Behaviour::new(key.public().to_peer_id());
     let why = found.as_ref().err().map(|e| format!("peers on the local network cannot be found: {e}"));
-    faults!(Kind::Unavailable).set(&"mDNS", why);
+    faults!(config.faults, Kind::Unavailable).set(&"mDNS", why);
     Some(found.ok()?.only_on(config.mdns_interfaces.clone()))
 }
 

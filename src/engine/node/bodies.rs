@@ -42,7 +42,14 @@ impl LargeValues {
     pub(super) fn new(config: &Config, streams: &Streams, now: Instant) -> Self {
         let budget = if config.plain { 0 } else { config.keep.bytes };
         let bodies = Optional::new(|| {
-            Blobs::new(budget, config.history.as_deref(), settings::disk(config).is_lazy, streams, now)
+            Blobs::new(
+                budget,
+                config.history.as_deref(),
+                settings::disk(config).is_lazy,
+                streams,
+                now,
+                &config.faults,
+            )
         });
         LargeValues { bodies, quit: None }
     }

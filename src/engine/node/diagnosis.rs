@@ -72,7 +72,7 @@ impl Node {
     /// A relay that no peer can dial says so, once for each reason.
     pub(super) fn warn_of_hidden_relay(&self) {
         let why = self.forwarding().map(|advice| format!("nobody outside can dial this relay: {advice}"));
-        faults!(Kind::Unavailable).set(&"relay", why);
+        faults!(self.api.faults, Kind::Unavailable).set(&"relay", why);
     }
 
     /// The port that has to be opened for this relay, if peers outside cannot dial it, or the router maps no port.

@@ -21,8 +21,9 @@ pub(crate) fn contact_files() -> Vec<Vec<u8>> {
 
 /// The files `remembered` and `paired-rooms`.
 pub(crate) fn rooms(input: &[u8]) -> bool {
-    let paired =
-        with_file("paired-rooms", input, |dir| PairedRooms::open(Some(&Kept::in_dir(dir))).rooms().to_vec());
+    let paired = with_file("paired-rooms", input, |dir| {
+        PairedRooms::open(Some(&Kept::in_dir(dir)), &Default::default()).rooms().to_vec()
+    });
     assert!(paired.len() <= limits::ROOMS);
     let is_remembered = round_trip(input, &|bytes| {
         let mut remembered = Remembered::default();

@@ -33,8 +33,8 @@ use crate::{
 pub(super) fn new(config: &Config, key: &Keypair, side: Option<&Side>) -> Meeting {
     let _entered = Account::Discovery.enter();
     let peers = config.kept.as_ref().map(|kept| kept.peers.as_path());
-    let mainline = side.map(|_| Mainline::new(side, &config.mainline.hosts, peers));
-    let mut meeting = Meeting::new(key, mainline, Instant::now());
+    let mainline = side.map(|_| Mainline::new(side, &config.mainline.hosts, peers, &config.faults));
+    let mut meeting = Meeting::new(key, mainline, Instant::now(), &config.faults);
     meeting.is_metered = config.is_metered;
     meeting.set_on(config.mainline.is_on);
     meeting

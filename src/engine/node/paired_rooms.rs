@@ -12,6 +12,7 @@ use async_channel::{Receiver, Sender};
 
 use crate::{
     base::{
+        faults::FaultList,
         files,
         limits::REMEMBERED_FILE_BYTES,
         model::{Room, limits},
@@ -33,10 +34,10 @@ pub(super) struct PairedRooms {
 }
 
 impl PairedRooms {
-    pub(super) fn open(kept: Option<&Kept>) -> Self {
+    pub(super) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
         let path = kept.map(|kept| kept.named("paired-rooms"));
         path.iter().for_each(|path| files::remove_leftovers(path));
-        let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES);
+        let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES, faults);
         let text = bytes.map_or(HEADER.into(), |bytes| text_input::decode(&bytes));
         let (mut rooms, mut is_whole) = (Vec::new(), text.starts_with(HEADER));
         for line in text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
@@ -114,7 +115,7 @@ mod tests {
     fn rooms_that_were_left_make_way_when_the_list_is_full() {
         let rooms: Vec<Room> =
             (0..=limits::ROOMS).map(|n| format!("r{n}").parse().expect("a room")).collect();
-        let mut paired = PairedRooms::open(None);
+        let mut paired = PairedRooms::open(None, &FaultList::default());
         rooms.iter().for_each(|room| paired.add(room, &rooms[..1]));
         assert!(paired.rooms().iter().eq([&rooms[0], &rooms[limits::ROOMS]]));
     }

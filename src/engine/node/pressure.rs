@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::Node;
 use crate::base::{
-    faults::{Kind, faults},
+    faults::{FaultList, Kind, faults},
     memory::{self, Pressure},
 };
 
@@ -18,13 +18,13 @@ impl Node {
     }
 }
 
-pub(super) fn review_fault(now: Instant) {
+pub(super) fn review_fault(now: Instant, faults: &FaultList) {
     if let Some(usage) = memory::usage(now).filter(|usage| usage.pressure() == Pressure::Full) {
         let message = format!(
             "the memory budget of {} MiB is nearly used, so senders wait and the node may keep less; \
              if the machine has more to spare, raise the service's memory limit or --keep-bytes",
             usage.budget >> 20
         );
-        faults!(Kind::OverBudget).occur(&"memory", message);
+        faults!(faults, Kind::OverBudget).occur(&"memory", message);
     }
 }

@@ -85,8 +85,9 @@ impl Node {
                 logs::info!("reloaded; {}", changes.sentence());
                 let options = changes.restart.join(", ");
                 let pending = format!("changed in the file, but only a restart changes it: {options}");
-                faults!(Kind::Configuration).end(&"reload");
-                faults!(Kind::Configuration).set(&"restart", (!options.is_empty()).then_some(pending));
+                faults!(self.api.faults, Kind::Configuration).end(&"reload");
+                faults!(self.api.faults, Kind::Configuration)
+                    .set(&"restart", (!options.is_empty()).then_some(pending));
             }
             Err(refusal) => self.report_reload(refusal),
         }
@@ -98,7 +99,7 @@ impl Node {
     /// A reload has failed. That stands until one succeeds, unless there is no file that the user could mend.
     fn report_reload(&self, refusal: &Refusal) {
         match self.reloads.now.source.is_reloadable {
-            true => faults!(Kind::Configuration).begin(&"reload", refusal.to_string()),
+            true => faults!(self.api.faults, Kind::Configuration).begin(&"reload", refusal.to_string()),
             false => logs::warn!("{refusal}"),
         }
     }
@@ -116,6 +117,7 @@ impl Node {
         }
         new.rooms = self.without_forbidden(&new.rooms, &new);
         let old = &self.reloads.now;
+        (new.faults, new.proxy) = (old.faults.clone(), old.proxy.clone());
         let mut changes = new.changes(&old.source, &self.reloads.start);
         // A new invitation counts even if its name is not new, and replaces a public room of that name.
         let is_invited =

@@ -61,7 +61,7 @@ impl Remembered {
         }
         let path = config.kept.as_ref().map(|kept| kept.named("remembered"));
         path.iter().for_each(|path| files::remove_leftovers(path));
-        let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES);
+        let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES, &config.faults);
         this.text = bytes.as_ref().map_or(HEADER.into(), |bytes| crate::base::text_input::decode(bytes));
         if !this.read() {
             file.set_damaged();

@@ -28,12 +28,13 @@ impl Node {
     pub(super) fn review_faults(&mut self, now: Instant) {
         self.api.reviewed = now;
         self.api.faults.probe(now);
-        self.rooms.review_faults();
-        super::pressure::review_fault(now);
+        self.rooms.review_faults(&self.api.faults);
+        super::pressure::review_fault(now, &self.api.faults);
         self.warn_of_hidden_relay();
         let is_down =
             |host: &NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;
         let fault = |host: NamedHost| (format!("{} {}", host.kind.option(), host.addr), remedy(&host));
-        faults!(Kind::HostDown).set_all(self.named(now).into_iter().filter(is_down).map(fault).collect());
+        faults!(self.api.faults, Kind::HostDown)
+            .set_all(self.named(now).into_iter().filter(is_down).map(fault).collect());
     }
 }

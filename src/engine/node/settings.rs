@@ -17,6 +17,7 @@ pub(crate) fn access(config: &Config) -> AccessLists {
 pub(crate) fn connections(config: &Config) -> Settings<'_> {
     Settings {
         access: access(config),
+        faults: &config.faults,
         lan: &config.lan,
         is_static: config.no_discovery,
         is_metered: config.is_metered,
@@ -34,6 +35,7 @@ pub(crate) fn nat(config: &Config) -> nat::Settings<'_> {
         stun_servers: &config.stun_servers,
         relays: &config.relays,
         bootstrap: &config.bootstrap,
+        faults: &config.faults,
     }
 }
 
@@ -77,5 +79,6 @@ pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
         mqtt_room: config.mqtt.as_ref().map(|mqtt| &mqtt.room),
         publish: &config.publish,
         batch_texts: &config.batch_texts,
+        faults: config.faults.clone(),
     }
 }

@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
-use crate::net::{connections::access::AccessLists, scope::Prefix};
+use crate::{
+    base::faults::FaultList,
+    net::{connections::access::AccessLists, scope::Prefix},
+};
 
 /// What the operator sets for the connections of a node.
 pub(crate) struct Settings<'a> {
@@ -14,4 +17,5 @@ pub(crate) struct Settings<'a> {
     pub(crate) is_metered: bool,
     /// Where the address book is kept.
     pub(crate) book_file: Option<&'a Path>,
+    pub(crate) faults: &'a FaultList,
 }

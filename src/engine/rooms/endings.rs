@@ -16,6 +16,7 @@ use std::path::Path;
 
 use super::{history::runs::Run, limits};
 use crate::base::{
+    faults::FaultList,
     features,
     hash::sha256,
     model::{
@@ -60,8 +61,8 @@ struct Ending {
 }
 
 impl Endings {
-    pub(super) fn open(path: Option<&Path>, now: Steady) -> Self {
-        let (file, bytes) = StateFile::open_cache(path, limits::ENDINGS_FILE_BYTES);
+    pub(super) fn open(path: Option<&Path>, now: Steady, faults: &FaultList) -> Self {
+        let (file, bytes) = StateFile::open_cache(path, limits::ENDINGS_FILE_BYTES, faults);
         Self::decode(file, &bytes.unwrap_or_default(), now)
     }
 

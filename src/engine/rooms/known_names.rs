@@ -12,6 +12,7 @@ use std::path::Path;
 
 use super::limits;
 use crate::base::{
+    faults::FaultList,
     model::{Room, limits::ROOMS},
     store::{self, StateFile},
 };
@@ -29,9 +30,9 @@ pub(super) struct KnownNames {
 
 impl KnownNames {
     /// `keys`: the file of private rooms. `is_own`: this node has the identity that the files belong to, and may write them.
-    pub(super) fn open(keys: Option<&Path>, is_own: bool) -> Self {
+    pub(super) fn open(keys: Option<&Path>, is_own: bool, faults: &FaultList) -> Self {
         let path = keys.map(|keys| store::with_suffix(keys, ".names"));
-        let (mut file, bytes) = StateFile::open_cache(path.as_deref(), limits::ROOM_NAMES_FILE_BYTES);
+        let (mut file, bytes) = StateFile::open_cache(path.as_deref(), limits::ROOM_NAMES_FILE_BYTES, faults);
         if !is_own {
             file = StateFile::default();
         }
@@ -121,18 +122,21 @@ mod tests {
     fn there_is_a_file_from_the_first_private_name_on() {
         let dir = TestDir::new();
         let keys = dir.0.join("private-rooms");
-        let mut names = KnownNames::open(Some(&keys), true);
+        let mut names = KnownNames::open(Some(&keys), true, &FaultList::default());
         names.note(&room("den"), false);
         saved(&mut names);
         assert_eq!(std::fs::read_dir(&dir.0).expect("there").count(), 0);
         names.note(&room("family"), true);
         saved(&mut names);
-        let again = KnownNames::open(Some(&keys), false);
+        let again = KnownNames::open(Some(&keys), false, &FaultList::default());
         let known = ["den", "family", "attic"].map(|name| again.is_private(&room(name)));
         assert_eq!(known, [Some(false), Some(true), None]);
         assert!(names.forget(&room("family")) && !names.forget(&room("family")));
         saved(&mut names);
-        assert_eq!(KnownNames::open(Some(&keys), false).is_private(&room("family")), None);
+        assert_eq!(
+            KnownNames::open(Some(&keys), false, &FaultList::default()).is_private(&room("family")),
+            None
+        );
     }
 
     #[test]

@@ -7,6 +7,7 @@ use libp2p::PeerId;
 
 use super::limits;
 use crate::base::{
+    faults::FaultList,
     features,
     flat::FlatSet,
     logs,
@@ -27,9 +28,9 @@ pub(super) struct Muted {
 
 impl Muted {
     /// Begins with the list of an earlier run.
-    pub(super) fn open(path: Option<&Path>) -> Self {
+    pub(super) fn open(path: Option<&Path>, faults: &FaultList) -> Self {
         let Some(path) = path.filter(|_| features::MODERATION.is_built) else { return Muted::default() };
-        let (file, bytes) = StateFile::open(Some(path), limits::MUTED_FILE_BYTES);
+        let (file, bytes) = StateFile::open(Some(path), limits::MUTED_FILE_BYTES, faults);
         let (peers, damaged) = parse(&text_input::decode(&bytes.unwrap_or_default()));
         for (number, line) in damaged {
             file.set_damaged();
@@ -108,14 +109,14 @@ mod tests {
         let dir = TestDir::new();
         let file = dir.0.join("muted");
         let peers = [(); 3].map(|()| PeerId::random());
-        let mut muted = Muted::open(Some(&file));
+        let mut muted = Muted::open(Some(&file), &FaultList::default());
         assert!(listed(&muted).is_empty() && !file.exists());
         // All but the first change while a write is under way.
         peers.iter().for_each(|peer| assert_eq!(muted.insert(*peer), Ok(())));
         assert!(muted.remove(&peers[1]) && !muted.remove(&peers[1]));
         smol::block_on(muted.file.flush());
         assert_eq!(fs::metadata(&file).expect("a file").permissions().mode() & 0o777, 0o600);
-        let again = Muted::open(Some(&file));
+        let again = Muted::open(Some(&file), &FaultList::default());
         assert_eq!(listed(&again), listed(&muted));
         assert!(again.has(&peers[0]) && !again.has(&peers[1]) && again.has(&peers[2]));
     }
@@ -145,7 +146,7 @@ mod tests {
     #[test]
     fn a_list_that_cannot_be_written_holds_for_this_run() {
         let dir = TestDir::new();
-        let mut muted = Muted::open(Some(&dir.0.join("muted")));
+        let mut muted = Muted::open(Some(&dir.0.join("muted")), &FaultList::default());
         fs::create_dir(dir.0.join("muted")).expect("in the way");
         let peer = PeerId::random();
         assert_eq!(muted.insert(peer), Ok(()));

@@ -18,6 +18,7 @@ use smol::future;
 
 use crate::{
     base::{
+        faults::FaultList,
         files,
         model::{
             Content, MessageId, Room, Timestamp,
@@ -102,9 +103,9 @@ pub(super) struct Sent {
 }
 
 impl Outbox {
-    pub(super) fn open(path: Option<&Path>, key: &Keypair) -> Self {
+    pub(super) fn open(path: Option<&Path>, key: &Keypair, faults: &FaultList) -> Self {
         path.into_iter().for_each(files::remove_leftovers);
-        let (file, bytes) = StateFile::open(path, limits::FILE_BYTES);
+        let (file, bytes) = StateFile::open(path, limits::FILE_BYTES, faults);
         let mut outbox = Outbox {
             trays: Vec::new(),
             file,

@@ -5,7 +5,10 @@ use std::path::Path;
 use libp2p::PeerId;
 
 use crate::{
-    base::model::{Keep, Room},
+    base::{
+        faults::FaultList,
+        model::{Keep, Room},
+    },
     engine::settings::name_notes::NameNotes,
 };
 
@@ -48,6 +51,7 @@ pub(crate) struct Settings<'a> {
     pub(crate) publish: &'a [String],
     /// The rooms in which texts share envelopes.
     pub(crate) batch_texts: &'a [Room],
+    pub(crate) faults: FaultList,
 }
 
 #[cfg(test)]
@@ -76,6 +80,7 @@ impl Settings<'_> {
             mqtt_room: None,
             publish: &[],
             batch_texts: &[],
+            faults: FaultList::default(),
         }
     }
 }

@@ -105,6 +105,7 @@ impl CommonSettings {
             private_rooms: None,
             name_notes: Default::default(),
             proxy: Default::default(),
+            faults: Default::default(),
             identity: IdentitySource::Temporary,
             needs_key_file: false,
             identity_out: None,

@@ -107,7 +107,17 @@ fn receiver(Offer { token, name, traits, .. }: Offer, size: usize, scratch: &Scr
         cause: String::new(),
     };
     let (traits, skipped, file) = (traits.unwrap_or_default(), String::new(), String::new());
-    let record = Record { transfer, token, modified: 0, traits, skipped, list: None, has_begun: false, file };
+    let record = Record {
+        transfer,
+        token,
+        modified: 0,
+        traits,
+        skipped,
+        list: None,
+        has_begun: false,
+        file,
+        faults: Default::default(),
+    };
     let (reports, stop) = (async_channel::bounded(1).0, async_channel::bounded(1).1);
     Worker { slot: 0, record, reports, stop, next_report: Instant::now() }
 }

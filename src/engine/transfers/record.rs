@@ -11,7 +11,7 @@ use std::{
 use super::wire::OfferStatus;
 use crate::{
     base::{
-        faults::{self, faults},
+        faults::{self, FaultList, faults},
         files::{
             self, durable, os_text,
             traits::{Kind, Traits},
@@ -42,15 +42,17 @@ pub(crate) struct Record {
     pub(super) has_begun: bool,
     /// Where this is saved, as [`os_text`] like the path of the transfer. Empty: the node has no state directory.
     pub(super) file: String,
+    /// A record that cannot be saved is reported here.
+    pub(super) faults: FaultList,
 }
 
 impl Record {
     /// Reads a record as it is after a restart. `None`: there is none that this node can read. If the file is still there then,
     /// it must be left alone.
-    pub(super) fn load(file: String) -> Option<Self> {
+    pub(super) fn load(file: String, faults: &FaultList) -> Option<Self> {
         let path = os_text::decode(&file);
-        let (stored, bytes) = StateFile::open(Some(&path), 8 * limits::FILE_PATH_BYTES as u64);
-        let Some(mut record) = Self::decode(&bytes?, &file) else {
+        let (stored, bytes) = StateFile::open(Some(&path), 8 * limits::FILE_PATH_BYTES as u64, faults);
+        let Some(mut record) = Self::decode(&bytes?, &file, faults) else {
             stored.set_damaged();
             // If this fails, the file stays.
             let _ = store::set_aside(&path);
@@ -83,7 +85,7 @@ impl Record {
     }
 
     /// Fields end with NUL, which no path has.
-    pub(super) fn decode(bytes: &[u8], file: &str) -> Option<Self> {
+    pub(super) fn decode(bytes: &[u8], file: &str, faults: &FaultList) -> Option<Self> {
         let mut fields = bytes.split(|byte| *byte == 0).map(|field| os_text::with_mark(field, os_text::MARK));
         let mut numbers = [0; 6];
         for number in &mut numbers {
@@ -112,6 +114,7 @@ impl Record {
             list: None,
             has_begun: has_begun == 1,
             file: file.into(),
+            faults: faults.clone(),
         })
     }
 
@@ -140,7 +143,7 @@ impl Record {
         if self.file.is_empty() {
             return None;
         }
-        let (faults, name) = (faults!(faults::Kind::NotCached), os_text::shown(&self.file));
+        let (faults, name) = (faults!(self.faults, faults::Kind::NotCached), os_text::shown(&self.file));
         let written = files::write_atomically(&os_text::decode(&self.file), &bytes);
         let e = written.inspect(|()| faults.end(&name)).err()?;
         let why = format!("cannot save the transfer in '{name}', so a restart forgets it: {e}");

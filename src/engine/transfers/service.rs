@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     base::{
+        faults::FaultList,
         features,
         files::{archive, name, os_text, traits::Kind},
         flat::FlatMap,
@@ -66,6 +67,7 @@ pub(crate) struct Transfers {
     reports: Receiver<Box<Report>>,
     /// Changes that frontends were told of.
     changes: u64,
+    faults: FaultList,
 }
 
 /// What [`Transfers::next`] has waited for.
@@ -82,7 +84,12 @@ type Asker = Sender<Result<Answer, Refusal>>;
 impl Transfers {
     /// Reads the saved transfers. They go on after [`Self::configure`].
     /// `dirs`: for the list of transfers, and for received files.
-    pub(crate) fn new(dirs: Option<[&Path; 2]>, streams: &Streams, event_bus: &EventBus) -> Self {
+    pub(crate) fn new(
+        dirs: Option<[&Path; 2]>,
+        streams: &Streams,
+        event_bus: &EventBus,
+        faults: &FaultList,
+    ) -> Self {
         let dirs = dirs.and_then(|[list, files]| Some([absolute(list)?, absolute(files)?]));
         let (mut slots, mut spared) = (Vec::new(), Vec::new());
         if let Some([dir, _]) = &dirs
@@ -90,7 +97,7 @@ impl Transfers {
         {
             for number in 0..limits::TRANSFERS {
                 let file = format!("{dir}/{number}");
-                let Some(record) = Record::load(file.clone()) else {
+                let Some(record) = Record::load(file.clone(), faults) else {
                     if store::exists(&os_text::decode(&file)) {
                         spared.push(number);
                     }
@@ -119,6 +126,7 @@ impl Transfers {
             reporter,
             reports,
             changes: 0,
+            faults: faults.clone(),
         }
     }
 
@@ -321,6 +329,7 @@ impl Transfers {
             list: None,
             has_begun: false,
             file,
+            faults: self.faults.clone(),
         });
         match self.slots.get_mut(index) {
             Some(old) => *old = slot,

@@ -10,7 +10,7 @@ use super::{endpoint::Reply, limits};
 use crate::{
     base::{
         delay::Delay,
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         logs,
     },
     engine::{
@@ -29,16 +29,23 @@ pub(super) struct Forward {
     retry: Delay,
     /// When a failure was last logged.
     reported: Option<Instant>,
+    faults: FaultList,
 }
 
 impl Forward {
     /// A rule that stays keeps its port. TCP connections outlast their rule.
-    pub(super) fn configure(all: &mut Vec<Forward>, rules: &[ForwardRule]) {
+    pub(super) fn configure(all: &mut Vec<Forward>, rules: &[ForwardRule], faults: &FaultList) {
         all.extract_if(.., |forward| !rules.contains(&forward.rule)).for_each(|gone| gone.set_fault(None));
         for rule in rules {
             if all.iter().all(|forward| forward.rule != *rule) {
                 let retry = Delay::at(Instant::now());
-                let mut forward = Forward { rule: *rule, listeners: Vec::new(), retry, reported: None };
+                let mut forward = Forward {
+                    rule: *rule,
+                    listeners: Vec::new(),
+                    retry,
+                    reported: None,
+                    faults: faults.clone(),
+                };
                 forward.bind();
                 all.push(forward);
             }
@@ -81,7 +88,7 @@ impl Forward {
     /// `why`: the port cannot be bound.
     fn set_fault(&self, why: Option<String>) {
         let option = format!("--forward {}", self.rule.listen);
-        faults!(Kind::NotListening).set(&option, why.map(|why| format!("{option}: {why}")));
+        faults!(self.faults, Kind::NotListening).set(&option, why.map(|why| format!("{option}: {why}")));
     }
 
     fn report(&mut self, why: &dyn std::fmt::Display) {

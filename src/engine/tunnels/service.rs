@@ -23,7 +23,7 @@ use super::{
     session::REFUSAL,
 };
 use crate::{
-    base::{features, logs, timeout::io_timeout},
+    base::{faults::FaultList, features, logs, timeout::io_timeout},
     engine::{
         api::{Answer, Calls, Failure, OpenChannel, Reason, Refusal, TunnelCommand},
         directory::Directory,
@@ -57,6 +57,7 @@ pub(crate) struct Tunnels {
     memory: Arc<AtomicUsize>,
     /// When to look at the members of private rooms again.
     review: Option<Instant>,
+    faults: FaultList,
 }
 
 /// The node's handle of a tunnel. Dropping it ends the tunnel.
@@ -76,7 +77,13 @@ struct Served {
 }
 
 impl Tunnels {
-    pub(crate) fn new(config: &TunnelConfig, local: PeerId, streams: &Streams, side: Option<&Side>) -> Self {
+    pub(crate) fn new(
+        config: &TunnelConfig,
+        local: PeerId,
+        streams: &Streams,
+        side: Option<&Side>,
+        faults: &FaultList,
+    ) -> Self {
         Tunnels {
             initiator: Initiator { local, patience: limits::TUNNEL_OPEN },
             config: config.clone(),
@@ -90,6 +97,7 @@ impl Tunnels {
             carriers: side.map(Side::carriers).filter(|_| features::FORWARD.is_built),
             memory: Arc::default(),
             review: None,
+            faults: faults.clone(),
         }
     }
 
@@ -106,7 +114,7 @@ impl Tunnels {
 
     pub(crate) fn set_forwards(&mut self, rules: &[ForwardRule]) {
         if features::FORWARD.is_built {
-            Forward::configure(&mut self.forwards, rules);
+            Forward::configure(&mut self.forwards, rules, &self.faults);
         }
     }
 

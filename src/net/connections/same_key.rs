@@ -16,7 +16,7 @@ use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol, swarm::ConnectionId};
 use super::limits;
 use crate::{
     base::{
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         limits::FAULT_LAPSE,
         logs,
         timeout::timeout,
@@ -46,12 +46,17 @@ pub struct SameKey {
     known: heapless::Deque<PeerId, { limits::SAME_KEY_PEERS }>,
     /// When a peer last reported that another node has the key of this one.
     warned: Option<Instant>,
+    faults: FaultList,
 }
 
 impl SameKey {
     pub fn new(streams: &Streams) -> Self {
+        Self::with_faults(streams, &FaultList::default())
+    }
+
+    pub(crate) fn with_faults(streams: &Streams, faults: &FaultList) -> Self {
         let protocol = Protocol::new(streams, PROTOCOL, limits::SAME_KEY_REPORTS, true);
-        SameKey { protocol, known: heapless::Deque::new(), warned: None }
+        SameKey { protocol, known: heapless::Deque::new(), warned: None, faults: faults.clone() }
     }
 
     /// Two working connections of a peer lead to two runs of its program.
@@ -114,7 +119,7 @@ impl SameKey {
                      Each of the two misses messages. Give one a key of its own: stop it, remove its identity.key, start it \
                      again"
                 );
-                faults!(Kind::Identity).occur(&"shared key", message);
+                faults!(self.faults, Kind::Identity).occur(&"shared key", message);
             }
             _ => {}
         }

@@ -34,7 +34,7 @@ use libp2p::identity::Keypair;
 use self::{client::Client, saved::Saved};
 pub(crate) use self::{item::Slot, votes::Seen};
 use crate::{
-    base::{delay::Delay, logs, random},
+    base::{delay::Delay, faults::FaultList, logs, random},
     net::{
         server_name::ServerName,
         transport::{Datagrams, Side, dns, quic::Datagram},
@@ -104,7 +104,12 @@ pub(crate) struct Mainline {
 
 impl Mainline {
     /// `hosts`: by which to enter the DHT. `peers`: the file of the address book, beside which good nodes are saved.
-    pub(crate) fn new(side: Option<&Side>, hosts: &[ServerName], peers: Option<&Path>) -> Self {
+    pub(crate) fn new(
+        side: Option<&Side>,
+        hosts: &[ServerName],
+        peers: Option<&Path>,
+        faults: &FaultList,
+    ) -> Self {
         // Without random numbers QUIC has not started either, and nothing is sent.
         let secret = random::bytes().unwrap_or_default();
         Mainline {
@@ -114,7 +119,7 @@ impl Mainline {
             hosts: hosts.to_vec(),
             resolving: Vec::new(),
             resolved: None,
-            saved: Saved::new(peers, hosts),
+            saved: Saved::new(peers, hosts, faults),
             timer: Delay::never(),
             has_news: false,
         }

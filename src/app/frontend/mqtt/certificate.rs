@@ -13,7 +13,7 @@ use super::{MqttServer, Server};
 use crate::{
     base::{
         delay::Delay,
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         logs,
         on_thread::on_thread,
     },
@@ -32,8 +32,8 @@ pub(super) type Reopening = future::Boxed<Opened>;
 impl Server {
     pub(super) fn await_certificate(&mut self, files: CertificateFiles) {
         self.listener = None;
-        self.files.obstacle().inspect(|why| report(why));
-        self.reopening = Some(Box::pin(reopen(files, self.addr)));
+        self.files.obstacle().inspect(|why| report(why, &self.room.faults));
+        self.reopening = Some(Box::pin(reopen(files, self.addr, self.room.faults.clone())));
     }
 
     pub(super) fn poll_certificate(&mut self, cx: &mut Context<'_>) {
@@ -42,17 +42,17 @@ impl Server {
         {
             (self.tls, self.listener, self.reopening) = (Some(tls), Some(listener), None);
             self.files.end_obstacle();
-            faults!(Kind::NotListening).end(&SUBJECT);
+            faults!(self.room.faults, Kind::NotListening).end(&SUBJECT);
             logs::info!("{SUBJECT} works now");
         }
     }
 }
 
-async fn reopen(files: CertificateFiles, addr: SocketAddr) -> Opened {
+async fn reopen(files: CertificateFiles, addr: SocketAddr, faults: FaultList) -> Opened {
     loop {
         match open(files.clone(), addr).await {
             Ok(opened) => return opened,
-            Err(why) => report(&why),
+            Err(why) => report(&why, &faults),
         }
         Delay::new(NAMED_RETRY_MOST).await;
     }
@@ -66,7 +66,7 @@ async fn open(files: CertificateFiles, addr: SocketAddr) -> Result<Opened, Strin
     Ok((tls, bound.listener))
 }
 
-fn report(why: &str) {
-    faults!(Kind::NotListening)
+fn report(why: &str, faults: &FaultList) {
+    faults!(faults, Kind::NotListening)
         .begin(&SUBJECT, format!("MQTT's port is closed until you correct this: {why}"));
 }

@@ -19,7 +19,7 @@ use self::frames::{FIRST_LINE, Frames};
 use super::{Uptime, broker::Broker, room::RoomLink};
 use crate::{
     app::frontend::limits,
-    base::{backoff::Backoff, files, random, store::StateFile},
+    base::{backoff::Backoff, faults::FaultList, files, random, store::StateFile},
 };
 
 const PAUSES: Backoff = Backoff { first: limits::MQTT_RETRY, most: limits::MQTT_UNSTORED };
@@ -43,9 +43,9 @@ pub(super) struct Journal {
 
 impl Journal {
     /// With the commits that the file has.
-    pub(super) fn open(path: &Path, key: &Keypair) -> (Self, Vec<Vec<u8>>) {
+    pub(super) fn open(path: &Path, key: &Keypair, faults: &FaultList) -> (Self, Vec<Vec<u8>>) {
         files::remove_leftovers(path);
-        let (file, bytes) = StateFile::open(Some(path), 3 * limits::MQTT_STORED_FILE_BYTES);
+        let (file, bytes) = StateFile::open(Some(path), 3 * limits::MQTT_STORED_FILE_BYTES, faults);
         let (commits, is_damaged) = frames::read(key, bytes.as_deref().unwrap_or(FIRST_LINE));
         if is_damaged {
             file.set_damaged();

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     app::frontend::limits,
     base::{
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         logs,
         model::{
             Content, Room, Timestamp,
@@ -55,6 +55,7 @@ pub(super) struct RoomLink {
     retry: Uptime,
     /// A standing fault says that clients are refused.
     has_warned: bool,
+    pub(super) faults: FaultList,
 }
 
 /// What to ask of the node next.
@@ -70,6 +71,7 @@ impl RoomLink {
     pub(super) fn new(node: Handle, room: Room, wants_late: bool) -> Self {
         let mirror = Mirror::new(node.clone(), room.clone());
         let restorer = Restorer::new(node.clone(), room.clone());
+        let faults = node.faults.clone();
         let client = RoomClient::new(node, room);
         RoomLink {
             mirror,
@@ -87,6 +89,7 @@ impl RoomLink {
             answers: VecDeque::new(),
             retry: Uptime(0),
             has_warned: false,
+            faults,
         }
     }
 
@@ -272,7 +275,7 @@ impl RoomLink {
                 };
                 self.has_warned = true;
                 let message = format!("MQTT: clients are refused for now: {refusal}{advice}");
-                faults!(Kind::Unavailable).begin(&"--mqtt", message);
+                faults!(self.faults, Kind::Unavailable).begin(&"--mqtt", message);
                 (self.retry, broker.room) = (broker.now.after(limits::MQTT_RETRY), RoomState::Closed);
             }
         }
@@ -281,7 +284,7 @@ impl RoomLink {
     fn on_open(&mut self, broker: &mut Broker) {
         (self.step, broker.room) = (NextCommand::Send, RoomState::Open);
         if std::mem::take(&mut self.has_warned) {
-            faults!(Kind::Unavailable).end(&"--mqtt");
+            faults!(self.faults, Kind::Unavailable).end(&"--mqtt");
             logs::info!("MQTT: '{}' is open, and clients are accepted now", self.client.room);
         }
     }

@@ -76,7 +76,7 @@ impl SessionFile {
         let Some(path) = self.path.take() else { return };
         files::remove_leftovers(&path);
         let bytes;
-        (self.file, bytes) = StateFile::open(Some(&path), limits::MQTT_STORED_FILE_BYTES);
+        (self.file, bytes) = StateFile::open(Some(&path), limits::MQTT_STORED_FILE_BYTES, &room.faults);
         if let Some(bytes) = bytes.filter(|bytes| bytes != FIRST_LINE) {
             let record = bytes.strip_prefix(FIRST_LINE).and_then(|rest| self.unseal(rest));
             match record.map(|record| broker.restore(&room.client.room, &record)) {
@@ -118,7 +118,7 @@ impl SessionFile {
     /// Returns `false` if the journal is to have the sessions, and has not.
     fn load_journal(&mut self, broker: &mut Broker, room: &mut RoomLink) -> bool {
         let Some(dir) = &self.history else { return true };
-        let (journal, commits) = Journal::open(&dir.join("mqtt-journal"), &self.key);
+        let (journal, commits) = Journal::open(&dir.join("mqtt-journal"), &self.key, &room.faults);
         let journal = self.journal.insert(journal);
         if room.cursor.is_none() {
             match broker.recover(&room.client.room, &commits) {

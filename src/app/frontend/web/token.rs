@@ -6,7 +6,7 @@ use subtle::ConstantTimeEq;
 
 use crate::{
     app::frontend::{json::hex, limits},
-    base::{logs, random, store::StateFile, text_input},
+    base::{faults::FaultList, logs, random, store::StateFile, text_input},
     engine::limits::WEB_TOKEN_FILE_BYTES,
 };
 
@@ -19,9 +19,9 @@ pub(super) struct Token {
 
 impl Token {
     /// The token in a file, which is created if it is missing. Without a file each start has a new token.
-    pub(super) fn load(path: Option<&Path>) -> io::Result<Self> {
+    pub(super) fn load(path: Option<&Path>, faults: &FaultList) -> io::Result<Self> {
         // A longer file is no token.
-        let (file, bytes) = StateFile::open_cache(path, WEB_TOKEN_FILE_BYTES);
+        let (file, bytes) = StateFile::open_cache(path, WEB_TOKEN_FILE_BYTES, faults);
         if let (Some(path), Some(bytes)) = (path, bytes) {
             let text = text_input::decode(&bytes);
             let word =
@@ -71,7 +71,7 @@ mod tests {
     fn the_file_keeps_the_token_while_it_is_private_and_whole() {
         let dir = TestDir::new();
         let path = dir.0.join("web-token");
-        let load = || Token::load(Some(&path)).expect("a token").to_string();
+        let load = || Token::load(Some(&path), &FaultList::default()).expect("a token").to_string();
         let first = load();
         assert_eq!(fs::metadata(&path).expect("there").mode() & 0o777, 0o600);
         assert_eq!(load(), first);
@@ -83,9 +83,12 @@ mod tests {
             fs::write(&path, broken).expect("writes");
             assert_ne!(load(), second, "{broken}");
         }
-        assert_ne!(Token::load(None).expect("random").to_string(), load());
+        assert_ne!(Token::load(None, &FaultList::default()).expect("random").to_string(), load());
         let nowhere = path.join("web-token");
-        assert!(Token::load(Some(&nowhere)).is_ok(), "a page without a file is better than none");
+        assert!(
+            Token::load(Some(&nowhere), &FaultList::default()).is_ok(),
+            "a page without a file is better than none"
+        );
     }
 
     #[test]

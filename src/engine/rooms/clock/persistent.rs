@@ -40,7 +40,7 @@ impl PersistentClock {
     /// Continues from the latest timestamp that an earlier run may have issued.
     pub(crate) fn from_settings(settings: &Settings<'_>) -> Self {
         // Messages of plain rooms have no timestamp.
-        let (file, persisted) = load(settings.clock_file.filter(|_| !settings.plain));
+        let (file, persisted) = load(settings.clock_file.filter(|_| !settings.plain), &settings.faults);
         let (wall, now) = (SystemTime::now(), Instant::now());
         // The system's random numbers: those of `fastrand` follow from the time since the boot.
         let random = RandomState::new().hash_one(0_u64);

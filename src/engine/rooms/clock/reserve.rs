@@ -23,6 +23,7 @@ use std::{
 
 use crate::{
     base::{
+        faults::FaultList,
         model::{Timestamp, timestamp::LAST_PLAUSIBLE_MS},
         store::{self, StateFile},
     },
@@ -153,8 +154,8 @@ impl UpperBound {
 }
 
 /// Opens the file. Returns its bound, if it has a plausible one, and whether the machine has been up since that was written.
-pub(super) fn load(path: Option<&Path>) -> (StateFile, Option<(Bound, bool)>) {
-    let (file, bytes) = StateFile::open_cache(path, limits::CLOCK_FILE_BYTES);
+pub(super) fn load(path: Option<&Path>, faults: &FaultList) -> (StateFile, Option<(Bound, bool)>) {
+    let (file, bytes) = StateFile::open_cache(path, limits::CLOCK_FILE_BYTES, faults);
     let bytes = bytes.unwrap_or_default();
     let persisted = from_text(&String::from_utf8_lossy(&bytes), &boot_id());
     if persisted.is_none() && !bytes.is_empty() {

@@ -24,7 +24,7 @@ use super::{
     record::{Opened, StoredRoom, Tidy, Write},
 };
 use crate::base::{
-    faults::{Kind, faults},
+    faults::{FaultList, Kind, faults},
     flat::FlatMap,
     memory,
     model::{DiskKeep, Reach, Room, dating::Steady},
@@ -66,6 +66,7 @@ pub(crate) struct Archive<A, W> {
     askers: VecDeque<A>,
     news: VecDeque<News<A, W>>,
     pub(crate) reaches: Vec<(Room, Reach)>,
+    faults: FaultList,
 }
 
 #[derive(Default)]
@@ -97,11 +98,18 @@ impl<A, W> Archive<A, W> {
         database: io::Result<Database>,
         opened: &Opened,
         now: Instant,
+        faults: &FaultList,
     ) -> Self {
         let ((jobs, to_do), (sender, done)) = (async_channel::unbounded(), async_channel::unbounded());
         let failure = database.as_ref().err().map(io::Error::to_string);
         let transaction = database.as_ref().map_or(usize::MAX, Database::transaction_bytes);
-        let worker = Worker { dir: dir.into(), keep, database: database.ok(), failure: failure.clone() };
+        let worker = Worker {
+            dir: dir.into(),
+            keep,
+            database: database.ok(),
+            failure: failure.clone(),
+            faults: faults.clone(),
+        };
         let thread =
             on_thread::start(Box::new(move || worker.run(&to_do, &sender)), limits::DATABASE_STACK_BYTES);
         let failure = failure.or(thread.as_ref().err().map(|e| format!("the history has no thread: {e}")));
@@ -136,6 +144,7 @@ impl<A, W> Archive<A, W> {
             askers: VecDeque::new(),
             news: VecDeque::new(),
             reaches: opened.rooms.iter().map(|stored| (stored.room.clone(), stored.reach)).collect(),
+            faults: faults.clone(),
         };
         failure.into_iter().for_each(|why| archive.fail(why, now));
         archive
@@ -300,7 +309,7 @@ impl<A, W> Archive<A, W> {
     /// The node ends. A failure has cost nothing if there was nothing to write.
     pub(crate) fn end(&self) {
         if !self.has_had_data {
-            faults!(Kind::NotStored).end(&self.dir.display());
+            faults!(self.faults, Kind::NotStored).end(&self.dir.display());
         }
     }
 
@@ -351,12 +360,12 @@ impl<A, W> Archive<A, W> {
             !is_forgotten || writes.is_touched || !writes.pending.is_empty()
         });
         if self.failure.take().is_some() {
-            faults!(Kind::NotStored).end(&self.dir.display());
+            faults!(self.faults, Kind::NotStored).end(&self.dir.display());
         }
     }
 
     fn fail(&mut self, why: String, now: Instant) {
-        faults!(Kind::NotStored).begin(&self.dir.display(), why.clone());
+        faults!(self.faults, Kind::NotStored).begin(&self.dir.display(), why.clone());
         for writes in self.rooms.values_mut() {
             self.unwritten -= mem::take(&mut writes.bytes);
             (writes.pending, writes.written) = (Vec::new(), writes.committed);

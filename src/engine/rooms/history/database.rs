@@ -39,7 +39,10 @@ use super::{
     query::{Found, Query},
     record::{Import, Opened, Tidy, Write},
 };
-use crate::base::model::{DiskKeep, Reach, Room, Timestamp, dating::Steady};
+use crate::base::{
+    faults::FaultList,
+    model::{DiskKeep, Reach, Room, Timestamp, dating::Steady},
+};
 
 /// An open history. Its errors are sentences for users. Dropping it discards what is not committed.
 pub(crate) struct Database {
@@ -57,6 +60,7 @@ struct View<'a, 'sql> {
     books: &'a Books,
     /// The file's path, for reports of damage.
     path: &'a Path,
+    faults: &'a FaultList,
 }
 
 /// Write access to the tables during one call, within the open transaction. Its methods keep the counters in step with the rows.
@@ -79,9 +83,10 @@ impl Database {
         keep: DiskKeep,
         now: Timestamp,
         describe: &mut dyn FnMut(&Room, &[u8]) -> Import,
+        faults: &FaultList,
     ) -> io::Result<(Database, Opened)> {
         let path = dir.join(file::NAME);
-        let mut database = Self::load(&path, keep).map_err(|failure| failure.explain(&path))?;
+        let mut database = Self::load(&path, keep, faults).map_err(|failure| failure.explain(&path))?;
         // Reading comes first, so that nothing is written to a file in which it finds damage.
         let mut opened = database.read(|view, _| view.opened())?;
         database.file.is_sound = true;
@@ -95,8 +100,8 @@ impl Database {
         Ok((database, Opened { is_cut, ..opened }))
     }
 
-    fn load(path: &Path, keep: DiskKeep) -> Result<Self> {
-        let file = File::open(path)?;
+    fn load(path: &Path, keep: DiskKeep, faults: &FaultList) -> Result<Self> {
+        let file = File::open(path, faults)?;
         let books = Books::load(&Sql::new(&file.connection), keep, path)?;
         let space = Space::new(&file, books.bytes())?;
         Ok(Database { file, books, space, cutoffs: Cutoffs::default(), lost: None })
@@ -155,7 +160,10 @@ impl Database {
     fn read<T>(&mut self, read: impl FnOnce(&View<'_, '_>, &mut Cutoffs) -> Result<T>) -> io::Result<T> {
         let was_open = self.file.is_in_transaction();
         let Database { file, books, cutoffs, .. } = self;
-        let result = read(&View { sql: &Sql::new(&file.connection), books, path: &file.path }, cutoffs);
+        let result = read(
+            &View { sql: &Sql::new(&file.connection), books, path: &file.path, faults: &file.faults },
+            cutoffs,
+        );
         result.map_err(|failure| {
             self.file.is_sound &= !failure.is_damage();
             // A read can push changed pages out of the cache, and SQLite rolls back if it cannot write them.

@@ -26,7 +26,7 @@ use async_channel::Receiver;
 use super::{limits, log::History};
 use crate::{
     base::{
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         files,
         hash::sha256,
         logs,
@@ -72,6 +72,8 @@ pub struct Disk {
     is_replacing: bool,
     /// The latest write has failed.
     retry: Option<Retry>,
+    /// No node uses this type, so its faults reach only the log.
+    faults: FaultList,
 }
 
 /// A write that has ended.
@@ -98,24 +100,25 @@ impl Disk {
     pub(crate) fn load(dir: PathBuf, found: &mut dyn FnMut(Room, &[u8]) -> bool) -> io::Result<Self> {
         files::make_private_dir(&dir)?;
         let (mut files, mut stored_bytes) = (Vec::new(), 0);
-        for number in own_files(&dir)? {
+        let faults = FaultList::default();
+        for number in own_files(&dir, &faults)? {
             let path = path(&dir, number);
-            let Some(bytes) = read(&path) else { continue };
+            let Some(bytes) = read(&path, &faults) else { continue };
             let (mut is_spared, mut size) = (false, 0);
             let damaged = decode(&bytes, &mut |room, data| {
                 size += data.len();
                 is_spared |= found(room, data);
             });
-            report_damage(&path, damaged);
+            report_damage(&path, damaged, &faults);
             if !is_spared {
                 files.push((number, damaged > 0));
                 stored_bytes += size;
             }
         }
-        Ok(Self::new(dir, files, stored_bytes))
+        Ok(Self::new(dir, files, stored_bytes, faults))
     }
 
-    fn new(dir: PathBuf, files: Vec<(u32, bool)>, stored_bytes: usize) -> Self {
+    fn new(dir: PathBuf, files: Vec<(u32, bool)>, stored_bytes: usize, faults: FaultList) -> Self {
         Disk {
             dir,
             pending: Vec::new(),
@@ -132,6 +135,7 @@ impl Disk {
             saving: None,
             is_replacing: false,
             retry: None,
+            faults,
         }
     }
 
@@ -203,7 +207,7 @@ impl Disk {
             let retry = Retry::after(earlier, now);
             (self.is_whole, self.due, self.retry) = (true, Some(retry.next), Some(retry));
         }
-        faults!(Kind::NotStored).set(&dir, failure);
+        faults!(self.faults, Kind::NotStored).set(&dir, failure);
     }
 
     /// Writes what is new, and waits until it is written.
@@ -260,7 +264,7 @@ impl Disk {
 }
 
 /// The numbers of warren's files in a directory, in ascending order. Removes what interrupted writes have left.
-pub(crate) fn own_files(dir: &Path) -> io::Result<Vec<u32>> {
+pub(crate) fn own_files(dir: &Path, faults: &FaultList) -> io::Result<Vec<u32>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
@@ -280,7 +284,7 @@ pub(crate) fn own_files(dir: &Path) -> io::Result<Vec<u32>> {
         let head = store::read(&path, MAGIC.len() as u64);
         if !head.as_ref().is_ok_and(|head| head == MAGIC) {
             if let Some(e) = head.err().filter(|_| path.is_file()) {
-                report_unreadable(&path, &e);
+                report_unreadable(&path, &e, faults);
             } else if !std::mem::replace(&mut has_foreign, true) {
                 logs::warn!(
                     "'{name}' is another program's, or a later warren's, or begins with damaged bytes; such files are left alone"
@@ -294,26 +298,26 @@ pub(crate) fn own_files(dir: &Path) -> io::Result<Vec<u32>> {
 }
 
 /// `None`: the file is unreadable, and a fault says so.
-pub(crate) fn read(path: &Path) -> Option<Vec<u8>> {
-    store::read(path, 2 * HISTORY_BYTES_MOST).inspect_err(|e| report_unreadable(path, e)).ok()
+pub(crate) fn read(path: &Path, faults: &FaultList) -> Option<Vec<u8>> {
+    store::read(path, 2 * HISTORY_BYTES_MOST).inspect_err(|e| report_unreadable(path, e, faults)).ok()
 }
 
 /// Reports the damaged bytes of a file, if it has any.
-pub(super) fn report_damage(path: &Path, damaged: usize) {
+pub(super) fn report_damage(path: &Path, damaged: usize, faults: &FaultList) {
     if damaged > 0 {
         let name = path.display();
         let message = format!(
             "left out {damaged} damaged bytes of '{name}'; the node keeps the file as '{name}.damaged' \
              until you remove that"
         );
-        store::report_damage(&faults!(Kind::Damaged), path, message);
+        store::report_damage(&faults!(faults, Kind::Damaged), path, message);
     }
 }
 
-fn report_unreadable(path: &Path, error: &io::Error) {
+fn report_unreadable(path: &Path, error: &io::Error, faults: &FaultList) {
     let (name, file) = (path.display(), path.to_owned());
     let message = format!("cannot read '{name}': {error}; the next start reads it again");
-    faults!(Kind::Unreadable).begin_while(&name, message, move || store::exists(&file));
+    faults!(faults, Kind::Unreadable).begin_while(&name, message, move || store::exists(&file));
 }
 
 /// Writes files under the first free numbers behind the latest one, and then removes those that they replace.

@@ -12,7 +12,8 @@ pub(crate) fn record(input: &[u8]) -> bool {
     let key = &key(1);
     file::decode(input, key, &mut |_, _| panic!("a line that nobody has sealed"));
     round_trip(input, &|record| {
-        let (mut outbox, mut bytes) = (Outbox::open(None, key), file::encode(&mut [], key));
+        let (mut outbox, mut bytes) =
+            (Outbox::open(None, key, &Default::default()), file::encode(&mut [], key));
         let record = sealed::seal(key, &sealed::public_key(key)?, record)?;
         write_varint(&mut bytes, record.len() as u64);
         bytes.extend(record);

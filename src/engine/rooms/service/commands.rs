@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     base::{
+        faults::FaultList,
         features,
         memory::Usage,
         model::{Content, Nick, Reach, Room, dating::millis, invitation::secret::RoomId},
@@ -68,8 +69,8 @@ impl Rooms {
     }
 
     /// Reports the standing faults of the joined rooms, and of the clock.
-    pub(crate) fn review_faults(&self) {
-        self.shared.membership.review_faults(&self.shared.clocks);
+    pub(crate) fn review_faults(&self, faults: &FaultList) {
+        self.shared.membership.review_faults(&self.shared.clocks, faults);
     }
 
     /// A pairing has just given a peer an invitation to a room of this node.

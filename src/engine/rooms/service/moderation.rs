@@ -41,7 +41,7 @@ impl Moderation {
             local,
             own_look: 0,
             authors,
-            muted: Muted::open(settings.muted_file),
+            muted: Muted::open(settings.muted_file, &settings.faults),
             contacts: Vec::new(),
             people: Vec::new(),
         };

@@ -50,7 +50,7 @@ pub(crate) struct Privacy {
 impl Privacy {
     pub(super) fn new(settings: &Settings<'_>, key: &Keypair, streams: &Streams) -> Self {
         let keys = PrivateRooms::from_settings(settings, key, streams);
-        let mut names = KnownNames::open(settings.private_file, settings.owns_files);
+        let mut names = KnownNames::open(settings.private_file, settings.owns_files, &settings.faults);
         keys.names().for_each(|name| names.note(name, true));
         let never_public = settings.never_public.cloned();
         let noted = NotedNames::open(&settings.name_notes, settings.owns_files, |name| {

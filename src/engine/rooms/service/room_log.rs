@@ -12,10 +12,7 @@ use std::{collections::VecDeque, time::Instant};
 use libp2p::PeerId;
 
 use self::store::Store;
-pub(super) use self::{
-    rooms::LoggedRoom,
-    store::{Restored, report_floor},
-};
+pub(super) use self::{rooms::LoggedRoom, store::Restored};
 use super::{
     Asker, Context,
     clocks::Clocks,
@@ -25,7 +22,7 @@ use super::{
 use crate::{
     base::{
         accounts::Account,
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         features::{self, Optional},
         flat::FlatMap,
         memory::{Pressure, Share, Usage, limits::MESSAGES},
@@ -67,6 +64,7 @@ pub(crate) struct RoomLog {
     is_short: bool,
     /// No warning about evicted retained values is given before this time.
     quiet: Instant,
+    faults: FaultList,
 }
 
 /// A change of the log that concerns another part.
@@ -106,6 +104,7 @@ impl RoomLog {
             share: Share::default(),
             is_short: false,
             quiet: now,
+            faults: settings.faults.clone(),
         };
         (log, steady)
     }
@@ -373,7 +372,7 @@ impl RoomLog {
             let message = format!(
                 "{count} retained values were evicted to make room for later ones; raise --keep-bytes"
             );
-            faults!(Kind::OverBudget).occur(&"retained values", message);
+            faults!(self.faults, Kind::OverBudget).occur(&"retained values", message);
         }
     }
 

@@ -58,13 +58,14 @@ pub(super) struct Sending {
 
 impl Sending {
     pub(super) fn new(settings: &Settings<'_>, key: &Keypair, streams: &Streams, shared: &Shared) -> Self {
-        let mut endings = Endings::open(settings.runs_file.as_deref(), shared.clocks.steady());
+        let mut endings =
+            Endings::open(settings.runs_file.as_deref(), shared.clocks.steady(), &settings.faults);
         endings.on_history_opened(shared.log.is_cut(), shared.clocks.steady());
         Sending {
             publisher: Publisher::new(settings, key),
             runs: FlatMap::default(),
             endings,
-            outbox: Optional::new(|| Outbox::open(settings.outbox_file.as_deref(), key)),
+            outbox: Optional::new(|| Outbox::open(settings.outbox_file.as_deref(), key, &settings.faults)),
             writers: Writers::new(Inquiries::new(streams, shared.log.history().is_on())),
         }
     }

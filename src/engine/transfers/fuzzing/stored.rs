@@ -15,7 +15,7 @@ pub(crate) fn read(input: &[u8]) -> bool {
     assert!(checkpoint.as_ref().is_none_or(|(_, offset, more)| offset + *more as u64 <= SIZE));
     let is_head = round_trip(input, &|mut bytes| Some(Head::read(&mut bytes).ok()??.encode()));
     let is_record = round_trip(input, &|bytes| {
-        let record = Record::decode(bytes, "")?;
+        let record = Record::decode(bytes, "", &Default::default())?;
         with_file("0", &[], |dir| {
             assert_eq!(Record { file: os_text::encode(dir.join("0")), ..record }.save(), None);
             fs::read(dir.join("0")).ok()

@@ -9,7 +9,7 @@ use super::{
     file::{self, SaveSchedule},
 };
 use crate::{
-    base::{logs, store::StateFile},
+    base::{faults::FaultList, logs, store::StateFile},
     net::connections::limits,
 };
 
@@ -23,8 +23,13 @@ pub struct Store {
 
 impl Store {
     /// Fills the book from the file of an earlier run. Returns its peers, the best first.
-    pub(crate) fn load(path: Option<&Path>, book: &mut Book, now: Instant) -> (Self, Vec<PeerId>) {
-        let (file, bytes) = StateFile::open_cache(path, limits::SAVED_FILE_BYTES);
+    pub(crate) fn load(
+        path: Option<&Path>,
+        book: &mut Book,
+        now: Instant,
+        faults: &FaultList,
+    ) -> (Self, Vec<PeerId>) {
+        let (file, bytes) = StateFile::open_cache(path, limits::SAVED_FILE_BYTES, faults);
         // Bytes that are not UTF-8 affect only their line.
         let contents = file::from_text(&crate::base::text_input::decode(&bytes.unwrap_or_default()));
         if contents.skipped > 0 {

@@ -11,7 +11,9 @@ use std::{
 use super::{contacts::Contacts, limits};
 use crate::{
     base::{
-        base64, files,
+        base64,
+        faults::FaultList,
+        files,
         store::{self, StateFile},
     },
     net::server_name::ServerName,
@@ -26,25 +28,26 @@ pub(super) struct Saved {
     /// The first two lines.
     head: String,
     written: Option<Instant>,
+    faults: FaultList,
 }
 
 impl Saved {
     /// `peers`: the file of the address book.
-    pub(super) fn new(peers: Option<&Path>, hosts: &[ServerName]) -> Self {
+    pub(super) fn new(peers: Option<&Path>, hosts: &[ServerName], faults: &FaultList) -> Self {
         let mut head = format!("{VERSION}hosts");
         for host in hosts {
             head += &format!(" {host}");
         }
         head.push('\n');
         let path = peers.map(|peers| store::with_suffix(peers, ".mainline"));
-        Saved { path, file: StateFile::default(), head, written: None }
+        Saved { path, file: StateFile::default(), head, written: None, faults: faults.clone() }
     }
 
     /// Reads the file, the first time.
     pub(super) fn load(&mut self, contacts: &mut Contacts, now: Instant) {
         let Some(path) = self.path.take() else { return };
         files::remove_leftovers(&path);
-        let (file, bytes) = StateFile::open_cache(Some(&path), limits::MAINLINE_FILE_BYTES);
+        let (file, bytes) = StateFile::open_cache(Some(&path), limits::MAINLINE_FILE_BYTES, &self.faults);
         self.file = file;
         let Some(bytes) = bytes else { return };
         let text = crate::base::text_input::decode(&bytes);

@@ -353,7 +353,8 @@ fn saved_nodes_replace_the_same_hosts_only() {
     let dir = TestDir::new();
     let now = dht.now;
     let open = |host: &str, contacts: &mut Contacts| {
-        let mut saved = Saved::new(Some(&dir.0.join("peers")), &[host.parse().expect("a host")]);
+        let mut saved =
+            Saved::new(Some(&dir.0.join("peers")), &[host.parse().expect("a host")], &Default::default());
         saved.load(contacts, now);
         saved
     };

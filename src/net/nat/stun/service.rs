@@ -165,7 +165,7 @@ fn start(settings: &Settings<'_>, datagrams: Datagrams, streams: &Streams) -> Op
     };
     let made = driver::new(datagrams, with);
     let why = made.as_ref().err().map(|e| format!("cannot find out this node's external address: {e}"));
-    faults!(Kind::Unavailable).set(&"STUN", why);
+    faults!(settings.faults, Kind::Unavailable).set(&"STUN", why);
     let (driver, handle) = made.ok()?;
     streams.spawn(driver);
     Some(handle)

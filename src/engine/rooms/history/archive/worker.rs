@@ -6,7 +6,7 @@ use async_channel::{Receiver, Sender};
 
 use crate::{
     base::{
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         model::{DiskKeep, Reach, Room, Timestamp, dating::Steady},
     },
     engine::rooms::history::{
@@ -52,6 +52,7 @@ pub(super) struct Worker {
     /// `None`: it could not be opened yet.
     pub(super) database: Option<Database>,
     pub(super) failure: Option<String>,
+    pub(super) faults: FaultList,
 }
 
 impl Worker {
@@ -84,8 +85,9 @@ impl Worker {
                     Query::Turns(from) if since > Steady::MIN => arrived_since(database, &room, from, since),
                     query => database.query(&room, &query),
                 });
-                let report =
-                    |e: io::Error| faults!(Kind::Unreadable).occur(&self.dir.display(), e.to_string());
+                let report = |e: io::Error| {
+                    faults!(self.faults, Kind::Unreadable).occur(&self.dir.display(), e.to_string())
+                };
                 Outcome::Found(found.map_err(report).ok())
             }
             Job::Tidy(tidy) => {
@@ -107,8 +109,13 @@ impl Worker {
 
     fn reopen(&mut self) -> io::Result<()> {
         if self.database.is_none() {
-            let (database, opened) =
-                Database::open(&self.dir, self.keep, Timestamp::default(), &mut |_, _| Import::Later)?;
+            let (database, opened) = Database::open(
+                &self.dir,
+                self.keep,
+                Timestamp::default(),
+                &mut |_, _| Import::Later,
+                &self.faults,
+            )?;
             // The node has counted its turns without them.
             if !opened.rooms.is_empty() {
                 let dir = self.dir.display();

@@ -27,7 +27,7 @@ use super::{
     wal,
 };
 use crate::base::{
-    faults::{Kind, faults},
+    faults::{FaultList, Kind, faults},
     files::{self, durable},
     memory, store,
 };
@@ -62,6 +62,7 @@ pub(super) struct File {
     is_held: Cell<bool>,
     /// A backup has kept the log from being emptied.
     owes_checkpoint: Cell<bool>,
+    pub(super) faults: FaultList,
 }
 
 /// The exclusive lock on the log. Closing would not end it while a program that another thread starts has the descriptor.
@@ -75,7 +76,7 @@ impl Drop for LogLock {
 }
 
 impl File {
-    pub(super) fn open(path: &Path) -> Result<Self> {
+    pub(super) fn open(path: &Path, faults: &FaultList) -> Result<Self> {
         provide(path)?;
         // SQLite would take a relative path that begins with `file:` for a URI.
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
@@ -94,6 +95,7 @@ impl File {
             wal_limits: Cell::default(),
             is_held: Cell::default(),
             owes_checkpoint: Cell::default(),
+            faults: faults.clone(),
         };
         file.set_up()?;
         Ok(file)
@@ -149,7 +151,7 @@ impl File {
             let message = format!(
                 "'{name}' was damaged, and the history has lost its latest messages, unless a member has them; check the disk"
             );
-            faults!(Kind::Damaged).occur(&name, message);
+            faults!(self.faults, Kind::Damaged).occur(&name, message);
         }
         if lost > 0 {
             // The log begins anew, so that no later start finds the same commits.

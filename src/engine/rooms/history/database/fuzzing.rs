@@ -53,8 +53,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
 }
 
 fn open(dir: &Path) -> io::Result<Database> {
-    FaultList::default().make_current();
-    Ok(Database::open(dir, DiskKeep::default(), NOW, &mut |_, _| Import::Never)?.0)
+    Ok(Database::open(dir, DiskKeep::default(), NOW, &mut |_, _| Import::Never, &FaultList::default())?.0)
 }
 
 /// Stores a line of another author for each number.

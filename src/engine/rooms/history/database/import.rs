@@ -40,11 +40,12 @@ struct Old<'a> {
 impl Database {
     /// Returns whether there was a file.
     pub(super) fn import(&mut self, dir: &Path, now: Timestamp, describe: Describe<'_>) -> io::Result<bool> {
-        let numbers = disk::own_files(dir).map_err(|e| super::Failure::from(e).explain(dir))?;
+        let numbers =
+            disk::own_files(dir, &self.file.faults).map_err(|e| super::Failure::from(e).explain(dir))?;
         let paths: Vec<_> = numbers.into_iter().map(|number| disk::path(dir, number)).collect();
         // If the latest file shows that the clock is behind, the newest message stands in for it.
         let mut newest = now;
-        for bytes in paths.iter().rev().filter_map(|path| disk::read(path)) {
+        for bytes in paths.iter().rev().filter_map(|path| disk::read(path, &self.file.faults)) {
             disk::decode(&bytes, &mut |room, data| {
                 if let Import::Message(entry, ..) = describe(&room, data) {
                     newest = newest.max(entry.time);
@@ -61,7 +62,8 @@ impl Database {
                 Err(e) => {
                     let (name, file) = (path.display(), path.clone());
                     let message = format!("the next start imports '{name}' and the later files, since {e}");
-                    faults!(Kind::Unreadable).begin_while(&name, message, move || store::exists(&file));
+                    faults!(self.file.faults, Kind::Unreadable)
+                        .begin_while(&name, message, move || store::exists(&file));
                     break;
                 }
             }
@@ -70,7 +72,7 @@ impl Database {
     }
 
     fn import_file(&mut self, path: &Path, newest: Timestamp, describe: Describe<'_>) -> io::Result<()> {
-        let Some(bytes) = disk::read(path) else { return Ok(()) };
+        let Some(bytes) = disk::read(path, &self.file.faults) else { return Ok(()) };
         let (hash, steady) = (sha256(&bytes), self.books.head.steady);
         let text = "SELECT open FROM imports WHERE hash = ?";
         let was_open: Option<Vec<u8>> =
@@ -95,7 +97,7 @@ impl Database {
                 Import::Never => {}
             }
         });
-        disk::report_damage(path, damaged);
+        disk::report_damage(path, damaged, &self.file.faults);
         messages.sort_unstable_by_key(|old| (old.entry.time, old.entry.id));
         let mut messages = messages.into_iter();
         while messages.len() > 0 {

@@ -6,7 +6,10 @@ use super::{
     query::{Found, Query},
     record::{Import, Opened, Tidy, Write},
 };
-use crate::base::model::{DiskKeep, Reach, Room, Timestamp, dating::Steady};
+use crate::base::{
+    faults::FaultList,
+    model::{DiskKeep, Reach, Room, Timestamp, dating::Steady},
+};
 
 pub(crate) enum Database {}
 
@@ -16,6 +19,7 @@ impl Database {
         _: DiskKeep,
         _: Timestamp,
         _: &mut dyn FnMut(&Room, &[u8]) -> Import,
+        _: &FaultList,
     ) -> io::Result<(Database, Opened)> {
         Err(io::ErrorKind::Unsupported.into())
     }

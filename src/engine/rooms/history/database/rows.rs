@@ -153,7 +153,7 @@ impl View<'_, '_> {
         if read.is_none() {
             let name = self.path.display();
             let message = format!("'{name}' has damaged messages, which are left out; check its disk");
-            faults!(Kind::Damaged).begin(&name, message);
+            faults!(self.faults, Kind::Damaged).begin(&name, message);
         }
         read
     }

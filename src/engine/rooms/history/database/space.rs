@@ -74,7 +74,7 @@ impl Space {
             };
             let message =
                 format!("the history '{name}' is full, and drops old messages before their age; {remedy}");
-            faults!(Kind::OverBudget).occur(&name, message);
+            faults!(file.faults, Kind::OverBudget).occur(&name, message);
         }
         self.on_ended();
     }

@@ -80,8 +80,7 @@ fn bounded(bytes: u64) -> DiskKeep {
 }
 
 fn try_open(dir: &TestDir, keep: DiskKeep) -> io::Result<(Database, Opened)> {
-    FaultList::default().make_current();
-    Database::open(&dir.0, keep, Timestamp::from_ms(NOW_MS), &mut |_, _| Import::Never)
+    Database::open(&dir.0, keep, Timestamp::from_ms(NOW_MS), &mut |_, _| Import::Never, &FaultList::default())
 }
 
 fn open_with(dir: &TestDir, keep: DiskKeep) -> (Database, Opened) {
@@ -92,8 +91,8 @@ fn open(dir: &TestDir) -> (Database, Opened) {
     open_with(dir, DiskKeep::default())
 }
 
-fn fault_kinds() -> Vec<Kind> {
-    FaultList::current().standing(std::time::Instant::now()).iter().map(|fault| fault.kind).collect()
+fn fault_kinds(database: &Database) -> Vec<Kind> {
+    database.file.faults.standing(std::time::Instant::now()).iter().map(|fault| fault.kind).collect()
 }
 
 fn contents(dir: &TestDir) -> Vec<(PathBuf, Vec<u8>)> {

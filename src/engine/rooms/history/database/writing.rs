@@ -19,7 +19,7 @@ use crate::{
 
 impl<'sql> Work<'sql> {
     pub(super) fn view(&self) -> View<'_, 'sql> {
-        View { sql: &self.sql, books: self.books, path: &self.file.path }
+        View { sql: &self.sql, books: self.books, path: &self.file.path, faults: &self.file.faults }
     }
 
     pub(super) fn write(&mut self, name: &Room, mut writes: Vec<Write>) -> Result<()> {

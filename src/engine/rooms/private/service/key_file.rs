@@ -42,7 +42,7 @@ impl KeyFile {
         else {
             return Default::default();
         };
-        let (mut file, bytes) = StateFile::open(Some(path), stored::FILE_BYTES);
+        let (mut file, bytes) = StateFile::open(Some(path), stored::FILE_BYTES, &settings.faults);
         let obstacle = file.obstacle().map(String::from);
         if !settings.owns_files {
             file = match settings.state_key {

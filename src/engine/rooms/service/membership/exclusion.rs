@@ -5,7 +5,7 @@ use libp2p::PeerId;
 use super::Membership;
 use crate::{
     base::{
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         features,
         model::{Room, Secret, Timestamp, invitation::secret::RoomId},
     },
@@ -140,7 +140,7 @@ impl Membership {
     }
 
     /// Reports the standing faults of the joined rooms, and of the clock.
-    pub(crate) fn review_faults(&self, clocks: &Clocks) {
+    pub(crate) fn review_faults(&self, clocks: &Clocks, faults: &FaultList) {
         let (mut closed, mut full, mut doubted) = (Vec::new(), Vec::new(), Vec::new());
         for room in self.order() {
             if let Some(access) = self.privacy.keys.get(room).filter(|access| access.doubts_recovery_key()) {
@@ -164,15 +164,15 @@ impl Membership {
                 full.push((room.to_string(), why));
             }
         }
-        faults!(Kind::RoomClosed).shown(self.outlet.is_read_by_person()).set_all(closed);
-        faults!(Kind::RoomFull).set_all(full);
-        faults!(Kind::RecoveryKey).set_all(doubted);
+        faults!(faults, Kind::RoomClosed).shown(self.outlet.is_read_by_person()).set_all(closed);
+        faults!(faults, Kind::RoomFull).set_all(full);
+        faults!(faults, Kind::RecoveryKey).set_all(doubted);
         let advice = |what| {
             format!(
                 "the clock of this machine {what}; invitations, browsers and the mainline DHT need the right date"
             )
         };
-        faults!(Kind::Clock).set(&"system clock", clocks.hybrid().fault().map(advice));
+        faults!(faults, Kind::Clock).set(&"system clock", clocks.hybrid().fault().map(advice));
     }
 
     /// A pairing has just given a peer an invitation to a room of this node.

@@ -23,7 +23,7 @@ use crate::{
             },
             limits,
             order::Order,
-            service::{Asker, room_log::report_floor, shared::Shared},
+            service::{Asker, shared::Shared},
         },
     },
 };
@@ -138,7 +138,7 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
         let floor = order.ledger.floor(want.run, want.numbers.start);
         if floor > want.since {
             want.since = floor;
-            report_floor(room);
+            shared.log.report_floor(room);
         }
     }
     Some(numbers::encode_wants(&wants, order.ledger.checkpoint(peer).unwrap_or_default().after, now))

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{LoggedRoom, RoomLog, report_floor, store::Store};
+use super::{LoggedRoom, RoomLog, store::Store};
 use crate::{
     base::{
         features,
@@ -95,7 +95,7 @@ impl RoomLog {
         let is_below = entry.place.run != 0 && Some(entry.said.at) < floor;
         // A retained value is still taken if it wins.
         if is_below && entry.subject == 0 {
-            report_floor(room);
+            self.report_floor(room);
         }
         is_below
     }

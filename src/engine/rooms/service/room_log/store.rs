@@ -9,7 +9,7 @@ use smol::future;
 use super::{LoggedRoom, RoomLog};
 use crate::{
     base::{
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         flat::FlatMap,
         model::{Keep, Room, Timestamp, cursor::author_of, dating::Steady, post::Origin, spans::Spans},
     },
@@ -92,16 +92,17 @@ impl Store {
         let mut import = |room: &Room, data: &[u8]| {
             describe(privacy, room, data, &mut |data| imported.push((room.clone(), data.to_vec())))
         };
-        let (database, opened) = match Database::open(dir, settings.disk, time, &mut import) {
+        let (database, opened) = match Database::open(dir, settings.disk, time, &mut import, &settings.faults)
+        {
             Ok((database, opened)) => (Ok(database), opened),
             Err(e) => (Err(e), Opened { age: settings.keep.age, ..Opened::default() }),
         };
         *history = History::new(Keep { age: opened.age, ..settings.keep });
         if database.is_err() {
-            read_unimported(dir, privacy, settings.deny, history);
+            read_unimported(dir, privacy, settings.deny, history, &settings.faults);
         }
         let mut store = Store {
-            archive: Archive::new(dir, settings.disk, database, &opened, now),
+            archive: Archive::new(dir, settings.disk, database, &opened, now, &settings.faults),
             bytes: Some(opened.bytes).filter(|bytes| *bytes > 0),
             is_cut: opened.is_cut,
             parked: FlatMap::default(),
@@ -405,21 +406,27 @@ impl RoomLog {
     fn synced_store(&mut self) -> Option<&mut Store> {
         self.store_mut().filter(|store| !store.archive.keep.is_lazy)
     }
-}
 
-/// Tells the user that lines below a [floor](Ledger::floor) are left out, since some of them may never have been here.
-pub(crate) fn report_floor(room: &Room) {
-    let message = format!(
-        "old messages of '{room}' are left out, since the history no longer knows whether it has had them; if it is full, raise --keep-disk"
-    );
-    faults!(Kind::OverBudget).occur(room, message);
+    /// Tells the user that lines below a [floor](Ledger::floor) are left out, since some of them may never have been here.
+    pub(crate) fn report_floor(&self, room: &Room) {
+        let message = format!(
+            "old messages of '{room}' are left out, since the history no longer knows whether it has had them; if it is full, raise --keep-disk"
+        );
+        faults!(self.faults, Kind::OverBudget).occur(room, message);
+    }
 }
 
 /// Without a database, as on a disk that is full or read-only, memory takes the files of 0.2 and 0.3.
-fn read_unimported(dir: &Path, privacy: &Privacy, denied: &[PeerId], history: &mut History) {
+fn read_unimported(
+    dir: &Path,
+    privacy: &Privacy,
+    denied: &[PeerId],
+    history: &mut History,
+    faults: &FaultList,
+) {
     // The database's fault tells of a directory that cannot be read.
-    for number in disk::own_files(dir).unwrap_or_default() {
-        disk::decode(&disk::read(&disk::path(dir, number)).unwrap_or_default(), &mut |room, data| {
+    for number in disk::own_files(dir, faults).unwrap_or_default() {
+        disk::decode(&disk::read(&disk::path(dir, number), faults).unwrap_or_default(), &mut |room, data| {
             if let Import::Message(entry, author, _) = describe(privacy, &room, data, &mut |_| {})
                 && !denied.contains(&author)
             {

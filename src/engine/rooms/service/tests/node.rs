@@ -15,7 +15,7 @@ use libp2p::{PeerId, identity::Keypair, swarm::ConnectionId};
 
 use super::pipe::{Shared, Stream};
 use crate::{
-    base::metrics::Metrics,
+    base::{faults::FaultList, metrics::Metrics},
     engine::{
         api::{EventBus, Stats},
         rooms::{
@@ -48,6 +48,7 @@ pub(super) struct Node {
     /// When to poll, unless something happens before.
     due: Option<Instant>,
     pub(super) now: Instant,
+    pub(super) faults: FaultList,
 }
 
 /// This node's end of a connection.
@@ -96,6 +97,7 @@ impl Node {
         #[cfg(feature = "private")]
         rooms.membership_mut().privacy_mut().keys.stay_in_memory();
         Node {
+            faults: settings.faults,
             rooms,
             router: Router::new(fastrand::u64(..), now),
             event_bus,

@@ -32,7 +32,7 @@ fn a_value_goes_through_the_socket_of_quic_and_back() {
     let mut built = transport::build(&signer(), TransportSet::Quic).expect("a transport");
     let listen = "/ip4/127.0.0.1/udp/0/quic-v1".parse().expect("an address");
     built.transport.listen_on(ListenerId::next(), listen).expect("listening");
-    let mut mainline = Mainline::new(built.side.as_ref(), &[host], None);
+    let mut mainline = Mainline::new(built.side.as_ref(), &[host], None, &Default::default());
     let client = async {
         mainline.put(&signer(), &[1], value(9), Urgency::Now, Instant::now());
         assert_eq!(mainline.next().await, Event::Done(Outcome { key: slot(1).key, nodes: 1, is_near: true }));

@@ -15,7 +15,7 @@ fn a_flooder_evicts_only_its_own_oldest_messages_and_the_files_stay_within_the_b
         database.put(&room("attic"), [Write::Add(line(1, 0, 100))]);
         database.put(&den(), (0..30).map(|number| Write::Add(line(number, number, 100))));
         database.put(&den(), [Write::Retain(value(1, line(1, 0, 100)))]);
-        assert_eq!(fault_kinds(), []);
+        assert_eq!(fault_kinds(&database), []);
         for first in (0..rounds).map(|round| 30 + round * batch) {
             database.put(
                 &den(),
@@ -27,7 +27,7 @@ fn a_flooder_evicts_only_its_own_oldest_messages_and_the_files_stay_within_the_b
         assert!(
             numbers[30] > 30 && numbers.iter().copied().eq((0..30).chain(numbers[30]..30 + rounds * batch))
         );
-        assert_eq!(fault_kinds(), [Kind::OverBudget]);
+        assert_eq!(fault_kinds(&database), [Kind::OverBudget]);
         drop(database);
         let rooms = open(&dir).1.rooms;
         assert_eq!(
@@ -69,7 +69,7 @@ fn a_history_full_of_retained_values_refuses_the_whole_transaction_and_goes_on()
         (database.numbers(), database.reaches().len(), database.reaches()[0].1.messages),
         (vec![0, 2], 1, 2)
     );
-    assert_eq!(fault_kinds(), []);
+    assert_eq!(fault_kinds(&database), []);
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn age_counts_from_arrival_and_by_the_wall_only_if_that_is_confirmed() {
         database.tidy_all(days * DAY, confirmed);
         assert_eq!(database.numbers(), left);
     }
-    assert_eq!((database.reaches()[0].1.oldest_ms, fault_kinds()), (Some(NOW_MS + 2), vec![]));
+    assert_eq!((database.reaches()[0].1.oldest_ms, fault_kinds(&database)), (Some(NOW_MS + 2), vec![]));
 }
 
 #[test]

@@ -38,7 +38,9 @@ fn a_flood_leaves_a_tenth_of_a_small_disk_free() {
             database.put(&den(), with_run(0, line(0, number, [100, 16_000][number as usize % 2])));
             assert!(Disk::of(&disk.0.0).expect("its size").free >= bytes / 10, "at {number} of {bytes}");
         }
-        assert!(database.reaches()[0].1.bytes as u64 > bytes / 3 && fault_kinds() == [Kind::OverBudget]);
+        assert!(
+            database.reaches()[0].1.bytes as u64 > bytes / 3 && fault_kinds(&database) == [Kind::OverBudget]
+        );
     }
 }
 

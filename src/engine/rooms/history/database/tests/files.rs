@@ -52,8 +52,9 @@ fn a_damaged_message_is_left_out_and_reported() {
     let at = bytes.windows(11).position(|text| text == b"secret 7 47").expect("the message");
     bytes[at] ^= 1;
     fs::write(path, bytes).expect("it writes");
-    assert!(open(&dir).0.numbers().into_iter().eq((0..47).chain(48..60)));
-    assert_eq!(fault_kinds(), [Kind::Damaged]);
+    let mut reopened = open(&dir).0;
+    assert!(reopened.numbers().into_iter().eq((0..47).chain(48..60)));
+    assert_eq!(fault_kinds(&reopened), [Kind::Damaged]);
 }
 
 #[test]
@@ -102,8 +103,9 @@ fn a_log_that_is_cut_anywhere_gives_the_commits_before_the_cut() {
         let copy = TestDir::new();
         fs::write(copy.0.join("history.db"), &main).expect("it writes");
         fs::write(copy.0.join("history.db-wal"), &wal[..cut]).expect("it writes");
-        assert_eq!(open(&copy).0.numbers().len(), ends.partition_point(|end| *end <= cut));
-        assert_eq!(fault_kinds(), []);
+        let mut reopened = open(&copy).0;
+        assert_eq!(reopened.numbers().len(), ends.partition_point(|end| *end <= cut));
+        assert_eq!(fault_kinds(&reopened), []);
     }
 }
 
@@ -125,14 +127,15 @@ fn damage_before_the_last_commit_of_the_log_is_reported_once() {
     let words = (0..32).chain(frame..frame + 28).step_by(4).map(|at| at + 3..at + 4);
     for flipped in words.chain([0..512, frame..frame + 8192]) {
         let (mut database, copy) = crashed(&dir, flipped.clone());
-        assert!(database.numbers().len() < 9 && fault_kinds() == [Kind::Damaged], "{flipped:?}");
+        assert!(database.numbers().len() < 9 && fault_kinds(&database) == [Kind::Damaged], "{flipped:?}");
         database.put(&den(), with_run(1, line(1, 0, 100)));
-        crashed(&copy, 0..0);
-        assert_eq!(fault_kinds(), [], "{flipped:?}");
+        assert_eq!(fault_kinds(&crashed(&copy, 0..0).0), [], "{flipped:?}");
     }
     // A power cut can tear the last commit, and a log that has begun anew ends with outdated frames.
-    assert_eq!((crashed(&dir, end - 5000..end - 4999).0.numbers().len(), fault_kinds()), (8, vec![]));
+    let (mut reopened, _copy) = crashed(&dir, end - 5000..end - 4999);
+    assert_eq!((reopened.numbers().len(), fault_kinds(&reopened)), (8, vec![]));
     database.file.checkpoint(false);
     database.put(&den(), with_run(0, line(0, 9, 100)));
-    assert_eq!((crashed(&dir, 0..0).0.numbers().len(), fault_kinds()), (10, vec![]));
+    let (mut reopened, _copy) = crashed(&dir, 0..0);
+    assert_eq!((reopened.numbers().len(), fault_kinds(&reopened)), (10, vec![]));
 }

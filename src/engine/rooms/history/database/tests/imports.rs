@@ -16,13 +16,13 @@ fn write_file(dir: &TestDir, file: u32, numbers: &[u32]) -> PathBuf {
 
 /// Odd lines are values of one subject. The clock shows 1970.
 fn import(dir: &TestDir, mut is_readable: impl FnMut(u32) -> bool) -> (Database, Opened) {
-    FaultList::default().make_current();
     let mut describe = |_: &Room, data: &[u8]| {
         let number = String::from_utf8_lossy(&data[9..20]).trim().parse().expect("a number");
         let entry = Entry { subject: u64::from(number % 2), turn: None, ..line(0, number, SIZE) };
         if is_readable(number) { Import::Message(entry, peer(0), None) } else { Import::Later }
     };
-    Database::open(&dir.0, bounded(MB), Timestamp::default(), &mut describe).expect("it opens")
+    Database::open(&dir.0, bounded(MB), Timestamp::default(), &mut describe, &FaultList::default())
+        .expect("it opens")
 }
 
 #[test]
@@ -84,7 +84,8 @@ fn foreign_files_stay_and_damaged_ones_are_set_aside() {
     bytes[100] ^= 1;
     fs::write(&path, &bytes).expect("it writes");
     fs::write(disk::path(&dir.0, 0), "mine").expect("it writes");
-    assert_eq!((import(&dir, |_| true).0.numbers(), fault_kinds()), (vec![1], vec![Kind::Damaged]));
+    let mut database = import(&dir, |_| true).0;
+    assert_eq!((database.numbers(), fault_kinds(&database)), (vec![1], vec![Kind::Damaged]));
     assert!(
         contents(&dir)[..2]
             == [(disk::path(&dir.0, 0), b"mine".into()), (path.with_extension("log.damaged"), bytes)]

@@ -3,11 +3,7 @@
 use std::time::Duration;
 
 use super::super::network::{Network, held, offer, room};
-use crate::base::{
-    faults::{FaultList, Kind},
-    files::TestDir,
-    model::Timestamp,
-};
+use crate::base::{faults::Kind, files::TestDir, model::Timestamp};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -45,7 +41,7 @@ fn lines_of_forgotten_runs_do_not_come_twice_and_an_absent_authors_older_lines_s
         let follower = &network.machines[1].follower;
         assert_eq!((follower.lines_of(0), follower.lines_of(3)), (Vec::from_iter(0..runs), vec![0]));
         assert_eq!(follower.log.len(), runs + 1, "there is no gap");
-        let faults = FaultList::current().standing(std::time::Instant::now());
+        let faults = network.machines[1].node.faults.standing(std::time::Instant::now());
         assert!(faults.iter().any(|fault| fault.kind == Kind::OverBudget && fault.subject == "den"));
     }
 }
