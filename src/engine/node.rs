@@ -182,7 +182,7 @@ impl Node {
         executor: Arc<Executor<'static>>,
     ) -> Result<(Self, Handle), StartFault> {
         let local = key.public().to_peer_id();
-        let outbound = Outbound { proxy: config.proxy.clone(), ..Outbound::default() };
+        let outbound = Outbound::of_node(config.proxy.clone());
         let built = transport::build_for(&key, config.transports, config.is_metered, &outbound)
             .map_err(|e| StartFault::Transport(e.to_string()))?;
         let Built { transport, driver, circuits: mut relay_client, side, handshakes, traffic, budget } =

@@ -141,6 +141,12 @@ pub(crate) struct Outbound {
     pub(crate) given_up: tcp::GivenUp,
 }
 
+impl Outbound {
+    pub(crate) fn of_node(proxy: proxy::Proxy) -> Self {
+        Outbound { uplinks: egress::UplinkTable::separate(), proxy, given_up: tcp::GivenUp::default() }
+    }
+}
+
 /// A transport, and what has to run beside it.
 #[doc(hidden)]
 pub struct Built {

@@ -31,7 +31,6 @@ use crate::{
         },
         transport::{
             self,
-            egress::UplinkTable,
             quic::{self, DatagramKind},
         },
     },
@@ -51,8 +50,7 @@ pub fn run(config: &NatConfig) -> Result<NatReport, String> {
 
 async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<NatReport, String> {
     let interfaces = transport::local_networks().unwrap_or_default();
-    let table = UplinkTable::default();
-    let mut uplinks = Uplinks::steering(table.clone());
+    let mut uplinks = Uplinks::start();
     let found = poll_fn(|cx| {
         while uplinks.lacks_nat64() {
             ready!(uplinks.poll(cx));
@@ -60,8 +58,7 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
         Poll::Ready(())
     });
     timeout(limits::NAT64_REPORT, found).await;
-    let (mut quic, driver) =
-        quic::Transport::with_uplinks(&Keypair::generate_ed25519(), table).map_err(|e| e.to_string())?;
+    let (mut quic, driver) = quic::Transport::new(&Keypair::generate_ed25519()).map_err(|e| e.to_string())?;
     let quic_task = task::spawn(executor, driver);
     for addr in &config.listen {
         // A machine without IPv6 still has IPv4.

@@ -95,7 +95,7 @@ impl Uplinks {
         Some(uplinks)
     }
 
-    /// Watches the uplinks, and steers no socket.
+    /// Watches the uplinks, and steers the sockets that belong to no node.
     pub fn start() -> Self {
         Self::steering(UplinkTable::default())
     }

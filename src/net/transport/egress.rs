@@ -8,7 +8,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
     num::NonZeroU32,
     sync::{
-        Arc, MutexGuard,
+        Arc, LazyLock, MutexGuard,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     task::{Context, Waker},
@@ -109,10 +109,24 @@ struct Shared {
 
 /// The [`Table`] of one node, and the signs of life of its uplink. A clone is the same table. Nodes that shared one would
 /// overwrite each other's choice, and take each other's signs of a dead uplink.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct UplinkTable(Arc<Shared>);
 
+/// The one table of all parts that a program makes without a node. Their released constructors take no table, and the sockets
+/// among them have to follow the program's `Uplinks`.
+impl Default for UplinkTable {
+    fn default() -> Self {
+        static STANDALONE: LazyLock<UplinkTable> = LazyLock::new(UplinkTable::separate);
+        STANDALONE.clone()
+    }
+}
+
 impl UplinkTable {
+    /// A table for one node.
+    pub(crate) fn separate() -> Self {
+        UplinkTable(Arc::default())
+    }
+
     fn used(&self) -> Option<MutexGuard<'_, EgressState>> {
         (IS_BUILT && self.0.is_used.load(Relaxed)).then(|| self.0.state.lock())
     }
@@ -267,7 +281,7 @@ mod tests {
     fn the_choice_of_a_node_steers_its_own_sockets_only() {
         let lte = Egress::Uplink(Exit { interface: NonZeroU32::MIN, ip: [10, 0, 2, 2].into() });
         let chosen = |uplinks: &UplinkTable| uplinks.lookup([11, 0, 0, 1].into(), None);
-        let (own, neighbour) = (UplinkTable::default(), UplinkTable::default());
+        let (own, neighbour) = (UplinkTable::separate(), UplinkTable::separate());
         let of_socket = own.clone();
         own.set(Table { default: lte, ..Table::default() });
         assert!(chosen(&of_socket) == lte && chosen(&neighbour) == Egress::Kernel);

@@ -120,12 +120,12 @@ impl Transport {
     /// # Errors
     /// If the key cannot sign, or the system has no random numbers.
     pub fn new(key: &Keypair) -> Result<(Self, Driver), Error> {
-        Transport::with_uplinks(key, UplinkTable::default())
-    }
-
-    /// The same with sockets that follow this table.
-    pub(crate) fn with_uplinks(key: &Keypair, uplinks: UplinkTable) -> Result<(Self, Driver), Error> {
-        Transport::with_budget(key, Budget::new(limits::UNREAD_BYTES), Handshakes::default(), uplinks)
+        Transport::with_budget(
+            key,
+            Budget::new(limits::UNREAD_BYTES),
+            Handshakes::default(),
+            UplinkTable::default(),
+        )
     }
 
     /// The same with a budget of unread bytes and a pace of handshakes that other transports use, too.
