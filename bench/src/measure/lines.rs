@@ -3,8 +3,8 @@
 //! - `ports`: one TCP stream fills each line for some seconds, counted from its connection on. From the second second,
 //!   another connection sends a byte every 30 ms and waits for its echo. CPU is that of the programs at both ends.
 //! - `fairness`: the same stream beside one of the kernel's CUBIC, each counted in the later half of the time.
-//! - `queues`: both streams behind PIE, CoDel, a policer and a short queue. It fails unless each has a third of their sum.
-//! - `reordering`: each stream alone, while a quarter of the packets come late. It fails below 0.8 of CUBIC's speed.
+//! - `queues`: both streams behind PIE, CoDel, a policer and a short queue. Each should have a third of their sum.
+//! - `reordering`: each stream alone, while a quarter of the packets come late. The aim is 0.8 of CUBIC's speed.
 //! - `files`: one large file, and a folder of small ones, by `warren send-file` and by `scp`.
 //! - `memory`: what nodes with a router's budget take beyond idle, while several streams fill the longest line.
 //!

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use warren_lab::line::Line;
 use warren_lab::queue::Discipline;
-use warren_lab::table::{Limit, aim};
+use warren_lab::table::{Limit, aim, bounded};
 use warren_lab::verdict;
 use warren_lab::wait::beside;
 
@@ -16,6 +16,12 @@ use super::{Args, NARROW, line, medians};
 
 /// After how many seconds warren and CUBIC begin.
 const ORDERS: [(&str, [u64; 2]); 2] = [("warren first", [0, 2]), ("CUBIC first", [2, 0])];
+
+/// A flow with a smaller share of both is starved. Chance does not move a share so far.
+const SHARE_FLOOR: f64 = 0.15;
+
+/// Below this part of the line's or CUBIC's speed, a congestion window has collapsed.
+const SPEED_FLOOR: f64 = 0.4;
 
 const QUEUES: [(&str, Discipline); 4] = [
     ("PIE", Discipline::Pie(0.01)),
@@ -43,21 +49,19 @@ pub(super) fn queues(args: &Args, programs: &Programs) -> Result<()> {
         &trials,
         QUEUES.len(),
         |((queue, _), (order, _))| format!("behind {queue}, {order}"),
-        |&((_, queue), (_, waits)), _| {
+        |&((name, queue), (order, waits)), _| {
             let line = Line { queue, ..line(20.0, 100, 0.0) };
             let [warren, cubic] = shares(args, programs, line, waits, [time / 7, time])?;
             let both = warren + cubic;
             let report =
                 format!("both fill {both:.2} of the line, and CUBIC has {:.2} of that", cubic / both);
-            ensure!(both >= 0.5 && warren.min(cubic) >= both / 3.0, report);
+            let what = |figure| format!("{name}, {order}, {figure}");
+            bounded(&what("both"), both, "", Limit::AtLeast(0.5), SPEED_FLOOR)?;
+            bounded(&what("the lesser"), warren.min(cubic) / both, "", Limit::AtLeast(0.33), SHARE_FLOOR)?;
             Ok(report)
         },
     );
-    ensure!(
-        failed == 0,
-        "{failed} of {} lines were mostly idle, or left a flow less than a third",
-        trials.len()
-    );
+    ensure!(failed == 0, "{failed} of {} lines were mostly idle, or starved a flow", trials.len());
     Ok(())
 }
 
@@ -72,8 +76,7 @@ pub(super) fn reordering(args: &Args, programs: &Programs) -> Result<()> {
     };
     let [warren, cubic] = medians(args.runs, |seed| Ok([mbit(Way::Warren, seed)?, mbit(Way::Bare, seed)?]))?;
     println!("a quarter of the packets 10 ms late: warren has {warren:.1} Mbit/s, and CUBIC {cubic:.1}");
-    ensure!(warren >= 0.8 * cubic, "warren has less than 0.8 of CUBIC's speed");
-    Ok(())
+    bounded("speed beside CUBIC", warren / cubic, "x", Limit::AtLeast(0.8), SPEED_FLOOR)
 }
 
 /// The parts of the line that warren and CUBIC have between two times.

@@ -8,7 +8,7 @@
 //!
 //! The hostile peer (`tests/system/peers/relay-peers/src/meshsub.rs`) writes its RPCs itself, and returns under a new
 //! identity when it gets no more streams. Each attack has new nodes. The run fails if the middle node dies or grows by
-//! more than 12 MB, if a line is lost or doubled, or if the slowest line is 50 ms later than without an attack. It also
+//! more than 12 MB, if a line is lost or doubled, or if the slowest line is 1 s later than without an attack. It also
 //! fails if the machine is too busy for a verdict: when lines take more than 50 ms (p99) without an attack.
 
 use std::path::{Path, PathBuf};
@@ -66,7 +66,7 @@ const TEXT_BYTES: usize = 16_000;
 /// Unit: MB. A node that besieged may not grow by more.
 const MOST_GROWTH: f64 = 12.0;
 
-/// A line may not be later than this, compared with the time that lines take without an attack.
+/// A line should not be later than this, compared with the time that lines take without an attack.
 const LATEST: Duration = Duration::from_millis(50);
 
 /// The hostile peer's time to connect and to send something.

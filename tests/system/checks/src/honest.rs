@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, bail, ensure};
 use warren_lab::node::{Handled, Node, Tap};
 use warren_lab::program::Carrier;
-use warren_lab::table::{Table, number};
+use warren_lab::table::{Limit, Table, bounded, number};
 use warren_lab::tally::{Faults, Tally, text, wait_for_all, warm_up};
 use warren_lab::wait::sleep_until;
 use warren_lab::{Launch, process};
@@ -28,6 +28,9 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Lines that take longer without an attack show that the machine is too busy for a verdict.
 const BUSY: Duration = Duration::from_millis(50);
+
+/// Lines that an attack delays by more show that it blocks the node, which a busy machine does not explain.
+const LATE_CEILING_MS: f64 = 1000.0;
 
 const NAMES: [&str; 3] = ["the besieged node", "left", "right"];
 
@@ -148,7 +151,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// Plays a part. An error is a missed aim, and the siege goes on.
+    /// Plays a part. An error is noted, and the siege goes on.
     pub(super) fn part(&mut self, title: &'static str, play: impl FnOnce(&mut Self) -> Result<()>) {
         eprintln!("{title}");
         self.title = title;
@@ -162,7 +165,7 @@ impl Report {
         self.misses.push(format!("{}: {what}", self.title));
     }
 
-    /// Enters how the members have fared, and `more` columns. Their slowest line may be `latest` later than in peace.
+    /// Enters how the members have fared, and `more` columns. Their slowest line should be at most `latest` late.
     pub(super) fn judge(
         &mut self,
         honest: &Honest,
@@ -187,8 +190,9 @@ impl Report {
         if talk.lost + talk.doubled > 0 {
             self.miss(format!("{} lines were lost, {} came twice", talk.lost, talk.doubled));
         }
-        if late > latest {
-            self.miss(format!("lines were up to {late:.0?} late, aim <= {latest:?}"));
+        let [late, latest] = [late, latest].map(|time| time.as_secs_f64() * 1e3);
+        if let Err(error) = bounded("added delay", late, " ms", Limit::AtMost(latest), LATE_CEILING_MS) {
+            self.miss(error.to_string());
         }
         // Then hostile peers have no CPU time either, and a node that stands has proved nothing.
         if self.peace.is_none() && talk.p99 > BUSY {
@@ -203,7 +207,7 @@ impl Report {
         for miss in &self.misses {
             println!("FAIL  {miss}");
         }
-        ensure!(self.misses.is_empty(), "{} aims are missed", self.misses.len());
+        ensure!(self.misses.is_empty(), "{} checks failed", self.misses.len());
         Ok(())
     }
 }

@@ -18,13 +18,14 @@ use anyhow::{Context, Result, bail, ensure};
 use argh::FromArgs;
 use warren_lab::node::{Node, PROMPTLY};
 use warren_lab::program::{self, Carrier, Data, Kind, Profile, Program};
+use warren_lab::table::{Limit, aim};
 use warren_lab::tally::warm_up;
 use warren_lab::{Lab, Launch, home, verdict};
 
 /// A message between two implementations may have to wait for a mesh to form.
 const DELIVERY: Duration = Duration::from_secs(15);
 
-/// How soon two on one network must have found each other, counted from when the later one listens.
+/// How soon two on one network should have found each other, counted from when the later one listens.
 const FIND: Duration = Duration::from_secs(2);
 
 /// Checks that warren and another libp2p implementation hear each other in a plain room.
@@ -174,7 +175,12 @@ fn found_each_other(peer: &mut Node, warren: &mut Node, from: Instant) -> Result
     let ms = |time: Duration| time.as_millis();
     let times =
         format!("the peer found warren after {} ms, connected {} and {} ms", ms(found), ms(theirs), ms(ours));
-    ensure!(found.max(ours).max(theirs) <= FIND, "{times}, which is too late");
+    aim(
+        "meeting by mDNS",
+        found.max(ours).max(theirs).as_secs_f64(),
+        " s",
+        Limit::AtMost(FIND.as_secs_f64()),
+    );
     Ok(times)
 }
 

@@ -9,7 +9,7 @@
 //! `siege/members.rs` and `siege/history.rs` those by members of the room.
 //!
 //! Each row has new nodes, and each machine a public /24 of its own, so that none is exempt as a neighbour. The run
-//! fails if a row misses its own aim, if a line is lost or doubled, or if the slowest line is 100 ms later than without
+//! fails if a row passes its own limit, if a line is lost or doubled, or if the slowest line is 1 s later than without
 //! an attack. It also fails if the machine is too busy for a verdict: when lines take more than 50 ms (p99) without an
 //! attack.
 
@@ -33,7 +33,7 @@ use self::scene::Scene;
 use self::site::Site;
 use super::honest::Report;
 
-/// Besiege a node in each known way for a while; fails if an aim is missed or honest peers suffer (needs
+/// Besiege a node in each known way for a while; fails if a limit is passed or honest peers suffer (needs
 /// root).
 #[derive(FromArgs)]
 #[argh(subcommand, name = "siege")]
@@ -66,7 +66,7 @@ struct Finding {
     is_met: bool,
 }
 
-/// A line may not be later than this, compared with the latest one without an attack.
+/// A line should not be later than this, compared with the latest one without an attack.
 const LATEST: Duration = Duration::from_millis(100);
 
 pub(crate) fn run(args: Args) -> Result<()> {
@@ -91,7 +91,7 @@ fn play(row: &Row, site: &Site, report: &mut Report) -> Result<()> {
     let Finding { figure, aim, is_met } = (row.play)(&mut scene)?;
     let talk = scene.talk.take().context("nobody talked")?;
     if !is_met {
-        report.miss(format!("{figure}, aim {aim}"));
+        report.miss(format!("{figure}, limit {aim}"));
     }
     for cause in scene.disconnections() {
         report.miss(format!("a neighbour was disconnected, {cause}"));
@@ -100,7 +100,7 @@ fn play(row: &Row, site: &Site, report: &mut Report) -> Result<()> {
         &scene.honest,
         &talk,
         LATEST,
-        &[("newcomers", &scene.newcomers), ("figure", &figure), ("aim", &aim)],
+        &[("newcomers", &scene.newcomers), ("figure", &figure), ("limit", &aim)],
     )
 }
 

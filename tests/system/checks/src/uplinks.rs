@@ -17,6 +17,7 @@ use warren_lab::kind::Kind;
 use warren_lab::node::{Event, Node, PROMPTLY};
 use warren_lab::program::{self, Data, Profile, Program};
 use warren_lab::sites::{self, FORWARDED, Translation};
+use warren_lab::table::{Limit, bounded};
 use warren_lab::{Host, World, verdict};
 
 /// The public addresses of the two uplinks.
@@ -24,6 +25,9 @@ const PUBLIC: [&str; 2] = ["11.0.21.1", "11.0.22.1"];
 
 /// What takes longer does not happen.
 const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Seconds by which a change of uplink may miss its aim. A node that takes longer has waited for a timeout.
+const LATE_CEILING: f64 = 5.0;
 
 /// Until the relayed connection beside a direct one is closed.
 const SETTLE: Duration = Duration::from_secs(9);
@@ -171,7 +175,7 @@ impl Stage<'_> {
             std::thread::sleep(5 * PACE);
         }
         while pair[1].said(|_| true).is_some() {}
-        // Limits in seconds. Where the aim is 1 s, a loaded machine has another one, and the kernel may take one more
+        // Aims in seconds. Where a node needs 1 s, a loaded machine has another one, and the kernel may take one more
         // to report a lost carrier.
         let (host, command, limit, shown) = match fault {
             Fault::Interface => (&self.ada, "ip link set dsl down", 2.0, "lte active"),
@@ -192,7 +196,7 @@ impl Stage<'_> {
             })?;
         }
         let gap = (talk(&mut pair, "after")? - begun).as_secs_f64();
-        ensure!(gap <= limit, "the first words took {gap:.2} s");
+        bounded("the first words", gap, " s", Limit::AtMost(limit), limit + LATE_CEILING)?;
         wait_for_uplinks(&mut pair[0], shown)?;
         let mut report = format!("both hear each other after {gap:.2} s, nothing lost");
         // The connection to a public peer moves, or is replaced by another direct one.

@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 
+use anyhow::{Result, ensure};
+
 /// The median; of an even number of values the mean of the middle two. NaN of none.
 pub fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();
@@ -97,7 +99,7 @@ impl Table {
     }
 }
 
-/// Prints whether an aim was reached. Measurements inform; they never fail a run.
+/// Prints whether an aim was reached. A missed aim never fails a run.
 pub fn aim(what: &str, measured: f64, unit: &str, limit: Limit) {
     let (reached, sign, bound) = match limit {
         Limit::AtLeast(bound) => (measured >= bound, ">=", bound),
@@ -105,6 +107,17 @@ pub fn aim(what: &str, measured: f64, unit: &str, limit: Limit) {
     };
     let verdict = if reached { "reached" } else { "not reached" };
     println!("  {verdict:<11}  {what}: {measured:.2}{unit}, aim {sign} {bound}{unit}");
+}
+
+/// As [`aim`], but fails past `hard`, which is a ceiling or a floor as the aim is, and a named constant with its reason.
+pub fn bounded(what: &str, measured: f64, unit: &str, limit: Limit, hard: f64) -> Result<()> {
+    let is_within = match limit {
+        Limit::AtLeast(_) => measured >= hard,
+        Limit::AtMost(_) => measured <= hard,
+    };
+    aim(what, measured, unit, limit);
+    ensure!(is_within, "{what}: {measured:.2}{unit} is past the hard limit of {hard}{unit}");
+    Ok(())
 }
 
 pub enum Limit {
@@ -121,6 +134,14 @@ mod tests {
         assert_eq!(median(&[9.0, 1.0, 2.0]), 2.0);
         assert_eq!(median(&[4.0, 1.0, 2.0, 3.0]), 2.5);
         assert!(median(&[]).is_nan());
+    }
+
+    #[test]
+    fn only_a_figure_past_the_hard_limit_fails() {
+        let passes = |measured, limit, hard| bounded("a figure", measured, "", limit, hard).is_ok();
+        assert!(passes(20.1, Limit::AtMost(20.0), 40.0) && passes(0.7, Limit::AtLeast(0.8), 0.4));
+        assert!(!passes(41.0, Limit::AtMost(20.0), 40.0) && !passes(0.3, Limit::AtLeast(0.8), 0.4));
+        assert!(!passes(f64::NAN, Limit::AtMost(20.0), 40.0));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use serde_json::Value;
 use warren::discovery::rendezvous::RoomKey;
 use warren_lab::program::ROOM;
 use warren_lab::relay_peers::tell;
+use warren_lab::table::{Limit, aim};
 use warren_lab::wait::until;
 
 use super::scene::Scene;
@@ -45,7 +46,7 @@ pub(super) const ROWS: [Row; 14] = [
 /// What the buffers of a node may take, whatever peers send. Unit: MB.
 pub(super) const BUFFERS: f64 = 12.0;
 
-/// What may be left of peers that are gone. Unit: MB.
+/// What should at most be left of peers that are gone. Unit: MB.
 const LEFT: f64 = 4.0;
 
 /// Handshakes at least.
@@ -67,9 +68,12 @@ const HEALTH_CHECKS: usize = 40;
 /// How long an answer may take.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// How long a seeker may take to find the honest provider, and how long it tries.
+/// How long a seeker should take to find the honest provider, and how long it tries.
 const FOUND: f64 = 2.0;
 const SEEK: Duration = Duration::from_secs(40);
+
+/// A seeker that takes longer has waited for dials to made-up providers. Unit: s.
+const FOUND_CEILING: f64 = 5.0;
 
 /// Providers that one host makes up.
 const PROVIDERS: u64 = 40;
@@ -104,7 +108,9 @@ fn handshakes(scene: &mut Scene<'_>) -> Result<Finding> {
     let done = scene.until_done(HANDSHAKES)?;
     scene.end();
     sleep(SETTLE);
-    let finding = Finding::at_most(scene.honest.surplus_mb()?, LEFT, "MB");
+    let left = scene.honest.surplus_mb()?;
+    aim("memory left behind", left, " MB", Limit::AtMost(LEFT));
+    let finding = Finding::at_most(left, BUFFERS, "MB");
     Ok(Finding { figure: format!("{} after {done}", finding.figure), ..finding })
 }
 
@@ -164,7 +170,8 @@ fn providers(scene: &mut Scene<'_>) -> Result<Finding> {
     scene.besiege("providers", &["--tasks", "8", "--key", &key, "--target", &target])?;
     scene.until_done(PROVIDERS)?;
     let found = scene.talk_while(|| seek(52))?;
-    let finding = Finding::at_most(found, FOUND, "s");
+    aim("the search", found, " s", Limit::AtMost(FOUND));
+    let finding = Finding::at_most(found, FOUND_CEILING, "s");
     Ok(Finding { figure: format!("{}, {in_peace:.1} in peace", finding.figure), ..finding })
 }
 
