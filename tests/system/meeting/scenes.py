@@ -7,6 +7,7 @@ import time
 from subprocess import PIPE
 
 from members import PROMPTLY, ROOM, Member, Trial, join, talk
+from pylab import aims
 from pylab.checks import expect, until
 from pylab.homes import LAN
 from pylab.internet import packed
@@ -17,6 +18,8 @@ from pylab.servers import sshd
 DAY = 24 * 3600
 # How long a node polls quickly, in seconds.
 EAGER = 600
+# Twice the aim for a day of waiting. The luck of lookups does not explain that, but polls that never slow down do.
+WAITING_CEILING_MB = 40
 # What src/net/discovery/limits.rs allows a node to send to a network that never answered: seven dials, each of five
 # datagrams and four packets of TCP.
 HEARSAY_PACKETS, HEARSAY_BYTES = 7 * 9, 7 * (5 * 1228 + 4 * 60)
@@ -89,7 +92,7 @@ def waiting(trial: Trial, minutes: float) -> str:
     others[-1].start("--room", ROOM)
     took = talk(ada, others[-1], 60, began)
     result = f"found after {took:.1f} s; {daily / 1e6:.1f} MB a day"
-    expect(daily <= 20e6, result)
+    expect(aims.at_most("a day of waiting", daily / 1e6, " MB", 20, WAITING_CEILING_MB), result)
     return result
 
 

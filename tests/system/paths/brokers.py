@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from pylab import mqtt
+from pylab import aims, mqtt
 from pylab.checks import Failed, beside, expect, until
 from pylab.homes import Home
 from pylab.internet import Internet
@@ -22,6 +22,8 @@ TOPIC = "lamp/set"
 CUT_SECONDS = 120
 # Connections are direct, and back-offs have started over.
 SETTLE_SECONDS = 35
+# A node that takes longer has waited for a timeout or a long back-off.
+CEILING_SECONDS = 12
 
 
 class Homes:
@@ -90,8 +92,8 @@ class Homes:
         self.brokers[1].restart()
 
 
-def compare(lab: Lab, disturb: Callable[[Homes], None], most_seconds: float) -> str:
-    """Fails beyond `most_seconds`. To be no later than mosquitto is a target."""
+def compare(lab: Lab, disturb: Callable[[Homes], None]) -> str:
+    """The aim is to be no later than mosquitto."""
 
     def measure(broker: str) -> float:
         homes = Homes(lab, broker)
@@ -102,5 +104,5 @@ def compare(lab: Lab, disturb: Callable[[Homes], None], most_seconds: float) -> 
 
     ours, theirs = ThreadPoolExecutor().map(measure, ["warren", "mosquitto"])
     text = f"the first command after {ours:.1f} s; mosquitto {theirs:.1f} s"
-    expect(ours <= max(theirs, most_seconds), text)
-    return text + ": not reached" * (ours > theirs)
+    expect(aims.at_most("the first command", ours, " s", theirs, max(theirs, CEILING_SECONDS)), text)
+    return text

@@ -1,6 +1,7 @@
 """The lab and the driver of nodes for all scripts in Python. It needs only the standard library.
 
 checks      failures, and waits
+aims        figures beside their aims and ceilings
 script      a script's arguments, skips, scenes and exit code
 spaces      network namespaces, and the cables, switches and routers between them
 internet    an Internet that delays and records packets

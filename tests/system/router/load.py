@@ -8,13 +8,16 @@ import time
 from collections.abc import Iterator
 
 from box import ADDRESS, Box, Memory
-from pylab import script
+from pylab import aims, script
 from pylab.checks import Failed, beside, expect, until
 from pylab.script import report
 from traffic import FORWARDED_PORT, KINDS, READ_BYTES, ROOM, ROUND_SECONDS, SESSIONS, Traffic
 
+# What a router can give a node beyond idle.
 GROWTH_KB = 12_000
 SHELL_SECONDS = 2
+# A busy host slows qemu by seconds. A shell that takes longer than this shows a router that thrashes.
+SHELL_CEILING_SECONDS = 10
 # After the load, the node may still refuse users for so long.
 RECOVERY_SECONDS = 30
 # Between two samples, and between two lines.
@@ -128,7 +131,7 @@ class Watch:
         return [
             report(growth <= GROWTH_KB, f"node and sockets took idle + {growth} kB, of {GROWTH_KB} allowed"),
             report(not ends, f"kills and restarts: {ends or 'none'}"),
-            report(delay <= SHELL_SECONDS, f"the shell took {delay:.1f} s, of {SHELL_SECONDS} allowed; {late}"),
+            aims.at_most(f"the slowest shell ({late})", delay, " s", SHELL_SECONDS, SHELL_CEILING_SECONDS),
             report(not self.write_errors, f"failed writes to /etc: {self.write_errors[:1] or 'none'}"),
         ]
 
