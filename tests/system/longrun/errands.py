@@ -1,4 +1,4 @@
-"""What the residents of the mode `mishaps` write and read. Only what was acknowledged enters the ledger."""
+"""What the residents of the mode `homes` write and read. Only what was acknowledged enters the ledger."""
 
 import itertools
 import threading

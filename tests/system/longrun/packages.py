@@ -1,11 +1,13 @@
 """The packages of each version, made by that version's scripts, and the systems that take them."""
 
 import os
+import platform
 import shutil
 import subprocess
 from pathlib import Path
+from typing import NamedTuple
 
-from pylab.script import CACHE, ROOT
+from pylab.script import CACHE, ROOT, Skipped
 
 TARGET = "x86_64-unknown-linux-musl"
 RELEASES = {"0.1": "4240648", "0.2": "ade20ac"}
@@ -15,6 +17,27 @@ SCRIPTS = {
     "opkg": ("openwrt/pack", "cross/openwrt/**/warren_*.ipk"),
     "apk": ("openwrt/pack", "cross/openwrt/**/warren[-_]*.apk"),
 }
+
+
+class Supplies(NamedTuple):
+    # By package manager.
+    roots: dict[str, Path]
+    # By version or "today", and by package manager.
+    packages: dict[str, dict[str, Path]]
+
+
+def supplies() -> Supplies:
+    """The systems, and the packages of the releases."""
+    if platform.machine() != "x86_64" or "apt" not in (found := roots()):
+        raise Skipped("the homes, which need x86_64 and a Debian to boot")
+    if "opkg" not in found:
+        print("skipped: the upgrades by opkg and apk, which need OpenWrt's file systems", flush=True)
+    made = {}
+    for version, commit in RELEASES.items():
+        if not (packed := of_release(commit, list(found))):
+            raise Skipped(f"the homes, which need the commit {commit} of {version}")
+        made[version] = packed
+    return Supplies(found, made)
 
 
 def build() -> Path:

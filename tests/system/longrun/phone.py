@@ -1,5 +1,6 @@
 """A phone with the member page, and the pictures that it exchanges with the nodes."""
 
+import threading
 import time
 from pathlib import Path
 
@@ -24,7 +25,7 @@ class Phone:
         self.lab = lab
         self.folder = lab.folder / "phone"
         self.folder.mkdir()
-        driver = lab.enter_context(Driver(*find_chromium(), lab.homes["flat"].lan.host()))
+        driver = lab.enter_context(Driver(*find_chromium(), lab.lans["flat"].host()))
         self.page = page = lab.enter_context(Page(driver, is_confined=True))
         lab.callback(page.picture, self.folder / "last.png")
         page.call("POST", "/timeouts", {"script": 1000 * checks.patience})
@@ -35,7 +36,9 @@ class Phone:
         page.shows("#h-talk", "family")
         self.reader = lab.ledger.reader("phone", ROOMS)
         self.next_lines = 0.0
-        lab.repeat("the phone", PAUSE, self.use)
+        # Held by the thread that uses the page.
+        self.lock = threading.Lock()
+        lab.repeat("the phone", PAUSE, self.take_turn)
         lab.looks.append(self.look)
 
     def look(self) -> None:
@@ -47,6 +50,10 @@ class Phone:
         self.page.run(CHOOSE, room)
         self.page.shows("#h-talk", room)
         self.reader.read_anew(self.page.texts())
+
+    def take_turn(self) -> None:
+        with self.lock:
+            self.use()
 
     def use(self) -> None:
         lab = self.lab
@@ -61,18 +68,17 @@ class Phone:
         self.look()
 
 
-class CameraPhone(Phone):
-    """It also exchanges pictures with a friend."""
+class Camera:
+    """A phone exchanges pictures with a friend."""
 
-    def __init__(self, lab: Town, invitation: str, friend: Follower) -> None:
-        super().__init__(lab, invitation)
-        self.friend, self.seen, self.next_pictures = friend, lab.ledger.reader("phone", ["pictures"]), 0.0
+    def __init__(self, lab: Town, phone: Phone, friend: Follower) -> None:
+        self.lab, self.phone, self.page = lab, phone, phone.page
+        self.friend, self.seen = friend, lab.ledger.reader("phone", ["pictures"])
+        lab.repeat("the pictures", max(PAUSE, lab.seconds / 24), self.use)
 
     def use(self) -> None:
-        super().use()
         lab = self.lab
-        if time.monotonic() > self.next_pictures:
-            self.next_pictures = time.monotonic() + lab.seconds / 24
+        with self.phone.lock:
             lab.ledger.write("pictures", "phone", self.send_photo)
             lab.ledger.write("pictures", self.friend.name, self.get_picture)
 
@@ -80,7 +86,7 @@ class CameraPhone(Phone):
         return self.page.painted(800, 600, grain=40)
 
     def send_photo(self, name: str) -> None:
-        path = self.folder / f"{name}.jpg"
+        path = self.phone.folder / f"{name}.jpg"
         path.write_bytes(self.paint())
         self.page.attach(path)
 
@@ -88,7 +94,7 @@ class CameraPhone(Phone):
         self.friend.attach("family", f"{name}.jpg", "image/jpeg;w=800;h=600", self.paint())
 
         def is_shown() -> bool:
-            self.look()
+            self.phone.look()
             time.sleep(1)
             return self.page.run(SHOWS, f"{name}.jpg")
 

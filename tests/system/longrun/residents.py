@@ -1,4 +1,4 @@
-"""The nodes of the mode `mishaps`, each with a plug and a clock."""
+"""The nodes of the mode `homes`, each with a plug and a clock."""
 
 import abc
 import contextlib

@@ -3,9 +3,11 @@
 import contextlib
 import os
 import statistics
+from collections.abc import Container
 from pathlib import Path
 from typing import NamedTuple
 
+from pylab import aims
 from pylab.checks import expect
 from pylab.machines import kilobytes
 from pylab.nodes import Json, Lines
@@ -13,10 +15,14 @@ from pylab.spaces import Process
 
 Row = dict[str, int]
 
-# A figure that grows by no more than this factor is level.
-LEVEL = 1.05
-# What a node may take beside its history, above what it took when idle.
-BUDGET = 12_000_000
+# A figure that grows by no more is level.
+LEVEL_PERCENT = 5
+# Bytes that double steadily during a run grow by this much from its third quarter to its fourth. That is a leak.
+LEAK_PERCENT = 15
+# What a node may take beside its history, above what it took when idle. A router has no more to give.
+BUDGET_MB = 12
+# For a node with a computer's budgets, BUDGET_MB is an aim. The allocator's waste does not explain twice as much.
+COMPUTER_CEILING_MB = 2 * BUDGET_MB
 
 
 class Level(NamedTuple):
@@ -25,6 +31,8 @@ class Level(NamedTuple):
     is_peak: bool = False
     # What may be added, since the figure is small or comes in steps.
     slack: int = 0
+    # The growth in percent beyond which the run fails.
+    ceiling: int = LEVEL_PERCENT
 
 
 class Samples:
@@ -48,28 +56,30 @@ class Samples:
         self.rows.setdefault(name, []).append(row)
 
     def growth(self, levels: dict[str, Level]) -> list[str]:
-        """Prints all figures by quarters, and returns those of `levels` that are not level."""
+        """Prints all figures by quarters, and returns those of `levels` that grow past their ceiling."""
         faults = []
         for name, rows in self.rows.items():
             quarters = [rows[len(rows) * at // 4 : len(rows) * (at + 1) // 4] for at in range(4)]
             print(f"\n{name:<22}", *(f"{title:>11}" for title in ("start", "1st", "2nd", "3rd", "4th")))
             for figure, start in rows[0].items():
-                is_peak, slack = levels.get(figure, Level())
+                is_peak, slack, ceiling = levels.get(figure, Level())
                 values = [(max if is_peak else statistics.fmean)([row[figure] for row in part]) for part in quarters]
                 before = max(values[:3]) if is_peak else values[2]
                 change = f"{values[3] / before - 1:+7.1%}" if before else ""
                 print(f"{figure + ', peak' * is_peak:<22}", *(f"{value:>11,.0f}" for value in (start, *values)), change)
-                if figure in levels and values[3] > before * LEVEL + slack:
+                percent = 100 * (max(0, values[3] - slack - before) / (before or 1))
+                if figure in levels and not aims.at_most("its growth", percent, " %", LEVEL_PERCENT, ceiling):
                     faults.append(f"{name}: {figure} grew from {before:,.0f} to {values[3]:,.0f}")
         return faults
 
-    def excess(self, figure: str, idle: str) -> list[str]:
-        """Returns where a figure was ever more than the budget above the first sample of `idle`."""
+    def excess(self, figure: str, idle: str, computers: Container[str] = ()) -> list[str]:
+        """Returns where a figure was ever more than its ceiling above the first sample of `idle`."""
         faults = []
         for name, rows in self.rows.items():
             more = max(row[figure] for row in rows) - rows[0][idle]
-            print(result := f"{name}: {figure} was up to {more:,} bytes above idle")
-            faults += [result] * (more > BUDGET)
+            ceiling = COMPUTER_CEILING_MB if name in computers else BUDGET_MB
+            if not aims.at_most(f"{name}, {figure} above idle", more / 1e6, " MB", BUDGET_MB, ceiling):
+                faults.append(f"{name}: {figure} was up to {more:,} bytes above idle")
         return faults
 
 

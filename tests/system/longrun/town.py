@@ -1,4 +1,4 @@
-"""The homes of the modes `together` and `mishaps`."""
+"""The homes of the mode `homes`."""
 
 import functools
 import re
@@ -9,14 +9,12 @@ from pathlib import Path
 from followers import Follower
 from ledger import Reader
 from pylab import checks
-from pylab.internet import Internet
 from pylab.machines import Machine
 from pylab.mainline import Dht
 from pylab.script import ROOT
-from pylab.spaces import Process, Socket, Space
+from pylab.spaces import Lan, Process, Socket, Space
 from world import World
 
-KINDS = {"flat": "port-restricted", "cabin": "random", "office": "masquerade"}
 # Between two lines of an author in a room, in seconds.
 PAUSE = 6
 # No log may have these. The rooms hide them, since messages find another path.
@@ -24,13 +22,14 @@ ALARMS = re.compile(r"the same key|panicked|\[ERROR|\.damaged|Main process exite
 
 
 class Town(World):
-    def __init__(self, folder: Path, warren: Path, seconds: float, kinds: dict[str, str] = KINDS) -> None:
+    def __init__(self, folder: Path, warren: str, seconds: float, dht: Dht) -> None:
         super().__init__(folder, warren, seconds)
         self.nodes: list[Follower] = []
         # Each brings a reader up to date that is told nothing unasked.
         self.looks: list[Callable[[], object]] = []
-        self.dht = Dht(Internet())
-        self.homes = {name: self.dht.home(kind, is_recorded=False) for name, kind in kinds.items()}
+        self.dht = dht
+        # The network of each home.
+        self.lans: dict[str, Lan] = {}
 
     def attach(self, machine: Machine[Space], control: Path | Socket, reader: Reader) -> Follower:
         self.nodes.append(node := Follower(machine.name, control, machine.folder / "events", reader))

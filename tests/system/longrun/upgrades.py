@@ -9,7 +9,7 @@ from typing import Any
 
 from followers import Follower
 from pylab.checks import until
-from pylab.homes import Home
+from pylab.spaces import Lan
 from systems import System
 from town import PAUSE, Town
 
@@ -123,7 +123,8 @@ class WithState(Packaged):
             node.meet(room, neighbour)
         node.insist("send", room=self.attic, subject="boxes/count", text="12", retain=True)
         node.ok("mute", peerId=ABSENT)
-        self.read_own, self.read_neighbours = lab.inbox(self.name), lab.inbox(neighbour.name)
+        # The neighbour reads its own inbox as one of its errands.
+        self.read_own = lab.inbox(self.name)
         lab.talk(neighbour, self.attic)
         lab.repeat("letters", 5 * PAUSE, self.correspond)
         lab.looks.append(self.read_mail)
@@ -137,7 +138,6 @@ class WithState(Packaged):
 
     def read_mail(self) -> None:
         self.read_own(self.node)
-        self.read_neighbours(self.neighbour)
 
     def belongings(self) -> dict[str, Any]:
         node = self.node
@@ -164,12 +164,12 @@ class WithState(Packaged):
         finally:
             self.system.machine.space.mend()
 
-    def admit(self, home: Home) -> None:
+    def admit(self, lan: Lan) -> None:
         """An invitation of 0.2 lets a newcomer into the room that the upgraded node owns."""
         lab = self.lab
         lab.check(self.node.rooms()[self.attic].get("role") == "owner", f"{self.name} no longer owns its room")
         name = f"{self.name}-newcomer"
         reader = lab.ledger.reader(name, [self.attic])
-        newcomer, _ = lab.start(lab.machine(name, home.lan.host()), reader, "--room", self.invitation)
+        newcomer, _ = lab.start(lab.machine(name, lan.host()), reader, "--room", self.invitation)
         newcomer.follow(self.attic)
         lab.talk(newcomer, self.attic)

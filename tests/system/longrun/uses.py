@@ -11,12 +11,11 @@ from pathlib import Path
 from followers import Follower
 from pylab.checks import beside, until
 from pylab.house import LAMP, HomeAssistant, Zigbee
-from pylab.machines import Machine
+from pylab.machines import Machine, kill
 from pylab.servers import sshd
 from pylab.spaces import Process, Space
 from town import PAUSE, Town
 
-DEVICES = 20
 FILE_BYTES, SNAPSHOT_BYTES = 2_000_000, 200_000
 
 
@@ -27,6 +26,8 @@ def piped(machine: Machine[Space], *words: str | Path) -> Process:
 def stream(lab: Town, name: str, channel: str, source: Process, sink: Process) -> None:
     """Writes lines to one program, and expects them from another."""
     reader = lab.ledger.reader(name, [channel])
+    for program in source, sink:
+        lab.callback(kill, program)
 
     def send(text: str) -> None:
         assert source.stdin
@@ -53,9 +54,8 @@ def sensors(lab: Town, flat: Machine[Space], cabin: Machine[Space]) -> None:
         stream(lab, "mosquitto_sub", topic, sensor, piped(there, "mosquitto_sub", *options))
 
 
-def house(lab: Town, flat: Machine[Space], cabin: Machine[Space], programs: Path) -> None:
+def house(lab: Town, cabin: Machine[Space], hass: HomeAssistant, zigbee: Zigbee) -> None:
     """Home Assistant in the flat switches a lamp in the cabin, and shows the snapshots of a camera there."""
-    hass, zigbee = HomeAssistant(flat, programs), Zigbee(cabin, programs, DEVICES)
     hass.add_camera(cabin)
     until("Home Assistant has all entities", lambda: hass.has_all_of(zigbee), pause=2)
     lamp, snapshots = lab.ledger.reader("zigbee2mqtt", ["lamp"]), lab.ledger.reader("Home Assistant", ["camera"])
@@ -121,7 +121,7 @@ def stay(lab: Town, node: Follower, rooms: list[str], seconds: float) -> None:
 def laptop(lab: Town, ada: Follower, seed: int) -> None:
     """It goes from home to home, is killed or stopped before each journey, and gets letters from ada meanwhile."""
     chance, rooms, longest = random.Random(seed), ["garden", "family"], min(180, lab.seconds / 8)
-    seats = {name: home.lan.host() for name, home in lab.homes.items()}
+    seats = {name: lan.host() for name, lan in lab.lans.items()}
     machine, reader = lab.machine("laptop", seats["flat"]), lab.ledger.reader("laptop", rooms)
     options = [*lab.dht.options(False), "--history", str(machine.folder / "history"), "--room"]
     node, program = lab.start(machine, reader, *options, ada.invite("family"))
@@ -153,7 +153,7 @@ def laptop(lab: Town, ada: Follower, seed: int) -> None:
 def guests(lab: Town, seed: int) -> None:
     """Each has a new key, finds the public room by mDNS, reads its whole history, talks, and goes."""
     chance, numbers, longest = random.Random(seed), itertools.count(1), min(180, lab.seconds / 8)
-    seats = [home.lan.host() for home in lab.homes.values()]
+    seats = [lan.host() for lan in lab.lans.values()]
 
     def visit() -> None:
         name = f"guest{next(numbers)}"

@@ -1,4 +1,4 @@
-"""Does memory level off? Three nodes stay, and thousands of members pass, each with a new key and a new address.
+"""The crowd beside the homes: three nodes stay, and thousands of members pass, each with a new key and address.
 
     relay    `warren relay`, a member of the public room and a server of the DHT
     router   the budgets of a 64 MB router, a history on disk and an MQTT broker; it owns a private room
@@ -7,15 +7,8 @@
 A guest speaks, stays until the router has shown its line, and leaves; every second one is killed. A third of them use
 TCP. Most remember 10 s, which spares the machine their catching up. Some also write to the router, or join the private
 room, send a file, and are removed. MQTT clients come with new names, and half of them abandon a session.
-
-The run fails unless, at each node, the last quarter is level with the third in the means of heap less history and of
-descriptors. A journal grows and is then rewritten, at times less often than once a quarter: so the last quarter's
-peaks of files and of their bytes must be level with the peaks before. Resident memory less history must stay within
-idle + 12 MB. Runs below an hour end before the nodes' tables and files are full, so they check only that bound. No line
-may be shown twice, and none of the laptop's may be lost. warren must be a full build, best the static one.
 """
 
-import argparse
 import collections
 import functools
 import itertools
@@ -31,29 +24,34 @@ from pylab.machines import LISTEN, Machine
 from pylab.nodes import Json, Node, ignore
 from pylab.servers import serve
 from pylab.spaces import Host
-from samples import Level
+from samples import LEAK_PERCENT, Level
 from world import World
 
 GUESTS_AT_ONCE = 32
-# Files are level only when they are full. The history reaches this size in the second quarter.
+# 10,800 in a whole run, which fill the tables of the nodes.
+GUESTS_A_SECOND = 1.2
+# Files are level only when they are full. The history reaches this size in the first half.
 KEEP_DISK = "8M"
 # One of so many guests joins the private room, whose list of 128 removed members is then full in the third quarter.
 PRIVATE_EVERY = 50
 ECHO_PORT, FORWARDED_PORT = 7000, 7001
+# A journal grows and is then rewritten, at times less often than once a quarter, so files are judged by their peaks.
 LEVELS = {
-    "heap_less_history": Level(),
+    "heap_less_history": Level(ceiling=LEAK_PERCENT),
     "descriptors": Level(slack=1),
     "files": Level(is_peak=True, slack=1),
-    "disk": Level(is_peak=True),
+    "disk": Level(is_peak=True, ceiling=LEAK_PERCENT),
 }
 
 
-class Hour(World):
+class Crowd(World):
+    """It has its own network and ledger, because its small histories drop lines, which no node in a home may."""
+
     level = "warn"
 
-    def __init__(self, folder: Path, warren: str, seconds: float, rate: float) -> None:
+    def __init__(self, folder: Path, warren: str, seconds: float) -> None:
         super().__init__(folder, warren, seconds)
-        self.members, self.guests = round(seconds * rate), itertools.count()
+        self.members, self.guests = round(seconds * GUESTS_A_SECOND), itertools.count()
         self.failures: collections.Counter[str] = collections.Counter()
         self.reader = self.ledger.reader("router", ["den"], ("lost", "doubled"))
 
@@ -164,17 +162,23 @@ class Hour(World):
         self.failures[what] += 1
         self.say(f"one of the {what} has failed: {error}")
 
-    def story(self) -> None:
+    def start(self) -> None:
         self.begin()
         hosts = [Host(self.internet) for _ in range(GUESTS_AT_ONCE)]
         self.open()
         self.callback(self.fall_silent)
         self.threads += [beside(self.host_guests, host) for host in hosts]
+        self.sampler = beside(self.attempt, "the run", self.watch)
+
+    def watch(self) -> None:
         self.sample_until(self.seconds)
         self.fall_silent()
         self.settle([self.reader], 60)
+
+    def judge(self, is_long: bool) -> None:
+        self.sampler.join()
         print(", ".join(f"{count:,} {name}" for name, count in sorted(self.counts.items())))
-        self.faults += self.samples.growth(LEVELS if self.seconds >= 3600 else {})
+        self.faults += self.samples.growth(LEVELS if is_long else {})
         self.faults += self.samples.excess("resident_less_history", idle="resident")
         for node in self.nodes:
             self.check(max(node.heard.values()) == 1, f"{node.name} showed a line twice")
@@ -182,13 +186,3 @@ class Hour(World):
             self.check(count <= 2 + self.counts[name] / 20, f"{count} {name} failed")
         came = self.counts["guests"]
         self.check(came >= 0.93 * self.members, f"only {came} of {self.members} members came")
-
-
-def add_options(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--minutes", type=float, default=60)
-    parser.add_argument("--rate", type=float, default=3, help="members a second")
-
-
-def run(arguments: argparse.Namespace, folder: Path) -> list[str]:
-    hour = Hour(folder, arguments.warren, 60 * arguments.minutes, arguments.rate)
-    return hour.play(hour.story)

@@ -1,4 +1,4 @@
-"""Three homes go through upgrades, pulled plugs and wrong clocks. Nothing acknowledged is lost, and memory is level.
+"""Three homes go through upgrades, visitors, pulled plugs and wrong clocks. Nothing acknowledged is lost.
 
   home    NAT                    nodes                    beside them
   flat    port-restricted        ada, nas (first 0.2)     Home Assistant, a phone with the member page
@@ -22,20 +22,25 @@ from pathlib import Path
 
 import drives
 import errands
+import packages
 from clock import DAY, HOUR
+from crowd import Crowd
 from ledger import Reader
 from phone import ROOMS, WEB_PORT
 from pylab import house, mqtt, script
 from pylab.checks import expect, soon
+from pylab.internet import Internet
+from pylab.mainline import Dht
 from pylab.spaces import Space
 from residents import CHANNELS, FAKETIME, Computer, Resident, Router
 from router import box, firmware
 from router.boards import BOARDS
-from samples import Level
-from town import KINDS, Town
-from uses import DEVICES
+from samples import LEAK_PERCENT, Level
+from town import Town
+from visit import Visit
 
-NEEDED = ["npm", "micromamba", "chromedriver", "chromium", "mosquitto_pub", *firmware.TOOLS]
+NEEDED = ["npm", "micromamba", "chromedriver", "chromium", "mosquitto_pub", "ssh", "sshd", "systemd-nspawn"]
+DEVICES = 20
 RELEASES = {"v02": "ade20ac", "v03": "05a555ea"}
 # In seconds. The last one counts as a clock that is not set.
 OFFSETS = [3 * HOUR, -3 * HOUR, 400 * DAY, -20 * DAY, -3650 * DAY]
@@ -43,26 +48,34 @@ OFFSETS = [3 * HOUR, -3 * HOUR, 400 * DAY, -20 * DAY, -3650 * DAY]
 SPELL = (20, 60)
 SAMPLE_SECONDS = 30
 # In a shorter run, bounded tables are still filling.
-LEVEL_SECONDS = 2 * HOUR
-LEVELS = {"heap_less_history": Level(), "descriptors": Level(slack=1), "files": Level(is_peak=True, slack=1)}
+LEVEL_SECONDS = 150 * 60
+LEVELS = {
+    "heap_less_history": Level(ceiling=LEAK_PERCENT),
+    "descriptors": Level(slack=1),
+    "files": Level(is_peak=True, slack=1),
+}
 
 Mishap = Callable[[], None]
 
 
-class Mishaps(Town):
-    def __init__(self, folder: Path, arguments: argparse.Namespace) -> None:
-        super().__init__(folder, arguments.warren, 60 * arguments.minutes, {n: KINDS[n] for n in ("flat", "cabin")})
+class Homes(Town):
+    def __init__(self, folder: Path, arguments: argparse.Namespace, supplies: packages.Supplies) -> None:
+        super().__init__(folder, arguments.warren, 60 * arguments.minutes, Dht(Internet()))
         self.arguments, self.chance = arguments, random.Random(arguments.seed)
+        self.supplies = supplies
         self.offsets = itertools.cycle(self.chance.sample(OFFSETS, len(OFFSETS)))
         # Overdue lines, for which the run does not wait a second time.
         self.reported: set[str] = set()
 
     def move_in(self) -> None:
         """0.2 founds the room `family`."""
-        arguments, (flat, cabin), dht = self.arguments, self.homes.values(), self.dht.options(False)
+        arguments, dht = self.arguments, self.dht.options(False)
+        flat, cabin = (self.dht.home(kind, is_recorded=False) for kind in ("port-restricted", "random"))
         office, line = box.online(self, arguments, "full", self.dht.internet)
         line.unreachable |= self.dht.dead
         office.pc.space.ip(f"route add default via {box.ADDRESS}")
+        office.lan.gateway = box.ADDRESS
+        self.lans = {"flat": flat.lan, "cabin": cabin.lan, "office": office.lan}
         office.boot()
         office.set_clock()
 
@@ -82,6 +95,8 @@ class Mishaps(Town):
         nas.move_in()
         ada.move_in(nas.node.ok("invite", room="family", role="owner")["invitation"])
         ada.node.meet("family", nas.node)
+        (inbox := pi.machine.folder / "inbox").mkdir()
+        pi.options += ["--allow-forward", f"22 from {ada.node.id}", "--accept-files", f"from room family to {inbox}"]
         for guest in pi, desk, shed, router:
             guest.move_in(*map(ada.node.invite, ["family", "homes"] if guest in (pi, desk) else ["family"]))
         for room in ROOMS:
@@ -96,7 +111,7 @@ class Mishaps(Town):
         self.hass = house.HomeAssistant(self.ada.machine, programs)
         self.zigbee = house.Zigbee(self.pi.machine, programs, DEVICES)
         errands.switch_lamp(self.hass, self.zigbee)
-        phone = errands.ScrollingPhone(self, self.ada.node.invite("family"))
+        self.phone = phone = errands.ScrollingPhone(self, self.ada.node.invite("family"))
         self.errands = {one: errands.Errands(self, one, self.residents, phone) for one in self.residents}
         self.retained = errands.Retained(self, brokers)
         self.repeat("the samples", SAMPLE_SECONDS, self.sample)
@@ -116,6 +131,13 @@ class Mishaps(Town):
             self.say(f"{computer.name} is upgraded")
             computer.upgrade()
             errands.cursor(self, computer)
+
+    def host_visitors(self) -> None:
+        with Visit(self, max(60, self.seconds / 24), [self.ada, self.pi, self.desk], self.phone) as visit:
+            visit.arrive(self.supplies, self.hass, self.zigbee, self.arguments.seed)
+            visit.stay(self.supplies)
+            visit.judge()
+        self.say("the visitors have left")
 
     def cut(self, *residents: Resident) -> None:
         """Each loses its power right after acknowledgements of which no other node has heard."""
@@ -148,12 +170,13 @@ class Mishaps(Town):
                 self.say(f"the clock of {resident.name} is right")
 
     def mishaps(self) -> Iterator[Mishap]:
-        """The first five happen even in the shortest run."""
+        """The first six happen even in the shortest run."""
         cut, mislead = (functools.partial(functools.partial, mishap) for mishap in (self.cut, self.mislead))
         homes = [cut(self.pi, self.shed), cut(self.ada, self.nas), cut(self.router)]
         always = [cut(self.nas), cut(self.shed), *map(mislead, self.residents)]
         early = [*homes, cut(self.ada), cut(self.pi)]
         yield self.upgrade
+        yield self.host_visitors
         yield from self.chance.sample([*homes, mislead(self.chance.choice(self.residents))], 4)
         while self.now() < self.seconds:
             # The last restart of a lasting node has to be over at half time.
@@ -186,6 +209,8 @@ class Mishaps(Town):
         self.say("the homes have met")
         self.furnish()
         self.say(f"all are there; the run takes at least {self.seconds / 60:g} minutes")
+        crowd = self.enter_context(Crowd(self.folder / "crowd", self.arguments.static, self.seconds))
+        crowd.start()
         self.open()
         for mishap in self.mishaps():
             mishap()
@@ -199,18 +224,22 @@ class Mishaps(Town):
             # A crash may have lost lines that were never acknowledged, so a gap without a count is right.
             gaps = [gap for gap in node.gaps if node.reader.judged and not gap.get("unknown")]
             self.check(not gaps, f"{node.name} has reported {gaps[:3]}")
-        if self.seconds < LEVEL_SECONDS:
+        is_long = self.seconds >= LEVEL_SECONDS
+        if not is_long:
             print(f"skipped: whether memory is level, which needs {LEVEL_SECONDS // 60} minutes")
-        self.faults += self.samples.growth(LEVELS if self.seconds >= LEVEL_SECONDS else {})
-        self.faults += self.samples.excess("resident_less_history", idle="resident")
+        self.faults += self.samples.growth(LEVELS if is_long else {})
+        self.faults += self.samples.excess("resident_less_history", idle="resident", computers=("ada", "pi", "desk"))
+        self.say("the crowd:")
+        self.faults += [f"in the crowd, {fault}" for fault in crowd.play(lambda: crowd.judge(is_long))]
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--minutes", type=float, default=120, help="after which no mishap begins (default: 120)")
-    parser.add_argument("--seed", type=int, default=1, help="of the mishaps (default: 1)")
+    parser.add_argument("--minutes", type=float, default=150, help="after which no mishap begins (default: 150)")
+    parser.add_argument("--seed", type=int, default=1, help="of the mishaps and the visitors (default: 1)")
     parser.add_argument("--patience", type=float, default=300, help="seconds for all to arrive (default: 300)")
     parser.add_argument("--machine", choices=BOARDS, default="arm", help="the router (default: arm)")
     programs = {"full": "the router's bundle `full`", "v02": "warren 0.2", "v03": "warren 0.3"}
+    programs["static"] = "a static `full` for x86_64, for the packages and the crowd"
     for name, text in programs.items():
         parser.add_argument(f"--{name}", type=script.program, metavar="PATH", help=f"{text} (default: it is built)")
 
@@ -225,17 +254,20 @@ def release(commit: str) -> str:
 
 def run(arguments: argparse.Namespace, folder: Path) -> list[str]:
     expect(arguments.minutes >= 1, "--minutes must be at least 1")
-    script.need_namespaces(BOARDS[arguments.machine].qemu, *NEEDED)
+    script.need_namespaces(BOARDS[arguments.machine].qemu, *NEEDED, *firmware.TOOLS)
     if not FAKETIME:
         raise script.Skipped("wrong clocks need libfaketime")
     subprocess.run([script.ROOT / "browser/build"], check=True)
+    supplies = packages.supplies()
+    arguments.static = arguments.static or packages.build()
     drives.keep_mounts_private()
     # The service's user has to read the firmware.
     os.umask(0o022)
-    for name in "warren", *RELEASES:
+    for name in "warren", "static", *RELEASES:
         # A copy, which no other build replaces during the run.
         setattr(arguments, name, shutil.copy(getattr(arguments, name) or release(RELEASES[name]), f"{folder}/{name}"))
-    lab = Mishaps(folder, arguments)
+    supplies.packages["today"] = packages.of_today(Path(arguments.static), folder / "packages", list(supplies.roots))
+    lab = Homes(folder, arguments, supplies)
     lab.play(lab.story)
     lab.read_logs()
     return lab.faults
