@@ -46,6 +46,28 @@ from_conda() {
 # rust_component NAME PROGRAM: has rustup install a part of the toolchain whose program is missing.
 rust_component() { "$2" --version >/dev/null 2>&1 || rustup component add "$1"; }
 
+# beside COMMAND...: starts it in the background. `await` prints the output of each, and fails if one has failed.
+started=()
+beside() {
+    local output
+    output=$(mktemp)
+    "$@" >"$output" 2>&1 &
+    started+=("$!" "$output" "$*")
+}
+
+await() {
+    local status=0
+    set -- "${started[@]}"
+    started=()
+    while [ $# -gt 0 ]; do
+        if wait "$1"; then echo "-- $3"; else echo "-- FAILED: $3"; status=1; fi
+        cat "$2"
+        rm "$2"
+        shift 3
+    done
+    return "$status"
+}
+
 # choose_steps [--list | NAME...]: sets `chosen` to the steps that a command line names, or to the script's array ALL.
 # shellcheck disable=SC2034
 choose_steps() {

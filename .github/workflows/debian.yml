@@ -7,7 +7,7 @@ on:
       run: {type: string, required: true}
       minutes: {type: number, required: true}
       runner: {type: string, default: ubuntu-24.04}
-      checks: {type: boolean, default: false, description: Provide what only .ci/run and .ci/nightly need}
+      checks: {type: boolean, default: false, description: Provide what only the three tiers of checks need}
       download: {type: boolean, default: false, description: Put what earlier jobs uploaded into target/publish}
       upload: {type: string, default: '', description: A file or folder in target/publish for later jobs}
     secrets:

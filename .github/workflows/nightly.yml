@@ -6,12 +6,15 @@ on:
   schedule:
     - cron: '17 2 * * *'
   workflow_dispatch:
-  workflow_call:
 
 permissions:
   contents: read
 
 jobs:
+  gate:
+    uses: ./.github/workflows/debian.yml
+    with: {run: .ci/release gate, minutes: 120, checks: true}
+
   list:
     runs-on: ubuntu-24.04
     timeout-minutes: 5
@@ -35,5 +38,5 @@ jobs:
     uses: ./.github/workflows/debian.yml
     with:
       run: .ci/release nightly ${{ matrix.name }}
-      minutes: 180
+      minutes: 240
       checks: true

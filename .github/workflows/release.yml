@@ -23,9 +23,10 @@ jobs:
     uses: ./.github/workflows/debian.yml
     with: {run: .ci/release run, minutes: 90, checks: true}
 
-  nightly:
+  gate:
     needs: notes
-    uses: ./.github/workflows/nightly.yml
+    uses: ./.github/workflows/debian.yml
+    with: {run: .ci/release gate, minutes: 120, checks: true}
 
   binaries:
     needs: notes
@@ -38,7 +39,7 @@ jobs:
     with: {run: .ci/release study, minutes: 120, upload: study.tar.gz}
 
   assets:
-    needs: [checks, nightly, binaries, study]
+    needs: [checks, gate, binaries, study]
     uses: ./.github/workflows/debian.yml
     with: {run: .ci/release assets, minutes: 90, download: true, upload: assets}
     secrets:
