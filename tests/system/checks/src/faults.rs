@@ -12,9 +12,9 @@
 //! Each fault has a lab of its own. Members say a numbered line five times a second. What is done to a home or to a
 //! member is done to the `a` of each room at the same moment, so `b` and `c` are what must not notice.
 //!
-//! A room has resumed when, from then on, every member hears every other within 2 s. It should resume within 30 s,
-//! and must within 75 s. No line may be doubled, and none may be lost between members that the fault does not touch.
-//! Other lost lines are only counted. Wrong clocks come from libfaketime, which needs a dynamically linked warren.
+//! A room has resumed when, from then on, every member hears every other within 2 s. It must resume within 30 s. No
+//! line may be doubled, and none may be lost between members that the fault does not touch. Other lost lines are only
+//! counted. Wrong clocks come from libfaketime, which needs a dynamically linked warren.
 
 mod account;
 mod fault;

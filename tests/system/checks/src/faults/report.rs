@@ -1,7 +1,7 @@
-//! What came of all faults: a table, and what has failed.
+//! What came of all faults: a table, and the aims that were missed.
 
 use serde::Serialize;
-use warren_lab::table::{Limit, Table, aim, number};
+use warren_lab::table::{Table, number};
 
 /// Unit: seconds from the fault until all of a room hear each other again.
 const AIM: f64 = 30.0;
@@ -64,9 +64,6 @@ pub(super) fn print(records: &[Record]) -> Vec<String> {
         ]);
     }
     table.print();
-    if let Some(slowest) = records.iter().filter_map(|record| record.resumed_s).reduce(f64::max) {
-        aim("the slowest room that resumed", slowest, " s", Limit::AtMost(AIM));
-    }
     records.iter().filter_map(missed).collect()
 }
 
@@ -75,6 +72,9 @@ fn missed(record: &Record) -> Option<String> {
     let why = match record {
         Record { trouble: Some(trouble), .. } => trouble.clone(),
         Record { resumed_s: None, .. } => "the conversation did not resume".to_owned(),
+        Record { resumed_s: Some(time), .. } if *time > AIM => {
+            format!("resumed after {time:.1} s, aim {AIM} s")
+        }
         Record { untouched_lost: 1.., .. } => {
             format!("{} lines were lost between members that were not touched", record.untouched_lost)
         }

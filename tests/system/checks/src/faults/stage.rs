@@ -46,7 +46,7 @@ pub(super) const AWAY: Duration = Duration::from_secs(5);
 /// Rooms are watched for so long at least, as some faults take a while to be felt ...
 const WATCH: Duration = Duration::from_secs(20);
 
-/// ... and until all is well again, but no longer than this: twice the time to notice a dead connection, and a dial.
+/// ... and until all is well again, but no longer than this.
 const PATIENCE: Duration = Duration::from_secs(75);
 
 /// All is well when everything was heard in time that was said in so long.
