@@ -16,7 +16,6 @@ pub(crate) mod limits;
 mod mail;
 mod mainline;
 mod outbox;
-pub(crate) mod outset;
 mod paging;
 mod pairing;
 mod part;
@@ -29,6 +28,7 @@ mod scanning;
 pub(crate) mod search;
 #[cfg_attr(not(feature = "metrics"), path = "api/inert/snapshot.rs")]
 pub(crate) mod snapshot;
+pub(crate) mod start_point;
 mod status;
 pub(crate) mod transfers;
 mod tunnels;

@@ -58,7 +58,7 @@ pub(crate) struct Step {
 pub(crate) struct Mark {
     /// Names a room's history at one start of one node. 0: there is no mark.
     pub(crate) log: u64,
-    pub(crate) turn: u64,
+    pub(crate) offset: u64,
 }
 
 /// When a reader has first followed a node.
@@ -141,7 +141,7 @@ impl Position {
 
     /// The position so many lines earlier in its envelope.
     pub(crate) fn before(self, lines: u32) -> Self {
-        let mark = Mark { turn: self.mark.turn.saturating_sub(lines.into()), ..self.mark };
+        let mark = Mark { offset: self.mark.offset.saturating_sub(lines.into()), ..self.mark };
         Position { next: self.next.before(lines), mark, ..self }
     }
 }
@@ -164,7 +164,7 @@ impl Cursor {
             visit(position);
             let log = author & !0b11;
             match author - log {
-                1 => cursor.reach(Mark { log, turn: next.run }),
+                1 => cursor.reach(Mark { log, offset: next.run }),
                 2 => {
                     cursor.beginning = Some(Beginning { log, start: time, steady: next.run.cast_signed() });
                     cursor.is_partial = next.number != 0;
@@ -257,7 +257,7 @@ impl Cursor {
 
     fn reach(&mut self, mark: Mark) {
         if let Some(known) = self.marks.iter_mut().find(|known| known.log == mark.log) {
-            known.turn = known.turn.max(mark.turn);
+            known.offset = known.offset.max(mark.offset);
         } else if mark.log != 0 {
             self.marks.truncate(limits::CURSOR_MARKS - 1);
             self.marks.insert(0, mark);
@@ -268,7 +268,7 @@ impl Cursor {
 /// With the space before it.
 impl fmt::Display for Mark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.log == 0 { Ok(()) } else { write!(f, " {:x}.0.{:x}.0", self.log | 1, self.turn) }
+        if self.log == 0 { Ok(()) } else { write!(f, " {:x}.0.{:x}.0", self.log | 1, self.offset) }
     }
 }
 
@@ -350,7 +350,7 @@ mod tests {
         let mut cursor = Cursor::new(Timestamp::from_ms(500));
         cursor.advance(behind(4, 700, 100, 7), NOW);
         cursor.beginning = Some(Beginning { log: 8, start: NOW, steady: 77 });
-        let later = Position { mark: Mark { log: 12, turn: 9 }, ..behind(4, 800, 100, 8) };
+        let later = Position { mark: Mark { log: 12, offset: 9 }, ..behind(4, 800, 100, 8) };
         let parsed: Cursor = format!("{cursor}\n{later}\r\n").parse().expect("valid");
         cursor.advance(later, NOW);
         assert_eq!(parsed.to_string(), cursor.to_string());

@@ -38,13 +38,13 @@ pub(crate) struct Standing {
     /// Rises with each value of the subject that wins at this node. One that has lost is just below the winner.
     pub(crate) rank: u64,
     /// Of one that has lost: the turn of the winner, if that has had it.
-    pub(crate) winner_turn: Option<u64>,
+    pub(crate) winner_offset: Option<u64>,
 }
 
 impl Default for Standing {
     /// Nothing beats a message that is not retained.
     fn default() -> Self {
-        Standing { rank: u64::MAX, winner_turn: None }
+        Standing { rank: u64::MAX, winner_offset: None }
     }
 }
 
@@ -64,7 +64,7 @@ pub(crate) enum Origin {
 
 /// A post whose turn has come.
 #[derive(Debug)]
-pub(crate) struct Turn {
+pub(crate) struct Appended {
     pub(crate) post: Post,
     /// Lines before it that were given up.
     pub(crate) gap: u32,
@@ -75,7 +75,7 @@ pub(crate) struct Turn {
     /// What is missing of its run was said while this node listened.
     pub(crate) is_heard: bool,
     /// How many turns the room has had before. `None`: it has no place in the history.
-    pub(crate) number: Option<u64>,
+    pub(crate) offset: Option<u64>,
     /// Later lines of its author had their turn before.
     pub(crate) is_late: bool,
 }
@@ -110,8 +110,8 @@ impl Post {
     }
 
     /// Whether it is a retained value that a reader of the current ones must not get at a turn.
-    pub(crate) fn is_outdated(&self, turn: u64) -> bool {
-        self.standing.winner_turn.is_some_and(|winner| winner <= turn)
+    pub(crate) fn is_outdated(&self, offset: u64) -> bool {
+        self.standing.winner_offset.is_some_and(|winner| winner <= offset)
     }
 
     pub(crate) fn is_of_series(&self) -> bool {
@@ -123,9 +123,9 @@ impl Post {
     }
 }
 
-impl From<Post> for Turn {
+impl From<Post> for Appended {
     fn from(post: Post) -> Self {
         let said_by = post.said.at;
-        Turn { post, gap: 0, said_by, is_continued: false, is_heard: false, number: None, is_late: false }
+        Appended { post, gap: 0, said_by, is_continued: false, is_heard: false, offset: None, is_late: false }
     }
 }

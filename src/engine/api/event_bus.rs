@@ -88,7 +88,7 @@ impl EventBus {
     /// A post of a room has its turn. `is_ending`: the node is leaving, and followers get the post when they resume.
     pub(crate) fn deliver(&self, delivery: &mut Delivery<'_>, is_ending: bool) {
         self.each(&mut |Reader { queue, feeds, .. }| {
-            let post = &delivery.turn.post;
+            let post = &delivery.appended.post;
             if queue.is_broker() && post.is_earlier() && queue.room.as_ref() == Some(delivery.room) {
                 queue.has_earlier = true;
                 queue.wake();
@@ -97,10 +97,10 @@ impl EventBus {
                 if !(is_ending && feed.is_follower()) {
                     feed.offer(delivery, queue);
                 }
-            } else if let Some(turn) =
-                delivery.turn.number.filter(|_| queue.wants(post) && !queue.has_room(post))
+            } else if let Some(offset) =
+                delivery.appended.offset.filter(|_| queue.wants(post) && !queue.has_room(post))
             {
-                let mut feed = Feed::new(delivery.room.clone(), turn);
+                let mut feed = Feed::new(delivery.room.clone(), offset);
                 feed.offer(delivery, queue);
                 feeds.push(feed);
             } else {
@@ -131,10 +131,10 @@ impl EventBus {
     }
 
     /// The readers that want each message from before read a room's history from a turn on.
-    pub(crate) fn rewind(&self, room: &Room, turn: u64) {
+    pub(crate) fn rewind(&self, room: &Room, offset: u64) {
         self.each(&mut |Reader { queue, feeds, .. }| {
             if queue.has_all && !queue.is_live && !feeds.iter().any(|feed| feed.room == *room) {
-                feeds.push(Feed::new(room.clone(), turn));
+                feeds.push(Feed::new(room.clone(), offset));
             }
         });
     }

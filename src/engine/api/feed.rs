@@ -8,8 +8,8 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     Event, WholeEnvelope,
-    outset::{Outset, Sighting},
     queue::Queue,
+    start_point::{LineInfo, StartPoint},
     walk::Walk,
 };
 use crate::base::model::{
@@ -17,7 +17,7 @@ use crate::base::model::{
     cursor::{Author, Cursor, Mark, Place, Position, SkippedRange, Step},
     dating::Steady,
     limits::SET_BACK,
-    post::{Origin, Post, Turn},
+    post::{Appended, Origin, Post},
 };
 
 pub(crate) struct Feed {
@@ -35,13 +35,13 @@ pub(crate) struct Feed {
     /// Tells which page of the history is its own, and for how long that is needed.
     pub(crate) token: Arc<()>,
     /// The first turn that it has not got because it is behind.
-    first_turn: u64,
+    first_offset: u64,
     /// Lines since then that it has yet to get. A follower counts only those whose loss no numbers would show.
     owed: u32,
 }
 
 struct Follower {
-    outset: Outset,
+    start_point: StartPoint,
 
     /// Turns that it has just skipped, and that no gap has told.
     skipped: u64,
@@ -58,7 +58,7 @@ struct Follower {
 /// A post, and what the readers share of it.
 pub(crate) struct Delivery<'a> {
     pub(crate) room: &'a Room,
-    pub(crate) turn: &'a Turn,
+    pub(crate) appended: &'a Appended,
     /// All turns before this one are read with it.
     pub(crate) mark: u64,
     pub(crate) now: Timestamp,
@@ -70,42 +70,42 @@ pub(crate) struct Delivery<'a> {
 
 impl Feed {
     /// For a reader that is behind from a turn on.
-    pub(super) fn new(room: Room, first_turn: u64) -> Self {
+    pub(super) fn new(room: Room, first_offset: u64) -> Self {
         Feed {
             room,
             cursor: Cursor::default(),
             follower: None,
-            bookmark: Some(first_turn),
+            bookmark: Some(first_offset),
             is_paused: false,
             is_waiting: false,
             detoured: None,
             token: Arc::default(),
-            first_turn,
+            first_offset,
             owed: 0,
         }
     }
 
     /// For a follower.
-    pub(crate) fn follow(room: Room, outset: Outset, walk: Option<Walk>, next_turn: u64) -> Self {
-        let bookmark = (!outset.is_from_now || walk.is_some()).then_some(outset.turn);
-        let cursor = outset.cursor.clone();
+    pub(crate) fn follow(room: Room, start_point: StartPoint, walk: Option<Walk>, next_offset: u64) -> Self {
+        let bookmark = (!start_point.is_from_now || walk.is_some()).then_some(start_point.offset);
+        let cursor = start_point.cursor.clone();
         let follower = Some(Follower {
-            is_current: outset.is_from_now,
-            outset,
+            is_current: start_point.is_from_now,
+            start_point,
             skipped: 0,
             untold: 0,
             walk,
             is_owed_last: false,
         });
-        Feed { cursor, follower, bookmark, ..Feed::new(room, next_turn) }
+        Feed { cursor, follower, bookmark, ..Feed::new(room, next_offset) }
     }
 
     /// The node has joined the room again, and may count its turns anew.
-    pub(crate) fn rejoin(&mut self, outset: Outset) {
-        let next_turn = outset.mark().turn;
+    pub(crate) fn rejoin(&mut self, start_point: StartPoint) {
+        let next_offset = start_point.mark().offset;
         *self = match self.follower.take() {
-            Some(follower) => Feed::follow(self.room.clone(), outset, follower.walk, next_turn),
-            None => Feed { owed: self.owed, ..Feed::new(self.room.clone(), next_turn) },
+            Some(follower) => Feed::follow(self.room.clone(), start_point, follower.walk, next_offset),
+            None => Feed { owed: self.owed, ..Feed::new(self.room.clone(), next_offset) },
         };
     }
 
@@ -124,16 +124,18 @@ impl Feed {
 
     /// Gives a follower a retained value of a pass, unless it gets that as a line. `is_message`: the history has it among the
     /// messages, too.
-    pub(crate) fn give_last(&self, post: &Post, line: &Sighting, is_message: bool, queue: &mut Queue) {
-        let (Some(Follower { outset, walk, .. }), Some(message)) = (&self.follower, &post.message) else {
+    pub(crate) fn give_last(&self, post: &Post, line: &LineInfo, is_message: bool, queue: &mut Queue) {
+        let (Some(Follower { start_point, walk, .. }), Some(message)) = (&self.follower, &post.message)
+        else {
             return;
         };
-        let is_line =
-            is_message && line.turn.is_none_or(|(turn, _)| turn >= outset.turn) && outset.wants(line);
+        let is_line = is_message
+            && line.offset.is_none_or(|(offset, _)| offset >= start_point.offset)
+            && start_point.wants(line);
         let is_first_pass = walk.is_some_and(|walk| walk.from.is_none());
         if !is_line
             && !post.is_outdated(0)
-            && (is_first_pass || line.turn.is_none_or(|(_, origin)| origin == Origin::Earlier))
+            && (is_first_pass || line.offset.is_none_or(|(_, origin)| origin == Origin::Earlier))
         {
             queue.push_at(event_of(message, Origin::Earlier), None);
         }
@@ -144,8 +146,8 @@ impl Feed {
     }
 
     /// `None`: it is no follower.
-    pub(crate) fn outset(&self) -> Option<&Outset> {
-        self.follower.as_ref().map(|follower| &follower.outset)
+    pub(crate) fn start_point(&self) -> Option<&StartPoint> {
+        self.follower.as_ref().map(|follower| &follower.start_point)
     }
 
     pub(crate) fn is_follower(&self) -> bool {
@@ -153,13 +155,15 @@ impl Feed {
     }
 
     /// Whether the reader has yet to get a line.
-    pub(crate) fn wants(&self, line: &Sighting) -> bool {
+    pub(crate) fn wants(&self, line: &LineInfo) -> bool {
         if let Some(range) = self.cursor.skipped.find(line.end) {
-            return range.is_gap || self.outset().is_some_and(|outset| outset.is_since_beginning(line));
+            return range.is_gap
+                || self.start_point().is_some_and(|start_point| start_point.is_since_beginning(line));
         }
         let is_unread = self.next_in(line.end).is_none_or(|next| next < line.end.next.number);
         // Whatever their times, it wants the lines behind one that it has got.
-        self.outset().is_none_or(|outset| is_unread && (self.has_begun(line.end) || outset.wants(line)))
+        self.start_point()
+            .is_none_or(|start_point| is_unread && (self.has_begun(line.end) || start_point.wants(line)))
     }
 
     /// Whether the reader has got a line of a run, or is owed all its further lines.
@@ -208,22 +212,26 @@ impl Feed {
     pub(crate) fn skip_to(&mut self, end: u64, forgotten: u64) {
         if let (Some(start), Some(follower)) = (self.bookmark.replace(end), &mut self.follower) {
             let unknown =
-                if follower.outset.is_native { end.min(forgotten).saturating_sub(start) } else { 0 };
+                if follower.start_point.is_native { end.min(forgotten).saturating_sub(start) } else { 0 };
             follower.untold = follower.untold.saturating_add(unknown.try_into().unwrap_or(u32::MAX));
             follower.skipped = end - start;
         }
     }
 
     /// Whether a follower was there at a turn of the run of `head`, and would want a line of it that was said at a time.
-    pub(crate) fn has_heard(&self, head: &Post, turn: u64, said: Steady) -> bool {
-        let line = Sighting { end: Sighting::of(head, None).end, ..first_at(head, Some(turn)) }.said_by(said);
-        self.outset().is_some_and(|outset| outset.was_there(turn) && outset.wants(&line))
+    pub(crate) fn has_heard(&self, head: &Post, offset: u64, said: Steady) -> bool {
+        let line =
+            LineInfo { end: LineInfo::of(head, None).end, ..first_at(head, Some(offset)) }.said_by(said);
+        self.start_point()
+            .is_some_and(|start_point| start_point.was_there(offset) && start_point.wants(&line))
     }
 
     /// A follower has heard the run of `head` from a number on, so the numbers show what it loses from there.
     pub(crate) fn on_heard(&mut self, head: &Post, number: u32, now: Timestamp) {
-        let first = Sighting::first_of(head);
-        if !self.has_begun(first.end) && !self.outset().is_some_and(|outset| outset.wants(&first)) {
+        let first = LineInfo::first_of(head);
+        if !self.has_begun(first.end)
+            && !self.start_point().is_some_and(|start_point| start_point.wants(&first))
+        {
             let start = Position { next: Place { number, ..head.place }, ..first.end };
             self.enter_run(start);
             self.leave_out(start, now);
@@ -232,14 +240,14 @@ impl Feed {
 
     /// Tells a follower of a gap of unknown size if the histories of the neighbours did not reach back to its beginning. The
     /// first line that they had of a run is then meant for the follower, and nothing tells when those before it were said.
-    fn tell_of_missing_start(&self, Turn { post, is_continued, .. }: &Turn, queue: &mut Queue) {
+    fn tell_of_missing_start(&self, Appended { post, is_continued, .. }: &Appended, queue: &mut Queue) {
         let is_fetched = post.lines > 0 && matches!(post.origin, Origin::Recovered | Origin::Earlier);
         if *is_continued || !is_fetched || post.place.number == 0 || post.nick.is_none() {
             return;
         }
-        if self.has_read_nothing_of(Sighting::first_of(post).end)
+        if self.has_read_nothing_of(LineInfo::first_of(post).end)
             && self.missing(post) == 0
-            && self.outset().is_some_and(|outset| outset.was_following(post.said))
+            && self.start_point().is_some_and(|start_point| start_point.was_following(post.said))
         {
             queue.push_at(self.gap_before(post, 0), None);
         }
@@ -261,16 +269,16 @@ impl Feed {
         let first = first_at(post, self.bookmark.filter(|_| is_skipped));
         // A run without a position may also be one that the reader has read, and its cursor has forgotten.
         let unread =
-            || self.outset().filter(|_| is_skipped || !self.cursor.has_forgotten)?.first_unread(&first);
+            || self.start_point().filter(|_| is_skipped || !self.cursor.has_forgotten)?.first_unread(&first);
         self.next_in(first.end).or_else(unread).map_or(0, |next| post.place.number.saturating_sub(next))
     }
 
     /// A post has its turn.
     pub(super) fn offer(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
-        let Turn { post, gap, said_by, is_continued, number, .. } = delivery.turn;
-        let line = Sighting::of(post, *number);
+        let Appended { post, gap, said_by, is_continued, offset, .. } = delivery.appended;
+        let line = LineInfo::of(post, *offset);
         let is_wanted = self.wants(&line);
-        let Some(number) = number.filter(|_| is_wanted || post.lines == 0) else {
+        let Some(offset) = offset.filter(|_| is_wanted || post.lines == 0) else {
             return self.offer_again(delivery, &line, queue);
         };
         let is_current = self.follower.as_ref().is_none_or(|follower| follower.is_current);
@@ -282,13 +290,13 @@ impl Feed {
         let is_meant =
             if *gap > 0 { self.wants(&line.said_by(*said_by)) } else { is_wanted && post.lines > 0 };
         if is_current && is_meant && is_new_run() {
-            let number = match self.outset() {
+            let number = match self.start_point() {
                 Some(_) if *is_continued || *gap > 0 => Some(post.place.before(*gap).number),
-                Some(outset) => outset.first_unread(&Sighting::first_of(post)),
+                Some(start_point) => start_point.first_unread(&LineInfo::first_of(post)),
                 None => None,
             };
             if number.is_none() {
-                self.tell_of_missing_start(delivery.turn, queue);
+                self.tell_of_missing_start(delivery.appended, queue);
             }
             let first = Position::new(
                 line.end.author,
@@ -301,24 +309,24 @@ impl Feed {
         if self.bookmark.is_none() && queue.has_room(post) {
             return self.give(delivery, queue);
         }
-        self.fall_behind(number.saturating_sub(u64::from(*gap) + u64::from(post.is_cut)));
+        self.fall_behind(offset.saturating_sub(u64::from(*gap) + u64::from(post.is_cut)));
         self.owed = self.owed.saturating_add(self.counted(post, queue));
     }
 
     /// Gives the reader a post of the history. Returns `false` if it has to read of a loss first.
     pub(crate) fn catch_up(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) -> bool {
-        let post = &delivery.turn.post;
+        let post = &delivery.appended.post;
         let lost = self.missing(post).min(self.owed);
         if !self.is_follower() && lost > 0 && !post.is_earlier() {
             self.owed -= lost;
-            self.pass(Sighting::of(post, None).end.before(post.lines), delivery.now);
+            self.pass(LineInfo::of(post, None).end.before(post.lines), delivery.now);
             queue.miss(lost as usize);
             return false;
         }
-        if delivery.turn.number >= Some(self.first_turn) {
+        if delivery.appended.offset >= Some(self.first_offset) {
             self.owed = self.owed.saturating_sub(self.counted(post, queue));
         }
-        self.tell_of_missing_start(delivery.turn, queue);
+        self.tell_of_missing_start(delivery.appended, queue);
         self.give(delivery, queue);
         true
     }
@@ -341,17 +349,17 @@ impl Feed {
         &mut self,
         post: &Post,
         is_heard: bool,
-        turn: u64,
+        offset: u64,
         now: Timestamp,
         queue: &mut Queue,
     ) {
-        let (count, first) = (self.missing(post), first_at(post, Some(turn)));
-        let Some(Follower { outset, untold, skipped, .. }) =
+        let (count, first) = (self.missing(post), first_at(post, Some(offset)));
+        let Some(Follower { start_point, untold, skipped, .. }) =
             self.follower.as_mut().filter(|_| count > 0 || post.is_cut)
         else {
             return;
         };
-        let (author, mark) = (first.end.author, Mark { log: outset.mark().log, turn });
+        let (author, mark) = (first.end.author, Mark { log: start_point.mark().log, offset });
         let read = self.cursor.position(author, post.place.run).copied();
         let mut position =
             Position { mark, ..read.unwrap_or(Position::new(author, post.place.began(), post.place)) };
@@ -360,15 +368,16 @@ impl Feed {
         // if the cursor may have lost that position.
         let behind = Place { run: post.place.run.wrapping_add(1), number: 0 };
         let was_told = self.cursor.of_author(author).any(|read| read.next == behind)
-            || !outset.is_native
-                && (outset.cursor.is_partial || read.is_none() && outset.cursor.horizon(author).is_some())
-                && outset.cursor.latest(author).is_some_and(|read| read.next.run > behind.run);
+            || !start_point.is_native
+                && (start_point.cursor.is_partial
+                    || read.is_none() && start_point.cursor.horizon(author).is_some())
+                && start_point.cursor.latest(author).is_some_and(|read| read.next.run > behind.run);
         let is_cut = post.is_cut
             && !was_told
             && (is_heard
                 || read.is_some_and(|read| read.time > Timestamp::default())
-                || outset.wants(&first)
-                || outset.is_since_start(&first));
+                || start_point.wants(&first)
+                || start_point.is_since_start(&first));
         (*untold, *skipped) =
             (untold.saturating_sub(count), skipped.saturating_sub(u64::from(count) + u64::from(post.is_cut)));
         self.skip(position, count, true);
@@ -383,16 +392,16 @@ impl Feed {
     }
 
     /// A post that the cursor has passed, or that has no place in the history.
-    fn offer_again(&mut self, delivery: &mut Delivery<'_>, line: &Sighting, queue: &mut Queue) {
-        let Turn { post, is_late, number, .. } = delivery.turn;
+    fn offer_again(&mut self, delivery: &mut Delivery<'_>, line: &LineInfo, queue: &mut Queue) {
+        let Appended { post, is_late, offset, .. } = delivery.appended;
         let Some(follower) = &mut self.follower else { return queue.push_post(delivery) };
         let is_data = post.message.as_ref().is_some_and(|message| message.content.data().is_some());
         follower.is_owed_last |= follower.walk.is_some() && is_data;
         let is_owed_last = follower.is_owed_last;
-        if queue.is_broker() && *is_late && follower.outset.wants(line) {
+        if queue.is_broker() && *is_late && follower.start_point.wants(line) {
             delivery.push_whole(None, queue);
         }
-        if self.bookmark.is_none() && number.is_some() {
+        if self.bookmark.is_none() && offset.is_some() {
             self.leave_out(line.end, delivery.now);
         }
         if is_owed_last {
@@ -400,30 +409,30 @@ impl Feed {
         }
     }
 
-    fn fall_behind(&mut self, turn: u64) {
+    fn fall_behind(&mut self, offset: u64) {
         if self.bookmark.is_none() {
-            (self.bookmark, self.first_turn) = (Some(turn), turn);
+            (self.bookmark, self.first_offset) = (Some(offset), offset);
         }
     }
 
     fn give(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
-        let (post, now) = (&delivery.turn.post, delivery.now);
-        let line = Sighting::of(post, delivery.turn.number);
-        let Some(log) = self.outset().map(|outset| outset.mark().log) else {
+        let (post, now) = (&delivery.appended.post, delivery.now);
+        let line = LineInfo::of(post, delivery.appended.offset);
+        let Some(log) = self.start_point().map(|start_point| start_point.mark().log) else {
             queue.push_post(delivery);
             return self.pass(line.end, now);
         };
-        let end = Position { mark: Mark { log, turn: delivery.mark }, ..line.end };
+        let end = Position { mark: Mark { log, offset: delivery.mark }, ..line.end };
         if post.lines > 0 && self.cursor.skipped.find(end).is_some() {
             return self.give_skipped(delivery, end, queue);
         }
         let is_late = self.is_late(end, delivery);
-        self.give_gap(post, delivery.turn.is_heard, end.before(post.lines).mark.turn, now, queue);
+        self.give_gap(post, delivery.appended.is_heard, end.before(post.lines).mark.offset, now, queue);
         if post.lines == 0 {
             return;
         }
         self.enter_run(end.before(post.lines));
-        let is_unread = |end: Position| self.wants(&Sighting { end, ..line });
+        let is_unread = |end: Position| self.wants(&LineInfo { end, ..line });
         let step_to = |end: Position| Some(self.cursor.step_to(end, is_late));
         match &post.message {
             _ if queue.is_broker() => delivery.push_whole(step_to(end), queue),
@@ -442,7 +451,7 @@ impl Feed {
 
     /// Gives a follower the lines of a post that it has skipped. Each shrinks a range, and the author's position stays.
     fn give_skipped(&mut self, delivery: &Delivery<'_>, end: Position, queue: &mut Queue) {
-        let (post, is_withheld) = (&delivery.turn.post, self.withholds(delivery));
+        let (post, is_withheld) = (&delivery.appended.post, self.withholds(delivery));
         let latest = self.cursor.latest(end.author).copied().unwrap_or(end);
         let mut read = |end: Position, lines| {
             self.cursor.skipped.find(end)?;
@@ -467,20 +476,20 @@ impl Feed {
     }
 
     /// Whether the reader has read of a later run of a line's author.
-    fn is_late(&self, end: Position, Delivery { turn, precedes, .. }: &Delivery<'_>) -> bool {
+    fn is_late(&self, end: Position, Delivery { appended, precedes, .. }: &Delivery<'_>) -> bool {
         // After a power cut and a wrong clock, timestamps can go back by hours. Of a live line, the node knows better.
-        let is_in_turn = (self.bookmark.is_none() || end.next.run != 0)
-            && !turn.is_late
-            && !matches!(turn.post.origin, Origin::Recovered | Origin::Earlier);
+        let is_in_order = (self.bookmark.is_none() || end.next.run != 0)
+            && !appended.is_late
+            && !matches!(appended.post.origin, Origin::Recovered | Origin::Earlier);
         let is_later = |read: &Position| {
             let is_dated_later = read.time > end.time && read.time < end.time.ahead(SET_BACK);
-            precedes(end.author, end.next.run, read.next.run).unwrap_or(is_dated_later && !is_in_turn)
+            precedes(end.author, end.next.run, read.next.run).unwrap_or(is_dated_later && !is_in_order)
         };
         let is_other_run = |read: &&Position| {
             read.next.number > 0 && read.time > Timestamp::default() && !read.next.shares_run(end.next)
         };
         // The cursor may have lost its position in the later run.
-        turn.is_late && self.cursor.horizon(end.author).is_some()
+        appended.is_late && self.cursor.horizon(end.author).is_some()
             || self.cursor.of_author(end.author).filter(is_other_run).any(is_later)
     }
 
@@ -503,11 +512,11 @@ impl Feed {
 
 impl Delivery<'_> {
     fn is_outdated(&self) -> bool {
-        self.turn.post.is_outdated(self.turn.number.unwrap_or_default())
+        self.appended.post.is_outdated(self.appended.offset.unwrap_or_default())
     }
 
     fn push_whole(&self, position: Option<Step>, queue: &mut Queue) {
-        let post = &self.turn.post;
+        let post = &self.appended.post;
         let Some(message) = post.message.as_deref().cloned() else { return };
 
         let envelope = WholeEnvelope {
@@ -534,8 +543,8 @@ pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
 }
 
 /// The first line of a post's run, with the turn at which the node has missed it, if it has.
-fn first_at(post: &Post, turn: Option<u64>) -> Sighting {
-    Sighting { turn: turn.map(|turn| (turn, Origin::Earlier)), ..Sighting::first_of(post) }
+fn first_at(post: &Post, offset: Option<u64>) -> LineInfo {
+    LineInfo { offset: offset.map(|offset| (offset, Origin::Earlier)), ..LineInfo::first_of(post) }
 }
 
 /// Visits the lines of a post as frontends show them, each with the position behind it.
@@ -551,7 +560,7 @@ fn each_line(post: &Post, end: Position, visit: &mut dyn FnMut(&Message, Positio
 
 impl Queue {
     pub(super) fn push_post(&mut self, delivery: &mut Delivery<'_>) {
-        let post = &delivery.turn.post;
+        let post = &delivery.appended.post;
         let Some(message) = post.message.as_ref().filter(|_| self.wants(post)) else { return };
         if !self.has_batches && message.content.batch().is_some() {
             return message.unpack(&mut |line| self.push(&Arc::new(event_of(line, post.origin))));

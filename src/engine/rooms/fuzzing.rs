@@ -72,10 +72,10 @@ pub(crate) fn envelopes(script: &[u8]) -> bool {
         if tag & 8 != 0 {
             order.on_compared(Timestamp::END, now);
         }
-        while order.next_turn().is_some() {}
+        while order.next_appended().is_some() {}
     }
     order.end(now);
-    while order.next_turn().is_some() {}
+    while order.next_appended().is_some() {}
     assert_eq!(order.bytes(), 0);
     is_taken
 }

@@ -40,11 +40,11 @@ use crate::{
             Timestamp,
             cursor::{Author, author_of},
             dating::Steady,
-            post::{Origin, Post, Turn},
+            post::{Appended, Origin, Post},
             spans::Spans,
         },
     },
-    engine::api::outset::Sighting,
+    engine::api::start_point::LineInfo,
 };
 
 pub(crate) struct Order {
@@ -60,7 +60,7 @@ pub(crate) struct Order {
     due: Option<Instant>,
     /// Of what is held.
     bytes: usize,
-    ready: VecDeque<Turn>,
+    ready: VecDeque<Appended>,
 }
 
 /// What to ask neighbours for.
@@ -138,7 +138,7 @@ impl Order {
             // The disk may have had all its lines.
             None if goodbye.said.at < self.ledger.floor(id, 0) => false,
             // In a large room, the runs from before would push out those that matter.
-            None => self.ledger.len() < RUNS / 2 || self.needed(&Sighting::first_of(goodbye)) < u32::MAX,
+            None => self.ledger.len() < RUNS / 2 || self.needed(&LineInfo::first_of(goodbye)) < u32::MAX,
         }
     }
 
@@ -151,12 +151,12 @@ impl Order {
         }
     }
 
-    pub(crate) fn next_turn(&mut self) -> Option<Turn> {
-        let turn = self.ready.pop_front();
-        if turn.is_none() {
+    pub(crate) fn next_appended(&mut self) -> Option<Appended> {
+        let appended = self.ready.pop_front();
+        if appended.is_none() {
             self.ready.shrink_to(4);
         }
-        turn
+        appended
     }
 
     /// Bytes of the posts that are held.
@@ -273,7 +273,7 @@ impl Order {
     }
 
     /// The number from which on the lines of a run would be missed, given its first line.
-    pub(crate) fn needed(&self, first: &Sighting) -> u32 {
+    pub(crate) fn needed(&self, first: &LineInfo) -> u32 {
         let (author, run) = (first.end.author, first.end.next.run);
         let follows_heard =
             self.sequences.get(&author).is_some_and(|sequence| sequence.hears(run, &self.ledger));

@@ -227,9 +227,9 @@ impl Rooms {
 
     fn on_log_event(&mut self, event: LogEvent, cx: &mut Context<'_>) {
         match event {
-            LogEvent::Appended { room, turn, end } => {
-                self.references.note_large(&room, &turn.post, &self.shared);
-                self.readers.deliver(&room, turn, end, &self.shared, cx);
+            LogEvent::Appended { room, appended, end } => {
+                self.references.note_large(&room, &appended.post, &self.shared);
+                self.readers.deliver(&room, appended, end, &self.shared, cx);
             }
             LogEvent::Replaced { room, post, entry, is_latest } => {
                 self.references.note_replaced(&room, &entry);
@@ -277,8 +277,8 @@ impl Rooms {
                     search.next = search::scan_page(room, &mut search, &found, &self.shared);
                     reply(&answer, Ok(Answer::Search(search)));
                 }
-                Asker::Backlog { is_chat, turns } => {
-                    self.readers.on_stored_backlog(room, found, is_chat, turns, &mut self.shared)
+                Asker::Backlog { is_chat, end } => {
+                    self.readers.on_stored_backlog(room, found, is_chat, end, &mut self.shared)
                 }
                 Asker::Lookup(lookup) => lookup::on_lookup(room, lookup, &found, &mut self.shared),
                 Asker::StrayEdits => self.stray_edits.on_page(room, &found, &self.shared),
@@ -503,7 +503,7 @@ pub(crate) enum Asker {
     /// People's frontends, for the latest messages before a turn.
     Backlog {
         is_chat: bool,
-        turns: u64,
+        end: u64,
     },
     /// The ledger alone.
     Ledger,

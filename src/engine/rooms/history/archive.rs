@@ -114,8 +114,8 @@ impl<A, W> Archive<A, W> {
             on_thread::start(Box::new(move || worker.run(&to_do, &sender)), limits::DATABASE_STACK_BYTES);
         let failure = failure.or(thread.as_ref().err().map(|e| format!("the history has no thread: {e}")));
         let mut rooms = FlatMap::default();
-        for &StoredRoom { ref room, turns, changes, .. } in &opened.rooms {
-            let counts = Counts { turns, changes };
+        for &StoredRoom { ref room, length, changes, .. } in &opened.rooms {
+            let counts = Counts { length, changes };
             rooms.insert(
                 room.clone(),
                 RoomWrites { written: counts, committed: counts, ..RoomWrites::default() },

@@ -13,7 +13,7 @@ use crate::{
         post::Origin,
         spans::Span,
     },
-    engine::api::outset::Sighting,
+    engine::api::start_point::LineInfo,
 };
 
 /// An author, and the `run` of its places.
@@ -47,7 +47,7 @@ pub struct Entry {
     /// Its age in the history is counted from then.
     pub(crate) arrived: Steady,
     /// How many lines of the room had their turns here before it, and how it came. `None`: it waits for earlier messages.
-    pub(crate) turn: Option<(u64, Origin)>,
+    pub(crate) offset: Option<(u64, Origin)>,
     /// Of a last value: [`History::serial`](super::History::serial) when it came, and when the first one of its subject did.
     pub(crate) serial: u32,
     pub(crate) first_serial: u32,
@@ -90,7 +90,7 @@ impl Entry {
             revision: 0,
             said: Dating::default(),
             arrived: 0,
-            turn: None,
+            offset: None,
             serial: 0,
             first_serial: 0,
         }
@@ -147,9 +147,9 @@ impl Entry {
     }
 
     /// Of its last line.
-    pub(crate) fn sighting(&self) -> Sighting {
+    pub(crate) fn line_info(&self) -> LineInfo {
         let end = Position::new(self.author(), self.time, self.place.after(self.lines));
-        Sighting { end, shown_ms: self.shown_ms(), said: self.said, turn: self.turn }
+        LineInfo { end, shown_ms: self.shown_ms(), said: self.said, offset: self.offset }
     }
 
     /// Bytes of its data.

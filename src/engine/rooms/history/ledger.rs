@@ -24,7 +24,7 @@ use crate::{
             Timestamp,
             cursor::{Author, Place, author_of},
             dating::{Steady, millis},
-            post::{Post, Turn},
+            post::{Appended, Post},
             spans::Span,
         },
     },
@@ -49,9 +49,9 @@ pub(crate) struct Ledger {
     /// Lines of this node that no other member has yet.
     pub(crate) queued: u64,
     /// The turn of the latest line that came after later ones of its author.
-    pub(crate) late_turn: u64,
+    pub(crate) late_offset: u64,
     /// The latest turn of a run that is no longer in memory.
-    pub(crate) forgotten_turn: u64,
+    pub(crate) forgotten_end: u64,
     /// What remains of the runs that the disk has forgotten, too.
     pub(crate) floors: Floors,
     /// The shown time from which on the history has yet to be searched for edits that a deletion has missed.
@@ -65,7 +65,7 @@ pub(crate) struct Ledger {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     /// Lines that have had their turns, or were given up.
-    pub(crate) turns: u64,
+    pub(crate) length: u64,
     /// Messages with numbers that have arrived.
     pub(crate) changes: u64,
 }
@@ -89,10 +89,11 @@ impl Ledger {
     }
 
     /// Whether a later run of the same author had all its turns so far before a turn of this run.
-    pub(crate) fn was_overtaken(&self, (author, run): RunId, turn: u64) -> bool {
-        let is_before =
-            |later| self.get((author, later)).is_some_and(|later| later.turn <= turn && later.next > 0);
-        turn <= self.late_turn && self.run_order.after((author, run)).any(is_before)
+    pub(crate) fn was_overtaken(&self, (author, run): RunId, offset: u64) -> bool {
+        let is_before = |later| {
+            self.get((author, later)).is_some_and(|later| later.end_offset <= offset && later.next > 0)
+        };
+        offset <= self.late_offset && self.run_order.after((author, run)).any(is_before)
     }
 
     /// By author and run.
@@ -140,40 +141,41 @@ impl Ledger {
     }
 
     /// Counts so many turns, and returns the first.
-    pub(crate) fn take_turns(&mut self, count: u32) -> u64 {
-        let first = self.counts.turns;
-        self.counts.turns += u64::from(count);
+    pub(crate) fn take_offsets(&mut self, count: u32) -> u64 {
+        let first = self.counts.length;
+        self.counts.length += u64::from(count);
         first
     }
 
     /// Numbers a turn.
-    pub(crate) fn on_turn(&mut self, mut turn: Turn) -> Turn {
+    pub(crate) fn assign_offset(&mut self, mut appended: Appended) -> Appended {
         if self.is_ending {
-            return turn;
+            return appended;
         }
-        let post = &turn.post;
-        let first = self.take_turns(turn.gap.saturating_add(post.is_cut.into()));
-        let number = self.take_turns(if post.message.is_some() { post.lines } else { 0 });
-        if turn.is_late && post.lines > 0 {
-            self.late_turn = number;
+        let post = &appended.post;
+        let first = self.take_offsets(appended.gap.saturating_add(post.is_cut.into()));
+        let offset = self.take_offsets(if post.message.is_some() { post.lines } else { 0 });
+        if appended.is_late && post.lines > 0 {
+            self.late_offset = offset;
         }
-        let (next, turns) = (post.place.after(post.lines), self.counts.turns);
+        let (next, length) = (post.place.after(post.lines), self.counts.length);
         if next.run != 0 && (next.number > 0 || post.is_cut) {
             let run = self.run_of(post);
-            if turns > first && (turn.is_heard || !post.is_earlier()) {
-                let number = post.place.before(turn.gap).number.max(run.next);
-                let heard = run.heard.get_or_insert(Heard { turn: first, number, said_by: turn.said_by });
-                heard.said_by = heard.said_by.max(turn.said_by);
+            if length > first && (appended.is_heard || !post.is_earlier()) {
+                let number = post.place.before(appended.gap).number.max(run.next);
+                let heard =
+                    run.heard.get_or_insert(Heard { offset: first, number, said_by: appended.said_by });
+                heard.said_by = heard.said_by.max(appended.said_by);
             }
-            (run.next, run.turn, run.nick) = (run.next.max(next.number), turns, post.nick.clone());
+            (run.next, run.end_offset, run.nick) = (run.next.max(next.number), length, post.nick.clone());
             (run.time, run.said) = (run.time.max(post.time), run.said.max(post.said.at));
             run.had.close_holes(run.next);
             if post.is_goodbye {
                 run.end = if post.is_cut { End::Unknown } else { End::Known };
             }
         }
-        turn.number = Some(number);
-        turn
+        appended.offset = Some(offset);
+        appended
     }
 
     /// Where the counts of a start are, or have ended.
@@ -223,14 +225,14 @@ impl Ledger {
         let ids: Vec<RunId> = self.runs.keys().copied().collect();
         let mut is_needed = vec![false; ids.len()];
         needed.filter_map(|id| ids.binary_search(&id).ok()).for_each(|at| is_needed[at] = true);
-        let mut turns: Vec<u64> = self.runs().map(|run| run.turn).collect();
-        let Some(surplus) = turns.len().checked_sub(limits::RUNS) else { return Steady::MIN };
-        let (last, mut is_needed) = (*turns.select_nth_unstable(surplus).1, is_needed.into_iter());
+        let mut ends: Vec<u64> = self.runs().map(|run| run.end_offset).collect();
+        let Some(surplus) = ends.len().checked_sub(limits::RUNS) else { return Steady::MIN };
+        let (last, mut is_needed) = (*ends.select_nth_unstable(surplus).1, is_needed.into_iter());
         let mut said = Steady::MIN;
         self.runs.retain(|_, run| {
-            let stays = is_needed.next() == Some(true) || run.turn > last;
+            let stays = is_needed.next() == Some(true) || run.end_offset > last;
             if !stays {
-                (said, self.forgotten_turn) = (said.max(run.said), self.forgotten_turn.max(run.turn));
+                (said, self.forgotten_end) = (said.max(run.said), self.forgotten_end.max(run.end_offset));
             }
             stays
         });

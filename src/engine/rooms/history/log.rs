@@ -69,7 +69,7 @@ pub struct History {
 pub struct Log {
     entries: VecDeque<Entry>,
     /// The turn and the time of each entry that has had one, and of some that are gone, in ascending order.
-    turns: VecDeque<(u64, Timestamp)>,
+    offsets: VecDeque<(u64, Timestamp)>,
     /// The greatest lead of an entry.
     lead: u32,
     /// Of all data.
@@ -195,16 +195,16 @@ impl History {
     }
 
     /// A message has had its turn.
-    pub(crate) fn set_turn(&mut self, room: &Room, time: Timestamp, id: &MessageId, turn: (u64, Origin)) {
+    pub(crate) fn set_offset(&mut self, room: &Room, time: Timestamp, id: &MessageId, offset: (u64, Origin)) {
         if let Some(log) = self.logs.get_mut(room) {
             let _entered = Account::History.enter();
-            log.note_turn(turn.0, time);
+            log.note_offset(offset.0, time);
         }
         for logs in [&mut self.logs, &mut self.retained] {
             if let Some(log) = logs.get_mut(room)
                 && let Ok(at) = log.find(time, id)
             {
-                log.entries[at].turn = Some(turn);
+                log.entries[at].offset = Some(offset);
             }
         }
     }
@@ -322,7 +322,7 @@ impl Log {
         self.bytes
             + arcs * size_of::<[usize; 2]>()
             + self.entries.capacity() * size_of::<Entry>()
-            + self.turns.capacity() * size_of::<(u64, Timestamp)>()
+            + self.offsets.capacity() * size_of::<(u64, Timestamp)>()
     }
 
     fn insert(&mut self, entry: Entry) -> bool {
@@ -344,15 +344,15 @@ impl Log {
         true
     }
 
-    fn note_turn(&mut self, turn: u64, time: Timestamp) {
-        if self.turns.len() == self.turns.capacity() {
-            let mut turns = std::mem::take(&mut self.turns);
-            turns.retain(|(turn, time)| self.of_turn(*turn, *time).is_some());
-            turns.shrink_to_fit();
-            turns.reserve_exact(turns.len() / 4 + 1);
-            self.turns = turns;
+    fn note_offset(&mut self, offset: u64, time: Timestamp) {
+        if self.offsets.len() == self.offsets.capacity() {
+            let mut offsets = std::mem::take(&mut self.offsets);
+            offsets.retain(|(offset, time)| self.at_offset(*offset, *time).is_some());
+            offsets.shrink_to_fit();
+            offsets.reserve_exact(offsets.len() / 4 + 1);
+            self.offsets = offsets;
         }
-        self.turns.push_back((turn, time));
+        self.offsets.push_back((offset, time));
     }
 
     /// Removes messages from before a time.

@@ -15,7 +15,7 @@ use crate::base::model::{MessageId, Timestamp, dating::Steady};
 #[derive(Clone, Debug)]
 pub(crate) enum Query {
     /// A page of the entries that have a line with this turn or a later one, in the order of their turns.
-    Turns(u64),
+    FromOffset(u64),
     /// A page of the entries before one with this shown time, timestamp and ID, the latest first. They are of
     /// [`Class::Chat`](super::Class::Chat), or else of any class.
     Page { before: (u64, Timestamp, MessageId), is_chat: bool },

@@ -17,7 +17,7 @@ pub(crate) enum Write {
     /// Another version of a line. It is dropped if the room does not have that line.
     Replace(Entry),
     /// A message that waited has had its turn.
-    Turn(Timestamp, MessageId, (u64, Origin)),
+    Offset(Timestamp, MessageId, (u64, Origin)),
     /// The last value of its subject. It stays until it is replaced or released.
     Retain(Entry),
     /// The last value of a subject has made way for others.
@@ -25,7 +25,7 @@ pub(crate) enum Write {
     /// It is [merged](Run::merge) with what the room has of that run.
     Run(Box<Run>),
     /// See [`StoredRoom`].
-    Counts { turns: u64, changes: u64, state: Vec<u8> },
+    Counts { length: u64, changes: u64, state: Vec<u8> },
     /// The data of an author's messages and last values is unwanted.
     Deny(Author),
     /// The room's chat does not expire, unless `--keep` is given.
@@ -62,7 +62,7 @@ pub(crate) struct Opened {
 pub(crate) struct StoredRoom {
     pub(crate) room: Room,
     /// How many lines have had their turns, and how many messages have arrived.
-    pub(crate) turns: u64,
+    pub(crate) length: u64,
     pub(crate) changes: u64,
     /// What else the node has noted of the room. Empty after an import.
     pub(crate) state: Vec<u8>,

@@ -32,7 +32,7 @@ pub(crate) struct Run {
     pub(crate) next: u32,
     /// The timestamp of the latest post that had its turn, and the number of the room's turns behind it.
     pub(crate) time: Timestamp,
-    pub(crate) turn: u64,
+    pub(crate) end_offset: u64,
     pub(crate) end: End,
     pub(crate) heard: Option<Heard>,
 }
@@ -41,7 +41,7 @@ pub(crate) struct Run {
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Heard {
     #[prost(uint64, tag = "1")]
-    pub(crate) turn: u64,
+    pub(crate) offset: u64,
     #[prost(uint32, tag = "2")]
     pub(crate) number: u32,
     /// Its last line was said no later than this.
@@ -74,7 +74,7 @@ impl Run {
             changed: 0,
             next: 0,
             time: Timestamp::from_bits(run),
-            turn: 0,
+            end_offset: 0,
             end: End::Open,
             heard: None,
         }
@@ -114,12 +114,13 @@ impl Run {
         self.nick = self.nick.take().or_else(|| other.nick.clone());
         self.bytes = [0, 1].map(|class| self.bytes[class].max(other.bytes[class]));
         (self.began, self.said) = (self.began.min(other.began), self.said.max(other.said));
-        (self.changed, self.turn) = (self.changed.max(other.changed), self.turn.max(other.turn));
+        (self.changed, self.end_offset) =
+            (self.changed.max(other.changed), self.end_offset.max(other.end_offset));
         (self.next, self.time) = (self.next.max(other.next), self.time.max(other.time));
         self.end = self.end.max(other.end);
         self.heard = self.heard.into_iter().chain(other.heard).reduce(|one, other| Heard {
             said_by: one.said_by.max(other.said_by),
-            ..if one.turn <= other.turn { one } else { other }
+            ..if one.offset <= other.offset { one } else { other }
         });
         self.had.doubt_below(other.had.exact_from());
         other.had.iter().for_each(|span| self.had.cover(span, self.next));

@@ -5,7 +5,7 @@ use std::time::Instant;
 use crate::{
     base::model::dating::Steady,
     engine::{
-        api::outset::{Outset, Sighting},
+        api::start_point::{LineInfo, StartPoint},
         rooms::{history::runs::Run, limits},
     },
 };
@@ -18,7 +18,7 @@ pub(crate) struct Listening {
     /// A run that the ledger does not know may have had its lines up to then.
     pub(crate) forgotten: Steady,
     /// Where the latest readers have begun: they may have listened for longer than this node.
-    readers: Vec<Outset>,
+    readers: Vec<StartPoint>,
     /// When this node first had all that its neighbours had.
     caught_up: Option<Instant>,
 }
@@ -39,23 +39,23 @@ impl Listening {
     }
 
     /// A reader wants lines from before.
-    pub(crate) fn add_reader(&mut self, outset: Outset) {
+    pub(crate) fn add_reader(&mut self, start_point: StartPoint) {
         if self.readers.len() >= limits::ORDER_READERS {
             self.readers.remove(0);
         }
-        self.readers.push(outset);
+        self.readers.push(start_point);
     }
 
     /// The number from which on the lines of a run were said while this node listened. `first`: its first line.
     /// `follows_heard`: this node has heard an earlier run of its author.
-    pub(super) fn heard_from(&self, first: &Sighting, run: Option<&Run>, follows_heard: bool) -> Option<u32> {
+    pub(super) fn heard_from(&self, first: &LineInfo, run: Option<&Run>, follows_heard: bool) -> Option<u32> {
         let passed = run.filter(|run| run.next > 0);
         let is_new = follows_heard || first.said.at >= self.start && first.said.at > self.forgotten;
         (is_new || passed.is_some_and(|run| run.said >= self.start)).then_some(run.map_or(0, |run| run.next))
     }
 
     /// The lowest number of a run that a reader would miss.
-    pub(super) fn unread_from(&self, first: &Sighting) -> u32 {
+    pub(super) fn unread_from(&self, first: &LineInfo) -> u32 {
         let readers = self.readers.iter().filter(|_| first.said.at > self.forgotten);
         readers.filter_map(|reader| reader.first_unread(first)).fold(u32::MAX, u32::min)
     }

@@ -10,11 +10,11 @@ use crate::{
         Timestamp,
         cursor::{Author, Place, author_of},
         dating::Steady,
-        post::{Origin, Post, Turn},
+        post::{Appended, Origin, Post},
         spans::{Span, Spans},
     },
     engine::{
-        api::outset::Sighting,
+        api::start_point::LineInfo,
         rooms::{
             history::{ledger::Ledger, window::Progress},
             limits,
@@ -67,7 +67,7 @@ pub(super) struct Held {
 pub(super) struct Stage<'a> {
     pub(super) ledger: &'a mut Ledger,
     pub(super) listening: &'a Listening,
-    pub(super) ready: &'a mut VecDeque<Turn>,
+    pub(super) ready: &'a mut VecDeque<Appended>,
     pub(super) now: Instant,
     pub(super) is_settled: bool,
     /// An unknown author may only have been evicted.
@@ -91,8 +91,8 @@ fn series_of(post: &Post) -> Option<Place> {
 }
 
 impl Stage<'_> {
-    pub(super) fn give(&mut self, turn: Turn) {
-        self.ready.push_back(self.ledger.on_turn(turn));
+    pub(super) fn give(&mut self, appended: Appended) {
+        self.ready.push_back(self.ledger.assign_offset(appended));
     }
 }
 
@@ -144,7 +144,7 @@ impl Sequence {
     }
 
     /// Holds a post until [`Self::release`]. Returns it if it has lines, and their turn is over.
-    pub(super) fn hold(&mut self, mut post: Post, arrived: Instant, stage: &Stage<'_>) -> Option<Turn> {
+    pub(super) fn hold(&mut self, mut post: Post, arrived: Instant, stage: &Stage<'_>) -> Option<Appended> {
         if post.origin == Origin::Gossip {
             self.live = Some((post.time, post.said.at));
         }
@@ -168,7 +168,7 @@ impl Sequence {
             if expected.is_some() || is_retained && post.is_of_series() {
                 post.origin = Origin::Earlier;
             }
-            return (count > 0).then(|| Turn { is_late: true, ..post.into() });
+            return (count > 0).then(|| Appended { is_late: true, ..post.into() });
         }
         let held = Held { post, place, count, arrived, expected, is_heard: false, is_missed: false };
         let rank = held.rank(stage.ledger);
@@ -217,8 +217,8 @@ impl Sequence {
             self.waits_since = stage.now;
             self.held.shrink_to(1);
         }
-        if let Some(turn) = self.advance(held, stage) {
-            stage.give(turn);
+        if let Some(appended) = self.advance(held, stage) {
+            stage.give(appended);
         }
         true
     }
@@ -311,7 +311,7 @@ impl Sequence {
 
     fn review_first(&mut self, Stage { ledger, listening, .. }: &Stage<'_>) {
         let Some(Held { post, place, arrived, .. }) = self.held.front() else { return };
-        let (first, expected) = (Sighting::first_of(post), self.expected(*place, ledger));
+        let (first, expected) = (LineInfo::first_of(post), self.expected(*place, ledger));
         // The ledger also counts the posts that wait, so it tells only of runs that this sequence does not follow.
         let run = ledger
             .get((self.key(), place.run))
@@ -357,7 +357,7 @@ impl Sequence {
     }
 
     /// `None`: its author has used its numbers twice.
-    fn advance(&mut self, held: Held, stage: &Stage<'_>) -> Option<Turn> {
+    fn advance(&mut self, held: Held, stage: &Stage<'_>) -> Option<Appended> {
         let (is_late, gap) =
             (self.is_former(&held, stage.ledger), if held.is_heard { held.missing() } else { 0 });
         let Held { mut post, mut place, count, expected, is_heard, .. } = held;
@@ -385,6 +385,14 @@ impl Sequence {
         let ended_by =
             if is_ending { stage.ledger.run_order.ended_by((self.key(), place.run)) } else { None };
         let said_by = post.said.at.max(ended_by.unwrap_or(Steady::MIN));
-        Some(Turn { post, gap, said_by, is_continued: expected.is_some(), is_heard, is_late, number: None })
+        Some(Appended {
+            post,
+            gap,
+            said_by,
+            is_continued: expected.is_some(),
+            is_heard,
+            is_late,
+            offset: None,
+        })
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     engine::{
         api::{
             Start,
-            outset::{Outset, Present},
+            start_point::{Present, StartPoint},
         },
         rooms::{
             envelope::{Body, Envelope},
@@ -101,9 +101,9 @@ impl Test {
     }
 
     /// What had its turn since the last call.
-    fn turns(&mut self) -> String {
+    fn appended(&mut self) -> String {
         let mut words = Vec::new();
-        while let Some(Turn { post, gap, is_late, .. }) = self.order.next_turn() {
+        while let Some(Appended { post, gap, is_late, .. }) = self.order.next_appended() {
             words.extend((gap > 0).then(|| format!("gap:{gap}")));
             let late = if is_late { "late:" } else { "" };
             words.extend(post.message.map(|message| format!("{late}{}", message.content.text().0)));
@@ -116,10 +116,10 @@ impl Test {
 fn what_overtakes_waits_and_nobody_is_asked_if_the_rest_follows_at_once() {
     let mut test = Test::settled();
     test.say(START + 1, &[0, 3, 2, 3]);
-    assert_eq!(test.turns(), "0");
+    assert_eq!(test.appended(), "0");
     test.say(START + 1, &[1]);
     test.wait(limits::ORDER_PATIENCE);
-    assert_eq!((test.turns().as_str(), test.asked, test.order.bytes()), ("1 2 3", None, 0));
+    assert_eq!((test.appended().as_str(), test.asked, test.order.bytes()), ("1 2 3", None, 0));
     assert_eq!(test.order.next_timeout(), None, "an idle node sleeps");
 }
 
@@ -131,9 +131,9 @@ fn the_answer_of_the_author_gives_up_no_hole_and_each_hole_has_its_own_wait() {
     test.wait(limits::ORDER_PATIENCE);
     test.say(START + 1, &[5]);
     test.answer(true);
-    assert_eq!(test.turns(), "0");
+    assert_eq!(test.appended(), "0");
     test.answer(true);
-    assert_eq!(test.turns(), "gap:2 3");
+    assert_eq!(test.appended(), "gap:2 3");
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn after_a_restart_a_hole_is_not_given_up_because_the_first_neighbour_lacks_it()
     test.push(START + 1, 2, Body::text("2"), Origin::Earlier);
     test.order.on_compared(Timestamp::END, test.now);
     test.push(START + 1, 1, Body::text("1"), Origin::Earlier);
-    assert_eq!(test.turns(), "1 2");
+    assert_eq!(test.appended(), "1 2");
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn the_tail_of_a_run_that_was_open_when_this_node_had_caught_up_is_waited_for() 
     test.order.push(Post { is_goodbye: true, ..end }, false, test.now);
     test.push(START - 9, 1, Body::text("1"), Origin::Earlier);
     test.answer(true);
-    assert_eq!(test.turns(), "0 1 gap:1");
+    assert_eq!(test.appended(), "0 1 gap:1");
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn all_holes_are_given_up_when_no_member_has_them() {
     test.say(START + 1, &[0, 3, 5]);
     test.answer(true);
     test.say(START + 1, &[1]);
-    assert_eq!(test.turns(), "0 gap:2 3 gap:1 5 late:1");
+    assert_eq!(test.appended(), "0 gap:2 3 gap:1 5 late:1");
     assert_eq!(test.order.progress(&test.author).gap_end, 5);
 }
 
@@ -183,12 +183,12 @@ fn after_a_restart_the_end_of_a_run_is_not_given_up_because_another_neighbour_la
         let end = Post::head(test.author, None, began, Place { run: began.bits(), number: 3 });
         test.order.push(Post { is_goodbye: true, ..end }, false, test.now);
         test.order.on_compared(Timestamp::END, test.now);
-        assert_eq!(test.turns(), "");
+        assert_eq!(test.appended(), "");
         match has_lines {
             true => test.say(START + 1, &[1, 2]),
             false => test.answer(true),
         }
-        assert_eq!(test.turns(), expected);
+        assert_eq!(test.appended(), expected);
     }
 }
 
@@ -199,10 +199,10 @@ fn without_the_author_a_hole_is_waited_for_and_longer_while_the_node_is_alone() 
     test.answer(false);
     test.is_alone = true;
     test.wait(10 * limits::ORDER_PATIENCE);
-    assert_eq!(test.turns(), "0");
+    assert_eq!(test.appended(), "0");
     test.is_alone = false;
     test.answer(false);
-    assert_eq!(test.turns(), "gap:1 2");
+    assert_eq!(test.appended(), "gap:1 2");
 }
 
 #[test]
@@ -216,7 +216,7 @@ fn lines_from_before_the_start_are_waited_for_while_a_neighbour_still_fetches() 
     test.order.on_fetching();
     test.answer(false);
     test.say(START - 9, &[2]);
-    assert_eq!(test.turns(), "1 2 3");
+    assert_eq!(test.appended(), "1 2 3");
 }
 
 #[test]
@@ -225,16 +225,16 @@ fn lines_from_before_the_start_are_needed_if_a_reader_would_miss_them() {
     let (mut cursor, time) = (Cursor::default(), Timestamp::from_ms(START - 9));
     let next = Place { run: time.bits(), number: 1 };
     cursor.advance(crate::base::model::cursor::Position::new(author_of(&test.author), time, next), time);
-    test.order.listening.add_reader(Outset::new(Start::Cursor(cursor), Present::default(), &|_| None));
+    test.order.listening.add_reader(StartPoint::new(Start::Cursor(cursor), Present::default(), &|_| None));
     test.say(START - 9, &[2]);
     test.now += limits::ORDER_TICK;
     let neighbours = Neighbours { peers: vec![test.author, test.other], is_exchanging: false, holders: None };
     assert_eq!(test.order.poll(&neighbours, test.now).map(|question| question.needed), Some(time.previous()));
     test.asked = Some(test.now);
     test.answer(false);
-    assert_eq!(test.turns(), "");
+    assert_eq!(test.appended(), "");
     test.say(START - 9, &[0, 1]);
-    assert_eq!(test.turns(), "0 1 2");
+    assert_eq!(test.appended(), "0 1 2");
 }
 
 #[test]
@@ -243,9 +243,9 @@ fn neighbours_are_asked_again_after_a_round_that_a_busy_author_has_made_long() {
     test.say(START + 1, &[0, 2]);
     test.wait(2 * limits::ORDER_PATIENCE);
     test.answer(false);
-    assert_eq!(test.turns(), "0");
+    assert_eq!(test.appended(), "0");
     test.answer(false);
-    assert_eq!(test.turns(), "gap:1 2");
+    assert_eq!(test.appended(), "gap:1 2");
 }
 
 #[test]
@@ -259,7 +259,7 @@ fn a_hole_of_a_far_author_is_waited_for_while_a_neighbour_asks_it() {
         test.wait(limits::ORDER_PACE);
         test.order.on_passed_on();
         test.answer(false);
-        assert_eq!(test.turns(), expected);
+        assert_eq!(test.appended(), expected);
     }
 }
 
@@ -270,9 +270,9 @@ fn a_hole_outlasts_neighbours_that_are_busy_or_still_fetching() {
     test.wait(2 * limits::ORDER_PATIENCE);
     test.order.on_exchanged(true, test.now);
     test.answer(false);
-    assert_eq!(test.turns(), "0");
+    assert_eq!(test.appended(), "0");
     test.answer(false);
-    assert_eq!(test.turns(), "gap:1 2");
+    assert_eq!(test.appended(), "gap:1 2");
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn a_lost_tail_shows_at_the_goodbye_and_the_next_run_need_not_wait() {
     test.push(START + 1, 4, Body::Gone, Origin::Gossip);
     test.answer(true);
     test.say(START + 100, &[0]);
-    assert_eq!(test.turns(), "0 gap:3 0");
+    assert_eq!(test.appended(), "0 gap:3 0");
 }
 
 #[test]
@@ -292,7 +292,7 @@ fn the_first_line_follows_an_announcement_at_once_and_a_late_announcement_change
     test.say(START + 100, &[0]);
     test.push(START + 1, 0, here, Origin::Gossip);
     test.say(START + 100, &[1]);
-    assert_eq!(test.turns(), "0 1");
+    assert_eq!(test.appended(), "0 1");
 }
 
 #[test]
@@ -302,9 +302,9 @@ fn a_run_after_a_killed_one_waits_for_its_tail() {
     test.say(START + 100, &[0]);
     test.wait(limits::ORDER_TICK);
     test.push(START + 1, 1, Body::text("tail"), Origin::Recovered);
-    assert_eq!(test.turns(), "0 tail");
+    assert_eq!(test.appended(), "0 tail");
     test.answer(true);
-    assert_eq!(test.turns(), "0");
+    assert_eq!(test.appended(), "0");
 }
 
 #[test]
@@ -316,7 +316,7 @@ fn what_was_said_before_the_start_makes_no_gap_and_comes_first() {
         test.push(1000, number, Body::text(number.to_string()), Origin::Earlier);
     }
     test.answer(true);
-    assert_eq!(test.turns(), "5 898 899 900");
+    assert_eq!(test.appended(), "5 898 899 900");
 }
 
 #[test]
@@ -324,7 +324,7 @@ fn a_beginning_does_not_wait_long_for_neighbours_that_do_not_answer() {
     let mut test = Test::new();
     test.say(1000, &[900]);
     test.wait(limits::ORDER_SETTLE + 2 * limits::ORDER_TICK);
-    assert_eq!(test.turns(), "900");
+    assert_eq!(test.appended(), "900");
 }
 
 #[test]
@@ -335,7 +335,7 @@ fn an_author_whose_clock_was_set_back_goes_on_in_order() {
     test.say(START + 1, &[1, 0]);
     test.answer(true);
     test.say(START + 1, &[2]);
-    assert_eq!(test.turns(), "0 0 1 2");
+    assert_eq!(test.appended(), "0 0 1 2");
 }
 
 #[test]
@@ -343,7 +343,7 @@ fn a_full_stage_gives_up_one_hole() {
     let mut test = Test::settled();
     test.say(START + 1, &[0, 2, 3, 5]);
     test.order.relieve(test.now);
-    assert_eq!(test.turns(), "0 gap:1 2 3");
+    assert_eq!(test.appended(), "0 gap:1 2 3");
 }
 
 #[test]
@@ -356,7 +356,7 @@ fn messages_without_numbers_are_sorted_until_the_first_comparison() {
         test.order.push(Post::new(envelope, &Default::default(), [0; 32], Origin::Gossip), true, test.now);
     }
     test.order.on_compared(Timestamp::END, test.now);
-    assert_eq!(test.turns(), "a b c");
+    assert_eq!(test.appended(), "a b c");
 }
 
 #[test]
@@ -369,7 +369,7 @@ fn values_that_share_an_envelope_take_a_number_each() {
     let batch = Data::of_records(Position { series: 1, number: 0 }, &records, false).expect("valid");
     test.push(START + 1, 0, Body::Said(Content::Data(batch)), Origin::Gossip);
     test.say(START + 1, &[3]);
-    assert_eq!(test.turns(), " 3");
+    assert_eq!(test.appended(), " 3");
 }
 
 #[test]
@@ -383,10 +383,10 @@ fn made_up_authors_neither_fill_the_memory_nor_cause_a_gap() {
         test.say(START + 50, &[0]);
     }
     assert_eq!(test.order.sequences.len(), limits::ORDER_AUTHORS);
-    test.turns();
+    test.appended();
     test.author = honest;
     test.say(START + 1, &[1]);
-    assert_eq!(test.turns(), "1");
+    assert_eq!(test.appended(), "1");
 }
 
 #[test]

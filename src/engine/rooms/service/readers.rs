@@ -16,14 +16,14 @@ use crate::{
         model::{
             Room,
             cursor::author_of,
-            post::{Origin, Post, Turn},
+            post::{Appended, Origin, Post},
         },
     },
     engine::{
         api::{
             Answer, Event, Refusal, Start,
             feed::{Delivery, Feed},
-            outset::Outset,
+            start_point::StartPoint,
             walk::Walk,
         },
         rooms::{
@@ -48,20 +48,21 @@ impl Readers {
     pub(super) fn deliver(
         &mut self,
         room: &Room,
-        mut turn: Turn,
+        mut appended: Appended,
         end: u64,
         shared: &Shared,
         cx: &mut Context<'_>,
     ) {
         let (post, is_ending) =
-            (&mut turn.post, shared.log.logged(room).is_some_and(|state| state.is_ending));
+            (&mut appended.post, shared.log.logged(room).is_some_and(|state| state.is_ending));
 
         present(room, post, shared);
-        if turn.gap > 0 || post.message.is_some() && !post.is_earlier() {
+        if appended.gap > 0 || post.message.is_some() && !post.is_earlier() {
             self.show_backlog(room, shared);
         }
         // A gap of 0 lines is one of an unknown size.
-        let gaps = [(turn.gap > 0).then_some(turn.gap), (post.is_cut && turn.is_heard).then_some(0)];
+        let gaps =
+            [(appended.gap > 0).then_some(appended.gap), (post.is_cut && appended.is_heard).then_some(0)];
         for count in gaps.into_iter().flatten().filter(|_| post.nick.is_some()) {
             let peer = post.author;
             let why = if is_ending { "this node leaves" } else { "no neighbour has them" };
@@ -90,7 +91,7 @@ impl Readers {
         let precedes = &|author, run, other| {
             shared.log.logged(room)?.order.ledger.run_order.may_precede(author, run, other)
         };
-        let mut delivery = Delivery { room, turn: &turn, mark: end, now, age, precedes, event: None };
+        let mut delivery = Delivery { room, appended: &appended, mark: end, now, age, precedes, event: None };
         shared.membership.faces().deliver(&mut delivery, is_ending);
     }
 
@@ -115,19 +116,19 @@ impl Readers {
     ) -> Result<Answer, Refusal> {
         let (room, is_behind) = (shared.membership.named(room)?, !start.is_now());
         let was_visited = (is_behind || has_last) && shared.want_history(&room);
-        let outset = outset(&room, start, shared).ok_or(Refusal::NoRoom)?;
-        let (state, cursor) = (shared.log.logged(&room).ok_or(Refusal::NoRoom)?, outset.cursor.clone());
+        let start_point = start_point(&room, start, shared).ok_or(Refusal::NoRoom)?;
+        let (state, cursor) = (shared.log.logged(&room).ok_or(Refusal::NoRoom)?, start_point.cursor.clone());
         // What has had its turn must not overtake what this node has yet to fetch: its own lines from before a restart, which
         // wait for nothing, or all from before a visit.
         let own = cursor
             .latest(author_of(&shared.membership.local()))
-            .filter(|read| read.next.run != own_run(&room) && !outset.is_native);
+            .filter(|read| read.next.run != own_run(&room) && !start_point.is_native);
         let is_overtaken = own.is_some() || was_visited && state.order.ledger.len() > 0;
         let mut walk = has_last.then(Walk::default);
         if let Some(walk) = &mut walk {
             walk.begin(shared.log.history().serial);
         }
-        let mut feed = Feed::follow(room.clone(), outset, walk, state.order.ledger.counts.turns);
+        let mut feed = Feed::follow(room.clone(), start_point, walk, state.order.ledger.counts.length);
         if is_behind && is_overtaken && !state.order.is_settled() && shared.log.history().is_on() {
             feed.is_paused = true;
             self.pauses.get_or_insert(room.clone(), shared.clocks.now() + HISTORY_FIRST);
@@ -183,7 +184,7 @@ impl Readers {
         shared: &mut Shared,
     ) {
         let is_meant =
-            |entry: &Entry| entry.is_chat() == is_chat && entry.turn.is_some_and(|turn| turn.0 < end);
+            |entry: &Entry| entry.is_chat() == is_chat && entry.offset.is_some_and(|offset| offset.0 < end);
         for entry in found.entries.into_iter().rev().filter(is_meant) {
             self.add_to_backlog(room, &entry, shared);
             // The names of the latest authors are looked up in memory.
@@ -225,16 +226,16 @@ impl Readers {
 pub(super) fn rejoin_readers(room: &Room, shared: &mut Shared) {
     shared.membership.faces().clone().each_feed(room, &mut |feed| {
         let start = if feed.is_follower() { Start::Cursor(feed.cursor().clone()) } else { Start::Now };
-        if let Some(outset) = outset(room, start.with_late_if(feed.cursor().wants_late), shared) {
-            feed.rejoin(outset);
+        if let Some(start_point) = start_point(room, start.with_late_if(feed.cursor().wants_late), shared) {
+            feed.rejoin(start_point);
         }
     });
 }
 
-fn outset(room: &Room, start: Start, shared: &mut Shared) -> Option<Outset> {
-    let (outset, wants_older) = shared.log.add_reader(room, start, &shared.clocks)?;
+fn start_point(room: &Room, start: Start, shared: &mut Shared) -> Option<StartPoint> {
+    let (start_point, wants_older) = shared.log.add_reader(room, start, &shared.clocks)?;
     if wants_older {
         shared.compare_anew(room);
     }
-    Some(outset)
+    Some(start_point)
 }

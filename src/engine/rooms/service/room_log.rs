@@ -31,7 +31,7 @@ use crate::{
             Content, Keep, Message, MessageId, Room, Timestamp,
             cursor::Place,
             dating::{Dating, Steady, millis},
-            post::{Origin, Post, Turn},
+            post::{Appended, Origin, Post},
         },
     },
     engine::rooms::{
@@ -70,7 +70,7 @@ pub(crate) struct RoomLog {
 /// A change of the log that concerns another part.
 pub(super) enum LogEvent {
     /// A post has left the ordering stage. `end`: the offset behind it.
-    Appended { room: Room, turn: Turn, end: u64 },
+    Appended { room: Room, appended: Appended, end: u64 },
     /// A line has a later version. `is_latest`: the node knows no version that is later still.
     Replaced { room: Room, post: Post, entry: Box<Entry>, is_latest: bool },
     /// The line of this node at a shown time may have edits that its deletion has missed.
@@ -196,8 +196,10 @@ impl RoomLog {
         let said = Dating { at: clocks.steady(), is_exact: true, is_dated: true };
         let head = Post::head(author, None, time, Place::default());
         let post = Post { lines: 1, message: Some(Box::new(message)), origin, said, ..head };
-        if let Some(turn) = self.rooms.get_mut(room).map(|state| state.order.ledger.on_turn(post.into())) {
-            self.append(room, turn, clocks);
+        if let Some(appended) =
+            self.rooms.get_mut(room).map(|state| state.order.ledger.assign_offset(post.into()))
+        {
+            self.append(room, appended, clocks);
         }
     }
 
@@ -210,34 +212,34 @@ impl RoomLog {
         clocks: &Clocks,
         cx: &mut Context<'_>,
     ) -> bool {
-        entry.turn = self.rooms.get(room).map(|state| (state.order.ledger.counts.turns, Origin::Earlier));
+        entry.offset = self.rooms.get(room).map(|state| (state.order.ledger.counts.length, Origin::Earlier));
         let is_last = self.retain(room, &entry, clocks.now());
         if is_last {
             cx.metrics.recalled(Recall::Recovered);
-            self.append(room, Turn { is_late: true, ..post.into() }, clocks);
+            self.append(room, Appended { is_late: true, ..post.into() }, clocks);
         }
         is_last
     }
 
     fn append_ready(&mut self, room: &Room, clocks: &Clocks) {
-        while let Some(turn) = self.rooms.get_mut(room).and_then(|state| state.order.next_turn()) {
-            self.append(room, turn, clocks);
+        while let Some(appended) = self.rooms.get_mut(room).and_then(|state| state.order.next_appended()) {
+            self.append(room, appended, clocks);
         }
     }
 
-    fn append(&mut self, room: &Room, turn: Turn, clocks: &Clocks) {
-        let post = &turn.post;
-        if let Some((message, offset)) = post.message.as_ref().zip(turn.number) {
+    fn append(&mut self, room: &Room, appended: Appended, clocks: &Clocks) {
+        let post = &appended.post;
+        if let Some((message, offset)) = post.message.as_ref().zip(appended.offset) {
             self.set_offset(room, (post.time, message.id), (offset, post.origin), clocks.now());
         }
-        if turn.gap > 0 || post.is_cut {
+        if appended.gap > 0 || post.is_cut {
             self.touch(room, clocks.now());
         }
-        let length = self.logged(room).map_or(0, |state| state.order.ledger.counts.turns);
+        let length = self.logged(room).map_or(0, |state| state.order.ledger.counts.length);
         let lines = post.message.as_ref().map_or(0, |_| post.lines);
-        let end = turn.number.map_or(length, |offset| offset + u64::from(lines));
+        let end = appended.offset.map_or(length, |offset| offset + u64::from(lines));
         debug_assert!(end <= length, "the ledger has counted each line that has an offset");
-        self.events.push_back(LogEvent::Appended { room: room.clone(), turn, end });
+        self.events.push_back(LogEvent::Appended { room: room.clone(), appended, end });
     }
 
     pub(super) fn next_log_event(&mut self) -> Option<LogEvent> {
@@ -297,7 +299,7 @@ impl RoomLog {
             store.map(|store| store.archive.write(room, Write::Add(entry.clone()), now)).is_some();
         let is_new = self.history.put(room, entry) || is_written;
         if let Some(state) = self.rooms.get_mut(room).filter(|_| is_new && has_no_post) {
-            let offset = state.order.ledger.take_turns(lines);
+            let offset = state.order.ledger.take_offsets(lines);
             self.set_offset(room, key, (offset, Origin::Earlier), now);
         }
         is_new || is_last
@@ -308,12 +310,12 @@ impl RoomLog {
         &mut self,
         room: &Room,
         (time, id): (Timestamp, MessageId),
-        turn: (u64, Origin),
+        offset: (u64, Origin),
         now: Instant,
     ) {
-        self.history.set_turn(room, time, &id, turn);
+        self.history.set_offset(room, time, &id, offset);
         if let Some(store) = self.store_mut() {
-            store.archive.write(room, Write::Turn(time, id, turn), now);
+            store.archive.write(room, Write::Offset(time, id, offset), now);
         }
     }
 

@@ -82,7 +82,9 @@ impl Worker {
             }
             Job::Query(room, query, since) => {
                 let found = self.database.as_mut().map_or(Ok(Found::default()), |database| match query {
-                    Query::Turns(from) if since > Steady::MIN => arrived_since(database, &room, from, since),
+                    Query::FromOffset(from) if since > Steady::MIN => {
+                        arrived_since(database, &room, from, since)
+                    }
                     query => database.query(&room, &query),
                 });
                 let report = |e: io::Error| {
@@ -133,9 +135,9 @@ impl Worker {
 fn arrived_since(database: &mut Database, room: &Room, mut from: u64, since: Steady) -> io::Result<Found> {
     let mut step = 0;
     loop {
-        let found = database.query(room, &Query::Turns(from + step))?;
+        let found = database.query(room, &Query::FromOffset(from + step))?;
         let is_early = found.next.is_some() && found.entries.iter().all(|entry| entry.arrived < since);
-        match found.entries.last().and_then(|last| Some(last.turn?.0 + u64::from(last.lines))) {
+        match found.entries.last().and_then(|last| Some(last.offset?.0 + u64::from(last.lines))) {
             Some(end) if is_early => (from, step) = (end, 2 * (end - from)),
             _ if step == 0 => return Ok(found),
             _ => step /= 8,

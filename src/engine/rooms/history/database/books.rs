@@ -62,7 +62,7 @@ pub(super) struct Tally {
     #[prost(string, tag = "1")]
     pub(super) name: String,
     #[prost(uint64, tag = "2")]
-    pub(super) turns: u64,
+    pub(super) length: u64,
     #[prost(uint64, tag = "3")]
     pub(super) changes: u64,
     #[prost(bytes = "vec", tag = "4")]

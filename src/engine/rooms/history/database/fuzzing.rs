@@ -39,7 +39,7 @@ pub(crate) fn damaged(input: &[u8]) -> bool {
     }
     let read = with_file(file::NAME, &bytes, |dir| {
         let mut database = open(dir)?;
-        let entries = database.query(&parsed("den"), &Query::Turns(0))?.entries;
+        let entries = database.query(&parsed("den"), &Query::FromOffset(0))?.entries;
         assert!(entries.iter().all(|entry| entry.data.as_ref().is_none_or(|data| sha256(data) == entry.id)));
         add(&mut database, 8)?;
         database.tidy(&Tidy { steady: YEAR, confirmed_ms: None, joined: Vec::new() })?;
@@ -61,7 +61,7 @@ fn add(database: &mut Database, number: u8) -> io::Result<()> {
     let (author, data) = (peer(number), [number; 8]);
     let entry = Entry {
         place: Place { run: 1, number: number.into() },
-        turn: Some((number.into(), Origin::Gossip)),
+        offset: Some((number.into(), Origin::Gossip)),
         ..Entry::new(Key::new(&author, NOW, sha256(data)), Some(data.into()))
     };
     let mut run = Run::new(author, entry.place.run, entry.said.at);

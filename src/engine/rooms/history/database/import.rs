@@ -143,9 +143,9 @@ impl Work<'_> {
             return Ok(());
         }
         let tally = self.books.edit(room);
-        entry.turn = Some((tally.turns, Origin::Earlier));
-        let (turns, changes) = (tally.turns + u64::from(entry.lines), tally.changes + 1);
-        (tally.turns, tally.changes) = (turns, changes);
+        entry.offset = Some((tally.length, Origin::Earlier));
+        let (length, changes) = (tally.length + u64::from(entry.lines), tally.changes + 1);
+        (tally.length, tally.changes) = (length, changes);
         self.add(room, &entry)?;
         let text = "SELECT 1 FROM retained WHERE room = ? AND subject = ? AND (NOT imported OR (time, id) >= (?, ?))";
         let (subject, time) = (entry.subject as i64, time_column(entry.time));
@@ -158,7 +158,8 @@ impl Work<'_> {
         let stored = self.view().run(room, entry.run())?;
         let mut run = stored.clone().unwrap_or_else(|| Run::new(author, entry.place.run, entry.said.at));
         run.add(&entry, changes);
-        (run.nick, run.next, run.time, run.turn) = (nick, entry.span().numbers().end, entry.time, turns);
+        (run.nick, run.next, run.time, run.end_offset) =
+            (nick, entry.span().numbers().end, entry.time, length);
         self.merge_run(room, run, stored.as_ref())
     }
 }

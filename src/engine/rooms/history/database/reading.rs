@@ -45,7 +45,7 @@ impl View<'_, '_> {
             large.reverse();
             rooms.push(StoredRoom {
                 room,
-                turns: tally.turns,
+                length: tally.length,
                 changes: tally.changes,
                 state: tally.state.clone(),
                 keeps_conversation: tally.keeps_conversation,
@@ -64,7 +64,7 @@ impl View<'_, '_> {
     pub(super) fn query(&self, room: &Room, query: &Query, cutoffs: &mut Cutoffs) -> Result<Found> {
         let Some(room) = self.books.find(room.as_str()) else { return Ok(Found::default()) };
         match query {
-            Query::Turns(from) => self.turns(room, *from),
+            Query::FromOffset(from) => self.page_at_offset(room, *from),
             Query::Page { before, is_chat } => self.page(room, *before, *is_chat),
             Query::Changed { after, since } => self.changed_runs(room, *after, *since),
             Query::Runs(ids) => {
@@ -76,7 +76,7 @@ impl View<'_, '_> {
         }
     }
 
-    fn turns(&self, room: RoomId, from: u64) -> Result<Found> {
+    fn page_at_offset(&self, room: RoomId, from: u64) -> Result<Found> {
         let from = signed(from);
         let text = "SELECT CASE WHEN turn + lines > ?2 THEN turn ELSE ?2 END FROM messages INDEXED BY by_turn \
                     WHERE room = ?1 AND turn <= ?2 ORDER BY turn DESC";

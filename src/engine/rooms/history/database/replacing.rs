@@ -29,7 +29,7 @@ impl Work<'_> {
         };
         if count < VERSIONS {
             let Entry { id, revision, version, .. } = *outdated;
-            self.add(room, &Entry { id, revision, version, data: None, turn: None, ..current })?;
+            self.add(room, &Entry { id, revision, version, data: None, offset: None, ..current })?;
         }
         Ok(true)
     }

@@ -183,7 +183,7 @@ fn decode(row: &Row<'_>, start: i64) -> Option<Entry> {
         revision: number(16)?.wrapping_neg().try_into().ok().filter(|_| number(3) == Some(0)).unwrap_or(0),
         said: Dating { at: number(9)?, is_exact: number(10)? == start, is_dated: number(11)? != 0 },
         arrived: number(12)?,
-        turn: number(13).map(|turn| (turn as u64, origin)),
+        offset: number(13).map(|offset| (offset as u64, origin)),
         serial: 0,
         first_serial: 0,
     })

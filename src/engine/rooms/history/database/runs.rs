@@ -45,7 +45,7 @@ struct Record {
     #[prost(uint64, tag = "10")]
     time: u64,
     #[prost(uint64, tag = "11")]
-    turn: u64,
+    end_offset: u64,
     /// 0 open, 1 unknown, 2 known.
     #[prost(uint32, tag = "12")]
     end: u32,
@@ -199,7 +199,7 @@ fn encode(run: &Run) -> Record {
         changed,
         next,
         time,
-        turn,
+        end_offset,
         end,
         heard,
     } = *run;
@@ -214,7 +214,7 @@ fn encode(run: &Run) -> Record {
         changed,
         next,
         time: time.bits(),
-        turn,
+        end_offset,
         end: end as u32,
         exact_from: Some(had.exact_from()),
         heard,
@@ -222,7 +222,7 @@ fn encode(run: &Run) -> Record {
 }
 
 fn decode(run: u64, record: &Record) -> Option<Run> {
-    let Record { began, said, changed, next, turn, .. } = *record;
+    let Record { began, said, changed, next, end_offset, .. } = *record;
     let mut decoded = Run {
         nick: record.nick.parse().ok(),
         bytes: [record.chat_bytes, record.other_bytes],
@@ -230,7 +230,7 @@ fn decode(run: u64, record: &Record) -> Option<Run> {
         changed,
         next,
         time: Timestamp::from_bits(record.time),
-        turn,
+        end_offset,
         end: *[End::Open, End::Unknown, End::Known].get(record.end as usize)?,
         heard: record.heard,
         ..Run::new(PeerId::from_bytes(&record.author).ok()?, run, said)

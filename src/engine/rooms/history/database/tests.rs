@@ -60,7 +60,7 @@ fn line(author: u32, number: u32, size: usize) -> Entry {
     let time = Timestamp::from_ms(NOW_MS + u64::from(number));
     Entry {
         place: Place { run: 1, number },
-        turn: Some((number.into(), Origin::Gossip)),
+        offset: Some((number.into(), Origin::Gossip)),
         ..Entry::new(Key::new(&peer(author), time, sha256(&data)), Some(data.into()))
     }
 }

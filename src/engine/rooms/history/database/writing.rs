@@ -23,18 +23,18 @@ impl<'sql> Work<'sql> {
     }
 
     pub(super) fn write(&mut self, name: &Room, mut writes: Vec<Write>) -> Result<()> {
-        anticipate_turns(&mut writes);
+        anticipate_offsets(&mut writes);
         for write in writes {
             let room = self.books.find_or_add(name);
             match write {
-                Write::Add(entry) => match (self.find(room, entry.time, &entry.id)?, entry.turn) {
+                Write::Add(entry) => match (self.find(room, entry.time, &entry.id)?, entry.offset) {
                     (None, _) => {
                         self.make_room(entry.size())?;
                         if !self.replace(room, &entry)? {
                             self.add(room, &entry)?;
                         }
                     }
-                    (Some(_), Some(turn)) => self.set_turn(room, entry.time, &entry.id, turn)?,
+                    (Some(_), Some(offset)) => self.set_offset(room, entry.time, &entry.id, offset)?,
                     (Some(_), None) => {}
                 },
                 Write::Replace(entry) => {
@@ -43,7 +43,7 @@ impl<'sql> Work<'sql> {
                         self.replace(room, &entry)?;
                     }
                 }
-                Write::Turn(time, id, turn) => self.set_turn(room, time, &id, turn)?,
+                Write::Offset(time, id, offset) => self.set_offset(room, time, &id, offset)?,
                 Write::Retain(entry) => {
                     let text = "SELECT ifnull(size, 0) FROM retained WHERE room = ? AND subject = ?";
                     // A full history still takes a value in place of one that is as large.
@@ -60,9 +60,9 @@ impl<'sql> Work<'sql> {
                     }
                     self.merge_run(room, *run, stored.as_ref())?;
                 }
-                Write::Counts { turns, changes, state } => {
+                Write::Counts { length, changes, state } => {
                     let tally = self.books.edit(room);
-                    (tally.turns, tally.changes, tally.state) = (turns, changes, state);
+                    (tally.length, tally.changes, tally.state) = (length, changes, state);
                 }
                 Write::Deny(author) => self.deny(room, author)?,
                 Write::KeepConversation => self.books.edit(room).keeps_conversation = true,
@@ -140,8 +140,8 @@ impl<'sql> Work<'sql> {
             if said.is_exact { start } else { 0 },
             said.is_dated,
             arrived,
-            entry.turn.map(|(turn, _)| signed(turn)),
-            entry.turn.map_or(0, |(_, origin)| origin_column(origin)),
+            entry.offset.map(|(offset, _)| signed(offset)),
+            entry.offset.map_or(0, |(_, origin)| origin_column(origin)),
             start,
             version_column(entry),
             entry.data.as_deref(),
@@ -157,19 +157,25 @@ impl<'sql> Work<'sql> {
         self.sql.change("DELETE FROM retained WHERE room = ? AND subject = ?", &[&room, &subject]).map(drop)
     }
 
-    fn set_turn(&mut self, room: RoomId, time: Timestamp, id: &MessageId, turn: (u64, Origin)) -> Result<()> {
+    fn set_offset(
+        &mut self,
+        room: RoomId,
+        time: Timestamp,
+        id: &MessageId,
+        offset: (u64, Origin),
+    ) -> Result<()> {
         let Some([seq, subject]) = self.find(room, time, id)? else { return Ok(()) };
-        let (turn, origin, start) = (signed(turn.0), origin_column(turn.1), self.books.head.start);
+        let (offset, origin, start) = (signed(offset.0), origin_column(offset.1), self.books.head.start);
         let text = "SELECT ifnull(size, 0) FROM messages WHERE seq = ? AND turn IS NULL";
         if let Some(size) = self.sql.number(text, &[&seq])? {
             self.space.touch(size as u64);
             let text = "UPDATE messages SET turn = ?, origin = ?, start = ? WHERE seq = ?";
-            self.sql.change(text, &[&turn, &origin, &start, &seq])?;
+            self.sql.change(text, &[&offset, &origin, &start, &seq])?;
         }
         if subject != 0 {
             let text = "UPDATE retained SET turn = ?, origin = ?, start = ? \
                         WHERE room = ? AND subject = ? AND id = ? AND turn IS NULL";
-            self.sql.change(text, &[&turn, &origin, &start, &room, &subject, id])?;
+            self.sql.change(text, &[&offset, &origin, &start, &room, &subject, id])?;
         }
         Ok(())
     }
@@ -189,13 +195,13 @@ impl<'sql> Work<'sql> {
 }
 
 /// Gives messages the turns that follow in the same batch, so that their rows are written once.
-fn anticipate_turns(writes: &mut [Write]) {
-    let mut turns = BTreeMap::new();
+fn anticipate_offsets(writes: &mut [Write]) {
+    let mut offsets = BTreeMap::new();
     for write in writes.iter_mut().rev() {
         match write {
-            Write::Turn(_, id, turn) => _ = turns.insert(*id, *turn),
+            Write::Offset(_, id, offset) => _ = offsets.insert(*id, *offset),
             Write::Add(entry) | Write::Retain(entry) => {
-                entry.turn = entry.turn.or(turns.get(&entry.id).copied())
+                entry.offset = entry.offset.or(offsets.get(&entry.id).copied())
             }
             _ => {}
         }

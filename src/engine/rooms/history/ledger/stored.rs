@@ -28,7 +28,7 @@ struct State {
     #[prost(uint64, tag = "5")]
     queued: u64,
     #[prost(uint64, tag = "6")]
-    late_turn: u64,
+    late_offset: u64,
     #[prost(bool, tag = "7")]
     is_public: bool,
     /// So a stop is a change, and the database notes for how long the node has run.
@@ -45,8 +45,8 @@ impl Ledger {
     pub(crate) fn restore(counts: Counts, state: &[u8], runs: Vec<Run>) -> Self {
         let (state, mut ledger) = (State::decode(state).unwrap_or_default(), Ledger::new());
         let (starts, _) = state.starts.as_chunks();
-        for [id, turns, changes] in &starts[starts.len().saturating_sub(limits::STARTS)..] {
-            ledger.starts.push((*id, Counts { turns: *turns, changes: *changes }));
+        for [id, length, changes] in &starts[starts.len().saturating_sub(limits::STARTS)..] {
+            ledger.starts.push((*id, Counts { length: *length, changes: *changes }));
             ledger.id = *id >> 32 << 32 | u64::from(ledger.id as u32);
         }
         for [peer, id, changes] in state.checkpoints.as_chunks().0 {
@@ -55,7 +55,7 @@ impl Ledger {
                 .push((*peer, Checkpoint { id: *id, changes: *changes, ..Checkpoint::default() }));
         }
         if runs.len() >= limits::RUNS {
-            ledger.forgotten_turn = runs.iter().map(|run| run.turn).min().unwrap_or_default().max(1);
+            ledger.forgotten_end = runs.iter().map(|run| run.end_offset).min().unwrap_or_default().max(1);
         }
         runs.into_iter().for_each(|run| ledger.merge(run));
         // An import has no state. Its node has listened since its latest message at least.
@@ -69,7 +69,7 @@ impl Ledger {
             counts,
             joined,
             queued: state.queued,
-            late_turn: state.late_turn,
+            late_offset: state.late_offset,
             is_public: state.is_public,
             ..ledger
         }
@@ -83,26 +83,28 @@ impl Ledger {
     pub(crate) fn writes(&self, since: Counts) -> impl Iterator<Item = Write> {
         let starts = self.starts.iter().copied().chain([(self.id, self.counts)]);
         let state = State {
-            starts: starts.flat_map(|(id, counts)| [id, counts.turns, counts.changes]).collect(),
+            starts: starts.flat_map(|(id, counts)| [id, counts.length, counts.changes]).collect(),
             checkpoints: self.checkpoints.iter().flat_map(|(peer, at)| [*peer, at.id, at.changes]).collect(),
             joined: self.joined.map(|(steady, _)| steady),
             joined_ms: self.joined.map_or(0, |(_, ms)| ms),
             queued: self.queued,
-            late_turn: self.late_turn,
+            late_offset: self.late_offset,
             is_public: self.is_public,
             has_left: self.is_ending,
             run_order: self.run_order.encode(&self.beginnings()),
             unsearched_ms: self.unsearched_ms,
         };
-        let Counts { turns, changes } = self.counts;
+        let Counts { length, changes } = self.counts;
         // A goodbye changes a run without taking a turn.
-        let runs =
-            self.runs.values().filter(move |run| run.changed > since.changes || run.turn >= since.turns);
+        let runs = self
+            .runs
+            .values()
+            .filter(move |run| run.changed > since.changes || run.end_offset >= since.length);
         runs.cloned()
             .map(|mut run| {
                 run.nick.take_if(|_| !self.is_public);
                 Write::Run(run)
             })
-            .chain([Write::Counts { turns, changes, state: state.encode_to_vec() }])
+            .chain([Write::Counts { length, changes, state: state.encode_to_vec() }])
     }
 }

@@ -26,10 +26,10 @@ impl History {
         let Some(log) = self.logs.get(room) else { return Found::default() };
 
         match query {
-            Query::Turns(from) => {
-                let first = log.turns.partition_point(|(turn, _)| turn <= from).saturating_sub(1);
-                let mut entries = log.turns.range(first..).filter_map(|(turn, time)| {
-                    log.of_turn(*turn, *time).filter(|entry| turn + u64::from(entry.lines) > *from)
+            Query::FromOffset(from) => {
+                let first = log.offsets.partition_point(|(offset, _)| offset <= from).saturating_sub(1);
+                let mut entries = log.offsets.range(first..).filter_map(|(offset, time)| {
+                    log.at_offset(*offset, *time).filter(|entry| offset + u64::from(entry.lines) > *from)
                 });
                 take(&mut entries, since, PAGE)
             }
@@ -52,9 +52,9 @@ impl History {
 }
 
 impl Log {
-    pub(super) fn of_turn(&self, turn: u64, time: Timestamp) -> Option<&Entry> {
+    pub(super) fn at_offset(&self, offset: u64, time: Timestamp) -> Option<&Entry> {
         let mut of_time = self.since(time).take_while(|entry| entry.time == time);
-        of_time.find(|entry| entry.turn.is_some_and(|(other, _)| other == turn))
+        of_time.find(|entry| entry.offset.is_some_and(|(other, _)| other == offset))
     }
 
     /// At least a page and one more of the entries before a key, by their shown times, the latest first.

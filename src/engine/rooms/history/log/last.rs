@@ -52,13 +52,13 @@ impl History {
     pub(crate) fn standing(&self, room: &Room, subject: u64, id: &MessageId) -> Standing {
         let next = u64::from(self.laps) << 32 | u64::from(self.serial);
         let Some(last) = self.last(room, subject) else {
-            return Standing { rank: 2 * next, winner_turn: None };
+            return Standing { rank: 2 * next, winner_offset: None };
         };
         let serial = next - u64::from(self.serial.wrapping_sub(last.serial));
         // Readers never get a winner without data.
         let has_lost = last.id != *id && last.data.is_some();
-        let winner_turn = last.turn.filter(|_| has_lost).map(|(turn, _)| turn);
-        Standing { rank: 2 * serial + u64::from(!has_lost), winner_turn }
+        let winner_offset = last.offset.filter(|_| has_lost).map(|(offset, _)| offset);
+        Standing { rank: 2 * serial + u64::from(!has_lost), winner_offset }
     }
 
     /// Keeps the message if it [beats](rivals) the last value of its subject.

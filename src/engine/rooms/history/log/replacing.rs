@@ -20,7 +20,7 @@ impl History {
         let Some((at, current)) = current else { return };
         (entry.said, entry.arrived) = (current.said, current.arrived);
         if entry.replaces(current) {
-            entry.turn = log.entries[at].turn.take();
+            entry.offset = log.entries[at].offset.take();
             log.drop_data(at);
             if count >= limits::VERSIONS {
                 let id = log.entries[at].id;

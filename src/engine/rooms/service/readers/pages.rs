@@ -14,14 +14,14 @@ use crate::{
             Room, Timestamp,
             cursor::author_of,
             dating::{Steady, millis},
-            post::{Origin, Post, Turn},
+            post::{Appended, Origin, Post},
         },
     },
     engine::{
         api::{
             feed::{Delivery, Feed},
-            outset::Outset,
             queue::Queue,
+            start_point::StartPoint,
         },
         rooms::{
             history::{
@@ -44,7 +44,7 @@ pub(crate) struct Page {
     room: Room,
     entries: VecDeque<Entry>,
     /// The turns of the room when it was asked for.
-    turns: u64,
+    log_length: u64,
     /// More entries follow.
     has_more: bool,
     /// The reader wants nothing that has arrived before.
@@ -74,12 +74,12 @@ impl Page {
         }
     }
 
-    fn new(feed: &Feed, turns: u64) -> Self {
+    fn new(feed: &Feed, log_length: u64) -> Self {
         Page {
             reader: Arc::downgrade(&feed.token),
             room: feed.room.clone(),
             entries: VecDeque::new(),
-            turns,
+            log_length,
             has_more: false,
             since: Steady::MIN,
             is_detour: false,
@@ -108,8 +108,9 @@ impl Readers {
             }
             let Some(state) = shared.log.logged(&feed.room) else { return feed.on_end(queue) };
             // A detour that has waited for earlier lines is looked up again when some have come.
-            let is_current =
-                |page: &Page| !(page.is_detour && was_paused) || page.turns > state.order.ledger.late_turn;
+            let is_current = |page: &Page| {
+                !(page.is_detour && was_paused) || page.log_length > state.order.ledger.late_offset
+            };
             let next = own
                 .map(|at| pages.swap_remove(at))
                 .filter(is_current)
@@ -140,21 +141,24 @@ impl Readers {
 }
 /// The page at a reader's bookmark, or the query for it if the memory does not have it.
 fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
-    let (from, end) = (feed.bookmark.unwrap_or_default(), order.ledger.counts.turns);
-    let mut found = shared.log.history().answer(&feed.room, &Query::Turns(from), Steady::MIN);
+    let (from, end) = (feed.bookmark.unwrap_or_default(), order.ledger.counts.length);
+    let mut found = shared.log.history().answer(&feed.room, &Query::FromOffset(from), Steady::MIN);
     if shared.log.has_disk() && from < end {
         let mut next = from;
         let follows =
-            |entry: &&Entry| turns_of(entry).contains(&std::mem::replace(&mut next, turns_of(entry).end));
+            |entry: &&Entry| offsets_of(entry).contains(&std::mem::replace(&mut next, offsets_of(entry).end));
         let count = found.entries.iter().take_while(follows).count();
         if count == 0 {
             // No line arrives before it is said, and none waits longer than this for its turn.
-            let since = feed.outset().filter(|outset| !outset.is_resumed && from == 0).and_then(Outset::left);
+            let since = feed
+                .start_point()
+                .filter(|start_point| !start_point.is_resumed && from == 0)
+                .and_then(StartPoint::left);
             let since = since.map_or(Steady::MIN, |since| since - millis(2 * limits::ORDER_PATIENCE_MOST));
-            return Next::Query(Query::Turns(from), Page { since, ..Page::new(feed, end) });
+            return Next::Query(Query::FromOffset(from), Page { since, ..Page::new(feed, end) });
         }
         found.entries.truncate(count);
-        found.next = found.entries.last().filter(|last| turns_of(last).end < end).map(|last| last.time);
+        found.next = found.entries.last().filter(|last| offsets_of(last).end < end).map(|last| last.time);
     }
     Next::Page(Page::new(feed, end).filled(found))
 }
@@ -164,30 +168,31 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
     let (room, now) = (&feed.room.clone(), shared.clocks.time());
     let mut has_moved = false;
     while let Some(entry) = page.entries.front() {
-        let (line, turns, bookmark) = (entry.sighting(), turns_of(entry), feed.bookmark.unwrap_or_default());
+        let (line, offsets, bookmark) =
+            (entry.line_info(), offsets_of(entry), feed.bookmark.unwrap_or_default());
         if queue.is_fed() {
             return Next::Page(page);
         }
-        if turns.start > bookmark && !page.is_detour {
-            skip_to(feed, queue, turns.start, order, shared);
+        if offsets.start > bookmark && !page.is_detour {
+            skip_to(feed, queue, offsets.start, order, shared);
             continue;
         }
         // What is about to be removed is only for those that would miss it.
-        let is_optional = match feed.outset() {
-            Some(outset) => !outset.is_resumed && turns.start < outset.mark().turn,
-            None => matches!(entry.turn, Some((_, Origin::Earlier))),
+        let is_optional = match feed.start_point() {
+            Some(start_point) => !start_point.is_resumed && offsets.start < start_point.mark().offset,
+            None => matches!(entry.offset, Some((_, Origin::Earlier))),
         };
         let is_gone = is_optional && shared.log.is_expired(room, entry, &shared.clocks);
         let (mark, is_wanted) =
-            (if page.is_detour { bookmark } else { turns.end }, feed.wants(&line) && !is_gone);
-        let origin = entry.turn.filter(|_| is_wanted && turns.end > bookmark).map(|(_, origin)| origin);
+            (if page.is_detour { bookmark } else { offsets.end }, feed.wants(&line) && !is_gone);
+        let origin = entry.offset.filter(|_| is_wanted && offsets.end > bookmark).map(|(_, origin)| origin);
         if let Some(mut post) =
             origin.and_then(|origin| recall_post(&shared.membership.privacy().keys, room, entry, origin))
         {
             if let Some(query) = detour(feed, entry, &order.ledger).filter(|_| !page.is_detour) {
                 return Next::Query(
                     query,
-                    Page { is_detour: true, ..Page::new(feed, order.ledger.counts.turns) },
+                    Page { is_detour: true, ..Page::new(feed, order.ledger.counts.length) },
                 );
             }
             if awaits_earlier(feed, &post, shared) {
@@ -195,13 +200,14 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
                 return Next::Page(page);
             }
             present(room, &mut post, shared);
-            let is_late = !page.is_detour && order.ledger.was_overtaken(entry.run(), turns.start);
+            let is_late = !page.is_detour && order.ledger.was_overtaken(entry.run(), offsets.start);
             let age = shared.log.age_of(room, &post, &shared.clocks);
             let is_continued = order.ledger.get(entry.run()).is_none()
                 || order.ledger.has(line.end.author, post.place.before(1));
-            let turn = &Turn { number: Some(turns.start), is_late, is_continued, ..post.into() };
+            let appended = &Appended { offset: Some(offsets.start), is_late, is_continued, ..post.into() };
             let precedes = &|author, run, other| order.ledger.run_order.may_precede(author, run, other);
-            if !feed.catch_up(&mut Delivery { room, turn, mark, now, age, precedes, event: None }, queue) {
+            if !feed.catch_up(&mut Delivery { room, appended, mark, now, age, precedes, event: None }, queue)
+            {
                 return Next::Page(page);
             }
         } else if !is_wanted {
@@ -213,9 +219,9 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
     }
     if page.is_detour && !has_moved {
         // The same query would find the same.
-        feed.detoured = feed.bookmark.zip(Some(page.turns));
+        feed.detoured = feed.bookmark.zip(Some(page.log_length));
     } else if !page.is_detour && !page.has_more {
-        read_to(feed, queue, page.turns, order, shared);
+        read_to(feed, queue, page.log_length, order, shared);
     }
     Next::Later
 }
@@ -226,7 +232,7 @@ fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     let Some(state) = shared.log.logged(&feed.room).filter(|state| !state.has_caught_up) else {
         return false;
     };
-    if !feed.outset().is_some_and(|outset| outset.is_resumed)
+    if !feed.start_point().is_some_and(|start_point| start_point.is_resumed)
         || !post.is_earlier()
         || post.author == shared.membership.local()
     {
@@ -249,7 +255,7 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     if feed.bookmark < Some(end) {
         skip_to(feed, queue, end, order, shared);
     }
-    if end < order.ledger.counts.turns {
+    if end < order.ledger.counts.length {
         return;
     }
     feed.end_skip();
@@ -262,7 +268,7 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
             // A late line has moved the run's turn away from that of its crash.
             let is_cut = run.end == End::Unknown
                 && feed.cursor().position(run.id().0, run.id().1).is_some()
-                && feed.outset().is_some_and(|outset| run.turn > outset.turn);
+                && feed.start_point().is_some_and(|start_point| run.end_offset > start_point.offset);
             feed.give_gap(&Post { is_cut, ..head }, false, end, shared.clocks.time(), queue);
         }
     }
@@ -272,18 +278,19 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
 /// Moves a reader over turns that the history does not have, and tells it of the runs that have ended there.
 fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: &Shared) {
     let start = feed.bookmark.unwrap_or_default();
-    feed.skip_to(end, order.ledger.forgotten_turn);
+    feed.skip_to(end, order.ledger.forgotten_end);
     for run in order.ledger.runs() {
-        if let Some(Heard { turn, number, said_by }) = run.heard
-            && (start..end).contains(&turn)
-            && feed.has_heard(&run.head(), turn, said_by)
+        if let Some(Heard { offset, number, said_by }) = run.heard
+            && (start..end).contains(&offset)
+            && feed.has_heard(&run.head(), offset, said_by)
         {
             feed.on_heard(&run.head(), number, shared.clocks.time());
         }
     }
-    for run in order.ledger.runs().filter(|run| run.turn > start && run.turn <= end) {
+    for run in order.ledger.runs().filter(|run| run.end_offset > start && run.end_offset <= end) {
         if let Some(head) = head_for(feed, run, order, shared) {
-            let is_heard = run.heard.is_some_and(|heard| feed.has_heard(&head, run.turn - 1, heard.said_by));
+            let is_heard =
+                run.heard.is_some_and(|heard| feed.has_heard(&head, run.end_offset - 1, heard.said_by));
             feed.give_gap(
                 &Post { is_cut: run.end == End::Unknown, ..head },
                 is_heard,
@@ -297,9 +304,9 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
 
 /// How far a run has come, if a follower may have missed some of it.
 fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Post> {
-    let outset = feed.outset()?;
-    let is_news = (run.turn > outset.turn || !outset.is_native)
-        && (outset.is_resumed || run.said >= order.listening.start);
+    let start_point = feed.start_point()?;
+    let is_news = (run.end_offset > start_point.offset || !start_point.is_native)
+        && (start_point.is_resumed || run.said >= order.listening.start);
     let is_begun = feed.cursor().position(run.id().0, run.id().1).is_some();
     let mut head = (is_begun || is_news).then(|| run.head())?;
     if features::HISTORY.is_built && head.nick.is_none() {
@@ -312,12 +319,12 @@ fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Po
 
 /// The query for the unread lines that the author of an entry has said before it, and that had their turns after it.
 fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
-    let (turns, (author, own)) = (turns_of(entry), entry.run());
+    let (offsets, (author, own)) = (offsets_of(entry), entry.run());
     let next_in = |run| feed.cursor().position(author, run).map(|read| read.next.number);
     let is_done =
-        feed.detoured.is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_turn);
+        feed.detoured.is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_offset);
     if !feed.is_follower()
-        || ledger.late_turn < turns.end
+        || ledger.late_offset < offsets.end
         || is_done
         || next_in(own) >= Some(entry.place.number)
     {
@@ -329,8 +336,8 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
         // Of runs whose order is forgotten, IDs and ages have to agree.
         id == own || ledger.run_order.precedes(author, id, own).unwrap_or(id < own && by_age)
     };
-    let later_turns = ledger.runs().filter(|run| run.turn > turns.end && run.id().0 == author);
-    for (_, run) in later_turns.filter(is_earlier).map(Run::id) {
+    let later_runs = ledger.runs().filter(|run| run.end_offset > offsets.end && run.id().0 == author);
+    for (_, run) in later_runs.filter(is_earlier).map(Run::id) {
         let numbers = next_in(run).unwrap_or(0)..if run == own { entry.place.number } else { u32::MAX };
         wants.extend((!numbers.is_empty()).then_some(Want {
             run: (author, run),
@@ -342,6 +349,6 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     (!wants.is_empty()).then_some(Query::Lines { wants, after: Timestamp::default(), most: QUERY_BYTES })
 }
 
-fn turns_of(entry: &Entry) -> Range<u64> {
-    entry.turn.map_or(0..0, |(first, _)| first..first + u64::from(entry.lines))
+fn offsets_of(entry: &Entry) -> Range<u64> {
+    entry.offset.map_or(0..0, |(first, _)| first..first + u64::from(entry.lines))
 }

@@ -37,7 +37,7 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
                         && state.is_some_and(|state| state.order.ledger.has(entry.author(), entry.place));
                     feed.give_last(
                         &post,
-                        &entry.sighting(),
+                        &entry.line_info(),
                         is_stored || history.is_message(room, entry.time, &entry.id),
                         queue,
                     );

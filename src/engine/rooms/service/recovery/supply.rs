@@ -12,7 +12,7 @@ use crate::{
         dating::{Dating, Steady, millis},
     },
     engine::{
-        api::outset::Sighting,
+        api::start_point::LineInfo,
         rooms::{
             history::{
                 ledger::Checkpoint,
@@ -62,7 +62,7 @@ pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
     let has_disk = shared.log.has_disk();
     let query = match errand.need {
         Need::Runs(ref request) => Some(numbers::decode_request(request, ledger, now)?),
-        Need::Wants(ref runs) if has_disk && ledger.forgotten_turn > 0 => {
+        Need::Wants(ref runs) if has_disk && ledger.forgotten_end > 0 => {
             Some(Query::Runs(numbers::decode_runs(runs, now).iter().map(|run| run.id).collect()))
         }
         Need::Lines(ref wants, most) => Some(numbers::decode_wants(wants, most, now)?),
@@ -131,7 +131,7 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
         // What the ledger has forgotten must not come twice.
         let forgotten = Some(order.listening.forgotten).filter(|forgotten| run.began <= *forgotten);
         let since = forgotten.map_or(horizon, |forgotten| horizon.max(forgotten + millis(limits::SPREADING)));
-        let needed = order.needed(&Sighting::first(run.id.0, run.id.1, said));
+        let needed = order.needed(&LineInfo::first(run.id.0, run.id.1, said));
         Interest { had: order.ledger.get(run.id).map(|run| &run.had), needed, since }
     });
     for want in &mut wants {

@@ -79,7 +79,7 @@ impl RoomLog {
         if let Some(own) = lone.find(|own| own.subject == subject && own.id != id && !post.is_own())
             && (self.overrules(room, own, clocks) || post.is_earlier() && !is_last())
         {
-            return Standing { rank: 0, winner_turn: Some(0) };
+            return Standing { rank: 0, winner_offset: Some(0) };
         }
         history.standing(room, subject, &id)
     }
@@ -111,7 +111,7 @@ impl RoomLog {
             return false;
         };
         // The writer of what gossip brings may have seen this node's value.
-        if !matches!(rival.turn, Some((_, Origin::Gossip))) && is_earlier(rival) {
+        if !matches!(rival.offset, Some((_, Origin::Gossip))) && is_earlier(rival) {
             *own.overruled.lock() = rival.id;
         }
         *own.overruled.lock() == rival.id

@@ -120,7 +120,7 @@ impl RoomLog {
     pub(super) fn look_up_run(&mut self, room: &Room, post: &Post) {
         let run = (author_of(&post.author), post.place.run);
         let is_forgotten = |state: &LoggedRoom| {
-            state.order.ledger.forgotten_turn > 0 && state.order.ledger.get(run).is_none()
+            state.order.ledger.forgotten_end > 0 && state.order.ledger.get(run).is_none()
         };
         if self.store().is_some() && post.place.number > 0 && self.logged(room).is_some_and(is_forgotten) {
             self.query(room, Query::Runs(vec![run]), Asker::Ledger);
@@ -174,7 +174,9 @@ impl RoomLog {
     fn add_unstored(&self, room: &Room, query: &Query, mut found: Found, store: &Store) -> Found {
         let (counts, committed) = (store.archive.counts(room), store.archive.committed);
         let unstored = match *query {
-            Query::Turns(from) => self.find(room, &Query::Turns(from.max(counts.turns)), Steady::MIN),
+            Query::FromOffset(from) => {
+                self.find(room, &Query::FromOffset(from.max(counts.length)), Steady::MIN)
+            }
             Query::Changed { after, since } => {
                 self.find(room, &Query::Changed { after: after.max(counts.changes), since }, committed)
             }

@@ -12,7 +12,7 @@ use crate::{
     engine::{
         api::{
             Start,
-            outset::{Outset, Present},
+            start_point::{Present, StartPoint},
         },
         rooms::{
             history::{ledger::Checkpoint, runs::End, service::Ended},
@@ -130,28 +130,29 @@ impl RoomLog {
         room: &Room,
         start: Start,
         clocks: &Clocks,
-    ) -> Option<(Outset, bool)> {
+    ) -> Option<(StartPoint, bool)> {
         let (time, steady, age) = (clocks.time(), clocks.steady(), millis(self.keep().age));
         let Order { ledger, listening, .. } = &mut self.rooms.get_mut(room)?.order;
-        let present = Present { mark: Mark { log: ledger.id, turn: ledger.counts.turns }, time, steady };
-        let mut outset = Outset::new(start, present, &|id| Some(ledger.counts_of(id)?.turns));
-        if outset.is_from_now {
+        let present = Present { mark: Mark { log: ledger.id, offset: ledger.counts.length }, time, steady };
+        let mut start_point = StartPoint::new(start, present, &|id| Some(ledger.counts_of(id)?.length));
+        if start_point.is_from_now {
             for run in ledger
                 .runs()
                 .filter(|run| run.end == End::Open && run.next > 0 && run.said >= listening.start)
             {
-                outset.cursor.advance(Position::new(run.id().0, run.time, run.place()), time);
+                start_point.cursor.advance(Position::new(run.id().0, run.time, run.place()), time);
             }
-            return Some((outset, false));
+            return Some((start_point, false));
         }
-        listening.add_reader(outset.clone());
+        listening.add_reader(start_point.clone());
         // A cursor from before this node began gets what others have kept for it, however old.
-        let left = outset.left().unwrap_or(-LONGEST);
-        let wants_older = outset.is_resumed && !outset.is_native && left < listening.horizon - age / 2;
+        let left = start_point.left().unwrap_or(-LONGEST);
+        let wants_older =
+            start_point.is_resumed && !start_point.is_native && left < listening.horizon - age / 2;
         if wants_older {
             listening.horizon = left;
         }
-        Some((outset, wants_older))
+        Some((start_point, wants_older))
     }
 
     /// This node has accepted lines of its own that no neighbour gets now.

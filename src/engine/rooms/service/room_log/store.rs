@@ -114,17 +114,17 @@ impl Store {
             imported,
         };
         for stored in opened.rooms {
-            let StoredRoom { room, turns, changes, .. } = stored;
-            for Entry { data, said, arrived, turn, .. } in stored.retained {
+            let StoredRoom { room, length, changes, .. } = stored;
+            for Entry { data, said, arrived, offset, .. } in stored.retained {
                 if let Some(Import::Message(mut entry, author, _)) =
                     data.map(|data| describe(privacy, &room, &data, &mut |_| {}))
                     && !settings.deny.contains(&author)
                 {
-                    (entry.said, entry.arrived, entry.turn) = (said, arrived, turn);
+                    (entry.said, entry.arrived, entry.offset) = (said, arrived, offset);
                     history.retain(&room, entry);
                 }
             }
-            let mut ledger = Ledger::restore(Counts { turns, changes }, &stored.state, stored.runs);
+            let mut ledger = Ledger::restore(Counts { length, changes }, &stored.state, stored.runs);
             ledger.floors = stored.floors;
             store.parked.insert(room.clone(), ledger);
             store.unopened.insert(room.clone(), [stored.waiting, stored.large]);
@@ -174,7 +174,7 @@ impl Store {
             self.conversations.push(room.clone());
             self.archive.write(room, Write::KeepConversation, now);
         }
-        self.restored.extend(ledger.as_ref().map(|ledger| (room.clone(), ledger.counts.turns)));
+        self.restored.extend(ledger.as_ref().map(|ledger| (room.clone(), ledger.counts.length)));
         ledger
     }
 
@@ -314,21 +314,21 @@ impl RoomLog {
 
     /// Posts the stored messages without an offset, of the next room that was just joined.
     pub(crate) fn restore_next(&mut self, privacy: &Privacy, clocks: &Clocks) -> Option<(Room, Restored)> {
-        let ((ref room, turns), mut restored) = (self.store_mut()?.restored.pop()?, Restored::default());
+        let ((ref room, length), mut restored) = (self.store_mut()?.restored.pop()?, Restored::default());
         let mut waiting: Vec<Entry> = self
             .history
             .entries(room, Timestamp::default())
-            .filter(|entry| entry.turn.is_none())
+            .filter(|entry| entry.offset.is_none())
             .cloned()
             .collect();
         if let Some([stored, large]) = self.store_mut().and_then(|store| store.unopened.remove(room)) {
             restored.large = large;
             // About as many as a history in memory would have.
             let share = self.keep().bytes as f64 / self.reach(room).bytes.max(1) as f64;
-            restored.replay_from = Some(turns.saturating_sub((turns as f64 * share) as u64));
+            restored.replay_from = Some(length.saturating_sub((length as f64 * share) as u64));
             for is_chat in [true, false] {
                 let before = (u64::MAX, Timestamp::END, [u8::MAX; _]);
-                self.query(room, Query::Page { before, is_chat }, Asker::Backlog { is_chat, turns });
+                self.query(room, Query::Page { before, is_chat }, Asker::Backlog { is_chat, end: length });
             }
             waiting = stored;
         }
@@ -371,9 +371,10 @@ impl RoomLog {
             // Memory may also have messages from the files of 0.3.
             let has_had_data = archive.has_had_data;
             for room in archive.rooms() {
-                let (since, turns) = (archive.committed, archive.counts(&room).turns);
-                let is_new =
-                    |entry: &&Entry| entry.arrived >= since || entry.turn.is_some_and(|turn| turn.0 >= turns);
+                let (since, length) = (archive.committed, archive.counts(&room).length);
+                let is_new = |entry: &&Entry| {
+                    entry.arrived >= since || entry.offset.is_some_and(|offset| offset.0 >= length)
+                };
                 let messages =
                     history.entries(&room, Timestamp::default()).filter(is_new).cloned().map(Write::Add);
                 let values = history.retained(&room).filter(is_new).cloned().map(Write::Retain);

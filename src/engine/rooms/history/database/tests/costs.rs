@@ -25,7 +25,7 @@ fn steps_with(count: u32) -> Vec<(String, i64)> {
     };
     let middle = line(1, count / 2, 0).time;
     for query in [
-        Query::Turns((count / 2).into()),
+        Query::FromOffset((count / 2).into()),
         Query::Page { before: (u64::MAX, Timestamp::END, [0; 32]), is_chat: true },
         Query::Page { before: (middle.ms(), middle, [0; 32]), is_chat: false },
         Query::Changed { after: 0, since: 0 },

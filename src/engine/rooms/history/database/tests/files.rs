@@ -67,7 +67,7 @@ fn any_damage_gives_true_data_or_an_error() {
         fs::write(dir.0.join(file::NAME), bytes).expect("it writes");
         let result = try_open(&dir, DiskKeep::default()).and_then(|(mut database, _)| {
             for query in [
-                Query::Turns(0),
+                Query::FromOffset(0),
                 Query::Window { window: window(Some((9000, false))), most: 9000, is_rest: false },
             ] {
                 let entries = database.query(&den(), &query)?.entries;

@@ -18,7 +18,7 @@ fn write_file(dir: &TestDir, file: u32, numbers: &[u32]) -> PathBuf {
 fn import(dir: &TestDir, mut is_readable: impl FnMut(u32) -> bool) -> (Database, Opened) {
     let mut describe = |_: &Room, data: &[u8]| {
         let number = String::from_utf8_lossy(&data[9..20]).trim().parse().expect("a number");
-        let entry = Entry { subject: u64::from(number % 2), turn: None, ..line(0, number, SIZE) };
+        let entry = Entry { subject: u64::from(number % 2), offset: None, ..line(0, number, SIZE) };
         if is_readable(number) { Import::Message(entry, peer(0), None) } else { Import::Later }
     };
     Database::open(&dir.0, bounded(MB), Timestamp::default(), &mut describe, &FaultList::default())
@@ -49,10 +49,15 @@ fn an_import_that_is_cut_at_any_step_ends_as_a_whole_one() {
         }
         let (mut database, opened) = import(&dir, |_| true);
         let (entries, stored) = (database.all(&den()), &opened.rooms[0]);
-        assert!(entries.iter().map(|entry| entry.turn).eq((0..8).map(|turn| Some((turn, Origin::Earlier)))));
+        assert!(
+            entries.iter().map(|entry| entry.offset).eq((0..8).map(|offset| Some((offset, Origin::Earlier))))
+        );
         assert!(entries.iter().all(|entry| entry.said.is_dated && entry.arrived < opened.steady));
         assert!(cut >= 18 || entries.iter().map(|entry| entry.said.at - entry.arrived).eq(-7..=0));
-        assert_eq!((stored.turns, stored.changes, stored.runs[0].next, stored.runs[0].turn), (8, 8, 8, 8));
+        assert_eq!(
+            (stored.length, stored.changes, stored.runs[0].next, stored.runs[0].end_offset),
+            (8, 8, 8, 8)
+        );
         assert_eq!(stored.runs[0].bytes[0], stored.reach.bytes as u64);
         assert!(stored.retained == entries[7..]);
         drop(database);

@@ -22,7 +22,7 @@ fn stamp(nth: u32) -> Timestamp {
 /// The entries are in the order of their stamps and turns. They are written in any order, and not committed.
 fn filled(dir: &TestDir, rng: &mut Rng, count: u32) -> (Database, Vec<Entry>, History) {
     let mut history = History::new(Keep { age: Duration::from_secs(3600), bytes: 1 << 30 });
-    let (mut entries, mut numbers, mut turn) = (Vec::new(), [0; 5], 0);
+    let (mut entries, mut numbers, mut offset) = (Vec::new(), [0; 5], 0);
     for nth in 0..count {
         let (author, lines) = (rng.u32(..5).min(rng.u32(..5)), rng.u32(1..4));
         let (plain, class) = (
@@ -43,19 +43,19 @@ fn filled(dir: &TestDir, rng: &mut Rng, count: u32) -> (Database, Vec<Entry>, Hi
             is_large: rng.u8(..20) == 0,
             said: Dating { at: i64::from(nth) - 100, is_exact: rng.bool(), is_dated: rng.bool() },
             arrived: nth.into(),
-            turn: (rng.u8(..20) > 0).then_some((turn, Origin::Client(nth))),
+            offset: (rng.u8(..20) > 0).then_some((offset, Origin::Client(nth))),
             ..Entry::new(key, data)
         });
-        (*number, turn) = (*number + lines, turn + u64::from(lines));
+        (*number, offset) = (*number + lines, offset + u64::from(lines));
     }
     let (mut database, mut shuffled) = (open(dir).0, entries.clone());
     rng.shuffle(&mut shuffled);
     let waiting = shuffled
         .iter()
-        .map(|entry| Write::Add(Entry { turn: entry.turn.filter(|_| rng.bool()), ..entry.clone() }));
+        .map(|entry| Write::Add(Entry { offset: entry.offset.filter(|_| rng.bool()), ..entry.clone() }));
     database.write(&den(), waiting.collect()).expect("it writes");
-    let again = shuffled.into_iter().map(|entry| match entry.turn.filter(|_| rng.bool()) {
-        Some(turn) => Write::Turn(entry.time, entry.id, turn),
+    let again = shuffled.into_iter().map(|entry| match entry.offset.filter(|_| rng.bool()) {
+        Some(offset) => Write::Offset(entry.time, entry.id, offset),
         None => Write::Add(entry),
     });
     database.write(&den(), again.collect()).expect("it writes");
@@ -79,9 +79,10 @@ fn pages_and_lines_are_those_of_a_plain_list() {
     let (mut database, entries, _) = filled(&dir, &mut rng, 600);
     for _ in 0..100 {
         let from = rng.u64(..1300);
-        let expected =
-            those(&entries, |entry| entry.turn.is_some_and(|(turn, _)| turn + u64::from(entry.lines) > from));
-        check(&mut database, &Query::Turns(from), &expected, QUERY_ENTRIES);
+        let expected = those(&entries, |entry| {
+            entry.offset.is_some_and(|(offset, _)| offset + u64::from(entry.lines) > from)
+        });
+        check(&mut database, &Query::FromOffset(from), &expected, QUERY_ENTRIES);
 
         let key = |entry: &Entry| (entry.shown_ms(), entry.time, entry.id);
         let (mut before, is_chat) = (key(&entries[rng.usize(..600)]), rng.bool());
@@ -158,27 +159,28 @@ fn the_next_start_has_all_that_was_committed_as_earlier() {
     let dir = TestDir::new();
     let (mut database, mut entries, _) = filled(&dir, &mut Rng::with_seed(3), 200);
     let retain = |subject, nth: usize| Write::Retain(Entry { subject, ..entries[nth].clone() });
-    let counts = Write::Counts { turns: 7, changes: 8, state: vec![9] };
+    let counts = Write::Counts { length: 7, changes: 8, state: vec![9] };
     database.put(&den(), [retain(u64::MAX, 0), retain(u64::MAX, 1), retain(2, 2), Write::Release(2), counts]);
     database.write(&den(), vec![Write::Forget]).expect("it writes");
     drop(database);
     let (mut database, opened) = open(&dir);
     for entry in &mut entries {
-        (entry.said.is_exact, entry.turn) = (false, entry.turn.map(|(turn, _)| (turn, Origin::Earlier)));
+        (entry.said.is_exact, entry.offset) =
+            (false, entry.offset.map(|(offset, _)| (offset, Origin::Earlier)));
     }
     let stored = &opened.rooms[0];
-    assert_eq!((opened.steady, stored.turns, stored.changes, &stored.state[..]), (200, 7, 8, &[9][..]));
+    assert_eq!((opened.steady, stored.length, stored.changes, &stored.state[..]), (200, 7, 8, &[9][..]));
     assert_eq!(
         (stored.reach.messages, stored.reach.oldest_ms),
         (200, entries.iter().map(Entry::shown_ms).min())
     );
     assert_eq!(stored.retained, [Entry { subject: u64::MAX, ..entries[1].clone() }]);
-    assert_eq!(stored.waiting, those(&entries, |entry| entry.turn.is_none() && entry.data.is_some()));
+    assert_eq!(stored.waiting, those(&entries, |entry| entry.offset.is_none() && entry.data.is_some()));
     assert_eq!(
         stored.large,
-        those(&entries, |entry| entry.is_large && entry.turn.is_some() && entry.data.is_some())
+        those(&entries, |entry| entry.is_large && entry.offset.is_some() && entry.data.is_some())
     );
-    check(&mut database, &Query::Turns(0), &those(&entries, |entry| entry.turn.is_some()), usize::MAX);
+    check(&mut database, &Query::FromOffset(0), &those(&entries, |entry| entry.offset.is_some()), usize::MAX);
 }
 
 #[test]
@@ -188,7 +190,8 @@ fn runs_are_merged_and_found_by_their_changes() {
     for changed in 1..3000 {
         let mut run = Run::new(peer(rng.u32(..2000)), 1, rng.i64(-DAY..DAY));
         run.had.cover(line(0, rng.u32(..9), 0).span(), run.next);
-        (run.changed, run.next, run.turn, run.bytes) = (changed, rng.u32(..), rng.u64(..), [rng.u64(..), 3]);
+        (run.changed, run.next, run.end_offset, run.bytes) =
+            (changed, rng.u32(..), rng.u64(..), [rng.u64(..), 3]);
         (run.nick, run.end) = (
             "ada".parse().ok().filter(|_| rng.bool()),
             [End::Open, End::Unknown, End::Known][rng.usize(..3)],

@@ -14,10 +14,10 @@ use crate::base::model::{
 };
 
 #[derive(Clone, Debug)]
-pub(crate) struct Outset {
+pub(crate) struct StartPoint {
     pub(crate) cursor: Cursor,
     /// The first turn that it has not read.
-    pub(crate) turn: u64,
+    pub(crate) offset: u64,
     /// The cursor is one of this node, so the reader has missed nothing unless turns are missing.
     pub(crate) is_native: bool,
     /// It goes on from a cursor that its client has kept.
@@ -41,43 +41,57 @@ pub(crate) struct Present {
 
 /// What tells whether a line is meant for a reader.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Sighting {
+pub(crate) struct LineInfo {
     /// Behind it.
     pub(crate) end: Position,
     pub(crate) shown_ms: u64,
     pub(crate) said: Dating,
-    pub(crate) turn: Option<(u64, Origin)>,
+    pub(crate) offset: Option<(u64, Origin)>,
 }
 
-impl Outset {
+impl StartPoint {
     /// `turns_of`: where the turns of a start of this node are, or have ended.
-    pub(crate) fn new(start: Start, present: Present, turns_of: &dyn Fn(u64) -> Option<u64>) -> Self {
-        Outset::with(start, false, present, turns_of)
+    pub(crate) fn new(start: Start, present: Present, length_of: &dyn Fn(u64) -> Option<u64>) -> Self {
+        StartPoint::with(start, false, present, length_of)
     }
 
-    fn with(start: Start, wants_late: bool, present: Present, turns_of: &dyn Fn(u64) -> Option<u64>) -> Self {
+    fn with(
+        start: Start,
+        wants_late: bool,
+        present: Present,
+        length_of: &dyn Fn(u64) -> Option<u64>,
+    ) -> Self {
         let (is_from_now, is_resumed) = (matches!(start, Start::Now), matches!(start, Start::Cursor(_)));
         let mut cursor = match start {
             Start::Now => Cursor::new(present.time.previous()),
             Start::Since(ms) => Cursor::new(Timestamp::from_ms(ms.min(Timestamp::END.ms())).previous()),
             Start::Cursor(cursor) => cursor,
-            Start::WithLate(start) => return Outset::with(*start, true, present, turns_of),
+            Start::WithLate(start) => return StartPoint::with(*start, true, present, length_of),
         };
         cursor.wants_late = wants_late;
         if !wants_late {
             cursor.skipped = Skipped::default();
         }
-        let (log, now) = (present.mark.log, is_from_now.then_some(present.mark.turn));
+        let (log, now) = (present.mark.log, is_from_now.then_some(present.mark.offset));
         let read =
-            cursor.marks.iter().filter_map(|mark| Some(turns_of(mark.log)?.min(mark.turn))).max().or(now);
+            cursor.marks.iter().filter_map(|mark| Some(length_of(mark.log)?.min(mark.offset))).max().or(now);
         let own = cursor.beginning.filter(|beginning| beginning.log >> 32 == log >> 32 && read.is_some());
         let beginning = own.unwrap_or(Beginning { log, start: cursor.start, steady: present.steady });
-        let restarted = if beginning.log == log { u64::MAX } else { turns_of(beginning.log).unwrap_or(0) };
-        let turn = read.unwrap_or(0);
+        let restarted = if beginning.log == log { u64::MAX } else { length_of(beginning.log).unwrap_or(0) };
+        let offset = read.unwrap_or(0);
         cursor.is_partial |= is_resumed && cursor.beginning.is_none();
         cursor.has_forgotten = cursor.start > beginning.start;
-        (cursor.beginning, cursor.marks) = (Some(beginning), vec![Mark { log, turn }]);
-        Outset { cursor, turn, is_native: turn > 0, is_resumed, is_from_now, beginning, restarted, present }
+        (cursor.beginning, cursor.marks) = (Some(beginning), vec![Mark { log, offset }]);
+        StartPoint {
+            cursor,
+            offset,
+            is_native: offset > 0,
+            is_resumed,
+            is_from_now,
+            beginning,
+            restarted,
+            present,
+        }
     }
 
     /// The end of the history when it began.
@@ -86,8 +100,8 @@ impl Outset {
     }
 
     /// Whether the reader had begun by a turn that it has not read.
-    pub(super) fn was_there(&self, turn: u64) -> bool {
-        self.is_native || self.beginning.steady < self.present.steady || turn >= self.present.mark.turn
+    pub(super) fn was_there(&self, offset: u64) -> bool {
+        self.is_native || self.beginning.steady < self.present.steady || offset >= self.present.mark.offset
     }
 
     /// Whether the reader was already following when a line that it wants was said.
@@ -103,12 +117,16 @@ impl Outset {
     }
 
     /// Whether a line was unread when the reader began.
-    pub(crate) fn wants(&self, line: &Sighting) -> bool {
-        let Sighting { end, said, turn, .. } = *line;
-        let is_new = said.at >= self.beginning.steady || turn.is_some_and(|(turn, _)| turn >= self.restarted);
+    pub(crate) fn wants(&self, line: &LineInfo) -> bool {
+        let LineInfo { end, said, offset, .. } = *line;
+        let is_new =
+            said.at >= self.beginning.steady || offset.is_some_and(|(offset, _)| offset >= self.restarted);
         let is_live = said.is_exact && said.at >= self.beginning.steady
-            || turn.is_some_and(|(turn, origin)| origin != Origin::Earlier && turn >= self.present.mark.turn);
-        let is_after_mark = is_new && self.is_native && turn.is_some_and(|(turn, _)| turn >= self.turn);
+            || offset.is_some_and(|(offset, origin)| {
+                origin != Origin::Earlier && offset >= self.present.mark.offset
+            });
+        let is_after_mark =
+            is_new && self.is_native && offset.is_some_and(|(offset, _)| offset >= self.offset);
         // Timestamps decide only for an author that does not count, and for runs that the cursor may have forgotten.
         let passed = match end.next.run {
             0 => self.cursor.latest(end.author),
@@ -134,7 +152,7 @@ impl Outset {
     }
 
     /// The first number that the reader has not read of a run, given its first line. `None`: it need not have all of the run.
-    pub(crate) fn first_unread(&self, first: &Sighting) -> Option<u32> {
+    pub(crate) fn first_unread(&self, first: &LineInfo) -> Option<u32> {
         let read = self.cursor.position(first.end.author, first.end.next.run);
         // Clocks that agree still differ a little, so a cursor from elsewhere is also owed a run that seems to have begun just
         // before the cursor did.
@@ -144,12 +162,12 @@ impl Outset {
     }
 
     /// Whether a line was said since the reader began, by its age or by one of the clocks.
-    pub(super) fn is_since_beginning(&self, line: &Sighting) -> bool {
+    pub(super) fn is_since_beginning(&self, line: &LineInfo) -> bool {
         line.said.at >= self.beginning.steady || self.is_since_start(line)
     }
 
     /// Whether one of the clocks dates a line after the start.
-    pub(super) fn is_since_start(&self, Sighting { shown_ms, said, .. }: &Sighting) -> bool {
+    pub(super) fn is_since_start(&self, LineInfo { shown_ms, said, .. }: &LineInfo) -> bool {
         let (start, shown) = (self.beginning.start, Timestamp::from_ms(*shown_ms));
         let has_age = said.is_exact || !said.is_dated && (self.is_resumed || !shown.is_plausible());
         // A clock on which the start has yet to come cannot tell what was before it.
@@ -168,35 +186,35 @@ impl Outset {
     }
 }
 
-impl Sighting {
+impl LineInfo {
     /// Of the last line of a post.
-    pub(crate) fn of(post: &Post, turn: Option<u64>) -> Self {
+    pub(crate) fn of(post: &Post, offset: Option<u64>) -> Self {
         let end = Position::new(author_of(&post.author), post.time, post.place.after(post.lines));
-        let turn = turn.map(|turn| (turn, post.origin));
-        Sighting { end, shown_ms: post.time.shown_ms(post.lead), said: post.said, turn }
+        let offset = offset.map(|offset| (offset, post.origin));
+        LineInfo { end, shown_ms: post.time.shown_ms(post.lead), said: post.said, offset }
     }
 
     /// The same line, if it was said as late as it can have been.
     pub(crate) fn said_by(self, at: Steady) -> Self {
         let shown_ms = self.shown_ms.saturating_add_signed(at - self.said.at);
-        Sighting { shown_ms, said: Dating { at, ..self.said }, ..self }
+        LineInfo { shown_ms, said: Dating { at, ..self.said }, ..self }
     }
 
     /// Of the first line of a post's run.
     pub(crate) fn first_of(post: &Post) -> Self {
         let shown_ms = post.time.shown_ms(post.lead).saturating_sub(post.run_age.cast_unsigned());
         let said = Dating { at: post.began(), ..post.said };
-        Sighting { shown_ms, ..Sighting::first(author_of(&post.author), post.place.run, said) }
+        LineInfo { shown_ms, ..LineInfo::first(author_of(&post.author), post.place.run, said) }
     }
 
     /// The same for a run of which no post is at hand.
     pub(crate) fn first(author: Author, run: u64, said: Dating) -> Self {
         let time = Timestamp::from_bits(run);
-        Sighting {
+        LineInfo {
             end: Position::new(author, time, Place { run, number: 1 }),
             shown_ms: time.ms(),
             said,
-            turn: None,
+            offset: None,
         }
     }
 }
