@@ -6,7 +6,7 @@
 //! ```text
 //! cursor    = start (position | mark | beginning | range)*     separated by white space; all numbers are hexadecimal
 //! position  = author.time.run.next                     of two positions in one run the later one counts
-//! mark      = log+1.0.turn.0                           0.3 takes these two for positions of authors that never speak
+//! mark      = log+1.0.offset.0                         0.3 takes these two for positions of authors that never speak
 //! beginning = log+2.start.steady.partial               1 if runs that were read may have no position, or else 0
 //! range     = author+3.2*first+gap.run.end             skipped lines; a position ends the earlier ranges of its author
 //! ```

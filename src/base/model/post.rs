@@ -14,20 +14,20 @@ pub(crate) struct Post {
     pub(crate) author: PeerId,
     pub(crate) nick: Option<Nick>,
     pub(crate) time: Timestamp,
-    /// Of its first line, or of the next one if it has none.
+    /// Run and number of the post's first line, or of the author's next line if the post has none.
     pub(crate) place: Place,
     pub(crate) lines: u32,
-    /// `None`: it has no lines, or they are not shown.
+    /// `None`: the post has no lines, or its lines are not shown.
     pub(crate) message: Option<Box<Message>>,
     pub(crate) origin: Origin,
-    /// Nothing follows in its run.
+    /// The post is the last of its run.
     pub(crate) is_goodbye: bool,
-    /// Its author has crashed, and does not know whether the run had more lines.
+    /// The author has crashed, and does not know whether the run had more lines.
     pub(crate) is_cut: bool,
     pub(crate) said: Dating,
     /// Seconds by which `time` is ahead of the time to show.
     pub(crate) lead: u32,
-    /// How long before it its run has begun.
+    /// Time from the beginning of the run to this post.
     pub(crate) run_age: Steady,
     pub(crate) standing: Standing,
 }
@@ -35,9 +35,9 @@ pub(crate) struct Post {
 /// What has become of a retained value when a reader gets it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Standing {
-    /// Rises with each value of the subject that wins at this node. One that has lost is just below the winner.
+    /// Rises with each value of the subject that wins at this node. A value that has lost ranks just below the winner.
     pub(crate) rank: u64,
-    /// Of one that has lost: the turn of the winner, if that has had it.
+    /// The offset of the winner, if this value has lost and the winner has been appended.
     pub(crate) winner_offset: Option<u64>,
 }
 
@@ -62,26 +62,26 @@ pub(crate) enum Origin {
     Configuration,
 }
 
-/// A post whose turn has come.
+/// A post that has left the ordering stage for the room's log, with what readers need to know of its place there.
 #[derive(Debug)]
 pub(crate) struct Appended {
     pub(crate) post: Post,
-    /// Lines before it that were given up.
+    /// Number of lines just before the post that were given up.
     pub(crate) gap: u32,
-    /// The lines of its run up to here were said no later than this.
+    /// The lines of the run up to this post were said no later than this time.
     pub(crate) said_by: Steady,
-    /// An earlier post of its run has had its turn, so nothing but `gap` is missing.
+    /// An earlier post of the run has been appended, so nothing but `gap` is missing.
     pub(crate) is_continued: bool,
-    /// What is missing of its run was said while this node listened.
+    /// The missing lines of the run were said while this node listened.
     pub(crate) is_heard: bool,
-    /// How many turns the room has had before. `None`: it has no place in the history.
+    /// Offset of the post's first line in the log. `None`: the post has no place in the history.
     pub(crate) offset: Option<u64>,
-    /// Later lines of its author had their turn before.
+    /// Later lines of the same author were appended before this post.
     pub(crate) is_late: bool,
 }
 
 impl Post {
-    /// The news that an author has counted up to a place.
+    /// A **head**: a post without lines, which says that an author has counted up to a place.
     pub(crate) fn head(author: PeerId, nick: Option<Nick>, time: Timestamp, place: Place) -> Self {
         Post {
             author,
@@ -109,7 +109,7 @@ impl Post {
         self.origin == Origin::Earlier
     }
 
-    /// Whether it is a retained value that a reader of the current ones must not get at a turn.
+    /// Whether the post is a retained value that is replaced by `offset`, so a reader of current values must not get it there.
     pub(crate) fn is_outdated(&self, offset: u64) -> bool {
         self.standing.winner_offset.is_some_and(|winner| winner <= offset)
     }

@@ -62,7 +62,7 @@ pub(crate) enum Event {
     /// the history is long. Without a peer: lines of authors that do not number them.
     Gap { room: Room, peer: Option<PeerId>, nick: Option<Nick>, count: u32 },
     /// For a client that follows the room: a gap, or an event with one line, and the position behind it. A line that comes too
-    /// late for its turn has none. A reader that wants batches gets them in place of a line.
+    /// late to be in order has none. A reader that wants batches gets them in place of a line.
     At(Box<Event>, Option<Step>),
     /// For a client that follows a room with its retained values: it has got all that the node had then.
     RetainedEnd(Room),
@@ -94,12 +94,12 @@ pub(crate) struct WholeEnvelope {
     pub(crate) message: Message,
     /// See [`Standing::rank`](crate::base::model::post::Standing::rank).
     pub(crate) rank: u64,
-    /// Behind its last value. `None`: it comes too late for its turn.
+    /// Behind its last value. `None`: it comes too late to be in order.
     pub(crate) position: Option<Step>,
     /// For how long it has been on its way, whatever the author's clock shows.
     pub(crate) age: Duration,
     /// It is from before this node joined the room, or from long ago.
     pub(crate) is_earlier: bool,
-    /// It is a retained value, and the one that has replaced it has had its turn.
+    /// It is a retained value, and the one that has replaced it has been appended.
     pub(crate) is_outdated: bool,
 }

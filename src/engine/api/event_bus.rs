@@ -85,7 +85,7 @@ impl EventBus {
         });
     }
 
-    /// A post of a room has its turn. `is_ending`: the node is leaving, and followers get the post when they resume.
+    /// A post of a room was appended. `is_ending`: the node is leaving, and followers get the post when they resume.
     pub(crate) fn deliver(&self, delivery: &mut Delivery<'_>, is_ending: bool) {
         self.each(&mut |Reader { queue, feeds, .. }| {
             let post = &delivery.appended.post;
@@ -130,7 +130,7 @@ impl EventBus {
         });
     }
 
-    /// The readers that want each message from before read a room's history from a turn on.
+    /// The readers that want each message from before read a room's history from an offset on.
     pub(crate) fn rewind(&self, room: &Room, offset: u64) {
         self.each(&mut |Reader { queue, feeds, .. }| {
             if queue.has_all && !queue.is_live && !feeds.iter().any(|feed| feed.room == *room) {

@@ -1,8 +1,8 @@
 //! A reader's place in the messages of one room. Pure.
 //!
-//! A reader that keeps up gets each message when it has its turn. One whose queue is full is **behind**: it gets nothing
-//! new, reads on in the history at its own pace, and loses only what that has lost. A client that **follows** a room has a
-//! cursor from the start, gets each line with its position, and is told the gaps between them.
+//! A reader that keeps up gets each message when the message is appended to the log. A reader whose queue is full is
+//! **behind**: it gets nothing new, reads on in the history at its own pace, and loses only what the history has dropped. A
+//! **follower** is a reader that has a cursor from the start, gets each line with its position, and is told of gaps.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,42 +24,42 @@ pub(crate) struct Feed {
     pub(crate) room: Room,
     cursor: Cursor,
     follower: Option<Follower>,
-    /// `Some`: it is behind, and reads on at this turn.
+    /// `Some`: the reader is behind, and reads on at this offset.
     pub(crate) bookmark: Option<u64>,
-    /// It does not read on until the room has been compared with a neighbour.
+    /// The reader does not read on until the room has been compared with a neighbour.
     pub(crate) is_paused: bool,
-    /// It waits for the disk.
+    /// The reader waits for a page from the disk.
     pub(crate) is_waiting: bool,
-    /// At this bookmark it has read the late lines among so many turns.
+    /// A bookmark and a length of the log: at that bookmark, the reader has read the late lines up to that length.
     pub(crate) detoured: Option<(u64, u64)>,
-    /// Tells which page of the history is its own, and for how long that is needed.
+    /// Identifies this feed's page of the history. The page is dropped once the token is gone.
     pub(crate) token: Arc<()>,
-    /// The first turn that it has not got because it is behind.
+    /// The offset at which the reader fell behind.
     first_offset: u64,
-    /// Lines since then that it has yet to get. A follower counts only those whose loss no numbers would show.
+    /// Lines since `first_offset` that the reader has yet to get. A follower counts only lines whose loss no numbers would show.
     owed: u32,
 }
 
 struct Follower {
     start_point: StartPoint,
 
-    /// Turns that it has just skipped, and that no gap has told.
+    /// Number of offsets that the follower has just skipped, and that no gap has reported.
     skipped: u64,
-    /// It has been at the end of the history, and was offered each post since.
+    /// The follower has reached the end of the history, and was offered each post since.
     is_current: bool,
-    /// Turns that it has skipped, of runs that the node may have forgotten, and that no gap has told.
+    /// Number of skipped offsets that no gap has reported, and whose runs the node may have forgotten.
     untold: u32,
-    /// `Some`: it wants retained values, however old.
+    /// `Some`: the follower wants retained values, however old.
     walk: Option<Walk>,
-    /// Another pass may have some for it.
+    /// Another pass of `walk` may find retained values for the follower.
     is_owed_last: bool,
 }
 
-/// A post, and what the readers share of it.
+/// An appended post, with the values that are computed once for all readers.
 pub(crate) struct Delivery<'a> {
     pub(crate) room: &'a Room,
     pub(crate) appended: &'a Appended,
-    /// All turns before this one are read with it.
+    /// A reader that has read this post has read the log up to this offset.
     pub(crate) mark: u64,
     pub(crate) now: Timestamp,
     pub(crate) age: Duration,
@@ -69,7 +69,7 @@ pub(crate) struct Delivery<'a> {
 }
 
 impl Feed {
-    /// For a reader that is behind from a turn on.
+    /// The feed of a reader that is behind from `first_offset` on.
     pub(super) fn new(room: Room, first_offset: u64) -> Self {
         Feed {
             room,
@@ -85,7 +85,7 @@ impl Feed {
         }
     }
 
-    /// For a follower.
+    /// The feed of a follower. `next_offset`: the length of the log.
     pub(crate) fn follow(room: Room, start_point: StartPoint, walk: Option<Walk>, next_offset: u64) -> Self {
         let bookmark = (!start_point.is_from_now || walk.is_some()).then_some(start_point.offset);
         let cursor = start_point.cursor.clone();
@@ -100,7 +100,7 @@ impl Feed {
         Feed { cursor, follower, bookmark, ..Feed::new(room, next_offset) }
     }
 
-    /// The node has joined the room again, and may count its turns anew.
+    /// The node has joined the room again, so the offsets of the log may start anew.
     pub(crate) fn rejoin(&mut self, start_point: StartPoint) {
         let next_offset = start_point.mark().offset;
         *self = match self.follower.take() {
@@ -109,7 +109,7 @@ impl Feed {
         };
     }
 
-    /// Its walk, if a pass is under way or is to begin.
+    /// The follower's walk through the retained values, if a pass is under way or is to begin.
     pub(crate) fn walk(&mut self) -> Option<Walk> {
         let Follower { walk, is_owed_last, .. } = self.follower.as_mut()?;
         walk.filter(|walk| walk.bookmark.is_some() || std::mem::take(is_owed_last))
@@ -122,8 +122,8 @@ impl Feed {
         }
     }
 
-    /// Gives a follower a retained value of a pass, unless it gets that as a line. `is_message`: the history has it among the
-    /// messages, too.
+    /// Gives a follower a retained value from its walk, unless the follower gets the value as a line of the log.
+    /// `is_message`: the history has the value among the messages, too.
     pub(crate) fn give_last(&self, post: &Post, line: &LineInfo, is_message: bool, queue: &mut Queue) {
         let (Some(Follower { start_point, walk, .. }), Some(message)) = (&self.follower, &post.message)
         else {
@@ -145,7 +145,7 @@ impl Feed {
         &self.cursor
     }
 
-    /// `None`: it is no follower.
+    /// `None`: the reader is no follower.
     pub(crate) fn start_point(&self) -> Option<&StartPoint> {
         self.follower.as_ref().map(|follower| &follower.start_point)
     }
@@ -161,7 +161,7 @@ impl Feed {
                 || self.start_point().is_some_and(|start_point| start_point.is_since_beginning(line));
         }
         let is_unread = self.next_in(line.end).is_none_or(|next| next < line.end.next.number);
-        // Whatever their times, it wants the lines behind one that it has got.
+        // Once the reader has got a line of a run, it wants all later lines, whatever their times.
         self.start_point()
             .is_none_or(|start_point| is_unread && (self.has_begun(line.end) || start_point.wants(line)))
     }
@@ -172,8 +172,8 @@ impl Feed {
         run.is_some_and(|read| read.next.run != 0 && read.time > Timestamp::default())
     }
 
-    /// The reader does not want a line, so it misses nothing up to there. A position without a time says that it has read nothing
-    /// of the run.
+    /// Moves the cursor past an unwanted line, so that nothing up to there counts as missed. A position without a time says
+    /// that the reader has read nothing of the run.
     pub(crate) fn leave_out(&mut self, line: Position, now: Timestamp) {
         self.pass(Position { time: Timestamp::default(), ..line }, now);
     }
@@ -207,8 +207,8 @@ impl Feed {
         }
     }
 
-    /// The history has none of the turns from the bookmark up to `end`. `forgotten`: before this turn it may not even know
-    /// their runs.
+    /// Moves the bookmark to `end`, over offsets that the history lacks. `forgotten`: before this offset, the node may not
+    /// even know the runs of the skipped lines.
     pub(crate) fn skip_to(&mut self, end: u64, forgotten: u64) {
         if let (Some(start), Some(follower)) = (self.bookmark.replace(end), &mut self.follower) {
             let unknown =
@@ -218,7 +218,7 @@ impl Feed {
         }
     }
 
-    /// Whether a follower was there at a turn of the run of `head`, and would want a line of it that was said at a time.
+    /// Whether a follower had begun by `offset`, and would want a line of the run of `head` that was said at the time `said`.
     pub(crate) fn has_heard(&self, head: &Post, offset: u64, said: Steady) -> bool {
         let line =
             LineInfo { end: LineInfo::of(head, None).end, ..first_at(head, Some(offset)) }.said_by(said);
@@ -226,7 +226,7 @@ impl Feed {
             .is_some_and(|start_point| start_point.was_there(offset) && start_point.wants(&line))
     }
 
-    /// A follower has heard the run of `head` from a number on, so the numbers show what it loses from there.
+    /// The follower was present for the run of `head` from `number` on, so missing lines from there are a loss.
     pub(crate) fn on_heard(&mut self, head: &Post, number: u32, now: Timestamp) {
         let first = LineInfo::first_of(head);
         if !self.has_begun(first.end)
@@ -257,7 +257,7 @@ impl Feed {
         Event::Gap { room: self.room.clone(), peer: Some(post.author), nick: post.nick.clone(), count }
     }
 
-    /// All runs that have had their turns among the skipped ones are dealt with.
+    /// Ends a skip, after all runs with lines at the skipped offsets have been dealt with.
     pub(crate) fn end_skip(&mut self) {
         self.follower.iter_mut().for_each(|follower| follower.skipped = 0);
     }
@@ -273,7 +273,7 @@ impl Feed {
         self.next_in(first.end).or_else(unread).map_or(0, |next| post.place.number.saturating_sub(next))
     }
 
-    /// A post has its turn.
+    /// Offers the reader a post that was just appended. If the queue is full, the reader falls behind.
     pub(super) fn offer(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
         let Appended { post, gap, said_by, is_continued, offset, .. } = delivery.appended;
         let line = LineInfo::of(post, *offset);
@@ -313,7 +313,7 @@ impl Feed {
         self.owed = self.owed.saturating_add(self.counted(post, queue));
     }
 
-    /// Gives the reader a post of the history. Returns `false` if it has to read of a loss first.
+    /// Gives the reader a post of the history. Returns `false` if the reader has to be told of a loss first.
     pub(crate) fn catch_up(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) -> bool {
         let post = &delivery.appended.post;
         let lost = self.missing(post).min(self.owed);
@@ -343,8 +343,8 @@ impl Feed {
         }
     }
 
-    /// Tells a follower what it has missed before a post, and whether the end of its run is unknown. `turn`: for the mark.
-    /// `is_heard`: the run may have gone on until now, however long ago it began.
+    /// Tells a follower how many lines it has missed before a post, and whether the end of the post's run is unknown.
+    /// `offset` goes into the cursor's mark. `is_heard`: the run may have gone on until now, however long ago it began.
     pub(crate) fn give_gap(
         &mut self,
         post: &Post,
@@ -391,7 +391,7 @@ impl Feed {
         }
     }
 
-    /// A post that the cursor has passed, or that has no place in the history.
+    /// Handles a post that the cursor has passed, or that has no place in the history.
     fn offer_again(&mut self, delivery: &mut Delivery<'_>, line: &LineInfo, queue: &mut Queue) {
         let Appended { post, is_late, offset, .. } = delivery.appended;
         let Some(follower) = &mut self.follower else { return queue.push_post(delivery) };
@@ -449,7 +449,7 @@ impl Feed {
         self.cursor.advance(end, now);
     }
 
-    /// Gives a follower the lines of a post that it has skipped. Each shrinks a range, and the author's position stays.
+    /// Gives a follower late lines that its cursor lists as skipped. Each line shrinks a range, and the author's position stays.
     fn give_skipped(&mut self, delivery: &Delivery<'_>, end: Position, queue: &mut Queue) {
         let (post, is_withheld) = (&delivery.appended.post, self.withholds(delivery));
         let latest = self.cursor.latest(end.author).copied().unwrap_or(end);
@@ -470,7 +470,7 @@ impl Feed {
         self.cursor.skipped.remove(end, post.lines);
     }
 
-    /// A follower of the retained values has to end on those that have won.
+    /// Whether to withhold a replaced value: a follower of the retained values has to end on the values that have won.
     fn withholds(&self, delivery: &Delivery<'_>) -> bool {
         self.follower.as_ref().is_some_and(|follower| follower.walk.is_some()) && delivery.is_outdated()
     }
@@ -493,7 +493,7 @@ impl Feed {
             || self.cursor.of_author(end.author).filter(is_other_run).any(is_later)
     }
 
-    /// The number of the next line that it reads in the run of a position.
+    /// The number of the reader's next line in the run of a position.
     fn next_in(&self, line: Position) -> Option<u32> {
         let read = self.cursor.position(line.author, line.next.run).filter(|_| line.next.run != 0);
         read.map(|read| read.next.number)
@@ -503,7 +503,7 @@ impl Feed {
     fn counted(&self, post: &Post, queue: &Queue) -> u32 {
         let is_counted = match self.is_follower() {
             true => post.place.run == 0 && post.message.is_some(),
-            // It can ask for messages from before, so they are no loss.
+            // The reader can ask for earlier messages, so they are no loss.
             false => !post.is_earlier() && queue.wants(post),
         };
         if is_counted { post.lines } else { 0 }
@@ -542,7 +542,7 @@ pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
     }
 }
 
-/// The first line of a post's run, with the turn at which the node has missed it, if it has.
+/// The first line of a post's run. `offset`: where in the log the node has missed that line, if it has.
 fn first_at(post: &Post, offset: Option<u64>) -> LineInfo {
     LineInfo { offset: offset.map(|offset| (offset, Origin::Earlier)), ..LineInfo::first_of(post) }
 }

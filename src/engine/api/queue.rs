@@ -66,7 +66,7 @@ pub(crate) struct Queue {
     /// It belongs to the MQTT server.
     pub(super) is_broker: bool,
     pub(super) hold: Hold,
-    /// A message from before has had its turn in `room`, since the reader last asked.
+    /// A message from before has been appended in `room`, since the reader last asked.
     pub(super) has_earlier: bool,
     /// It wants only these events, and no messages of rooms that it does not follow.
     pub(super) filter: Option<fn(&Event) -> bool>,

@@ -1,8 +1,8 @@
 //! Where a follower has begun, and so which lines are meant for it. Pure.
 //!
-//! Numbers decide within a run of which it has read something. For other lines it counts whether they were said before the
-//! reader began. The node at which it began knows that without a wall clock. Any other node leaves a line out only if the
-//! author's clock and its own both say so.
+//! Line numbers decide within a run of which the reader has read something. Any other line is meant for the reader unless
+//! it was said before the reader began. The node at which the reader began knows that without a wall clock. Any other node
+//! leaves a line out only if the author's clock and its own both say so.
 
 use super::Start;
 use crate::base::model::{
@@ -16,33 +16,33 @@ use crate::base::model::{
 #[derive(Clone, Debug)]
 pub(crate) struct StartPoint {
     pub(crate) cursor: Cursor,
-    /// The first turn that it has not read.
+    /// The first offset that the reader has not read.
     pub(crate) offset: u64,
-    /// The cursor is one of this node, so the reader has missed nothing unless turns are missing.
+    /// The cursor comes from this node, so the reader has missed nothing unless the history lacks some offsets.
     pub(crate) is_native: bool,
-    /// It goes on from a cursor that its client has kept.
+    /// The reader goes on from a cursor that its client has kept.
     pub(crate) is_resumed: bool,
-    /// It wants no earlier messages.
+    /// The reader wants no earlier messages.
     pub(crate) is_from_now: bool,
     beginning: Beginning,
-    /// From this turn on, the node has been off since the reader began, for a time that it does not know.
+    /// Lines from this offset on were appended after the node was off, for an unknown time, since the reader began.
     restarted: u64,
     present: Present,
 }
 
-/// A room's history at a moment.
+/// The end of a room's log and the node's clocks, at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Present {
-    /// Behind its latest line.
+    /// The point just after the latest line.
     pub(crate) mark: Mark,
     pub(crate) time: Timestamp,
     pub(crate) steady: Steady,
 }
 
-/// What tells whether a line is meant for a reader.
+/// The facts about a line that decide whether it is meant for a reader.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LineInfo {
-    /// Behind it.
+    /// The position just after the line.
     pub(crate) end: Position,
     pub(crate) shown_ms: u64,
     pub(crate) said: Dating,
@@ -50,7 +50,7 @@ pub(crate) struct LineInfo {
 }
 
 impl StartPoint {
-    /// `turns_of`: where the turns of a start of this node are, or have ended.
+    /// `length_of`: given the ID of a start of this node, the length of the log now or when that start ended.
     pub(crate) fn new(start: Start, present: Present, length_of: &dyn Fn(u64) -> Option<u64>) -> Self {
         StartPoint::with(start, false, present, length_of)
     }
@@ -94,12 +94,12 @@ impl StartPoint {
         }
     }
 
-    /// The end of the history when it began.
+    /// The end of the log when this start point was made.
     pub(crate) fn mark(&self) -> Mark {
         self.present.mark
     }
 
-    /// Whether the reader had begun by a turn that it has not read.
+    /// Whether the reader had begun when an unread offset was appended.
     pub(super) fn was_there(&self, offset: u64) -> bool {
         self.is_native || self.beginning.steady < self.present.steady || offset >= self.present.mark.offset
     }
@@ -151,7 +151,7 @@ impl StartPoint {
         }
     }
 
-    /// The first number that the reader has not read of a run, given its first line. `None`: it need not have all of the run.
+    /// The reader's first unread number in a run, given the run's first line. `None`: the reader is not owed the whole run.
     pub(crate) fn first_unread(&self, first: &LineInfo) -> Option<u32> {
         let read = self.cursor.position(first.end.author, first.end.next.run);
         // Clocks that agree still differ a little, so a cursor from elsewhere is also owed a run that seems to have begun just
@@ -187,7 +187,7 @@ impl StartPoint {
 }
 
 impl LineInfo {
-    /// Of the last line of a post.
+    /// Describes the last line of a post.
     pub(crate) fn of(post: &Post, offset: Option<u64>) -> Self {
         let end = Position::new(author_of(&post.author), post.time, post.place.after(post.lines));
         let offset = offset.map(|offset| (offset, post.origin));
@@ -200,14 +200,14 @@ impl LineInfo {
         LineInfo { shown_ms, said: Dating { at, ..self.said }, ..self }
     }
 
-    /// Of the first line of a post's run.
+    /// Describes the first line of a post's run.
     pub(crate) fn first_of(post: &Post) -> Self {
         let shown_ms = post.time.shown_ms(post.lead).saturating_sub(post.run_age.cast_unsigned());
         let said = Dating { at: post.began(), ..post.said };
         LineInfo { shown_ms, ..LineInfo::first(author_of(&post.author), post.place.run, said) }
     }
 
-    /// The same for a run of which no post is at hand.
+    /// Describes the first line of a run of which no post is at hand.
     pub(crate) fn first(author: Author, run: u64, said: Dating) -> Self {
         let time = Timestamp::from_bits(run);
         LineInfo {

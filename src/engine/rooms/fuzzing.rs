@@ -40,7 +40,7 @@ const START_MS: u64 = 1_790_000_000_000;
 
 static AUTHOR: LazyLock<Keypair> = LazyLock::new(|| key(1));
 
-/// Runs a script of protobuf fields. Bytes are the content of an envelope, which then waits for its turn, and a number is a time.
+/// Runs a script of protobuf fields. Bytes are the content of an envelope, which then is put in order, and a number is a time.
 ///
 /// # Panics
 /// If an envelope changes when it is sealed again, has more than its bytes, or is held for ever.

@@ -1,7 +1,7 @@
 //! The ordering stage of a room: live, recovered and stored messages pass it, and leave in their authors' order. Pure.
 //!
-//! A post whose number follows the previous one has its turn at once. Any other is held, and neighbours are asked in a
-//! [`Round`]. Then it is one of two cases:
+//! A post whose number follows the previous one is appended to the log at once. Any other post is held, and neighbours are
+//! asked in a [`Round`]. There are two cases:
 //!
 //! - **A beginning**: the first post of an author or of a run, or one without a number. Nothing tells whether something came before
 //!   it, so it waits only until the neighbours have answered.
@@ -56,9 +56,9 @@ pub(crate) struct Order {
     round: Option<Round>,
     /// The earliest time of the next round.
     next_round: Instant,
-    /// When to look at what is held.
+    /// When to check the held posts next.
     due: Option<Instant>,
-    /// Of what is held.
+    /// Bytes of the held posts.
     bytes: usize,
     ready: VecDeque<Appended>,
 }
@@ -66,9 +66,9 @@ pub(crate) struct Order {
 /// What to ask neighbours for.
 pub(crate) struct Question {
     pub(crate) peers: Vec<PeerId>,
-    /// What is missing was said after this.
+    /// The missing lines were said after this time.
     pub(crate) from: Timestamp,
-    /// Readers wait for what was said after this, so it is wanted even if the history has no room for it.
+    /// Readers wait for the lines said after this time, so those are wanted even if the history has no room for them.
     pub(crate) needed: Timestamp,
 }
 
@@ -88,7 +88,7 @@ impl Order {
         }
     }
 
-    /// Takes a post. `is_new`: it has not been here before, so it has a turn even if that is late.
+    /// Holds or releases a post. `is_new`: the post has not been here before, so it is appended even if it is late.
     pub(crate) fn push(&mut self, post: Post, is_new: bool, now: Instant) {
         let key = sequence::key_of(&post);
         self.note_runs(&post, &[]);
@@ -121,7 +121,7 @@ impl Order {
         }
     }
 
-    /// Takes what a post tells about the order of its author's runs. `goodbyes` are those of its endings.
+    /// Notes what a post tells about the order of its author's runs. `goodbyes`: the ends of earlier runs that the post lists.
     pub(crate) fn note_runs(&mut self, post: &Post, goodbyes: &[Post]) {
         self.ledger.run_order.note_endings(post, goodbyes);
         if self.ledger.run_order.take_change() {
@@ -129,13 +129,13 @@ impl Order {
         }
     }
 
-    /// Whether a goodbye from an author's endings has yet to have its turn.
+    /// Whether a goodbye from an author's list of ended runs has yet to be appended.
     pub(crate) fn is_news(&self, goodbye: &Post) -> bool {
         let id = (author_of(&goodbye.author), goodbye.place.run);
         match self.ledger.get(id) {
             _ if goodbye.place.number == 0 && !goodbye.is_cut => false,
             Some(run) => run.end == End::Open || run.next < goodbye.place.number,
-            // The disk may have had all its lines.
+            // The disk may have had all lines of the run.
             None if goodbye.said.at < self.ledger.floor(id, 0) => false,
             // In a large room, the runs from before would push out those that matter.
             None => self.ledger.len() < RUNS / 2 || self.needed(&LineInfo::first_of(goodbye)) < u32::MAX,
@@ -164,7 +164,7 @@ impl Order {
         self.bytes
     }
 
-    /// Gives up the first hole of the author of which most is held, but no gap while another post waits.
+    /// Frees memory: gives up the first hole of the author with the most held bytes. Holes that are no gap go first.
     pub(crate) fn relieve(&mut self, now: Instant) {
         let (sequences, mut stage) = self.stage(now);
         if let Some(largest) =
@@ -179,6 +179,7 @@ impl Order {
     pub(crate) fn end(&mut self, now: Instant) {
         self.ledger.is_ending = true;
         self.release(Occasion::Forced, now);
+        debug_assert_eq!(self.bytes, 0, "a forced release leaves no post held");
     }
 
     pub(crate) fn is_settled(&self) -> bool {
@@ -201,7 +202,7 @@ impl Order {
         self.release(Occasion::Fetched(until), now);
     }
 
-    /// An exchange has succeeded. `is_fetching`: it has brought something, or the neighbour still gets messages from others.
+    /// An exchange has succeeded. `is_fetching`: the exchange has brought something, or the neighbour still fetches from others.
     pub(crate) fn on_exchanged(&mut self, is_fetching: bool, now: Instant) {
         if let Some(round) = &mut self.round {
             round.active = now;
@@ -209,8 +210,8 @@ impl Order {
         }
     }
 
-    /// A neighbour has nothing more to send, or cannot be asked. `began`: when it was last asked. `is_answer`: it would have the
-    /// messages if it could get them.
+    /// A neighbour has nothing more to send, or cannot be asked. `began`: when the neighbour was last asked. `is_answer`:
+    /// the neighbour would have the messages if it could get them.
     pub(crate) fn on_answer(&mut self, peer: &PeerId, began: Instant, is_answer: bool, now: Instant) {
         if let Some(round) = self.round.as_mut().filter(|round| round.began <= began) {
             round.on_answer(peer, is_answer);
@@ -225,7 +226,7 @@ impl Order {
         }
     }
 
-    /// A neighbour has said what [`Self::awaits_neighbour`] says here.
+    /// A neighbour has reported that [`Self::awaits_neighbour`] is true at its end.
     pub(crate) fn on_passed_on(&mut self) {
         if let Some(round) = &mut self.round {
             round.is_passed_on = true;
@@ -266,7 +267,7 @@ impl Order {
         Some(question)
     }
 
-    /// Whether a live post of its author shows that a recovered one is no older than a neighbour says.
+    /// Whether a live post of the same author shows that a recovered post is no older than a neighbour says.
     pub(crate) fn vouches_for(&self, post: &Post) -> bool {
         let live = self.sequences.get(&author_of(&post.author)).and_then(|sequence| sequence.live);
         live.is_some_and(|(time, at)| post.time >= time.back(post.said.age(at) + limits::CLOCK_SLACK))
@@ -290,7 +291,7 @@ impl Order {
         self.sequences.get(&author_of(author)).map(|sequence| &sequence.arrived)
     }
 
-    /// What the clock of a post's author shows now, if gossip has brought anything of it.
+    /// What the clock of a post's author shows now, if gossip has brought any post of that author.
     pub(crate) fn author_time(&self, post: &Post, now: Instant) -> Option<Timestamp> {
         self.sequences.get(&sequence::key_of(post))?.clock.read(now)
     }
@@ -316,7 +317,7 @@ impl Order {
         (sequences, Stage { ledger, listening, ready, is_settled: *is_settled, is_crowded, now })
     }
 
-    /// Gives their turns to the posts that have waited enough, and to those that follow them.
+    /// Releases the posts that have waited enough, and the posts that follow them.
     fn release(&mut self, occasion: Occasion<'_>, now: Instant) {
         let (sequences, mut stage) = self.stage(now);
         let mut waiting: Vec<_> = sequences.values_mut().filter(|sequence| sequence.is_waiting()).collect();

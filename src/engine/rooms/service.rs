@@ -500,7 +500,7 @@ pub(crate) enum Asker {
     Lookup(Box<Lookup>),
     StrayEdits,
     Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
-    /// People's frontends, for the latest messages before a turn.
+    /// People's frontends, for the latest messages before the offset `end`.
     Backlog {
         is_chat: bool,
         end: u64,

@@ -238,7 +238,7 @@ impl<A, W> Archive<A, W> {
         self.rooms.keys().cloned().collect()
     }
 
-    /// `since`: a query for turns may skip what has arrived before.
+    /// `since`: a query by offset may skip what has arrived before.
     pub(crate) fn ask(&mut self, room: &Room, query: Query, since: Steady, asker: A) {
         match self.send(Job::Query(room.clone(), query, since)) {
             true => self.askers.push_back(asker),

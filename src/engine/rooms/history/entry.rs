@@ -46,7 +46,7 @@ pub struct Entry {
     pub(crate) said: Dating,
     /// Its age in the history is counted from then.
     pub(crate) arrived: Steady,
-    /// How many lines of the room had their turns here before it, and how it came. `None`: it waits for earlier messages.
+    /// The offset of the message in this node's log, and how the message came. `None`: it waits for earlier messages.
     pub(crate) offset: Option<(u64, Origin)>,
     /// Of a last value: [`History::serial`](super::History::serial) when it came, and when the first one of its subject did.
     pub(crate) serial: u32,

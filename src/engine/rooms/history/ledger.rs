@@ -1,8 +1,8 @@
 //! What this node has had of a room: its [runs](Run), and how far it has come in its neighbours' ledgers. Pure.
 //!
-//! A ledger counts the messages that arrive and the lines that have their turns. Neighbours and readers note those counts,
-//! and go on from there. A crash or a restored backup takes counts back, so each start has an ID, and a ledger knows where the
-//! counts of its earlier starts have ended.
+//! A ledger counts the messages that arrive and the lines that are appended to the log. Neighbours and readers note those
+//! counts, and go on from there. A crash or a restored backup takes counts back, so each start of the node has an ID, and a
+//! ledger knows where the counts of earlier starts have ended.
 
 mod stored;
 
@@ -35,22 +35,22 @@ use crate::{
 pub(crate) struct Ledger {
     runs: FlatMap<RunId, Box<Run>>,
     pub(crate) run_order: RunOrder,
-    /// Of this start. Its upper half is the same at all starts, and its lowest two bits are 0.
+    /// The ID of this start of the node. Its upper half is the same at all starts, and its lowest two bits are 0.
     pub(crate) id: u64,
     pub(crate) counts: Counts,
     /// The earlier starts, the latest last.
     starts: Vec<(u64, Counts)>,
-    /// The latest last.
+    /// One checkpoint for each neighbour, the latest last.
     checkpoints: Vec<(Author, Checkpoint)>,
     /// When this node first stayed in the room, and the milliseconds since 1970 that its clock showed then.
     pub(crate) joined: Option<(Steady, u64)>,
-    /// It was a public room then.
+    /// The room was public at that first stay.
     pub(crate) is_public: bool,
     /// Lines of this node that no other member has yet.
     pub(crate) queued: u64,
-    /// The turn of the latest line that came after later ones of its author.
+    /// The offset of the latest line that came after later lines of its author.
     pub(crate) late_offset: u64,
-    /// The latest turn of a run that is no longer in memory.
+    /// The greatest [`Run::end_offset`] of the runs that are no longer in memory.
     pub(crate) forgotten_end: u64,
     /// What remains of the runs that the disk has forgotten, too.
     pub(crate) floors: Floors,
@@ -58,13 +58,13 @@ pub(crate) struct Ledger {
     pub(crate) unsearched_ms: Option<u64>,
     /// How many runs were left by the latest [`Self::prune`].
     pruned: usize,
-    /// The node leaves the room. What has its turn now has it again when the node is back.
+    /// The node is leaving the room. Posts that are released now get no offset, and are appended when the node is back.
     pub(crate) is_ending: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
-    /// Lines that have had their turns, or were given up.
+    /// The length of the log: the number of lines that were appended or given up.
     pub(crate) length: u64,
     /// Messages with numbers that have arrived.
     pub(crate) changes: u64,
@@ -75,7 +75,7 @@ pub(crate) struct Counts {
 pub(crate) struct Checkpoint {
     pub(crate) id: u64,
     pub(crate) changes: u64,
-    /// Of the next runs, it has no use for the messages up to this timestamp.
+    /// In the neighbour's next runs, this node has no use for the messages up to this timestamp.
     pub(crate) after: Timestamp,
 }
 
@@ -88,7 +88,7 @@ impl Ledger {
         self.runs.get(&id).map(|run| &**run)
     }
 
-    /// Whether a later run of the same author had all its turns so far before a turn of this run.
+    /// Whether a later run of the same author has appended lines, and all of them before `offset`.
     pub(crate) fn was_overtaken(&self, (author, run): RunId, offset: u64) -> bool {
         let is_before = |later| {
             self.get((author, later)).is_some_and(|later| later.end_offset <= offset && later.next > 0)
@@ -96,7 +96,7 @@ impl Ledger {
         offset <= self.late_offset && self.run_order.after((author, run)).any(is_before)
     }
 
-    /// By author and run.
+    /// The runs in memory, sorted by author and run.
     pub(crate) fn runs(&self) -> impl Iterator<Item = &Run> {
         self.runs.values().map(|run| &**run)
     }
@@ -140,15 +140,16 @@ impl Ledger {
         }
     }
 
-    /// Counts so many turns, and returns the first.
+    /// Extends the log by `count` offsets, and returns the first.
     pub(crate) fn take_offsets(&mut self, count: u32) -> u64 {
         let first = self.counts.length;
         self.counts.length += u64::from(count);
         first
     }
 
-    /// Numbers a turn.
+    /// Gives a released post its offset, and advances its run. The lines of a gap take offsets too, and a crash takes one.
     pub(crate) fn assign_offset(&mut self, mut appended: Appended) -> Appended {
+        debug_assert!(appended.offset.is_none(), "a post gets its offset once");
         if self.is_ending {
             return appended;
         }
@@ -220,7 +221,7 @@ impl Ledger {
         self.runs.len() > self.pruned.max(limits::RUNS) / 8 * 9
     }
 
-    /// Forgets the runs whose turns are longest ago, but none that is `needed`. Returns when the latest of their lines was said.
+    /// Forgets the runs that end earliest in the log, but none that is `needed`. Returns when the latest of their lines was said.
     pub(crate) fn prune(&mut self, needed: &mut dyn Iterator<Item = RunId>) -> Steady {
         let ids: Vec<RunId> = self.runs.keys().copied().collect();
         let mut is_needed = vec![false; ids.len()];

@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// What an entry takes beyond [`limits::HISTORY_ENTRY_BYTES`], which has to stay as 0.3 has it: both sides of an exchange leave
-/// out the same messages by it. A log has a reserve of an eighth, an `Arc` has two counters, and a turn takes 16 bytes.
+/// out the same messages by it. A log has a reserve of an eighth, an `Arc` has two counters, and an offset takes 16 bytes.
 const UNCOUNTED_BYTES: usize =
     size_of::<Entry>() / 8 * 9 + size_of::<[usize; 2]>() + 16 - limits::HISTORY_ENTRY_BYTES;
 
@@ -68,7 +68,7 @@ pub struct History {
 #[derive(Debug, Default)]
 pub struct Log {
     entries: VecDeque<Entry>,
-    /// The turn and the time of each entry that has had one, and of some that are gone, in ascending order.
+    /// The offset and the time of each appended entry, and of some that are gone, in ascending order.
     offsets: VecDeque<(u64, Timestamp)>,
     /// The greatest lead of an entry.
     lead: u32,
@@ -194,7 +194,7 @@ impl History {
         self.keep.bytes.saturating_sub(taken + entries * UNCOUNTED_BYTES).min(self.allowed)
     }
 
-    /// A message has had its turn.
+    /// Notes the offset at which a message was appended.
     pub(crate) fn set_offset(&mut self, room: &Room, time: Timestamp, id: &MessageId, offset: (u64, Origin)) {
         if let Some(log) = self.logs.get_mut(room) {
             let _entered = Account::History.enter();

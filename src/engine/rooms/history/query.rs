@@ -14,7 +14,7 @@ use crate::base::model::{MessageId, Timestamp, dating::Steady};
 /// [`QUERY_BYTES`](super::limits::QUERY_BYTES) of data, or [`QUERY_RUNS`](super::limits::QUERY_RUNS) runs.
 #[derive(Clone, Debug)]
 pub(crate) enum Query {
-    /// A page of the entries that have a line with this turn or a later one, in the order of their turns.
+    /// A page of the entries that have a line with this offset or a later one, in the order of their offsets.
     FromOffset(u64),
     /// A page of the entries before one with this shown time, timestamp and ID, the latest first. They are of
     /// [`Class::Chat`](super::Class::Chat), or else of any class.

@@ -12,11 +12,11 @@ use crate::base::model::{
 /// A change to a room.
 #[derive(Debug)]
 pub(crate) enum Write {
-    /// A message. If the room has it already, only a missing turn is added.
+    /// A message. If the room has it already, only a missing offset is added.
     Add(Entry),
     /// Another version of a line. It is dropped if the room does not have that line.
     Replace(Entry),
-    /// A message that waited has had its turn.
+    /// A message that waited has been appended.
     Offset(Timestamp, MessageId, (u64, Origin)),
     /// The last value of its subject. It stays until it is replaced or released.
     Retain(Entry),
@@ -38,7 +38,7 @@ pub(crate) enum Write {
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "nearly all are messages, and none is kept")]
 pub(crate) enum Import {
-    /// The message and its author. The import dates it, and gives it a turn.
+    /// The message and its author. The import dates it, and gives it an offset.
     Message(Entry, PeerId, Option<Nick>),
     /// It is unreadable now, but its key may come back: the file stays.
     Later,
@@ -61,7 +61,7 @@ pub(crate) struct Opened {
 #[derive(Debug)]
 pub(crate) struct StoredRoom {
     pub(crate) room: Room,
-    /// How many lines have had their turns, and how many messages have arrived.
+    /// The length of the log, and how many messages have arrived.
     pub(crate) length: u64,
     pub(crate) changes: u64,
     /// What else the node has noted of the room. Empty after an import.
@@ -72,9 +72,9 @@ pub(crate) struct StoredRoom {
     pub(crate) runs: Vec<Run>,
     pub(crate) floors: Floors,
     pub(crate) retained: Vec<Entry>,
-    /// The messages that have had no turn, by their timestamps.
+    /// The messages that have no offset, by their timestamps.
     pub(crate) waiting: Vec<Entry>,
-    /// The latest messages that refer to a large value, by their turns.
+    /// The latest messages that refer to a large value, by their offsets.
     pub(crate) large: Vec<Entry>,
 }
 

@@ -1,4 +1,5 @@
-//! What this node has had of each run of each author. It outlasts the messages, so that none of them comes back. Pure.
+//! What this node has had of each **run**: the lines that an author numbers from 0 after a start. The record outlasts the
+//! messages, so that none of them comes back. Pure.
 
 use std::time::Duration;
 
@@ -18,33 +19,33 @@ use crate::base::model::{
 pub(crate) struct Run {
     pub(crate) author: PeerId,
     pub(crate) nick: Option<Nick>,
-    /// The lines that have arrived, whether the history still has them or not. Below [`Spans::exact_from`] it errs towards
-    /// more lines.
+    /// The lines that have arrived, whether the history still has them or not. Below [`Spans::exact_from`], the set may
+    /// also include lines that never arrived.
     pub(crate) had: Spans,
-    /// What its chat and its other messages have taken of a budget.
+    /// Bytes of the budget that the run's chat and its other messages have taken.
     pub(crate) bytes: [u64; 2],
-    /// When the first and the latest of those lines were said.
+    /// When the run's first and latest lines were said.
     pub(crate) began: Steady,
     pub(crate) said: Steady,
-    /// How many messages had arrived in the room with its latest one.
+    /// The room's count of arrived messages when the run's latest message arrived.
     pub(crate) changed: u64,
-    /// The lines before this number have had their turns, or were given up.
+    /// The lines before this number have been appended, or were given up.
     pub(crate) next: u32,
-    /// The timestamp of the latest post that had its turn, and the number of the room's turns behind it.
+    /// The timestamp of the run's latest appended post, and the offset just after that post.
     pub(crate) time: Timestamp,
     pub(crate) end_offset: u64,
     pub(crate) end: End,
     pub(crate) heard: Option<Heard>,
 }
 
-/// The part of a run that may have been said while this node listened: the turn and the number of its first line, and its end.
+/// The part of a run that may have been said while this node listened. `offset` and `number` are those of the part's first line.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Heard {
     #[prost(uint64, tag = "1")]
     pub(crate) offset: u64,
     #[prost(uint32, tag = "2")]
     pub(crate) number: u32,
-    /// Its last line was said no later than this.
+    /// The part's last line was said no later than this time.
     #[prost(sint64, tag = "3")]
     pub(crate) said_by: i64,
 }
@@ -60,7 +61,7 @@ pub(crate) enum End {
 }
 
 impl Run {
-    /// Without any line. `said`: when its first known post was said.
+    /// A run without any line. `said`: when its first known post was said.
     pub(crate) fn new(author: PeerId, run: u64, said: Steady) -> Self {
         let mut had = Spans::default();
         had.set_run(run);
@@ -84,14 +85,14 @@ impl Run {
         (author_of(&self.author), self.had.run())
     }
 
-    /// The place whose turn it is.
+    /// The place of the next line to append.
     pub(crate) fn place(&self) -> Place {
         Place { run: self.had.run(), number: self.next }
     }
 
-    /// A post without lines at that place.
+    /// A post without lines at [`Self::place`].
     pub(crate) fn head(&self) -> Post {
-        // The age counts lines that still wait for their turns, and the time does not. The run must not seem to begin earlier.
+        // The age counts lines that are still held, and the time does not. The run must not seem to begin earlier.
         let run_age = self.said - self.began;
         let time = self.time.max(self.place().began().ahead(Duration::from_millis(run_age.unsigned_abs())));
         Post {
@@ -101,7 +102,7 @@ impl Run {
         }
     }
 
-    /// One of its messages has arrived.
+    /// Notes that a message of the run has arrived.
     pub(crate) fn add(&mut self, entry: &Entry, changed: u64) {
         self.had.cover(entry.span(), self.next);
         self.bytes[usize::from(!entry.is_chat())] += (limits::HISTORY_ENTRY_BYTES + entry.size()) as u64;

@@ -11,11 +11,11 @@ use crate::{
 };
 
 pub(crate) struct Listening {
-    /// Since then this node would have noticed what was said. With a disk, that is when it first joined.
+    /// Since this time, the node would have noticed what was said. With a disk, it is the time of the first join.
     pub(crate) start: Steady,
-    /// Lines from before then are not fetched, unless they would be missed.
+    /// Lines from before this time are not fetched, unless they would be missed.
     pub(crate) horizon: Steady,
-    /// A run that the ledger does not know may have had its lines up to then.
+    /// Up to this time, the node may have had lines of runs that the ledger no longer knows.
     pub(crate) forgotten: Steady,
     /// Where the latest readers have begun: they may have listened for longer than this node.
     readers: Vec<StartPoint>,
@@ -38,7 +38,7 @@ impl Listening {
         self.caught_up.is_some_and(|caught_up| caught_up + limits::ORDER_SETTLE <= time)
     }
 
-    /// A reader wants lines from before.
+    /// Notes a reader that wants lines from the past.
     pub(crate) fn add_reader(&mut self, start_point: StartPoint) {
         if self.readers.len() >= limits::ORDER_READERS {
             self.readers.remove(0);
@@ -46,8 +46,8 @@ impl Listening {
         self.readers.push(start_point);
     }
 
-    /// The number from which on the lines of a run were said while this node listened. `first`: its first line.
-    /// `follows_heard`: this node has heard an earlier run of its author.
+    /// The number from which on the lines of a run were said while this node listened. `first`: the run's first line.
+    /// `follows_heard`: this node has heard an earlier run of the same author.
     pub(super) fn heard_from(&self, first: &LineInfo, run: Option<&Run>, follows_heard: bool) -> Option<u32> {
         let passed = run.filter(|run| run.next > 0);
         let is_new = follows_heard || first.said.at >= self.start && first.said.at > self.forgotten;

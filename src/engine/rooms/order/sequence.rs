@@ -1,4 +1,4 @@
-//! The posts of one author in one room: how far they had their turns, and those that wait. Pure.
+//! The posts of one author in one room: how far they have been appended to the log, and which ones are held. Pure.
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -25,28 +25,28 @@ use crate::{
 
 pub(super) struct Sequence {
     pub(super) author: PeerId,
-    /// The timestamp of its latest live post, and when that came.
+    /// The timestamp of the author's latest live post, and when that post arrived.
     pub(super) live: Option<(Timestamp, Steady)>,
     pub(super) clock: AuthorClock,
-    /// The lines of its latest run that have arrived, whether they have had their turns or not.
+    /// The lines of the author's latest run that have arrived, whether appended or not.
     pub(super) arrived: Spans,
-    /// It counts the envelopes of an MQTT server of 0.2, and not lines.
+    /// The sequence counts the envelopes of an MQTT server of 0.2, and not lines.
     is_series: bool,
-    /// The place whose turn it is. `None`: no post has had its turn.
+    /// The place of the next line to append. `None`: no post has been appended.
     next: Option<Place>,
-    /// The time of the latest post that had its turn.
+    /// The timestamp of the latest appended post.
     pub(super) latest: Timestamp,
     gap_end: u32,
-    /// A post of the current run is from since this node listens, so whatever is missing behind it is a loss.
+    /// A post of the current run was said while this node listened, so any later line that is missing is a loss.
     is_heard: bool,
-    /// One was even live.
+    /// A post of the current run has even arrived live.
     was_live: bool,
     has_ended: bool,
-    /// In order.
+    /// The posts that wait, sorted by [`Held::rank`].
     held: VecDeque<Held>,
-    /// Of what is held.
+    /// Bytes of the held posts.
     pub(super) bytes: usize,
-    /// When a post last came that is before all that wait.
+    /// When a post last arrived that sorts before all held posts.
     pub(super) waits_since: Instant,
 }
 
@@ -55,11 +55,12 @@ pub(super) struct Held {
     place: Place,
     count: u32,
     arrived: Instant,
-    /// The number whose turn it is in its run, if a post of that has had one. This and the next two hold for the first post only.
+    /// The next number to append in the post's run, if any of the run has been appended. This field and the next two are
+    /// valid only for the first held post.
     expected: Option<u32>,
-    /// What is missing before it was said while this node listened.
+    /// The lines missing before the post were said while this node listened.
     is_heard: bool,
-    /// It would be missed, by this node or by a reader.
+    /// This node or a reader would miss the lines before the post.
     is_missed: bool,
 }
 
@@ -97,7 +98,7 @@ impl Stage<'_> {
 }
 
 impl Held {
-    /// Whether numbers are missing before it that this node or a reader would miss.
+    /// Whether lines are missing before the post that this node or a reader would miss.
     pub(super) fn is_gap(&self) -> bool {
         self.missing() > 0 && self.is_missed
     }
@@ -143,7 +144,7 @@ impl Sequence {
         author_of(&self.author) | Author::from(self.is_series)
     }
 
-    /// Holds a post until [`Self::release`]. Returns it if it has lines, and their turn is over.
+    /// Holds a post until [`Self::release`]. A post that comes after its successors is not held, and is returned if it has lines.
     pub(super) fn hold(&mut self, mut post: Post, arrived: Instant, stage: &Stage<'_>) -> Option<Appended> {
         if post.origin == Origin::Gossip {
             self.live = Some((post.time, post.said.at));
@@ -159,7 +160,7 @@ impl Sequence {
         let (place, count) = series.map_or((post.place, post.lines), |place| (place, 1));
         let expected = self.expected(place, stage.ledger);
         if self.is_late(&post, place, expected) {
-            // Readers were told that it would not come, or take it for the last value of its subject.
+            // Readers were told that the post would not come, or would take it for the last value of its subject.
             let is_retained = post
                 .message
                 .as_ref()
@@ -202,7 +203,7 @@ impl Sequence {
         }
     }
 
-    /// Gives the first post its turn, if it follows the previous one or its wait `is_over`. Returns whether it has.
+    /// Releases the first held post, if it follows the previous one or its wait `is_over`. Returns whether a post was released.
     pub(super) fn release(
         &mut self,
         is_over: &dyn Fn(&Sequence, &Held) -> bool,
@@ -214,6 +215,7 @@ impl Sequence {
         let Some(held) = self.held.pop_front_if(|_| is_released) else { return false };
         self.bytes -= held.bytes();
         if self.held.is_empty() {
+            debug_assert_eq!(self.bytes, 0, "only held posts are counted");
             self.waits_since = stage.now;
             self.held.shrink_to(1);
         }
@@ -243,7 +245,7 @@ impl Sequence {
         self.held.front().is_some_and(|held| !held.is_gap())
     }
 
-    /// Whether no post has had its turn, and the first one is from before.
+    /// Whether no post has been appended, and the first held post is of [`Origin::Earlier`].
     pub(super) fn is_unknown(&self) -> bool {
         self.next.is_none() && self.held.front().is_some_and(|held| held.post.is_earlier())
     }
@@ -277,7 +279,7 @@ impl Sequence {
         is_urgent.then_some((from, is_gap))
     }
 
-    /// Whether this node has heard its author in a run, or in an earlier one.
+    /// Whether this node has heard the author in `run`, or in an earlier run.
     pub(super) fn hears(&self, run: u64, ledger: &Ledger) -> bool {
         self.is_heard && self.next.is_some_and(|next| next.run == run || self.precedes(next.run, run, ledger))
     }
@@ -356,7 +358,7 @@ impl Sequence {
         }
     }
 
-    /// `None`: its author has used its numbers twice.
+    /// Moves the sequence past a released post. `None`: the author has used the post's numbers twice.
     fn advance(&mut self, held: Held, stage: &Stage<'_>) -> Option<Appended> {
         let (is_late, gap) =
             (self.is_former(&held, stage.ledger), if held.is_heard { held.missing() } else { 0 });
@@ -368,7 +370,7 @@ impl Sequence {
             if !self.next.unwrap_or_default().shares_run(place) {
                 (self.gap_end, self.was_live) = (0, false);
             }
-            // However wrong its author's clock is, it was said since this node listens.
+            // However wrong the author's clock is, the post was said while this node listened.
             if self.was_live && post.is_earlier() && post.is_of_series() {
                 post.origin = Origin::Recovered;
             }

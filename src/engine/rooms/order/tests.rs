@@ -100,7 +100,7 @@ impl Test {
         self.wait(Duration::ZERO);
     }
 
-    /// What had its turn since the last call.
+    /// What was appended since the last call.
     fn appended(&mut self) -> String {
         let mut words = Vec::new();
         while let Some(Appended { post, gap, is_late, .. }) = self.order.next_appended() {

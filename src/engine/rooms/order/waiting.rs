@@ -11,7 +11,7 @@ use crate::{base::model::Timestamp, engine::rooms::limits};
 /// What has happened that may end a wait.
 #[derive(Clone, Copy)]
 pub(super) enum Occasion<'a> {
-    /// Only posts that follow their predecessors have their turns.
+    /// Nothing has happened, so only posts that follow their predecessors are released.
     None,
     /// This node has all that one neighbour has of the time before this one.
     Compared(Timestamp),
@@ -20,14 +20,14 @@ pub(super) enum Occasion<'a> {
     /// This node has nobody to ask.
     Alone,
     Asked(&'a Round, State),
-    /// This node has written a line. That never waits, and the earlier ones go before it unless they wait for a gap.
+    /// This node has written a line. Such a line never waits, and earlier lines go before it unless they wait for a gap.
     Written,
     /// The post cannot be held: the memory is full, or this node leaves the room.
     Forced,
 }
 
 impl Occasion<'_> {
-    /// Gives the first post of a sequence its turn, unless it has to wait on. Returns whether it has had its turn.
+    /// Releases the first post of a sequence, unless the post has to wait on. Returns whether it was released.
     pub(super) fn release(self, sequence: &mut Sequence, stage: &mut Stage<'_>) -> bool {
         let now = stage.now;
         sequence.release(&|sequence, first| self.ends_wait(sequence, first, now), stage)

@@ -59,7 +59,7 @@ impl References {
         }
     }
 
-    /// The same for the retained values that were read from disk: the older ones have no turn.
+    /// The same for the retained values that were read from disk: the older ones have no offset.
     pub(super) fn note_retained(&mut self, room: &Room, shared: &Shared) {
         for entry in shared.log.history().retained(room) {
             self.note_stored(room, entry, shared);

@@ -37,7 +37,7 @@ use crate::{
 pub(super) struct Readers {
     /// What readers that are behind read next.
     pages: Vec<Page>,
-    /// Only for the rooms that have one.
+    /// Earlier messages that wait to be shown together. Only rooms with such messages have an entry.
     backlogs: FlatMap<Room, Backlog>,
     /// Until when some followers of a room wait for the first comparison with a neighbour.
     pauses: FlatMap<Room, Instant>,
@@ -118,8 +118,8 @@ impl Readers {
         let was_visited = (is_behind || has_last) && shared.want_history(&room);
         let start_point = start_point(&room, start, shared).ok_or(Refusal::NoRoom)?;
         let (state, cursor) = (shared.log.logged(&room).ok_or(Refusal::NoRoom)?, start_point.cursor.clone());
-        // What has had its turn must not overtake what this node has yet to fetch: its own lines from before a restart, which
-        // wait for nothing, or all from before a visit.
+        // Appended lines must not overtake what this node has yet to fetch: its own lines from before a restart, which wait
+        // for nothing, or all lines from before a visit.
         let own = cursor
             .latest(author_of(&shared.membership.local()))
             .filter(|read| read.next.run != own_run(&room) && !start_point.is_native);
@@ -174,7 +174,7 @@ impl Readers {
         self.pauses.values().copied().chain(ends.filter(|end| *end > shared.clocks.now())).min()
     }
 
-    /// The disk has found the latest messages of a room that was just joined. People's frontends get those before an offset.
+    /// The disk has found the latest messages of a room that was just joined. Those before the offset `end` go into the backlog.
     pub(super) fn on_stored_backlog(
         &mut self,
         room: &Room,
@@ -192,7 +192,7 @@ impl Readers {
         }
     }
 
-    /// People's frontends are to get a stored message.
+    /// Adds a stored message to the backlog, unless the message has expired.
     fn add_to_backlog(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
         let post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier);
         let Some(mut post) = post.filter(|_| !shared.log.is_expired(room, entry, &shared.clocks)) else {

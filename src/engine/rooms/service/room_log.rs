@@ -1,6 +1,6 @@
 //! The log of each room. A post is stored, waits in the ordering stage for its author's earlier lines, and then gets its offset.
 //!
-//! An offset counts the lines of a room in the order in which this node delivers them. The ledger and the database call it a *turn*.
+//! An offset counts the lines of a room in the order in which this node delivers them. Its SQL column is named `turn`.
 
 mod lone;
 mod queries;
@@ -54,7 +54,7 @@ pub(crate) struct RoomLog {
     /// `None`: the log is in memory only.
     store: Optional<Option<Box<Store>>, { features::HISTORY.is_built as usize }>,
     rooms: FlatMap<Room, Box<LoggedRoom>>,
-    /// For the other parts, which [`Rooms`](super::Rooms) tells after each step.
+    /// Events for the other parts, which [`Rooms`](super::Rooms) passes on after each step.
     events: VecDeque<LogEvent>,
     /// Answers to queries, which are passed on in the same way.
     answers: VecDeque<(Room, Asker, Found)>,
@@ -125,9 +125,9 @@ impl RoomLog {
         self.insert(room, entry, post.message.is_none(), clocks)
     }
 
-    /// Gives a valid post to the ordering stage. `is_new`: it has not been here before.
+    /// Gives a valid post to the ordering stage. `is_new`: the post has not been here before.
     pub(super) fn push(&mut self, room: &Room, post: Post, is_new: bool, clocks: &Clocks) {
-        // Only its number could tell whether it has had its turn, or give a post without lines any meaning.
+        // Without a number, nothing tells whether a known post has been appended, and a post without lines has no meaning.
         let is_void = post.place.run == 0 && !(is_new && post.message.is_some());
         self.look_up_run(room, &post);
         let Some(state) = self.rooms.get_mut(room).filter(|_| !is_void) else { return };
@@ -256,7 +256,7 @@ impl RoomLog {
         self.events.is_empty()
     }
 
-    /// Lets the later one win, of this version and of the one that the node has.
+    /// Keeps the later of two versions of a line: the given one, and the one that the node has.
     pub(super) fn replace(&mut self, room: &Room, post: &Post, entry: &Entry, clocks: &Clocks) {
         let _entered = Account::History.enter();
         self.history.replace(room, entry.clone());
@@ -276,7 +276,7 @@ impl RoomLog {
         self.events.push_back(LogEvent::Replaced { room, post, entry, is_latest });
     }
 
-    /// Remembers a message that this node cannot read, or without its data only that there is one.
+    /// Stores a message that this node cannot read. Without `data`, notes only that the message exists.
     pub(super) fn store_unread(&mut self, room: &Room, key: Key<'_>, data: Option<&[u8]>, clocks: &Clocks) {
         let _entered = Account::History.enter();
         let mut entry = Entry::new(key, data.map(Into::into));
@@ -284,7 +284,7 @@ impl RoomLog {
         self.insert(room, entry, true, clocks);
     }
 
-    /// `has_no_post`: the ordering stage will not give it a turn.
+    /// Stores an entry. `has_no_post`: the ordering stage will not give the entry an offset, so it gets one here.
     fn insert(&mut self, room: &Room, mut entry: Entry, has_no_post: bool, clocks: &Clocks) -> bool {
         let (key, now, _entered) = ((entry.time, entry.id), clocks.now(), Account::History.enter());
         if !self.history.is_on() || entry.place.run == 0 && clocks.is_future(entry.time) {

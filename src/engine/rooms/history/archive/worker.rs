@@ -21,7 +21,7 @@ pub(super) enum Job {
     /// With the bytes that they have taken while they waited.
     Write(Room, Vec<Write>, usize),
     Commit(Steady),
-    /// With the time before which arrivals are of no interest to a query for turns.
+    /// With the time before which arrivals are of no interest to a query by offset.
     Query(Room, Query, Steady),
     Tidy(Tidy),
     /// All that a failure has rolled back follows again.
@@ -118,7 +118,7 @@ impl Worker {
                 &mut |_, _| Import::Later,
                 &self.faults,
             )?;
-            // The node has counted its turns without them.
+            // The node has counted its offsets without them.
             if !opened.rooms.is_empty() {
                 let dir = self.dir.display();
                 return Err(io::Error::other(format!(
@@ -131,7 +131,7 @@ impl Worker {
     }
 }
 
-/// The first page from a turn on that has an arrival since a time. The steps double, so years are skipped with a few dozen pages.
+/// The first page from an offset on that has an arrival since a time. The steps double, so years are skipped with a few dozen pages.
 fn arrived_since(database: &mut Database, room: &Room, mut from: u64, since: Steady) -> io::Result<Found> {
     let mut step = 0;
     loop {

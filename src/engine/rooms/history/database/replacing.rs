@@ -13,7 +13,7 @@ impl Work<'_> {
     pub(super) fn replace(&mut self, room: RoomId, entry: &Entry) -> Result<bool> {
         let Some((seq, current, count)) = self.current_version(room, entry)? else { return Ok(false) };
         let outdated = if entry.replaces(&current) {
-            // The row stays, so that the line keeps its turn and its age.
+            // The row stays, so that the line keeps its offset and its age.
             let text = "UPDATE messages SET id = ?, version = ?, large = 0, size = ?, data = ? WHERE seq = ?";
             let (size, data) = (entry.size() as i64, entry.data.as_deref());
             self.sql.change(text, &[&entry.id, &version_column(entry), &data.map(|_| size), &data, &seq])?;

@@ -8,7 +8,8 @@
 //! | `size` | Bytes of `data`, or null. |
 //! | `exact` | The start for which `said` is exact, or 0. |
 //! | `version` | Of an edited or deleted line, the negative of its revision. |
-//! | `start` | The start in which the message had its turn, and for which `origin` holds. |
+//! | `turn` | The offset of the message in the room's log, or null. |
+//! | `start` | The start in which the message was appended, and for which `origin` holds. |
 
 use std::{ops::Range, sync::Arc};
 

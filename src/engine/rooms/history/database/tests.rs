@@ -54,7 +54,7 @@ fn peer(author: u32) -> PeerId {
     PeerId::from_bytes(&[&[0x12, 32][..], &sha256(author.to_be_bytes())].concat()).expect("a peer ID")
 }
 
-/// Line `number` of an author's run 1, which also is its turn.
+/// Line `number` of an author's run 1, which also is its offset.
 fn line(author: u32, number: u32, size: usize) -> Entry {
     let data = format!("{:size$}", format!("secret {author} {number} ")).into_bytes();
     let time = Timestamp::from_ms(NOW_MS + u64::from(number));

@@ -194,7 +194,7 @@ impl<'sql> Work<'sql> {
     }
 }
 
-/// Gives messages the turns that follow in the same batch, so that their rows are written once.
+/// Gives messages the offsets that follow in the same batch, so that their rows are written once.
 fn anticipate_offsets(writes: &mut [Write]) {
     let mut offsets = BTreeMap::new();
     for write in writes.iter_mut().rev() {

@@ -15,7 +15,7 @@ use crate::{
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct State {
-    /// ID, turns and changes of each start, the latest last.
+    /// ID, log length and changes of each start, the latest last.
     #[prost(uint64, repeated, tag = "1")]
     starts: Vec<u64>,
     /// Neighbour, ID and changes of each checkpoint.
@@ -31,7 +31,7 @@ struct State {
     late_offset: u64,
     #[prost(bool, tag = "7")]
     is_public: bool,
-    /// So a stop is a change, and the database notes for how long the node has run.
+    /// Makes a stop change the state, so that the database notes for how long the node has run.
     #[prost(bool, tag = "8")]
     has_left: bool,
     #[prost(fixed64, repeated, tag = "9")]
@@ -58,7 +58,7 @@ impl Ledger {
             ledger.forgotten_end = runs.iter().map(|run| run.end_offset).min().unwrap_or_default().max(1);
         }
         runs.into_iter().for_each(|run| ledger.merge(run));
-        // An import has no state. Its node has listened since its latest message at least.
+        // An imported history has no state. The node has listened at least since the latest imported message.
         let latest = ledger.runs().map(|run| (run.said, run.time.ms())).max().unwrap_or((0, u64::MAX));
         let joined =
             state.joined.map(|steady| (steady, state.joined_ms)).or(starts.is_empty().then_some(latest));
@@ -79,7 +79,7 @@ impl Ledger {
         self.runs().map(|run| (run.id(), run.began)).collect()
     }
 
-    /// What has changed since it had these counts.
+    /// The writes that store what has changed since the ledger had the counts `since`.
     pub(crate) fn writes(&self, since: Counts) -> impl Iterator<Item = Write> {
         let starts = self.starts.iter().copied().chain([(self.id, self.counts)]);
         let state = State {
@@ -95,7 +95,7 @@ impl Ledger {
             unsearched_ms: self.unsearched_ms,
         };
         let Counts { length, changes } = self.counts;
-        // A goodbye changes a run without taking a turn.
+        // A goodbye changes a run without taking an offset.
         let runs = self
             .runs
             .values()

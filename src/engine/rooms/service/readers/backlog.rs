@@ -1,4 +1,4 @@
-//! The messages from before that people's frontends get together. Pure.
+//! The earlier messages that frontends for people, such as the terminal, get together. Pure.
 
 use crate::{
     base::{
@@ -8,11 +8,11 @@ use crate::{
     engine::rooms::{history::limits::RETAINED_SUBJECTS, limits, service::presentation::quote_within},
 };
 
-/// The latest messages from before that have had their turns. People's frontends get them together, and have no use for all.
+/// The latest appended messages from before the node joined, or from long ago. A person has no use for all of them.
 #[derive(Default)]
 pub(super) struct Backlog {
     messages: Vec<Message>,
-    /// Of those that were added since it was last cut.
+    /// Bytes of the messages that were added since the last [`Self::cut`].
     bytes: usize,
 }
 
@@ -55,7 +55,7 @@ impl Backlog {
         }
     }
 
-    /// Keeps the latest of chat and of data, and last values. Those from the future leave half to the others.
+    /// Keeps the latest chat, the latest data, and retained values. Messages dated in the future get half as many bytes.
     fn cut(&mut self, now: Timestamp) {
         // What is left for chat and data, each of the past and of the future, and for last values.
         let most = limits::EARLIER_BYTES;

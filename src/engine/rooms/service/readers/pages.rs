@@ -43,13 +43,13 @@ pub(crate) struct Page {
     reader: Weak<()>,
     room: Room,
     entries: VecDeque<Entry>,
-    /// The turns of the room when it was asked for.
+    /// The length of the log when the page was asked for.
     log_length: u64,
     /// More entries follow.
     has_more: bool,
-    /// The reader wants nothing that has arrived before.
+    /// The reader wants nothing that has arrived before this time.
     pub(crate) since: Steady,
-    /// It has lines that had their turns late, and that their author said before the one at the reader's bookmark.
+    /// The page is a **detour**: its lines were appended late, and their author said them before the line at the bookmark.
     is_detour: bool,
 }
 
@@ -58,7 +58,7 @@ enum Next {
     Page(Page),
     /// A page that a query has to fill.
     Query(Query, Page),
-    /// What is at its bookmark then, if it is still behind.
+    /// Nothing for now. If the reader is still behind, the next poll looks at its bookmark again.
     Later,
 }
 
@@ -149,7 +149,7 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
             |entry: &&Entry| offsets_of(entry).contains(&std::mem::replace(&mut next, offsets_of(entry).end));
         let count = found.entries.iter().take_while(follows).count();
         if count == 0 {
-            // No line arrives before it is said, and none waits longer than this for its turn.
+            // No line arrives before it is said, and none is held longer than this.
             let since = feed
                 .start_point()
                 .filter(|start_point| !start_point.is_resumed && from == 0)
@@ -163,7 +163,7 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
     Next::Page(Page::new(feed, end).filled(found))
 }
 
-/// Returns what is left of the page, or the query for a detour.
+/// Gives a reader the entries of a page. Returns what is left of the page, or the query for a detour.
 fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, shared: &Shared) -> Next {
     let (room, now) = (&feed.room.clone(), shared.clocks.time());
     let mut has_moved = false;
@@ -177,7 +177,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             skip_to(feed, queue, offsets.start, order, shared);
             continue;
         }
-        // What is about to be removed is only for those that would miss it.
+        // An expired entry is only for the readers that would miss it.
         let is_optional = match feed.start_point() {
             Some(start_point) => !start_point.is_resumed && offsets.start < start_point.mark().offset,
             None => matches!(entry.offset, Some((_, Origin::Earlier))),
@@ -226,8 +226,8 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
     Next::Later
 }
 
-/// Whether a cursor has to wait before a post. A node that was stopped while it caught up has stored what came behind the
-/// hole, and that may have had its turn before the reader was back.
+/// Whether a cursor has to wait before a post. A node that was stopped while it caught up has stored the lines after the
+/// hole, and may have appended them before the reader was back.
 fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     let Some(state) = shared.log.logged(&feed.room).filter(|state| !state.has_caught_up) else {
         return false;
@@ -250,7 +250,7 @@ fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     feed.missing(post) > 0 || leaves_run && is_asking
 }
 
-/// The history has nothing more before a turn.
+/// Moves a reader to the offset `end`, before which the history has nothing more. At the end of the log, reports the last gaps.
 fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: &Shared) {
     if feed.bookmark < Some(end) {
         skip_to(feed, queue, end, order, shared);
@@ -265,7 +265,7 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
             if feed.is_paused {
                 return;
             }
-            // A late line has moved the run's turn away from that of its crash.
+            // A late line has moved the run's `end_offset` away from the offset of its crash.
             let is_cut = run.end == End::Unknown
                 && feed.cursor().position(run.id().0, run.id().1).is_some()
                 && feed.start_point().is_some_and(|start_point| run.end_offset > start_point.offset);
@@ -275,7 +275,7 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     feed.on_end(queue);
 }
 
-/// Moves a reader over turns that the history does not have, and tells it of the runs that have ended there.
+/// Moves a reader over offsets that the history does not have, and tells the reader of the runs that have ended there.
 fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: &Shared) {
     let start = feed.bookmark.unwrap_or_default();
     feed.skip_to(end, order.ledger.forgotten_end);
@@ -317,7 +317,7 @@ fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Po
     Some(head)
 }
 
-/// The query for the unread lines that the author of an entry has said before it, and that had their turns after it.
+/// The query for the unread lines that an entry's author said before the entry, but that were appended after it.
 fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     let (offsets, (author, own)) = (offsets_of(entry), entry.run());
     let next_in = |run| feed.cursor().position(author, run).map(|read| read.next.number);

@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// Gives a reader some retained values, if it wants any. Returns whether it has all.
+/// Gives a reader some retained values, if it wants any. Returns whether the reader now has all of them.
 pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared) -> bool {
     let room = &feed.room.clone();
     let state = shared.log.logged(room);
@@ -28,7 +28,7 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
             before,
             &mut |post, entry| {
                 let data = post.message.as_ref().and_then(|message| message.content.data());
-                // A deletion is for those that may have got a value.
+                // A deletion is only for readers that may have got the value.
                 if data.is_some_and(|data| !data.bytes.is_empty())
                     || before.had(entry.first_serial, history.serial)
                 {
@@ -52,7 +52,7 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
     true
 }
 
-/// The next retained values and deletions of a walk, or without one the subjects of all.
+/// The next retained values and deletions of a walk. Without a walk, the subjects of all retained values.
 pub(crate) fn list_retained(room: Room, walk: Option<Walk>, shared: &mut Shared) -> Result<Answer, Refusal> {
     let (room, mut messages) = (shared.membership.named(Some(room))?, Vec::new());
     let Some(walk) = walk else { return Ok(Answer::Subjects(shared.log.history().subjects(&room))) };

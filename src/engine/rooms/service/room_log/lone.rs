@@ -28,16 +28,16 @@ pub(super) struct LoneValue {
     id: MessageId,
     data: Data,
     client: u32,
-    /// When that was, by two clocks that nobody sets.
+    /// When the value was written, by two clocks that nobody sets.
     written: (Instant, Steady),
     /// The node had no value of the subject then.
     was_blind: bool,
-    /// The value that readers were told to disregard for it. That stands even if the clock is set afterwards.
+    /// The rival value that readers were told to disregard. The decision stands even if the clock is set afterwards.
     overruled: Mutex<MessageId>,
 }
 
 impl RoomLog {
-    /// This node has sent a post, and the history has it. `seen`: the version that it had to exceed.
+    /// Notes a post that this node has sent and stored. `seen`: the version that the post had to exceed.
     pub(crate) fn note_written(
         &mut self,
         room: &Room,

@@ -22,11 +22,11 @@ use crate::{
     },
 };
 
-/// Other parts read it, and reach its ordering stage only through [`RoomLog::in_order`].
+/// The log's state of one joined room. Other parts read it, and reach its ordering stage only through [`RoomLog::in_order`].
 pub(crate) struct LoggedRoom {
     pub(crate) order: Order,
     pub(crate) joined: Instant,
-    /// Messages from before it was joined are wanted. A visitor only says something, or listens.
+    /// Messages from before the join are wanted. A visitor wants none: it only says something, or listens.
     pub(crate) has_history: bool,
     /// Since it joined, this node has fetched all that its neighbours have, or has given up waiting for one.
     pub(crate) has_caught_up: bool,
@@ -51,7 +51,7 @@ impl RoomLog {
         self.rooms.get(room).map(|state| &**state)
     }
 
-    /// This node has joined a room. `has_key`: it has a key or an invitation for it.
+    /// This node has joined a room. `has_key`: the node has a key or an invitation for the room.
     pub(crate) fn on_joined(&mut self, room: &Room, is_private: bool, has_key: bool, clocks: &Clocks) {
         debug_assert!(!self.rooms.contains_key(room), "a room is left before it is joined again");
         let (mut order, now) = (Order::new(clocks.steady(), clocks.now()), clocks.now());
@@ -100,7 +100,7 @@ impl RoomLog {
         self.rooms.get_mut(room).into_iter().for_each(|state| state.has_history = false);
     }
 
-    /// Messages from before are wanted, too. Returns `true` if they were not.
+    /// Makes the node want messages from before the join, too. Returns `true` if it did not want them yet.
     pub(crate) fn begin_wanting_history(&mut self, room: &Room) -> bool {
         let Some(state) = self.rooms.get_mut(room).filter(|state| !state.has_history) else { return false };
         state.has_history = true;
@@ -214,7 +214,7 @@ impl RoomLog {
         self.rooms.values_mut().for_each(|state| state.order.ledger.unsearched_ms = None);
     }
 
-    /// This node leaves a room: readers without a cursor get what waits, and are told what it waits for. Followers get
+    /// This node leaves a room: readers without a cursor get the held posts, and a gap for the missing lines. Followers get
     /// neither, so their cursors stay before the holes.
     pub(crate) fn end_order(&mut self, room: &Room, clocks: &Clocks) {
         if let Some(state) = self.rooms.get_mut(room) {

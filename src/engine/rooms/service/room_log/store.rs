@@ -41,19 +41,19 @@ use crate::{
 /// What only a node with a history on disk has.
 pub(super) struct Store {
     pub(super) archive: Archive<(Room, Query, Asker), Waiter>,
-    /// What the database may take. `None`: it could not be opened.
+    /// Bytes that the database may take. `None`: the database could not be opened.
     pub(super) bytes: Option<u64>,
     /// See [`Opened::is_cut`].
     pub(super) is_cut: bool,
     /// The ledgers of the rooms that the disk has, and that this node is not in.
     parked: FlatMap<Room, Ledger>,
-    /// Of the rooms that it has not been in since its start: the messages without a turn, and those with large values.
+    /// For each room that the node has not joined since its start: the messages without an offset, and those with large values.
     unopened: FlatMap<Room, [Vec<Entry>; 2]>,
-    /// Joined rooms whose stored messages readers have yet to hear of, each with its turns at that time.
+    /// Joined rooms whose stored messages readers have yet to hear of, each with the length of its log at the join.
     restored: Vec<(Room, u64)>,
     /// The rooms whose chat does not expire.
     pub(super) conversations: Vec<Room>,
-    /// When messages first expire in this run of the node, unless they have.
+    /// When messages first expire after this start of the node. `None`: that has happened.
     first_expiry: Option<Instant>,
     /// Replacements that are not committed yet. The memory may not have their lines.
     replacements: Vec<(Room, Entry)>,
@@ -64,7 +64,7 @@ pub(super) struct Store {
 /// What is passed on when the messages so far are stored.
 pub(super) enum Waiter {
     Answer(Sender<Result<Answer, Refusal>>, Box<Result<Answer, Refusal>>),
-    /// To an author that only sends.
+    /// An acknowledgement for an author that only sends.
     Acknowledgement(PeerId, TopicId, Spans),
 }
 
@@ -239,7 +239,7 @@ impl RoomLog {
         }
     }
 
-    /// The same for an author that only sends: tells it which of its lines this node has.
+    /// Tells an author that only sends which of its lines this node has, once they are stored as far as the node promises.
     pub(crate) fn acknowledge_when_stored(
         &mut self,
         room: &Room,
@@ -361,7 +361,7 @@ impl RoomLog {
         }
     }
 
-    /// Commits if that is due. `is_last`: the node ends, so it is.
+    /// Commits if a commit is due. `is_last`: the node ends, which makes one due.
     fn commit(&mut self, is_last: bool, clocks: &Clocks) {
         let (steady, now, history) = (clocks.steady(), clocks.now(), &self.history);
         let Some(Some(store)) = self.store.get_mut() else { return };

@@ -41,7 +41,7 @@ fn an_outage_ages_a_message_and_a_wrong_clock_does_not() {
             network.machines[0].speaker.backlog.push_back(2);
             network.run(then);
         };
-        // The first line after a step of the clock begins a run, and may wait for its turn.
+        // The first line after a step of the clock begins a run, and may be held.
         say(network, second);
         next_age(network, &reader);
         say(network, Duration::ZERO);

@@ -58,7 +58,7 @@ pub(super) enum Read {
         index: usize,
         is_earlier: bool,
     },
-    /// For a follower: a line that came too late for its turn.
+    /// For a follower: a line that came out of order.
     Unordered {
         author: usize,
         index: usize,

@@ -19,7 +19,7 @@ fn stamp(nth: u32) -> Timestamp {
     Timestamp::from_bits(FIRST + (u64::from(nth) << 14))
 }
 
-/// The entries are in the order of their stamps and turns. They are written in any order, and not committed.
+/// The entries are in the order of their stamps and offsets. They are written in any order, and not committed.
 fn filled(dir: &TestDir, rng: &mut Rng, count: u32) -> (Database, Vec<Entry>, History) {
     let mut history = History::new(Keep { age: Duration::from_secs(3600), bytes: 1 << 30 });
     let (mut entries, mut numbers, mut offset) = (Vec::new(), [0; 5], 0);
