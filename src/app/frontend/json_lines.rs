@@ -226,6 +226,8 @@ async fn give<'a>(
     answers.send(answer).await.is_ok()
 }
 
+/// Writes the answers, and the events of the reader's queue, as JSON lines. `sub` handles each event in `on_event` of
+/// `ctl/subscriber.rs`.
 async fn write(
     handle: &Handle,
     events: EventReader,

@@ -11,7 +11,7 @@ use std::{
 
 use super::{
     Event, Refusal,
-    feed::{Delivery, Feed},
+    feed::Feed,
     queue::{Item, Queue, size},
 };
 use crate::{
@@ -85,28 +85,9 @@ impl EventBus {
         });
     }
 
-    /// A post of a room was appended. `is_ending`: the node is leaving, and followers get the post when they resume.
-    pub(crate) fn deliver(&self, delivery: &mut Delivery<'_>, is_ending: bool) {
-        self.each(&mut |Reader { queue, feeds, .. }| {
-            let post = &delivery.appended.post;
-            if queue.is_broker() && post.is_earlier() && queue.room.as_ref() == Some(delivery.room) {
-                queue.has_earlier = true;
-                queue.wake();
-            }
-            if let Some(feed) = feeds.iter_mut().find(|feed| feed.room == *delivery.room) {
-                if !(is_ending && feed.is_follower()) {
-                    feed.offer(delivery, queue);
-                }
-            } else if let Some(offset) =
-                delivery.appended.offset.filter(|_| queue.wants(post) && !queue.has_room(post))
-            {
-                let mut feed = Feed::new(delivery.room.clone(), offset);
-                feed.offer(delivery, queue);
-                feeds.push(feed);
-            } else {
-                queue.push_post(delivery);
-            }
-        });
+    /// Visits the feeds and the queue of each reader.
+    pub(crate) fn each_reader(&self, visit: &mut dyn FnMut(&mut Vec<Feed>, &mut Queue)) {
+        self.each(&mut |Reader { queue, feeds, .. }| visit(feeds, queue));
     }
 
     /// The reader of a client follows a room.

@@ -68,6 +68,50 @@ pub(crate) struct Delivery<'a> {
     pub(crate) event: Option<Arc<Event>>,
 }
 
+impl Delivery<'_> {
+    /// Offers the post to one reader: by [`Feed::offer`] if the reader follows the room, as `sub` does, or is behind.
+    /// `is_ending`: the node is leaving, and followers get the post when they resume.
+    pub(crate) fn offer_to(&mut self, feeds: &mut Vec<Feed>, queue: &mut Queue, is_ending: bool) {
+        let post = &self.appended.post;
+        if queue.is_broker() && post.is_earlier() && queue.room.as_ref() == Some(self.room) {
+            queue.has_earlier = true;
+            queue.wake();
+        }
+        if let Some(feed) = feeds.iter_mut().find(|feed| feed.room == *self.room) {
+            if !(is_ending && feed.is_follower()) {
+                feed.offer(self, queue);
+            }
+        } else if let Some(offset) =
+            self.appended.offset.filter(|_| queue.wants(post) && !queue.has_room(post))
+        {
+            let mut feed = Feed::new(self.room.clone(), offset);
+            feed.offer(self, queue);
+            feeds.push(feed);
+        } else {
+            queue.push_post(self);
+        }
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.appended.post.is_outdated(self.appended.offset.unwrap_or_default())
+    }
+
+    fn push_whole(&self, position: Option<Step>, queue: &mut Queue) {
+        let post = &self.appended.post;
+        let Some(message) = post.message.as_deref().cloned() else { return };
+
+        let envelope = WholeEnvelope {
+            message,
+            rank: post.standing.rank,
+            position,
+            age: self.age,
+            is_earlier: post.is_earlier(),
+            is_outdated: self.is_outdated(),
+        };
+        queue.push(&Arc::new(Event::Envelope(Box::new(envelope))));
+    }
+}
+
 impl Feed {
     /// The feed of a reader that is behind from `first_offset` on.
     pub(super) fn new(room: Room, first_offset: u64) -> Self {
@@ -273,8 +317,8 @@ impl Feed {
         self.next_in(first.end).or_else(unread).map_or(0, |next| post.place.number.saturating_sub(next))
     }
 
-    /// Offers the reader a post that was just appended. If the queue is full, the reader falls behind.
-    pub(super) fn offer(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
+    /// Passes a newly appended post to [`Self::give`] if the reader wants it. If the queue is full, the reader falls behind.
+    fn offer(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
         let Appended { post, gap, said_by, is_continued, offset, .. } = delivery.appended;
         let line = LineInfo::of(post, *offset);
         let is_wanted = self.wants(&line);
@@ -415,6 +459,7 @@ impl Feed {
         }
     }
 
+    /// Queues the events of a post, and moves the cursor. For `sub`, `write` in `app/frontend/json_lines.rs` reads the queue.
     fn give(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
         let (post, now) = (&delivery.appended.post, delivery.now);
         let line = LineInfo::of(post, delivery.appended.offset);
@@ -510,27 +555,6 @@ impl Feed {
     }
 }
 
-impl Delivery<'_> {
-    fn is_outdated(&self) -> bool {
-        self.appended.post.is_outdated(self.appended.offset.unwrap_or_default())
-    }
-
-    fn push_whole(&self, position: Option<Step>, queue: &mut Queue) {
-        let post = &self.appended.post;
-        let Some(message) = post.message.as_deref().cloned() else { return };
-
-        let envelope = WholeEnvelope {
-            message,
-            rank: post.standing.rank,
-            position,
-            age: self.age,
-            is_earlier: post.is_earlier(),
-            is_outdated: self.is_outdated(),
-        };
-        queue.push(&Arc::new(Event::Envelope(Box::new(envelope))));
-    }
-}
-
 /// The event that shows a message.
 pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
     let message = message.clone();
@@ -559,7 +583,7 @@ fn each_line(post: &Post, end: Position, visit: &mut dyn FnMut(&Message, Positio
 }
 
 impl Queue {
-    pub(super) fn push_post(&mut self, delivery: &mut Delivery<'_>) {
+    fn push_post(&mut self, delivery: &mut Delivery<'_>) {
         let post = &delivery.appended.post;
         let Some(message) = post.message.as_ref().filter(|_| self.wants(post)) else { return };
         if !self.has_batches && message.content.batch().is_some() {

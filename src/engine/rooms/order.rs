@@ -89,6 +89,8 @@ impl Order {
     }
 
     /// Holds or releases a post. `is_new`: the post has not been here before, so it is appended even if it is late.
+    ///
+    /// A released post gets its offset at once. The log takes it from [`Self::next_appended`], for `Readers::deliver`.
     pub(crate) fn push(&mut self, post: Post, is_new: bool, now: Instant) {
         let key = sequence::key_of(&post);
         self.note_runs(&post, &[]);
@@ -121,6 +123,14 @@ impl Order {
         }
     }
 
+    pub(crate) fn next_appended(&mut self) -> Option<Appended> {
+        let appended = self.ready.pop_front();
+        if appended.is_none() {
+            self.ready.shrink_to(4);
+        }
+        appended
+    }
+
     /// Notes what a post tells about the order of its author's runs. `goodbyes`: the ends of earlier runs that the post lists.
     pub(crate) fn note_runs(&mut self, post: &Post, goodbyes: &[Post]) {
         self.ledger.run_order.note_endings(post, goodbyes);
@@ -149,14 +159,6 @@ impl Order {
             sequence.replace(version);
             self.bytes += sequence.bytes;
         }
-    }
-
-    pub(crate) fn next_appended(&mut self) -> Option<Appended> {
-        let appended = self.ready.pop_front();
-        if appended.is_none() {
-            self.ready.shrink_to(4);
-        }
-        appended
     }
 
     /// Bytes of the posts that are held.

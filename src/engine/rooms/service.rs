@@ -183,15 +183,7 @@ impl Rooms {
 
     pub fn on_mesh(&mut self, event: gossip::Event, cx: &mut Context<'_>) {
         match event {
-            gossip::Event::Received => {
-                // Only some, so that the node also gets to its other events.
-                for _ in 0..limits::VALIDATED_PER_TURN {
-                    if !self.intake.take_gossip(&mut self.shared, cx) {
-                        break;
-                    }
-                    self.route(cx);
-                }
-            }
+            gossip::Event::Received => self.on_received(cx),
             gossip::Event::Subscribed { peer, topic } => {
                 self.shared.membership.on_subscribed(peer, topic, &self.shared.clocks, cx);
                 self.route(cx);
@@ -212,6 +204,21 @@ impl Rooms {
             }
         }
         self.route(cx);
+    }
+
+    /// Takes received lines from gossip to the readers:
+    ///
+    /// 1. [`Intake::take_gossip`] validates a message, and gives its post to the log.
+    /// 2. [`RoomLog::push`] puts the post in order, and queues a [`LogEvent::Appended`] for each post that is ready.
+    /// 3. [`Readers::deliver`] gets those posts from the two functions below.
+    fn on_received(&mut self, cx: &mut Context<'_>) {
+        // Only some, so that the node also gets to its other events.
+        for _ in 0..limits::VALIDATED_PER_TURN {
+            if !self.intake.take_gossip(&mut self.shared, cx) {
+                break;
+            }
+            self.route(cx);
+        }
     }
 
     /// Passes on all that the shared parts have queued.

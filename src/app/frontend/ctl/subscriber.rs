@@ -193,6 +193,7 @@ impl Subscriber {
         self.count.is_none_or(|count| self.printed < count)
     }
 
+    /// Handles an event from the node, and gives a selected message to [`Self::print`].
     /// Returns whether to go on. `last`: the retained values that were printed at first.
     fn on_event(
         &mut self,

@@ -48,6 +48,7 @@ struct Delivery {
 
 impl Intake {
     /// Validates the next message that gossipsub has received. Returns whether there was one.
+    /// An envelope goes on to [`Self::validate`].
     pub(super) fn take_gossip(&mut self, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
         let Some(received) = cx.mesh.next_received() else { return false };
         let Some((room, source)) = shared.membership.joined().source_of(received.topic) else { return true };
@@ -80,7 +81,7 @@ impl Intake {
         true
     }
 
-    /// Validates an envelope, and shows it if it is valid and new. Returns its author.
+    /// Validates an envelope, and returns its author. A valid and new envelope goes on to [`accept_within_rate`].
     fn validate(
         &mut self,
         room: &Room,
@@ -265,7 +266,8 @@ impl Intake {
         self.replay.has(author, time)
     }
 }
-/// Accepts a new envelope, unless its author sends more than the operator allows.
+
+/// Gives a new envelope to [`accept_live`], unless its author sends more than the operator allows.
 fn accept_within_rate(
     envelope: Envelope,
     header: &Header,
@@ -285,7 +287,8 @@ fn accept_within_rate(
     Ok(())
 }
 
-/// Remembers and posts a new envelope. `from`: the address of the peer that delivered it.
+/// Stores a new envelope, and gives its post to [`RoomLog::push`](super::RoomLog::push).
+/// `from`: the address of the peer that delivered the envelope.
 fn accept_live(
     envelope: Envelope,
     header: &Header,
@@ -310,7 +313,9 @@ fn accept_live(
     if let Some(entry) = entry {
         shared.log.store_post(room, &post, entry, &shared.clocks);
     }
-    shared.post(room, post, true, cx);
+    let author = post.author;
+    shared.log.push(room, post, true, &shared.clocks);
+    shared.acknowledge(room, &author, cx.mesh);
 }
 
 /// Validates a message that this node keeps and cannot read: a member made it, and it is new.

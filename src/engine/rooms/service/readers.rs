@@ -44,7 +44,8 @@ pub(super) struct Readers {
 }
 
 impl Readers {
-    /// The log has got a post. `end`: the offset behind it.
+    /// Reports the gap before an appended post, and calls [`Delivery::offer_to`] for each reader.
+    /// `end`: the offset just after the post.
     pub(super) fn deliver(
         &mut self,
         room: &Room,
@@ -92,7 +93,7 @@ impl Readers {
             shared.log.logged(room)?.order.ledger.run_order.may_precede(author, run, other)
         };
         let mut delivery = Delivery { room, appended: &appended, mark: end, now, age, precedes, event: None };
-        shared.membership.faces().deliver(&mut delivery, is_ending);
+        shared.membership.faces().each_reader(&mut |feeds, queue| delivery.offer_to(feeds, queue, is_ending));
     }
 
     /// A line has a later version.

@@ -125,7 +125,8 @@ impl RoomLog {
         self.insert(room, entry, post.message.is_none(), clocks)
     }
 
-    /// Gives a valid post to the ordering stage. `is_new`: the post has not been here before.
+    /// Gives a valid post to [`Order::push`], and [appends](Self::append) the posts which that releases.
+    /// `is_new`: the post has not been here before.
     pub(super) fn push(&mut self, room: &Room, post: Post, is_new: bool, clocks: &Clocks) {
         // Without a number, nothing tells whether a known post has been appended, and a post without lines has no meaning.
         let is_void = post.place.run == 0 && !(is_new && post.message.is_some());
@@ -146,6 +147,28 @@ impl RoomLog {
             let room = room.clone();
             self.append_ready(&room, clocks);
         }
+    }
+
+    fn append_ready(&mut self, room: &Room, clocks: &Clocks) {
+        while let Some(appended) = self.rooms.get_mut(room).and_then(|state| state.order.next_appended()) {
+            self.append(room, appended, clocks);
+        }
+    }
+
+    /// Stores the offset of a released post, and queues the post for [`Readers::deliver`](super::Readers::deliver).
+    fn append(&mut self, room: &Room, appended: Appended, clocks: &Clocks) {
+        let post = &appended.post;
+        if let Some((message, offset)) = post.message.as_ref().zip(appended.offset) {
+            self.set_offset(room, (post.time, message.id), (offset, post.origin), clocks.now());
+        }
+        if appended.gap > 0 || post.is_cut {
+            self.touch(room, clocks.now());
+        }
+        let length = self.logged(room).map_or(0, |state| state.order.ledger.counts.length);
+        let lines = post.message.as_ref().map_or(0, |_| post.lines);
+        let end = appended.offset.map_or(length, |offset| offset + u64::from(lines));
+        debug_assert!(end <= length, "the ledger has counted each line that has an offset");
+        self.events.push_back(LogEvent::Appended { room: room.clone(), appended, end });
     }
 
     /// Takes what a post says about the ends of its author's earlier runs.
@@ -219,27 +242,6 @@ impl RoomLog {
             self.append(room, Appended { is_late: true, ..post.into() }, clocks);
         }
         is_last
-    }
-
-    fn append_ready(&mut self, room: &Room, clocks: &Clocks) {
-        while let Some(appended) = self.rooms.get_mut(room).and_then(|state| state.order.next_appended()) {
-            self.append(room, appended, clocks);
-        }
-    }
-
-    fn append(&mut self, room: &Room, appended: Appended, clocks: &Clocks) {
-        let post = &appended.post;
-        if let Some((message, offset)) = post.message.as_ref().zip(appended.offset) {
-            self.set_offset(room, (post.time, message.id), (offset, post.origin), clocks.now());
-        }
-        if appended.gap > 0 || post.is_cut {
-            self.touch(room, clocks.now());
-        }
-        let length = self.logged(room).map_or(0, |state| state.order.ledger.counts.length);
-        let lines = post.message.as_ref().map_or(0, |_| post.lines);
-        let end = appended.offset.map_or(length, |offset| offset + u64::from(lines));
-        debug_assert!(end <= length, "the ledger has counted each line that has an offset");
-        self.events.push_back(LogEvent::Appended { room: room.clone(), appended, end });
     }
 
     pub(super) fn next_log_event(&mut self) -> Option<LogEvent> {
