@@ -118,7 +118,13 @@ impl RunOrder {
             self.note(goodbye);
             let run = goodbye.place.run;
             let Some(at) = self.position((author, run)) else { return };
-            self.runs[at].successor = std::mem::replace(&mut successor, run);
+            // An author's first line begins a new run, so a post from before that line names a successor that stays empty.
+            let is_empty = successor == post.place.run && post.place.after(post.lines).number == 0;
+            let known = self.position((author, self.runs[at].successor));
+            if !is_empty || known.is_none_or(|known| self.runs[known].alive == Steady::MIN) {
+                self.runs[at].successor = successor;
+            }
+            successor = run;
             self.review((author, run));
         }
     }

@@ -1,6 +1,6 @@
 //! The promise: each reader gets each author's lines once and in order, or is told exactly how many it does not get.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::collections::BTreeSet;
 
 use super::{
     clients::{Read, Reader},
@@ -12,12 +12,12 @@ use crate::engine::rooms::tests::seeds;
 
 #[test]
 fn with_a_large_budget_nothing_is_lost_doubled_or_out_of_order() {
-    check_seeds(0..5, Setting::default());
+    check_seeds(seeds(0..5), Setting::default());
 }
 
 #[test]
 fn with_a_small_budget_the_gaps_add_up_to_what_is_missing() {
-    check_seeds(0..5, Setting { is_tight: true, ..Setting::default() });
+    check_seeds(seeds(0..5), Setting { is_tight: true, ..Setting::default() });
 }
 
 #[test]
@@ -28,33 +28,33 @@ fn a_cursor_is_told_of_evicted_lines_while_later_ones_of_their_run_wait() {
 
 #[test]
 fn with_kills_during_other_faults_only_the_tail_of_a_run_is_late() {
-    check_seeds(0..3, Setting { has_late_tails: true, ..Setting::default() });
+    check_seeds(seeds(0..3), Setting { has_late_tails: true, ..Setting::default() });
 }
 
 #[cfg(feature = "private")]
 #[test]
 fn a_private_room_with_a_large_budget_keeps_the_promise() {
-    check_seeds(6..7, Setting { is_private: true, ..Setting::default() });
-    // Here a node that has restarted fetches from a neighbour that has a hole itself.
-    check_seeds(10..11, Setting { is_private: true, ..Setting::default() });
-    // Here the lines of a hole stay out of reach for longer than a node waits.
-    check_seeds(3..4, Setting { is_private: true, ..Setting::default() });
+    // In seed 10, a node that has restarted fetches from a neighbour that has a hole itself. In seed 3, the lines of a hole
+    // stay out of reach for longer than a node waits.
+    check_seeds(seeds(6..7).chain([10, 3]), Setting { is_private: true, ..Setting::default() });
 }
 
 #[cfg(feature = "private")]
 #[test]
 fn a_private_room_with_a_small_budget_keeps_the_promise() {
-    check_seeds(6..7, Setting { is_tight: true, is_private: true, ..Setting::default() });
+    check_seeds(seeds(6..7), Setting { is_tight: true, is_private: true, ..Setting::default() });
 }
 
 #[test]
 fn with_a_small_budget_and_kills_a_late_reader_gets_all_that_its_node_has() {
-    check_seeds(0..3, Setting { is_tight: true, has_late_tails: true, wants_late: true, is_private: false });
+    // In the last two, a node fetches lines of its own earlier run, which were so long under way that they seem younger.
+    let setting = Setting { is_tight: true, has_late_tails: true, wants_late: true, is_private: false };
+    check_seeds(seeds(0..3).chain([22, 25]), setting);
 }
 
-fn check_seeds(usual: Range<u64>, setting: Setting) {
+fn check_seeds(seeds: impl Iterator<Item = u64>, setting: Setting) {
     let mut failures = Vec::new();
-    for seed in seeds(usual) {
+    for seed in seeds {
         let mut story = Story::play(seed, setting);
         if let Err(why) = check(&mut story, setting) {
             failures.push(format!("seed {seed}: {why}\n  {}", story.notes.join("\n  ")));
