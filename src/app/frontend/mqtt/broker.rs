@@ -336,7 +336,9 @@ impl Broker {
     pub(super) fn on_late_envelope(&mut self, envelope: &WholeEnvelope, is_wanted: bool) {
         let message = &envelope.message;
         let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
-        if is_wanted || data.is_retained || self.local.is_some() && message.author == self.local {
+        let is_of_own_client =
+            data.position().is_some() && self.local.is_some() && message.author == self.local;
+        if is_wanted || data.is_retained || is_of_own_client {
             self.on_envelope(&WholeEnvelope { is_earlier: true, ..envelope.clone() });
         } else {
             self.losses.add(Loss::Late, message.content.lines() as usize, data.subject.as_str());

@@ -5,7 +5,10 @@ use libp2p::PeerId;
 use super::*;
 use crate::{
     app::frontend::mqtt::{boot::BootTime, losses::Loss},
-    base::model::cursor::{Cursor, Step},
+    base::model::{
+        Data,
+        cursor::{Cursor, Step},
+    },
     engine::api::WholeEnvelope,
     net::transport::limits::CLOCK_FLOOR,
 };
@@ -205,6 +208,25 @@ fn the_tail_of_an_earlier_run_is_a_loss_unless_late_messages_are_wanted() {
         assert_eq!(broker.losses.count(Loss::Late), usize::from(!is_wanted));
         assert_eq!(talk(broker, client, &[]), Ok(expected));
     }
+}
+
+#[test]
+fn a_late_line_that_this_node_has_published_without_mqtt_is_a_loss_too() {
+    let (broker, [mut message]) = (&mut broker(1), envelopes(QOS_1));
+    let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
+    let data = Data {
+        subject: "t".parse().expect("a subject"),
+        bytes: vec![0],
+        is_retained: false,
+        series: Vec::new(),
+    };
+    message.content = Content::Data(data);
+    message.author = Some(*broker.local.insert(PeerId::random()));
+    let (position, age) = (Some(Step::default()), Duration::ZERO);
+    let envelope =
+        WholeEnvelope { message, rank: u64::MAX, position, age, is_earlier: true, is_outdated: false };
+    broker.on_late_envelope(&envelope, false);
+    assert_eq!((broker.losses.count(Loss::Late), talk(broker, client, &[])), (1, Ok(vec![])));
 }
 
 #[test]
