@@ -42,7 +42,7 @@ impl fmt::Display for Gap {
         if self.is_unknown() {
             return write!(
                 f,
-                "messages{author} in '{room}' may be lost, because that node ended abruptly or was out of reach"
+                "messages{author} in '{room}' may be lost, because that node was out of reach or ended abruptly"
             );
         }
         let (messages, are) = if *count == 1 { ("message", "is") } else { ("messages", "are") };

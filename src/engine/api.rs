@@ -32,6 +32,7 @@ pub(crate) mod start_point;
 mod status;
 pub(crate) mod transfers;
 mod tunnels;
+mod unpacking;
 mod values;
 pub(crate) mod walk;
 

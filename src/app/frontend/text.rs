@@ -46,7 +46,7 @@ pub(super) fn gap(room: &str, author: Option<String>, count: u32) -> String {
     let from = author.map(|author| format!(" from {author}")).unwrap_or_default();
     if count == 0 {
         return format!(
-            "[{room}] messages{from} may be missing, because that node ended abruptly or was out of reach"
+            "[{room}] messages{from} may be missing, because that node was out of reach or ended abruptly"
         );
     }
     format!("[{room}] {count} message{}{from} did not arrive", if count == 1 { "" } else { "s" })

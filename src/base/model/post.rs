@@ -74,6 +74,8 @@ pub(crate) struct Appended {
     pub(crate) is_continued: bool,
     /// The missing lines of the run were said while this node listened.
     pub(crate) is_heard: bool,
+    /// The post ends a run of which this node has nothing. The run began before the node listened, and may have gone on after.
+    pub(crate) ends_unseen_run: bool,
     /// Offset of the post's first line in the log. `None`: the post has no place in the history.
     pub(crate) offset: Option<u64>,
     /// Later lines of the same author were appended before this post.
@@ -123,9 +125,25 @@ impl Post {
     }
 }
 
+impl Appended {
+    /// The offsets before the post that stand for losses: one for each line of the gap, and one for a loss of unknown size.
+    pub(crate) fn lost_offsets(&self) -> u32 {
+        self.gap.saturating_add((self.post.is_cut || self.ends_unseen_run).into())
+    }
+}
+
 impl From<Post> for Appended {
     fn from(post: Post) -> Self {
         let said_by = post.said.at;
-        Appended { post, gap: 0, said_by, is_continued: false, is_heard: false, offset: None, is_late: false }
+        Appended {
+            post,
+            gap: 0,
+            said_by,
+            is_continued: false,
+            is_heard: false,
+            ends_unseen_run: false,
+            offset: None,
+            is_late: false,
+        }
     }
 }

@@ -10,10 +10,11 @@ use super::{
     Event, WholeEnvelope,
     queue::Queue,
     start_point::{LineInfo, StartPoint},
+    unpacking::{each_line, event_of},
     walk::Walk,
 };
 use crate::base::model::{
-    Message, Room, Timestamp,
+    Room, Timestamp,
     cursor::{Author, Cursor, Mark, Place, Position, SkippedRange, Step},
     dating::Steady,
     limits::SET_BACK,
@@ -297,6 +298,17 @@ impl Feed {
         }
     }
 
+    /// Tells a follower of a gap of unknown size for a run that began before the follower, and of which only the end is known.
+    pub(crate) fn tell_of_unseen_run(&mut self, head: &Post, offset: u64, now: Timestamp, queue: &mut Queue) {
+        let Some(log) = self.start_point().map(|start_point| start_point.mark().log) else { return };
+        let end = Position { mark: Mark { log, offset }, ..LineInfo::of(head, None).end };
+        if self.has_read_nothing_of(end) && self.missing(head) == 0 && head.nick.is_some() {
+            self.enter_run(end);
+            self.cursor.advance(end, now);
+            queue.push_at(self.gap_before(head, 0), Some(self.cursor.step_to(end, false)));
+        }
+    }
+
     fn gap_before(&self, post: &Post, count: u32) -> Event {
         Event::Gap { room: self.room.clone(), peer: Some(post.author), nick: post.nick.clone(), count }
     }
@@ -353,7 +365,7 @@ impl Feed {
         if self.bookmark.is_none() && queue.has_room(post) {
             return self.give(delivery, queue);
         }
-        self.fall_behind(offset.saturating_sub(u64::from(*gap) + u64::from(post.is_cut)));
+        self.fall_behind(offset.saturating_sub(delivery.appended.lost_offsets().into()));
         self.owed = self.owed.saturating_add(self.counted(post, queue));
     }
 
@@ -472,7 +484,13 @@ impl Feed {
             return self.give_skipped(delivery, end, queue);
         }
         let is_late = self.is_late(end, delivery);
-        self.give_gap(post, delivery.appended.is_heard, end.before(post.lines).mark.offset, now, queue);
+        let Appended { is_heard, ends_unseen_run, said_by, .. } = *delivery.appended;
+        let may_have_missed = ends_unseen_run && self.wants(&line.said_by(said_by));
+        let offset = end.before(post.lines).mark.offset;
+        self.give_gap(post, is_heard || may_have_missed, offset, now, queue);
+        if may_have_missed && !post.is_cut {
+            self.tell_of_unseen_run(post, offset, now, queue);
+        }
         if post.lines == 0 {
             return;
         }
@@ -555,31 +573,9 @@ impl Feed {
     }
 }
 
-/// The event that shows a message.
-pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
-    let message = message.clone();
-    match origin {
-        Origin::Earlier => Event::History(vec![message]),
-        _ if !message.content.is_chat() => Event::Data(message),
-        Origin::Client(_) | Origin::Configuration => Event::Said(message),
-        Origin::Gossip | Origin::Recovered => Event::Message(message),
-    }
-}
-
 /// The first line of a post's run. `offset`: where in the log the node has missed that line, if it has.
 fn first_at(post: &Post, offset: Option<u64>) -> LineInfo {
     LineInfo { offset: offset.map(|offset| (offset, Origin::Earlier)), ..LineInfo::first_of(post) }
-}
-
-/// Visits the lines of a post as frontends show them, each with the position behind it.
-fn each_line(post: &Post, end: Position, visit: &mut dyn FnMut(&Message, Position)) {
-    let Some(message) = &post.message else { return };
-    let mut count = 0;
-    message.unpack(&mut |line| {
-        count += 1;
-        // A batch without a valid value is shown whole.
-        visit(line, if line.content.batch().is_some() { end } else { end.before(post.lines - count) });
-    });
 }
 
 impl Queue {

@@ -147,14 +147,14 @@ impl Ledger {
         first
     }
 
-    /// Gives a released post its offset, and advances its run. The lines of a gap take offsets too, and a crash takes one.
+    /// Gives a released post its offset, and advances its run. Losses take offsets too.
     pub(crate) fn assign_offset(&mut self, mut appended: Appended) -> Appended {
         debug_assert!(appended.offset.is_none(), "a post gets its offset once");
         if self.is_ending {
             return appended;
         }
         let post = &appended.post;
-        let first = self.take_offsets(appended.gap.saturating_add(post.is_cut.into()));
+        let first = self.take_offsets(appended.lost_offsets());
         let offset = self.take_offsets(if post.message.is_some() { post.lines } else { 0 });
         if appended.is_late && post.lines > 0 {
             self.late_offset = offset;
@@ -162,7 +162,7 @@ impl Ledger {
         let (next, length) = (post.place.after(post.lines), self.counts.length);
         if next.run != 0 && (next.number > 0 || post.is_cut) {
             let run = self.run_of(post);
-            if length > first && (appended.is_heard || !post.is_earlier()) {
+            if length > first && (appended.is_heard || appended.ends_unseen_run || !post.is_earlier()) {
                 let number = post.place.before(appended.gap).number.max(run.next);
                 let heard =
                     run.heard.get_or_insert(Heard { offset: first, number, said_by: appended.said_by });

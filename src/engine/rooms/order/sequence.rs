@@ -55,13 +55,15 @@ pub(super) struct Held {
     place: Place,
     count: u32,
     arrived: Instant,
-    /// The next number to append in the post's run, if any of the run has been appended. This field and the next two are
+    /// The next number to append in the post's run, if any of the run has been appended. This field and the next three are
     /// valid only for the first held post.
     expected: Option<u32>,
     /// The lines missing before the post were said while this node listened.
     is_heard: bool,
     /// This node or a reader would miss the lines before the post.
     is_missed: bool,
+    /// See [`Appended::ends_unseen_run`].
+    ends_unseen_run: bool,
 }
 
 /// What the sequences of a room share.
@@ -171,7 +173,16 @@ impl Sequence {
             }
             return (count > 0).then(|| Appended { is_late: true, ..post.into() });
         }
-        let held = Held { post, place, count, arrived, expected, is_heard: false, is_missed: false };
+        let held = Held {
+            post,
+            place,
+            count,
+            arrived,
+            expected,
+            is_heard: false,
+            is_missed: false,
+            ends_unseen_run: false,
+        };
         let rank = held.rank(stage.ledger);
         let at = self.held.partition_point(|other| other.rank(stage.ledger) < rank);
         let is_same = self.held.get(at).is_some_and(|other| other.rank(stage.ledger) == rank);
@@ -259,6 +270,7 @@ impl Sequence {
     pub(super) fn is_hole(&self, first: &Held) -> bool {
         first.missing() > 0 && (self.next.is_some() || first.is_missed)
             || first.post.is_cut && first.is_missed
+            || first.ends_unseen_run
     }
 
     /// If neighbours are to be asked: from which time on, and whether that is for a gap.
@@ -322,9 +334,24 @@ impl Sequence {
             || expected.is_some() && listening.had_caught_up(*arrived);
         let end = if post.is_cut { u32::MAX } else { post.place.number };
         let is_missed = is_heard || listening.unread_from(&first) < end;
+        let ends_unseen_run = post.is_goodbye
+            && post.is_earlier()
+            && expected.is_none()
+            && !is_heard
+            && end > 0
+            && listening.overlaps(first.said.at, self.said_by(post, ledger));
         if let Some(held) = self.held.front_mut() {
+            held.ends_unseen_run = ends_unseen_run;
             (held.expected, held.is_heard, held.is_missed) = (expected, is_heard, is_missed);
         }
+    }
+
+    /// The latest time at which the lines before a post can have been said.
+    fn said_by(&self, post: &Post, ledger: &Ledger) -> Steady {
+        // A goodbye from an author's endings is dated as the first line of its run.
+        let is_ending = post.is_goodbye && post.is_earlier();
+        let ended_by = if is_ending { ledger.run_order.ended_by((self.key(), post.place.run)) } else { None };
+        post.said.at.max(ended_by.unwrap_or(Steady::MIN))
     }
 
     fn is_late(&self, post: &Post, place: Place, expected: Option<u32>) -> bool {
@@ -348,7 +375,7 @@ impl Sequence {
         let &Stage { is_settled, is_crowded, .. } = stage;
         let (is_next, is_ending) = (first.missing() == 0, first.post.is_goodbye && first.post.is_earlier());
         match self.next {
-            _ if is_ending && is_settled && !first.is_missed => true,
+            _ if is_ending && is_settled && !first.is_missed && !first.ends_unseen_run => true,
             // Neighbours may have lines that its author has forgotten.
             _ if first.post.is_cut => false,
             _ if first.expected.is_some() || self.is_former(first, stage.ledger) => is_next,
@@ -362,7 +389,7 @@ impl Sequence {
     fn advance(&mut self, held: Held, stage: &Stage<'_>) -> Option<Appended> {
         let (is_late, gap) =
             (self.is_former(&held, stage.ledger), if held.is_heard { held.missing() } else { 0 });
-        let Held { mut post, mut place, count, expected, is_heard, .. } = held;
+        let Held { mut post, mut place, count, expected, is_heard, ends_unseen_run, .. } = held;
         if place.number < expected.unwrap_or(0) {
             place.number = expected.filter(|_| post.is_cut)?;
         }
@@ -382,17 +409,14 @@ impl Sequence {
             self.is_heard = is_heard || post.said.at >= stage.listening.start;
             (self.latest, self.has_ended) = (post.time, post.is_goodbye);
         }
-        // A goodbye from an author's endings is dated as the first line of its run.
-        let is_ending = post.is_goodbye && post.is_earlier();
-        let ended_by =
-            if is_ending { stage.ledger.run_order.ended_by((self.key(), place.run)) } else { None };
-        let said_by = post.said.at.max(ended_by.unwrap_or(Steady::MIN));
+        let said_by = self.said_by(&post, stage.ledger);
         Some(Appended {
             post,
             gap,
             said_by,
             is_continued: expected.is_some(),
             is_heard,
+            ends_unseen_run,
             is_late,
             offset: None,
         })

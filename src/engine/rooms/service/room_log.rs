@@ -161,7 +161,7 @@ impl RoomLog {
         if let Some((message, offset)) = post.message.as_ref().zip(appended.offset) {
             self.set_offset(room, (post.time, message.id), (offset, post.origin), clocks.now());
         }
-        if appended.gap > 0 || post.is_cut {
+        if appended.lost_offsets() > 0 {
             self.touch(room, clocks.now());
         }
         let length = self.logged(room).map_or(0, |state| state.order.ledger.counts.length);

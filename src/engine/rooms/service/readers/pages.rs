@@ -284,7 +284,13 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
             && (start..end).contains(&offset)
             && feed.has_heard(&run.head(), offset, said_by)
         {
-            feed.on_heard(&run.head(), number, shared.clocks.time());
+            let is_unseen = number == run.next && run.end == End::Known;
+            if is_unseen {
+                let head = presented_head(&feed.room, run, shared);
+                feed.tell_of_unseen_run(&head, start, shared.clocks.time(), queue);
+            } else {
+                feed.on_heard(&run.head(), number, shared.clocks.time());
+            }
         }
     }
     for run in order.ledger.runs().filter(|run| run.end_offset > start && run.end_offset <= end) {
@@ -308,13 +314,18 @@ fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Po
     let is_news = (run.end_offset > start_point.offset || !start_point.is_native)
         && (start_point.is_resumed || run.said >= order.listening.start);
     let is_begun = feed.cursor().position(run.id().0, run.id().1).is_some();
-    let mut head = (is_begun || is_news).then(|| run.head())?;
+    (is_begun || is_news).then(|| presented_head(&feed.room, run, shared))
+}
+
+/// How far a run has come, with its author's name as readers see it.
+fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Post {
+    let mut head = run.head();
     if features::HISTORY.is_built && head.nick.is_none() {
         // The disk has no names of a private room's members.
         head.nick = shared.membership.nick_of(&run.author).or_else(|| "a member".parse().ok());
     }
-    present(&feed.room, &mut head, shared);
-    Some(head)
+    present(room, &mut head, shared);
+    head
 }
 
 /// The query for the unread lines that an entry's author said before the entry, but that were appended after it.

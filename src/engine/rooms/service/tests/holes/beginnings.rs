@@ -61,9 +61,12 @@ fn evicted_lines_are_no_gap_if_a_later_one_is_older_than_the_reader() {
 
 #[test]
 fn a_run_that_its_author_has_lost_is_a_gap_unless_it_had_ended_before_the_reader_began() {
-    for (has_ended, is_away) in [(false, false), (false, true), (true, false), (true, true)] {
-        let mut network = cut_off([1, 1], false);
-        network.say_goodbye(0);
+    for case in 0..12 {
+        let [is_away, is_newcomer, has_ended, has_crashed] = [1, 2, 4, 8].map(|bit| case & bit != 0);
+        let mut network = cut_off([1, 1], is_newcomer);
+        if !has_crashed {
+            network.say_goodbye(0);
+        }
         network.kill(0, false);
         network.start(0);
         network.machines[0].speaker.backlog.push_back(1);
@@ -72,7 +75,8 @@ fn a_run_that_its_author_has_lost_is_a_gap_unless_it_had_ended_before_the_reader
             network.machines[1].follower = Reader::from_now();
             resume(&mut network);
         }
-        let wanted = if has_ended { (vec![], vec![]) } else { (vec![2], vec![2]) };
-        assert_eq!(meet(network, is_away), wanted, "{has_ended} {is_away}");
+        let count = if is_newcomer || has_crashed { 0 } else { 2 };
+        let wanted = if has_ended { (vec![], vec![]) } else { (vec![count], vec![2]) };
+        assert_eq!(meet(network, is_away), wanted, "{case}");
     }
 }

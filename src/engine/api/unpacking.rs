@@ -1,0 +1,30 @@
+//! The lines of a post, and the events by which readers get them. Pure.
+
+use super::Event;
+use crate::base::model::{
+    Message,
+    cursor::Position,
+    post::{Origin, Post},
+};
+
+/// The event that shows a message.
+pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
+    let message = message.clone();
+    match origin {
+        Origin::Earlier => Event::History(vec![message]),
+        _ if !message.content.is_chat() => Event::Data(message),
+        Origin::Client(_) | Origin::Configuration => Event::Said(message),
+        Origin::Gossip | Origin::Recovered => Event::Message(message),
+    }
+}
+
+/// Visits the lines of a post as frontends show them, each with the position behind it.
+pub(super) fn each_line(post: &Post, end: Position, visit: &mut dyn FnMut(&Message, Position)) {
+    let Some(message) = &post.message else { return };
+    let mut count = 0;
+    message.unpack(&mut |line| {
+        count += 1;
+        // A batch without a valid value is shown whole.
+        visit(line, if line.content.batch().is_some() { end } else { end.before(post.lines - count) });
+    });
+}
