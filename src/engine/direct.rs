@@ -17,4 +17,4 @@ mod service;
 mod store;
 pub(crate) mod wire;
 
-pub(crate) use self::service::{Input, Mail};
+pub(crate) use self::service::{Input, Mail, MailSettings};

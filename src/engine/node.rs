@@ -205,7 +205,7 @@ impl Node {
         handle.faults = config.faults.clone();
         let (kept, faults, now) = (config.kept.as_ref(), &config.faults, Instant::now());
         let mut seen = Seen::default();
-        let mail = Optional::new(|| Mail::new(config, &mut seen, &key, &streams, &event_bus));
+        let mail = Optional::new(|| Mail::new(settings::mail(config), &mut seen, &key, &streams, &event_bus));
         let tunnels = Optional::new(|| Tunnels::new(&config.tunnels, local, &streams, side.as_ref(), faults));
         let of_rooms = settings::rooms(config);
         let mut node = Self {

@@ -3,7 +3,7 @@
 mod receiving;
 mod sending;
 
-use std::{io, pin::Pin, time::Instant};
+use std::{io, path::Path, pin::Pin, time::Instant};
 
 use async_channel::Sender;
 use libp2p::{PeerId, Stream, identity::Keypair};
@@ -34,7 +34,7 @@ use crate::{
             Rooms,
             envelope::{self, Body, Envelope},
         },
-        settings::{Config, MailConfig},
+        settings::MailConfig,
     },
     net::protocols::{Caller, Protocol, StreamEvent, Streams},
 };
@@ -102,23 +102,30 @@ pub(crate) enum Input {
     Written(io::Result<()>),
 }
 
+/// The part of the configuration that concerns direct messages.
+pub(crate) struct MailSettings<'a> {
+    pub(crate) config: &'a MailConfig,
+    pub(crate) file: Option<&'a Path>,
+    pub(crate) is_attended: bool,
+    pub(crate) faults: &'a FaultList,
+}
+
 impl Mail {
     /// Reads the letters and the seen peers of earlier runs from `file`.
     pub(crate) fn new(
-        config: &Config,
+        MailSettings { config, file, is_attended, faults }: MailSettings<'_>,
         seen: &mut Seen,
         key: &Keypair,
         streams: &Streams,
         event_bus: &EventBus,
     ) -> Self {
         let mut store = Store { local: key.public().to_peer_id(), letters: Vec::new() };
-        let file = config.kept.as_ref().map(|kept| &*kept.mail);
-        let journal = Journal::open(file, &mut store, seen, &config.faults);
+        let journal = Journal::open(file, &mut store, seen, faults);
         Mail {
             key: key.clone(),
-            config: config.mail.clone(),
-            is_attended: config.stdin,
-            faults: config.faults.clone(),
+            config: config.clone(),
+            is_attended,
+            faults: faults.clone(),
             store,
             journal,
             effects: Vec::new(),
@@ -128,7 +135,7 @@ impl Mail {
             attempt: 0,
             paces: MailRates::default(),
             due: Some(Instant::now()),
-            protocol: Protocol::new(streams, wire::PROTOCOL, limits::MAIL_EXCHANGES, !config.mail.is_off),
+            protocol: Protocol::new(streams, wire::PROTOCOL, limits::MAIL_EXCHANGES, !config.is_off),
             streams: streams.clone(),
             event_bus: event_bus.clone(),
         }

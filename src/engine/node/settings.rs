@@ -3,6 +3,7 @@
 use crate::{
     base::{features, limits::HISTORY_AGE, model::DiskKeep},
     engine::{
+        direct::MailSettings,
         peering::Settings,
         rooms,
         settings::{Config, IdentitySource, sync},
@@ -22,6 +23,15 @@ pub(crate) fn connections(config: &Config) -> Settings<'_> {
         is_static: config.no_discovery,
         is_metered: config.is_metered,
         book_file: config.kept.as_ref().filter(|_| !config.no_discovery).map(|kept| kept.peers.as_path()),
+    }
+}
+
+pub(crate) fn mail(config: &Config) -> MailSettings<'_> {
+    MailSettings {
+        config: &config.mail,
+        file: config.kept.as_ref().map(|kept| &*kept.mail),
+        is_attended: config.stdin,
+        faults: &config.faults,
     }
 }
 
