@@ -2,6 +2,9 @@
 
 import math
 
+# What a router can give a node beyond idle: 12 MB, in the unit of /proc.
+ROUTER_CEILING_KB = 12e6 / 1024
+
 
 def at_most(what: str, figure: float, unit: str, aim: float, ceiling: float = math.inf) -> bool:
     """Prints the figure, and returns whether it is within the ceiling, which is a named constant with its reason."""
