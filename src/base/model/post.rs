@@ -29,6 +29,8 @@ pub(crate) struct Post {
     pub(crate) lead: u32,
     /// Time from the beginning of the run to this post.
     pub(crate) run_age: Steady,
+    /// Time from the run's previous line to this post, if the author has told it.
+    pub(crate) pause: Option<Steady>,
     pub(crate) standing: Standing,
 }
 
@@ -74,8 +76,9 @@ pub(crate) struct Appended {
     pub(crate) is_continued: bool,
     /// The missing lines of the run were said while this node listened.
     pub(crate) is_heard: bool,
-    /// The post ends a run of which this node has nothing. The run began before the node listened, and may have gone on after.
-    pub(crate) ends_unseen_run: bool,
+    /// The post is the first that this node has of a run which began before the node listened. The lines before the post are
+    /// the run's **unseen start**, and may have been said until this time.
+    pub(crate) unseen_until: Option<Steady>,
     /// Offset of the post's first line in the log. `None`: the post has no place in the history.
     pub(crate) offset: Option<u64>,
     /// Later lines of the same author were appended before this post.
@@ -97,6 +100,7 @@ impl Post {
             is_cut: false,
             said: Dating::default(),
             lead: 0,
+            pause: None,
             standing: Standing::default(),
             run_age: time.ms().saturating_sub(place.run >> 16).cast_signed(),
         }
@@ -105,6 +109,11 @@ impl Post {
     /// When the first line of its run was said.
     pub(crate) fn began(&self) -> Steady {
         self.said.at - self.run_age
+    }
+
+    /// Whether the post has not come from a history.
+    pub(crate) fn is_live(&self) -> bool {
+        !matches!(self.origin, Origin::Recovered | Origin::Earlier)
     }
 
     pub(crate) fn is_earlier(&self) -> bool {
@@ -128,7 +137,7 @@ impl Post {
 impl Appended {
     /// The offsets before the post that stand for losses: one for each line of the gap, and one for a loss of unknown size.
     pub(crate) fn lost_offsets(&self) -> u32 {
-        self.gap.saturating_add((self.post.is_cut || self.ends_unseen_run).into())
+        self.gap.saturating_add(self.post.is_cut.into())
     }
 }
 
@@ -141,7 +150,7 @@ impl From<Post> for Appended {
             said_by,
             is_continued: false,
             is_heard: false,
-            ends_unseen_run: false,
+            unseen_until: None,
             offset: None,
             is_late: false,
         }

@@ -65,7 +65,7 @@ pub(crate) struct Delivery<'a> {
     pub(crate) now: Timestamp,
     pub(crate) age: Duration,
     /// Whether an author may have begun one run before another. `None`: the node has forgotten one of them.
-    pub(crate) precedes: &'a dyn Fn(Author, u64, u64) -> Option<bool>,
+    pub(crate) may_precede: &'a dyn Fn(Author, u64, u64) -> Option<bool>,
     pub(crate) event: Option<Arc<Event>>,
 }
 
@@ -283,29 +283,31 @@ impl Feed {
         }
     }
 
-    /// Tells a follower of a gap of unknown size if the histories of the neighbours did not reach back to its beginning. The
-    /// first line that they had of a run is then meant for the follower, and nothing tells when those before it were said.
-    fn tell_of_missing_start(&self, Appended { post, is_continued, .. }: &Appended, queue: &mut Queue) {
-        let is_fetched = post.lines > 0 && matches!(post.origin, Origin::Recovered | Origin::Earlier);
-        if *is_continued || !is_fetched || post.place.number == 0 || post.nick.is_none() {
-            return;
-        }
-        if self.has_read_nothing_of(LineInfo::first_of(post).end)
+    /// Whether the unseen start of a post's run may have lines that are meant for a follower, and no number says how many.
+    pub(crate) fn misses_start(&self, post: &Post, unseen_until: Steady) -> bool {
+        let last = LineInfo::of(post, None).said_by(unseen_until);
+        self.start_point()
+            .is_some_and(|start_point| start_point.was_following(last.said) && start_point.wants(&last))
+            && self.has_read_nothing_of(last.end)
             && self.missing(post) == 0
-            && self.start_point().is_some_and(|start_point| start_point.was_following(post.said))
-        {
-            queue.push_at(self.gap_before(post, 0), None);
-        }
     }
 
-    /// Tells a follower of a gap of unknown size for a run that began before the follower, and of which only the end is known.
-    pub(crate) fn tell_of_unseen_run(&mut self, head: &Post, offset: u64, now: Timestamp, queue: &mut Queue) {
+    /// Tells a follower of a gap of unknown size before `first`, and moves the cursor there. `offset` goes into the cursor's mark.
+    pub(crate) fn tell_of_unseen_start(
+        &mut self,
+        first: &Post,
+        offset: u64,
+        now: Timestamp,
+        queue: &mut Queue,
+    ) {
         let Some(log) = self.start_point().map(|start_point| start_point.mark().log) else { return };
-        let end = Position { mark: Mark { log, offset }, ..LineInfo::of(head, None).end };
-        if self.has_read_nothing_of(end) && self.missing(head) == 0 && head.nick.is_some() {
-            self.enter_run(end);
-            self.cursor.advance(end, now);
-            queue.push_at(self.gap_before(head, 0), Some(self.cursor.step_to(end, false)));
+        let start =
+            Position { mark: Mark { log, offset }, next: first.place, ..LineInfo::first_of(first).end };
+        self.enter_run(start);
+        self.cursor.advance(start, now);
+        // The gap for a crash follows, and stands for these lines too.
+        if first.nick.is_some() && !first.is_cut {
+            queue.push_at(self.gap_before(first, 0), Some(self.cursor.step_to(start, false)));
         }
     }
 
@@ -331,7 +333,7 @@ impl Feed {
 
     /// Passes a newly appended post to [`Self::give`] if the reader wants it. If the queue is full, the reader falls behind.
     fn offer(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
-        let Appended { post, gap, said_by, is_continued, offset, .. } = delivery.appended;
+        let Appended { post, gap, said_by, is_continued, unseen_until, offset, .. } = delivery.appended;
         let line = LineInfo::of(post, *offset);
         let is_wanted = self.wants(&line);
         let Some(offset) = offset.filter(|_| is_wanted || post.lines == 0) else {
@@ -342,6 +344,7 @@ impl Feed {
             post.place.run != 0
                 && self.next_in(line.end).is_none()
                 && self.cursor.skipped.find(line.end).is_none()
+                && !unseen_until.is_some_and(|until| self.misses_start(post, until))
         };
         let is_meant =
             if *gap > 0 { self.wants(&line.said_by(*said_by)) } else { is_wanted && post.lines > 0 };
@@ -351,9 +354,7 @@ impl Feed {
                 Some(start_point) => start_point.first_unread(&LineInfo::first_of(post)),
                 None => None,
             };
-            if number.is_none() {
-                self.tell_of_missing_start(delivery.appended, queue);
-            }
+
             let first = Position::new(
                 line.end.author,
                 post.place.began(),
@@ -382,7 +383,7 @@ impl Feed {
         if delivery.appended.offset >= Some(self.first_offset) {
             self.owed = self.owed.saturating_sub(self.counted(post, queue));
         }
-        self.tell_of_missing_start(delivery.appended, queue);
+
         self.give(delivery, queue);
         true
     }
@@ -484,13 +485,11 @@ impl Feed {
             return self.give_skipped(delivery, end, queue);
         }
         let is_late = self.is_late(end, delivery);
-        let Appended { is_heard, ends_unseen_run, said_by, .. } = *delivery.appended;
-        let may_have_missed = ends_unseen_run && self.wants(&line.said_by(said_by));
         let offset = end.before(post.lines).mark.offset;
-        self.give_gap(post, is_heard || may_have_missed, offset, now, queue);
-        if may_have_missed && !post.is_cut {
-            self.tell_of_unseen_run(post, offset, now, queue);
+        if delivery.appended.unseen_until.is_some_and(|until| self.misses_start(post, until)) {
+            self.tell_of_unseen_start(post, offset, now, queue);
         }
+        self.give_gap(post, delivery.appended.is_heard, offset, now, queue);
         if post.lines == 0 {
             return;
         }
@@ -539,14 +538,13 @@ impl Feed {
     }
 
     /// Whether the reader has read of a later run of a line's author.
-    fn is_late(&self, end: Position, Delivery { appended, precedes, .. }: &Delivery<'_>) -> bool {
+    fn is_late(&self, end: Position, Delivery { appended, may_precede, .. }: &Delivery<'_>) -> bool {
         // After a power cut and a wrong clock, timestamps can go back by hours. Of a live line, the node knows better.
-        let is_in_order = (self.bookmark.is_none() || end.next.run != 0)
-            && !appended.is_late
-            && !matches!(appended.post.origin, Origin::Recovered | Origin::Earlier);
+        let is_in_order =
+            (self.bookmark.is_none() || end.next.run != 0) && !appended.is_late && appended.post.is_live();
         let is_later = |read: &Position| {
             let is_dated_later = read.time > end.time && read.time < end.time.ahead(SET_BACK);
-            precedes(end.author, end.next.run, read.next.run).unwrap_or(is_dated_later && !is_in_order)
+            may_precede(end.author, end.next.run, read.next.run).unwrap_or(is_dated_later && !is_in_order)
         };
         let is_other_run = |read: &&Position| {
             read.next.number > 0 && read.time > Timestamp::default() && !read.next.shares_run(end.next)

@@ -30,6 +30,7 @@
 //!   bytes   echoes  = 19; // for kind 3: see `replay/echoes.rs`
 //!   bool    borrowed = 21; // the time to show is not that of the author's system clock
 //!   bytes   links   = 22; // for kinds 1 and 2: see `links.rs`
+//!   uint64  pause   = 23; // for kinds 3 and 4: milliseconds since the run's latest line, at least 1; 0.4 has none
 //! }
 //! ```
 //!
@@ -180,6 +181,7 @@ impl Post {
         if header.run_age > 0 {
             post.run_age = millis(Duration::from_millis(header.run_age));
         }
+        post.pause = (header.pause > 0).then(|| millis(Duration::from_millis(header.pause)));
         if let Body::Said(content) = body {
             post.lines = content.lines();
             let (author, nick) = (Some(author), post.nick.clone());
@@ -274,6 +276,8 @@ struct Content {
     borrowed: bool,
     #[prost(bytes = "vec", tag = "22")]
     links: Vec<u8>,
+    #[prost(uint64, tag = "23")]
+    pause: u64,
 }
 
 const VERSION: u32 = 1;
@@ -334,6 +338,7 @@ pub(crate) fn seal_at(
         large: Vec::new(),
         run_age: header.run_age,
         links: header.links.clone(),
+        pause: header.pause,
     }
     .pack_large()
     .sign(key)

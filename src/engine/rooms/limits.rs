@@ -271,6 +271,10 @@ pub(crate) const ORDER_PACE: Duration = HISTORY_PACE;
 /// How long the first messages of a run wait for further answers, in case something came before them.
 pub(crate) const ORDER_SETTLE: Duration = Duration::from_secs(4);
 
+/// How long a new reader's node may take to reach an author, with a relay and a hole punch. If the author's first line comes
+/// later, and no neighbour has the line before it, the reader is told that it may have missed some.
+pub(crate) const ORDER_JOINING: Duration = Duration::from_secs(20);
+
 /// How long a hole is waited for, unless all members have answered: a neighbour may yet get the messages from its own neighbours.
 /// Then they are asked once more.
 pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(20);

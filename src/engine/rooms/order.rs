@@ -103,8 +103,7 @@ impl Order {
             self.sequences.insert(key, Box::new(Sequence::new(post.author, now)));
         }
         // What an answer brings needs no further question.
-        let arrived =
-            self.round.as_ref().filter(|_| !sequence::is_live(&post)).map_or(now, |round| round.began);
+        let arrived = self.round.as_ref().filter(|_| !post.is_live()).map_or(now, |round| round.began);
         let (is_own, (sequences, mut stage)) = (post.is_own(), self.stage(now));
         let Some(sequence) = sequences.get_mut(&key) else { return };
         if features::MQTT.is_built && post.origin == Origin::Gossip {

@@ -14,6 +14,8 @@ pub(crate) struct Header {
     pub(crate) place: Place,
     /// Milliseconds since its run began. 0: its timestamp tells that.
     pub(crate) run_age: u64,
+    /// Milliseconds since the latest line of its run. 0: not told, as in all lines, where the bytes would add up.
+    pub(crate) pause: u64,
     /// Seconds by which its timestamp is ahead of the time to show.
     pub(crate) lead: u32,
     /// The author has that time from its neighbours, so it confirms nobody's clock.
@@ -60,6 +62,7 @@ impl Unverified {
         Header {
             place: Place::decode(&content.place),
             run_age: content.run_age,
+            pause: content.pause,
             lead: content.lead,
             is_borrowed: content.borrowed,
             echoes: content.echoes.clone(),

@@ -162,12 +162,13 @@ impl Ledger {
         let (next, length) = (post.place.after(post.lines), self.counts.length);
         if next.run != 0 && (next.number > 0 || post.is_cut) {
             let run = self.run_of(post);
-            if length > first && (appended.is_heard || appended.ends_unseen_run || !post.is_earlier()) {
+            if length > first && (appended.is_heard || !post.is_earlier()) {
                 let number = post.place.before(appended.gap).number.max(run.next);
                 let heard =
                     run.heard.get_or_insert(Heard { offset: first, number, said_by: appended.said_by });
                 heard.said_by = heard.said_by.max(appended.said_by);
             }
+            run.note_unseen(&appended, first);
             (run.next, run.end_offset, run.nick) = (run.next.max(next.number), length, post.nick.clone());
             (run.time, run.said) = (run.time.max(post.time), run.said.max(post.said.at));
             run.had.close_holes(run.next);

@@ -11,7 +11,7 @@ use crate::base::model::{
     Nick, Timestamp,
     cursor::{Place, author_of},
     dating::{Dating, Steady},
-    post::Post,
+    post::{Appended, Post},
     spans::Spans,
 };
 
@@ -36,6 +36,7 @@ pub(crate) struct Run {
     pub(crate) end_offset: u64,
     pub(crate) end: End,
     pub(crate) heard: Option<Heard>,
+    pub(crate) unseen: Option<UnseenStart>,
 }
 
 /// The part of a run that may have been said while this node listened. `offset` and `number` are those of the part's first line.
@@ -48,6 +49,19 @@ pub(crate) struct Heard {
     /// The part's last line was said no later than this time.
     #[prost(sint64, tag = "3")]
     pub(crate) said_by: i64,
+}
+
+/// The first lines of a run that began before this node listened, and that no neighbour had.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct UnseenStart {
+    /// The length of the log when this node learnt of the run.
+    #[prost(uint64, tag = "1")]
+    pub(crate) offset: u64,
+    #[prost(uint32, tag = "2")]
+    pub(crate) lines: u32,
+    /// See [`Appended::unseen_until`].
+    #[prost(sint64, tag = "3")]
+    pub(crate) until: i64,
 }
 
 /// What its author has said about the end of a run.
@@ -78,6 +92,7 @@ impl Run {
             end_offset: 0,
             end: End::Open,
             heard: None,
+            unseen: None,
         }
     }
 
@@ -110,6 +125,17 @@ impl Run {
         self.changed = changed;
     }
 
+    /// Notes the unseen start before a post that is appended at `offset`. A late line shortens that start.
+    pub(crate) fn note_unseen(&mut self, Appended { post, unseen_until, .. }: &Appended, offset: u64) {
+        let lines = post.place.number;
+        self.unseen = match self.unseen {
+            None => unseen_until.map(|until| UnseenStart { offset, lines, until }),
+            Some(known) if lines >= known.lines => Some(known),
+            Some(known) => Some(UnseenStart { lines, until: known.until.min(post.said.at), ..known }),
+        }
+        .filter(|unseen| unseen.lines > 0);
+    }
+
     /// Adds what another record has of the same run: one in memory may have begun anew while the disk had one.
     pub(crate) fn merge(&mut self, other: &Run) {
         self.nick = self.nick.take().or_else(|| other.nick.clone());
@@ -119,6 +145,7 @@ impl Run {
             (self.changed.max(other.changed), self.end_offset.max(other.end_offset));
         (self.next, self.time) = (self.next.max(other.next), self.time.max(other.time));
         self.end = self.end.max(other.end);
+        self.unseen = self.unseen.into_iter().chain(other.unseen).min_by_key(|unseen| unseen.lines);
         self.heard = self.heard.into_iter().chain(other.heard).reduce(|one, other| Heard {
             said_by: one.said_by.max(other.said_by),
             ..if one.offset <= other.offset { one } else { other }

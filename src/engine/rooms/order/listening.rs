@@ -54,11 +54,6 @@ impl Listening {
         (is_new || passed.is_some_and(|run| run.said >= self.start)).then_some(run.map_or(0, |run| run.next))
     }
 
-    /// Whether a run that the ledger does not know may have gone on while this node listened.
-    pub(super) fn overlaps(&self, began: Steady, ended_by: Steady) -> bool {
-        began > self.forgotten && ended_by >= self.start
-    }
-
     /// The lowest number of a run that a reader would miss.
     pub(super) fn unread_from(&self, first: &LineInfo) -> u32 {
         let readers = self.readers.iter().filter(|_| first.said.at > self.forgotten);

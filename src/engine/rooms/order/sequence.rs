@@ -6,12 +6,15 @@ use libp2p::PeerId;
 
 use super::{Listening, author_clock::AuthorClock};
 use crate::{
-    base::model::{
-        Timestamp,
-        cursor::{Author, Place, author_of},
-        dating::Steady,
-        post::{Appended, Origin, Post},
-        spans::{Span, Spans},
+    base::{
+        features,
+        model::{
+            Timestamp,
+            cursor::{Author, Place, author_of},
+            dating::{Steady, millis},
+            post::{Appended, Origin, Post},
+            spans::{Span, Spans},
+        },
     },
     engine::{
         api::start_point::LineInfo,
@@ -55,15 +58,17 @@ pub(super) struct Held {
     place: Place,
     count: u32,
     arrived: Instant,
-    /// The next number to append in the post's run, if any of the run has been appended. This field and the next three are
+    /// The next number to append in the post's run, if any of the run has been appended. This field and the next four are
     /// valid only for the first held post.
     expected: Option<u32>,
     /// The lines missing before the post were said while this node listened.
     is_heard: bool,
     /// This node or a reader would miss the lines before the post.
     is_missed: bool,
-    /// See [`Appended::ends_unseen_run`].
-    ends_unseen_run: bool,
+    /// See [`Appended::unseen_until`].
+    unseen_until: Option<Steady>,
+    /// The post has no lines, and some of the unseen ones may have been said while this node listened.
+    awaits_unseen: bool,
 }
 
 /// What the sequences of a room share.
@@ -80,10 +85,6 @@ pub(super) struct Stage<'a> {
 /// Tells the sequences of a room apart.
 pub(super) fn key_of(post: &Post) -> Author {
     author_of(&post.author) | Author::from(series_of(post).is_some())
-}
-
-pub(super) fn is_live(post: &Post) -> bool {
-    !matches!(post.origin, Origin::Recovered | Origin::Earlier)
 }
 
 /// The MQTT server of 0.2 numbers its envelopes, and nothing else does there.
@@ -152,7 +153,7 @@ impl Sequence {
             self.live = Some((post.time, post.said.at));
         }
         if post.message.is_some() && post.place.run != 0 {
-            if is_live(&post) || post.place.run > self.arrived.run() {
+            if post.is_live() || post.place.run > self.arrived.run() {
                 self.arrived.set_run(post.place.run);
             }
             self.arrived.insert(Span { first: post.place, lines: post.lines });
@@ -181,7 +182,8 @@ impl Sequence {
             expected,
             is_heard: false,
             is_missed: false,
-            ends_unseen_run: false,
+            unseen_until: None,
+            awaits_unseen: false,
         };
         let rank = held.rank(stage.ledger);
         let at = self.held.partition_point(|other| other.rank(stage.ledger) < rank);
@@ -270,7 +272,7 @@ impl Sequence {
     pub(super) fn is_hole(&self, first: &Held) -> bool {
         first.missing() > 0 && (self.next.is_some() || first.is_missed)
             || first.post.is_cut && first.is_missed
-            || first.ends_unseen_run
+            || first.awaits_unseen
     }
 
     /// If neighbours are to be asked: from which time on, and whether that is for a gap.
@@ -301,7 +303,7 @@ impl Sequence {
         self.held
             .iter()
             .find(|held| held.count > 0)
-            .is_some_and(|held| !is_live(&held.post) && held.post.time <= until)
+            .is_some_and(|held| !held.post.is_live() && held.post.time <= until)
     }
 
     pub(super) fn progress(&self) -> Progress {
@@ -334,14 +336,11 @@ impl Sequence {
             || expected.is_some() && listening.had_caught_up(*arrived);
         let end = if post.is_cut { u32::MAX } else { post.place.number };
         let is_missed = is_heard || listening.unread_from(&first) < end;
-        let ends_unseen_run = post.is_goodbye
-            && post.is_earlier()
-            && expected.is_none()
-            && !is_heard
-            && end > 0
-            && listening.overlaps(first.said.at, self.said_by(post, ledger));
+        let is_unseen = expected.is_none() && !is_heard && end > 0 && first.said.at > listening.forgotten;
+        let unseen_until = if is_unseen { self.unseen_until(post, ledger) } else { None };
+        let awaits_unseen = post.lines == 0 && unseen_until >= Some(listening.start);
         if let Some(held) = self.held.front_mut() {
-            held.ends_unseen_run = ends_unseen_run;
+            (held.unseen_until, held.awaits_unseen) = (unseen_until, awaits_unseen);
             (held.expected, held.is_heard, held.is_missed) = (expected, is_heard, is_missed);
         }
     }
@@ -352,6 +351,19 @@ impl Sequence {
         let is_ending = post.is_goodbye && post.is_earlier();
         let ended_by = if is_ending { ledger.run_order.ended_by((self.key(), post.place.run)) } else { None };
         post.said.at.max(ended_by.unwrap_or(Steady::MIN))
+    }
+
+    /// Until when the lines before the first known post of a run may have been said. `None`: nothing tells.
+    fn unseen_until(&self, post: &Post, ledger: &Ledger) -> Option<Steady> {
+        match post.pause {
+            Some(pause) => Some(post.said.at - pause),
+            None if !post.is_live() => Some(self.said_by(post, ledger)),
+            // No neighbour had the previous line. Whoever connects at once has only joined in the middle of a stream.
+            None if post.lines > 0 && features::HISTORY.is_built => {
+                Some(post.said.at - millis(limits::ORDER_JOINING))
+            }
+            None => None,
+        }
     }
 
     fn is_late(&self, post: &Post, place: Place, expected: Option<u32>) -> bool {
@@ -368,14 +380,14 @@ impl Sequence {
     fn is_former(&self, Held { post, place, .. }: &Held, ledger: &Ledger) -> bool {
         let Some(next) = self.next else { return false };
         let is_forgotten = || ledger.run_order.precedes(self.key(), place.run, next.run).is_none();
-        self.precedes(place.run, next.run, ledger) && !(is_live(post) && post.lines > 0 && is_forgotten())
+        self.precedes(place.run, next.run, ledger) && !(post.is_live() && post.lines > 0 && is_forgotten())
     }
 
     fn follows(&self, first: &Held, stage: &Stage<'_>) -> bool {
         let &Stage { is_settled, is_crowded, .. } = stage;
         let (is_next, is_ending) = (first.missing() == 0, first.post.is_goodbye && first.post.is_earlier());
         match self.next {
-            _ if is_ending && is_settled && !first.is_missed && !first.ends_unseen_run => true,
+            _ if is_ending && is_settled && !first.is_missed && !first.awaits_unseen => true,
             // Neighbours may have lines that its author has forgotten.
             _ if first.post.is_cut => false,
             _ if first.expected.is_some() || self.is_former(first, stage.ledger) => is_next,
@@ -389,7 +401,7 @@ impl Sequence {
     fn advance(&mut self, held: Held, stage: &Stage<'_>) -> Option<Appended> {
         let (is_late, gap) =
             (self.is_former(&held, stage.ledger), if held.is_heard { held.missing() } else { 0 });
-        let Held { mut post, mut place, count, expected, is_heard, ends_unseen_run, .. } = held;
+        let Held { mut post, mut place, count, expected, is_heard, unseen_until, .. } = held;
         if place.number < expected.unwrap_or(0) {
             place.number = expected.filter(|_| post.is_cut)?;
         }
@@ -416,7 +428,7 @@ impl Sequence {
             said_by,
             is_continued: expected.is_some(),
             is_heard,
-            ends_unseen_run,
+            unseen_until,
             is_late,
             offset: None,
         })

@@ -66,6 +66,8 @@ pub(super) struct OwnRun {
     /// Of the next line. It has no run before the first envelope.
     pub(super) place: Place,
     began: Instant,
+    /// When the latest line was sealed.
+    spoke: Instant,
     /// The latest timestamp of the run.
     pub(super) sealed: Timestamp,
 }
@@ -160,7 +162,7 @@ impl From<PublishError> for SendError {
 
 impl OwnRun {
     pub(super) fn new(now: Instant) -> Self {
-        OwnRun { place: Place::default(), began: now, sealed: Timestamp::default() }
+        OwnRun { place: Place::default(), began: now, spoke: now, sealed: Timestamp::default() }
     }
 }
 
@@ -312,6 +314,11 @@ impl Publisher {
         let run_age = now.saturating_duration_since(run.began);
         if !run.place.began().ahead(run_age).is_near(time, limits::RUN_AGE_ERROR) {
             header.run_age = millis(run_age).max(1).cast_unsigned();
+        }
+        if body.is_said() {
+            run.spoke = *now;
+        } else if run.place.number > 0 {
+            header.pause = millis(now.saturating_duration_since(run.spoke)).max(1).cast_unsigned();
         }
         if run.place.number == 0 || !body.is_said() {
             header.endings = endings.encode(room, *steady);

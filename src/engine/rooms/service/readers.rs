@@ -89,10 +89,11 @@ impl Readers {
             _ => {}
         }
         let age = shared.log.age_of(room, post, &shared.clocks);
-        let precedes = &|author, run, other| {
+        let may_precede = &|author, run, other| {
             shared.log.logged(room)?.order.ledger.run_order.may_precede(author, run, other)
         };
-        let mut delivery = Delivery { room, appended: &appended, mark: end, now, age, precedes, event: None };
+        let mut delivery =
+            Delivery { room, appended: &appended, mark: end, now, age, may_precede, event: None };
         shared.membership.faces().each_reader(&mut |feeds, queue| delivery.offer_to(feeds, queue, is_ending));
     }
 

@@ -161,7 +161,7 @@ impl RoomLog {
         if let Some((message, offset)) = post.message.as_ref().zip(appended.offset) {
             self.set_offset(room, (post.time, message.id), (offset, post.origin), clocks.now());
         }
-        if appended.lost_offsets() > 0 {
+        if appended.lost_offsets() > 0 || appended.unseen_until.is_some() {
             self.touch(room, clocks.now());
         }
         let length = self.logged(room).map_or(0, |state| state.order.ledger.counts.length);

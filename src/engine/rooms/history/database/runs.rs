@@ -16,7 +16,7 @@ use crate::{
     engine::rooms::history::{
         limits::{QUERY_RUNS, RUNS},
         query::Found,
-        runs::{End, Heard, Run, RunId},
+        runs::{End, Heard, Run, RunId, UnseenStart},
     },
 };
 
@@ -54,6 +54,8 @@ struct Record {
     exact_from: Option<u32>,
     #[prost(message, optional, tag = "14")]
     heard: Option<Heard>,
+    #[prost(message, optional, tag = "15")]
+    unseen: Option<UnseenStart>,
 }
 
 impl View<'_, '_> {
@@ -202,6 +204,7 @@ fn encode(run: &Run) -> Record {
         end_offset,
         end,
         heard,
+        unseen,
     } = *run;
     Record {
         author: author.to_bytes(),
@@ -218,6 +221,7 @@ fn encode(run: &Run) -> Record {
         end: end as u32,
         exact_from: Some(had.exact_from()),
         heard,
+        unseen,
     }
 }
 
@@ -233,6 +237,7 @@ fn decode(run: u64, record: &Record) -> Option<Run> {
         end_offset,
         end: *[End::Open, End::Unknown, End::Known].get(record.end as usize)?,
         heard: record.heard,
+        unseen: record.unseen,
         ..Run::new(PeerId::from_bytes(&record.author).ok()?, run, said)
     };
     for &[number, lines] in record.had.as_chunks().0 {

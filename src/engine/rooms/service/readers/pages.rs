@@ -202,11 +202,13 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             present(room, &mut post, shared);
             let is_late = !page.is_detour && order.ledger.was_overtaken(entry.run(), offsets.start);
             let age = shared.log.age_of(room, &post, &shared.clocks);
-            let is_continued = order.ledger.get(entry.run()).is_none()
-                || order.ledger.has(line.end.author, post.place.before(1));
-            let appended = &Appended { offset: Some(offsets.start), is_late, is_continued, ..post.into() };
-            let precedes = &|author, run, other| order.ledger.run_order.may_precede(author, run, other);
-            if !feed.catch_up(&mut Delivery { room, appended, mark, now, age, precedes, event: None }, queue)
+            if feed.cursor().position(line.end.author, post.place.run).is_none() {
+                tell_of_unseen_starts(feed, queue, bookmark, order, shared);
+            }
+            let appended = &Appended { offset: Some(offsets.start), is_late, ..post.into() };
+            let may_precede = &|author, run, other| order.ledger.run_order.may_precede(author, run, other);
+            if !feed
+                .catch_up(&mut Delivery { room, appended, mark, now, age, may_precede, event: None }, queue)
             {
                 return Next::Page(page);
             }
@@ -259,6 +261,7 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
         return;
     }
     feed.end_skip();
+    tell_of_unseen_starts(feed, queue, end, order, shared);
     for run in order.ledger.runs() {
         if let Some(head) = head_for(feed, run, order, shared) {
             feed.is_paused = feed.missing(&head) > 0 && awaits_earlier(feed, &head, shared);
@@ -279,18 +282,13 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
 fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: &Shared) {
     let start = feed.bookmark.unwrap_or_default();
     feed.skip_to(end, order.ledger.forgotten_end);
+    tell_of_unseen_starts(feed, queue, start, order, shared);
     for run in order.ledger.runs() {
         if let Some(Heard { offset, number, said_by }) = run.heard
             && (start..end).contains(&offset)
             && feed.has_heard(&run.head(), offset, said_by)
         {
-            let is_unseen = number == run.next && run.end == End::Known;
-            if is_unseen {
-                let head = presented_head(&feed.room, run, shared);
-                feed.tell_of_unseen_run(&head, start, shared.clocks.time(), queue);
-            } else {
-                feed.on_heard(&run.head(), number, shared.clocks.time());
-            }
+            feed.on_heard(&run.head(), number, shared.clocks.time());
         }
     }
     for run in order.ledger.runs().filter(|run| run.end_offset > start && run.end_offset <= end) {
@@ -304,6 +302,19 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
                 shared.clocks.time(),
                 queue,
             );
+        }
+    }
+}
+
+/// Tells a follower of the unseen starts that this node has learnt of up to the bookmark. `read` goes into the cursor's mark.
+fn tell_of_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &Order, shared: &Shared) {
+    for run in order.ledger.runs() {
+        let unseen = run.unseen.filter(|unseen| Some(unseen.offset) <= feed.bookmark);
+        if let Some(unseen) = unseen.filter(|unseen| feed.misses_start(&run.head(), unseen.until)) {
+            let mut first = presented_head(&feed.room, run, shared);
+            first.place.number = unseen.lines;
+            first.is_cut = run.end == End::Unknown && unseen.lines == run.next;
+            feed.tell_of_unseen_start(&first, read, shared.clocks.time(), queue);
         }
     }
 }

@@ -7,9 +7,14 @@ use crate::engine::limits::HISTORY_YOUNG;
 const MANY: usize = 40;
 
 /// Member 0 says so many lines before and after the reader of member 1 begins. `is_newcomer`: that node begins with its reader.
-fn cut_off([before, after]: [usize; 2], is_newcomer: bool) -> Network {
+fn cut_off(lines: [usize; 2], is_newcomer: bool) -> Network {
+    cut_off_with(40_000, lines, is_newcomer)
+}
+
+/// The same with so many bytes of history at member 0.
+fn cut_off_with(budget: usize, [before, after]: [usize; 2], is_newcomer: bool) -> Network {
     fastrand::seed(1);
-    let mut network = Network::new(&[40_000, 64 << 20], &[[0, 1]], false);
+    let mut network = Network::new(&[budget, 64 << 20], &[[0, 1]], false);
     let say = |network: &mut Network, lines| {
         network.machines[0].speaker.backlog.extend(std::iter::repeat_n(1, lines));
         network.run(20 * SECOND);
@@ -35,8 +40,11 @@ fn meet(mut network: Network, is_away: bool) -> (Vec<usize>, Vec<usize>) {
     network.machines[1].follower.events.take_if(|_| is_away);
     network.links[0].cuts = 0;
     network.run(60 * SECOND);
-    resume(&mut network);
-    network.run(SECOND);
+    // The second time shows that nothing is told again.
+    for _ in 0..2 {
+        resume(&mut network);
+        network.run(SECOND);
+    }
     let follower = &network.machines[1].follower;
     let count = |read: &Read| if let Read::Gap { count, .. } = read { Some(*count) } else { None };
     (follower.log.iter().filter_map(count).collect(), follower.lines_of(0))
@@ -56,6 +64,36 @@ fn evicted_lines_are_no_gap_if_a_later_one_is_older_than_the_reader() {
     for (is_newcomer, is_away) in [(false, false), (false, true), (true, false), (true, true)] {
         let read = meet(cut_off([MANY, 1], is_newcomer), is_away);
         assert_eq!(read, (vec![], vec![MANY]), "{is_newcomer} {is_away}");
+    }
+}
+
+/// Member 0 keeps nothing. It says a line, and `lines` more after the newcomer's reader has begun.
+fn forgetful(lines: usize) -> Network {
+    let mut network = cut_off_with(0, [1, lines], true);
+    network.run(60 * SECOND);
+    network
+}
+
+#[test]
+fn a_run_of_which_no_line_is_left_is_one_gap_if_its_author_spoke_after_the_reader_began() {
+    for (lines, is_away) in [(0, false), (0, true), (1, false), (1, true)] {
+        let wanted = (vec![0; lines], vec![]);
+        assert_eq!(meet(forgetful(lines), is_away), wanted, "{lines} {is_away}");
+    }
+}
+
+#[test]
+fn a_live_line_that_overtakes_the_announcement_tells_of_the_same_gap() {
+    for is_away in [false, true] {
+        let mut network = forgetful(1);
+        network.machines[1].follower.events.take_if(|_| is_away);
+        network.links[0].cuts = 0;
+        for _ in 0..50 {
+            network.machines[0].speaker.backlog.push_back(1);
+            network.run(SECOND / 10);
+        }
+        let (gaps, lines) = meet(network, is_away);
+        assert_eq!((gaps, lines.last()), (vec![0], Some(&51)), "{is_away}");
     }
 }
 
