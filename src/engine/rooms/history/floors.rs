@@ -1,8 +1,9 @@
-//! What remains of the runs that a history on disk has forgotten, so that their lines do not come twice. Pure.
+//! A summary of the runs that the database has forgotten. The ledger consults it so that their lines are not delivered a second
+//! time. Pure.
 //!
-//! A line is below its author's **floor** if its run's ID is at most the greatest forgotten one, and it was said no later than
-//! the last forgotten line. Neither would do alone: a clock that is set back gives new runs lower IDs, and the steady time stands
-//! still while this node is off. A floor errs towards more lines: it also covers older ones that never arrived.
+//! A line is below its author's **floor** if its run's ID is at most the greatest forgotten ID, and the line was said no later
+//! than the last forgotten line. Neither test is enough alone: a clock that is set back gives new runs lower IDs, and the
+//! steady time stands still while this node is off. A floor may cover too much: it also covers older lines that never arrived.
 
 use super::{limits, runs::RunId};
 use crate::base::model::{cursor::Author, dating::Steady};
@@ -13,7 +14,7 @@ pub(crate) struct Floors {
     /// The floors of up to [`limits::FLOORS`] authors, the greatest run first.
     #[prost(message, repeated, tag = "1")]
     authors: Vec<Floor>,
-    /// The floor of all other authors, once one has had to make way.
+    /// The shared floor of all other authors. It exists once `authors` has overflowed.
     #[prost(message, optional, tag = "2")]
     others: Option<Floor>,
 }
@@ -34,7 +35,7 @@ impl Floors {
         let floor = Floor { author, run, said }.above(self.of(author));
         self.authors.retain(|other| other.author != author);
         self.authors.insert(self.authors.partition_point(|other| other.run > floor.run), floor);
-        // The lowest makes way, so that one clock that is years ahead does not raise the floor of all.
+        // The lowest floor becomes the shared one, so that a clock that is years ahead does not raise the floor of all authors.
         if self.authors.len() > limits::FLOORS {
             self.others = self.authors.pop().map(|lowest| lowest.above(self.others));
         }

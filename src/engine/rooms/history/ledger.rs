@@ -1,4 +1,5 @@
-//! What this node has had of a room: its [runs](Run), and how far it has come in its neighbours' ledgers. Pure.
+//! The ledger of a room records which lines of each [run](Run) have arrived, and how far this node has read its neighbours'
+//! ledgers. The room's `Order` owns it. Pure.
 //!
 //! A ledger counts the messages that arrive and the lines that are appended to the log. Neighbours and readers note those
 //! counts, and go on from there. A crash or a restored backup takes counts back, so each start of the node has an ID, and a
@@ -38,13 +39,13 @@ pub(crate) struct Ledger {
     /// The ID of this start of the node. Its upper half is the same at all starts, and its lowest two bits are 0.
     pub(crate) id: u64,
     pub(crate) counts: Counts,
-    /// The earlier starts, the latest last.
+    /// The ID and the final counts of each earlier start, the latest last.
     starts: Vec<(u64, Counts)>,
     /// One checkpoint for each neighbour, the latest last.
     checkpoints: Vec<(Author, Checkpoint)>,
-    /// When this node first stayed in the room, and the milliseconds since 1970 that its clock showed then.
+    /// When this node first joined the room other than as a visitor: in steady time, and in milliseconds since 1970.
     pub(crate) joined: Option<(Steady, u64)>,
-    /// The room was public at that first stay.
+    /// The room was public at the time of `joined`.
     pub(crate) is_public: bool,
     /// Lines of this node that no other member has yet.
     pub(crate) queued: u64,
@@ -66,11 +67,12 @@ pub(crate) struct Ledger {
 pub(crate) struct Counts {
     /// The length of the log: the number of lines that were appended or given up.
     pub(crate) length: u64,
-    /// Messages with numbers that have arrived.
+    /// The number of numbered messages that have arrived.
     pub(crate) changes: u64,
 }
 
-/// This node has all that it wants of a neighbour's runs, as they were after so many changes.
+/// A position in a neighbour's ledger: this node has fetched all that it wants of the first `changes` changes. `id` names the
+/// neighbour's start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Checkpoint {
     pub(crate) id: u64,
@@ -110,8 +112,8 @@ impl Ledger {
         self.get((author, first.run)).is_some_and(|run| run.had.missing(Span { first, lines: 1 }) == 0)
     }
 
-    /// A line that was said before the returned time may have been here, in a run that the disk has forgotten. If such a run has
-    /// gone on since, its new record tells nothing of the lines before its first.
+    /// Returns the time before which a line may be a duplicate from a run that the disk has forgotten. If such a run has
+    /// continued since, the floor applies only to the lines before the run's new record.
     pub(crate) fn floor(&self, id: RunId, number: u32) -> Steady {
         let first = || self.get(id)?.had.iter().next();
         match self.floors.until(id) {
@@ -125,14 +127,14 @@ impl Ledger {
         }
     }
 
-    /// A message with numbers has arrived.
+    /// Records the arrival of a numbered message.
     pub(crate) fn add(&mut self, post: &Post, entry: &Entry) {
         self.counts.changes += 1;
         let changes = self.counts.changes;
         self.run_of(post).add(entry, changes);
     }
 
-    /// Takes what the disk has of a run.
+    /// Merges a run that was read from the disk into the runs in memory.
     pub(crate) fn merge(&mut self, run: Run) {
         match self.runs.get_mut(&run.id()) {
             Some(known) => known.merge(&run),
@@ -180,7 +182,7 @@ impl Ledger {
         appended
     }
 
-    /// Where the counts of a start are, or have ended.
+    /// The current counts if `id` names this start of the node, or the final counts of an earlier start.
     pub(crate) fn counts_of(&self, id: u64) -> Option<Counts> {
         let earlier = self.starts.iter().find(|(other, _)| *other == id).map(|(_, counts)| *counts);
         earlier.or((id == self.id).then_some(self.counts))
@@ -193,7 +195,7 @@ impl Ledger {
             .map(|(_, checkpoint)| *checkpoint)
     }
 
-    /// `None`: the peer does not compare by numbers.
+    /// Stores a neighbour's checkpoint. `None` removes it, for a peer that does not compare by numbers.
     pub(crate) fn set_checkpoint(&mut self, peer: &PeerId, checkpoint: Option<Checkpoint>) {
         self.checkpoints.retain(|(other, _)| *other != author_of(peer));
         self.checkpoints.extend(checkpoint.map(|checkpoint| (author_of(peer), checkpoint)));
@@ -202,7 +204,7 @@ impl Ledger {
         }
     }
 
-    /// This node wants more than it did, so it looks at all runs of its neighbours again.
+    /// Resets all checkpoints, so that the next exchanges cover all runs of the neighbours again.
     pub(crate) fn rewind_checkpoints(&mut self) {
         self.checkpoints.iter_mut().for_each(|(_, checkpoint)| *checkpoint = Checkpoint::default());
     }

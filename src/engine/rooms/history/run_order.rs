@@ -1,4 +1,5 @@
-//! In which order each author has begun its runs. Pure.
+//! Works out the order in which each author has begun its runs, so that the lines of an earlier run are delivered first. Each
+//! ledger has one `RunOrder`. Pure.
 //!
 //! A run's ID is the timestamp of its beginning, so IDs are in any order once an author's clock or state was set back. The
 //! author's endings therefore decide first, then the ages of the runs, and last the IDs.
@@ -33,7 +34,7 @@ struct Dated {
     run: u64,
     /// The run began no later than this. An age can only be too low, since no node counts the time for which it is off.
     began: Steady,
-    /// That time rests on an exact age.
+    /// `began` was computed from an exact age.
     is_exact: bool,
     /// The run went on at least until this time. Only exact ages tell that, and it only matters for a run with lines.
     alive: Steady,
@@ -47,7 +48,7 @@ struct Dated {
     was_live: bool,
 }
 
-/// Why one run is before another, the weakest reason first. IDs are none: they only give a new run its place.
+/// Evidence that one run precedes another, the weakest first. IDs are no evidence: they only give a new run its first position.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
     Age,
@@ -56,7 +57,8 @@ enum Reason {
 }
 
 impl RunOrder {
-    /// The order at the next start. `words` are from [`Self::encode`]. `stored` are the disk's runs, sorted, with their beginnings.
+    /// Rebuilds the order after a restart. `words` come from [`Self::encode`]. `stored` has the ID and the beginning of each
+    /// run on the disk, sorted by ID.
     pub(super) fn restore(mut words: &[u64], stored: &[(RunId, Steady)]) -> Self {
         let mut order = RunOrder::default();
         for &(id, began) in stored {
@@ -81,7 +83,8 @@ impl RunOrder {
         order
     }
 
-    /// Author, count and runs, for each author whose runs are not in the order of both their IDs and their ages.
+    /// Encodes the order as a list of author, number of runs, and run IDs. An author is left out if IDs and ages both give the
+    /// right order.
     pub(super) fn encode(&self, stored: &[(RunId, Steady)]) -> Vec<u64> {
         let mut words = Vec::new();
         for known in self.runs.chunk_by(|one, other| one.author == other.author) {
@@ -99,7 +102,7 @@ impl RunOrder {
         words
     }
 
-    /// Takes what the age of a post tells about its run.
+    /// Updates the times and the position of a post's run from the age of the post.
     fn note(&mut self, post: &Post) {
         let new = Dated::of(post);
         match self.position((new.author, new.run)) {
@@ -110,7 +113,7 @@ impl RunOrder {
         self.review((new.author, new.run));
     }
 
-    /// Takes the goodbyes of the runs that a post names as ended, the earliest first.
+    /// Links each run that a post names as ended to its successor. `goodbyes` has those runs, the earliest first.
     pub(crate) fn note_endings(&mut self, post: &Post, goodbyes: &[Post]) {
         let (author, mut successor) = (author_of(&post.author), post.place.run);
         self.note(post);
@@ -138,7 +141,7 @@ impl RunOrder {
         {
             return;
         }
-        // Reasons can contradict each other. The first run with the weakest objection is next.
+        // Reasons can contradict each other. Each step picks the run that has the weakest evidence against being next.
         for next in start..end {
             let rest = &self.runs[next..end];
             let objection =
@@ -172,7 +175,7 @@ impl RunOrder {
             .skip(1)
     }
 
-    /// When the run began that an author's endings name after this one.
+    /// When the successor of a run began, if the author's endings name a successor.
     pub(crate) fn ended_by(&self, id: RunId) -> Option<Steady> {
         let successor = self.runs[self.position(id)?].successor;
         Some(self.runs[self.position((id.0, successor))?].began)
@@ -200,7 +203,7 @@ impl RunOrder {
         self.of(author).rfind(|at| self.runs[*at].run == run)
     }
 
-    /// Behind the last run that seems earlier.
+    /// The index for a new run: just after the author's last run that seems earlier.
     fn place_for(&self, new: &Dated) -> usize {
         let Range { start, end } = self.of(new.author);
         (start..end).rfind(|at| self.runs[*at].precedes(new)).map_or(start, |at| at + 1)
@@ -222,7 +225,8 @@ impl RunOrder {
         debug_assert!(self.runs.is_sorted_by_key(|known| known.author));
     }
 
-    /// A run comes or goes. While its author's IDs are in order, the ranks are those of unknown runs, and so stay.
+    /// Notes that adding or removing a run may change an author's ranks. While the author's IDs are in order, each rank is just
+    /// the run's ID, and so cannot change.
     fn note_change(&mut self, author: Author) {
         self.has_changed |= !self.runs[self.of(author)].is_sorted_by_key(|known| known.run);
     }
@@ -278,9 +282,10 @@ impl Dated {
         self.alive > other.began.saturating_add(millis(under_way))
     }
 
-    /// Whether this run seems older than another, and that says more than their IDs do.
+    /// Whether this run is older than another by their ages, and the ages are more trustworthy than the IDs.
     fn seems_older(&self, other: &Dated) -> bool {
-        // Beside an exact age, one from a member that has been off may be too low. IDs that are days apart are worth still less.
+        // An inexact age may be too low, since the member that told it may have been off. Such an age still counts if the IDs
+        // are days apart, because those IDs are even less reliable.
         let are_near = Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), SET_BACK);
         let is_doubtful = other.is_stored || self.is_exact && !other.is_exact && !self.was_live && are_near;
         self.began.saturating_add(millis(SPREADING)) < other.began
@@ -326,7 +331,7 @@ impl Dated {
             (false, false) if other.seems_older(self) => false,
             // After a crash, IDs are ahead of the clock for a while.
             _ if self.shares_clock(other) => (self.shown, self.run) < (other.shown, other.run),
-            // Runs cannot overlap, so a post was long under way. That moves the middle of its run least.
+            // The runs seem to overlap, which only a delayed post can cause. A delay distorts the middle of a run least.
             (true, true) => self.began.midpoint(self.alive) < other.began.midpoint(other.alive),
             _ => self.run < other.run,
         }

@@ -1,4 +1,5 @@
-//! Since when this node listens in a room, and so which missing lines are a loss. Pure.
+//! Records since when this node and its readers have listened in a room. The ordering stage uses that to tell lost lines from
+//! lines that were written before anybody here listened. Pure.
 
 use std::time::Instant;
 
@@ -13,11 +14,11 @@ use crate::{
 pub(crate) struct Listening {
     /// Since this time, the node would have noticed what was said. With a disk, it is the time of the first join.
     pub(crate) start: Steady,
-    /// Lines from before this time are not fetched, unless they would be missed.
+    /// Lines from before this time are fetched only as history, or if their absence would be a loss.
     pub(crate) horizon: Steady,
     /// Up to this time, the node may have had lines of runs that the ledger no longer knows.
     pub(crate) forgotten: Steady,
-    /// Where the latest readers have begun: they may have listened for longer than this node.
+    /// The start points of the latest readers. A reader may have listened for longer than this node.
     readers: Vec<StartPoint>,
     /// When this node first had all that its neighbours had.
     caught_up: Option<Instant>,

@@ -1,4 +1,5 @@
-//! When a held post stops waiting for the lines before it. No other code gives up a hole. Pure.
+//! Decides when a held post stops waiting for the lines before it. `Order` describes what has happened as an `Occasion`, and
+//! applies it to a `Sequence`, which holds the posts of one author. No other code gives up a hole. Pure.
 
 use std::time::Instant;
 
@@ -13,14 +14,15 @@ use crate::{base::model::Timestamp, engine::rooms::limits};
 pub(super) enum Occasion<'a> {
     /// Nothing has happened, so only posts that follow their predecessors are released.
     None,
-    /// This node has all that one neighbour has of the time before this one.
+    /// This node has fetched all of one neighbour's lines from before this timestamp.
     Compared(Timestamp),
     /// A neighbour has sent all its lines up to this time, and has more. Only holes wait for other neighbours.
     Fetched(Timestamp),
     /// This node has nobody to ask.
     Alone,
     Asked(&'a Round, State),
-    /// This node has written a line. Such a line never waits, and earlier lines go before it unless they wait for a gap.
+    /// This node has written a line, which never waits. Its earlier lines are released first, unless lines that a reader would
+    /// miss are absent before them.
     Written,
     /// The post cannot be held: the memory is full, or this node leaves the room.
     Forced,
@@ -45,6 +47,7 @@ impl Occasion<'_> {
             Occasion::Fetched(until) => !is_hole && sequence.has_fetched(until),
             Occasion::Alone => !is_hole || waited >= limits::ORDER_SETTLE,
             Occasion::Asked(round, state) => {
+                // A neighbour that was still fetching may have answered too early, so wait a while for the author.
                 let is_answered = !round.is_early
                     || round.has_answer_of(&sequence.author)
                     || waited >= limits::ORDER_PATIENCE;
@@ -61,7 +64,8 @@ impl Occasion<'_> {
         match self {
             Occasion::Alone => has_waited_longest,
             Occasion::Asked(round, state) if state.has_ended && sequence.was_waiting_at(round.began) => {
-                // The author may be a newcomer that is not listed yet. While lines spread, an answer may be out of date.
+                // Nobody is left who could have the lines. The author's answer is checked separately, since a newcomer may not
+                // be listed yet. While lines still spread (`has_hope`), an answer may be out of date.
                 if state.has_all_answers && !round.has_hope && round.has_answer_of(&sequence.author) {
                     true
                 } else if round.has_hope_for(&sequence.author) {

@@ -1,4 +1,5 @@
-//! A ledger in the database: its runs are rows, and the rest is the room's `state`. Pure.
+//! Converts a ledger to and from its form in the database. Each run is a row, and the other fields are encoded in the room's
+//! `state`. Pure.
 
 use prost::Message as _;
 
@@ -41,7 +42,8 @@ struct State {
 }
 
 impl Ledger {
-    /// The ledger of the next start. Without a readable state, cursors and checkpoints are taken for those of another node.
+    /// Rebuilds a ledger from the database, with a new start ID. If `state` is unreadable, the cursors and checkpoints that
+    /// name earlier starts are treated like those of another node.
     pub(crate) fn restore(counts: Counts, state: &[u8], runs: Vec<Run>) -> Self {
         let (state, mut ledger) = (State::decode(state).unwrap_or_default(), Ledger::new());
         let (starts, _) = state.starts.as_chunks();
