@@ -1,4 +1,4 @@
-//! The keys with which a member reads a room: that of the present epoch, and those of earlier ones. Pure.
+//! The keys with which a member reads a private room. An *epoch* is the period in which one key is in use. Pure.
 //!
 //! A notice lists only the latest epochs. The ring keeps older ones too, so that the history stays readable.
 
@@ -30,7 +30,7 @@ impl KeyRing {
         self.past.len() >= limits::PRIVATE_EPOCHS
     }
 
-    /// Adds distinct epochs as the oldest ones, as far as they are unknown and fit.
+    /// Appends the unknown `epochs` as the oldest ones, until the ring is full. `epochs` must have no duplicates.
     pub(super) fn keep(&mut self, epochs: Vec<Epoch>) {
         let unknown =
             epochs.into_iter().filter(|epoch| self.iter().all(|other| other.secret() != epoch.secret()));

@@ -79,8 +79,9 @@ impl KnownRooms {
         hasher.finish()
     }
 
-    /// The relations of the joined rooms: at most twice [`limits::RELATIONS`], and the boards.
-    /// Rooms take turns, so that a large one leaves some for the others.
+    /// The secrets by which this node finds the members of its joined rooms: at most twice [`limits::RELATIONS`], plus the
+    /// boards. A *board* is the DHT slot that all members of a room write. Rooms take turns, so that a large room cannot use up
+    /// the limit.
     pub(super) fn relations(&self, own: &Identity) -> Vec<(Room, Relation)> {
         let mut all = Vec::new();
         for (name, known) in self.joined() {

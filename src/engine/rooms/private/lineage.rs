@@ -1,4 +1,8 @@
-//! Which key signs the notices of a room. docs/succession.md has the rules. Pure.
+//! Decides which key may sign the notices of a private room. docs/succession.md has the rules. Pure.
+//!
+//! A *lineage* is a chain of signed links that begins at the *root*, the first key of the owners. A *succession* hands the room
+//! to a new owners' key. A *code* link names a recovery code. A *recovery* is signed by that code, and names an owners' key
+//! that overrules all earlier ones. A *head* is an owners' key that was neither succeeded nor overruled.
 //!
 //! ```proto
 //! message Lineage {
@@ -73,7 +77,7 @@ impl Lineage {
         Lineage { root: root.into(), ..Lineage::default() }
     }
 
-    /// Decodes a lineage without checking a signature. Anything else gives an empty one.
+    /// Decodes a lineage without checking a signature. Malformed or oversized data gives an empty lineage.
     pub(super) fn read(data: &[u8]) -> Self {
         let lineage = (data.len() <= limits::LINEAGE_BYTES).then(|| Lineage::decode(data).ok());
         lineage.flatten().filter(|lineage| lineage.links.len() <= limits::LINKS).unwrap_or_default()
@@ -84,11 +88,11 @@ impl Lineage {
         if *self == Lineage::new(owner) { Vec::new() } else { self.encode_to_vec() }
     }
 
-    /// The keys whose notices count. Any number but one is a dispute.
+    /// The keys whose notices count. The room is disputed unless there is exactly one.
     pub(super) fn heads(&self) -> Vec<&[u8]> {
         let mut keys = self.live_keys();
         keys.retain(|key| self.of_kind(SUCCESSION).all(|link| link.from != *key));
-        // A rival that has filled all places must not keep the honest succession out.
+        // A full chain counts as a dispute. Otherwise a thief could fill it to keep the honest succession out.
         if self.free_successions() == 0 { Vec::new() } else { keys }
     }
 
@@ -152,7 +156,8 @@ impl Lineage {
         self.settled = self.of_kind(CODE).skip(1).count() as u32;
     }
 
-    /// What peers get. A rival that this node knows to be a thief's would only make them hold the room.
+    /// The lineage as it is sent to peers. A rival link that is known to be a thief's is left out, since it would only stop the
+    /// peers from writing.
     pub(super) fn shared(&self) -> Lineage {
         let rival = if self.is_code_disputed() { self.rival.clone() } else { None };
         Lineage { rival, settled: 0, ..self.clone() }
@@ -182,7 +187,7 @@ impl Lineage {
         [&self.root].into_iter().chain(self.links.iter().map(|link| &link.to))
     }
 
-    /// What tells two lineages apart.
+    /// The signatures by which two lineages are compared.
     pub(super) fn signatures(&self) -> impl Iterator<Item = &Vec<u8>> {
         let rival = self.rival.iter().filter(|rival| self.may_dispute(&rival.from));
         self.links.iter().chain(rival).map(|link| &link.signature).chain([&self.endorsement])
@@ -236,7 +241,7 @@ impl Lineage {
         self.sign(room, from, Link { kind: SUCCESSION, to: to.into(), ..Link::default() })
     }
 
-    /// `from`: the head, or else the present code.
+    /// Names a new recovery code. `from` signs the link: the head for the first code, and the present code for a later one.
     pub(super) fn set_code(
         &mut self,
         room: &RoomId,
@@ -257,7 +262,7 @@ impl Lineage {
         self.sign(room, &code.signer, link)
     }
 
-    /// Vouches for the lineage to those that know only its head.
+    /// Signs the lineage with its head, for the peers that know no other key of it.
     pub(super) fn endorse(&mut self, room: &RoomId, head: &Keypair) {
         if !self.links.is_empty() {
             self.endorsement = head.sign(&self.endorsed(room)).unwrap_or_default();
@@ -295,7 +300,7 @@ impl Lineage {
         self.links.push(link.clone());
         let most = if link.kind == SUCCESSION { limits::SUCCESSIONS } else { limits::RECOVERIES };
         if self.of_kind(link.kind).count() > most {
-            // The latest link that a recovery has overruled makes way, or else the new one.
+            // Drop the latest link that a recovery has overruled. If there is none, drop the new link.
             let live = self.live_keys();
             let is_overruled = |other: &Link| {
                 let key = if other.kind == SUCCESSION { &other.from } else { &other.to };
@@ -331,7 +336,7 @@ impl Lineage {
         self.descendants(if starts.is_empty() { vec![&self.root] } else { starts })
     }
 
-    /// Some keys, and all that have succeeded them.
+    /// The given keys, and all keys to which successions lead from them.
     fn descendants<'a>(&'a self, mut keys: Vec<&'a [u8]>) -> Vec<&'a [u8]> {
         let mut at = 0;
         while let Some(key) = keys.get(at).copied() {

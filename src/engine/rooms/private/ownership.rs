@@ -1,4 +1,5 @@
-//! Who controls a room, and what its members are told when that changes. Pure.
+//! A snapshot of who owns a private room. `Known::update` compares the snapshots before and after a notice, so that the user
+//! can be told what has changed. Pure.
 
 use libp2p::PeerId;
 
@@ -9,7 +10,8 @@ pub(super) struct Ownership {
     owners: Vec<PeerId>,
     /// The owners' key that the last recovery before the notice has made. `None`: there was no recovery.
     recovery: Option<Vec<u8>>,
-    /// A node that lacks the room's past learns of old recoveries later, and those are no news.
+    /// This node knows the room's recovery code link, or the room has no code. Otherwise the node may learn of old recoveries
+    /// later, and must not report them as new.
     knows_code: bool,
     /// A replaced code has named a second successor, and this node knows that to be a thief's.
     has_refused_rival: bool,
@@ -24,7 +26,7 @@ pub(crate) enum OwnershipChange {
         /// The recovery code has made the change. Both lists can be empty then.
         is_recovery: bool,
     },
-    /// Somebody has used a replaced code. This node goes on, but other members may hold the room.
+    /// Somebody has used a replaced code. This node ignores that, but other members may stop writing.
     RivalRefused,
     /// The user's invitation or recovery has ended a dispute over the code.
     DisputeEnded,

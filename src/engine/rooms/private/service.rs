@@ -1,4 +1,5 @@
-//! All private rooms of a node: it asks peers for the notices of their owners, and hands them on.
+//! Keeps the private rooms of a node up to date. A *notice* is a room's state, signed by an owner: its members and its key. The
+//! node asks peers for newer notices, and passes them on.
 //!
 //! [`PrivateRooms`] decides when to ask, and passes events between four parts: `KnownRooms` has the rooms, `KeyFile` stores
 //! them, `Questions` queues the questions to each peer, and `Exchanges` runs them on streams.
@@ -56,14 +57,14 @@ use crate::{
 /// Interval between questions for a room that stays unconfirmed.
 const RETRY: Backoff = Backoff { first: limits::NOTICE_RETRY, most: limits::NOTICE_RETRY_MOST };
 
-/// The private rooms.
+/// The keys and members of all private rooms that this node knows.
 pub struct PrivateRooms {
     own: Identity,
     rooms: KnownRooms,
     file: KeyFile,
     questions: Questions,
     exchanges: Exchanges,
-    /// When to ask again for rooms whose key no peer has confirmed, and those that did not answer.
+    /// When to repeat the questions that have failed, and those about rooms whose key no peer has confirmed.
     retry: Option<Instant>,
     /// The latest interval between two retries.
     pause: Duration,
@@ -81,13 +82,13 @@ pub struct PrivateRooms {
 /// What has happened to a room.
 #[derive(Debug, PartialEq, Eq)]
 pub enum PrivateEvent {
-    /// It can be read from now on.
+    /// This node can read the room from now on.
     Opened,
-    /// It has another key.
+    /// The room has a new key.
     NewKey,
     /// The list of members has changed.
     Changed,
-    /// This node may send.
+    /// A peer has confirmed that the room's key is current, so this node may send.
     Confirmed,
     /// This node is no longer a member, or its invitation does not count.
     Closed(String),
@@ -118,18 +119,18 @@ impl PrivateRooms {
         self.known(room).is_some()
     }
 
-    /// `None`: the room is public, or closed.
+    /// This node's access to a room, or `None` if the room is public or closed.
     pub fn get(&self, room: &Room) -> Option<&Access> {
         self.known(room)?.access()
     }
 
-    /// A build without private rooms knows none, and so drops the code that needs one.
+    /// Looks up a room. In a build without private rooms this is always `None`, so the compiler drops the callers' code.
     #[inline(always)]
     fn known(&self, room: &Room) -> Option<&Known> {
         if features::PRIVATE.is_built { self.rooms.get(room) } else { None }
     }
 
-    /// The name of a room on the wire. `None`: it is closed.
+    /// The name of a room on the wire, or `None` if the room is closed.
     pub fn topic(&self, room: &Room) -> Option<Room> {
         match self.known(room) {
             Some(known) => known.access().map(|access| access.topic().clone()),
@@ -137,7 +138,7 @@ impl PrivateRooms {
         }
     }
 
-    /// What members look for when they do not know the key yet. `None`: the room is public.
+    /// The name under which members find each other without the room's key, or `None` if the room is public.
     pub fn meeting_point(&self, room: &Room) -> Option<Room> {
         base64::encode_url(self.known(room)?.id()).parse().ok()
     }
@@ -168,13 +169,14 @@ impl PrivateRooms {
         }
     }
 
-    /// The time of a message that this node keeps, and whose it is for fair shares: this node's.
+    /// For a keeper: the time of a message, and the peer to whose share of the history it counts. That peer is always this
+    /// node, since a keeper cannot read authors.
     pub fn kept(&self, room: &Room, data: &[u8]) -> Option<(Timestamp, PeerId)> {
         self.get(room).filter(|access| access.is_keeper())?;
         Some((Frame::read(data).ok()?.time(), self.own.peer))
     }
 
-    /// Whether this node may send there: a peer has confirmed the key.
+    /// Whether this node may send in a room. A private room needs a confirmed key and no hold.
     pub fn is_confirmed(&self, room: &Room) -> bool {
         self.known(room).is_none_or(|known| known.is_confirmed) && self.hold(room).is_none()
     }
@@ -190,7 +192,7 @@ impl PrivateRooms {
             && self.events.iter().any(|(name, event)| name == room && *event == PrivateEvent::NewKey)
     }
 
-    /// Whether a peer may speak in a private room. If it was invited a moment ago, owners list it.
+    /// Whether a peer may speak in a private room. If the peer is admitted but not listed, an owner schedules a new notice.
     pub fn admits(
         &mut self,
         room: &Room,
@@ -206,7 +208,7 @@ impl PrivateRooms {
         is_admitted
     }
 
-    /// The last roster that this node could read. Of the devices that are online, it knows only keepers and this one.
+    /// The last roster that this node could read. Only this node and connected keepers are marked as online.
     pub(crate) fn roster(&self, name: &Room) -> Option<Roster> {
         let known = self.known(name)?;
         Some(self.with_presence(known.last_access()?.roster(name, &known.sightings)?))
@@ -266,7 +268,7 @@ impl PrivateRooms {
             match &mut known.entrance {
                 Entrance::Open(_) if is_expired => return Ok(name),
                 Entrance::Open(access) => access.add_ticket(secret.ticket(), &self.own),
-                // The stored secret has no lifetime.
+                // The texts are compared, since the stored secret has no lifetime.
                 Entrance::Closed(lock) if lock.secret.to_string() == secret.to_string() => return Ok(name),
                 Entrance::Closed(_) if is_expired => return Err(Refusal::Expired(name)),
                 Entrance::Closed(lock) => (lock.secret, lock.refused) = (secret.clone(), Revision::default()),
@@ -275,7 +277,7 @@ impl PrivateRooms {
             self.ask_all(&name, None);
             return Ok(name);
         }
-        // One of which only the name is left may be replaced.
+        // A room of which only the name is left may be replaced.
         if self.rooms.get(name).is_some_and(|known| !known.is_lost()) {
             return Err(Refusal::NameTaken(name.clone()));
         }
@@ -350,7 +352,8 @@ impl PrivateRooms {
         }
     }
 
-    /// The user leaves a room for good: one that refuses this node, or that was left before. Returns whether it is forgotten.
+    /// Handles the user's command to leave a room. A room that refuses this node, or that was left before, may be forgotten.
+    /// Returns whether the room was forgotten.
     pub fn forget(&mut self, name: &Room, was_joined: bool) -> bool {
         if !features::PRIVATE.is_built {
             return false;
@@ -371,7 +374,7 @@ impl PrivateRooms {
         self.known(name).is_some_and(|known| known.is_given_up)
     }
 
-    /// No member is a neighbour any more: the next one may have a later key.
+    /// The last neighbour in a room is gone. The key has to be confirmed again, since it may change while this node is alone.
     pub fn on_alone(&mut self, name: &Room, now: Instant) {
         if !features::PRIVATE.is_built {
             return;
@@ -390,7 +393,7 @@ impl PrivateRooms {
         self.rooms.names_of(&|known| known.is_joined).iter().for_each(|name| self.on_alone(name, now));
     }
 
-    /// A peer speaks the protocol.
+    /// Asks a new peer that speaks the notice protocol about all joined rooms.
     pub fn on_peer(&mut self, peer: PeerId) {
         if !features::PRIVATE.is_built {
             return;
@@ -410,7 +413,7 @@ impl PrivateRooms {
         self.exchanges.take_held(peer);
     }
 
-    /// Asks all peers but one, members first.
+    /// Queues a question about a room for each peer except `but`, members first.
     fn ask_all(&mut self, name: &Room, but: Option<&PeerId>) {
         let Some(known) = self.rooms.get(name).filter(|known| known.is_joined) else { return };
         self.questions.ask_all(name, but, |peer| known.lists(peer));
@@ -514,8 +517,8 @@ impl PrivateRooms {
         open.iter().for_each(|name| self.ask_all(name, None));
     }
 
-    /// Has owners list newcomers and end what has expired, and asks some peer whether there is anything new. To be called now
-    /// and then.
+    /// Periodic upkeep. As an owner, this node lists newcomers and ends expired invitations. It also asks one peer for each
+    /// room's latest notice.
     pub fn tidy(&mut self, time: Timestamp) {
         if !features::PRIVATE.is_built {
             return;
@@ -526,7 +529,8 @@ impl PrivateRooms {
 
     fn amend_untidy(&mut self, time: Timestamp) {
         let is_untidy = |access: &Access| access.is_untidy(seconds(time)) && access.may_amend(&self.own.peer);
-        // Another owner may have done it already. But only this node may know of a fork, or of a guest that has left.
+        // Wait for a confirmed key, since another owner may have updated the notice already. Forks and guests do not wait,
+        // because this node may be the only one that knows of them.
         let is_due = |known: &Known| {
             known.is_joined
                 && known.access().is_some_and(|access| {
@@ -556,14 +560,14 @@ impl PrivateRooms {
         features::PRIVATE.is_built.then_some(self.file.state_file())
     }
 
-    /// A client waits until its invitation is stored. It gets that answer before it hears that the room has opened.
+    /// Delays `PrivateEvent::Opened` until the key file is written, so that a client gets the answer to its command first.
     pub(crate) fn open_when_stored(&mut self) {
         if features::PRIVATE.is_built {
             self.file.await_write();
         }
     }
 
-    /// Writes the file, if that is not done.
+    /// Writes all unsaved changes, and waits for the disk.
     pub async fn save(&mut self) {
         self.file.flush(&self.rooms).await;
     }
@@ -574,7 +578,7 @@ impl From<FrameError> for OpenError {
         match error {
             FrameError::Forged => OpenError::Forged,
             FrameError::Malformed => OpenError::Malformed("no frame of a private room"),
-            // A peer that forwards it need not be able to see that.
+            // The forwarding peer may be unable to detect the other errors, so they do not count against it.
             _ => OpenError::Unreadable,
         }
     }

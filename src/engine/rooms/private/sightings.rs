@@ -1,4 +1,5 @@
-//! What this node has itself seen of the devices of a private room. Pure.
+//! What this node has observed of each device of a private room: its nickname, its release, and when it was last seen. The
+//! roster shows these facts beside those from the owners' notice. Pure.
 
 use libp2p::PeerId;
 
@@ -20,16 +21,16 @@ pub(super) struct Sighting {
     peer: Vec<u8>,
     #[prost(string, tag = "2")]
     nick: String,
-    /// In seconds since 1970, or 0.
+    /// When the device was last seen, in seconds since 1970, or 0.
     #[prost(fixed32, tag = "3")]
     seen: u32,
     /// See [`Device::is_old`].
     #[prost(bool, tag = "4")]
     is_old: bool,
-    /// The number of the invitation by which it keeps the room, or 0.
+    /// The number of the device's invitation if the device is a keeper, or else 0.
     #[prost(fixed32, tag = "5")]
     keeper: u32,
-    /// It ran 0.5 or later when it was last connected, and so honours the terms of invitations.
+    /// The device ran 0.5 or later when it was last connected, and so honours the terms of invitations.
     #[prost(bool, tag = "6")]
     knows_terms: bool,
 }
@@ -58,7 +59,7 @@ impl Sightings {
         self.0.iter().map(|(peer, sighting)| Sighting { peer: peer.to_bytes(), ..sighting.clone() }).collect()
     }
 
-    /// The entry of a peer. For a new one, the peer that is away longest may make way.
+    /// Finds or adds the entry of a peer. A full table drops the peer that has been away longest.
     fn of(&mut self, peer: &PeerId) -> &mut Sighting {
         if self.0.len() >= limits::SIGHTINGS
             && !self.0.contains_key(peer)
@@ -98,7 +99,7 @@ impl Sightings {
         self.0.iter().filter(move |(_, sighting)| sighting.keeper == invitation).map(|(peer, _)| *peer)
     }
 
-    /// A device with what was seen of it.
+    /// Builds a peer's entry for the roster. The caller adds the name and the status.
     pub(super) fn device(&self, peer: PeerId, role: Role) -> Device {
         let sighting = self.0.get(&peer);
         Device {

@@ -1,4 +1,4 @@
-//! The roster of a room, as people see it.
+//! Answers questions about the members of a private room from its notice, and builds the roster that `warren members` prints.
 
 use libp2p::PeerId;
 
@@ -25,6 +25,7 @@ impl Access {
         self.member()?.names.get(peer)
     }
 
+    /// Whether a device still has the name that `naming` has recorded for it.
     pub(crate) fn validity(&self, naming: &Naming) -> Validity {
         let Some(keys) = self.member().filter(|keys| keys.is_undisputed()) else { return Validity::Unknown };
         let peer = &naming.peer;
@@ -32,13 +33,14 @@ impl Access {
         match self.name_of(peer) {
             _ if is_removed => Validity::Ended,
             Some(name) if naming.fits(name) && self.grants(peer) => Validity::Holds,
-            // An owner with 0.2 or 0.3 drops names, and a newcomer may have only that of its person.
+            // Only another device name ends the naming. An owner with 0.2 or 0.3 drops names, and a newcomer may have only the
+            // name of its person.
             Some(name) if !naming.fits(name) && name.device().is_some() => Validity::Ended,
             _ => Validity::Unknown,
         }
     }
 
-    /// Without who is online. `None`: this node is a keeper.
+    /// Builds the room's roster, in which no device is marked as online yet. Returns `None` if this node is a keeper.
     pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, seen: &Sightings) -> Option<Roster> {
         let keys = self.member()?;
         let mut roster = self.roster_of(room, keys.roster(), &keys.newcomers, seen);
@@ -46,7 +48,7 @@ impl Access {
         Some(roster)
     }
 
-    /// The same for any state, with only the names that its entries have.
+    /// Builds the roster of any `state`. Devices get only the names that their own entries have.
     pub(super) fn roster_of(
         &self,
         room: &Room,
@@ -87,7 +89,7 @@ impl Access {
         }
     }
 
-    /// The key that the present notice is sealed to as the recovery code's.
+    /// The recovery code's key, as the present notice states it.
     pub(crate) fn recovery_key(&self) -> Option<RecoveryKey> {
         let keys = self.member().filter(|keys| !keys.state.code.is_empty())?;
         Some(RecoveryKey { key: keys.state.code.clone(), is_verified: keys.state.code == keys.code_seal })
@@ -112,7 +114,7 @@ impl Access {
             .is_some_and(|keys| keys.newcomers.contains_key(peer) || keys.roster().member(peer).is_some())
     }
 
-    /// The number of the keeper's invitation by which a peer has made the proof of a [pass](Self::pass).
+    /// Finds the keeper invitation whose key has signed a peer's [pass](Self::pass), and returns the invitation's number.
     pub(in crate::engine::rooms::private) fn keeper_by(
         &self,
         own: &PeerId,

@@ -354,7 +354,7 @@ impl Question {
         let answer: Message = frame::read(&mut stream, ANSWER_BYTES).await?;
         if let Some(push) = self.push_after(&answer)? {
             frame::write(&mut stream, &push).await?;
-            // The peer ends the stream in some way when it has read all. Until then the next question would displace this one.
+            // Wait until the peer has read the push and ends the stream. An earlier next question would displace this exchange.
             let _ = stream.read(&mut [0]).await;
         } else {
             stream.close().await?;

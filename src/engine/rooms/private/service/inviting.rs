@@ -1,4 +1,5 @@
-//! Invitations with their terms.
+//! The methods with which an owner makes invitations and ends the expired ones. The *terms* of an invitation are its lifetime
+//! and whether it works only once.
 
 use super::PrivateRooms;
 use crate::{
@@ -23,7 +24,8 @@ impl PrivateRooms {
         self.invite_on(name, role, None, Terms::default(), time)
     }
 
-    /// Makes an invitation. A node without a name that calls itself like the `guest` is one of that person's devices.
+    /// Makes an invitation. If this node has no name in the roster and its nickname is the person of `guest`, it also names
+    /// itself as a device of that person.
     pub(crate) fn invite_on(
         &mut self,
         name: &Room,
@@ -71,7 +73,8 @@ impl PrivateRooms {
         roster.devices
     }
 
-    /// It is certainly `time`. Invitations that an owner made under a fast clock must not stay open for years.
+    /// Shortens the invitations that an owner has made under a fast clock, which could otherwise stay open for years. `time`
+    /// must come from a confirmed clock.
     pub(crate) fn shorten_invitations(&mut self, time: Timestamp) {
         for name in self.rooms.names_of(&|known| known.is_joined && known.is_confirmed) {
             if let Some(notice) = self.get(&name).and_then(|access| access.shorten_invitations(time))

@@ -46,7 +46,7 @@ impl KeyFile {
         let obstacle = file.obstacle().map(String::from);
         if !settings.owns_files {
             file = match settings.state_key {
-                // The user did not ask for a temporary identity, and no other node has the key.
+                // The identity is temporary only because its key file cannot be opened, so writes fail with that reason.
                 Some(key) if files::open(key).is_err() => {
                     StateFile::refusing(format!("this node cannot keep its key in '{}'", key.display()))
                 }
@@ -129,7 +129,7 @@ impl KeyFile {
     /// Completes when the awaited write has ended, and never if no client waits.
     pub(super) async fn written(&mut self) {
         let Some(written) = &self.awaited else { return future::pending().await };
-        // The client gets the result.
+        // The client learns of a failure through its own answer.
         let _ = written.recv().await;
         self.awaited = None;
     }

@@ -103,7 +103,8 @@ impl PrivateRooms {
         }
     }
 
-    /// A peer may have proven that it has the same key. Others that are asked may still have a later one.
+    /// Schedules the confirmation of a room's key if a peer proves that it has the same key. The confirmation waits a moment
+    /// while other peers are being asked, since they may have a later key.
     fn on_proof(&mut self, peer: &PeerId, name: &Room, proof: &[u8], now: Instant) {
         let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined && !known.is_confirmed)
         else {
@@ -129,19 +130,19 @@ impl PrivateRooms {
         let Some(event) = self.update(name, news) else { return };
         let Some(known) = self.rooms.get_mut(name) else { return };
         match event {
-            // The invitation is young, but another peer may know a later notice.
+            // The notice is recent enough for the invitation, but another peer may know a later notice.
             PrivateEvent::Opened => known.settled = Some(now + limits::NOTICE_SETTLE),
             PrivateEvent::Closed(_) => drop(self.retry.get_or_insert(now + limits::NOTICE_RETRY)),
             _ => {}
         }
-        // That peer has the notice, but may need a proof of the new key, or the notice that lost.
+        // The sender has this notice, but may still need a proof of the new key, or this node's forks.
         if event != PrivateEvent::Changed || known.access().is_some_and(Access::has_forks) {
             self.questions.ask(peer, name);
         }
         self.on_update(name, event, Some(peer));
     }
 
-    /// A room has a new notice, which all peers get but its `source`.
+    /// Stores and reports a room's new notice, and offers it to all peers except its `source`.
     pub(super) fn on_update(&mut self, name: &Room, event: PrivateEvent, source: Option<&PeerId>) {
         self.is_untidy |= self.get(name).is_some_and(|access| access.is_untidy(0));
         self.file.on_change();
@@ -149,7 +150,7 @@ impl PrivateRooms {
         self.ask_all(name, source);
     }
 
-    /// Takes over what is new of a room. Returns `None` if nothing is new.
+    /// Applies a notice, with its lineage and forks, to a room. Returns `None` if nothing is new.
     pub(super) fn update(&mut self, name: &Room, news: News<'_>) -> Option<PrivateEvent> {
         let report = |change| self.ownership_changes.push_back((name.clone(), change));
         self.rooms.get_mut(name)?.update(name, news, &self.own, report)

@@ -1,4 +1,5 @@
-//! What a notice changes in a room: its state, its key, or whether this node can open it.
+//! Applies a received notice to one private room, for `PrivateRooms::update`. The notice may change the room's members or key,
+//! open the room, or shut this node out. An open room has an `Access`, and a closed room has a `Lock`.
 
 use super::PrivateEvent;
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
 };
 
 impl Known {
-    /// Takes over what is new of the room, and passes each change of its owners to `report`. Returns `None` if nothing is new.
+    /// Applies `news` to the room, and passes each change of its owners to `report`. Returns `None` if nothing is new.
     pub(super) fn update(
         &mut self,
         name: &Room,
@@ -37,8 +38,8 @@ impl Known {
         event
     }
 
-    /// Ends a dispute over the code if the news are of the side that the user has chosen: this node takes the lineage that a
-    /// newcomer with that invitation would take.
+    /// Ends a dispute over the recovery code if `news` comes from the side whose invitation the user has taken. This node then
+    /// adopts the lineage that a newcomer with that invitation would get.
     fn follow_choice(&mut self, news: News<'_>, own: &Identity) -> Option<PrivateEvent> {
         let mut lock = Lock::new(self.choice.clone()?, Revision::default());
         let mut lineage = lock.open(news, own).ok()?.lineage;
@@ -85,15 +86,17 @@ impl Known {
 }
 
 impl Lock {
-    /// Of a room whose notice shuts this node out.
+    /// The lock for a room whose new notice shuts this node out.
     fn after(access: &Access, notice: &Notice) -> Self {
         let (role, seed) =
             access.ticket().map_or((Role::Member, [0; 16]), |ticket| (ticket.role, ticket.seed));
         Lock::new(Secret::new(role, 0, *access.id(), seed, &notice.owner), notice.revision())
     }
 
+    /// Tries to open the room with a notice. A former member first tries the access that it had.
+    ///
     /// # Errors
-    /// [`Denied::NotInvited`]: the notice shuts this node out, which is news. Any other: it says nothing new.
+    /// [`Denied::NotInvited`] if a new notice shuts this node out. Any other error means that the notice changes nothing.
     fn open(&mut self, mut news: News<'_>, own: &Identity) -> Result<Box<Access>, Denied> {
         let is_new = |notice: &Notice| {
             notice.room() == Some(self.secret.room)
@@ -123,7 +126,7 @@ impl Lock {
         self.open_anew(&notice.ok_or(Denied::Forged)?, news, own)
     }
 
-    /// The same for a node that trusts only the key that its secret names.
+    /// Tries to open the room as a newcomer, which trusts only the key that its invitation or recovery code names.
     fn open_anew(&mut self, notice: &Notice, news: News<'_>, own: &Identity) -> Result<Box<Access>, Denied> {
         let offered = Lineage::read(news.lineage);
         let named =
@@ -142,12 +145,13 @@ impl Lock {
         match Access::open(news.notice, own, Some(ticket)) {
             Ok(mut access) => {
                 access.lineage = lineage;
-                // Without the room's past, this node would know no code. A peer in a dispute may be unable to prove it.
+                // The peer has to prove the room's earlier lineage, or this node would not know the recovery code's key. A peer
+                // in a dispute may be unable to do so.
                 let is_whole = access.learn_past(&offered) && access.lineage.keys().any(|key| key == named);
                 access.review();
                 if is_whole { Ok(Box::new(access)) } else { Err(Denied::Forged) }
             }
-            // The peer does not know yet that this node is invited.
+            // The notice is older than the invitation, so it is no refusal.
             Err(_) if seconds(Timestamp::from_bits(revision.time)) < self.secret.issued => {
                 Err(Denied::Forged)
             }
@@ -168,7 +172,7 @@ impl Lock {
         }
         // A code of 0.4 names no first key. Its holder sees the roster before it acts, and writes nothing until then.
         let is_unbound = offered.claimed_seal().is_some_and(|seal| is_seal_of(&ticket.seed, seal));
-        // The notice will not open, and the user is told why.
+        // A replaced code is let through: it fails to open the notice, and the user is then told why.
         let is_replaced = offered.code().is_some_and(|code| !self.secret.is_of(&code.to));
         if is_unbound || is_replaced { Ok((&offered.root, ticket)) } else { Err(Denied::Forged) }
     }
