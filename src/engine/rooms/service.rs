@@ -6,8 +6,10 @@
 //! clients ─────────► Sending ──────┘        Confirmations: who has got this node's lines
 //! ```
 //!
-//! All of them work on the [`Shared`] parts: the clocks, the membership, the log and the schedule of exchanges. Those call no
-//! part above them. They queue events instead, which [`Rooms::route`] passes on after each step.
+//! All of them work on the [`Shared`] parts: the clocks, the membership, the log and the schedule of exchanges. The shared
+//! parts never call the others. They queue events instead, which [`Rooms::route`] passes on after each step.
+//!
+//! docs/code-words.md defines the words that these files use.
 
 mod clocks;
 mod commands;
@@ -102,7 +104,7 @@ pub struct Rooms {
     references: References,
 }
 
-/// What rooms work with.
+/// The parts of the node that the rooms borrow while they handle an event.
 pub struct Context<'a> {
     pub mesh: &'a mut Router,
     pub metrics: &'a mut Metrics,
@@ -136,7 +138,7 @@ pub enum RoomEvent {
     Gone(Room, PeerId),
 }
 
-/// The file that has what a command changes.
+/// The file that has to be written before a command is answered.
 #[derive(Clone, Copy)]
 pub(crate) enum Stored {
     PrivateRooms,
@@ -169,7 +171,7 @@ impl Rooms {
         }
     }
 
-    /// To be called before each thing that the rooms handle: they read no clock themselves.
+    /// Sets the current time. The node calls this before each event, since the rooms read no clock themselves.
     pub(crate) fn set_clocks(&mut self, wall: SystemTime, now: Instant) {
         debug_assert!(self.shared.log.is_drained(), "each step ends with routing its events");
         self.shared.clocks.set(wall, now);
@@ -212,7 +214,7 @@ impl Rooms {
     /// 2. [`RoomLog::push`] puts the post in order, and queues a [`LogEvent::Appended`] for each post that is ready.
     /// 3. [`Readers::deliver`] gets those posts from the two functions below.
     fn on_received(&mut self, cx: &mut Context<'_>) {
-        // Only some, so that the node also gets to its other events.
+        // The number of messages is bounded, so that the node also gets to its other events.
         for _ in 0..limits::VALIDATED_PER_TURN {
             if !self.intake.take_gossip(&mut self.shared, cx) {
                 break;
@@ -301,7 +303,7 @@ impl Rooms {
         let woken = async {
             future::or(future::or(log.disk_done(), self.recovery.errand_arrived()), self.sending.woken())
                 .await;
-            // The released enum has no variant for these, so `on_stream` and `poll` look for them each time.
+            // `StreamResult` is public and cannot get variants for these wake-ups, so `on_stream` and `poll` always check.
             StreamEvent::Done(ExchangeResult::Nothing)
         };
         let history = async { StreamResult::History(Box::new(future::or(exchanges.next(), woken).await)) };
@@ -373,7 +375,7 @@ impl Rooms {
         self.on_lost(peer, true);
     }
 
-    /// The same for a peer that may have been in no mesh.
+    /// Like `on_disconnected`, but the caller says whether the peer was in a gossip mesh of this node.
     pub(crate) fn on_lost(&mut self, peer: &PeerId, was_in_mesh: bool) {
         self.shared.clocks.hybrid_mut().on_disconnected(peer);
         for room in self.shared.membership.on_lost(peer, was_in_mesh, &self.shared.clocks) {
@@ -382,7 +384,7 @@ impl Rooms {
         }
     }
 
-    /// This machine has slept: owners may have changed keys, and neighbours have left it behind.
+    /// Catches up after this machine has slept: owners may have changed keys, and messages may have been missed.
     pub fn on_wake(&mut self, now: Instant) {
         self.shared.clocks.on_wake(now);
         self.shared.compare_all();
@@ -507,17 +509,17 @@ pub(crate) enum Asker {
     Lookup(Box<Lookup>),
     StrayEdits,
     Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
-    /// People's frontends, for the latest messages before the offset `end`.
+    /// The backlog, which wants the latest messages before the offset `end`.
     Backlog {
         is_chat: bool,
         end: u64,
     },
-    /// The ledger alone.
+    /// Nobody waits for the answer. The query only loads runs into the ledger.
     Ledger,
 }
 
 impl Asker {
-    /// It wants nothing that has arrived before this time.
+    /// The asker wants no message that has arrived before this time.
     fn since(&self) -> Steady {
         if let Asker::Reader(page) = self { page.since } else { Steady::MIN }
     }

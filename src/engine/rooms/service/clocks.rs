@@ -1,5 +1,5 @@
-//! The clocks of the rooms, and the ages of messages. Ages go by a steady clock, and by the wall clock only where another
-//! node's clock confirms it.
+//! The clocks that all parts of the rooms read, and the rules that give a message its age. Ages are measured in steady time,
+//! and by the wall clock only where another node's clock confirms it.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -34,9 +34,9 @@ pub(crate) struct Clocks {
 /// Counts how long a node has run, with the time for which its machine has slept.
 struct SteadyClock {
     started: Instant,
-    /// What it showed then.
+    /// The steady time at `started`.
     first: Steady,
-    /// For how long the machine had been up then.
+    /// The machine's uptime at `started`.
     uptime: Option<Steady>,
     slept: Steady,
 }
@@ -101,27 +101,29 @@ impl Clocks {
         Post { said: Dating { at, is_exact: true, is_dated }, ..post }
     }
 
-    /// Of a message of which only its own time tells the age.
+    /// Dates a message by the time that it shows, for when no neighbour has told its age.
     pub(super) fn date_by_time(&self, shown_ms: u64) -> Dating {
         Dating { at: self.steady_at(shown_ms).min(self.steady()), is_exact: false, is_dated: true }
     }
 
-    /// Of a message whose age a neighbour has told. That may have been under way for some milliseconds.
+    /// Dates a message whose age a neighbour has told. That answer may have travelled for up to `under_way` milliseconds.
     pub(super) fn date_told(&self, mut said: Dating, shown_ms: u64, under_way: Steady) -> Dating {
         let at = self.steady_at(shown_ms);
         said.is_dated |= said.is_exact && self.agrees(shown_ms, said.at);
+        // The shown time can make the message older: by the travel time, or by more if the told age is inexact and both clocks
+        // are confirmed.
         if at >= said.at - under_way || said.is_dated && !said.is_exact && self.hybrid.is_confirmed() {
             said.at = said.at.min(at);
         }
         said
     }
 
-    /// Whether a message that goes by its time is so far ahead that neighbours would bring it back for ever.
+    /// Whether a timestamp is too far ahead to be stored. Neighbours that compare by time would send its message for ever.
     pub(super) fn is_future(&self, time: Timestamp) -> bool {
         time > self.hybrid.now().ahead(limits::CLOCK_AHEAD)
     }
 
-    /// Whether a stamp looks like one of a moment ago. That decides only how patiently a body is sought.
+    /// Whether a timestamp is close to the present. That decides only how patiently the body of a large value is sought.
     pub(crate) fn seems_young(&self, time: Timestamp) -> bool {
         time.is_near(self.hybrid.time(), HISTORY_YOUNG)
     }
@@ -146,10 +148,10 @@ impl SteadyClock {
         self.first + self.slept + millis(now.saturating_duration_since(self.started))
     }
 
-    /// The machine may have slept, during which an [`Instant`] stands still.
+    /// Adds the time for which the machine has slept. The uptime counts that time, but an [`Instant`] does not.
     fn on_wake(&mut self, now: Instant) {
         if let Some((before, after)) = self.uptime.zip(uptime()) {
-            // Both are whole seconds.
+            // Both uptimes are whole seconds, so one second is taken off for the rounding.
             self.slept += (after - before - 1000 - (self.at(now) - self.first)).max(0);
         }
     }

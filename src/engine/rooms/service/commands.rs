@@ -1,4 +1,5 @@
-//! The way in for the rest of the node: each command goes to the part that it concerns.
+//! The methods of `Rooms` that the rest of the node calls for commands and queries. Each forwards to the part that owns the
+//! state.
 
 use async_channel::Sender;
 use libp2p::PeerId;
@@ -58,12 +59,12 @@ impl Rooms {
         self.shared.membership.set_nick(nick, &self.shared.clocks);
     }
 
-    /// For a room that has shut this node out, it is the last one that the node could read.
+    /// The roster of a private room. If the room has shut this node out, this is the last roster that the node could read.
     pub(crate) fn roster(&self, room: &Room) -> Result<Roster, Refusal> {
         self.shared.membership.roster(room, &self.shared.clocks)
     }
 
-    /// Those of the private rooms that this node is in and can read.
+    /// The rosters of the private rooms that this node is in and can read.
     pub(crate) fn rosters(&self) -> Vec<Roster> {
         self.shared.membership.rosters(&self.shared.clocks)
     }
@@ -83,7 +84,7 @@ impl Rooms {
         self.shared.membership.on_paired(room, guest, &self.shared.clocks);
     }
 
-    /// The operator may have changed whose messages this node accepts. What it remembers of others, it forgets.
+    /// Applies new settings for whose messages this node accepts, and forgets the stored messages of denied authors.
     pub(crate) fn configure_authors(&mut self, settings: &Settings<'_>) {
         if features::MODERATION.is_built {
             self.shared.membership.configure_authors(settings, &self.shared.clocks);
@@ -91,7 +92,7 @@ impl Rooms {
         }
     }
 
-    /// Publishes what a user says, and answers when it is on its way, which may be later. `client` sends it.
+    /// Publishes a client's message. The answer comes when the message is on its way, which may be after this call.
     pub(crate) fn send_message(
         &mut self,
         room: Option<Room>,
@@ -102,7 +103,7 @@ impl Rooms {
         self.send_lines(room, vec![(content, Some(answer))], SendMode::default(), (client, None), cx);
     }
 
-    /// The same for messages that are ready together. With one `answer` for all, none is sent after one that is refused.
+    /// Publishes several messages. If they share the answer channel in `client`, sending stops at the first refusal.
     pub(crate) fn send_lines(
         &mut self,
         room: Option<Room>,
@@ -115,7 +116,7 @@ impl Rooms {
         self.route(cx);
     }
 
-    /// Looks up the line of a wish, or fulfils a wish whose line was found.
+    /// Handles a request to reply to, edit or delete a line. A first call finds the line, and a second call sends the message.
     pub(crate) fn revise(
         &mut self,
         wish: LineWish,
@@ -147,7 +148,7 @@ impl Rooms {
         self.confirmations.confirm(room, lines, answer, &self.sending, &self.shared);
     }
 
-    /// All lines that wait, room by room.
+    /// Lists the lines that wait in the outbox, room by room.
     pub(crate) fn list_outbox(&self) -> Answer {
         self.sending.list_outbox()
     }
@@ -177,7 +178,7 @@ impl Rooms {
         self.sending.has_just_sent(&self.shared)
     }
 
-    /// Announcements carry this card from now on.
+    /// Sets the card of this node's mailbox, which announcements carry from now on.
     pub fn set_card(&mut self, card: Vec<u8>) {
         self.sending.set_card(card);
     }
@@ -199,7 +200,7 @@ impl Rooms {
         self.readers.follow(room, start, has_last, client, &own_run, &mut self.shared)
     }
 
-    /// The next retained values and deletions of a walk, or without one the subjects of all.
+    /// The next retained values and deletions of a walk. Without a walk, the subjects of all retained values.
     pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>) -> Result<Answer, Refusal> {
         readers::list_retained(room, walk, &mut self.shared)
     }
@@ -221,7 +222,7 @@ impl Rooms {
         }
     }
 
-    /// The same without waiting for a disk.
+    /// Like `list_history`, but answers at once, with only the messages in memory.
     pub(crate) fn list_in_memory(
         &mut self,
         room: Option<Room>,
@@ -235,7 +236,7 @@ impl Rooms {
         Ok(Answer::History(room, messages))
     }
 
-    /// Scans the next page of the history, and answers with the search.
+    /// Searches the next page of the history, and answers with the updated `search`.
     pub(crate) fn scan(&mut self, search: Box<Search>, answer: Sender<Result<Answer, Refusal>>) {
         search::scan(search, answer, &mut self.shared);
         self.route_answers();
@@ -259,7 +260,7 @@ impl Rooms {
         self.shared.log.on_memory(usage);
     }
 
-    /// Whether a message is older than the room keeps them. Its ID is zero if only its body is known.
+    /// Whether a message is older than the room's age limit. The claim's ID is zero if only the body is known.
     pub(crate) fn has_expired(&self, room: &Room, claim: &Claim) -> bool {
         self.clocks().steady() - claim.arrived > millis(self.log().age(room, claim.is_attachment))
     }

@@ -1,5 +1,7 @@
-//! Clients that wait until the neighbours have their lines. A neighbour that stood still and was left behind is sent what it
-//! lacks when it goes on, and the client learns whether that has happened.
+//! Tells a waiting client whether the neighbours have got its lines.
+//!
+//! Gossip drops the queue of a neighbour that stops reading. Such a neighbour is *lagging*: when it reads again, an exchange
+//! sends it the dropped lines, and the client's answer waits for the result.
 
 mod handover;
 
@@ -24,17 +26,17 @@ use crate::{
 
 #[derive(Default)]
 pub(super) struct Confirmations {
-    /// Confirmations that wait for a first receiver, before they join the others.
+    /// Confirmations in rooms where this node only sends. They move to `confirmations` once a receiver has their lines.
     handovers: Vec<Handover>,
     confirmations: Vec<Confirmation>,
-    /// At most [`limits::LAGGING`] for each joined room.
+    /// The lagging neighbours, at most [`limits::LAGGING`] for each joined room.
     lagging: Vec<Lagging>,
 }
 
 /// A client that waits until the neighbours have its lines.
 struct Confirmation {
     room: Room,
-    /// The number of the first of them.
+    /// The number of the client's first line in this node's run.
     first: u32,
     answer: Sender<Result<Answer, Refusal>>,
     give_up: Instant,
@@ -44,21 +46,21 @@ struct Confirmation {
 struct Lagging {
     room: Room,
     peer: PeerId,
-    /// What was dropped was said after this.
+    /// All dropped messages were said after this time.
     from: Timestamp,
     state: State,
-    /// When it last made progress.
+    /// When the neighbour last made progress.
     active: Instant,
-    /// How many lines of this node it is known to have passed.
+    /// How many lines of this node the neighbour is known to have delivered or given up.
     passed: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Stalled,
-    /// It may lack lines of this node before this number.
+    /// The neighbour reads again, but may lack lines of this node before this number.
     Behind(u32),
-    /// It has passed them all. The latest gap that it has told its readers ends at this number, or it is 0.
+    /// The neighbour has delivered or given up all those lines. Its latest gap ends at `gap_end`, which is 0 without a gap.
     Passed {
         gap_end: u32,
     },
@@ -87,7 +89,7 @@ impl Confirmations {
                     self.confirmations.push(confirmation);
                 }
             }
-            // Nothing may wait for the answer any more.
+            // The client may be gone, which `reply` ignores.
             Err(refusal) => reply(&answer, Err(refusal)),
         }
     }
@@ -114,7 +116,8 @@ impl Confirmations {
         self.lagging.extract_if(.., |other| other.room == *room && other.peer == *peer).next()
     }
 
-    /// A neighbour has said how far it has come, or is of 0.2 and has been sent all.
+    /// Updates a lagging neighbour after an exchange. A node with 0.2 reports no progress, so it has caught up when an exchange
+    /// had nothing to send to it.
     pub(super) fn on_progress(&mut self, ended: &Ended, sending: &Sending, shared: &Shared) {
         let is_meant = |other: &&mut Lagging| other.room == ended.room && other.peer == ended.peer;
         let Some(lagging) = self.lagging.iter_mut().find(is_meant) else { return };
@@ -142,7 +145,7 @@ impl Confirmations {
             let (room, sweep, peer) = (&lagging.room, Sweep::since(lagging.from), lagging.peer);
             if lagging.state == State::Stalled && !cx.mesh.is_peer_stalled(&peer) {
                 (lagging.state, lagging.active) = (State::Behind(sending.place(room).number), now);
-                // The announcement shows it that the last lines are missing, if no more follow.
+                // If no more lines follow, only an announcement shows the neighbour that the last ones are missing.
                 if let Some(announcer) = shared.membership.announcer(room) {
                     announcer.answer(now, limits::ORDER_TICK);
                 }
@@ -162,13 +165,14 @@ impl Confirmations {
         }
     }
 
-    /// When [`Self::poll`] has something to do. No event tells that a stream has taken bytes.
+    /// When [`Self::poll`] has something to do. Waiting clients need a timer, since no event tells that a send queue has
+    /// emptied.
     pub(super) fn next_timeout(&self, shared: &Shared) -> Option<Instant> {
         (!self.confirmations.is_empty() || !self.handovers.is_empty())
             .then_some(shared.clocks.now() + DELIVERY_LOOK)
     }
 
-    /// `None`: it is too early to tell.
+    /// The answer for a waiting client, or `None` if it is too early to tell.
     fn verdict(
         &self,
         confirmation: &Confirmation,

@@ -1,4 +1,5 @@
-//! Decides which received messages are valid and new, and gives those to the log. This file takes them from gossip.
+//! Decides which received messages are valid and new, and gives those to the log. `Rooms` calls this file for messages from
+//! gossip, and `intake/fetched.rs` for messages from a neighbour's history.
 
 mod fetched;
 
@@ -32,16 +33,16 @@ pub(super) struct Intake {
     replay: Replay,
     /// Messages of plain rooms that were shown.
     plain_seen: Seen,
-    /// The rooms in which a neighbour has brought a message that this node could not take, since the room last changed.
+    /// The rooms in which a fetched message was unreadable. Their histories are compared again after the next notice.
     unread: Vec<Room>,
 }
 
 /// How a message reached this node.
 #[derive(Clone, Copy)]
 struct Delivery {
-    /// The peer that sent it.
+    /// The neighbour that forwarded the message.
     from: PeerId,
-    /// The SHA-256 of its data, which gossipsub knows.
+    /// The SHA-256 of the message's data, which gossipsub has already computed.
     id: MessageId,
     source: Source,
 }
@@ -67,11 +68,12 @@ impl Intake {
             }
             Err(validation) => {
                 cx.metrics.validated(&room, validation);
-                // Other results say nothing about the peer: the message may be good for others.
+                // Only an invalid message counts against the peer. Any other may be acceptable to other nodes.
                 if validation == Validation::Invalid {
                     logs::debug!("{from} forwarded an invalid message");
                     cx.mesh.reject(&received, shared.clocks.now());
                 } else if validation == Validation::Known && cx.mesh.take_overtaken(&id) {
+                    // An exchange has brought the message first, so gossip has yet to forward it.
                     let read = shared.membership.privacy().read(&room, raw.data, source);
                     let author = read.ok().map(|(message, _)| message.author());
                     cx.mesh.accept(received, author.as_ref(), shared.clocks.now());
@@ -144,7 +146,7 @@ impl Intake {
                 }
                 Freshness::Duplicate => (&mut cx.stats.duplicate, Validation::Known),
                 Freshness::Stale => {
-                    // If it is no replay, the neighbour has it under a number that this node lacks.
+                    // A stale line may be genuine. An exchange then fetches it by its number, which is safe against replays.
                     if place.run != 0 && envelope.body.is_said() {
                         shared.exchanges.request(
                             room,
@@ -159,8 +161,8 @@ impl Intake {
         Err(validation)
     }
 
-    /// Whether a message with a valid signature is new. Moves the clock along. `from`: the address of the peer that delivered
-    /// it. `is_live`: that is its author.
+    /// Checks that a message with a valid signature is no replay, and advances the hybrid clock. `from` is the address of the
+    /// peer that delivered the message. `is_live` says that this peer is the author.
     fn check_time(
         &mut self,
         envelope: &Envelope,
@@ -177,7 +179,7 @@ impl Intake {
         if is_live {
             let (time, was_unsure) = (shared.clocks.time(), shared.clocks.hybrid().is_unsure());
             shared.clocks.hybrid_mut().on_envelope(envelope.author, from, (envelope.time, header));
-            // Announcements have waited for the time.
+            // Announcements were held back while this node did not know the time.
             if was_unsure && !shared.clocks.hybrid().is_unsure() {
                 shared.membership.announce_soon(shared.clocks.now());
             }
@@ -193,7 +195,7 @@ impl Intake {
         {
             freshness = self.replay.restart(*author, *time, arrival);
         }
-        // A stale question is answered, too: two members may each doubt the other.
+        // A request for an echo is answered even in a stale message, since two members may each find the other stale.
         if shared.membership.echoes_mut().on_tokens(room, &local, &header.echoes, id, shared.clocks.now())
             && let Some(announcer) = shared.membership.announcer(room)
         {
@@ -208,7 +210,7 @@ impl Intake {
                     shared.membership.announce_soon(shared.clocks.now());
                 }
             }
-            // A clock may be wrong. An announcement asks the author for a proof, and sets a clock that was never set.
+            // Either clock may be wrong. An announcement asks the author for an echo, and gives it the time if it has none.
             Freshness::Stale => {
                 shared.membership.echoes_mut().ask(room, author, shared.clocks.now());
                 shared.membership.answer_newcomer(room, shared.clocks.now());
@@ -298,7 +300,7 @@ fn accept_live(
     cx: &mut Context<'_>,
 ) {
     let (room, place) = (&envelope.room.clone(), header.place);
-    // A member that was killed and is back at once has never seemed to leave, but knows nobody's name.
+    // A new run shows that the member has restarted, perhaps without seeming to leave. It has to learn the names again.
     let run = shared.log.logged(room).map(|state| state.order.progress(&envelope.author).next.run);
     if matches!(envelope.body, Body::Here(..)) && run.is_some_and(|run| run != 0 && run != place.run) {
         shared.membership.answer_newcomer(room, shared.clocks.now());
@@ -318,7 +320,7 @@ fn accept_live(
     shared.acknowledge(room, &author, cx.mesh);
 }
 
-/// Validates a message that this node keeps and cannot read: a member made it, and it is new.
+/// Validates a message as a keeper, which cannot decrypt it: a member must have made the message, and it must be new.
 fn validate_kept(
     room: &Room,
     data: &[u8],
@@ -352,7 +354,7 @@ fn reject(error: &OpenError, stats: &mut Stats) -> Validation {
         OpenError::Oversized(_) => (&mut stats.oversized, Validation::Invalid),
         OpenError::Malformed(_) => (&mut stats.malformed, Validation::Invalid),
         OpenError::Forged => (&mut stats.forged, Validation::Invalid),
-        // Version 0.1 forwards it.
+        // Version 0.1 forwards messages with weak keys, so the peer is not to blame.
         OpenError::WeakKey => (&mut stats.forged, Validation::Unknown),
         OpenError::Version(_) | OpenError::Unreadable => (&mut stats.unknown, Validation::Unknown),
     };

@@ -1,4 +1,4 @@
-//! Joining, visiting and leaving a room, which concerns all parts.
+//! The methods of `Rooms` that join, visit, found and leave a room. They set up and clear the room's state in every part.
 
 use super::{Context, Rooms, readers::rejoin_readers, shared::Shared};
 use crate::{
@@ -43,8 +43,8 @@ impl Rooms {
         Ok(())
     }
 
-    /// Keeps the place of a room that the configuration names and that cannot be joined, so that what is typed for it does not
-    /// go to the next one.
+    /// Keeps a configured room that cannot be joined in the list, as a closed room. Otherwise lines that are typed for it would
+    /// go to the next room.
     pub(crate) fn hold(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.shared.membership.report_refusal(why);
         match self.shared.membership.joined().contains_key(room) || self.shared.membership.is_founded(room) {
@@ -53,13 +53,13 @@ impl Rooms {
         }
     }
 
-    /// Joins a private room of which this node has just got a key or an invitation. `was_keyless`: it may be there already, with
-    /// nothing that could open the room.
+    /// Joins a private room for which this node has just got a key or an invitation. `was_keyless`: the node had neither
+    /// before, and may have the room in its list as a closed one.
     fn join_private(&mut self, room: &Room, was_keyless: bool, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.shared.membership.privacy_mut().note_private(room);
         let order = self.shared.membership.order().to_vec();
         if was_keyless {
-            // It need not be there.
+            // The only error is that this node was not in the room.
             let _ = self.part(room, cx);
         }
         self.join_room(room.clone(), cx)?;
@@ -67,7 +67,7 @@ impl Rooms {
         Ok(())
     }
 
-    /// Enters a room that this node is not in, if it may. `is_closed`: it only keeps the room's place.
+    /// Enters a room that this node is not in, if that is allowed. With `is_closed`, the room is listed but not subscribed to.
     fn enter(&mut self, room: &Room, is_closed: bool, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let Shared { membership, log, clocks, .. } = &mut self.shared;
         let is_private = membership.enter(room, is_closed, clocks, cx)?;
@@ -83,7 +83,7 @@ impl Rooms {
     pub fn end_visits(&mut self, client: u32, cx: &mut Context<'_>) {
         while let Some(room) = self.shared.membership.end_visit(client) {
             if !self.shared.membership.joined().is_visited(&room) {
-                // It may have been left already.
+                // The room may have been left already.
                 let _ = self.part(&room, cx);
             }
         }
@@ -100,7 +100,7 @@ impl Rooms {
         left.inspect(|()| self.shared.log.forget(room, self.shared.clocks.now()))
     }
 
-    /// Leaves a room, but forgets neither a private one nor what the disk has of a stay.
+    /// Leaves a room, but keeps its keys. The history on disk is kept too, unless the node has only visited the room.
     pub(crate) fn part(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         if !self.shared.membership.joined().contains_key(room) {
             return Err(Refusal::NotInRoom(room.clone()));
@@ -132,7 +132,7 @@ impl Rooms {
 
     /// Joins the private room of an invitation.
     ///
-    /// Returns the name that it has here.
+    /// Returns the room's local name, which differs from `name` if this node already knows the room under another.
     pub(crate) fn accept_secret(
         &mut self,
         name: &Room,
@@ -158,7 +158,8 @@ impl Rooms {
         }
     }
 
-    /// The secret of a new invitation to a room. `None`: the room is public. `role`: make it private, if it is new.
+    /// Makes an invitation and returns its secret, or `None` for a public room. With a `role`, a new room is founded as
+    /// private.
     pub(crate) fn invite_to(
         &mut self,
         name: &Room,
@@ -168,7 +169,7 @@ impl Rooms {
         self.invite_as(name, role, None, Terms::default(), cx)
     }
 
-    /// The same for a person or a device.
+    /// Like `invite_to`, but with chosen `terms`, and optionally for a named person or device.
     pub(crate) fn invite_as(
         &mut self,
         name: &Room,
@@ -197,7 +198,7 @@ impl Rooms {
     /// Joins a private room, and founds it first if this node has none of that name.
     pub(crate) fn found(&mut self, name: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let was_keyless = self.shared.membership.is_keyless(name);
-        // A new room of that name would not be the one that its members are in.
+        // This node has lost the key of a private room. Founding it again would make a different room, without the members.
         if was_keyless && self.shared.membership.privacy().is_known(name) {
             return Err(self.shared.membership.privacy().why_closed(name));
         }

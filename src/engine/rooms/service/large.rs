@@ -1,4 +1,5 @@
-//! The references to large values that are said in the rooms, until the node passes them on to the store of bodies.
+//! Collects the references to large values that enter the log. Such a message only names its body. The node takes the
+//! references from here, and passes them to the store that fetches and keeps bodies.
 
 use super::{privacy::recall_post, shared::Shared};
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
 pub(super) struct References {
     /// Large values that the log has got.
     references: Vec<Reference>,
-    /// Lines that were replaced, for the bodies of those that were attachments.
+    /// Lines that were edited or deleted. If one was an attachment, its body may no longer be needed.
     replaced: Vec<(Room, Referrer)>,
 }
 
@@ -29,25 +30,25 @@ pub(crate) struct Reference {
     pub(crate) body: BodyId,
     pub(crate) author: libp2p::PeerId,
     pub(crate) claim: Claim,
-    /// The number of its line, if this node has just said it.
+    /// The number of the value's line, if this node has just sent the value.
     pub(crate) own: Option<u32>,
-    /// It was said a moment ago, so its body may still be on its way to the neighbours.
+    /// The value was sent a moment ago, so its body may still be on its way to the neighbours.
     pub(crate) is_young: bool,
 }
 
 /// The author and the timestamp of a line that may refer to a body.
 pub(crate) type Referrer = (Author, Timestamp);
 
-/// Names the message of a reference.
+/// The message for whose sake a body is kept.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Claim {
-    /// The hash of its subject if it is retained, or else 0.
+    /// The hash of the subject if the value is retained, or else 0.
     pub(crate) subject: u64,
     pub(crate) time: Timestamp,
     pub(crate) id: MessageId,
-    /// Its age counts from here.
+    /// When the message arrived. It expires by this time.
     pub(crate) arrived: Steady,
-    /// It is a part of the room's conversation.
+    /// The value is an attachment, and so is kept as long as the room's chat.
     pub(crate) is_attachment: bool,
 }
 
@@ -59,14 +60,15 @@ impl References {
         }
     }
 
-    /// The same for the retained values that were read from disk: the older ones have no offset.
+    /// Notes the large values among a room's retained values after they were read from disk. The older ones have no offset, and
+    /// so never reach `note_large`.
     pub(super) fn note_retained(&mut self, room: &Room, shared: &Shared) {
         for entry in shared.log.history().retained(room) {
             self.note_stored(room, entry, shared);
         }
     }
 
-    /// The same for another message from the disk.
+    /// Notes a stored message, if it has a large value.
     pub(super) fn note_stored(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
         let post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier);
         self.references.extend(post.and_then(|post| reference(room, &post, entry.arrived, shared)));

@@ -1,5 +1,5 @@
-//! Pages of the history. A program asks for the next page by the time of its oldest message, so a page never ends within a
-//! millisecond.
+//! Answers a client's request for a page of a room's history. A program asks for the next page by the time of its oldest
+//! message, so a page may exceed its limit in order not to end within a millisecond.
 
 use async_channel::Sender;
 use libp2p::PeerId;
@@ -29,13 +29,13 @@ pub(crate) struct Listing {
     wanted: Earlier,
     has_attachments: bool,
     limit: usize,
-    /// With the lines by which it may exceed the limit.
+    /// The hard bound on the lines of the page: `limit` plus the allowed surplus.
     most: usize,
-    /// Where it goes on.
+    /// The key of the entry before which the next query goes on.
     before: (u64, Timestamp, MessageId),
-    /// The latest first.
+    /// The lines collected so far, the latest first.
     lines: Vec<Message>,
-    /// How many of them count against the limit, and the time of the last of those.
+    /// How many of `lines` count against the limit. `oldest_ms` is the time at which the page ends so far.
     counted: usize,
     oldest_ms: u64,
 }
@@ -149,8 +149,8 @@ fn listing(
 }
 
 impl Listing {
-    /// Takes `limit` lines, and more until as many are counted or no such line is left. Then it takes the rest of that millisecond.
-    /// Returns `false` when it has enough.
+    /// Adds the next older line, or returns `false` if the page is full. A page is full when it has `limit` counted lines and
+    /// the rest of their oldest millisecond, or `most` lines in all.
     fn take(&mut self, line: Message) -> bool {
         if self.lines.len() >= self.most || self.counted >= self.limit && line.time_ms < self.oldest_ms {
             return false;

@@ -1,4 +1,5 @@
-//! Finds the line that a user wants to answer, edit or delete. That may need the disk.
+//! Finds the line that a user wants to reply to, edit or delete, for `Sending::revise`. The history is searched page by page,
+//! on the disk if the node has one.
 
 use async_channel::Sender;
 
@@ -26,7 +27,7 @@ pub(crate) struct Lookup {
     answer: Reply,
     /// The key of the entry before which the search goes on.
     before: (u64, Timestamp, MessageId),
-    /// A line of another author has fitted.
+    /// A line has matched, but is by another author. That decides which refusal the user gets.
     has_met_other: bool,
     /// See [`FoundLine::corrections`].
     corrections: u32,

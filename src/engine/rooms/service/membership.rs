@@ -1,4 +1,5 @@
-//! The rooms that this node is in: their topics, their keys, their members, and the names of those.
+//! `Membership` owns the list of joined rooms, with each room's gossip topic, keys and online members. This file enters and
+//! leaves rooms, and answers the other parts' questions about them.
 
 mod exclusion;
 mod expiry;
@@ -43,12 +44,12 @@ pub(crate) struct Membership {
     privacy: Privacy,
     expiry: Expiry,
     moderation: Moderation,
-    /// Lets links abridge the messages of each topic.
+    /// For each topic, the codec with which a connection leaves out the parts of a message that the other end knows.
     abridgers: Abridgers,
-    /// What announcements ask and answer.
+    /// The open challenges by which the author of a stale message proves that the message is no replay.
     echoes: Echoes,
     outlet: Outlet,
-    /// For the other parts, which [`Rooms`](super::Rooms) tells after each step.
+    /// Events for the other parts, which [`Rooms`](super::Rooms) passes on after each step.
     events: VecDeque<MemberEvent>,
     /// Rooms have bare text instead of envelopes.
     is_plain: bool,
@@ -64,11 +65,11 @@ pub(super) enum MemberEvent {
     Neighbour { room: Room, peer: PeerId, is_spare: bool },
     /// A message that has waited for a member, or for this node's admission, may be able to leave.
     MayPublish(Room),
-    /// What waits for the room has to be sealed again.
+    /// The room has a new key, so an envelope that waits has to be sealed again.
     NewKey(Room),
     /// A new notice may have unlocked messages that this node could not read.
     NewNotice(Room),
-    /// A member has said goodbye. `was_reader`: it was a neighbour, and has said nothing.
+    /// A member has said goodbye. `was_reader`: the member was a neighbour, and has written no line.
     Goodbye { room: Room, peer: PeerId, was_reader: bool },
 }
 
@@ -167,7 +168,7 @@ impl Membership {
         self.outlet.push(RoomEvent::Left(room.clone()));
     }
 
-    /// Being in a room no longer depends on its visitors.
+    /// Makes this node stay in a room even after the visiting clients have gone.
     pub(super) fn stay(&mut self, room: &Room) {
         self.joined.stay(room);
     }
@@ -198,7 +199,7 @@ impl Membership {
         self.show_rooms();
     }
 
-    /// Warns the frontends, and the log if no person reads them.
+    /// Sends a warning to the frontends. It is also logged if no person reads a frontend.
     pub(crate) fn report(&mut self, problem: String) {
         self.outlet.report(problem);
     }
@@ -247,7 +248,7 @@ impl Membership {
         self.local
     }
 
-    /// In the order of joining.
+    /// The joined rooms, in the order of joining. The first is the default room.
     pub(crate) fn order(&self) -> &[Room] {
         self.joined.order()
     }
@@ -274,7 +275,7 @@ impl Membership {
         self.joined.iter().map(|(room, state)| (room, &state.members))
     }
 
-    /// What this node has subscribed to for a room. `None`: it is not there, or the room is private and not open yet.
+    /// The gossip topic of a room, or `None` if the room is not joined or is closed.
     pub(crate) fn subscription(&self, room: &Room) -> Option<TopicId> {
         self.joined.get(room)?.topic
     }
@@ -289,7 +290,7 @@ impl Membership {
         self.joined.is_visited(room)
     }
 
-    /// Whether this node fetches the bodies of a room for which no client asks.
+    /// Whether this node fetches the bodies of a room's large values even if no client asks for them.
     pub(crate) fn keeps_bodies(&self, room: &Room) -> bool {
         self.joined.contains_key(room) && !self.is_visited(room)
     }
@@ -309,7 +310,7 @@ impl Membership {
         self.privacy.has_any()
     }
 
-    /// Whether founding a room of this name would lead to one that exists.
+    /// Whether this node already knows a private room of this name.
     pub(crate) fn is_founded(&self, room: &Room) -> bool {
         self.privacy.keys.has(room)
     }
@@ -319,12 +320,12 @@ impl Membership {
         self.privacy.is_keyless(room)
     }
 
-    /// Whether this node keeps a room that it cannot read.
+    /// Whether this node is a keeper of a room.
     pub(crate) fn is_kept(&self, room: &Room) -> bool {
         self.privacy.is_kept(room)
     }
 
-    /// Whether this node reads a room that others keep.
+    /// Whether this node is a member of a room that has a keeper.
     pub(crate) fn has_keeper(&self, room: &Room) -> bool {
         self.privacy.keys.get(room).is_some_and(|access| access.has_keeper())
     }
@@ -334,12 +335,13 @@ impl Membership {
         self.privacy.keys.meeting_point(room).unwrap_or_else(|| room.clone())
     }
 
-    /// A name for a room that says nothing of it.
+    /// The name under which a keeper lists a room. It does not reveal what the members call the room.
     pub(crate) fn kept_name(&self, room: &Room) -> Room {
         let short: String = self.meeting_point(room).as_str().chars().take(8).collect();
         format!("kept-{short}").parse().unwrap_or_else(|_| room.clone())
     }
 
+    /// This node's proof for a peer that it may share a room's messages, and the test for the peer's proof.
     pub(crate) fn pass(&self, room: &Room, peer: &PeerId) -> Pass {
         self.privacy.keys.get(room).map_or_else(Pass::default, |access| access.pass(&self.local, peer))
     }

@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-/// Makes a post what frontends show now: a muted peer has neither name nor message.
+/// Prepares a post for the frontends. The post of a muted peer loses its name and its message.
 pub(super) fn present(room: &Room, post: &mut Post, shared: &Shared) {
     post.nick = shared.membership.shown_name(room, &post.author, post.nick.take());
     if shared.membership.moderation().is_muted(&post.author) {
@@ -40,10 +40,10 @@ pub(super) fn present(room: &Room, post: &mut Post, shared: &Shared) {
     }
 }
 
-/// Data from before counts as retained if it still is the last of its subject.
+/// Clears the retained flag of a value from the history, unless the value is still the last of its subject.
 fn update_retained(message: &mut Message, time: Timestamp, shared: &Shared) {
     if let Content::Data(data) = &mut message.content {
-        // An empty one deletes the last.
+        // An empty value is a deletion.
         data.is_retained &=
             !data.bytes.is_empty() && shared.log.history().is_last(&message.room, time, &message.id);
     }
@@ -76,6 +76,7 @@ fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Optio
     let history = shared.log.history();
     let mut near = history.entries(room, Timestamp::from_ms(line.time_ms.min(Timestamp::END.ms())));
     if line.time_ms == 0 {
+        // The reference has no time, so search the entries just before the reply.
         let earlier = near.len() - history.entries(room, reply).len();
         earlier.checked_sub(QUERY_ENTRIES + 1).and_then(|count| near.nth(count));
     }
@@ -110,7 +111,8 @@ pub(super) fn quote_within(lines: &mut [Message]) {
     }
 }
 
-/// Whether an entry is worth decoding for the line of an ID. The lines of a batch differ in the last two bytes.
+/// Whether an entry may hold the line with an ID, and so is worth decoding. The IDs of a batch's lines differ only in the last
+/// two bytes. An edited line has its original ID inside the envelope.
 pub(super) fn may_have(entry: &Entry, id: &MessageId) -> bool {
     entry.revision > 0 || entry.id[..30] == id[..30]
 }

@@ -1,4 +1,5 @@
-//! This node as an author: its key, sealing a message, and the messages that wait.
+//! Turns this node's messages into envelopes, for `Sending`. `Publisher` checks a message for size and leaked secrets, *seals*
+//! it (numbers, signs and, in a private room, encrypts it), and hands it to gossip. It also holds the batch that is being sent.
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -39,11 +40,11 @@ use crate::{
 
 pub(super) struct Publisher {
     key: Keypair,
-    /// The encoded card of the mailbox, for announcements. Empty: there is none.
+    /// The encoded card of this node's mailbox, for announcements. It is empty without a mailbox.
     card: Vec<u8>,
-    /// For rooms of bare text, without envelopes.
+    /// The signer for plain rooms, which have bare text instead of envelopes.
     plain: Option<Signer>,
-    /// While a message waits, others wait, too: that is the back-pressure on clients.
+    /// The batch that is being sent. Further messages wait until it is done, which is the back-pressure on clients.
     pub(super) batch: Option<Box<Batch>>,
     /// The clients whose latest command has sent all of its lines, the latest first.
     pub(super) chains: Vec<u32>,
@@ -57,13 +58,13 @@ pub(super) struct Publisher {
     invitations: Collector,
     /// Keeps recovery codes out of public rooms, and out of the chat of private ones.
     codes: CodeGuard,
-    /// Texts for the first room, until a peer is there.
+    /// The texts of `--publish`, which wait until the first room has a neighbour.
     first_texts: Vec<String>,
 }
 
 /// The run in which this node numbers its lines in a room.
 pub(super) struct OwnRun {
-    /// Of the next line. It has no run before the first envelope.
+    /// The place of the next line. Its run is 0 until the first envelope is sealed.
     pub(super) place: Place,
     began: Instant,
     /// When the latest line was sealed.
@@ -90,20 +91,20 @@ pub(super) struct Target<'a> {
 pub(super) struct Batch {
     pub(super) room: Room,
     pub(super) client: u32,
-    /// They need no receiver.
+    /// The messages are accepted even if no receiver is online. Members fetch them from the history later.
     pub(super) is_queued: bool,
     /// The client wants no IDs.
     pub(super) is_brief: bool,
-    /// It is the current line of the outbox.
+    /// The batch holds the line that the outbox is sending.
     pub(super) is_kept: bool,
-    /// Those that are not sent yet.
+    /// The messages that are not sent yet.
     pub(super) lines: VecDeque<Line>,
-    /// Their links to another line.
+    /// The line that the messages reply to or correct.
     pub(super) draft: Option<Draft>,
-    /// The envelope of the first of them.
+    /// The sealed envelope with the first of `lines`, while it waits to leave.
     pub(super) outgoing: Option<Outgoing>,
     pub(super) began: Instant,
-    /// For all, unless each has its own answer. It has the next two.
+    /// The channel for one answer to the whole batch, which reports `ids` and `refusal`. `None` if each line has its own.
     pub(super) answer: Option<Sender<Result<Answer, Refusal>>>,
     pub(super) ids: Vec<MessageId>,
     pub(super) refusal: Option<Box<Refusal>>,
@@ -112,9 +113,9 @@ pub(super) struct Batch {
 /// An envelope that waits until a peer has taken earlier ones, or until the only peer is back.
 pub(super) struct Outgoing {
     pub(super) body: Body,
-    /// How many of the client's messages it has.
+    /// How many of the client's messages the envelope carries.
     pub(super) count: usize,
-    /// The same at each try.
+    /// The sealed form of `body`, which is kept from one try to the next.
     pub(super) sealed: SealedMessage,
     pub(super) give_up: Instant,
 }
@@ -140,7 +141,7 @@ pub(crate) enum SendError {
     Duplicate,
     #[error(transparent)]
     Signing(#[from] SigningError),
-    /// It would not be private.
+    /// The message could not be encrypted for its private room.
     #[error("{0}")]
     Private(String),
     #[error(
@@ -214,7 +215,7 @@ impl Publisher {
         self.latest_sent.is_some_and(|sent| now < sent + DELIVERY)
     }
 
-    /// Checks a message by itself.
+    /// Checks a single message. Unlike `find_codes`, this does not detect a recovery code that is split over lines.
     pub(super) fn check(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
         let bytes = searched(content, target.privacy().is_private(target.room));
         if features::PRIVATE.is_built && CodeGuard::has_code(bytes, &target.privacy().keys.code_heads()) {
@@ -223,7 +224,8 @@ impl Publisher {
         self.check_rest(target, content)
     }
 
-    /// The indices of the lines with a recovery code or a part of one. `stops`: no line is sent behind the first of them.
+    /// The indices of the lines with a recovery code or a part of one. `stops`: the caller sends nothing after the first such
+    /// line.
     pub(super) fn find_codes(&mut self, target: &Target<'_>, lines: &[Line], stops: bool) -> Vec<usize> {
         let is_private = target.privacy().is_private(target.room);
         let channel = match lines.first() {
@@ -242,7 +244,8 @@ impl Publisher {
             .is_empty()
     }
 
-    /// Checks a message whose bytes have no recovery code.
+    /// Checks a message's size and kind, and that it leaks no secret. The caller has already searched its bytes for recovery
+    /// codes.
     pub(super) fn check_rest(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
         let size = content.size();
         if size == 0 {
@@ -264,7 +267,7 @@ impl Publisher {
         self.check_secret(target, text).map_err(|e| Refusal::Publish(e.to_string()))
     }
 
-    /// The next envelope for some lines, and how many it has.
+    /// Packs the first of `lines` into the body of one envelope. Returns the body, and how many lines it carries.
     pub(super) fn pack(&self, target: &Target<'_>, lines: &VecDeque<Line>, is_linked: bool) -> (Body, usize) {
         let first = &lines[0].0;
         let is_batched = lines.len() > 1
@@ -278,14 +281,14 @@ impl Publisher {
         (Body::Said(content), count)
     }
 
-    /// Refuses a text for a public room that has an invitation to a private one, or a line of it.
+    /// In a public room, refuses a text that has an invitation to a private room, or a part of one.
     pub(super) fn check_secret(&mut self, target: &Target<'_>, text: &str) -> Result<(), SendError> {
         let is_secret = !target.privacy().is_private(target.room)
             && self.invitations.feed(text, false, target.now).is_some();
         if is_secret { Err(SendError::Secret) } else { Ok(()) }
     }
 
-    /// The data that gossipsub carries. `None`: the room is closed.
+    /// Numbers, signs and encrypts a message for gossip. Returns `None` if the room is closed.
     pub(super) fn seal(
         &self,
         target: &mut Target<'_>,
@@ -295,11 +298,11 @@ impl Publisher {
         let Target { room, membership, run, seen, clock, endings, steady, now, .. } = target;
         let Some(topic) = membership.privacy().topic(room) else { return Ok(None) };
         let time = clock.tick();
-        // The first line begins a run of its own, so that a reader which began before it knows that it should have all.
+        // The first line begins a new run, so that a reader that was there earlier knows that it should get the whole run.
         let is_first = run.place.run == 0 || run.place.number == 0 && body.is_said();
-        // Timestamps rise within a run.
+        // Timestamps must rise within a run, so a clock that was set back begins a new run.
         let is_set_back = time < std::mem::replace(&mut run.sealed, time);
-        // No envelope has as many lines as bytes.
+        // A run also ends before its numbers could overflow. An envelope has fewer than `TEXT_BYTES` lines.
         if is_first || is_set_back || run.place.after(TEXT_BYTES as u32).number == u32::MAX {
             endings.end(run.place, *steady);
             (run.place, run.began) = (Place { run: time.bits(), number: 0 }, *now);
@@ -336,7 +339,7 @@ impl Publisher {
         Ok(Some(SealedMessage { data: target.encrypt(body, time, data)?, time, header }))
     }
 
-    /// The same for a [mark](envelope::marks). `None`: it cannot be sent.
+    /// Seals a [mark](envelope::marks). Returns `None` if the mark cannot be sent.
     pub(super) fn seal_mark(
         &self,
         target: &mut Target<'_>,
@@ -353,7 +356,7 @@ impl Publisher {
         Some(SealedMessage { data: target.encrypt(&Body::Unknown(kind), time, data).ok()?, time, header })
     }
 
-    /// Seals a retained value again if this node has learnt of a greater version while it waited.
+    /// Seals a retained value again if this node has meanwhile learnt of a version that the value does not exceed.
     pub(super) fn refresh(&self, target: &mut Target<'_>, mut outgoing: Outgoing) -> Outgoing {
         if (1..=target.seen.0).contains(&outgoing.sealed.header.version.0)
             && let Ok(Some(sealed)) = self.seal(target, &outgoing.body, None)
@@ -363,7 +366,7 @@ impl Publisher {
         outgoing
     }
 
-    /// Seals again what waits for a room.
+    /// Seals the waiting envelope again, if it is for the target's room.
     pub(super) fn reseal(&mut self, target: &mut Target<'_>) {
         let Some(mut batch) = self.batch.take_if(|batch| batch.room == *target.room) else { return };
         if let Some(outgoing) = &mut batch.outgoing
@@ -374,6 +377,7 @@ impl Publisher {
         self.batch = Some(batch);
     }
 
+    /// Gives a sealed message to gossip, and returns its ID.
     pub(super) fn hand_over(
         &mut self,
         target: &Target<'_>,
@@ -414,7 +418,7 @@ fn is_named_by_code(data: &Data) -> bool {
 /// The bytes of a message that are searched for secrets.
 fn searched(content: &Content, is_private: bool) -> &[u8] {
     match content.data() {
-        // A series that lacks a message would stall, and only a private room has one by default.
+        // Values of a series are not searched: a refusal would stall the series, and by default only private rooms have one.
         Some(data) if !is_private && data.series.is_empty() && !data.is_large() => &data.bytes,
         _ => content.text().0.as_bytes(),
     }
@@ -444,11 +448,11 @@ impl Target<'_> {
         }
         // An owner may have changed the key while this node was away.
         let is_confirmed = privacy.keys.is_confirmed(room);
-        // A subscriber need not be a member. A keeper proves nothing.
+        // A line needs a proven member, not just a subscriber. Keepers give no such proof, so their rooms are exempt.
         let has_keeper = || privacy.keys.get(room).is_some_and(Access::has_keeper);
         match is_confirmed && (!body.is_said() || state.receiving_neighbours() > 0 || has_keeper()) {
             true => Ok(topic),
-            // They may prove in a moment that they are members.
+            // The subscribers may prove in a moment that they are members.
             false if mesh.receivers(topic.0).next().is_some() => Err(SendError::Away),
             false => Err(SendError::NoPeers),
         }

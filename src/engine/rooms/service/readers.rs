@@ -35,7 +35,7 @@ use crate::{
 
 #[derive(Default)]
 pub(super) struct Readers {
-    /// What readers that are behind read next.
+    /// The next page for each reader that is behind.
     pages: Vec<Page>,
     /// Earlier messages that wait to be shown together. Only rooms with such messages have an entry.
     backlogs: FlatMap<Room, Backlog>,
@@ -97,7 +97,7 @@ impl Readers {
         shared.membership.faces().each_reader(&mut |feeds, queue| delivery.offer_to(feeds, queue, is_ending));
     }
 
-    /// A line has a later version.
+    /// Puts the new version of an edited or deleted line into the pages and the backlog that wait to be shown.
     pub(super) fn on_replaced(&mut self, room: &Room, mut post: Post, entry: &Entry, shared: &Shared) {
         self.pages.iter_mut().for_each(|page| page.update(room, entry));
         present(room, &mut post, shared);
@@ -120,8 +120,8 @@ impl Readers {
         let was_visited = (is_behind || has_last) && shared.want_history(&room);
         let start_point = start_point(&room, start, shared).ok_or(Refusal::NoRoom)?;
         let (state, cursor) = (shared.log.logged(&room).ok_or(Refusal::NoRoom)?, start_point.cursor.clone());
-        // Appended lines must not overtake what this node has yet to fetch: its own lines from before a restart, which wait
-        // for nothing, or all lines from before a visit.
+        // The reader pauses if lines in the log could overtake earlier lines that this node has yet to fetch. Those are the
+        // node's own lines from before a restart, for which its new lines do not wait, or all lines from before a visit.
         let own = cursor
             .latest(author_of(&shared.membership.local()))
             .filter(|read| read.next.run != own_run(&room) && !start_point.is_native);
@@ -224,7 +224,7 @@ impl Readers {
         }
     }
 }
-/// Clients may have followed a room since before this node left it.
+/// Gives new start points to the readers that are still connected from before this node left a room.
 pub(super) fn rejoin_readers(room: &Room, shared: &mut Shared) {
     shared.membership.faces().clone().each_feed(room, &mut |feed| {
         let start = if feed.is_follower() { Start::Cursor(feed.cursor().clone()) } else { Start::Now };

@@ -1,5 +1,5 @@
-//! Posts that gossip has not brought: lines from a neighbour's history, and the [replacements](crate::base::model::links) of
-//! edited or deleted lines.
+//! Adds posts to the log that gossip has not brought directly: lines from a neighbour's history, and the
+//! [replacements](crate::base::model::links) of edited or deleted lines. The intake is the main caller.
 //!
 //! The ledger has a replaced line's number, so an outdated version is never taken for a new line. The history keeps that
 //! version's ID, so a neighbour that compares by time sends it only once.
@@ -31,13 +31,13 @@ use crate::{
 /// How a line was fetched.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Fetch {
-    /// How long its exchange has taken.
+    /// How long the exchange that brought the line has taken.
     pub(super) lasted: Steady,
     pub(super) is_from_author: bool,
-    /// Gossip has brought it before, perhaps before this node left the room and came back.
+    /// Gossip has already brought the line, perhaps before this node left the room and came back.
     pub(super) was_live: bool,
 }
-/// Remembers and posts a valid message from before. Returns whether it is new.
+/// Stores a valid fetched message, and gives its post to the ordering stage. Returns whether the message is new.
 pub(super) fn post_recovered(
     room: &Room,
     mut post: Post,
@@ -51,7 +51,8 @@ pub(super) fn post_recovered(
     let was_shown = post.place.run == 0 && post.time >= now.back(here) && was_live;
     let young = if post.is_of_series() { here } else { here.min(HISTORY_YOUNG) };
     let is_young = |later: Steady| post.said.age(shared.clocks.steady() + later) <= young;
-    // Any neighbour but the author can give any age to a replay, so the author's time has to fit.
+    // A young line is delivered like a live one, and not as history. A neighbour could claim any age for a replay, so the
+    // author's timestamp has to fit too, unless the author itself has sent the line.
     if is_young(0) && is_only_late(&post, here, now, shared)
         || post.said.is_exact && is_young(lasted) && (is_from_author || state.order.vouches_for(&post))
     {
@@ -75,7 +76,7 @@ pub(super) fn accept_replacements(room: &Room, header: &Header, shared: &mut Sha
     }
 }
 
-/// Validates and takes a version of a line. An invalid one is skipped, because older nodes pass it on unchecked.
+/// Validates and applies a version of a line. An invalid version is no error, because older nodes pass it on unchecked.
 pub(super) fn accept_version(
     room: &Room,
     data: &[u8],
@@ -112,8 +113,8 @@ pub(super) fn accept_version(
     Some(())
 }
 
-/// What was said a moment ago, and since this node is here, was not missed: it was only late. A series is delivered in
-/// full, however long the outage was. `here`: for how long this node has been in the room.
+/// Whether a post is merely late: its time shows that it was said a moment ago, and after this node joined. For a series, any
+/// time since the join counts. `here` is how long this node has been in the room.
 fn is_only_late(post: &Post, here: Duration, now: Timestamp, shared: &Shared) -> bool {
     let since = match post.is_of_series() {
         true => now.back(here),
@@ -122,8 +123,8 @@ fn is_only_late(post: &Post, here: Duration, now: Timestamp, shared: &Shared) ->
     (since.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&post.time.shown_ms(post.lead))
 }
 
-/// The latest time at which this node may have joined a room that it has been in for so long. An earlier run may have shown
-/// what was said before then.
+/// The latest timestamp at which this node may have joined a room that it has been in for `here`. The node may have shown
+/// earlier messages before its restart.
 fn latest_arrival(here: Duration, shared: &Shared) -> Timestamp {
     let lag = if shared.clocks.hybrid().is_borrowed() { BORROWED_TIME_LAG } else { Duration::ZERO };
     shared.clocks.time().back(here).ahead(lag)

@@ -1,4 +1,5 @@
-//! Decides when this node compares its log with a neighbour's, and tells the ordering stage what has come of that.
+//! Recovers missed messages. `Recovery` decides when this node compares its history with a neighbour's, queues the fetched
+//! envelopes for the intake, and tells the ordering stage how each exchange has ended. `Rooms` polls it.
 
 mod supply;
 
@@ -47,13 +48,14 @@ use crate::{
 pub(super) struct Recovery {
     /// The exchanges whose envelopes are yet to be validated, the oldest first.
     received: VecDeque<Received>,
-    /// From the tasks of the exchanges, each of which has one at most.
+    /// The channel on which the tasks of exchanges ask for data from the log. Each task has at most one errand open.
     errands: (Sender<Errand>, Receiver<Errand>),
     /// The errand that has woken the node.
     errand: Option<Errand>,
-    /// When to compare with any neighbour.
+    /// When the next regular comparison with a random neighbour is due.
     due: Instant,
-    /// The messages that were sent and delivered until the latest regular comparison, and the rounds left out since.
+    /// The count of sent and delivered messages when a regular comparison was last due. While the count stays the same,
+    /// comparisons are skipped, and `idle_rounds` counts those.
     compared: u32,
     idle_rounds: u8,
     /// When the latest neighbour came.
@@ -76,8 +78,8 @@ impl Recovery {
         }
     }
 
-    /// A peer is a new neighbour in a room. The one with the greater peer ID begins to compare. `is_spare`: this node has
-    /// enough others, and waits whether the connection lasts.
+    /// Schedules a comparison with a new neighbour. The peer with the greater ID goes first. `is_spare`: this node has enough
+    /// other neighbours, and waits to see whether the connection lasts.
     pub(super) fn on_neighbour(
         &mut self,
         room: &Room,
@@ -170,7 +172,7 @@ impl Recovery {
             && let Some((room, peer)) = shared.exchanges.next_due(shared.clocks.now())
         {
             let is_there = shared.membership.joined().get(&room).is_some_and(|state| {
-                // In a private room this may be how it proves that it is a member.
+                // A mere subscriber counts too: in a private room, the exchange may be its proof of membership.
                 let mut subscribers = state.topic.into_iter().flat_map(|topic| cx.mesh.subscribers(topic));
                 state.members.is_neighbour(&peer) || subscribers.any(|other| *other == peer)
             });
@@ -197,7 +199,8 @@ impl Recovery {
                 only_fetches,
                 ..Window::default()
             };
-            // The neighbour may have as much again that this node lacks.
+            // A reduced window also bounds what is fetched, since the neighbour may have as many bytes again that this node
+            // lacks.
             let most = if halvings > 0 { window.step() } else { usize::MAX };
             if is_there
                 && let Some(offer) =
@@ -254,7 +257,8 @@ impl Recovery {
         let window = hello.window();
         let mut offer = self.offer(room, peer, window, pass, shared)?;
         offer.own.window.terms = window.terms.map(|_| own_terms(room, shared));
-        // A member page compares by time alone. After a holiday it asks for chat that only a lasting conversation still has.
+        // A member page compares by time alone. After a long absence it needs old chat, so a room that keeps its chat for ever
+        // offers all of it.
         if features::HISTORY.is_built && window.terms.is_none() && shared.log.age(room, true) == Duration::MAX
         {
             offer.since = shared.log.logged(room)?.since(shared.clocks.time(), shared.clocks.now());
@@ -262,7 +266,7 @@ impl Recovery {
         Some((room.clone(), offer, self.link(room, peer, usize::MAX, shared)))
     }
 
-    /// It names a window, whose messages the exchange reads when it needs them.
+    /// Builds this node's side of an exchange. The offer only names a window, whose messages the exchange reads later.
     fn offer(
         &self,
         room: &Room,
@@ -273,7 +277,8 @@ impl Recovery {
     ) -> Option<Offer> {
         let (state, history, time) = (shared.log.logged(room)?, shared.log.history(), shared.clocks.time());
         let mut since = history.since(time).max(state.since(time, shared.clocks.now()));
-        // Members of 0.4 compare what has no numbers without regard to budgets, so a full room leaves out what it has dropped.
+        // Members with 0.4 ignore budgets when they compare unnumbered messages. The offer leaves out the period that a full
+        // history has dropped, or they would send those messages again.
         if let Some(ms) =
             shared.log.reach(room).whole_since_ms.filter(|_| state.order.ledger.checkpoint(peer).is_some())
         {
@@ -294,8 +299,9 @@ impl Recovery {
         })
     }
 
-    /// Whether last values are compared in a window. 0.2 compares all of its own at once, and keeps a part of many that this
-    /// node can only guess. Only a new neighbour gets that, or the difference would be sent in each exchange.
+    /// Whether retained values are compared in a window. A peer with 0.2 sends no terms, and compares all values at once. If
+    /// there are many, it keeps an unknown subset. They are then compared only just after a neighbour has come, or each
+    /// exchange would send the difference again.
     fn has_last(&self, room: &Room, window: &Window, now: Instant, shared: &Shared) -> bool {
         let are_few = shared.log.history().retained(room).len() <= RETAINED_SUBJECTS;
         window.terms.is_some()
@@ -318,15 +324,15 @@ impl Recovery {
         self.received.front_mut()
     }
 
-    /// Takes that exchange if all of it is validated, or its room was left.
+    /// Removes the oldest exchange if all its envelopes are validated, or its room was left.
     pub(super) fn take_validated(&mut self, shared: &Shared) -> Option<Received> {
         self.received.pop_front_if(|received| {
             received.is_done() || !shared.membership.joined().contains_key(&received.ended.room)
         })
     }
 
-    /// Goes on with the sweep, and compares with the other neighbours: they may have missed the same. Returns whether the
-    /// neighbour was sent all that it wants. `None`: the room was left.
+    /// Continues the sweep after a validated exchange. If the exchange brought news, also compares with the other neighbours,
+    /// which may lack them too. Returns whether the neighbour was sent all that it wants, or `None` if the room was left.
     pub(super) fn on_validated(&mut self, received: &Received, shared: &mut Shared) -> Option<bool> {
         let &Received { ref ended, latest, has_news, is_spreading, .. } = received;
         let (room, now, latest_old) = (&ended.room, shared.clocks.now(), (!has_news).then_some(latest));
@@ -335,7 +341,7 @@ impl Recovery {
         let is_last = shared.exchanges.schedule.on_ended(ended, latest_old, now);
         shared.log.in_order(room, |order| tell_order(order, received, is_last, now), &shared.clocks);
         if has_news {
-            // However often peers have something new, members do not compare all the time.
+            // These sweeps are spaced out, so that frequent news do not keep the members comparing all the time.
             let next = self.next_sweeps.get_or_insert(room.clone(), now);
             let at = if is_spreading { now + limits::SPREADING } else { now }.max(*next);
             *next = at.max(now + HISTORY_FIRST);
@@ -384,7 +390,7 @@ fn ask(room: &Room, Question { peers, from, needed }: Question, shared: &mut Sha
     logs::debug!("asks {} neighbours for what was said in '{room}' since {from}", peers.len());
     let sweep = Sweep::awaited(from, needed);
     for (place, peer) in (0..).zip(peers) {
-        // In their order.
+        // The times are staggered, so that the peers are asked in the given order.
         shared.exchanges.sweep(room, peer, shared.clocks.now() + limits::ORDER_TICK / 100 * place, sweep);
         if !shared.log.history().is_on() {
             on_no_answer(room, &peer, shared);
@@ -392,7 +398,7 @@ fn ask(room: &Room, Question { peers, from, needed }: Question, shared: &mut Sha
     }
 }
 
-/// A neighbour cannot be asked.
+/// Tells the ordering stage not to wait for a neighbour that cannot be asked.
 fn on_no_answer(room: &Room, peer: &PeerId, shared: &mut Shared) {
     let now = shared.clocks.now();
     shared.log.in_order(room, |order| order.on_answer(peer, now, false, now), &shared.clocks);

@@ -49,7 +49,7 @@ use crate::{
 
 pub(crate) struct RoomLog {
     local: PeerId,
-    /// With a disk, this is a cache of the latest messages, beside all retained values.
+    /// The messages in memory. With a disk, these are only the latest messages and all retained values.
     history: History,
     /// `None`: the log is in memory only.
     store: Optional<Option<Box<Store>>, { features::HISTORY.is_built as usize }>,
@@ -69,11 +69,11 @@ pub(crate) struct RoomLog {
 
 /// A change of the log that concerns another part.
 pub(super) enum LogEvent {
-    /// A post has left the ordering stage. `end`: the offset behind it.
+    /// A post has left the ordering stage. `end`: the offset just after the post.
     Appended { room: Room, appended: Appended, end: u64 },
     /// A line has a later version. `is_latest`: the node knows no version that is later still.
     Replaced { room: Room, post: Post, entry: Box<Entry>, is_latest: bool },
-    /// The line of this node at a shown time may have edits that its deletion has missed.
+    /// This node's line with the shown time `time_ms` may have edits that its deletion has missed.
     MayHaveStrayEdits { room: Room, time_ms: u64 },
 }
 
@@ -85,7 +85,7 @@ impl RoomLog {
         time: Timestamp,
         now: Instant,
     ) -> (Self, Steady) {
-        // Only envelopes prove their authors to others.
+        // Plain rooms keep no history, since only an envelope proves its author when it is passed on later.
         let keep = if settings.plain { Keep { bytes: 0, ..settings.keep } } else { settings.keep };
         let (mut history, mut steady) = (History::new(keep), 0);
         let store = Optional::new(|| {
@@ -128,7 +128,7 @@ impl RoomLog {
     /// Gives a valid post to [`Order::push`], and [appends](Self::append) the posts which that releases.
     /// `is_new`: the post has not been here before.
     pub(super) fn push(&mut self, room: &Room, post: Post, is_new: bool, clocks: &Clocks) {
-        // Without a number, nothing tells whether a known post has been appended, and a post without lines has no meaning.
+        // An unnumbered post counts only if it is new and has lines. Nothing tells whether a known one was appended already.
         let is_void = post.place.run == 0 && !(is_new && post.message.is_some());
         self.look_up_run(room, &post);
         let Some(state) = self.rooms.get_mut(room).filter(|_| !is_void) else { return };
@@ -139,6 +139,7 @@ impl RoomLog {
         self.append_ready(room, clocks);
         let most = limits::ORDER_BYTES.max(self.keep().bytes / limits::ORDER_SHARE);
         let most = if self.is_short { most / 2 } else { most };
+        // All rooms share one budget for held posts. Above it, the room that holds most has to release some.
         while is_holding
             && self.rooms.values().map(|state| state.order.bytes()).sum::<usize>() > most
             && let Some((room, state)) = self.rooms.iter_mut().max_by_key(|(_, state)| state.order.bytes())
@@ -171,7 +172,7 @@ impl RoomLog {
         self.events.push_back(LogEvent::Appended { room: room.clone(), appended, end });
     }
 
-    /// Takes what a post says about the ends of its author's earlier runs.
+    /// Pushes a goodbye for each earlier run whose end a post reports, unless that end is known.
     pub(super) fn post_endings(&mut self, room: &Room, post: &Post, endings: &[u8], clocks: &Clocks) {
         if endings.is_empty() {
             return;
@@ -226,7 +227,8 @@ impl RoomLog {
         }
     }
 
-    /// Takes a retained value that has outlasted the messages around it, and so has no place in an order. Returns whether it wins.
+    /// Appends a retained value that has outlasted the messages around it, and so bypasses the ordering stage. Returns whether
+    /// it becomes the current value of its subject.
     pub(super) fn append_retained(
         &mut self,
         room: &Room,
@@ -247,7 +249,7 @@ impl RoomLog {
     pub(super) fn next_log_event(&mut self) -> Option<LogEvent> {
         let event = self.events.pop_front();
         if event.is_none() {
-            // A hole that is filled releases many posts at once.
+            // Free the capacity that is left after a filled hole has released many posts at once.
             self.events.shrink_to(1);
         }
         event
@@ -294,7 +296,7 @@ impl RoomLog {
         }
         entry.arrived = clocks.steady();
         let is_last = self.retain(room, &entry, now);
-        // The memory also refuses what it has just dropped, which the disk has room for.
+        // The disk write does not depend on `put`, which also refuses entries that the memory has just dropped.
         let is_known = self.history.is_message(room, entry.time, &entry.id);
         let (lines, store) = (entry.lines, self.store_mut().filter(|_| !is_known));
         let is_written =
@@ -337,7 +339,7 @@ impl RoomLog {
         is_last
     }
 
-    /// Forgets all of a room.
+    /// Deletes a room's history from memory and disk.
     pub(super) fn forget(&mut self, room: &Room, now: Instant) {
         self.history.forget(room);
         if let Some(store) = self.store_mut() {

@@ -1,4 +1,5 @@
-//! One slice of a search. There is no index, since that would hold the words of private rooms in the clear.
+//! Searches a room's chat for words, one page of the history per command. The client sends the `Search` back to continue. There
+//! is no index, since that would hold the words of private rooms in the clear.
 
 use async_channel::Sender;
 
@@ -21,7 +22,7 @@ use crate::{
     },
 };
 
-/// Scans the next page of the history, and answers with the search.
+/// Queries the next page of the history. `Rooms` passes the page to `scan_page`, and then answers the client.
 pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusal>>, shared: &mut Shared) {
     let room = match shared.membership.named(search.room.take()) {
         Ok(room)
@@ -38,7 +39,7 @@ pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusa
     shared.log.query(&room, Query::Page { before, is_chat: true }, Asker::Search(search, answer));
 }
 
-/// Takes the hits of that page. Returns where the search goes on.
+/// Adds the hits of a page to the search. Returns where the search goes on, or `None` at the end of the history.
 pub(super) fn scan_page(
     room: &Room,
     search: &mut Search,

@@ -1,4 +1,5 @@
-//! This node as an author. A client's lines are checked, sealed and given to gossip, and then enter the log as any others do.
+//! Sends this node's messages. A client's lines are checked, sealed and given to gossip, and then enter the log like received
+//! lines. `Sending` decides when a line leaves, waits or is refused, and `Publisher` builds the envelopes.
 
 mod announcements;
 mod dispatch;
@@ -70,8 +71,8 @@ impl Sending {
         }
     }
 
-    /// Publishes messages that are ready together, and answers when they are on their way, which may be later.
-    /// With one `answer` for all, none is sent after one that is refused.
+    /// Publishes messages that are ready together. The answer comes when they are on their way, which may be after this call.
+    /// If they share one `answer`, sending stops at the first refusal.
     pub(super) fn send_lines(
         &mut self,
         room: Option<Room>,
@@ -84,7 +85,7 @@ impl Sending {
         self.send_linked(room, (lines, mode.reply.map(Draft::Reply)), mode, (client, answer), shared, cx);
     }
 
-    /// The same for lines with links to another one.
+    /// Like `send_lines`, with a `draft` that names the line which the messages reply to or correct.
     pub(super) fn send_linked(
         &mut self,
         room: Option<Room>,
@@ -150,7 +151,8 @@ impl Sending {
         self.retry(shared, cx);
     }
 
-    /// Takes out the lines of recovery codes. If all lines share an answer, the later ones go too, and the refusal is returned.
+    /// Removes the lines that have parts of recovery codes. If all lines share an answer, the later lines are removed too, and
+    /// the refusal is returned.
     fn refuse_codes(
         &mut self,
         room: &Room,
@@ -173,19 +175,20 @@ impl Sending {
         self.publisher.refuses_direct(text, shared.membership.privacy(), shared.clocks.now())
     }
 
-    /// Breaks a client's chain until [`Self::extend_chain`]. Returns whether it was whole.
+    /// Marks a client's latest command as unfinished until [`Self::extend_chain`]. Returns whether the previous command has
+    /// sent all its lines. A *chained* command is dropped otherwise, so that its lines cannot overtake the unsent ones.
     fn break_chain(&mut self, client: u32) -> bool {
         let chains = &mut self.publisher.chains;
         chains.iter().position(|other| *other == client).map(|at| chains.remove(at)).is_some()
     }
 
-    /// All lines of a client's command are sent.
+    /// Notes that all lines of a client's command are sent, so that a chained command may follow.
     fn extend_chain(&mut self, client: u32) {
         self.publisher.chains.insert(0, client);
         self.publisher.chains.truncate(limits::CHAINS);
     }
 
-    /// Publishes the next envelope of the messages that wait: one, so that other events have their turn.
+    /// Tries to publish the next envelope of the waiting batch. Each call sends only one, so that other events have their turn.
     pub(super) fn retry(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         let Some(mut batch) = self.publisher.batch.take() else { return };
         if let Err(refusal) = self.try_send(&mut batch, shared, cx) {
@@ -195,6 +198,7 @@ impl Sending {
         if batch.lines.is_empty() && batch.refusal.is_none() && batch.answer.is_some() {
             self.extend_chain(batch.client);
         }
+        // A slow batch is cut short. The IDs in the answer tell the client how many lines were sent.
         let is_overdue = batch.outgoing.is_none() && shared.clocks.now() > batch.began + SEND_LINES_TIME;
         if is_overdue && !batch.ids.is_empty() && !batch.lines.is_empty() {
             (batch.lines, batch.refusal) = Default::default();
@@ -241,7 +245,7 @@ impl Sending {
                 }
             }
         };
-        // An envelope that has waited is sealed again before it leaves: a removed device may have its key.
+        // Wait for a version, an owner or a key change. A new key reseals the envelope, since a removed device has the old key.
         if may_pass && target.now < outgoing.give_up || target.privacy().keys.is_changing_key(room) {
             *kept = Some(outgoing);
             return Ok(());
@@ -258,7 +262,7 @@ impl Sending {
         let Outgoing { body, sealed, .. } = &outgoing;
         let id = match publisher.hand_over(&target, sealed, body, cx) {
             Ok(id) => id,
-            // A series or a queue goes on while no peer takes messages: they get it from the history, and put it in order.
+            // Queued lines and those of a series need no peer now: peers fetch them from the history, and put them in order.
             Err(error) if is_for_later(room, &outgoing, *is_queued, &error, shared, cx) => {
                 shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
                 queue(room, &outgoing, shared)
@@ -267,14 +271,14 @@ impl Sending {
                 *kept = Some(outgoing);
                 return Ok(());
             }
-            // Members that come later get it, too.
+            // The message is of use at this node, and members that come later fetch it from the history.
             Err(SendError::NoPeers | SendError::Away) if is_wanted_here(*client, room, body, shared) => {
                 queue(room, &outgoing, shared)
             }
             Err(error) if batch.answer.is_some() => return Err(refusal_of(error, room)),
             Err(error) => {
                 let refusal = refusal_of(error, room);
-                // The next one may need no peer, or be no repeat.
+                // Only this envelope is refused: the next one may need no peer, or be no repeat.
                 lines.drain(..outgoing.count).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
                 return Ok(());
             }
@@ -345,7 +349,7 @@ impl Sending {
         let entry = Entry::of(&envelope, &sealed.header, id, &sealed.data);
         let post = shared.clocks.live_post(envelope, &sealed.header, id, origin);
         shared.log.store_post(room, &post, entry, &shared.clocks);
-        // A receiver confirms each line of a node that only sends.
+        // A node that only sends need not record that its run has begun, since a receiver confirms each of its lines.
         if post.place.number == 0 && !shared.membership.joined().sends_only(room) {
             self.endings.begin(room, &post, shared.log.is_synced());
         }
@@ -367,7 +371,7 @@ impl Sending {
         shared.post(room, post, true, cx);
     }
 
-    /// A room has another key, or another message has taken the number: what waits is sealed again.
+    /// Seals the waiting envelope again, because the room has a new key or another message has taken the envelope's number.
     pub(super) fn reseal(&mut self, room: &Room, shared: &mut Shared) {
         if let Some((publisher, mut target)) = self.target(room, shared) {
             publisher.reseal(&mut target);
@@ -415,19 +419,19 @@ impl Sending {
         future::or(self.writers.inquiry_arrived(), self.outbox.next(Outbox::written)).await;
     }
 
-    /// Handles such a question or answer, if one has come.
+    /// Handles a neighbour's question or answer about the version of a retained value, if one has come.
     pub(super) fn on_inquiry(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         if self.writers.take_step(self.publisher.batch.as_ref().map(|batch| &batch.room), shared) {
             self.retry(shared, cx);
         }
     }
 
-    /// Writes those retained values again that this node wrote alone, and that have lost to older ones.
+    /// Sends again the *lone* values, which this node retained while it had no neighbour, if they have lost to older values.
     pub(super) fn repeat_lone(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         if !self.writers.review(room, cx.mesh, shared) {
             return;
         }
-        // One that is repeated while the node is alone again goes to the end.
+        // The count bounds the loop, since a value that is repeated while the node is alone returns to the list.
         for _ in 0..shared.log.lone_count(room) {
             if self.publisher.batch.is_none()
                 && let Some((data, client)) = shared.log.take_lone(room, &shared.clocks)
@@ -459,7 +463,7 @@ impl Sending {
         (&mut self.endings, &mut self.writers, &mut self.runs)
     }
 }
-/// The room for a client's messages.
+/// Resolves the room for a client's messages, and checks that they can be queued if `mode` asks for that.
 fn admit_lines(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Room, Refusal> {
     let room = shared.membership.named(room)?;
     if mode.is_queued {
@@ -488,7 +492,7 @@ fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> boo
         || body.retained() != 0 && !is_visited
 }
 
-/// Whether a message that was not published is only remembered.
+/// Whether a message that gossip has refused is accepted anyway, for members to fetch from the history.
 fn is_for_later(
     room: &Room,
     outgoing: &Outgoing,
@@ -506,7 +510,7 @@ fn is_for_later(
         })
 }
 
-/// This node has sent a post. If it is a receiver itself, the post needs no other one.
+/// Has gossip track the acknowledgements for a sent post. If this node stays or reads, the post counts as acknowledged at once.
 fn expect_acknowledgement(room: &Room, post: &Post, shared: &Shared, cx: &mut Context<'_>) {
     let Some(spans) = shared.membership.subscription(room).and_then(|topic| cx.mesh.acknowledged(topic))
     else {
@@ -525,7 +529,7 @@ fn refusal_of(error: SendError, room: &Room) -> Refusal {
     }
 }
 
-/// Not every line has a client that wants an answer.
+/// Sends an answer, if the line has a client that waits for one.
 fn reply_if_asked(to: Option<Sender<Result<Answer, Refusal>>>, answer: Result<Answer, Refusal>) {
     if let Some(to) = to {
         reply(&to, answer);

@@ -1,4 +1,5 @@
-//! The parts that intake, recovery, sending and the readers all work on, and the few steps that take several of them.
+//! The state that intake, recovery, sending and the readers all borrow from `Rooms`, and the few operations that touch several
+//! of its parts.
 
 use std::time::Instant;
 
@@ -18,19 +19,19 @@ pub(crate) struct Shared {
     pub(super) clocks: Clocks,
     pub(super) membership: Membership,
     pub(super) log: RoomLog,
-    /// Any part may ask for a comparison with a neighbour. Recovery carries it out.
+    /// The schedule and the streams of history exchanges. Any part may request an exchange, and `Recovery` carries it out.
     pub(super) exchanges: Exchanges,
 }
 
 impl Shared {
-    /// Gives a valid post to the ordering stage. `is_new`: it has not been here before.
+    /// Gives a valid post to the ordering stage, and acknowledges it. `is_new`: the post has not been here before.
     pub(super) fn post(&mut self, room: &Room, post: Post, is_new: bool, cx: &mut Context<'_>) {
         let author = post.author;
         self.log.push(room, post, is_new, &self.clocks);
         self.acknowledge(room, &author, cx.mesh);
     }
 
-    /// Tells an author that only sends which of its lines this node has.
+    /// Tells an author which of its lines this node has, if the author is in the room only to send.
     pub(super) fn acknowledge(&mut self, room: &Room, author: &PeerId, mesh: &mut Router) {
         let state = self.membership.joined().get(room).filter(|state| state.senders.contains(author));
         if let Some(topic) = state.and_then(|state| state.topic) {
@@ -38,7 +39,7 @@ impl Shared {
         }
     }
 
-    /// Ignores a valid message. Neighbours remember it, and need not send it again.
+    /// Drops the content of a valid message. Its ID and numbers are stored, so that neighbours do not send it again.
     pub(super) fn ignore(&mut self, mut post: Post, room: &Room, cx: &mut Context<'_>) {
         cx.stats.ignored = cx.stats.ignored.wrapping_add(post.lines.max(1));
         logs::debug!("a message of {} is ignored", post.author);
@@ -47,13 +48,13 @@ impl Shared {
             let key = Key { class, ..Key::new(&post.author, post.time, message.id) };
             self.log.store_post(room, &post, Entry::new(key, None), &self.clocks);
         }
-        // Its author's next message need not wait for it.
+        // The emptied post is still put in order, so that its author's next message does not wait for it.
         if !self.membership.moderation().denies(&post.author) {
             self.post(room, post, false, cx);
         }
     }
 
-    /// Messages from before are wanted, too. Returns `true` if they were not, and neighbours are asked.
+    /// Makes this node fetch the messages from before it joined. Returns `true` if it did not want them yet.
     pub(super) fn want_history(&mut self, room: &Room) -> bool {
         let is_new = self.log.begin_wanting_history(room);
         if is_new {
@@ -62,13 +63,13 @@ impl Shared {
         is_new
     }
 
-    /// This node wants more than it did, and asks all neighbours again.
+    /// Compares a room with all neighbours from the beginning, because this node wants messages that it has skipped.
     pub(super) fn compare_anew(&mut self, room: &Room) {
         self.log.rewind(room, &self.clocks);
         self.compare_room(room, self.clocks.now());
     }
 
-    /// Compares a room with all neighbours at a time.
+    /// Schedules an exchange with each neighbour in a room for the time `at`.
     pub(super) fn compare_room(&mut self, room: &Room, at: Instant) {
         for peer in
             self.membership.joined().get(room).into_iter().flat_map(|state| state.members.iter_neighbours())
@@ -77,7 +78,8 @@ impl Shared {
         }
     }
 
-    /// This node has slept, or its time has changed much, and with it what of the neighbours' messages is young enough.
+    /// Compares all rooms again after a sleep or a jump of the clock, which changes the messages that are young enough to
+    /// fetch.
     pub(super) fn compare_all(&mut self) {
         for room in self.membership.order().to_vec() {
             self.compare_room(&room, self.clocks.now() + delay());

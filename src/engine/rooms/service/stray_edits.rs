@@ -1,8 +1,9 @@
-//! Deletes the edits that the deletion of their line has missed.
+//! Removes the texts of earlier edits that remain in the history after this node has deleted a line. `Rooms` polls the search.
 //!
-//! A line lists the corrections that have edited it, and its deletion replaces those. An author that was restored, or has lost
-//! its history, may hold a version whose list lacks some: the **stray edits**. Only the author can sign their replacements. So
-//! it searches its history when it has deleted a line or has fetched a correction of its own, and deletes the line once more.
+//! A line lists the corrections that have edited it, and deleting the line replaces those corrections too. If the author was
+//! restored from a backup or has lost its history, its list may lack some: the **stray edits**. Only the author can sign their
+//! replacements. So a node searches its history after it has deleted a line or has fetched a correction of its own, and repeats
+//! the deletion for the stray edits that it finds.
 
 use super::{
     Asker, Context,
@@ -50,12 +51,12 @@ struct Search {
     since_ms: u64,
     /// The key of the entry before which the search goes on.
     before: (u64, Timestamp, MessageId),
-    /// The edits whose lines are yet to come, each with its [`correction_item`].
+    /// The edits whose original lines the search has not reached yet, each with its [`correction_item`].
     edits: Vec<(LineRef, Vec<u8>)>,
 }
 
 impl StrayEdits {
-    /// The line of this node at a shown time may have stray edits.
+    /// Schedules a search back to this node's line with the shown time `time_ms`.
     pub(super) fn suspect(&mut self, room: &Room, time_ms: u64) {
         match self.due.iter_mut().find(|(other, _)| other == room) {
             Some((_, since_ms)) => *since_ms = time_ms.min(*since_ms),
@@ -84,7 +85,7 @@ impl StrayEdits {
             .map(|search| (search.room.clone(), Query::Page { before: search.before, is_chat: true }))
     }
 
-    /// Takes a message of this node from the current page.
+    /// Examines a message of this node. An edit is collected, and a deleted line gets a new deletion for its collected edits.
     fn on_message(&mut self, header: &Header, envelope: &Envelope) -> Option<()> {
         let (search, links) = (self.search.as_mut()?, header.decode_links()?);
         if let (Some(line), Body::Said(content)) = (links.corrects, &envelope.body) {

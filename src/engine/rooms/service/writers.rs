@@ -1,5 +1,6 @@
-//! This node's retained values replace the room's even if it has not seen those. So a writer that has not fetched the room's
-//! values asks its neighbours for the subject's version first.
+//! Finds the version that a new retained value has to exceed in order to replace the room's current value. `Sending` asks
+//! before it sends such a value. If this node has not yet fetched the room's values, it first asks some neighbours for the
+//! subject's version, which is an *inquiry*.
 
 use std::{io, time::Instant};
 
@@ -30,11 +31,11 @@ pub(super) struct Writers {
 struct Writer {
     /// The version that the value which is being sent has to exceed.
     seen: Version,
-    /// Since when it has neighbours.
+    /// Since when this node has had neighbours in the room. `None` while it is alone.
     met: Option<Instant>,
-    /// It has fetched their values since then.
+    /// This node has fetched the neighbours' retained values since `met`, and so needs no inquiry.
     is_informed: bool,
-    /// The latest one.
+    /// The latest inquiry.
     inquiry: Option<Inquiry>,
     /// Neighbours that gave no answer, and until when they are not asked again.
     silent: Vec<(PeerId, Instant)>,
@@ -43,10 +44,10 @@ struct Writer {
 struct Inquiry {
     subject: u64,
     began: Instant,
-    /// Those that have yet to answer, and until when.
+    /// The neighbours that have yet to answer. The wait for them ends at `until`.
     awaited: Vec<PeerId>,
     until: Instant,
-    /// The greatest answer.
+    /// The greatest version among the answers so far.
     version: Version,
 }
 
@@ -72,7 +73,7 @@ impl Writers {
         self.rooms.get(room).is_none_or(|writer| writer.met.is_none())
     }
 
-    /// Finds [`Self::seen`] for what is to be sent. Returns whether that has to wait for the neighbours' answers.
+    /// Updates [`Self::seen`] for a message. Returns whether the message has to wait for the neighbours' answers.
     pub(super) fn awaits_version(&mut self, room: &Room, content: &Content, shared: &Shared) -> bool {
         let Some(data) = content.data().filter(|data| data.is_retained) else { return false };
         let subject = data.subject.hash();
@@ -117,8 +118,8 @@ impl Writers {
         self.inquiries.wait().await;
     }
 
-    /// Handles a neighbour's question or answer, if one has come. Returns whether it is an answer for the room in which
-    /// a message is `waiting`.
+    /// Handles a neighbour's question or answer, if one has come. `waiting` is the room of the batch that is being sent.
+    /// Returns whether an answer has come, so that the batch is worth another try.
     pub(super) fn take_step(&mut self, waiting: Option<&Room>, shared: &Shared) -> bool {
         match self.inquiries.step.get_mut().take() {
             Some(Step::Asked(caller, Question { room: topic, subject, proof }, stream)) => {
@@ -141,7 +142,8 @@ impl Writers {
         false
     }
 
-    /// Notes whether this node has fetched its neighbours' values. Returns whether the values that it wrote alone can be judged.
+    /// Notes whether this node has fetched its neighbours' values. Returns whether to check the values that it wrote alone: the
+    /// fetch is done, or the last neighbour has just left.
     pub(super) fn review(&mut self, room: &Room, mesh: &Router, shared: &Shared) -> bool {
         let (Some(writer), Some(state)) = (self.rooms.get_mut(room), shared.log.logged(room)) else {
             return false;
@@ -199,7 +201,7 @@ impl Writer {
             Err(io::ErrorKind::Unsupported | io::ErrorKind::TimedOut) => {
                 self.silent.push((peer, now + limits::INQUIRY_PAUSE));
             }
-            // It was busy, or its connection has ended.
+            // The peer was busy or its connection has ended, so it may be asked again at once.
             Err(_) => {}
         }
     }

@@ -1,8 +1,8 @@
-//! A node that is in a room only to send takes its lines along when it leaves. So it confirms them to its client only when a
-//! *receiver* has them: a member that stays or reads.
+//! Confirms the lines of a node that is in a room only to send. Nobody can fetch lines from such a node after it has left, so
+//! its client waits until a *receiver* has them: a member that stays or reads. That wait is a *handover*.
 //!
-//! A receiver acknowledges lines as they arrive (`net/gossip/router/senders.rs`). Older versions, browsers and keepers do not, so
-//! the sender compares histories with them. That also brings any receiver what a lost connection took along.
+//! A receiver acknowledges lines as they arrive (`net/gossip/router/senders.rs`). Older versions, browsers and keepers do not,
+//! so the sender compares histories with them. A comparison also resends the lines that were lost with a connection.
 
 use std::{io::ErrorKind, time::Instant};
 
@@ -33,20 +33,21 @@ pub(super) struct Handover {
     active: Instant,
     /// When receivers were last asked to compare.
     asked: Option<Instant>,
-    /// Receivers of an older version that have the lines, but may be publishers themselves.
+    /// Peers of an older version that have the lines, but may themselves be in the room only to send.
     candidates: Vec<Candidate>,
 }
 
 struct Candidate {
     peer: PeerId,
-    /// It counts if it is still there then.
+    /// The peer counts as a receiver if it is still in the room at this time.
     due: Instant,
-    /// It is known to visit the room, so it is a publisher if it speaks.
+    /// The peer is known to be a visitor. A visitor that writes is taken to be there only to send.
     is_visitor: bool,
 }
 
 impl Confirmations {
-    /// Repeats an acknowledgement that may have been lost, and learns what a receiver has that sends none.
+    /// After an exchange, repeats this node's acknowledgement, which may have been lost. If the peer sends no acknowledgements,
+    /// the result of the exchange stands in for them.
     pub(crate) fn acknowledge_by_exchange(
         &mut self,
         ended: &Ended,
@@ -68,7 +69,8 @@ impl Confirmations {
                     continue;
                 }
                 Ok(()) => true,
-                // It has no history, or is too busy to compare. Its refusal shows that it reads what came behind the lines.
+                // The peer has no history, or is too busy to compare. But it has read the request, which was sent after the
+                // lines.
                 Err(ErrorKind::Unsupported | ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)
                     if state.members.is_neighbour(&peer) && !cx.mesh.has_own_unsent() =>
                 {
@@ -80,7 +82,7 @@ impl Confirmations {
         }
     }
 
-    /// A member has said goodbye. `was_reader`: it was a neighbour, and has said nothing.
+    /// A member has said goodbye. `was_reader`: the member was a neighbour, and has written no line.
     pub(crate) fn on_goodbye(
         &mut self,
         room: &Room,
@@ -102,7 +104,7 @@ impl Confirmations {
         }
     }
 
-    /// Tells the neighbours where this node only sends, and ends the handovers that have succeeded or failed.
+    /// Tells the neighbours in which rooms this node only sends, and ends the handovers that have succeeded or failed.
     pub(super) fn poll_acknowledgements(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         for (room, state) in shared.membership.joined().iter() {
             state
@@ -131,7 +133,7 @@ impl Confirmations {
         }
     }
 }
-/// Counts what is missing, and asks the receivers if that is due. Returns whether to wait longer.
+/// Counts the unacknowledged lines, and asks the receivers if that is due. Returns whether to wait longer.
 fn pursue(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
     let (room, now) = (&handover.confirmation.room.clone(), shared.clocks.now());
     let Some((state, topic)) = shared.membership.joined().get(room).zip(shared.membership.subscription(room))

@@ -1,4 +1,5 @@
-//! The messages that an exchange with a neighbour has brought are validated, remembered and posted.
+//! Validates the messages that an exchange has fetched from a neighbour, and gives the new ones to the log. `Rooms` calls
+//! `take_fetched` for one message at a time, so that a large history does not block the node.
 
 use std::cmp::Reverse;
 
@@ -39,13 +40,13 @@ type Previewed = ((Timestamp, Reverse<u8>), Vec<u8>);
 /// An exchange whose envelopes are validated one after the other.
 pub(crate) struct Received {
     pub(crate) ended: Ended,
-    /// How many envelopes are validated.
+    /// How many envelopes have been validated so far.
     done: usize,
     /// The latest timestamp among the envelopes.
     pub(crate) latest: Timestamp,
     pub(crate) has_news: bool,
     paces: AuthorRates,
-    /// Of each envelope, if the neighbour has told its age.
+    /// When each envelope was said, if the neighbour has told its age.
     datings: Vec<Option<Dating>>,
     /// How long the exchange has taken.
     lasted: Steady,
@@ -53,7 +54,7 @@ pub(crate) struct Received {
     pub(crate) is_spreading: bool,
     /// How many envelopes were searched for replacements.
     previewed: usize,
-    /// Those replacements. The last one is due first.
+    /// The replacements that `preview` has found. The last one is due first.
     replacements: Vec<Previewed>,
 }
 
@@ -114,14 +115,14 @@ impl Intake {
             Err(error) => {
                 let ended = &mut received.ended;
                 logs::info!("{} sends what is no message of '{}': {error}", ended.peer, ended.room);
-                // It is not asked again.
+                // With this error, the neighbour is not asked again.
                 ended.result = Err(std::io::ErrorKind::Unsupported.into());
                 received.done = ended.envelopes.len();
             }
         }
     }
 
-    /// Whether a neighbour has brought a message that this node could not take, since the last call.
+    /// Whether a fetched message of a room was unreadable since the last call.
     pub(crate) fn take_unread(&mut self, room: &Room) -> bool {
         self.unread.extract_if(.., |other| other == room).count() > 0
     }
@@ -143,14 +144,14 @@ impl Intake {
         let id = message_id(data);
         let count = |counter: &mut u32| *counter = counter.wrapping_add(1);
         if shared.membership.privacy().is_kept(room) {
-            // Honest members do not send others, but may have some of an earlier epoch.
+            // A failure is not held against the neighbour: an honest member may have messages of an earlier epoch.
             return Ok(validate_kept(room, data, (id, Source::Neighbour), cx.stats, shared).is_ok());
         }
 
         let (envelope, header, is_last_only) = match open_old(room, (id, data), told.is_some(), shared, cx) {
             Ok(Some(opened)) if opened.0.body.is_said() => opened,
             Ok(_) => return Ok(false),
-            // Other nodes may not know these keys, or may know later versions.
+            // An honest neighbour may not recognise weak keys, or may read messages that this node cannot.
             Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
                 self.note_unread(room, data, peer, told.is_some(), shared);
                 return Ok(false);
@@ -196,7 +197,7 @@ impl Intake {
         Ok(post_recovered(room, post, entry, source, shared, cx))
     }
 
-    /// A neighbour has sent a message that this node cannot take now.
+    /// Notes a fetched message that this node cannot read now. A later notice may make the message readable.
     fn note_unread(
         &mut self,
         room: &Room,
@@ -208,14 +209,16 @@ impl Intake {
         if !self.unread.contains(room) {
             self.unread.push(room.clone());
         }
-        // A checkpoint keeps a neighbour that compares numbers from sending it again.
+        // A neighbour that compares by numbers does not repeat the message, since the checkpoint moves past it.
         if !is_by_numbers {
             refuse(room, data, peer, shared);
         }
     }
 }
-/// Decodes and verifies a fetched message. `has_age`: the neighbour has told its age. Also returns whether it counts only as a
-/// retained value. `None`: it is known or too old. Another version of a known line is taken here.
+/// Decodes and verifies a fetched message. `has_age`: the neighbour has told the message's age. The returned flag says that the
+/// message counts only as a retained value.
+///
+/// Returns `None` if the message is known or its time is out of range. Another version of a known line is applied first.
 fn open_old(
     room: &Room,
     (id, data): (MessageId, &[u8]),
@@ -239,7 +242,7 @@ fn open_old(
         cx.stats.stale = cx.stats.stale.wrapping_add(1);
         return Ok(None);
     }
-    // In a private room a member could wrap another one's message as often as it likes.
+    // In a private room, a member could encrypt another member's envelope again and again, each time with a new ID.
     let is_twin = !was_here && privacy.is_confidential(room) && history.has_of(room, time, &author);
     if is_twin || !privacy.admitted(room, &author, admission.as_ref(), header.written(time)) {
         return Err(OpenError::Unreadable);
@@ -248,7 +251,7 @@ fn open_old(
     Ok(Some((envelope, header, is_old || was_here)))
 }
 
-/// The message that was just validated may be on its way by gossip, too.
+/// Tells gossip of the message that was just fetched, since a copy may still arrive there and has to be forwarded.
 fn tell_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
     let Ended { room, peer, envelopes, .. } = &received.ended;
     let id = message_id(&envelopes[received.done]);
@@ -277,8 +280,8 @@ fn refuse(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
     }
 }
 
-/// Looks for replacements in the next envelopes of an exchange. Returns `false` if it has seen all. Keepers and older nodes,
-/// which tell no ages, send deleted lines along with their deletions.
+/// Looks ahead for replacements in the next envelopes of an exchange, so that a deleted text is not shown. Keepers and older
+/// nodes, which tell no ages, send deleted lines along with their deletions. Returns `false` if no envelope was left to search.
 fn preview(received: &mut Received, shared: &Shared) -> bool {
     let Received { ended, previewed, datings, replacements, .. } = received;
     let unseen = (*previewed..datings.len()).filter(|at| datings[*at].is_none());

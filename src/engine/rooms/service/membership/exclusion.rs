@@ -1,4 +1,5 @@
-//! Whom a private room admits, and why it may not admit this node.
+//! Decides whether a private room admits an author, and explains to the user why this node itself may not write in a room. The
+//! intake asks the first question for each message, and sending asks the second.
 
 use libp2p::PeerId;
 
@@ -30,7 +31,7 @@ pub(crate) enum Exclusion {
 }
 
 impl Exclusion {
-    /// The sentence for people.
+    /// The explanation that the user is shown.
     pub(crate) fn why(self, room: &Room) -> String {
         match self {
             Exclusion::Held(Hold::Removal) => format!(
@@ -93,7 +94,7 @@ impl Membership {
         })
     }
 
-    /// A private room cannot have the name of a public one that this node is in.
+    /// Checks that this node can have a private room of a name. It must not be in a public room of that name.
     pub(crate) fn check_private(&self, name: &Room) -> Result<(), Refusal> {
         match (self.is_plain(), self.joined.contains_key(name)) {
             (true, _) => Err(Refusal::PlainOnly),
@@ -102,7 +103,7 @@ impl Membership {
         }
     }
 
-    /// `None`: the room admits this node, is public, or is closed.
+    /// Why this node may not write in a room. Returns `None` if the room admits this node, is public, or is closed.
     pub(crate) fn exclusion(&self, room: &Room, clocks: &Clocks) -> Option<Exclusion> {
         if let Some(hold) = self.privacy.keys.hold(room) {
             return Some(Exclusion::Held(hold));
@@ -118,14 +119,14 @@ impl Membership {
         }
     }
 
-    /// Whether an owner that is online may end an exclusion in a moment. A message that waits for that holds up all rooms.
+    /// Whether an online owner may end an exclusion in a moment. Only then does a message wait, since it blocks all rooms.
     pub(crate) fn may_end_soon(&self, room: &Room, exclusion: Exclusion, clocks: &Clocks) -> bool {
         let held = self.joined.get(room).and_then(|state| state.held);
         exclusion == Exclusion::AwaitsOwner
             || held.is_some_and(|since| clocks.now() < since + PUBLISH_PATIENCE)
     }
 
-    /// Tells the user when a hold begins.
+    /// Tells the user when a hold begins: a state in which writing is unsafe, such as a dispute between owners.
     pub(super) fn review_hold(&mut self, room: &Room, clocks: &Clocks) {
         let (Some(state), hold) = (self.joined.get_mut(room), self.privacy.keys.hold(room)) else { return };
         if let Some(hold) = hold.filter(|_| state.held.is_none()) {
@@ -187,7 +188,7 @@ impl Membership {
         self.expiry.on_paired(room, guest, clocks.now());
     }
 
-    /// Takes an invitation that has expired once more if the clock is set back.
+    /// Remembers an invitation that seems expired, so that it is tried again if the clock is set back.
     pub(crate) fn retry_when_clock_is_set(&mut self, room: &Room, secret: &Secret) {
         if features::PRIVATE.is_built {
             self.expiry.on_refused(room, secret);
@@ -200,7 +201,7 @@ impl Membership {
         self.expiry.take_valid(clocks.time(), &is_needed)
     }
 
-    /// Has owners list newcomers, and end or shorten invitations.
+    /// In the rooms that this node owns, lists newcomers, and ends or shortens invitations.
     pub(super) fn tidy_private(&mut self, clocks: &Clocks) {
         self.privacy.keys.tidy(clocks.time());
         if features::PRIVATE.is_built && clocks.hybrid().is_confirmed() {
@@ -208,7 +209,7 @@ impl Membership {
         }
     }
 
-    /// The time by which this node judges its own invitation to a room.
+    /// The time against which this node checks its own invitation. Just after a pairing it is 0, so that nothing has expired.
     pub(crate) fn time_as_guest(&self, room: &RoomId, clocks: &Clocks) -> Timestamp {
         if self.expiry.is_paired(room, &self.local, clocks.now()) {
             Timestamp::default()
@@ -217,7 +218,8 @@ impl Membership {
         }
     }
 
-    /// The time by which it judges that of a peer. Timestamps do not go back with a clock that has lost its time.
+    /// The time against which a peer's invitation is checked. It comes from the hybrid clock, which does not go back when the
+    /// system clock loses its time.
     fn time_for_guest(
         &self,
         room: &Room,
@@ -236,7 +238,7 @@ impl Membership {
     }
 }
 
-/// The fault of a room whose recovery key is not verified. `is_sealed`: the notice has the room's key for that key.
+/// The fault of a room whose recovery key is not verified. `is_sealed`: the notice seals the room's key to that unverified key.
 fn why_doubted(room: &Room, is_sealed: bool) -> String {
     let harm = match is_sealed {
         true => "a stranger may be able to read the room",

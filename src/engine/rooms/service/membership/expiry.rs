@@ -1,5 +1,5 @@
-//! The time by which invitations expire, where a clock may be wrong. In doubt an invitation has expired, unless a pairing has
-//! just shown that it is new. Pure.
+//! Keeps a wrong clock from locking out a guest, for `exclusion.rs`. An invitation that a pairing has just delivered counts as
+//! new whatever the clock shows, and one that was refused as expired is tried again when the clock is corrected. Pure.
 
 use std::time::Instant;
 

@@ -1,5 +1,5 @@
-//! The names that frontends show, and the peers that they do not show. In a private room, the roster's name counts, and not the
-//! nickname that a peer claims.
+//! Chooses the name that frontends show for a peer, and mutes peers. In a private room, the name in the roster overrides the
+//! nickname that a peer claims. A name is *marked* if it looks like somebody else's, so that frontends can show the difference.
 
 use libp2p::PeerId;
 
@@ -49,7 +49,7 @@ impl Membership {
         self.joined.values().find_map(|state| state.members.member(peer)?.nick.clone())
     }
 
-    /// What the user calls a peer: the name of a contact, that in a roster, or else its nickname.
+    /// What the user calls a peer: its contact name, or else its name in a roster, or else its nickname.
     #[inline]
     pub(crate) fn name_of(&self, peer: &PeerId) -> Option<Nick> {
         let listed = || Some(self.device_name(peer)?.whole().clone());
@@ -64,12 +64,12 @@ impl Membership {
         self.person_of(peer).unwrap_or_else(|| self.order().iter().fold(nick, mark))
     }
 
-    /// A muted peer could say something by its nickname.
+    /// The name to show for a peer in a room. A muted peer gets none, since it could use its nickname as a message.
     pub(crate) fn shown_name(&self, room: &Room, peer: &PeerId, nick: Option<Nick>) -> Option<Nick> {
         nick.filter(|_| !self.moderation.is_muted(peer)).map(|nick| self.name_in(room, peer, nick))
     }
 
-    /// The person of a device, or else its nickname. It is marked if it belongs to somebody else.
+    /// The person that a room's roster gives for a peer, or else `nick`. The name is marked if it belongs to somebody else.
     #[inline]
     pub(super) fn name_in(&self, room: &Room, peer: &PeerId, nick: Nick) -> Nick {
         if features::PRIVATE.is_built {
@@ -92,8 +92,8 @@ impl Membership {
         self.moderation.mark_taken(self.members(room), peer, nick)
     }
 
-    /// The person of a device outside of a room. It is marked if that is somebody else in any private room, or if the device
-    /// was removed.
+    /// The person of a device, for use outside any room. The name is marked if it belongs to somebody else in any private room,
+    /// or if the device was removed.
     #[inline]
     pub(crate) fn person_of(&self, peer: &PeerId) -> Option<Nick> {
         let person = self.device_name(peer)?.person();
@@ -115,7 +115,7 @@ impl Membership {
         self.order().iter().find_map(|room| self.roster_name(room, peer))
     }
 
-    /// A room was joined or left, or its roster may have changed.
+    /// Collects the roster names that nicknames must not imitate. To be called when the rooms or a roster may have changed.
     pub(crate) fn review_names(&mut self) {
         let mut people = Vec::new();
         for room in self.order() {
@@ -130,7 +130,7 @@ impl Membership {
         self.moderation.people = people;
     }
 
-    /// The names that the user has given from now on.
+    /// Replaces the list of contacts, whose names the user has chosen.
     pub(crate) fn set_contacts(&mut self, contacts: &[Contact]) {
         self.moderation.contacts.clear();
         for contact in contacts {
@@ -191,7 +191,7 @@ impl Membership {
     }
 }
 
-/// The looks of a name as it is written, and with its accents composed.
+/// The forms by which lookalike names are compared: one for the name as written, and one with its accents composed.
 fn looks_of(name: &Nick) -> [Look; 2] {
     [look_of(name), look_of(composed(name.as_str()).parse().as_ref().unwrap_or(name))]
 }

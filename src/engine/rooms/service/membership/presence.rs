@@ -1,4 +1,5 @@
-//! Members come and go, and this node announces itself. `members/suspicion.rs` decides who is gone.
+//! Tracks which members are online, from subscriptions, messages and lost connections, and schedules this node's own
+//! announcements. `members/suspicion.rs` decides when a silent member is gone.
 
 use std::{
     net::IpAddr,
@@ -101,14 +102,14 @@ impl Membership {
         if !self.privacy.is_confidential(&room) || is_known {
             self.on_neighbour(room, peer, clocks, cx);
         } else if let Some(state) = self.joined.get_mut(&room) {
-            // Both have to prove that they are members: an announcement does, and so does an exchange.
+            // Both peers have to prove that they are members, by an announcement or by an exchange.
             let now = clocks.now();
             state.announcer.answer(now, Duration::ZERO);
             self.events.push_back(MemberEvent::Neighbour { room, peer, is_spare: false });
         }
     }
 
-    /// A connected peer is in a room.
+    /// Records a connected peer as a neighbour in a room, and tells the other parts.
     pub(super) fn on_neighbour(&mut self, room: Room, peer: PeerId, clocks: &Clocks, cx: &mut Context<'_>) {
         let now = clocks.now();
         if let Some(state) = self.joined.get_mut(&room) {
@@ -120,11 +121,11 @@ impl Membership {
                 self.outlet.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
                 on_evicted(self.outlet.faces(), &room, evicted);
             }
-            // Lookups in the DHT make many connections that are pruned as soon as they may be. They are worth nothing until then.
+            // DHT lookups make many short-lived connections. Such a spare neighbour is worth no work unless it lasts.
             let is_spare = !is_new && state.members.neighbours() > ROOM_LINKS;
-            // A new neighbour gets an announcement at once: no other peer may be there to send one. One that was a
-            // member before is likely to know this node; should it have restarted, other members of a large room answer
-            // it, too. An answer to each would be 38 announcements a second among 1,000 (`warren-bench sim`).
+            // A new member gets an announcement at once, since no other peer may be there to send one. A known member probably
+            // knows this node, and is answered only by chance. Answering each would take 38 announcements a second among 1,000
+            // members (`warren-bench sim`).
             if is_new && !is_full
                 || !is_spare && fastrand::f64() < members::answer_chance(state.members.len())
             {
@@ -136,7 +137,7 @@ impl Membership {
         self.events.push_back(MemberEvent::MayPublish(room));
     }
 
-    /// A member has spoken. In a private room it counts as a neighbour from now on, if it is one.
+    /// A peer has proven that it is a member of a private room. If it subscribes to the topic, it is a neighbour from now on.
     pub(crate) fn meet(&mut self, room: &Room, peer: PeerId, clocks: &Clocks, cx: &mut Context<'_>) {
         let Some(state) = self.joined.get(room).filter(|_| self.privacy.is_confidential(room)) else {
             return;
@@ -172,7 +173,7 @@ impl Membership {
         alone
     }
 
-    /// Notes what a new message shows of its author. Returns whether this node knows its kind.
+    /// Updates the presence of a new message's author. Returns `false` if the message is of an unknown kind.
     pub(crate) fn on_envelope(
         &mut self,
         envelope: &Envelope,
@@ -238,7 +239,7 @@ impl Membership {
         }
     }
 
-    /// Notes whether an author is of 0.1 or 0.2, which number no lines and do not answer who asks for them.
+    /// Notes whether an author runs 0.1 or 0.2. Those releases number no lines, and do not answer a `MISSING` mark.
     fn note_version(
         &mut self,
         Envelope { author, room, time, body, .. }: &Envelope,
@@ -254,8 +255,8 @@ impl Membership {
         }
     }
 
-    /// Tells the MQTT server what a live envelope shows: whether its author is a broker, too. One of 0.2, which numbers no lines,
-    /// does not announce that, and is known by its series.
+    /// Tells the MQTT server whether the author of a live envelope is a broker, too. A broker with 0.2, which numbers no lines,
+    /// does not announce itself as one, and is recognised by sending a series.
     fn note_broker(&mut self, envelope: &Envelope, place: Place, is_announced: bool) {
         let Envelope { author, room, nick, body, .. } = envelope;
         let is_broker = match body {
@@ -270,7 +271,7 @@ impl Membership {
         self.faces().emit(Event::Broker(*author, name));
     }
 
-    /// The user is typing. Returns whether the room is to be told, which is not so if it just was.
+    /// Notes that the user is typing. Returns whether a typing mark is due.
     pub(crate) fn on_typing(&mut self, room: &Room, now: Instant) -> Result<bool, Refusal> {
         let state = self.joined.get_mut(room).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
         let is_due = self.has_typing && state.typed.is_none_or(|last| now >= last + limits::ROOM_TYPING_SENT);
@@ -280,7 +281,7 @@ impl Membership {
         Ok(is_due)
     }
 
-    /// Takes a new mark. `missing`: the members that it asks for.
+    /// Handles a mark, which says that its author is typing, or asks whether the `missing` members are still there.
     pub(crate) fn on_mark(
         &mut self,
         mark: &Envelope,
@@ -292,7 +293,7 @@ impl Membership {
         let (Envelope { author, room, nick, time, .. }, now) = (mark, clocks.now());
         let is_muted = self.moderation.is_muted(author);
         let Some(state) = self.joined.get_mut(room) else { return Ok(()) };
-        // The typing marks of a member have a rate of their own, and leave that of its lines alone.
+        // Typing marks have their own rate limit, and do not count against the member's lines.
         if features::MAIL.is_built
             && kind == TYPING
             && let Some(is_due) = state.members.on_typing(author, now)
@@ -315,13 +316,14 @@ impl Membership {
                 state.members.on_asked(peer, Some(time), now);
             }
         }
+        // A mark that names nobody asks all members: its author was cut off.
         if kind == MISSING && missing.is_empty() {
             self.joined.answer_newcomer(room, now);
         }
         Ok(())
     }
 
-    /// The lost members for which this node has to ask a room. `None`: no doubt is due there.
+    /// The members that seem to be gone, and for which this node has to ask the room. Returns `None` if no check is due.
     pub(crate) fn take_missing(&mut self, room: &Room, now: Instant) -> Option<Vec<PeerId>> {
         let members = &mut self.joined.get_mut(room)?.members;
         (members.next_doubt()? <= now).then(|| members.take_missing(now))
@@ -360,7 +362,7 @@ impl Membership {
         let Some(state) = self.joined.get_mut(&room) else { return };
         let nick = state.members.member(&peer).and_then(|member| member.nick.clone());
         let had_neighbour = state.members.has_neighbour();
-        // While it still has the name.
+        // The name is looked up before the removal, while the member still owns it.
         let nick = self.shown_name(&room, &peer, nick);
         let Some(state) = self.joined.get_mut(&room) else { return };
         if state.members.left(&peer) {
@@ -372,7 +374,7 @@ impl Membership {
     }
 }
 
-/// A member had to make room for another one. Frontends show both.
+/// Tells the frontends that a member has left, if the full list has dropped one for a newcomer.
 fn on_evicted(event_bus: &EventBus, room: &Room, evicted: Option<(PeerId, Option<Nick>)>) {
     if let Some((peer, nick)) = evicted {
         event_bus.emit(Event::MemberLeft { room: room.clone(), peer, nick });

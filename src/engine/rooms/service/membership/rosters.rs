@@ -1,4 +1,5 @@
-//! The roster of a private room: listing and naming its devices, removing them, and regaining the room by its recovery code.
+//! Serves the commands about a private room's roster. `Membership` answers queries. `RosterEditor` names and removes devices,
+//! revokes invitations, and regains a room by its recovery code.
 
 use libp2p::PeerId;
 
@@ -33,7 +34,7 @@ pub(crate) struct RosterEditor<'a> {
 }
 
 impl Membership {
-    /// For a room that has shut this node out, it is the last one that the node could read.
+    /// The roster of a private room. If the room has shut this node out, this is the last roster that the node could read.
     pub(crate) fn roster(&self, room: &Room, clocks: &Clocks) -> Result<Roster, Refusal> {
         let mut roster = self.privacy.keys.roster(room).ok_or_else(|| self.why_no_roster(room))?;
         self.add_presence(&mut roster);
@@ -42,7 +43,7 @@ impl Membership {
         Ok(roster)
     }
 
-    /// Those of the private rooms that this node is in and can read.
+    /// The rosters of the private rooms that this node is in and can read.
     pub(crate) fn rosters(&self, clocks: &Clocks) -> Vec<Roster> {
         let open = self
             .order()
@@ -51,7 +52,7 @@ impl Membership {
         open.filter_map(|room| self.roster(room, clocks).ok()).collect()
     }
 
-    /// What this node is in each of its rooms that is private and open.
+    /// This node's role in each joined room, or `None` for a public or closed room.
     pub(crate) fn roles(&self) -> Vec<Option<Role>> {
         let role = |room| {
             let access = self.privacy.keys.get(room)?;
@@ -100,7 +101,7 @@ impl Membership {
         Some(Naming { peer, room: *access.id(), name: access.name_of(&peer)?.clone() })
     }
 
-    /// The roster of a room that this node has left may be outdated, so it does not count.
+    /// Whether a device still has the name in `naming`. Only joined rooms count, since other rosters may be outdated.
     pub(crate) fn validity(&self, naming: &Naming) -> Validity {
         let mut open = self.order().iter().filter_map(|room| self.privacy.keys.get(room));
         open.find(|access| *access.id() == naming.room)
@@ -115,7 +116,7 @@ impl Membership {
         self.privacy.keys.is_code_bound(room, code)
     }
 
-    /// Refuses the name of a device if any but `holder` has it.
+    /// Refuses a device name if a member other than `holder` has a name that looks the same.
     pub(crate) fn check_name(
         &self,
         room: &Room,
@@ -172,7 +173,8 @@ impl RosterEditor<'_> {
         self.remove_devices(room, &[*peer], false)
     }
 
-    /// The answer is about the first one. `is_forced`: also if older nodes stay behind with a removed owner.
+    /// Removes devices from a room. The answer names the first of `peers`. With `is_forced`, an owner is removed even if
+    /// devices with 0.3 or earlier would stay behind with that owner.
     pub(crate) fn remove_devices(
         &mut self,
         room: &Room,
@@ -204,7 +206,7 @@ impl RosterEditor<'_> {
         Ok(Answer::Removed { peer, companions })
     }
 
-    /// Ends all open invitations to a private room, or has no keeper keep it any more.
+    /// Ends the open invitations to a private room: those of its keepers if `keepers` is set, and otherwise all the others.
     pub(crate) fn revoke_invitations(&mut self, name: &Room, keepers: bool) -> Result<(), Refusal> {
         if !self.membership.privacy.keys.has(name) {
             return Err(Refusal::NotPrivate(name.clone()));
@@ -239,7 +241,7 @@ impl RosterEditor<'_> {
         Ok(roster)
     }
 
-    /// Makes this node an owner, and overrules all others. Returns the next code, if it `renews_code`.
+    /// Makes this node an owner, and overrules all other owners. With `renews_code`, returns a new recovery code.
     pub(crate) fn recover(
         &mut self,
         room: &Room,
@@ -271,7 +273,7 @@ fn present<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal>
     roster.devices.iter().find(is_it).ok_or(Refusal::NotAMember(*peer))
 }
 
-/// Names the devices that cannot follow a new owners' key.
+/// Fails if remaining devices are too old to follow a new owners' key, unless the change `is_forced`.
 fn check_versions(roster: &Roster, removed: &[PeerId], is_forced: bool) -> Result<(), Refusal> {
     let mut old = Vec::new();
     for device in roster

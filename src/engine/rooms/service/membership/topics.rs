@@ -1,4 +1,5 @@
-//! The topic of a private room changes with its key. Each subscription comes with what lets links abridge its messages.
+//! Acts on the events of `PrivateRooms`. The gossip topic of a private room changes with its key, so this file moves the
+//! subscription when a room opens, closes or gets a new key. It also lets commands wait until their changes are stored.
 
 use std::{
     io,
@@ -41,12 +42,12 @@ impl Membership {
         self.privacy.keys.open_when_stored();
     }
 
-    /// Whether the list of a private room may have changed since the last call.
+    /// Whether the member list of a private room may have changed since the last call.
     pub(crate) fn take_list_change(&mut self) -> bool {
         features::PRIVATE.is_built && std::mem::take(&mut self.privacy.has_changed)
     }
 
-    /// The table for the node's connections.
+    /// The table of codecs with which the node's connections shorten the messages of each topic.
     pub(crate) fn abridgers(&self) -> Abridgers {
         self.abridgers.clone()
     }
@@ -114,7 +115,7 @@ impl Membership {
         }
     }
 
-    /// This node is no longer a member. It stays in the room, closed, so that what is typed does not go to a public one.
+    /// This node is no longer a member. The room stays listed as closed, so that typed lines do not go to a public room.
     fn on_closed(&mut self, room: &Room, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) {
         self.leave_topics(room, now, cx.mesh);
         let Some(state) = self.joined.get(room) else { return };
@@ -129,17 +130,17 @@ impl Membership {
         }
     }
 
-    /// A private room can be read now, or has another key.
+    /// Subscribes to the present topic of a private room that has just opened or has a new key.
     fn on_key(&mut self, room: &Room, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) {
         let (Some(name), Some(state)) = (self.privacy.keys.topic(room), self.joined.get_mut(room)) else {
             return;
         };
         let mut topic = cx.mesh.subscribe(name.as_str(), now);
         if topic.is_some() && topic == state.topic {
-            // A keeper may have become a member.
+            // The topic is unchanged, but a keeper may have become a member, which abridges differently.
             return self.offer_abridging(room, topic, cx.mesh);
         }
-        // Those that have no new key yet still use the former topic.
+        // One former topic stays subscribed for a while, for the members that lack the new key.
         if let Some((former, _)) = state.former.take().filter(|(former, _)| Some(*former) != topic) {
             unsubscribe(former, &self.abridgers, cx.mesh, now);
         }
@@ -175,7 +176,7 @@ impl Membership {
         }
     }
 
-    /// This node has just subscribed to the present topic of a room.
+    /// Registers the codec with which connections shorten the messages of a topic that was just subscribed to.
     pub(super) fn offer_abridging(&self, room: &Room, topic: Option<TopicId>, mesh: &Router) {
         if link::IS_BUILT
             && !self.is_plain()
@@ -227,7 +228,7 @@ impl Membership {
     }
 }
 
-/// Leaves a topic, and takes its key from the links.
+/// Leaves a topic, and removes its codec, which may hold the room's key.
 fn unsubscribe(topic: TopicId, abridgers: &Abridgers, mesh: &mut Router, now: Instant) {
     if let Some(name) = mesh.name(topic).filter(|_| link::IS_BUILT) {
         abridgers.set(name, None);

@@ -1,4 +1,5 @@
-//! The earlier messages that frontends for people, such as the terminal, get together. Pure.
+//! The *backlog* collects earlier messages of a room, which `Readers` then shows in one piece in frontends for people, such as
+//! the terminal. Pure.
 
 use crate::{
     base::{
@@ -8,7 +9,7 @@ use crate::{
     engine::rooms::{history::limits::RETAINED_SUBJECTS, limits, service::presentation::quote_within},
 };
 
-/// The latest appended messages from before the node joined, or from long ago. A person has no use for all of them.
+/// Messages from before the node joined, or from long ago, sorted by time. Only the latest are kept, since a person reads them.
 #[derive(Default)]
 pub(super) struct Backlog {
     messages: Vec<Message>,
@@ -37,7 +38,7 @@ impl Backlog {
         message.unpack(&mut |line| self.push_line(line, now));
     }
 
-    /// The chat, and the other messages.
+    /// Returns two lists: the chat, and all other messages.
     pub(super) fn finish(mut self, now: Timestamp) -> [Vec<Message>; 2] {
         self.cut(now);
         if features::HAS_EDITING {
@@ -57,7 +58,8 @@ impl Backlog {
 
     /// Keeps the latest chat, the latest data, and retained values. Messages dated in the future get half as many bytes.
     fn cut(&mut self, now: Timestamp) {
-        // What is left for chat and data, each of the past and of the future, and for last values.
+        // `left` has the byte budgets of past chat, future chat, past data and future data. `last` counts how many retained
+        // values may still stay beyond those budgets.
         let most = limits::EARLIER_BYTES;
         let (mut left, mut last) = ([most, most / 2, most, most / 2], RETAINED_SUBJECTS);
         self.messages.reverse();

@@ -1,4 +1,5 @@
-//! A reader that is behind reads on in the log, page by page and in the order of the offsets.
+//! Feeds the readers that are behind the end of the log, for `Readers::poll`. Such a reader has a *bookmark*, the offset at
+//! which it reads on. It gets stored entries page by page, and gaps for the lines that the history no longer has.
 
 use std::{
     collections::VecDeque,
@@ -67,7 +68,7 @@ impl Page {
         Page { entries: found.entries.into(), has_more: found.next.is_some(), ..self }
     }
 
-    /// A line has a later version.
+    /// Replaces a line of the page with its later version.
     pub(super) fn update(&mut self, room: &Room, version: &Entry) {
         if self.room == *room {
             self.entries.iter_mut().for_each(|entry| entry.update(version));
@@ -88,7 +89,7 @@ impl Page {
 }
 
 impl Readers {
-    /// Gives each reader that is behind, and has read most of its queue, some more.
+    /// Gives more entries to each reader that is behind and has read most of its queue.
     pub(super) fn feed_readers(&mut self, shared: &mut Shared) {
         debug_assert!(
             shared.log.is_drained(),
@@ -107,7 +108,7 @@ impl Readers {
                 return;
             }
             let Some(state) = shared.log.logged(&feed.room) else { return feed.on_end(queue) };
-            // A detour that has waited for earlier lines is looked up again when some have come.
+            // The page of a paused detour is outdated if late lines were appended during the pause.
             let is_current = |page: &Page| {
                 !(page.is_detour && was_paused) || page.log_length > state.order.ledger.late_offset
             };
@@ -144,12 +145,14 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
     let (from, end) = (feed.bookmark.unwrap_or_default(), order.ledger.counts.length);
     let mut found = shared.log.history().answer(&feed.room, &Query::FromOffset(from), Steady::MIN);
     if shared.log.has_disk() && from < end {
+        // The memory is only a cache, so use its entries only as far as their offsets are contiguous.
         let mut next = from;
         let follows =
             |entry: &&Entry| offsets_of(entry).contains(&std::mem::replace(&mut next, offsets_of(entry).end));
         let count = found.entries.iter().take_while(follows).count();
         if count == 0 {
-            // No line arrives before it is said, and none is held longer than this.
+            // The query can skip entries that arrived well before the reader's start: no line arrives before it is said, and
+            // the margin covers the longest time for which a line is held.
             let since = feed
                 .start_point()
                 .filter(|start_point| !start_point.is_resumed && from == 0)
@@ -220,7 +223,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         page.entries.pop_front();
     }
     if page.is_detour && !has_moved {
-        // The same query would find the same.
+        // The detour has given the reader nothing. Note that, or the same query would be repeated for ever.
         feed.detoured = feed.bookmark.zip(Some(page.log_length));
     } else if !page.is_detour && !page.has_more {
         read_to(feed, queue, page.log_length, order, shared);
@@ -228,8 +231,8 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
     Next::Later
 }
 
-/// Whether a cursor has to wait before a post. A node that was stopped while it caught up has stored the lines after the
-/// hole, and may have appended them before the reader was back.
+/// Whether a resumed reader has to wait before a post, because earlier lines may still be fetched. A node that was stopped
+/// while it caught up has stored the lines after a hole, and may have appended them before the reader was back.
 fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     let Some(state) = shared.log.logged(&feed.room).filter(|state| !state.has_caught_up) else {
         return false;
@@ -268,7 +271,8 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
             if feed.is_paused {
                 return;
             }
-            // A late line has moved the run's `end_offset` away from the offset of its crash.
+            // `skip_to` reports a crash at the run's `end_offset`. A late line moves that offset, so the crash is checked here
+            // too.
             let is_cut = run.end == End::Unknown
                 && feed.cursor().position(run.id().0, run.id().1).is_some()
                 && feed.start_point().is_some_and(|start_point| run.end_offset > start_point.offset);
@@ -319,7 +323,7 @@ fn tell_of_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &
     }
 }
 
-/// How far a run has come, if a follower may have missed some of it.
+/// The head of a run, if a follower may have missed some of the run's lines.
 fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Post> {
     let start_point = feed.start_point()?;
     let is_news = (run.end_offset > start_point.offset || !start_point.is_native)
@@ -328,7 +332,7 @@ fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Po
     (is_begun || is_news).then(|| presented_head(&feed.room, run, shared))
 }
 
-/// How far a run has come, with its author's name as readers see it.
+/// The head of a run, with its author's name as readers see it.
 fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Post {
     let mut head = run.head();
     if features::HISTORY.is_built && head.nick.is_none() {
@@ -355,7 +359,7 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     let mut wants = Vec::new();
     let is_earlier = |run: &&Run| {
         let (id, by_age) = (run.id().1, run.said <= entry.said.at);
-        // Of runs whose order is forgotten, IDs and ages have to agree.
+        // If the order of two runs is forgotten, a run counts as earlier only if both its ID and its age say so.
         id == own || ledger.run_order.precedes(author, id, own).unwrap_or(id < own && by_age)
     };
     let later_runs = ledger.runs().filter(|run| run.end_offset > offsets.end && run.id().0 == author);

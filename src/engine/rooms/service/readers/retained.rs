@@ -1,4 +1,5 @@
-//! Walks through the retained values of a room, a part at a time.
+//! Gives a room's retained values to a reader or a client, a bounded part at a time so that the node is not blocked. A `Walk`
+//! records how far the recipient has come.
 
 use crate::{
     base::model::{

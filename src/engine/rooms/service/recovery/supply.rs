@@ -1,4 +1,5 @@
-//! What the tasks of exchanges need of the log.
+//! Supplies exchanges with data from the log. An exchange runs in a task of its own and cannot borrow the log, so it sends an
+//! *errand* to the node's loop. `run_errand` starts the query that the errand needs, and `supply` sends the result back.
 
 use std::time::Duration;
 
@@ -29,9 +30,9 @@ use crate::{
 };
 
 impl Recovery {
-    /// For an exchange with a peer. `most`: see [`Link::most`].
+    /// Builds the link through which an exchange with a peer sends its errands. `most`: see [`Link::most`].
     pub(super) fn link(&self, room: &Room, peer: &PeerId, most: usize, shared: &Shared) -> Link {
-        // A keeper cannot read numbers.
+        // A keeper cannot decrypt line numbers, so it sends no request by numbers.
         let order = shared
             .log
             .logged(room)
@@ -54,7 +55,8 @@ impl Recovery {
         }
     }
 }
-/// Dropping an errand ends its exchange.
+/// Queries the log for an errand, or answers it at once. If the room was left or the request is malformed, the errand is
+/// dropped, which ends its exchange.
 pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
     let (room, now) = (&errand.room.clone(), shared.clocks.steady());
     let ledger = &shared.log.logged(room)?.order.ledger;
@@ -80,7 +82,8 @@ pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
     Some(())
 }
 
-/// `found`: the answer to its query, if it had one. `end`: the ledger's checkpoint when that was asked.
+/// Answers an errand. `found` is the result of its query, if it needed one. `end` is the ledger's checkpoint at the time of
+/// that query.
 pub(crate) fn supply(
     Errand { room, peer, need, answer }: Errand,
     found: Option<Found>,
@@ -113,7 +116,7 @@ pub(crate) fn supply(
             };
             supply.own.cost = shared.log.reach(&room).bytes;
             if !is_rest {
-                // A peer that goes by time would refuse them at each exchange.
+                // A peer that compares by time would refuse messages from the far future, and be sent them at each exchange.
                 supply.own.leave_out_after(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
             }
             shared.exchanges.on_served(peer, &supply.own.window);
@@ -123,12 +126,13 @@ pub(crate) fn supply(
     let _ = answer.try_send(supply);
 }
 
+/// Encodes which lines this node wants of the `runs` that a neighbour has listed.
 fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec<u8>> {
     let (order, now) = (&shared.log.logged(room)?.order, shared.clocks.steady());
     let horizon = horizon(room, order, shared);
     let mut wants = numbers::wants(&numbers::decode_runs(runs, now), shared.log.budget(room), &|run| {
         let said = Dating { at: run.began, is_exact: true, is_dated: false };
-        // What the ledger has forgotten must not come twice.
+        // Lines of runs that the ledger may have forgotten are not requested, since they could be delivered twice.
         let forgotten = Some(order.listening.forgotten).filter(|forgotten| run.began <= *forgotten);
         let since = forgotten.map_or(horizon, |forgotten| horizon.max(forgotten + millis(limits::SPREADING)));
         let needed = order.needed(&LineInfo::first(run.id.0, run.id.1, said));
@@ -144,7 +148,7 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
     Some(numbers::encode_wants(&wants, order.ledger.checkpoint(peer).unwrap_or_default().after, now))
 }
 
-/// Since when lines are wanted. A request takes some time, which the peer cannot count.
+/// The time from which on this node wants lines. Even a visitor allows a margin, for the time that its request travels.
 fn horizon(room: &Room, order: &Order, shared: &Shared) -> Steady {
     let has_history = shared.log.logged(room).is_some_and(|state| state.has_history);
     let age = if has_history { shared.log.age(room, true) } else { Duration::ZERO };

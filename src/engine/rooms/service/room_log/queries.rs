@@ -1,4 +1,5 @@
-//! Questions to the log. The memory answers a query within the same step, and the disk a moment later.
+//! The methods by which other parts read the log and its limits. The answer to a `Query` is queued for `Rooms` to pass on:
+//! within the same step if it comes from memory, and later if it comes from the disk.
 
 use std::time::Duration;
 
@@ -66,20 +67,21 @@ impl RoomLog {
         self.is_short
     }
 
-    /// For how long the chat of a room is kept, or its other messages.
+    /// For how long a room keeps its chat (`is_chat`) or its other messages.
     pub(crate) fn age(&self, room: &Room, is_chat: bool) -> Duration {
         let is_lasting =
             |store: &Store| store.archive.keep.age.is_none() && store.conversations.contains(room);
         if is_chat && self.store().is_some_and(is_lasting) { Duration::MAX } else { self.history.keep().age }
     }
 
-    /// Whether the history has had a message for as long as it keeps one.
+    /// Whether a message has been stored for longer than the room's age limit.
     pub(crate) fn is_expired(&self, room: &Room, entry: &Entry, clocks: &Clocks) -> bool {
+        // Steady time stands still while the node is off, so a confirmed wall clock may show that the entry is older.
         let by_wall = clocks.date_told(entry.said, entry.shown_ms(), 0).at - entry.said.at;
         entry.arrived + by_wall < clocks.steady() - millis(self.age(room, entry.is_chat()))
     }
 
-    /// Whether the line at a place has been here, or else a message without a number.
+    /// Whether a message has arrived before. The ledger knows numbered lines, and the history knows the other messages.
     pub(crate) fn has_had(&self, room: &Room, message: &Unverified, id: &MessageId) -> bool {
         match (message.place_of_lines(), self.rooms.get(room)) {
             (Some(place), Some(state)) => state.order.ledger.has(author_of(&message.author()), place),
@@ -93,7 +95,7 @@ impl RoomLog {
         let floor =
             self.rooms.get(room).map(|state| state.order.ledger.floor(entry.run(), entry.place.number));
         let is_below = entry.place.run != 0 && Some(entry.said.at) < floor;
-        // A retained value is still taken if it wins.
+        // A retained value is not reported, since it is still taken if it is the latest of its subject.
         if is_below && entry.subject == 0 {
             self.report_floor(room);
         }
@@ -105,7 +107,7 @@ impl RoomLog {
         if !features::MQTT.is_built {
             return Duration::ZERO;
         }
-        // Gossip, too, brings messages that have waited.
+        // A post from gossip counts as said just now, but the author's clock may show that it has waited on the way.
         let state = self.rooms.get(room).filter(|_| post.origin == Origin::Gossip);
         let reading = state.and_then(|state| state.order.author_time(post, clocks.now())).unwrap_or_default();
         let by_author = Some(Duration::from_millis(reading.ms().saturating_sub(post.time.ms())))
@@ -116,7 +118,7 @@ impl RoomLog {
             .max(by_author.unwrap_or_default())
     }
 
-    /// The disk may know the run of a post, although the ledger in memory does not.
+    /// Loads the run of a post from the disk, if the ledger in memory may have dropped that run.
     pub(super) fn look_up_run(&mut self, room: &Room, post: &Post) {
         let run = (author_of(&post.author), post.place.run);
         let is_forgotten = |state: &LoggedRoom| {
@@ -127,7 +129,7 @@ impl RoomLog {
         }
     }
 
-    /// The answer comes from [`Self::next_answer`].
+    /// Starts a query. Its answer comes from [`Self::next_answer`].
     pub(crate) fn query(&mut self, room: &Room, query: Query, asker: Asker) {
         let Some(Some(store)) = self.store.get_mut() else {
             return self.answers.push_back((room.clone(), asker, self.find(room, &query, Steady::MIN)));
@@ -141,10 +143,10 @@ impl RoomLog {
         self.answers.pop_front()
     }
 
-    /// `found`: `None` if the disk cannot be read.
+    /// Queues the disk's answer to a query. `found` is `None` if the disk cannot be read, and the memory then answers instead.
     pub(super) fn on_disk_answer(&mut self, room: &Room, query: &Query, asker: Asker, found: Option<Found>) {
         let Some(Some(store)) = self.store.get() else { return };
-        // The little that the memory has must not pass for the whole history.
+        // A search fails instead, since the user would take the hits in memory for those of the whole history.
         if let (Asker::Search(_, answer), None) = (&asker, &found) {
             let why = "the history on disk cannot be read; 'warren status' says what to do";
             return reply(answer, Err(Refusal::File(why.into())));
@@ -162,7 +164,7 @@ impl RoomLog {
         self.answers.push_back((room.clone(), asker, found));
     }
 
-    /// The answer of the memory, with the messages that have arrived since a time.
+    /// Answers a query from memory, with the messages that have arrived since a time.
     fn find(&self, room: &Room, query: &Query, since: Steady) -> Found {
         match (query, self.rooms.get(room)) {
             (Query::Changed { after, since }, Some(state)) => state.order.ledger.changed(*after, *since),
@@ -170,7 +172,7 @@ impl RoomLog {
         }
     }
 
-    /// Completes the answer of a disk that cannot be written.
+    /// Completes the disk's answer with the messages that are only in memory, because writing to the disk has failed.
     fn add_unstored(&self, room: &Room, query: &Query, mut found: Found, store: &Store) -> Found {
         let (counts, committed) = (store.archive.counts(room), store.archive.committed);
         let unstored = match *query {

@@ -1,4 +1,5 @@
-//! What the log notes of each joined room beside its messages: since when it listens, and how far it is with the neighbours.
+//! The log's state for each joined room, from joining to leaving: since when this node listens, which part of the past it
+//! wants, and how far it has caught up with its neighbours.
 
 use std::time::Instant;
 
@@ -33,9 +34,9 @@ pub(crate) struct LoggedRoom {
     /// This node is leaving, and gives up holes that it could fill when it is back.
     pub(crate) is_ending: bool,
     pub(super) lone: Vec<LoneValue>,
-    /// When this node last came to want more of the past.
+    /// When the checkpoints were last reset, because this node wanted more of the past.
     rewound: Instant,
-    /// When this node last took a line that no neighbour got.
+    /// When this node last accepted a line of its own that no neighbour got.
     queued: Instant,
 }
 
@@ -55,7 +56,7 @@ impl RoomLog {
     pub(crate) fn on_joined(&mut self, room: &Room, is_private: bool, has_key: bool, clocks: &Clocks) {
         debug_assert!(!self.rooms.contains_key(room), "a room is left before it is joined again");
         let (mut order, now) = (Order::new(clocks.steady(), clocks.now()), clocks.now());
-        // The members of a private room must not be sent what a public one of its name has left.
+        // Delete the history of a public room of the same name, so that it is not sent to the private room's members.
         if has_key && self.store().is_some_and(|store| store.has_public(room)) {
             self.forget(room, now);
         }
@@ -78,7 +79,8 @@ impl RoomLog {
         self.rooms.insert(room.clone(), Box::new(state));
     }
 
-    /// With a disk, this node misses all that was said since it first stayed in a room, also while it was off.
+    /// With a disk, makes this node count as listening since it first stayed in a room. Lines that were said while the node was
+    /// off are then fetched, or reported as lost.
     pub(crate) fn listen_since_first_stay(&mut self, room: &Room, is_private: bool, clocks: &Clocks) {
         let (steady, ms) = (clocks.steady(), clocks.time().ms());
         let (Some(Some(store)), Some(state)) = (self.store.get_mut(), self.rooms.get_mut(room)) else {
@@ -87,11 +89,11 @@ impl RoomLog {
         let order = &mut state.order;
         order.ledger.is_public |= order.ledger.joined.is_none() && !is_private;
         let (first, first_ms) = *order.ledger.joined.get_or_insert((steady, ms));
-        // Only the wall clock has counted the time in between. One that has gone back tells nothing.
+        // Only the wall clock has counted the time for which the node was off. It is ignored if it has gone back.
         let by_wall = ms.checked_sub(first_ms).map(|since| steady - since.cast_signed());
         order.listening.start = first.min(by_wall.unwrap_or(first));
         order.listening.horizon = order.listening.horizon.min(first).min(by_wall.unwrap_or(-LONGEST));
-        // Cursors name this start.
+        // The ID of this start has to reach the disk, since cursors refer to it.
         store.archive.touch(room, clocks.now());
     }
 
@@ -108,7 +110,7 @@ impl RoomLog {
         true
     }
 
-    /// This node wants more than it did, so it looks at all runs of its neighbours again.
+    /// Resets the checkpoints, so that the next exchanges cover all runs of the neighbours again.
     pub(crate) fn rewind(&mut self, room: &Room, clocks: &Clocks) {
         if let Some(state) = self.rooms.get_mut(room) {
             state.order.ledger.rewind_checkpoints();
@@ -123,8 +125,8 @@ impl RoomLog {
         }
     }
 
-    /// Where a reader begins. From now on the room waits for what that reader would miss. Also returns whether neighbours
-    /// have to be asked for older lines than before.
+    /// Registers a reader, so that the ordering stage waits for the lines that the reader would miss. Returns the reader's
+    /// start point, and whether neighbours have to be asked for older lines than before.
     pub(crate) fn add_reader(
         &mut self,
         room: &Room,
@@ -174,10 +176,10 @@ impl RoomLog {
         let (ledger, outcome) = (&mut state.order.ledger, ended.by_numbers.as_ref());
         let before = ledger.checkpoint(&ended.peer).unwrap_or_default();
         match outcome {
-            // This node has come to want more meanwhile.
+            // The checkpoints were reset during the exchange, so its checkpoint is outdated.
             Some(_) if ended.began <= state.rewound => {}
             Some(outcome) => {
-                // The next exchange goes on behind lines that this node has no use for.
+                // If the exchange brought nothing new, the next one goes on after its latest timestamp, `latest_old`.
                 let after = latest_old.filter(|_| outcome.has_more).unwrap_or(before.after);
                 ledger
                     .set_checkpoint(&ended.peer, outcome.checkpoint.or(Some(Checkpoint { after, ..before })));
@@ -188,6 +190,7 @@ impl RoomLog {
         let has_pushed = ended.has_pushed || ended.sweep.is_some_and(|sweep| sweep.has_pushed);
         let has_served =
             outcome.map_or(ended.until == Timestamp::END && !has_pushed, |outcome| outcome.has_served);
+        // Queued lines are safe once a peer that stays has them. Visitors want no retained values.
         let stays = ended.wants_last || ended.window.terms.is_some_and(|terms| terms.is_keeper);
         if ended.result.is_ok()
             && has_served
@@ -200,7 +203,8 @@ impl RoomLog {
         has_served
     }
 
-    /// The line of this node at a shown time may have stray edits. The ledger notes that, so the search outlasts a crash.
+    /// Requests a search for stray edits of this node's line at a shown time. The ledger notes the request, so it outlasts a
+    /// crash.
     pub(crate) fn suspect_stray_edits(&mut self, room: &Room, time_ms: u64) {
         self.events.push_back(LogEvent::MayHaveStrayEdits { room: room.clone(), time_ms });
         if let Some(state) = self.rooms.get_mut(room) {
@@ -224,7 +228,7 @@ impl RoomLog {
         }
     }
 
-    /// This node has left a room. The disk keeps what it has of a stay.
+    /// This node has left a room. The history is kept only if it is on disk and the node was more than a visitor.
     pub(crate) fn on_left(&mut self, room: &Room, now: Instant) {
         debug_assert!(self.is_drained(), "readers get a room's last posts before it is left");
         let Some(left) = self.rooms.remove(room) else { return };

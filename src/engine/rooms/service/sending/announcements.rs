@@ -1,4 +1,5 @@
-//! What the node itself says in a room: that it is there, who is missing, how its runs have ended, and goodbye.
+//! Sends the messages that the node writes by itself: announcements of its presence, marks, goodbyes, and the texts of
+//! `--publish`.
 
 use std::time::Instant;
 
@@ -35,7 +36,7 @@ impl Sending {
         self.writers.on_joined(room);
     }
 
-    /// Announcements carry this card from now on.
+    /// Sets the card of this node's mailbox, which announcements carry from now on.
     pub(crate) fn set_card(&mut self, card: Vec<u8>) {
         self.publisher.set_card(card);
     }
@@ -55,7 +56,7 @@ impl Sending {
             .get(room)
             .filter(|state| !shared.membership.is_plain() && state.announcer.is_due(now))?;
         if state.topic.is_none_or(|topic| cx.mesh.subscribers(topic).next().is_none()) {
-            // The next newcomer makes it due again.
+            // Nobody would hear the announcement. The next newcomer makes it due again.
             shared.membership.announcer(room)?.postpone(now);
         } else if let Some(until) = shared.clocks.hybrid_mut().wait_for_time(now) {
             *shared.membership.announcer(room)? = Announcer::new(until);
@@ -66,7 +67,7 @@ impl Sending {
                         self.publish_mark(room, marks::MISSING, &[], shared, cx);
                     }
                 }
-                // All queues are full.
+                // Gossip cannot take the announcement now, for example because all queues are full.
                 Err(_) => shared.membership.announcer(room)?.postpone(now),
             }
             self.publish_first(room, shared, cx);
@@ -74,10 +75,10 @@ impl Sending {
         Some(())
     }
 
-    /// Publishes what the operator wants said in the first room, when a member is there.
+    /// Publishes the texts of `--publish` in the first room, once a member is there.
     pub(crate) fn publish_first(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         let has_neighbour = shared.membership.receiving_neighbours(room) > 0;
-        // The first announcement ends the wait for the time.
+        // An unsure clock delays the texts only until the first announcement, which calls this function again.
         let is_ready = has_neighbour
             && shared.membership.privacy().keys.is_confirmed(room)
             && !shared.clocks.hybrid().is_unsure();
@@ -132,7 +133,7 @@ impl Sending {
         }
     }
 
-    /// Lets the readers here learn of this node's own lines that no member has.
+    /// Posts the endings of this node's earlier runs to its own log, so that local readers learn which of its lines are lost.
     pub(crate) fn post_own_endings(&self, room: &Room, shared: &mut Shared) {
         let time = shared.clocks.time();
         let said = Dating {
@@ -158,7 +159,7 @@ impl Sending {
     pub(crate) fn end_run(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         // While its clock is unsure, this node has not said that it is there.
         if !shared.membership.is_plain() && !shared.clocks.hybrid().is_unsure() {
-            // Without peers there is none to miss it.
+            // The goodbye fails if no peer is there, and then nobody needs it.
             let _ = self.publish(room, &Body::Gone, shared, cx);
         }
         self.endings.end(self.place(room), shared.clocks.steady());
@@ -173,7 +174,7 @@ impl Sending {
         self.endings.file.flush().await;
     }
 
-    /// Signs and publishes.
+    /// Seals a message and gives it to gossip at once, without a second try.
     pub(crate) fn publish(
         &mut self,
         room: &Room,

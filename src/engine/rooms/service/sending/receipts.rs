@@ -1,5 +1,5 @@
-//! Finds out which lines of the outbox another member has. An exchange of histories tells that, and also brings the neighbour
-//! what it lacks.
+//! Finds out which sent lines another member has got, so that the outbox can drop them. An exchange of histories serves as the
+//! receipt, and also brings the neighbour the lines that it lacks.
 //!
 //! A member that compares by numbers lists the lines that it has accepted. Keepers, member pages and older nodes compare by
 //! time: they have a line when an exchange that covers its time is complete.
@@ -29,17 +29,18 @@ use crate::{
 enum Finding {
     Nothing,
     Received,
-    /// The neighbour lacks it, and no exchange will bring it there.
+    /// The neighbour lacks the line, and no exchange will deliver it.
     Lost,
 }
 
 impl Sending {
-    /// Compares the room of a tray with one neighbour, if that is due.
+    /// Schedules an exchange with a random receiver for the tray at index `at`, if one is due. A tray has one room's outbox
+    /// lines.
     pub(super) fn ask_for_receipts(&mut self, at: usize, mesh: &Router, shared: &mut Shared) -> Option<()> {
         let (Outbox { trays, questions, .. }, now) = (self.outbox.get_mut()?, shared.clocks.now());
         let tray = trays.get_mut(at)?;
         tray.question.take_if(|due| *due <= now)?;
-        // Lines that wait behind others, or a long paste, must not depend on the rate.
+        // The rate limit does not apply while further lines wait for these receipts, or a long paste fills the tray.
         let is_urgent = tray.pause.is_some() || tray.lines.len() > limits::LINES / 2;
         if !limits::QUESTIONS.admit(questions, now) && !is_urgent {
             tray.question = Some(now + limits::RETRY);
@@ -58,7 +59,7 @@ impl Sending {
         Some(())
     }
 
-    /// A neighbour lists what it has had of some runs.
+    /// Marks as delivered the outbox lines that a neighbour lists in its encoded `runs`.
     pub(crate) fn note_listed(
         &mut self,
         room: &Room,
@@ -71,7 +72,7 @@ impl Sending {
         shared.membership.joined().get(room).filter(|state| !state.senders.contains(peer))?;
         let mut runs = numbers::decode_runs(runs, steady);
         runs.retain(|run| run.id.0 == own);
-        // A member of 0.4 lists closed holes even to their author.
+        // A member with 0.4 may list lines that it has given up as if they had arrived, so doubtful spans are no receipt.
         for run in &mut runs {
             run.had.doubt_if_full();
             run.had.remove_doubtful();
@@ -84,7 +85,8 @@ impl Sending {
         Some(())
     }
 
-    /// An exchange has ended. `is_level`: the neighbour was sent all that it wants.
+    /// Works out from an ended exchange which outbox lines are delivered or lost. `is_level`: the neighbour was sent all that
+    /// it wants.
     pub(crate) fn note_exchanged(&mut self, ended: &Ended, is_level: bool, shared: &Shared) -> Option<()> {
         let (outbox, room, terms) = (self.outbox.get_mut()?, &ended.room, ended.window.terms);
         let tray = outbox.trays.iter_mut().find(|tray| tray.to.room == *room && tray.contact.is_some())?;
@@ -98,7 +100,7 @@ impl Sending {
             .joined()
             .get(room)
             .filter(|state| ended.sweep.is_some() && !state.senders.contains(&ended.peer))?;
-        // Its refusal shows that it reads what came behind the line.
+        // A neighbour without a history refuses the exchange. But it has then read the request, which was sent after the line.
         let has_no_history = ended.result.as_ref().is_err_and(|e| e.kind() == ErrorKind::Unsupported)
             && state.members.is_neighbour(&ended.peer);
         let stays = ended.wants_last || terms.is_none_or(|terms| terms.is_keeper);

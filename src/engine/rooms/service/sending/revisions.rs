@@ -1,4 +1,5 @@
-//! This node's user answers, edits or deletes a line, which may still be in the outbox.
+//! Sends the user's replies, edits and deletions. A line that is still unsent is changed in the outbox. For any other line,
+//! this node publishes a *correction*, which carries the line's replacement.
 
 use async_channel::Sender;
 
@@ -30,7 +31,8 @@ use crate::{
 type Reply = Sender<Result<Answer, Refusal>>;
 
 impl Sending {
-    /// Looks up the line of a wish, or fulfils a wish whose line was found.
+    /// Handles a request to reply to, edit or delete a line. A first call finds the line. The client then repeats the wish with
+    /// `found` set, and that call sends the message.
     pub(crate) fn revise(
         &mut self,
         mut wish: LineWish,
@@ -71,7 +73,7 @@ impl Sending {
             (line.corrects, line.corrected) = (Some(found.line()), found.data.to_vec());
             return self.keep_line(&found.room, line, answer, shared, cx);
         }
-        // The text leaves this node now, even if no member is online.
+        // The correction is queued, so that the old text is removed from this node even if no member is online.
         let mode = SendMode { is_queued: shared.check_queue(&found.room).is_ok(), ..SendMode::default() };
         let lines = vec![(Content::Action(words), Some(answer))];
         self.send_linked(room, (lines, draft), mode, (client, None), shared, cx);
@@ -86,7 +88,7 @@ impl Sending {
         if change.is_first_deletion() {
             shared.log.suspect_stray_edits(room, change.line.time_ms);
         }
-        // A keeper cannot unpack a correction. With the replacement, it hands latecomers both versions at once.
+        // A keeper cannot unpack a correction. An exchange gives it the replacement, so that latecomers get that with the line.
         if shared.membership.has_keeper(room) {
             shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
         }
@@ -127,8 +129,8 @@ impl Sending {
         Err(Refusal::NotChangeable(format!("message {} cannot be changed: {why}", message.handle())))
     }
 
-    /// Fulfils a wish that means a line which has not left, so that no member learns of its first text. `None`: it means
-    /// another line.
+    /// Edits or deletes a line that is still unsent in the outbox, so that no member learns of its first text. Returns `None`
+    /// if the wish is a reply, or means another line.
     fn amend_unsent(
         &mut self,
         wish: &LineWish,
@@ -168,7 +170,7 @@ impl Sending {
         Some(())
     }
 
-    /// A new correction of a line takes the place of one that is not signed yet: both would be the same revision.
+    /// Drops a line's unsigned correction from the outbox before a new one is added, since both would be the same revision.
     fn drop_correction(&mut self, of: LineRef, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let mut lines = outbox.trays.iter().flat_map(|tray| &tray.lines);
