@@ -67,9 +67,9 @@ fn evicted_lines_are_no_gap_if_a_later_one_is_older_than_the_reader() {
     }
 }
 
-/// Member 0 keeps nothing. It says a line, and `lines` more after the newcomer's reader has begun.
+/// No line fits the history of member 0. It says a line, and `lines` more after the newcomer's reader has begun.
 fn forgetful(lines: usize) -> Network {
-    let mut network = cut_off_with(0, [1, lines], true);
+    let mut network = cut_off_with(1000, [1, lines], true);
     network.run(60 * SECOND);
     network
 }
