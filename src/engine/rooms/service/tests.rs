@@ -18,6 +18,7 @@ mod network;
 mod node;
 mod oracle;
 mod overtaking;
+mod parts;
 mod pipe;
 mod presence;
 mod promise;
