@@ -4,9 +4,11 @@
 pub(crate) mod archive;
 pub(crate) mod durable;
 pub(crate) mod exceptions;
+pub(crate) mod locked;
 pub(crate) mod mounts;
 pub(crate) mod name;
 pub(crate) mod os_text;
+pub(crate) mod owner;
 pub(crate) mod packer;
 pub(crate) mod traits;
 pub(crate) mod walk;

@@ -1,0 +1,41 @@
+//! The files on which SQLite holds a lock for this process. Closing any descriptor of such a file ends the lock, so nothing else
+//! may open it: <https://sqlite.org/howtocorrupt.html>, 2.2.
+
+use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
+
+use crate::base::mutex::Mutex;
+
+/// The device and the inode of each.
+static LOCKED: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
+
+/// Marks a file as locked, until this is dropped.
+pub(crate) struct Locked(Option<(u64, u64)>);
+
+impl Locked {
+    pub(crate) fn new(path: &Path) -> Self {
+        let file = identity(path);
+        LOCKED.lock().extend(file);
+        Locked(file)
+    }
+}
+
+impl Drop for Locked {
+    fn drop(&mut self) {
+        let mut all = LOCKED.lock();
+        if let Some(at) = all.iter().position(|file| Some(*file) == self.0) {
+            all.swap_remove(at);
+        }
+    }
+}
+
+/// Fails for a locked file. To be called before a path that a user has chosen is opened.
+pub(crate) fn check(path: &Path) -> io::Result<&Path> {
+    match identity(path).is_some_and(|file| LOCKED.lock().contains(&file)) {
+        true => Err(io::Error::other("it is this node's open history; 'warren backup' makes a copy")),
+        false => Ok(path),
+    }
+}
+
+fn identity(path: &Path) -> Option<(u64, u64)> {
+    fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
+}
