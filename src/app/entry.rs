@@ -26,7 +26,7 @@ use crate::{
     },
     base::{
         accounts, features, memory,
-        standard_streams::{print, print_error},
+        standard_streams::{flush_errors, print, print_error},
     },
 };
 
@@ -182,13 +182,12 @@ fn node(mode: Mode, given: &Given, process: &Process) -> Result<(), Fault> {
 }
 
 fn end(result: Result<(), Fault>) -> ExitCode {
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            print_error(&failure.to_string());
-            ExitCode::from(failure.code())
-        }
-    }
+    let code = result
+        .inspect_err(|failure| print_error(&failure.to_string()))
+        .err()
+        .map_or(0, |failure| failure.code());
+    flush_errors();
+    ExitCode::from(code)
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ use crate::{
         model::spelling,
         on_thread,
         signals::Signals,
-        standard_streams::{print, print_error, waiting},
+        standard_streams::{detach_errors, print, print_error, waiting},
         task,
         timeout::timeout,
     },
@@ -159,6 +159,9 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
     let found = settings::user_file().filter(|_| args.config.is_none() && args.mode == cli::Mode::Run);
     if found.is_some() {
         args.config.clone_from(&found);
+    }
+    if !args.check {
+        detach_errors();
     }
     let mut config = Config::read(args, found.is_some())?;
     let is_chat = features::EDITOR.is_built && config.stdin && !config.json;

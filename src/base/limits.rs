@@ -31,6 +31,15 @@ pub(crate) const DECODED_KEYS: usize = 32;
 /// How long a terminal may be silent before it says what it waits for.
 pub(crate) const SILENT_WAIT: Duration = Duration::from_secs(2);
 
+/// Errands that wait behind one that hangs. As lines of the log, they take some 50 kB.
+pub(crate) const ERRANDS: usize = 256;
+
+/// How long the thread of errands stays without work, so that a burst of lines starts only one.
+pub(crate) const ERRAND_LINGER: Duration = Duration::from_millis(20);
+
+/// How long the node waits for an errand that syncs nothing: enough for a thread to get its turn on a busy machine.
+pub(crate) const ERRAND_PATIENCE: Duration = Duration::from_millis(250);
+
 /// Faults of one kind that are listed: more than there are rooms. Further ones, as of many damaged files, are only logged.
 pub(crate) const FAULTS_OF_KIND: usize = 2 * ROOMS;
 

@@ -3,10 +3,12 @@
 pub(crate) mod targets;
 
 use std::{
-    env,
-    io::{self, Write},
+    env, io,
     os::fd::AsFd,
-    sync::{PoisonError, RwLock},
+    sync::{
+        PoisonError, RwLock,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -14,7 +16,10 @@ use async_channel::Sender;
 use env_logger::{Builder, Logger};
 use log::{Level, LevelFilter, Log, Metadata, Record};
 
-use crate::base::model::{Invitation, unprintable};
+use crate::base::{
+    model::{Invitation, unprintable},
+    standard_streams,
+};
 
 /// The macros of the crate `log`, with the caller's [target](targets).
 macro_rules! at {
@@ -94,6 +99,9 @@ static CURRENT: Current = Current(RwLock::new(None));
 /// Where lines go instead of standard error.
 static REDIRECTED: RwLock<Option<Sender<String>>> = RwLock::new(None);
 
+/// Lines that were dropped since the last one that standard error took.
+static DROPPED: AtomicUsize = AtomicUsize::new(0);
+
 /// As long as this lives, log lines go to a receiver that shows them.
 pub(crate) struct Redirected(());
 
@@ -120,13 +128,8 @@ pub fn set(config: LogConfig) {
         2 => LevelFilter::Debug,
         _ => LevelFilter::Trace,
     };
-    let write = move |to: &mut env_logger::fmt::Formatter, record: &Record<'_>| {
-        let text = record.args().to_string();
-        to.write_all(config.format.line(record.level(), record.target(), &text, SystemTime::now()).as_bytes())
-    };
     let filter = env::var("RUST_LOG").unwrap_or_default();
-    let logger =
-        Builder::new().filter_level(level).parse_filters(&targets::translate(&filter)).format(write).build();
+    let logger = Builder::new().filter_level(level).parse_filters(&targets::translate(&filter)).build();
     log::set_max_level(logger.filter());
     *CURRENT.0.write().unwrap_or_else(PoisonError::into_inner) = Some((logger, config.format));
     // This fails from the second call on, when `CURRENT` is installed already.
@@ -161,20 +164,28 @@ impl Log for Current {
 
     fn log(&self, record: &Record<'_>) {
         self.with(|logger, format| {
+            if !logger.matches(record) {
+                return;
+            }
+            let now = SystemTime::now();
+            let mut line = format.line(record.level(), record.target(), &record.args().to_string(), now);
             let redirected = REDIRECTED.read().unwrap_or_else(PoisonError::into_inner);
-            let is_shown = redirected.as_ref().is_some_and(|lines| {
-                let text = record.args().to_string();
-                let line = || format.line(record.level(), record.target(), &text, SystemTime::now());
-                !logger.matches(record) || lines.try_send(line().trim_end().to_owned()).is_ok()
-            });
-            if !is_shown {
-                logger.log(record);
+            if redirected.as_ref().is_some_and(|lines| lines.try_send(line.trim_end().to_owned()).is_ok()) {
+                return;
+            }
+            let dropped = DROPPED.swap(0, Ordering::Relaxed);
+            if dropped > 0 {
+                let text = format!("{dropped} lines were dropped while the log was blocked");
+                line = format.line(Level::Warn, targets::target!(), &text, now) + &line;
+            }
+            if !standard_streams::write_error(line) {
+                DROPPED.fetch_add(dropped + 1, Ordering::Relaxed);
             }
         });
     }
 
     fn flush(&self) {
-        self.with(|logger, _| logger.flush());
+        standard_streams::flush_errors();
     }
 }
 

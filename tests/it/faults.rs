@@ -1,5 +1,6 @@
 //! Standing faults: each is in the status, the metrics and the log for as long as its cause lasts.
 
+mod process;
 mod rooms;
 
 use std::{fs, net::TcpListener, os::unix::fs::PermissionsExt, sync::Arc};

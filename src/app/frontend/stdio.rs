@@ -1,24 +1,31 @@
-//! Standard input and output without threads, and without blocking the node's loop.
+//! Standard input and output that do not block the node's loop.
 //!
-//! The reactor waits for terminals and pipes, which are then read or written in blocking mode. They are not made
-//! non-blocking, because that flag belongs to the open file, which the shell and other programs share. Regular files
-//! and `/dev/null` are always ready.
+//! The reactor waits for terminals and pipes. They are not made non-blocking, because that flag belongs to the open file, which
+//! the shell and other programs share. Standard output is opened a second time instead, where the system allows that. Regular
+//! files and `/dev/null` are always ready.
 
 use std::{
     future::poll_fn,
     io,
     os::fd::{AsFd, BorrowedFd, OwnedFd},
+    sync::Arc,
 };
 
 use rustix::{
     event::{PollFd, PollFlags, Timespec},
-    fs::FileType,
+    fs::{FileType, Mode, OFlags},
     io::Errno,
 };
 
 use super::limits;
 use crate::{
-    base::{delay::Delay, limits::LINES_READ_BYTES, text_input::Splitter},
+    base::{
+        delay::Delay,
+        errands::Errands,
+        limits::{ERRAND_PATIENCE, LINES_READ_BYTES},
+        standard_streams,
+        text_input::Splitter,
+    },
     net::transport::readiness::Polled,
 };
 
@@ -49,6 +56,8 @@ pub struct Output {
     file: File,
     /// Bytes that it takes without blocking, once it is ready.
     most: usize,
+    /// Writes standard output if that is a regular file, whose disk may hang.
+    errands: Option<Arc<Errands>>,
 }
 
 /// A file with or without support for polling.
@@ -59,6 +68,9 @@ enum File {
 
 /// A pipe that is ready accepts this much without blocking (POSIX `PIPE_BUF` on Linux).
 const WRITE_BYTES: usize = 4096;
+
+/// The major number of `/dev/tty`, `/dev/console` and `/dev/ptmx`. Opening one of them again may give another terminal.
+const TERMINAL_ALIASES: u32 = 5;
 
 /// Bytes read at once.
 const READ_BYTES: usize = 16 * 1024;
@@ -143,13 +155,28 @@ impl Lines {
 impl Output {
     /// This process's standard output.
     pub fn stdout() -> io::Result<Self> {
-        Ok(Self::new(io::stdout().as_fd().try_clone_to_owned()?))
+        let mut fd = io::stdout().as_fd().try_clone_to_owned()?;
+        let stat = rustix::fs::fstat(&fd)?;
+        let kind = FileType::from_raw_mode(stat.st_mode);
+        // A terminal that is ready may have room for one byte only, and the log may fill a pipe that was ready.
+        if kind == FileType::Fifo
+            || rustix::termios::isatty(&fd) && rustix::fs::major(stat.st_rdev as _) != TERMINAL_ALIASES
+        {
+            let flags = OFlags::WRONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+            fd = rustix::fs::open(c"/proc/self/fd/1", flags, Mode::empty()).unwrap_or(fd);
+        }
+        let errands = (kind == FileType::RegularFile).then(|| Errands::new(ERRAND_PATIENCE));
+        Ok(Self { errands, ..Self::new(fd) })
     }
 
     /// Any open file.
     pub fn new(fd: OwnedFd) -> Self {
         let file = File::new(fd);
-        Self { most: if matches!(file, File::Direct(_)) { usize::MAX } else { WRITE_BYTES }, file }
+        Self {
+            most: if matches!(file, File::Direct(_)) { usize::MAX } else { WRITE_BYTES },
+            file,
+            errands: None,
+        }
     }
 
     /// One whose writes never block.
@@ -164,6 +191,14 @@ impl Output {
 
     /// Writes all bytes, and waits while the reader is slow.
     pub async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
+        if let Some(errands) = &self.errands {
+            let bytes = bytes.to_vec();
+            return errands
+                .fetch(move || standard_streams::write(bytes))
+                .recv()
+                .await
+                .map_err(io::Error::other)?;
+        }
         while !bytes.is_empty() {
             let chunk = &bytes[..bytes.len().min(self.most)];
             let written = self.file.write(chunk).await?;

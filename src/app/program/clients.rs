@@ -25,7 +25,7 @@ use crate::{
         mutex::Mutex,
         on_thread,
         signals::Signals,
-        standard_streams::print,
+        standard_streams::{detach_errors, print},
     },
     embed::Host,
     engine::{
@@ -220,6 +220,7 @@ fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
 
 /// Runs the node that commands share, until the last of them has ended.
 fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
+    detach_errors();
     let mut config = configure(options, true)?;
     // Without a place or a socket, the command runs a node itself.
     let (Some(place), began) = (Place::of(&config), Instant::now()) else { return Ok(()) };

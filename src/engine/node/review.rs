@@ -6,7 +6,7 @@ use super::{Node, limits};
 use crate::{
     base::{
         faults::{Kind, faults},
-        features,
+        features, standard_streams,
     },
     engine::api::advice::remedy,
     net::named_hosts::{HostState, NamedHost},
@@ -30,6 +30,9 @@ impl Node {
         self.api.faults.probe(now);
         self.rooms.review_faults(&self.api.faults);
         super::pressure::review_fault(now, &self.api.faults);
+        let blocked = || "the log is blocked; check the program or the disk that takes standard error".into();
+        faults!(self.api.faults, Kind::Unavailable)
+            .set(&"log", standard_streams::are_errors_blocked().then(blocked));
         self.warn_of_hidden_relay();
         let is_down =
             |host: &NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;
