@@ -25,7 +25,7 @@ use crate::{
             subcommands::{IdConfig, NatConfig},
         },
         frontend::{
-            control::{Control, ControlError},
+            control::{self, Control, ControlError},
             ctl, fleet, json,
             json_lines::{self, Carrier},
             metrics::MetricsServer,
@@ -40,7 +40,7 @@ use crate::{
         accounts::Account,
         bell::WhenWoken,
         delay::Delay,
-        faults::{FaultList, Kind, faults},
+        faults::FaultList,
         features::{self, Feature},
         identity::{self, IdentityError},
         logs::{self, LogConfig},
@@ -443,13 +443,19 @@ fn open_control(
                 .map(Some)
                 .map_err(|e| Fault::Control(e.to_string()))
         }
-        settings::ControlSocket::Usual(path) => Ok(Control::new(path)
-            .inspect_err(|e| {
-                let message = format!("{e}; this node runs without a control socket");
-                faults!(faults, Kind::Unavailable).begin(&path.display(), message);
+        settings::ControlSocket::Usual(path) => {
+            let (path, faults) = (path.clone(), faults.clone());
+            let open = move || {
+                let opened = Control::new(&path);
+                control::report_lack(&path, opened.as_ref().err(), &faults);
+                opened
+            };
+            Ok(match open() {
+                // A second node must not take the socket while the first one restarts.
+                Err(e) if e.is_permanent() || matches!(e, ControlError::InUse(_)) => None,
+                opened => Some(Named::new(opened.ok(), move || open().ok())),
             })
-            .ok()
-            .map(Named::from)),
+        }
         settings::ControlSocket::Off => Ok(None),
     }
 }

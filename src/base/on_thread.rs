@@ -1,7 +1,7 @@
 //! Runs blocking work, such as disk I/O, on a thread of its own.
 //!
 //! smol's crate for that, `blocking`, keeps its last thread for ever and wakes it twice a second: more than everything
-//! else that an idle node does. The work here happens about once in half an hour.
+//! else that an idle node does.
 
 use std::{io, sync::Once, thread, time::Duration};
 
@@ -19,6 +19,11 @@ pub fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
     };
     detach(work)?;
     Ok(receiver)
+}
+
+/// The same for a task, which waits for the result.
+pub(crate) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    on_thread(work)?.recv().await.map_err(io::Error::other)
 }
 
 /// The same for work without a result.

@@ -37,9 +37,11 @@ use super::{
 };
 use crate::{
     base::{
+        delay::Delay,
+        faults::{FaultList, Kind, faults},
         features, files,
         limits::{CONTROL_LOCK, CONTROL_LOCK_TRIES},
-        logs, store,
+        logs, on_thread, store,
         timeout::timeout,
     },
     engine::{
@@ -109,35 +111,76 @@ impl Control {
     }
 
     /// Serves clients until the node has ended and they have received the last events.
-    pub async fn serve(self, handle: Handle) {
+    pub async fn serve(mut self, handle: Handle) {
         let mut clients = Clients::default();
+        let mut renewal = Box::pin(renew(self.path.clone(), self.file, &handle.faults));
         loop {
-            let accepted = async { Some(self.listener.read_with(accept).await) };
+            let accepted = async { Turn::Accepted(self.listener.read_with(accept).await) };
+            let renewed = async { Turn::Renewed((&mut renewal).await) };
             let ended = async {
                 handle.ended().await;
-                None
+                Turn::Ended
             };
-            // Serving the clients never completes, but goes on while the other two wait.
-            match future::or(ended, future::race(accepted, serve_clients(&mut clients))).await {
-                Some(Ok(stream))
+            // Serving the clients never completes, but goes on while the others wait.
+            match future::or(future::or(ended, renewed), future::race(accepted, serve_clients(&mut clients)))
+                .await
+            {
+                Turn::Accepted(Ok(stream))
                     if clients.lines.len() < limits::CONTROL_CLIENTS + limits::CONTROL_VISITORS =>
                 {
                     let is_brief = clients.lines.len() >= limits::CONTROL_CLIENTS;
                     let time = is_brief.then_some(limits::CONTROL_VISIT);
                     clients.lines.push(Box::pin(serve_lines(stream, handle.clone(), time, Carrier::Socket)));
                 }
-                Some(Ok(stream)) => refuse(&stream),
-                Some(Err(e)) => {
+                Turn::Accepted(Ok(stream)) => refuse(&stream),
+                Turn::Accepted(Err(e)) => {
                     logs::warn!("the control socket accepts no clients for a while: {e}");
                     timeout(limits::CONTROL_PAUSE, serve_clients::<()>(&mut clients)).await;
                 }
-                None => break,
+                Turn::Renewed(control) => {
+                    self = control;
+                    renewal.set(renew(self.path.clone(), self.file, &handle.faults));
+                }
+                Turn::Ended => break,
             }
             // A stream of new clients must not starve the node.
             future::yield_now().await;
         }
         while clients.lines.next().await.is_some() {}
     }
+}
+
+/// What the server has waited for.
+enum Turn {
+    Accepted(io::Result<UnixStream>),
+    Renewed(Control),
+    Ended,
+}
+
+/// Completes with a new socket after the present one has lost its name, as when a logout removes the runtime directory.
+async fn renew(path: PathBuf, file: (u64, u64), faults: &FaultList) -> Control {
+    loop {
+        Delay::new(limits::CONTROL_LOOK).await;
+        let owned = path.clone();
+        let look = move || (!is_at(&owned, file)).then(|| Control::new(&owned)).transpose();
+        // The socket may be on a disk that hangs. Without a thread, the next look has to do.
+        let Ok(result) = on_thread::run(look).await else { continue };
+        report_lack(&path, result.as_ref().err(), faults);
+        if let Ok(Some(control)) = result {
+            logs::warn!("the control socket '{}' was removed, and is made again", path.display());
+            return control;
+        }
+    }
+}
+
+/// Begins the fault of a node that has no socket, or without a reason ends it.
+pub(crate) fn report_lack(path: &Path, why: Option<&ControlError>, faults: &FaultList) {
+    let message = why.map(|why| format!("{why}; this node runs without a control socket"));
+    faults!(faults, Kind::Unavailable).set(&path.display(), message);
+}
+
+fn is_at(path: &Path, file: (u64, u64)) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|there| (there.dev(), there.ino()) == file)
 }
 
 fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
@@ -147,8 +190,7 @@ fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
 
 impl Drop for Control {
     fn drop(&mut self) {
-        let is_ours = |file: &fs::Metadata| (file.dev(), file.ino()) == self.file;
-        if fs::symlink_metadata(&self.path).is_ok_and(|file| is_ours(&file)) {
+        if is_at(&self.path, self.file) {
             // If this fails, the next node replaces the file.
             let _ = fs::remove_file(&self.path);
         }

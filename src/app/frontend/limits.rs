@@ -118,6 +118,9 @@ pub const READ_PAUSE: Duration = Duration::from_millis(1);
 /// Connections to the control socket that the kernel queues until they are accepted.
 pub const CONTROL_BACKLOG: i32 = 64;
 
+/// Time between two looks at whether the control socket still has its name. Each wakes an idle node.
+pub(crate) const CONTROL_LOOK: Duration = Duration::from_secs(30);
+
 /// Pause after the control socket failed to accept, as when there are no more file descriptors.
 pub const CONTROL_PAUSE: Duration = Duration::from_secs(1);
 

@@ -20,21 +20,16 @@ const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits:
 
 /// Opened, or to be opened as soon as that works.
 pub(super) struct Named<T> {
-    /// The option with its value.
-    option: String,
-    opened: Result<T, String>,
-    open: Box<dyn FnMut() -> Result<T, String> + Send>,
-}
-
-impl<T> From<T> for Named<T> {
-    /// Something that is open already.
-    fn from(opened: T) -> Self {
-        let open = Box::new(|| Err("it was open".into()));
-        Self { option: String::new(), opened: Ok(opened), open }
-    }
+    opened: Option<T>,
+    /// Makes another attempt, and reports its result.
+    open: Box<dyn FnMut() -> Option<T> + Send>,
 }
 
 impl<T> Named<T> {
+    pub(super) fn new(opened: Option<T>, open: impl FnMut() -> Option<T> + Send + 'static) -> Self {
+        Self { opened, open: Box::new(open) }
+    }
+
     /// Opens it, or reports why that does not work yet.
     ///
     /// # Errors
@@ -51,25 +46,24 @@ impl<T> Named<T> {
             Err(e) => Err(e.to_string()),
         };
         report(&option, opened.as_ref().err(), faults);
-        Ok(Self { option, opened, open: Box::new(move || open().map_err(|e| e.to_string())) })
+        let faults = faults.clone();
+        Ok(Self::new(opened.ok(), move || {
+            let opened = open().map_err(|e| e.to_string());
+            report(&option, opened.as_ref().err(), &faults);
+            opened.inspect(|_| logs::info!("{option} works now")).ok()
+        }))
     }
 
     /// Waits until it is open. `None`: the node has ended before.
     pub(super) async fn opened(self, node: &Handle) -> Option<T> {
-        let Self { option, mut opened, mut open } = self;
+        let Self { mut opened, mut open } = self;
         let retry = async {
             let mut delay = RETRY.first;
-            loop {
-                if let Ok(opened) = opened {
-                    return Some(opened);
-                }
+            while opened.is_none() {
                 Delay::new(RETRY.advance(&mut delay)).await;
                 opened = open();
-                report(&option, opened.as_ref().err(), &node.faults);
-                if opened.is_ok() {
-                    logs::info!("{option} works now");
-                }
             }
+            opened
         };
         let ended = async {
             node.ended().await;

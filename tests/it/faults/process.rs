@@ -1,9 +1,10 @@
 //! The process on a sick machine: its log, its socket, its supervisor and its state directory.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::{Read, Write},
     process::Command,
+    sync::Arc,
 };
 
 use rustix::{
@@ -11,7 +12,8 @@ use rustix::{
     process::Signal,
 };
 
-use crate::net::{Dir, LOOPBACK, PATIENCE, Program, finish, quiet, until, warren};
+use super::{Machine, fault, until_sound};
+use crate::net::{Dir, LOOPBACK, Node, PATIENCE, Program, finish, quiet, until, warren};
 
 #[test]
 fn a_blocked_log_is_a_fault_that_holds_up_neither_commands_nor_the_end() {
@@ -37,4 +39,25 @@ fn a_blocked_log_is_a_fault_that_holds_up_neither_commands_nor_the_end() {
     fill();
     node.signal(Signal::TERM);
     assert_eq!(node.ends_within(PATIENCE), Some(0));
+}
+
+#[test]
+fn a_removed_socket_is_made_again() {
+    let mut ada = Machine::start(&[]);
+    fs::remove_file(ada.dir.path("control")).expect("removed");
+    ada.node.program.until_logged("is made again");
+    assert_eq!((ada.run("status", &[]).code, ada.stop()), (Some(0), Some(0)));
+    assert!(fs::metadata(ada.dir.path("control")).is_err());
+}
+
+#[test]
+fn the_usual_socket_is_made_when_its_place_works() {
+    let dir = Arc::new(Dir::new());
+    let (run, socket) = (dir.file("run", "in the way", 0o600), dir.path("run/control"));
+    let mut ada =
+        Node::start_with(dir.clone(), "ada", &["run", "--listen", LOOPBACK], &[("RUNTIME_DIRECTORY", &run)]);
+    fault(&mut ada, "unavailable", &socket);
+    fs::remove_file(run).expect("removed");
+    until_sound(&mut ada);
+    assert_eq!(finish(&dir, &["status", "--control", &socket]).code, Some(0));
 }
