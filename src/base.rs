@@ -7,6 +7,7 @@ pub(crate) mod backoff;
 pub(crate) mod base64;
 pub(crate) mod bell;
 pub(crate) mod delay;
+pub(crate) mod descriptors;
 pub(crate) mod errands;
 pub(crate) mod faults;
 pub(crate) mod features;

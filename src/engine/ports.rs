@@ -20,7 +20,7 @@ use socket2::{Domain, Socket, Type};
 
 use self::udp::{Origin, UdpPort};
 use crate::{
-    base::{delay::Delay, memory},
+    base::{delay::Delay, descriptors::Caller, memory},
     engine::{
         api::{Answer, OpenChannel, Refusal},
         limits,
@@ -97,6 +97,11 @@ pub(crate) fn spare_files() -> usize {
     let Ok(probe) = Socket::new(Domain::UNIX, Type::DGRAM, None) else { return 0 };
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(u32::MAX.into());
     limit.saturating_sub(probe.as_raw_fd() as u64 + limits::FILES_RESERVED) as usize
+}
+
+/// Whether another client would take one of the last descriptors.
+fn is_at_reserve() -> bool {
+    Socket::new(Domain::UNIX, Type::DGRAM, None).and_then(|probe| Caller::Network.admit(&probe)).is_err()
 }
 
 fn cannot_listen(port: &Port, why: &io::Error) -> Refusal {
@@ -184,7 +189,11 @@ impl Listener {
             self.pause = None;
         }
         let count = self.clients.len();
-        let is_full = |most| count >= most || count >= limits::SERVICE_CHANNELS && spare_files() == 0;
+        let is_full = |most| {
+            count >= most
+                || count >= limits::SERVICE_CHANNELS && spare_files() == 0
+                || count > 0 && is_at_reserve()
+        };
         let Some(udp) = &mut self.udp else {
             let mut accepted = None;
             ready!(self.socket.poll_read(cx, |socket| {

@@ -38,6 +38,7 @@ use super::{
 use crate::{
     base::{
         delay::Delay,
+        descriptors::Caller,
         faults::{FaultList, Kind, faults},
         features, files,
         limits::{CONTROL_LOCK, CONTROL_LOCK_TRIES},
@@ -185,6 +186,7 @@ fn is_at(path: &Path, file: (u64, u64)) -> bool {
 
 fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
     let (stream, _) = listener.accept()?;
+    Caller::Control.admit(&stream)?;
     stream.set_nonblocking(true).map(|()| stream)
 }
 

@@ -26,7 +26,7 @@ use smol::{Executor, Task, future};
 pub use self::message::{Request, Response, take_request};
 use super::limits;
 use crate::{
-    base::{delay::Delay, logs, task, timeout::timeout_or},
+    base::{delay::Delay, descriptors::Caller, logs, task, timeout::timeout_or},
     net::transport::tcp,
 };
 
@@ -74,6 +74,7 @@ impl HttpServer {
         let mut connections = Connections::default();
         loop {
             let accepted = self.listener.read_with(TcpListener::accept).await;
+            let accepted = accepted.and_then(|new| Caller::Http.admit(&new.0).map(|()| new));
             match accepted.and_then(|(socket, from)| Ok((tcp::Stream::new(socket)?, from))) {
                 Ok((stream, from)) => {
                     let handler = handler.clone();

@@ -50,7 +50,7 @@ use self::{
 };
 use super::limits;
 use crate::{
-    base::{delay::Delay, memory},
+    base::{delay::Delay, descriptors::Caller, memory},
     engine::{
         api::Handle,
         settings::{MqttConfig, MqttFiles},
@@ -222,6 +222,7 @@ impl Server {
         let (Some(listener), None) = (&mut self.listener, self.pause) else { return };
         let accepted = listener.poll_read(cx, |listener| {
             let (socket, from) = listener.accept()?;
+            Caller::Mqtt.admit(&socket)?;
             let connection = Connection::new(from.as_socket().map(|from| from.ip()), now);
             let link = Link::new(socket)?.secured(self.tls.as_ref())?;
             self.clients.push(Client { link, connection });

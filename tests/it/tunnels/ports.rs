@@ -111,6 +111,22 @@ fn connections_wait_while_either_node_lacks_files() {
 }
 
 #[test]
+fn clients_leave_the_last_descriptors_to_tunnels_and_commands() {
+    allow_many_files();
+    let (mut ada, ssh) = (Machine::start("ada", ""), echo());
+    let [mqtt, web, metrics] = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+    let servers = format!("mqtt {mqtt}\nmqtt-room lobby\nmqtt-public\nweb {web}\nmetrics {metrics}\n");
+    let config = format!("{servers}allow-forward {ssh} from {}\n", ada.node.peer);
+    let pi = Machine::beside(&mut ada, "pi", &config);
+    limit_files(&pi, 128);
+    let _devices: Vec<_> = (0..110).map(|_| connect(&mqtt)).collect();
+    pi.node.program.until_logged("clients are refused for now");
+    let _browsers = [web, metrics].map(|addr| crowd(&addr, 40));
+    assert_opens(&ada, &pi, ssh);
+    assert_eq!(pi.run(&["status"], "").code, Some(0));
+}
+
+#[test]
 fn many_senders_wait_for_their_answers_at_once() {
     allow_many_files();
     let (server, other) = (udp("127.0.0.1:0"), echo());

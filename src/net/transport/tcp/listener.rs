@@ -12,7 +12,7 @@ use socket2::SockRef;
 
 use super::{Error, GivenUp, Stream, socket};
 use crate::{
-    base::{backoff::Backoff, delay::Delay, logs},
+    base::{backoff::Backoff, delay::Delay, descriptors::Caller, logs},
     net::{
         address::tcp_multiaddr,
         transport::{
@@ -168,6 +168,7 @@ impl Listen for Listener {
 }
 
 fn opened((socket, remote): (TcpStream, SocketAddr)) -> io::Result<(Stream, SocketAddr, SocketAddr)> {
+    Caller::Network.admit(&socket)?;
     let local = socket.local_addr()?;
     Ok((Stream::new(socket)?, local, remote))
 }
