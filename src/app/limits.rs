@@ -8,6 +8,12 @@ pub(crate) const OPTION_BYTES: usize = 4096;
 /// How often a node that is built with glibc gives freed memory back to the system.
 pub const HEAP_TRIM: Duration = Duration::from_secs(30);
 
+/// Messages to systemd's watchdog within its time. systemd asks for two, and a busy machine may delay one.
+pub(crate) const WATCHDOG_FEEDS: u64 = 3;
+
+/// Pause after a message that systemd has not taken, as when its queue is full during a boot.
+pub(crate) const NOTIFY_RETRY: Duration = Duration::from_secs(5);
+
 /// Messages given to `--publish`.
 pub const PUBLISH_AT_START: usize = 16;
 

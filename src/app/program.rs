@@ -7,6 +7,7 @@ pub(crate) mod clients;
 mod named;
 pub(crate) mod pairing;
 mod shared;
+mod supervisor;
 
 use std::{
     io::{self, IsTerminal},
@@ -288,12 +289,7 @@ fn run_node(
     if let Some(metrics) = metrics.filter(|_| features::METRICS.is_built) {
         when_open(executor, &handle, metrics, MetricsServer::run).detach();
     }
-    if features::FLEET.is_built {
-        task::spawn(executor, fleet::serve(handle.clone(), executor.clone())).detach();
-    }
-    if let Some(trim) = trim {
-        task::spawn(executor, keep_trimming(trim)).detach();
-    }
+    spawn_chores(executor, &handle, trim);
     if features::HAS_EDITING {
         task::spawn(executor, terminal::forget_withdrawn(history.clone(), &handle)).detach();
     }
@@ -343,6 +339,19 @@ fn run_node(
         }
     }));
     result.map(drop)
+}
+
+/// Starts the tasks that need no option.
+fn spawn_chores(executor: &Arc<Executor<'static>>, handle: &Handle, trim: Option<fn()>) {
+    if features::FLEET.is_built {
+        task::spawn(executor, fleet::serve(handle.clone(), executor.clone())).detach();
+    }
+    if features::CONTROL.is_built {
+        task::spawn(executor, supervisor::notify(handle.clone())).detach();
+    }
+    if let Some(trim) = trim {
+        task::spawn(executor, keep_trimming(trim)).detach();
+    }
 }
 
 /// Opens the server of `--web`.

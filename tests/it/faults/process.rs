@@ -3,6 +3,10 @@
 use std::{
     fs::{self, File},
     io::{Read, Write},
+    os::{
+        linux::net::SocketAddrExt,
+        unix::net::{SocketAddr, UnixDatagram},
+    },
     process::Command,
     sync::Arc,
 };
@@ -60,4 +64,23 @@ fn the_usual_socket_is_made_when_its_place_works() {
     fs::remove_file(run).expect("removed");
     until_sound(&mut ada);
     assert_eq!(finish(&dir, &["status", "--control", &socket]).code, Some(0));
+}
+
+#[test]
+fn systemd_learns_that_the_node_is_ready_and_alive() {
+    let dir = Arc::new(Dir::new());
+    let path = dir.path("notify");
+    for (mark, addr) in [("", SocketAddr::from_pathname(&path)), ("@", SocketAddr::from_abstract_name(&path))]
+    {
+        let systemd = UnixDatagram::bind_addr(&addr.expect("a name")).expect("binds");
+        systemd.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        let env =
+            [("NOTIFY_SOCKET", &*format!("{mark}{path}")), ("WATCHDOG_USEC", "90000"), ("WATCHDOG_PID", "")];
+        let _ada = Node::start_with(dir.clone(), "ada", &["run", "--listen", LOOPBACK], &env);
+        for expected in ["READY=1", "WATCHDOG=1", "WATCHDOG=1"] {
+            let mut message = [0; 32];
+            let length = systemd.recv(&mut message).expect("a message");
+            assert_eq!(&message[..length], expected.as_bytes());
+        }
+    }
 }

@@ -1,0 +1,52 @@
+//! What the supervisor of a node can rely on.
+
+use std::{
+    env,
+    ffi::OsStr,
+    io,
+    os::unix::ffi::{OsStrExt, OsStringExt},
+    process,
+    time::Duration,
+};
+
+use socket2::{Domain, SockAddr, Socket, Type};
+
+use crate::{
+    app::limits,
+    base::{delay::Delay, logs},
+    engine::api::{Command, Handle},
+};
+
+/// Tells systemd that the node is ready, and feeds its watchdog for as long as the node's loop answers. See sd_notify(3).
+pub(super) async fn notify(node: Handle) {
+    let Some(name) = env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return };
+    let (socket, addr) = match open(name.into_vec()) {
+        Ok(opened) => opened,
+        Err(e) => return logs::warn!("cannot use $NOTIFY_SOCKET: {e}"),
+    };
+    let number = |name| env::var(name).ok()?.parse::<u64>().ok();
+    let pace = match number("WATCHDOG_USEC") {
+        Some(time @ 1..) if number("WATCHDOG_PID").is_none_or(|id| id == u64::from(process::id())) => {
+            Duration::from_micros(time / limits::WATCHDOG_FEEDS)
+        }
+        _ => Duration::MAX,
+    };
+    let mut message = "READY=1";
+    while node.request(Command::WhoAmI).await.is_ok() {
+        let is_sent = socket.send_to(message.as_bytes(), &addr).is_ok();
+        if is_sent {
+            message = "WATCHDOG=1";
+        }
+        Delay::new(if is_sent { pace } else { pace.min(limits::NOTIFY_RETRY) }).await;
+    }
+}
+
+fn open(mut name: Vec<u8>) -> io::Result<(Socket, SockAddr)> {
+    // Such a name is in the abstract namespace.
+    if let [first @ b'@', ..] = &mut name[..] {
+        *first = 0;
+    }
+    let socket = Socket::new(Domain::UNIX, Type::DGRAM, None)?;
+    socket.set_nonblocking(true)?;
+    Ok((socket, SockAddr::unix(OsStr::from_bytes(&name))?))
+}
