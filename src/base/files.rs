@@ -110,13 +110,17 @@ pub(crate) fn replace(
     bytes: &[u8],
     make_way: Option<fn(&Path) -> io::Result<()>>,
 ) -> io::Result<()> {
-    replace_with(path, &mut |file| file.write_all(bytes), make_way)
+    let mut fill = |file: &mut fs::File, temporary: &Path| {
+        owner::succeed(temporary, fs::symlink_metadata(path).ok());
+        file.write_all(bytes)
+    };
+    replace_with(path, &mut fill, make_way)
 }
 
-/// The same for contents that `fill` writes.
+/// The same for contents that `fill` writes, which also gets the temporary path. The file stays this user's.
 pub(crate) fn replace_with(
     path: &Path,
-    fill: &mut dyn FnMut(&mut fs::File) -> io::Result<()>,
+    fill: &mut dyn FnMut(&mut fs::File, &Path) -> io::Result<()>,
     make_way: Option<fn(&Path) -> io::Result<()>>,
 ) -> io::Result<()> {
     if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
@@ -135,7 +139,7 @@ pub(crate) fn replace_with(
         // An earlier process with the same process ID may have left one.
         let _ = fs::remove_file(&temporary);
         let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-        fill(&mut file)?;
+        fill(&mut file, &temporary)?;
         durable::sync(&file)?;
         make_way.map_or(Ok(()), |make_way| make_way(path))?;
         durable::rename(&temporary, path)

@@ -6,7 +6,7 @@
 use std::{
     fmt::Display,
     io,
-    io::Read,
+    io::{Read, Write},
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
@@ -204,7 +204,7 @@ pub(crate) fn load_or_create_for(
     match load_for(path, faults) {
         Err(IdentityError::Read(_, e)) if e.kind() == io::ErrorKind::NotFound => {
             let key = generate();
-            save(&key, path)?;
+            save_by(files::write_atomically, &key, path)?;
             logs::info!("made a new identity in '{}'", path.display());
             Ok(key)
         }
@@ -220,8 +220,17 @@ fn is_being_restored(key: &Path) -> bool {
 
 /// Writes an identity to `path`, atomically and for its owner only.
 pub fn save(key: &Keypair, path: &Path) -> Result<(), IdentityError> {
+    // A copy that root makes of a key stays root's, in whatever directory.
+    save_by(|path, bytes| files::replace_with(path, &mut |file, _| file.write_all(bytes), None), key, path)
+}
+
+fn save_by(
+    write: fn(&Path, &[u8]) -> io::Result<()>,
+    key: &Keypair,
+    path: &Path,
+) -> Result<(), IdentityError> {
     let bytes = encode(key).ok_or(IdentityError::Encode(kind(key)))?;
-    files::write_atomically(path, &bytes).map_err(|e| IdentityError::Write(path.into(), e))
+    write(path, &bytes).map_err(|e| IdentityError::Write(path.into(), e))
 }
 
 /// The name of a key's type.

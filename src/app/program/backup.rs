@@ -136,7 +136,7 @@ fn to_file(source: &Source, path: &Path) -> Result<Contents, String> {
     // Another backup to the same file, if one is under way, then fails at its end.
     files::remove_leftovers(&target);
     let mut taken = Ok(Contents::default());
-    let mut write = |file: &mut File| {
+    let mut write = |file: &mut File, _: &Path| {
         taken = backup::take(source, file);
         if taken.is_ok() { Ok(()) } else { Err(io::ErrorKind::Other.into()) }
     };

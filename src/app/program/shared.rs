@@ -51,6 +51,7 @@ impl Place {
         let _ = files::make_private_dir(socket.parent().unwrap_or(Path::new(".")));
         let flags = OFlags::CREATE | OFlags::RDWR | OFlags::CLOEXEC | OFlags::NOFOLLOW;
         let lock = rustix::fs::open(kept.named("commands-lock"), flags, Mode::RUSR | Mode::WUSR).ok()?;
+        files::owner::inherit(&kept.named("commands-lock"));
         Some(Place { socket, lock: lock.into(), key: key.clone() })
     }
 

@@ -64,6 +64,8 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
 pub(super) fn make_dirs(dir: &Path) -> io::Result<()> {
     let missing = dir.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).count();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    // The outermost comes first, since each gets the owner of its parent.
+    (0..missing).rev().filter_map(|up| dir.ancestors().nth(up)).for_each(super::owner::inherit);
     dir.ancestors().take(missing).try_for_each(|made| settle(&File::open(made)?, made))
 }
 

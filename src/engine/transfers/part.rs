@@ -87,6 +87,7 @@ impl PartialFile {
                 // Nothing is known about what is there. Usually that is nothing, and otherwise the next call fails.
                 let _ = (fs::remove_file(&beside), fs::remove_dir_all(&path));
                 rustix::fs::mkdirat(CWD, &path, Mode::RWXU)?;
+                files::owner::inherit(&path);
             }
             unpacker.placer = Placer::new(record.token, record.traits.kind == Kind::Bundle);
             unpacker.placer.has_substitutes = unpacker.is_repeating;
@@ -301,6 +302,7 @@ pub(super) fn create(path: &Path) -> io::Result<File> {
         .mode(0o600)
         .custom_flags(flags)
         .open(path)
+        .inspect(|_| files::owner::inherit(path))
 }
 
 /// Fails unless the file system of `file` has room for so many bytes more, and some to spare.

@@ -18,7 +18,7 @@ use rustix::{
 
 use super::wire::{self, malformed};
 use crate::base::{
-    files::{archive::open_in, name, os_text},
+    files::{archive::open_in, name, os_text, owner},
     hash::sha256,
     limits,
 };
@@ -192,6 +192,7 @@ fn create(parent: &File, name: &[u8], is_folder: bool) -> Result<File, Errno> {
     } else {
         open_in(parent, name, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL)?
     };
+    owner::inherit_in(parent, name);
     if may_be_trimmed && type_of(parent, trimmed).is_some() {
         drop(file);
         rustix::fs::unlinkat(parent, name, if is_folder { AtFlags::REMOVEDIR } else { AtFlags::empty() })?;

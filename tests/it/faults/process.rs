@@ -5,7 +5,10 @@ use std::{
     io::{Read, Write},
     os::{
         linux::net::SocketAddrExt,
-        unix::net::{SocketAddr, UnixDatagram},
+        unix::{
+            fs::chown,
+            net::{SocketAddr, UnixDatagram},
+        },
     },
     process::Command,
     sync::Arc,
@@ -83,4 +86,25 @@ fn systemd_learns_that_the_node_is_ready_and_alive() {
             assert_eq!(&message[..length], expected.as_bytes());
         }
     }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_run_as_root_leaves_the_files_to_the_owner_of_the_state() {
+    let dir = Arc::new(Dir::new());
+    let (state, copy) = (dir.path("kept"), dir.path("kept/copy"));
+    fs::create_dir(&state).and_then(|()| chown(&state, Some(4321), Some(4321))).expect("root");
+    let mut ada = Machine::start_in(&dir, &["--remember", "--identity-out", &copy]);
+    let (map, peer) = (dir.file("map", [7; 40_000], 0o600), libp2p::PeerId::random().to_string());
+    ada.node.invitation("den");
+    for (command, words) in [
+        ("allow", &[&*peer, "22"][..]),
+        ("pub", &["--queue", "den/map", "--file", &map]),
+        ("send-file", &["--no-wait", "--copy", &peer, &map]),
+    ] {
+        assert_eq!(ada.run(command, words).code, Some(0), "{command}");
+    }
+    assert_eq!(ada.stop(), Some(0));
+    let found = Command::new("find").args([&state, "-user", "0"]).output().expect("ends");
+    assert_eq!(String::from_utf8_lossy(&found.stdout).trim(), copy);
 }

@@ -121,6 +121,7 @@ impl LineHistory {
         let flags = OFlags::NONBLOCK.bits().cast_signed();
         let file =
             fs::OpenOptions::new().append(true).create(true).mode(0o600).custom_flags(flags).open(path);
+        files::owner::inherit(path);
         let _ = file.and_then(|mut file| file.write_all(format!("{line}\n").as_bytes()));
     }
 }
