@@ -4,9 +4,10 @@
 //! offsets. [`Heads`] says how the receiver learns to drop such a file.
 
 use std::{
+    ffi::OsStr,
     fs::{self, File},
     io::{self, BufReader, Read},
-    os::unix::fs::FileExt,
+    os::unix::{ffi::OsStrExt, fs::FileExt},
     path::PathBuf,
 };
 
@@ -15,7 +16,7 @@ use rustix::fs::OFlags;
 use super::{
     archive::{Entry, Head, changed, name_of, open_in},
     exceptions::{Exceptions, Reason},
-    os_text,
+    locked, os_text,
     traits::{Kind, Traits},
     walk::{Walk, reason_of},
 };
@@ -150,6 +151,8 @@ impl Packer {
         let file = match file {
             Some(file) => file,
             None => {
+                // The list may be older than the lock.
+                locked::check(&self.root.join(OsStr::from_bytes(&head.path)))?;
                 let (root, mut names) = (super::open_any(&self.root)?, head.path.split(|byte| *byte == b'/'));
                 file.insert(names.try_fold(root, |folder, name| open_in(folder, name, OFlags::RDONLY))?)
             }

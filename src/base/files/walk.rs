@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, DirEntry, ReadDir},
-    io,
+    io::{self, Read},
     os::unix::ffi::OsStrExt,
     path::{Path, PathBuf},
 };
@@ -12,9 +12,13 @@ use rustix::io::Errno;
 use super::{
     archive::{Entry, Head},
     exceptions::{Reason, printable},
+    locked, os_text,
     traits::Traits,
 };
 use crate::base::limits;
+
+/// How the file `clock` begins, which every node writes at its start.
+const CLOCK_MARK: &[u8] = b"# warren clock ";
 
 pub(crate) struct Walk {
     /// The folders that are being read, the innermost last, with their paths in the archive.
@@ -22,12 +26,14 @@ pub(crate) struct Walk {
     /// The number of links and special files so far.
     skipped: u64,
     first_skipped: String,
+    /// Working files of warren are among them.
+    has_skipped_own: bool,
 }
 
 impl Walk {
     pub(crate) fn new(root: &Path) -> io::Result<Self> {
         let folders = vec![(fs::read_dir(root)?, PathBuf::new(), Traits::default())];
-        Ok(Walk { folders, skipped: 0, first_skipped: String::new() })
+        Ok(Walk { folders, skipped: 0, first_skipped: String::new(), has_skipped_own: false })
     }
 
     /// Returns `None` at the end.
@@ -67,7 +73,8 @@ impl Walk {
         match self.skipped {
             0 => String::new(),
             count => {
-                format!("links and special files are skipped: {count}, such as '{}'", self.first_skipped)
+                let own = if self.has_skipped_own { "warren's open history and transfers, " } else { "" };
+                format!("{own}links and special files are skipped: {count}, such as '{}'", self.first_skipped)
             }
         }
     }
@@ -75,14 +82,16 @@ impl Walk {
     /// What a name stands for, with its size, unless it is skipped. A folder is entered.
     fn examine(&mut self, entry: &DirEntry, path: &Path) -> io::Result<Option<(Entry, u64)>> {
         let kind = entry.file_type()?;
-        if kind.is_file() {
+        let is_own = is_working_file(&entry.path());
+        if kind.is_file() && !is_own {
             let about = super::open(&entry.path())?.metadata()?;
             return Ok(Some((Entry::Present(Traits::of(&about)), about.len())));
         }
-        if !kind.is_dir() {
+        if !kind.is_dir() || is_own {
             if self.skipped == 0 {
                 self.first_skipped = printable(path.as_os_str().as_bytes());
             }
+            self.has_skipped_own |= is_own;
             self.skipped += 1;
             return Ok(None);
         }
@@ -93,6 +102,22 @@ impl Walk {
         self.folders.push((fs::read_dir(entry.path())?, path.into(), traits));
         Ok(Some((Entry::Present(Traits { modified: None, ..traits }), 0)))
     }
+}
+
+/// Whether a path is this process's open database with its log, a node's folder of transfers, or a file that is arriving. A
+/// transfer must not open the first, and changes the others itself.
+fn is_working_file(path: &Path) -> bool {
+    let text = os_text::encode(path);
+    let name = text.rsplit('/').next().unwrap_or_default();
+    // The names of state files are `DIR/NAME` or `KEY.NAME`.
+    let is_state = |start: &str| {
+        let clock = super::open(&os_text::decode(format!("{start}clock")));
+        let mut mark = [0; CLOCK_MARK.len()];
+        clock.and_then(|mut file| file.read_exact(&mut mark)).is_ok() && mark == CLOCK_MARK
+    };
+    locked::check(&os_text::decode(text.strip_suffix("-wal").unwrap_or(&text))).is_err()
+        || text.strip_suffix("transfers").is_some_and(is_state)
+        || name.starts_with(".warren-") && (name.ends_with(".part") || name.ends_with(".hashes"))
 }
 
 /// What an error says about one file. An error that any other file would have too is returned.

@@ -86,7 +86,7 @@ impl Handle {
 
 fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusal> {
     let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot attach '{path}': {why}"));
-    let file = files::open(&os_text::decode(path)).map_err(|e| refuse(&e))?;
+    let file = files::locked::check(&os_text::decode(path)).and_then(files::open).map_err(|e| refuse(&e))?;
     let size = file.metadata().map_or(0, |about| about.len()).try_into().unwrap_or(usize::MAX);
     if size > most {
         return Err(Refusal::TooLarge { size, most });

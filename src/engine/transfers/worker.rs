@@ -157,7 +157,7 @@ impl Worker {
             }
             (summary.size, summary.fingerprint)
         } else {
-            let file = files::open(&source)?;
+            let file = files::open(files::locked::check(&source)?)?;
             let version = version(&file)?;
             // Files in /proc claim to be empty.
             if file.read_at(&mut [0], version.0)? > 0 {
@@ -291,7 +291,7 @@ enum Source {
 impl Source {
     fn open(record: &mut Record, version: Version) -> io::Result<Self> {
         if !is_folder(record) {
-            return files::open(&record.source()).map(Source::File);
+            return files::open(files::locked::check(&record.source())?).map(Source::File);
         }
         let (packer, exceptions) = listing::open(record)?;
         check_exceptions(&exceptions, version).map(|()| Source::Folder(Box::new(packer)))

@@ -15,7 +15,7 @@ use std::{
 };
 
 use rustix::{
-    fs::{CWD, Mode, OFlags},
+    fs::{CWD, FlockOperation, Mode, OFlags},
     process::Signal,
 };
 
@@ -107,4 +107,24 @@ fn a_run_as_root_leaves_the_files_to_the_owner_of_the_state() {
     assert_eq!(ada.stop(), Some(0));
     let found = Command::new("find").args([&state, "-user", "0"]).output().expect("ends");
     assert_eq!(String::from_utf8_lossy(&found.stdout).trim(), copy);
+}
+
+#[test]
+fn a_node_sends_its_own_home_and_keeps_the_lock_of_its_history() {
+    let (mut ada, inbox) = (Machine::start(&["--remember"]), Dir::new());
+    let rule = format!("from {} to {}", ada.node.peer, inbox.path(""));
+    let bob = Node::beside(&ada.node, "bob", &["--accept-files", &rule]);
+    ada.node.meets(&bob);
+    ada.dir.file("kept/letter", "dear bob", 0o600);
+    let database = ada.dir.path("kept/conversation/history.db");
+    assert!(ada.run("send-file", &[&bob.peer, &database]).stderr.contains("open history"));
+    for (switch, name) in [("--", "kept"), ("--copy", "kept-2")] {
+        let sent = ada.run("send-file", &[switch, &bob.peer, &ada.dir.path("kept")]);
+        assert!(sent.code == Some(0) && format!("{sent:?}").contains("transfers, links"), "{sent:?}");
+        let has = |file| fs::metadata(inbox.path(&format!("{name}/{file}"))).is_ok();
+        assert!(has("letter") && !has("transfers"));
+    }
+    let lock =
+        rustix::fs::fcntl_lock(File::open(database).expect("there"), FlockOperation::NonBlockingLockShared);
+    assert_eq!(lock, Err(rustix::io::Errno::AGAIN));
 }
