@@ -217,8 +217,10 @@ impl Writer {
             let mut is_repeated = false;
             if let Some(bytes) = queue.bytes.take() {
                 let (is_appended, is_damaged) = (queue.is_appended, queue.is_damaged);
+                // After a failure, appended bytes could land behind a torn record.
+                let earlier = queue.failure.clone().filter(|_| is_appended);
                 drop(queue);
-                let failure = self.write(&bytes, is_appended, is_damaged);
+                let failure = earlier.or_else(|| self.write(&bytes, is_appended, is_damaged));
                 faults!(self.faults, self.unwritten).set(&self.path.display(), failure.clone());
                 queue = self.queue.lock();
                 queue.is_damaged &= failure.is_some();

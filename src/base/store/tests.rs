@@ -89,3 +89,16 @@ fn a_later_version_is_left_alone() {
         assert!(!is_later(text.as_bytes()), "{text}");
     }
 }
+
+#[test]
+fn nothing_is_appended_after_a_failure() {
+    let dir = TestDir::new();
+    let path = dir.0.join("state");
+    let (file, _) = open(&path);
+    file.append(b"lost".to_vec());
+    result(&file).expect_err("there is no file");
+    fs::write(&path, "torn").expect("written");
+    file.append(b"more".to_vec());
+    result(&file).expect_err("its end is in doubt");
+    assert_eq!(fs::read(&path).expect("a file"), b"torn");
+}
