@@ -27,7 +27,7 @@ pub(super) fn is_foreign(name: &str) -> bool {
 /// Whether an entry would be wrong at a later time or on another machine. An old `runs` would tell the members that a run has
 /// ended where the backup was made, and old transfers and waiting lines would be sent again.
 pub(super) fn is_transient(name: &str) -> bool {
-    [PLACES, "outbox", RUNS, "transfers"].contains(&name) || files::target_of(name).is_some()
+    [PLACES, "history-disk", "outbox", RUNS, "transfers"].contains(&name) || files::target_of(name).is_some()
 }
 
 /// Whether an entry belongs to a history, whose directory may have other files, too. 0.2 and 0.3 wrote `NNNNNNNN.log`.
