@@ -2,6 +2,8 @@
 //! own, so the node may be running or stopped.
 
 mod contents;
+#[cfg_attr(not(feature = "history"), path = "backup/inert.rs")]
+mod database;
 mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -16,7 +18,7 @@ use std::{io, path::Path};
 
 pub(crate) use self::{
     contents::Contents,
-    format::is_backup,
+    format::is_backup_file,
     restoring::{Destination, examine, restore},
     taking::{Source, take},
 };

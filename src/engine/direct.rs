@@ -17,4 +17,7 @@ mod service;
 mod store;
 pub(crate) mod wire;
 
-pub(crate) use self::service::{Input, Mail, MailSettings};
+pub(crate) use self::{
+    journal::is_damaged,
+    service::{Input, Mail, MailSettings},
+};

@@ -1,5 +1,6 @@
 //! `warren backup` and `warren restore`: what they take, and what they refuse.
 
+mod damage;
 mod running;
 
 use std::{

@@ -103,6 +103,9 @@ arguments! {
     /// leave out received files
     no_files: bool = switch();
 
+    /// replace an earlier backup even if that may have what the node has lost
+    replace: bool = switch();
+
     /// where to write it (default: standard output)
     file: Option<String> = operand();
 }

@@ -20,6 +20,12 @@ pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
         contents.bytes,
         if contents.has_history { "with" } else { "without" },
     );
+    text += "lacks     ";
+    text += if contents.has_received { "" } else { "received files, " };
+    text += "transfers, typed lines that wait, the configuration\n";
+    if !contents.damaged.is_empty() {
+        text += &format!("damaged   {}\n", contents.damaged.join(", "));
+    }
     if let Some(dir) = dir {
         text += &format!("restored into '{}'\n", dir.display());
     }

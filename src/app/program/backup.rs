@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::fs::Mode;
+use rustix::fs::{Advice, Mode};
 
 use super::Fault;
 use crate::{
@@ -30,9 +30,6 @@ use crate::{
         settings::{self, Config, ConfigError, IdentitySource, Kept, path},
     },
 };
-
-/// Bytes by which a file is recognised as a backup.
-const START_BYTES: u64 = 16;
 
 pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     check_history(args.history.is_some(), args.no_history)?;
@@ -61,8 +58,9 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
             let stream = fs::OpenOptions::new().write(true).open(path);
             to_stream(&source, stream.map_err(|e| failure(cannot("write", path, e)))?)?
         }
-        Some(path) => to_file(&source, path).map_err(failure)?,
+        Some(path) => to_file(&source, path, args.replace).map_err(failure)?,
     };
+    damage(&contents).inspect(|damage| print_error(&format!("{damage}; keep your earlier backups")));
     if is_usual
         && let Some(running) = ctl::of_running_node("peerId")
         && running.parse().ok() != contents.peer
@@ -121,10 +119,10 @@ fn to_stream(source: &Source, mut output: File) -> Result<Contents, Fault> {
     Ok(contents)
 }
 
-/// An earlier backup stays until the new one is complete.
-fn to_file(source: &Source, path: &Path) -> Result<Contents, String> {
-    let is_replaceable = |start: Vec<u8>| start.is_empty() || backup::is_backup(&start);
-    if store::exists(path) && !store::read(path, START_BYTES).is_ok_and(is_replaceable) {
+/// An earlier backup stays until the new one is complete and verified. `may_lose`: the user has given up the earlier one.
+fn to_file(source: &Source, path: &Path, may_lose: bool) -> Result<Contents, String> {
+    let earlier = files::open(path).ok().filter(backup::is_backup_file);
+    if earlier.is_none() && store::exists(path) && !path.metadata().is_ok_and(|there| there.len() == 0) {
         return Err(format!(
             "'{}' exists and is no backup; remove it, or choose another name",
             path.display()
@@ -136,12 +134,48 @@ fn to_file(source: &Source, path: &Path) -> Result<Contents, String> {
     // Another backup to the same file, if one is under way, then fails at its end.
     files::remove_leftovers(&target);
     let mut taken = Ok(Contents::default());
-    let mut write = |file: &mut File, _: &Path| {
-        taken = backup::take(source, file);
+    let mut write = |file: &mut File, temporary: &Path| {
+        taken = backup::take(source, file).and_then(|contents| {
+            verify(file, temporary).map_err(|e| cannot("write", path, e))?;
+            match earlier.as_ref().filter(|_| !may_lose).and_then(|earlier| loss(earlier, &contents, source))
+            {
+                Some(why) => Err(format!(
+                    "{why}, so '{}' stays as it is; choose another name, or give --replace",
+                    path.display()
+                )),
+                None => Ok(contents),
+            }
+        });
         if taken.is_ok() { Ok(()) } else { Err(io::ErrorKind::Other.into()) }
     };
     let written = files::replace_with(&target, &mut write, None).map_err(|e| cannot("write", path, e));
     taken.and_then(|contents| written.map(|()| contents))
+}
+
+/// Reads a new backup back from its disk.
+fn verify(file: &File, path: &Path) -> io::Result<()> {
+    durable::sync(file)?;
+    // If this fails, the bytes come from the cache.
+    let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);
+    let read = backup::examine(&mut BufReader::new(files::open(path)?));
+    read.map(drop)
+        .map_err(|_| io::Error::other("its disk does not return what was written; use another disk"))
+}
+
+/// Why an earlier backup may be the only copy of something.
+fn loss(earlier: &File, new: &Contents, source: &Source) -> Option<String> {
+    damage(new).or_else(|| match backup::examine(&mut BufReader::new(earlier)).ok()? {
+        old if old.peer != new.peer => Some("the earlier backup has another key than the node".into()),
+        old if old.has_history && !new.has_history && source.with_history => {
+            Some("the earlier backup has a history, and the node has none".into())
+        }
+        _ => None,
+    })
+}
+
+fn damage(contents: &Contents) -> Option<String> {
+    (!contents.damaged.is_empty())
+        .then(|| format!("the node has damaged files ({})", contents.damaged.join(", ")))
 }
 
 /// `None` stands for standard input or output.

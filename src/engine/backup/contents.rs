@@ -8,11 +8,13 @@ use zeroize::Zeroizing;
 use super::{limits, names};
 use crate::{
     base::{
+        features,
+        files::exceptions::printable,
         identity,
         model::{Nick, Room},
-        text_input,
+        store, text_input,
     },
-    engine::settings::contacts::ContactList,
+    engine::{direct, rooms::private, settings::contacts::ContactList},
 };
 
 #[derive(Default)]
@@ -26,6 +28,9 @@ pub(crate) struct Contents {
     pub(crate) public_rooms: Vec<Room>,
     pub(crate) contacts: Vec<Nick>,
     pub(crate) has_history: bool,
+    pub(crate) has_received: bool,
+    /// The names of damaged files, and of the copies that a node has kept of such files.
+    pub(crate) damaged: Vec<String>,
     /// Of the whole backup.
     pub(crate) bytes: u64,
     /// The beginning of the current file.
@@ -41,6 +46,14 @@ impl Contents {
     /// All pieces of a file have passed.
     pub(super) fn on_file(&mut self, path: &[u8]) {
         let bytes = std::mem::take(&mut self.start);
+        let text = printable(path);
+        let (name, is_received) =
+            (text.rsplit('/').next().unwrap_or_default(), text.starts_with("state/files/"));
+        // Of a longer file only the beginning is here.
+        let is_judged = bytes.len() < limits::SUMMARIZED_BYTES && !store::is_later(&bytes);
+        if !is_received && (names::tells_of_loss(name) || is_judged && is_damaged(path, &bytes)) {
+            self.on_damage(name);
+        }
         match path {
             b"state/identity.key" => {
                 self.peer =
@@ -51,11 +64,14 @@ impl Contents {
                     ContactList::parse(&bytes).0.contacts.iter().map(|one| one.name.clone()).collect();
             }
             b"state/private-rooms.names" | b"state/remembered" => self.add_rooms(&text_input::decode(&bytes)),
-            _ if path.starts_with(b"state/files/") => {}
-            _ => {
-                self.has_history |=
-                    String::from_utf8_lossy(path).rsplit('/').next().is_some_and(names::is_of_history)
-            }
+            _ if is_received => self.has_received = true,
+            _ => self.has_history |= names::is_of_history(name),
+        }
+    }
+
+    pub(super) fn on_damage(&mut self, name: &str) {
+        if self.damaged.len() < limits::NAMED_DAMAGE && !self.damaged.iter().any(|other| other == name) {
+            self.damaged.push(name.into());
         }
     }
 
@@ -74,5 +90,15 @@ impl Contents {
             }
         }
         self.public_rooms.retain(|room| !self.private_rooms.contains(room));
+    }
+}
+
+/// Whether a node would find damage in one of the state files that a user cannot type again.
+fn is_damaged(path: &[u8], bytes: &[u8]) -> bool {
+    match path {
+        b"state/contacts" => ContactList::parse(bytes).1,
+        b"state/mail" => features::MAIL.is_built && direct::is_damaged(bytes),
+        b"state/private-rooms" => features::PRIVATE.is_built && private::is_damaged(bytes),
+        _ => false,
     }
 }

@@ -7,7 +7,11 @@
 //! An entry is a file or a folder as in an [archive](crate::base::files::archive), and the end is one with an empty path. Paths
 //! begin with `state/` or `history/`. Only a write-ahead log may occur twice, and then the later one counts.
 
-use std::io::{self, BufRead, Read, Write};
+use std::{
+    fs::File,
+    io::{self, BufRead, Read, Write},
+    os::unix::fs::FileExt,
+};
 
 use sha2::{Digest, Sha256};
 
@@ -24,8 +28,14 @@ use crate::base::{
 const FIRST_LINE: &[u8; 16] = b"warren backup 1\n";
 
 /// Whether these are the first bytes of a backup of any version.
-pub(crate) fn is_backup(start: &[u8]) -> bool {
+fn is_backup(start: &[u8]) -> bool {
     start.starts_with(b"warren backup ")
+}
+
+/// The same for an open file. A script may begin with the same words, but has no version behind them.
+pub(crate) fn is_backup_file(file: &File) -> bool {
+    let mut line = [0; FIRST_LINE.len()];
+    file.read_exact_at(&mut line, 0).is_ok() && is_backup(&line) && matches!(line, [.., b'1'..=b'9', b'\n'])
 }
 
 pub(super) struct Writer<'a> {
@@ -87,6 +97,10 @@ impl<'a> Writer<'a> {
         })?;
         self.sum.contents.on_file(path);
         Ok(())
+    }
+
+    pub(super) fn contents(&mut self) -> &mut Contents {
+        &mut self.sum.contents
     }
 
     pub(super) fn finish(mut self) -> Result<Contents> {

@@ -11,6 +11,9 @@ pub(super) const SUMMARIZED_BYTES: usize = crate::engine::directory::limits::CON
 /// Rooms that a summary names: more than a node remembers.
 pub(super) const NAMED_ROOMS: usize = 1024;
 
+/// Damaged files that a summary names, so that it stays a few lines long.
+pub(super) const NAMED_DAMAGE: usize = 8;
+
 /// Entries of a state directory. A node makes some twenty. All are open at once, and a process can usually open 1,024 files.
 pub(super) const STATE_ENTRIES: usize = 512;
 

@@ -37,6 +37,12 @@ pub(super) fn is_of_history(name: &str) -> bool {
         || name.strip_suffix(".log").is_some_and(is_number)
 }
 
+/// Whether a node has set a file aside under this name, and has lost data of the user with it.
+pub(super) fn tells_of_loss(name: &str) -> bool {
+    let caches = ["clock", "peers", "peers.mainline", RUNS, "web-token"];
+    name.split_once(".damaged").is_some_and(|(file, _)| !caches.contains(&file))
+}
+
 /// Whether a path stays below the folder in which it begins.
 pub(super) fn is_contained(path: &[u8]) -> bool {
     path.split(|byte| *byte == b'/').all(|name| !matches!(name, b"" | b"." | b"..") && !name.contains(&0))

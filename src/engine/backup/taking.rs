@@ -18,15 +18,15 @@ use std::{
 use rustix::fs::FlockOperation;
 
 use super::{
-    Contents, Result, cannot,
-    format::Writer,
+    Contents, Result, cannot, database,
+    format::{Writer, is_backup_file},
     limits, names,
     places::{self, Places},
     shown,
 };
 use crate::{
     base::{
-        files::{self, traits::Traits},
+        files::{self, exceptions::printable, traits::Traits},
         identity, logs,
         model::Timestamp,
         store,
@@ -158,6 +158,13 @@ impl Taking<'_> {
     /// Adds a file, or a folder with all that is in it. The writer bounds the depth.
     fn add(&mut self, Snapshot { path, file, about }: &Snapshot, to: &[u8]) -> Result<()> {
         if let Some(mut file) = file.as_ref() {
+            // The file that is being written has its first line by now.
+            if is_backup_file(file) {
+                if files::target_of(&shown(path)).is_none() {
+                    logs::warn!("'{}' is a backup itself, and is left out", shown(path));
+                }
+                return Ok(());
+            }
             return self.writer.add(to, Traits::of(about), about.len(), &mut file);
         }
         let is_received = to.split(|byte| *byte == b'/').nth(1) == Some(names::RECEIVED.as_bytes());
@@ -195,6 +202,13 @@ impl Taking<'_> {
             self.add(&journal, &join(to, names::MQTT_JOURNAL.as_bytes()))?;
         }
         self.database(&dir.join(names::DATABASE), to)?;
+        each_entry(dir, &mut |_, name| {
+            let name = printable(name);
+            if name.split_once(".damaged").is_some_and(|(file, _)| names::is_of_history(file)) {
+                self.writer.contents().on_damage(&name);
+            }
+            Ok(())
+        })?;
         let taken = [names::MQTT_JOURNAL, names::DATABASE, names::WAL];
         self.add_entries(dir, to, &|name| names::is_of_history(name) && !taken.contains(&name))
     }
@@ -215,6 +229,11 @@ impl Taking<'_> {
             Some(wal) => self.wal(wal, &wal_path, &to)? || self.wal(wal, &wal_path, &to)?,
             None => true,
         };
+        let is_sound = || database::is_sound(path, wal.is_some());
+        // SQLite would remove the log of an empty file. A log that begins anew spoils one reading.
+        if main.about.len() == 0 || !(is_sound() || is_sound()) {
+            self.writer.contents().on_damage(names::DATABASE);
+        }
         let stamp = |about: &Metadata| (about.ino(), about.len(), Traits::of(about));
         match has_wal && path.metadata().is_ok_and(|now| stamp(&now) == stamp(&main.about)) {
             true => Ok(()),

@@ -145,6 +145,11 @@ pub(super) fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> us
     damaged
 }
 
+/// Whether a node could not read all of a file.
+pub(crate) fn is_damaged(bytes: &[u8]) -> bool {
+    decode(bytes, &mut Store { local: PeerId::random(), letters: Vec::new() }, &mut Seen::default()) > 0
+}
+
 /// Applies the first record, and returns what follows it.
 fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> Option<&'a [u8]> {
     let mut record = take_field(&mut bytes)?;

@@ -41,6 +41,7 @@ pub(crate) use self::{
     access::{Amendment, Hold},
     admission::invitation_id,
     ownership::OwnershipChange,
+    stored::is_damaged,
 };
 
 /// The private rooms in the file of a node that this one can read: for tests.

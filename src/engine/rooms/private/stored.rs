@@ -56,6 +56,11 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<
     (rooms, is_whole, cut)
 }
 
+/// Whether the structure of a file is broken. That needs no key.
+pub(crate) fn is_damaged(bytes: &[u8]) -> bool {
+    bytes.strip_prefix(MAGIC).is_none_or(|mut bytes| Stored::default().merge(&mut bytes).is_err())
+}
+
 /// The name of a room of which the beginning is left, from its length on.
 fn name_at(bytes: &[u8]) -> Option<Room> {
     let mut bytes = &bytes[bytes.iter().position(|byte| *byte < 0x80)? + 1..];
