@@ -249,9 +249,9 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     if features::HAS_TUNNELS {
         ports::raise_file_limit();
     }
+    config.name_notes = NameNotes::of(&config);
     let host = Host::open(&mut config, KEY_LOCK_OF_CLIENT)?;
     config.proxy = Proxy::from_environment();
-    config.name_notes = NameNotes::of(&config);
     config.source.is_service = !config.stdin && !config.source.forbids_memory;
     if features::HISTORY.is_built {
         config.settle_memory();

@@ -2,14 +2,15 @@
 
 pub(crate) mod token_rights;
 
-use std::{fs, io, time::Duration};
+use std::{fs, io, path::Path, time::Duration};
 
 use libp2p::identity::Keypair;
 
 use crate::{
     base::{
         faults::{FaultList, Kind, faults},
-        features, files,
+        features,
+        files::{self, durable::dir_of},
         identity::{self, IdentityError},
         logs,
         store::{self, InUse},
@@ -50,6 +51,10 @@ pub(crate) fn open_directory(
         IdentitySource::File(path) => (path, true),
         IdentitySource::State(path) => (path, false),
     };
+    if is_on_absent_disk(path, config) {
+        let why = "its disk seems not to be mounted; mount that, or make a new key with 'warren id' and the same path";
+        return Err(NoKey::File(IdentityError::Read(path.clone(), io::Error::other(why))));
+    }
     let loaded = identity::load_or_create_for(path, identity::generate, &config.faults);
     match loaded.map(|key| (key, store::lock(path, patience))) {
         Ok((key, Ok(lock))) => {
@@ -83,6 +88,25 @@ pub(crate) fn open_directory(
     }
     config.kept = None;
     Ok((identity::generate(), None))
+}
+
+/// Whether a key is missing because its disk is: a link to the key leads nowhere, or a file elsewhere shows that the node has
+/// run before, and the key's place looks like a mount point without its disk.
+fn is_on_absent_disk(key: &Path, config: &Config) -> bool {
+    if !matches!(key.try_exists(), Ok(false)) {
+        return false;
+    }
+    let has_run = config
+        .name_notes
+        .in_home
+        .iter()
+        .chain(config.kept.as_ref().map(|kept| &kept.clock))
+        .any(|file| file.exists());
+    let dir = dir_of(key);
+    // The key's directory or its parent is empty, or both are missing.
+    let is_bare =
+        !fs::read_dir(dir).or_else(|_| fs::read_dir(dir_of(dir))).is_ok_and(|mut all| all.next().is_some());
+    store::exists(key) || has_run && is_bare
 }
 
 fn report_temporary(faults: &FaultList, why: String) {

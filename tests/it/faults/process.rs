@@ -20,7 +20,10 @@ use rustix::{
 };
 
 use super::{Machine, fault, until_sound};
-use crate::net::{Dir, LOOPBACK, Node, PATIENCE, Program, finish, quiet, until, warren};
+use crate::{
+    home::stop,
+    net::{Dir, LOOPBACK, Node, PATIENCE, Program, finish, quiet, until, warren},
+};
 
 #[test]
 fn a_blocked_log_is_a_fault_that_holds_up_neither_commands_nor_the_end() {
@@ -127,4 +130,25 @@ fn a_node_sends_its_own_home_and_keeps_the_lock_of_its_history() {
     let lock =
         rustix::fs::fcntl_lock(File::open(database).expect("there"), FlockOperation::NonBlockingLockShared);
     assert_eq!(lock, Err(rustix::io::Errno::AGAIN));
+}
+
+#[test]
+fn no_new_key_is_made_under_a_disk_that_is_not_mounted() {
+    let dir = Arc::new(Dir::new());
+    let [usb, away, state, key, local] =
+        ["usb", "away", "usb/warren", "usb/key", "local"].map(|name| dir.path(name));
+    for options in [&["--state-dir", &state][..], &["--identity", &key, "--state-dir", &local]] {
+        let words = [&["run", "--listen", LOOPBACK], options].concat();
+        let mut ada = Node::start_in(dir.clone(), "ada", &words);
+        ada.invitation("den");
+        let peer = ada.peer.clone();
+        stop(ada);
+        fs::rename(&usb, &away).and_then(|()| fs::create_dir(&usb)).expect("unmounted");
+        let ended = finish(&dir, &words);
+        assert!(ended.code == Some(1) && ended.stderr.contains("not to be mounted"), "{ended:?}");
+        fs::rename(&away, &usb).expect("the mount point is still empty");
+        assert_eq!(Node::start_in(dir.clone(), "ada", &words).peer, peer);
+    }
+    std::os::unix::fs::symlink(away, dir.path("link")).expect("a link");
+    assert_eq!(finish(&dir, &["run", "--listen", LOOPBACK, "--identity", &dir.path("link")]).code, Some(1));
 }
