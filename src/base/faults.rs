@@ -61,6 +61,7 @@ pub(crate) struct StandingFault {
 pub(crate) struct FaultList(Arc<Mutex<Vec<Entry>>>);
 
 /// Begins and ends faults of one kind in one list. Each subject has at most one.
+#[derive(Clone)]
 pub(crate) struct Reporter {
     list: FaultList,
     kind: Kind,

@@ -49,14 +49,25 @@ pub(crate) const FAULT_LAPSE: Duration = Duration::from_secs(60 * 60);
 /// How long the messages of a room are remembered, unless the operator sets another time.
 pub const HISTORY_AGE: Duration = Duration::from_secs(72 * 60 * 60);
 
-/// How long after it a write that failed is repeated.
+/// The time within which a write that failed is stored, once its disk works again.
 pub const PRIVATE_SAVE_RETRY: Duration = Duration::from_secs(60);
 
 /// How long after a write that failed the store tries again. The pause doubles each time ...
 pub(crate) const STORE_RETRY: Duration = Duration::from_secs(2);
 
-/// ... up to this, so that a fault ends soon after its cause.
-pub(crate) const STORE_RETRY_MOST: Duration = PRIVATE_SAVE_RETRY;
+/// ... up to this, so that a fault ends within a minute after its cause.
+pub(crate) const STORE_RETRY_MOST: Duration = Duration::from_secs(PRIVATE_SAVE_RETRY.as_secs() / 2);
+
+/// How long a disk may take for a state file before it counts as failed. An SD card can stall for a few seconds, and a node that
+/// stops needs some of its 10 s for other disks and for its goodbyes.
+pub(crate) const DISK_SILENCE: Duration = Duration::from_secs(6);
+
+/// Time between two looks at the calls that wait for a disk. On a silent one, each further write fails after this time.
+pub(crate) const DISK_LOOK: Duration = Duration::from_millis(100);
+
+/// How long the node's loop waits for a file that should be there before it goes on. Flash may take a second, and `status` has
+/// to answer within two.
+pub(crate) const DISK_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The time between two attempts while the disk reports too little room, since each one wears flash. A file system that
 /// compresses may take the bytes all the same.

@@ -2,6 +2,7 @@
 //!
 //! - A write is atomic, and runs on a thread. Whoever waits for it learns the result. One that fails is a standing fault, and is
 //!   tried again until it works or a later write replaces it.
+//! - A write that the disk does not answer counts as failed until it ends.
 //! - A damaged file is never overwritten: the write that replaces it first renames it to `NAME.damaged`.
 //! - A file of a later version, or one that cannot be read, is left alone. Every write to it is refused.
 //!
@@ -11,6 +12,7 @@
 mod disk;
 mod file;
 mod retry;
+mod silence;
 
 use std::{
     fs,
@@ -23,7 +25,7 @@ use std::{
 
 use rustix::{fs::FlockOperation, io::Errno};
 
-pub(crate) use self::{disk::Disk, file::StateFile, retry::Retry};
+pub(crate) use self::{disk::Disk, file::StateFile, retry::Retry, silence::Watch};
 use crate::base::{
     faults::{FaultList, Kind, Reporter, faults},
     files, limits, text_input,

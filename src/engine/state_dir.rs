@@ -13,7 +13,7 @@ use crate::{
         files::{self, durable::dir_of},
         identity::{self, IdentityError},
         logs,
-        store::{self, InUse},
+        store::{self, Disk, InUse, Watch},
     },
     engine::settings::{Config, IdentitySource, Kept},
 };
@@ -33,6 +33,12 @@ pub(crate) fn open_directory(
     config: &mut Config,
     patience: Duration,
 ) -> Result<(Keypair, Option<fs::File>), NoKey> {
+    // A start that hangs here names its disk, and a signal still ends it.
+    let watch = |path: &Path| Watch::new(path, faults!(config.faults, Kind::Unavailable));
+    for path in config.history.iter().chain(config.kept.as_ref().map(|kept| &kept.clock)) {
+        let _watch = watch(path);
+        Disk::of(path);
+    }
     let (path, is_named) = match &config.identity {
         IdentitySource::Seed(seed) => {
             logs::warn!(
@@ -51,6 +57,7 @@ pub(crate) fn open_directory(
         IdentitySource::File(path) => (path, true),
         IdentitySource::State(path) => (path, false),
     };
+    let _watch = watch(path);
     if is_on_absent_disk(path, config) {
         let why = "its disk seems not to be mounted; mount that, or make a new key with 'warren id' and the same path";
         return Err(NoKey::File(IdentityError::Read(path.clone(), io::Error::other(why))));

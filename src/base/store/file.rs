@@ -9,7 +9,7 @@ use std::{
 
 use async_channel::Receiver;
 
-use super::Retry;
+use super::{Retry, Watch};
 use crate::base::{
     faults::{FaultList, Kind, faults},
     files,
@@ -17,7 +17,7 @@ use crate::base::{
     on_thread,
 };
 
-/// Receives why a file lacks the latest write, if it does.
+/// Receives why a file lacks the latest write, if it does. It must not block.
 type Waiter = Box<dyn FnOnce(Option<&str>) + Send>;
 
 /// A file that only this node writes. The default is no file: the state of a temporary identity, whose writes do nothing.
@@ -46,6 +46,8 @@ struct Queue {
     is_appended: bool,
     /// They are told when all writes before them have ended.
     waiters: Vec<Waiter>,
+    /// Those who wait only for the write that is under way.
+    served: Vec<Waiter>,
     /// Why the latest write failed.
     failure: Option<String>,
     /// The next write sets the present file aside.
@@ -76,6 +78,7 @@ impl StateFile {
     ) -> (Self, Option<Vec<u8>>) {
         let Some(path) = path else { return (Self::default(), None) };
         let name = path.display();
+        let _watch = Watch::new(path, faults!(faults, Kind::Unavailable));
         let (bytes, obstacle) = match super::read(path, most + 1) {
             Ok(bytes) if super::is_later(&bytes) => {
                 (None, Some(format!("'{name}' is of a later warren, and is left alone; upgrade this one")))
@@ -162,7 +165,7 @@ impl StateFile {
         let _ = self.written().recv().await;
     }
 
-    /// Replaces the file, and blocks until that has ended: for the start, and for what must not be sent before it is stored.
+    /// Replaces the file, and blocks until that has ended: only for the start and the end of a node.
     pub(crate) fn write_now(&self, bytes: Vec<u8>) {
         self.write(bytes);
         // A failure is a standing fault.
@@ -210,10 +213,10 @@ impl Drop for StateFile {
 
 impl Writer {
     /// Writes until the queue is empty. `may_pause`: after a failure it waits, and tries again.
-    fn work(&self, may_pause: bool) {
+    fn work(self: &Arc<Self>, may_pause: bool) {
         let (mut queue, mut retry) = (self.queue.lock(), None);
         while queue.bytes.is_some() || !queue.waiters.is_empty() {
-            let waiters = std::mem::take(&mut queue.waiters);
+            queue.served = std::mem::take(&mut queue.waiters);
             let mut is_repeated = false;
             if let Some(bytes) = queue.bytes.take() {
                 let (is_appended, is_damaged) = (queue.is_appended, queue.is_damaged);
@@ -230,7 +233,7 @@ impl Writer {
                 }
                 queue.failure = failure;
             }
-            for waiter in waiters {
+            for waiter in std::mem::take(&mut queue.served) {
                 waiter(queue.failure.as_deref());
             }
             if is_repeated && queue.waiters.is_empty() {
@@ -247,14 +250,20 @@ impl Writer {
     }
 
     /// Waits until the next attempt is due, somebody waits for it, or the node has ended.
-    fn pause<'a>(&'a self, mut queue: MutexGuard<'a, Queue>, retry: &mut Retry) -> MutexGuard<'a, Queue> {
+    fn pause<'a>(
+        self: &'a Arc<Self>,
+        mut queue: MutexGuard<'a, Queue>,
+        retry: &mut Retry,
+    ) -> MutexGuard<'a, Queue> {
         while queue.waiters.is_empty() && !queue.is_closed {
             let rest = retry.next.saturating_duration_since(Instant::now());
             queue = self.wake.wait_timeout(queue, rest).unwrap_or_else(PoisonError::into_inner).0;
             let bytes = queue.bytes.as_ref().map_or(0, Vec::len);
             // The disk may be slow to answer, and the node must not wait for that.
             drop(queue);
+            let watch = self.watch();
             let is_due = retry.is_due(&self.path, bytes, Instant::now());
+            drop(watch);
             queue = self.queue.lock();
             if is_due {
                 break;
@@ -263,8 +272,20 @@ impl Writer {
         queue
     }
 
+    /// While the disk is silent, nobody waits for it. The next write that ends replaces the fault.
+    fn watch(self: &Arc<Self>) -> Watch {
+        let writer = self.clone();
+        let on_silent = move |why: String| {
+            faults!(writer.faults, writer.unwritten).begin(&writer.path.display(), why.clone());
+            let Queue { served, waiters, .. } = &mut *writer.queue.lock();
+            served.drain(..).chain(waiters.drain(..)).for_each(|waiter| waiter(Some(&why)));
+        };
+        Watch::calling(&self.path, Box::new(on_silent))
+    }
+
     /// Returns why it failed.
-    fn write(&self, bytes: &[u8], is_appended: bool, is_damaged: bool) -> Option<String> {
+    fn write(self: &Arc<Self>, bytes: &[u8], is_appended: bool, is_damaged: bool) -> Option<String> {
+        let _watch = self.watch();
         let result = match is_appended {
             true => super::append(&self.path, bytes),
             false => files::replace(&self.path, bytes, is_damaged.then_some(super::set_aside)),

@@ -102,3 +102,20 @@ fn nothing_is_appended_after_a_failure() {
     result(&file).expect_err("its end is in doubt");
     assert_eq!(fs::read(&path).expect("a file"), b"torn");
 }
+
+#[test]
+fn a_write_that_hangs_has_failed_until_it_ends() {
+    let (dir, faults) = (TestDir::new(), FaultList::default());
+    let path = dir.0.join("state");
+    let (file, _) = StateFile::open(Some(&path), 100, &faults);
+    file.write_now(b"a".to_vec());
+    let obstacle = lock(&path, Duration::ZERO);
+    for more in [b"b", b"c"] {
+        file.append(more.to_vec());
+        assert!(result(&file).expect_err("it hangs").contains("does not answer"));
+    }
+    assert!(faults.why_unsaved().is_some_and(|why| why.contains("state")));
+    drop(obstacle);
+    assert!((0..100).any(|_| result(&file).is_ok()));
+    assert_eq!((fs::read(&path).expect("a file"), faults.why_unsaved()), (b"abc".to_vec(), None));
+}

@@ -16,6 +16,7 @@ use crate::{
         files,
         limits::REMEMBERED_FILE_BYTES,
         model::{Room, limits},
+        on_thread,
         store::StateFile,
         text_input,
     },
@@ -93,11 +94,13 @@ impl PairedRooms {
         result: Result<Answer, Refusal>,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        // This waits on the thread of the file. A write that fails is a standing fault, and the room is left all the same.
-        self.file.when_written(Box::new(move |_| {
-            others.iter().flatten().for_each(|written| drop(written.recv_blocking()));
+        let (own, early) = (self.file.written(), (answer.clone(), result.clone()));
+        // A write that fails is a standing fault, and the room is left all the same.
+        let wait = move || {
+            others.iter().flatten().chain([&own]).for_each(|written| drop(written.recv_blocking()));
             reply(&answer, result);
-        }));
+        };
+        on_thread::detach(wait).unwrap_or_else(|_| reply(&early.0, early.1));
     }
 
     fn save(&self) {

@@ -144,7 +144,9 @@ impl Record {
             return None;
         }
         let (faults, name) = (faults!(self.faults, faults::Kind::NotCached), os_text::shown(&self.file));
-        let written = files::write_atomically(&os_text::decode(&self.file), &bytes);
+        let path = os_text::decode(&self.file);
+        let _watch = store::Watch::new(&path, faults!(self.faults, faults::Kind::Unavailable));
+        let written = files::write_atomically(&path, &bytes);
         let e = written.inspect(|()| faults.end(&name)).err()?;
         let why = format!("cannot save the transfer in '{name}', so a restart forgets it: {e}");
         faults.occur(&name, why.clone());
