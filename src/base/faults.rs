@@ -14,7 +14,7 @@ use std::{
 
 use log::Level;
 
-use crate::base::{limits, model::Invitation, mutex::Mutex};
+use crate::base::{errands::Errands, limits, model::Invitation, mutex::Mutex};
 
 /// A [`Reporter`] for a [`FaultList`], whose lines in the log are those of the calling module.
 macro_rules! faults {
@@ -57,8 +57,9 @@ pub(crate) struct StandingFault {
 }
 
 /// The faults of one node. A clone is the same list.
-#[derive(Clone, Default)]
-pub(crate) struct FaultList(Arc<Mutex<Vec<Entry>>>);
+/// The errands run its probes, which may look at a disk.
+#[derive(Clone)]
+pub(crate) struct FaultList(Arc<Mutex<Vec<Entry>>>, Arc<Errands>);
 
 /// Begins and ends faults of one kind in one list. Each subject has at most one.
 #[derive(Clone)]
@@ -69,8 +70,12 @@ pub(crate) struct Reporter {
     level: Level,
 }
 
-/// Tells whether a fault still stands at a time, where no event announces its end.
-type Probe = Box<dyn Fn(Instant) -> bool + Send>;
+/// Tells whether a fault still stands, where no event announces its end.
+#[derive(Clone)]
+enum Probe {
+    Until(Instant),
+    While(Arc<dyn Fn() -> bool + Send + Sync>),
+}
 
 struct Entry {
     kind: Kind,
@@ -127,6 +132,12 @@ impl Kind {
     }
 }
 
+impl Default for FaultList {
+    fn default() -> Self {
+        FaultList(Arc::default(), Errands::new(limits::ERRAND_PATIENCE))
+    }
+}
+
 impl fmt::Debug for FaultList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FaultList").finish_non_exhaustive()
@@ -153,7 +164,18 @@ impl FaultList {
 
     /// Ends the faults whose probes find no cause any more.
     pub(crate) fn probe(&self, now: Instant) {
-        self.end(&|entry| entry.probe.as_ref().is_some_and(|stands| !stands(now)));
+        self.end(&|entry| matches!(entry.probe, Some(Probe::Until(end)) if end <= now));
+        let probes: Vec<Probe> = self.0.lock().iter().filter_map(|entry| entry.probe.clone()).collect();
+        for probe in probes {
+            if let (Probe::While(stands), false) = (probe, self.1.is_behind()) {
+                let list = self.clone();
+                self.1.run(Box::new(move || {
+                    if !stands() {
+                        list.end(&|entry| matches!(&entry.probe, Some(Probe::While(own)) if Arc::ptr_eq(own, &stands)));
+                    }
+                }));
+            }
+        }
     }
 
     /// The gravest first, and of one kind the oldest.
@@ -199,15 +221,15 @@ impl Reporter {
         &self,
         subject: &dyn Display,
         message: String,
-        stands: impl Fn() -> bool + Send + 'static,
+        stands: impl Fn() -> bool + Send + Sync + 'static,
     ) {
-        self.insert(subject, &message, Some(Box::new(move |_| stands())));
+        self.insert(subject, &message, Some(Probe::While(Arc::new(stands))));
     }
 
     /// A fault shows only now and then. It stands until it has not occurred for [`limits::FAULT_LAPSE`].
     pub(crate) fn occur(&self, subject: &dyn Display, message: String) {
         let until = Instant::now() + limits::FAULT_LAPSE;
-        self.insert(subject, &message, Some(Box::new(move |now| now < until)));
+        self.insert(subject, &message, Some(Probe::Until(until)));
     }
 
     /// The fault of a subject ends, if it has one.
@@ -276,6 +298,14 @@ mod tests {
         assert_eq!(subjects(&list, Instant::now() + limits::FAULT_LAPSE), ["mail", "attic"]);
         faults!(list, Kind::NotStored).end(&"mail");
         assert_eq!(list.why_unsaved(), None);
+    }
+
+    #[test]
+    fn a_fault_stands_while_its_probe_hangs() {
+        let (list, (_release, hang)) = (FaultList::default(), async_channel::bounded::<()>(1));
+        faults!(list, Kind::Damaged)
+            .begin_while(&"mail", String::new(), move || hang.recv_blocking().is_ok());
+        assert_eq!(subjects(&list, Instant::now()), ["mail"]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Commands that read or write a file of the node's machine. They are work of the client's own task, so no other client waits.
+//! Commands that read or write a file of the node's machine. The client's own task waits for a thread, so nobody else waits.
 
 use std::{
     fs::{self, File},
@@ -8,7 +8,6 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use smol::future;
 
 use super::{
     Answer, Body, Command, Earlier, FileCommand, Handle, Refusal, TransferState, UploadDetails,
@@ -19,6 +18,7 @@ use crate::{
         features,
         files::{self, archive, durable, name, os_text},
         model::{Data, Message, Room, large::ATTACHMENT},
+        on_thread,
     },
     engine::limits::FILE_NAME_TRIES,
 };
@@ -47,12 +47,16 @@ impl Handle {
                 }
                 Chore::Download { transfer, offset } => {
                     let list = Command::File(FileCommand::List, UploadDetails::default());
-                    part_of(self.ask_node(list).await?, transfer, offset)?
+                    let list = self.ask_node(list).await?;
+                    on_thread::run(move || part_of(list, transfer, offset)).await.map_err(no_thread)??
                 }
                 Chore::Search(search) => self.search(search).await?,
                 _ if is_remote => return Err(Refusal::LocalOnly),
                 Chore::Attach { room, path } => {
-                    return self.hold(attach(room, &path, self.largest_body)?).await;
+                    let most = self.largest_body;
+                    let command =
+                        on_thread::run(move || attach(room, &path, most)).await.map_err(no_thread)??;
+                    return self.hold(command).await;
                 }
                 Chore::Save { room, name, dir } => {
                     let wanted = Earlier::Data(ATTACHMENT.parse().map_err(|_| Refusal::Ended)?);
@@ -75,13 +79,18 @@ impl Handle {
                         || format!("'{room}' has no such attachment as '{name}'; its history lists them");
                     let large = found.ok_or_else(|| Refusal::File(why()))?;
                     let body = self.body(room, &large).await?;
-                    let saved = save(&body, &dir, &name::safe(&large.name)).await;
+                    let (to, name) = (dir.clone(), name::safe(&large.name));
+                    let saved = on_thread::run(move || save(&body, &to, &name)).await.map_err(no_thread)?;
                     Answer::Saved(saved.map_err(|e| Refusal::File(format!("cannot save in '{dir}': {e}")))?)
                 }
             };
             Ok(Command::Echo(answer.into()))
         })
     }
+}
+
+fn no_thread(why: io::Error) -> Refusal {
+    Refusal::File(format!("cannot start a thread: {why}; try again later"))
 }
 
 fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusal> {
@@ -107,7 +116,7 @@ fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusa
 }
 
 /// Writes a new file, and returns its path. A name that is taken gets a number.
-async fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
+fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
     for attempt in 1..=FILE_NAME_TRIES {
         let text = name::numbered(dir.trim_end_matches('/'), name::split(name), attempt);
         let path = os_text::decode(&text);
@@ -116,20 +125,19 @@ async fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
             file => file?,
         };
         // The first error says more than one of the removal.
-        fill(file, &path, body).await.inspect_err(|_| drop(fs::remove_file(&path)))?;
+        fill(file, &path, body).inspect_err(|_| drop(fs::remove_file(&path)))?;
         return Ok(text);
     }
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
-async fn fill(mut file: File, path: &Path, body: &Body) -> io::Result<()> {
+fn fill(mut file: File, path: &Path, body: &Body) -> io::Result<()> {
     let mut part = vec![0; limits::PART_BYTES];
     for offset in (0..body.len()).step_by(part.len()) {
         let count = body.read_at(offset, &mut part)?;
         file.write_all(&part[..count])?;
-        future::yield_now().await;
     }
-    durable::settle_on_thread(&file, path).await
+    durable::settle(&file, path)
 }
 
 /// `list`: the node's transfers.

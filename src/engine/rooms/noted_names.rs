@@ -5,6 +5,7 @@ use std::{
     fs, io,
     os::unix::fs::{PermissionsExt, symlink},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use super::{
@@ -12,7 +13,10 @@ use super::{
     limits,
 };
 use crate::{
-    base::{base64, features, files, hash::sha256, logs, model::Room, store, text_input},
+    base::{
+        base64, errands::Errands, features, files, hash::sha256, limits::DISK_PATIENCE, logs, model::Room,
+        store, text_input,
+    },
     engine::settings::name_notes::NameNotes,
 };
 
@@ -23,6 +27,7 @@ pub(super) struct NotedNames {
     pub(super) lost: Vec<Room>,
     /// The names at the latest write. `None`: there was none since the start.
     written: Option<Vec<Room>>,
+    errands: Arc<Errands>,
 }
 
 impl NotedNames {
@@ -40,7 +45,12 @@ impl NotedNames {
                 lost.push(name);
             }
         }
-        NotedNames { notes: if is_own { notes.clone() } else { NameNotes::default() }, lost, written: None }
+        NotedNames {
+            notes: if is_own { notes.clone() } else { NameNotes::default() },
+            lost,
+            written: None,
+            errands: Errands::new(DISK_PATIENCE),
+        }
     }
 
     /// Returns whether the name was among the lost ones.
@@ -48,7 +58,7 @@ impl NotedNames {
         self.lost.iter().position(|name| name == room).map(|at| self.lost.remove(at)).is_some()
     }
 
-    /// Writes the notes if the private names have changed. That is rare, and a command may rely on them at once, so it blocks.
+    /// Writes the notes if the private names have changed. That is rare, and a command may rely on them at once, so it waits.
     /// `is_complete`: no further name may be private.
     pub(super) fn save<'a>(&mut self, private: impl Iterator<Item = &'a Room> + Clone, is_complete: bool) {
         let is_written = |written: &Vec<Room>| {
@@ -58,29 +68,34 @@ impl NotedNames {
             return;
         }
         let names = self.written.insert(self.lost.iter().cloned().chain(private.cloned()).collect());
-        let warn = |path: &PathBuf, e: io::Error| {
-            let path = path.display();
-            logs::warn!(
-                "'{path}' cannot be written: {e}; give --control to pub and sub, so that they use no public room in place of this node's"
-            );
+        if self.notes.in_home.is_some() || self.notes.beside_socket.is_some() {
+            let (notes, names) = (self.notes.clone(), names.clone());
+            self.errands.run(Box::new(move || write_all(&notes, &names, is_complete)));
+        }
+    }
+}
+
+fn write_all(notes: &NameNotes, names: &[Room], is_complete: bool) {
+    let warn = |path: &PathBuf, e: io::Error| {
+        let path = path.display();
+        logs::warn!(
+            "'{path}' cannot be written: {e}; give --control to pub and sub, so that they use no public room in place of this node's"
+        );
+    };
+    if let Some(path) = notes.in_home.as_ref().filter(|path| !names.is_empty() || store::exists(path)) {
+        let result = match &notes.link_target {
+            _ if names.is_empty() => fs::remove_file(path),
+            Some(target) => link(target, path),
+            None => write(path, &text(names.iter().map(Room::to_string))),
         };
-        if let Some(path) =
-            self.notes.in_home.as_ref().filter(|path| !names.is_empty() || store::exists(path))
-        {
-            let result = match &self.notes.link_target {
-                _ if names.is_empty() => fs::remove_file(path),
-                Some(target) => link(target, path),
-                None => write(path, &text(names.iter().map(Room::to_string))),
-            };
-            result.unwrap_or_else(|e| warn(path, e));
-        }
-        if let Some(path) = self.notes.beside_socket.as_ref().filter(|_| features::CONTROL.is_built) {
-            // A reader takes a note with a line that it does not know for one that lacks names.
-            let text = text(names.iter().map(digest)) + if is_complete { "" } else { "incomplete\n" };
-            let result = write(path, &text)
-                .and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o644)));
-            result.unwrap_or_else(|e| warn(path, e));
-        }
+        result.unwrap_or_else(|e| warn(path, e));
+    }
+    if let Some(path) = notes.beside_socket.as_ref().filter(|_| features::CONTROL.is_built) {
+        // A reader takes a note with a line that it does not know for one that lacks names.
+        let text = text(names.iter().map(digest)) + if is_complete { "" } else { "incomplete\n" };
+        let result =
+            write(path, &text).and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o644)));
+        result.unwrap_or_else(|e| warn(path, e));
     }
 }
 

@@ -2,7 +2,7 @@
 
 mod slot;
 
-use std::{io, path::Path, task::Poll, time::Instant};
+use std::{io, path::Path, sync::Arc, task::Poll, time::Instant};
 
 use async_channel::{Receiver, Sender};
 use libp2p::{PeerId, Stream};
@@ -17,11 +17,12 @@ use super::{
 };
 use crate::{
     base::{
+        errands::Errands,
         faults::FaultList,
         features,
         files::{archive, name, os_text, traits::Kind},
         flat::FlatMap,
-        limits::FILE_PATH_BYTES,
+        limits::{ERRAND_PATIENCE, FILE_PATH_BYTES},
         logs,
         memory::{self, Pressure},
         on_thread::on_thread,
@@ -68,6 +69,8 @@ pub(crate) struct Transfers {
     /// Changes that frontends were told of.
     changes: u64,
     faults: FaultList,
+    /// Tries the directories of the rules.
+    errands: Arc<Errands>,
 }
 
 /// What [`Transfers::next`] has waited for.
@@ -127,6 +130,7 @@ impl Transfers {
             reports,
             changes: 0,
             faults: faults.clone(),
+            errands: Errands::new(ERRAND_PATIENCE),
         }
     }
 
@@ -139,15 +143,9 @@ impl Transfers {
         for (index, rule) in rules.iter().enumerate() {
             if let Some(dir) = &rule.dir
                 && rules[..index].iter().all(|earlier| earlier.dir != rule.dir)
-                && let Err(e) = part::check_writable(dir)
             {
-                let dir = os_text::shown(dir);
-                let problem = format!(
-                    "no files can be received in '{dir}': {e}; let the node's user write there (under systemd also \
-                     by ReadWritePaths=), or name another directory"
-                );
-                logs::warn!("{problem}");
-                self.event_bus.emit(api::Event::Problem(problem));
+                let (dir, event_bus) = (dir.clone(), self.event_bus.clone());
+                self.errands.run(Box::new(move || warn_unless_writable(&dir, &event_bus)));
             }
         }
         self.advance(rooms);
@@ -492,6 +490,18 @@ impl Transfers {
             }
             self.event_bus.emit(api::Event::Transfer { transfer, is_progress });
         }
+    }
+}
+
+fn warn_unless_writable(dir: &str, event_bus: &EventBus) {
+    if let Err(e) = part::check_writable(dir) {
+        let dir = os_text::shown(dir);
+        let problem = format!(
+            "no files can be received in '{dir}': {e}; let the node's user write there (under systemd also \
+             by ReadWritePaths=), or name another directory"
+        );
+        logs::warn!("{problem}");
+        event_bus.emit(api::Event::Problem(problem));
     }
 }
 

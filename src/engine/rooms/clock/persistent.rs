@@ -8,13 +8,15 @@ use std::{
 
 use libp2p::PeerId;
 
+use smol::future;
+
 use super::{
     Clock,
     ntp::{NOTES, Ntp},
     reserve::{Bound, Renewal, encode, load},
 };
 use crate::{
-    base::{logs, model::Timestamp, store::StateFile},
+    base::{limits::DISK_PATIENCE, logs, model::Timestamp, store::StateFile, timeout::timeout},
     engine::rooms::{Settings, envelope::Header, limits},
 };
 
@@ -229,12 +231,15 @@ impl PersistentClock {
         (self.file, self.is_lasting) = (StateFile::default(), false);
     }
 
-    /// Flash may take a second for it, so only an urgent one is waited for.
+    /// Flash may take a second for it, so only an urgent one is waited for, and not for long.
     fn persist(&mut self, Renewal { bound, is_urgent }: Renewal) {
         self.passed = Some(self.time()).filter(|time| time.is_plausible()).unwrap_or(self.passed);
         let bound = Bound { passed: self.passed, ..bound };
         #[cfg(test)]
         self.written.replace(bound);
-        if is_urgent { self.file.write_now(encode(bound)) } else { self.file.write(encode(bound)) }
+        self.file.write(encode(bound));
+        if is_urgent && self.file.is_on_disk() {
+            future::block_on(timeout(DISK_PATIENCE, self.file.flush()));
+        }
     }
 }

@@ -12,8 +12,10 @@ use super::{contacts::Contacts, limits};
 use crate::{
     base::{
         base64,
+        errands::Errands,
         faults::FaultList,
         files,
+        limits::DISK_PATIENCE,
         store::{self, StateFile},
     },
     net::server_name::ServerName,
@@ -46,8 +48,13 @@ impl Saved {
     /// Reads the file, the first time.
     pub(super) fn load(&mut self, contacts: &mut Contacts, now: Instant) {
         let Some(path) = self.path.take() else { return };
-        files::remove_leftovers(&path);
-        let (file, bytes) = StateFile::open_cache(Some(&path), limits::MAINLINE_FILE_BYTES, &self.faults);
+        let faults = self.faults.clone();
+        let opened = Errands::new(DISK_PATIENCE).fetch(move || {
+            files::remove_leftovers(&path);
+            StateFile::open_cache(Some(&path), limits::MAINLINE_FILE_BYTES, &faults)
+        });
+        // If the disk hangs, this run does without the file.
+        let (file, bytes) = opened.try_recv().unwrap_or_default();
         self.file = file;
         let Some(bytes) = bytes else { return };
         let text = crate::base::text_input::decode(&bytes);

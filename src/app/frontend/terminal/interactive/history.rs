@@ -5,15 +5,19 @@ use std::{
     io::{self, Read, Seek, SeekFrom, Write},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
+    sync::{Arc, LazyLock},
 };
 
 use rustix::fs::OFlags;
 
 use crate::{
     app::frontend::limits,
-    base::{files, logs, model::Invitation},
+    base::{errands::Errands, files, limits::DISK_PATIENCE, logs, model::Invitation},
     engine::api::{Event, Handle, Item},
 };
+
+/// The node's own thread serves the terminals, and must not hang with the disk.
+static ERRANDS: LazyLock<Arc<Errands>> = LazyLock::new(|| Errands::new(DISK_PATIENCE));
 
 /// The path of the file. `former`: its path in 0.2, which `--history` may name as a directory. A file there is renamed; if
 /// that fails, as on a read-only disk, it is used where it is.
@@ -38,9 +42,16 @@ pub(crate) fn forget_withdrawn(path: Option<PathBuf>, node: &Handle) -> impl Fut
         while let Some(item) = events.recv().await {
             if let (Item::Event(event), Some(path)) = (item, &path)
                 && let Event::Withdrawn(text) = &*event
-                && let Err(e) = forget(path, text)
             {
-                logs::warn!("cannot remove a deleted text from '{}': {e}; delete that file", path.display());
+                let (path, text) = (path.clone(), text.clone());
+                ERRANDS.run(Box::new(move || {
+                    if let Err(e) = forget(&path, &text) {
+                        logs::warn!(
+                            "cannot remove a deleted text from '{}': {e}; delete that file",
+                            path.display()
+                        );
+                    }
+                }));
             }
         }
     }
@@ -76,13 +87,11 @@ pub(super) struct LineHistory {
 impl LineHistory {
     /// Opens the file. Returns the latest lines, too, the oldest of them first.
     pub(super) fn load(path: Option<PathBuf>) -> (Self, Vec<String>) {
-        let history = LineHistory { path };
-        let lines = history.read().unwrap_or_default();
-        (history, lines)
+        let lines = path.clone().and_then(|path| ERRANDS.fetch(move || Self::read(&path)).try_recv().ok()?);
+        (LineHistory { path }, lines.unwrap_or_default())
     }
 
-    fn read(&self) -> Option<Vec<String>> {
-        let path = self.path.as_ref()?;
+    fn read(path: &Path) -> Option<Vec<String>> {
         let mut file = files::open(path).ok()?;
         let size = file.metadata().ok()?.len();
         let limit = limits::EDITOR_BYTES as u64;
@@ -98,7 +107,7 @@ impl LineHistory {
             let _ = files::write_atomically(path, (kept.join("\n") + "\n").as_bytes());
         } else if !text.is_empty() && !text.ends_with('\n') {
             // The file was cut short, and the next line must not continue its last one.
-            self.write("");
+            Self::write(path, "");
         }
         Some(kept.iter().map(|line| (*line).to_owned()).collect())
     }
@@ -110,13 +119,14 @@ impl LineHistory {
             && !line.contains('\n')
             && !names_own_line(line)
             && Invitation::hide_secrets(line) == line
+            && let Some(path) = self.path.clone()
         {
-            self.write(line);
+            let line = line.to_owned();
+            ERRANDS.run(Box::new(move || Self::write(&path, &line)));
         }
     }
 
-    fn write(&self, line: &str) {
-        let Some(path) = &self.path else { return };
+    fn write(path: &Path, line: &str) {
         // To open a pipe would wait for its reader.
         let flags = OFlags::NONBLOCK.bits().cast_signed();
         let file =
@@ -129,9 +139,11 @@ impl LineHistory {
 /// Typing does not wait for the disk, so the lines are synced when the chat ends.
 impl Drop for LineHistory {
     fn drop(&mut self) {
-        if let Some(path) = &self.path {
+        if let Some(path) = self.path.take() {
             // No line may have been typed yet.
-            let _ = files::open(path).and_then(|file| files::durable::settle(&file, path));
+            ERRANDS.run(Box::new(move || {
+                drop(files::open(&path).and_then(|file| files::durable::settle(&file, &path)))
+            }));
         }
     }
 }
