@@ -3,6 +3,7 @@
 //! - A write is atomic, and runs on a thread. Whoever waits for it learns the result. One that fails is a standing fault, and is
 //!   tried again until it works or a later write replaces it.
 //! - A write that the disk does not answer counts as failed until it ends.
+//! - A write fails while the directory is missing or on another mount. The next start would not find the file.
 //! - A damaged file is never overwritten: the write that replaces it first renames it to `NAME.damaged`.
 //! - A file of a later version, or one that cannot be read, is left alone. Every write to it is refused.
 //!

@@ -1,6 +1,9 @@
-//! How much of a file system a store that can drop old data may take.
+//! Which file system a store is on, and how much of it a store that can drop old data may take.
 
-use std::path::Path;
+use std::{
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
 
 /// No such store grows into the last tenth of a disk.
 const FREE_PART: u64 = 10;
@@ -25,4 +28,12 @@ impl Disk {
     pub(crate) fn allows(self, taken: u64) -> u64 {
         self.free.saturating_add(taken).saturating_sub(self.size.div_ceil(FREE_PART))
     }
+}
+
+/// Where the file system of a directory is mounted. Unlike its device, that is the same after a stick was plugged in again.
+/// `None`: the directory is missing.
+pub(super) fn mount_point(dir: &Path) -> Option<PathBuf> {
+    let device = |path: &Path| path.metadata().ok().map(|about| about.dev());
+    let (own, dir) = (device(dir), dir.canonicalize().ok()?);
+    dir.ancestors().take_while(|above| device(above) == own).last().map(Path::to_owned)
 }

@@ -9,10 +9,10 @@ use std::{
 
 use async_channel::Receiver;
 
-use super::{Retry, Watch};
+use super::{Retry, Watch, disk::mount_point};
 use crate::base::{
     faults::{FaultList, Kind, faults},
-    files,
+    files::{self, durable::dir_of},
     mutex::Mutex,
     on_thread,
 };
@@ -31,6 +31,10 @@ pub(crate) struct StateFile {
 /// What the node shares with the thread, which runs only while there is something to write.
 struct Writer {
     path: PathBuf,
+    /// The mount point of the directory, if that existed when the file was read.
+    mount: Option<PathBuf>,
+    /// See [`StateFile::follow_later_mounts`].
+    follows_mounts: bool,
     faults: FaultList,
     /// The fault that a failed write is.
     unwritten: Kind,
@@ -93,8 +97,15 @@ impl StateFile {
         }
         super::report_damaged_copy(path, faults);
         let faults = faults.clone();
-        let writer =
-            Writer { path: path.into(), faults, unwritten, queue: Mutex::default(), wake: Condvar::new() };
+        let writer = Writer {
+            path: path.into(),
+            mount: mount_point(dir_of(path)),
+            follows_mounts: false,
+            faults,
+            unwritten,
+            queue: Mutex::default(),
+            wake: Condvar::new(),
+        };
         let file = StateFile { writer: Some(Arc::new(writer)), obstacle: None };
         if bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 > most) {
             file.set_damaged();
@@ -105,6 +116,14 @@ impl StateFile {
     /// A file that the node should have, and cannot.
     pub(crate) fn refusing(why: String) -> Self {
         StateFile { writer: None, obstacle: Some(why) }
+    }
+
+    /// Lets writes go to a disk that is mounted over the directory later, and replace the unread file there. To be called before
+    /// the first write.
+    pub(crate) fn follow_later_mounts(&mut self) {
+        if let Some(writer) = self.writer.as_mut().and_then(Arc::get_mut) {
+            writer.follows_mounts = true;
+        }
     }
 
     /// Why every write is refused, in a sentence.
@@ -283,10 +302,19 @@ impl Writer {
         Watch::calling(&self.path, Box::new(on_silent))
     }
 
+    fn is_in_place(&self) -> bool {
+        let Some(then) = &self.mount else { return true };
+        mount_point(dir_of(&self.path))
+            .is_some_and(|now| now == *then || self.follows_mounts && now.starts_with(then))
+    }
+
     /// Returns why it failed.
     fn write(self: &Arc<Self>, bytes: &[u8], is_appended: bool, is_damaged: bool) -> Option<String> {
         let _watch = self.watch();
         let result = match is_appended {
+            _ if !self.is_in_place() => Err(io::Error::other(
+                "its directory is gone or on another disk now; bring that back, or restart the node",
+            )),
             true => super::append(&self.path, bytes),
             false => files::replace(&self.path, bytes, is_damaged.then_some(super::set_aside)),
         };

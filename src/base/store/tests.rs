@@ -119,3 +119,16 @@ fn a_write_that_hangs_has_failed_until_it_ends() {
     assert!((0..100).any(|_| result(&file).is_ok()));
     assert_eq!((fs::read(&path).expect("a file"), faults.why_unsaved()), (b"abc".to_vec(), None));
 }
+
+#[test]
+fn a_write_waits_for_a_directory_that_has_gone() {
+    let dir = TestDir::new();
+    let [usb, away, path] = ["usb", "away", "usb/state"].map(|name| dir.0.join(name));
+    fs::create_dir(&usb).expect("made");
+    let (file, _) = open(&path);
+    fs::rename(&usb, &away).expect("moved");
+    file.write(b"kept".to_vec());
+    assert!(result(&file).is_err() && !exists(&usb));
+    fs::rename(&away, &usb).expect("moved");
+    assert_eq!((result(&file), fs::read(&path).expect("a file")), (Ok(()), b"kept".to_vec()));
+}

@@ -45,7 +45,9 @@ impl Journal {
     /// With the commits that the file has.
     pub(super) fn open(path: &Path, key: &Keypair, faults: &FaultList) -> (Self, Vec<Vec<u8>>) {
         files::remove_leftovers(path);
-        let (file, bytes) = StateFile::open(Some(path), 3 * limits::MQTT_STORED_FILE_BYTES, faults);
+        let (mut file, bytes) = StateFile::open(Some(path), 3 * limits::MQTT_STORED_FILE_BYTES, faults);
+        // The history's disk may come after the start.
+        file.follow_later_mounts();
         let (commits, is_damaged) = frames::read(key, bytes.as_deref().unwrap_or(FIRST_LINE));
         if is_damaged {
             file.set_damaged();
