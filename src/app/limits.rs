@@ -14,6 +14,9 @@ pub(crate) const WATCHDOG_FEEDS: u64 = 3;
 /// Pause after a message that systemd has not taken, as when its queue is full during a boot.
 pub(crate) const NOTIFY_RETRY: Duration = Duration::from_secs(5);
 
+/// How long a node may take to end after a signal. With its last line, that is within the 10 s that `docker stop` gives.
+pub(crate) const STOP: Duration = Duration::from_secs(9);
+
 /// Messages given to `--publish`.
 pub const PUBLISH_AT_START: usize = 16;
 

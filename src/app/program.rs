@@ -17,7 +17,7 @@ use std::{
 
 use smol::{Executor, Task, future};
 
-use self::named::Named;
+use self::{named::Named, supervisor::Deadline};
 use crate::{
     app::{
         cli::{self, NodeOptions},
@@ -250,6 +250,8 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
         ports::raise_file_limit();
     }
     config.name_notes = NameNotes::of(&config);
+    // It outlives the host, since closing a file can hang, too.
+    let deadline = Deadline::default();
     let host = Host::open(&mut config, KEY_LOCK_OF_CLIENT)?;
     config.proxy = Proxy::from_environment();
     config.source.is_service = !config.stdin && !config.source.forbids_memory;
@@ -262,13 +264,14 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     if let Some(path) = &config.identity_out {
         identity::save(&host.key, path)?;
     }
-    run_node(config, &host, trim, prelude)
+    run_node(config, &host, &deadline, trim, prelude)
 }
 
 /// Runs a node with its frontends and servers until it ends.
 fn run_node(
     mut config: Config,
     host: &Host,
+    deadline: &Deadline,
     trim: Option<fn()>,
     prelude: Option<Prelude>,
 ) -> Result<(), Fault> {
@@ -309,7 +312,7 @@ fn run_node(
     if let Some(hangups) = hangups {
         task::spawn(executor, keep_reloading(hangups, handle.clone())).detach();
     }
-    let stop = handle_signals(signals, handle.clone());
+    let stop = handle_signals(signals, handle.clone(), deadline);
     let ending = handle.clone();
     // The addresses of a relay are what its operator wants to see, and members of plain rooms have no names.
     let is_calm = config.log.verbosity == 0 && !config.is_relay && !config.plain;
@@ -525,8 +528,9 @@ async fn run_to_end(
 }
 
 /// The first signal stops the node in an orderly way, the second one at once.
-async fn handle_signals(signals: Signals, handle: Handle) {
+async fn handle_signals(signals: Signals, handle: Handle, deadline: &Deadline) {
     signals.next().await;
+    deadline.begin(handle.faults.clone());
     handle.stop();
     signals.next().await;
 }

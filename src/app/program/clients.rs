@@ -6,7 +6,7 @@ use smol::future;
 
 pub(crate) use super::shared::SPAWN;
 use super::{
-    Fault, handle_signals,
+    Deadline, Fault, handle_signals,
     shared::{self, Place},
 };
 use crate::{
@@ -184,7 +184,8 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     let signals = Signals::stop(is_user).map_err(|e| e.to_string())?;
     let ending = handle.clone();
     let run = move || {
-        let stop = handle_signals(signals, handle.clone());
+        let deadline = Deadline::default();
+        let stop = handle_signals(signals, handle.clone(), &deadline);
         let served = async {
             future::zip(node.run(), control::serve_client(theirs, handle)).await;
         };
@@ -243,7 +244,8 @@ fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
     })
     .map_err(|e| e.to_string())?;
     socket2::SockRef::from(&io::stdout()).shutdown(Shutdown::Write).map_err(|e| e.to_string())?;
-    let stop = handle_signals(signals, handle.clone());
+    let deadline = Deadline::default();
+    let stop = handle_signals(signals, handle.clone(), &deadline);
     let served = async {
         future::zip(node.run(), control.serve(handle)).await;
     };

@@ -6,16 +6,45 @@ use std::{
     io,
     os::unix::ffi::{OsStrExt, OsStringExt},
     process,
+    sync::Arc,
+    thread,
     time::Duration,
 };
 
 use socket2::{Domain, SockAddr, Socket, Type};
 
+use super::Fault;
 use crate::{
     app::limits,
-    base::{delay::Delay, logs},
+    base::{
+        delay::Delay,
+        faults::FaultList,
+        logs, on_thread,
+        standard_streams::{flush_errors, print_error},
+    },
     engine::api::{Command, Handle},
 };
+
+/// Ends the process if a node that was told to stop is held up, as by a disk. Dropping it calls that off.
+#[derive(Default)]
+pub(super) struct Deadline(Arc<()>);
+
+impl Deadline {
+    /// Begins the time of [`limits::STOP`].
+    pub(super) fn begin(&self, faults: FaultList) {
+        let pending = Arc::downgrade(&self.0);
+        // Without a thread, the supervisor has to kill a node that hangs.
+        let _ = on_thread::detach(move || {
+            thread::sleep(limits::STOP);
+            if pending.strong_count() > 0 {
+                let why = faults.why_unsaved().unwrap_or_else(|| "a disk has not answered in time".into());
+                print_error(&Fault::Unsaved(why).to_string());
+                flush_errors();
+                process::exit(1);
+            }
+        });
+    }
+}
 
 /// Tells systemd that the node is ready, and feeds its watchdog for as long as the node's loop answers. See sd_notify(3).
 pub(super) async fn notify(node: Handle) {
