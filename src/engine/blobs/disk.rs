@@ -107,6 +107,7 @@ impl Folder {
         }
         let mut options = fs::OpenOptions::new();
         let file = options.read(true).write(true).create_new(!is_there).mode(0o600).open(self.path(entry))?;
+        files::owner::inherit(&self.path(entry));
         let head = [&header(entry), hashes].concat();
         file.write_all_at(&head, 0).inspect_err(|_| self.remove(entry))?;
         Ok((file, head.len() as u64))

@@ -63,6 +63,8 @@ pub(super) struct File {
     /// A backup has kept the log from being emptied.
     owes_checkpoint: Cell<bool>,
     pub(super) faults: FaultList,
+    /// Keeps transfers from opening the file.
+    _locked: files::locked::Locked,
 }
 
 /// The exclusive lock on the log. Closing would not end it while a program that another thread starts has the descriptor.
@@ -96,6 +98,7 @@ impl File {
             is_held: Cell::default(),
             owes_checkpoint: Cell::default(),
             faults: faults.clone(),
+            _locked: files::locked::Locked::new(path),
         };
         file.set_up()?;
         Ok(file)
@@ -269,6 +272,7 @@ fn provide(path: &Path) -> Result<()> {
             store::set_aside(&wal)?;
         }
         let file = fs::OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
+        files::owner::inherit(path);
         durable::settle(&file, path)?;
     }
     let file = fs::metadata(path)?;
