@@ -216,7 +216,7 @@ fn disk(options: &NodeOptions, keep: Keep) -> Result<DiskKeep, ConfigError> {
         age: options.keep.is_some().then_some(keep.age),
         bytes: options.keep_disk.as_deref().map(keep::disk_bytes).transpose()?,
         is_lazy: options.sync.as_deref().map_or(Ok(false), sync::is_lazy)?,
-        keeps_conversations: false,
+        ..DiskKeep::default()
     })
 }
 

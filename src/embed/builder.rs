@@ -277,7 +277,7 @@ impl Builder {
             age: self.history.map(|_| common.keep.age),
             bytes: self.disk_bytes,
             is_lazy: self.syncs == Some(false),
-            keeps_conversations: false,
+            ..DiskKeep::default()
         };
         let mut config = Config { history, disk, is_sync_named: self.syncs.is_some(), ..common };
         if let Some(dir) = state_dir {

@@ -20,6 +20,8 @@ pub(crate) struct DiskKeep {
     pub(crate) age: Option<Duration>,
     /// `--keep-disk`. `None`: as at the previous start.
     pub(crate) bytes: Option<u64>,
+    /// `--keep-bytes`, which has also bounded the files of 0.2 and 0.3.
+    pub(crate) memory_bytes: u64,
     /// Messages are acknowledged before they are stored, to spare flash memory.
     pub(crate) is_lazy: bool,
     /// A private room that this node founds or enters keeps its conversation.

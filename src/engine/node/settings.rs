@@ -57,6 +57,7 @@ pub(crate) fn disk(config: &Config) -> DiskKeep {
         // The `Config` of 0.2 has only `keep`.
         age: config.disk.age.or(Some(config.keep.age).filter(|age| *age != HISTORY_AGE)),
         bytes: config.disk.bytes,
+        memory_bytes: config.keep.bytes as u64,
         is_lazy: if config.is_sync_named { config.disk.is_lazy } else { sync::wears_flash(dir) },
         keeps_conversations: config.remembers,
     }

@@ -91,7 +91,7 @@ impl Database {
         let mut opened = database.read(|view, _| view.opened())?;
         database.file.is_sound = true;
         let is_cut = database.file.check_wal().map_err(|failure| failure.explain(&path))?;
-        if database.import(dir, now, describe)? {
+        if database.import(dir, keep, now, describe)? {
             opened.rooms.clear();
             opened = database.read(|view, _| view.opened())?;
         }

@@ -169,6 +169,11 @@ impl Books {
         self.head.bytes.unwrap_or(self.default_bytes).max(limits::DISK_BYTES_LEAST)
     }
 
+    /// Takes a bound as if `--keep-disk` had given it.
+    pub(super) fn set_bytes(&mut self, bytes: u64) {
+        (self.head.bytes, self.committed.bytes, self.are_options_new) = (Some(bytes), Some(bytes), true);
+    }
+
     pub(super) fn advance(&mut self, steady: Steady) {
         self.head.steady = self.head.steady.max(steady);
     }

@@ -8,7 +8,7 @@ use std::{fs, io, path::Path};
 
 use libp2p::PeerId;
 
-use super::{Database, Work, failure::Result, rows::time_column};
+use super::{Database, Work, failure::Result, limits, rows::time_column, space::Space};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -16,7 +16,7 @@ use crate::{
         hash::sha256,
         logs,
         model::{
-            Nick, Room, Timestamp,
+            DiskKeep, Nick, Room, Timestamp,
             dating::{Dating, Steady},
             post::Origin,
         },
@@ -39,7 +39,13 @@ struct Old<'a> {
 
 impl Database {
     /// Returns whether there was a file.
-    pub(super) fn import(&mut self, dir: &Path, now: Timestamp, describe: Describe<'_>) -> io::Result<bool> {
+    pub(super) fn import(
+        &mut self,
+        dir: &Path,
+        keep: DiskKeep,
+        now: Timestamp,
+        describe: Describe<'_>,
+    ) -> io::Result<bool> {
         let numbers =
             disk::own_files(dir, &self.file.faults).map_err(|e| super::Failure::from(e).explain(dir))?;
         let paths: Vec<_> = numbers.into_iter().map(|number| disk::path(dir, number)).collect();
@@ -55,8 +61,15 @@ impl Database {
                 break;
             }
         }
+        let may_grow = self.books.head.bytes.is_none();
+        // A database that an earlier start has written keeps its bound.
+        let inherits = may_grow && self.books.head.start == 1 && !paths.is_empty();
+        if inherits {
+            self.books.set_bytes(self.books.bytes().min(keep.memory_bytes * limits::IMPORTED_TIMES));
+            self.space = Space::new(&self.file, self.books.bytes()).map_err(|e| e.explain(dir))?;
+        }
         for path in &paths {
-            match self.import_file(path, newest, describe) {
+            match self.import_file(path, newest, may_grow, describe) {
                 Ok(()) => {}
                 Err(e) if e.kind() == io::ErrorKind::InvalidData => return Err(e),
                 Err(e) => {
@@ -68,10 +81,20 @@ impl Database {
                 }
             }
         }
+        if inherits {
+            let (name, bytes) = (dir.display(), self.books.bytes());
+            logs::warn!("the imported history '{name}' keeps up to {bytes} bytes; --keep-disk changes that");
+        }
         Ok(!paths.is_empty())
     }
 
-    fn import_file(&mut self, path: &Path, newest: Timestamp, describe: Describe<'_>) -> io::Result<()> {
+    fn import_file(
+        &mut self,
+        path: &Path,
+        newest: Timestamp,
+        may_grow: bool,
+        describe: Describe<'_>,
+    ) -> io::Result<()> {
         let Some(bytes) = disk::read(path, &self.file.faults) else { return Ok(()) };
         let (hash, steady) = (sha256(&bytes), self.books.head.steady);
         let text = "SELECT open FROM imports WHERE hash = ?";
@@ -102,7 +125,7 @@ impl Database {
         let mut messages = messages.into_iter();
         while messages.len() > 0 {
             self.commit(steady)?;
-            self.change(|work| work.import_some(&mut messages))?;
+            self.change(|work| work.import_some(&mut messages, may_grow))?;
         }
         if was_open.as_ref() != Some(&open) {
             self.change(|work| work.sql.change("REPLACE INTO imports VALUES(?, ?)", &[&hash, &open]))?;
@@ -122,15 +145,15 @@ impl Database {
 }
 
 impl Work<'_> {
-    /// Imports what fits into a transaction, and evicts nothing.
-    fn import_some(&mut self, messages: &mut dyn Iterator<Item = Old<'_>>) -> Result<()> {
+    /// Imports what fits into a transaction, and evicts nothing. `may_grow`: the user has set no bound.
+    fn import_some(&mut self, messages: &mut dyn Iterator<Item = Old<'_>>, may_grow: bool) -> Result<()> {
         while !self.space.is_due()
             && let Some(old) = messages.next()
         {
             self.import(old)?;
         }
-        // 0.3 can have stored more than the default holds, but not twice as much.
-        if self.books.head.bytes.is_none() && self.space.measure(&self.sql)?.1 > self.space.bound {
+        // 0.3 may have run with a larger `--keep-bytes` than this start has.
+        if may_grow && self.space.measure(&self.sql)?.1 > self.space.bound {
             self.books.head.bytes = Some(2 * self.books.bytes());
         }
         Ok(())

@@ -5,6 +5,9 @@ use std::time::Duration;
 /// Bytes of the database's files if `--keep-disk` was never given: some two million short messages.
 pub(super) const DISK_BYTES: u64 = 1 << 30;
 
+/// An imported history gets so many times `--keep-bytes` instead. 0.3 gave its large values as much, and its messages half.
+pub(super) const IMPORTED_TIMES: u64 = 8;
+
 /// The least bound, in bytes: the empty tables, the write-ahead log and a few of the largest messages fit.
 pub(super) const DISK_BYTES_LEAST: u64 = 512 * 1024;
 

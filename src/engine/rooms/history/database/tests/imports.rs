@@ -15,13 +15,21 @@ fn write_file(dir: &TestDir, file: u32, numbers: &[u32]) -> PathBuf {
 }
 
 /// Odd lines are values of one subject. The clock shows 1970.
-fn import(dir: &TestDir, mut is_readable: impl FnMut(u32) -> bool) -> (Database, Opened) {
+fn import(dir: &TestDir, is_readable: impl FnMut(u32) -> bool) -> (Database, Opened) {
+    import_with(dir, bounded(MB), is_readable)
+}
+
+fn import_with(
+    dir: &TestDir,
+    keep: DiskKeep,
+    mut is_readable: impl FnMut(u32) -> bool,
+) -> (Database, Opened) {
     let mut describe = |_: &Room, data: &[u8]| {
         let number = String::from_utf8_lossy(&data[9..20]).trim().parse().expect("a number");
         let entry = Entry { subject: u64::from(number % 2), offset: None, ..line(0, number, SIZE) };
         if is_readable(number) { Import::Message(entry, peer(0), None) } else { Import::Later }
     };
-    Database::open(&dir.0, bounded(MB), Timestamp::default(), &mut describe, &FaultList::default())
+    Database::open(&dir.0, keep, Timestamp::default(), &mut describe, &FaultList::default())
         .expect("it opens")
 }
 
@@ -95,4 +103,27 @@ fn foreign_files_stay_and_damaged_ones_are_set_aside() {
         contents(&dir)[..2]
             == [(disk::path(&dir.0, 0), b"mine".into()), (path.with_extension("log.damaged"), bytes)]
     );
+}
+
+#[test]
+fn only_a_new_database_without_a_bound_takes_that_of_the_imported_files() {
+    for (is_new, bytes, lines, bound) in [
+        (true, None, 2, MB),
+        (true, None, 80, 2 * MB),
+        (true, Some(3 * MB), 2, 3 * MB),
+        (false, None, 2, open(&TestDir::new()).1.bytes),
+    ] {
+        let dir = TestDir::new();
+        if !is_new {
+            open(&dir).0.put(&room("attic"), [Write::Add(line(1, 0, 0))]);
+        }
+        Vec::from_iter(0..lines)
+            .chunks(40)
+            .zip(0..)
+            .for_each(|(numbers, file)| drop(write_file(&dir, file, numbers)));
+        drop(import_with(&dir, DiskKeep { bytes, memory_bytes: MB / 8, ..DiskKeep::default() }, |_| true));
+        let (mut database, opened) = open(&dir);
+        database.tidy_all(0, None);
+        assert_eq!((opened.bytes, database.numbers().len()), (bound, lines as usize));
+    }
 }
