@@ -241,3 +241,20 @@ fn replies_edits_and_deletions_wait_too() {
     assert_eq!(bob.hear("soon").text("replyTo"), question);
     assert_eq!(said(&mut bob, "lobby", "bye"), ["when?", "at seven", "(deleted)", "soon", "bye"]);
 }
+
+#[test]
+fn lines_are_appended_and_the_file_is_written_anew_if_that_fails_or_a_line_is_taken_back() {
+    let mut ada = Node::called("ada", &[]);
+    let path = ada.dir.path(FILE);
+    write(&mut ada, "lobby", "one");
+    let (first, file) = (fs::read(&path).expect("a file"), fs::File::open(&path).expect("a file"));
+    write(&mut ada, "lobby", "oops");
+    assert!(file.metadata().expect("a length").len() > first.len() as u64);
+    ada.done("unsend", &[]);
+    assert_eq!(fs::read(&path).expect("a file"), first);
+    fs::remove_file(&path).expect("removed");
+    write(&mut ada, "lobby", "two");
+    crate::net::until("a new file", || fs::metadata(&path).ok());
+    assert_eq!(write(&mut ada, "lobby", "three").text("event"), "ok");
+    assert_eq!(waiting(&mut Node::at_home(&kill(ada), "ada", &[])), ["one", "two", "three"]);
+}

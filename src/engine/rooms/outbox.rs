@@ -35,6 +35,9 @@ use crate::{
 pub(super) struct Outbox {
     pub(super) trays: Vec<Tray>,
     pub(super) file: StateFile,
+    contents: file::Contents,
+    /// Tells that an append has failed, so that the whole file has to be written.
+    failures: (Sender<()>, Receiver<()>),
     /// The file is encrypted to this identity.
     key: Keypair,
     /// The line that the publisher has.
@@ -109,14 +112,17 @@ impl Outbox {
         let mut outbox = Outbox {
             trays: Vec::new(),
             file,
+            contents: file::Contents::default(),
+            failures: async_channel::bounded(1),
             key: key.clone(),
             current: None,
             writing: None,
             questions: None,
         };
-        if bytes
-            .is_some_and(|bytes| !file::decode(&bytes, key, &mut |to, line| outbox.tray(to).lines.push(line)))
-        {
+        let Some(bytes) = bytes else { return outbox };
+        let (lines, is_whole) = outbox.contents.decode(&bytes, key);
+        lines.into_iter().for_each(|(to, line)| outbox.tray(to).lines.push(line));
+        if !is_whole {
             outbox.file.set_damaged();
         }
         outbox
@@ -155,11 +161,43 @@ impl Outbox {
         count <= limits::LINES && bytes <= limits::BYTES
     }
 
-    /// Begins to write the file.
+    /// Begins to write what has changed.
     pub(super) fn save(&mut self) {
-        if self.file.is_on_disk() {
-            self.file.write(file::encode(&mut self.trays, &self.key));
+        if !self.file.is_on_disk() {
+            return;
         }
+        let Some(bytes) = self.contents.encode_changes(&mut self.trays, &self.key) else {
+            return self.rewrite();
+        };
+        let failures = self.failures.0.clone();
+        self.file.append(bytes);
+        self.file.when_written(Box::new(move |failure| {
+            if failure.is_some() {
+                // A full channel has the same news.
+                let _ = failures.try_send(());
+            }
+        }));
+    }
+
+    /// Begins to write the whole file, so that no text stays there that the user has taken back.
+    pub(super) fn rewrite(&mut self) {
+        if self.file.is_on_disk() {
+            self.file.write(self.contents.encode(&mut self.trays, &self.key));
+        }
+    }
+
+    /// The same if the file has outdated records, or lacks an append.
+    pub(super) fn compact(&mut self) {
+        if self.failures.1.try_recv().is_ok() || self.contents.has_outdated {
+            self.rewrite();
+        }
+    }
+
+    /// Waits until all is written. The file then has each line once, as 0.4 expects.
+    pub(super) async fn flush(&mut self) {
+        self.file.flush().await;
+        self.compact();
+        self.file.flush().await;
     }
 
     /// Answers a command when its change is stored. `needs_disk`: the command fails if the write does.
@@ -187,14 +225,18 @@ impl Outbox {
         self.writing.is_none()
     }
 
-    /// Waits until the envelope of the current line is stored.
+    /// Waits until the envelope of the current line is stored, or an append has failed.
     pub(super) async fn written(&mut self) {
-        match &self.writing {
-            // A failure is a standing fault, and no reason to hold the line back.
-            Some(writing) => drop(writing.recv().await),
-            None => future::pending().await,
-        }
-        self.writing = None;
+        let written = async {
+            match &self.writing {
+                // A failure is a standing fault, and no reason to hold the line back.
+                Some(writing) => drop(writing.recv().await),
+                None => future::pending().await,
+            }
+            false
+        };
+        let has_failed = future::or(async { self.failures.1.recv().await.is_ok() }, written).await;
+        if has_failed { self.rewrite() } else { self.writing = None }
     }
 
     /// The current line, if there is one, has not left. It is signed again after a pause.

@@ -6,9 +6,11 @@
 //!          1 varints: ID, time typed in ms, 1 if the room is private, 1 if it is an action
 //!          2 room   3 meeting point   4 text   5 envelope   6 message ID
 //!          7 the line that it answers   8 the line that it corrects   9 the envelope of that line, while 5 is empty
+//!          or only 10: the IDs of lines that are gone, as varints
 //! ```
+//! Changes are appended. A record replaces an earlier one with the same ID, and takes its position.
 
-use std::str::FromStr;
+use std::{collections::BTreeSet, str::FromStr};
 
 use libp2p::identity::Keypair;
 
@@ -24,33 +26,104 @@ use crate::{
 
 const FIRST_LINE: &[u8] = b"warren outbox 1\n";
 
-pub(super) fn encode(trays: &mut [Tray], key: &Keypair) -> Vec<u8> {
-    let mut bytes = FIRST_LINE.to_vec();
-    for Tray { to, lines, .. } in trays {
-        for line in lines {
-            if line.record.is_empty() {
-                // Sealing fails only for a key that cannot be exported, and this one has a file.
-                line.record = encode_line(to, line, key).unwrap_or_default();
-            }
-            write_varint(&mut bytes, line.record.len() as u64);
-            bytes.extend_from_slice(&line.record);
-        }
-    }
-    bytes
+const GONE: u64 = 10;
+
+/// What the file has once all writes have ended.
+#[derive(Default)]
+pub(super) struct Contents {
+    ids: BTreeSet<u64>,
+    /// The file's length. 0: the length is unknown, so nothing can be appended.
+    bytes: usize,
+    /// The file has earlier versions of lines, or lines that are gone.
+    pub(super) has_outdated: bool,
 }
 
-/// Passes on each line that can be read, and returns whether that is all.
-pub(super) fn decode(bytes: &[u8], key: &Keypair, found: &mut dyn FnMut(Destination, Line)) -> bool {
-    let (mut rest, mut is_whole) =
-        (bytes.get(FIRST_LINE.len()..).unwrap_or_default(), bytes.starts_with(FIRST_LINE));
-    while !rest.is_empty() {
-        let Some(record) = varint(&mut rest).and_then(|length| take(&mut rest, length.try_into().ok()?))
-        else {
-            return false;
-        };
-        is_whole &= decode_line(record, key).map(|(to, line)| found(to, line)).is_some();
+impl Contents {
+    /// The whole file.
+    pub(super) fn encode(&mut self, trays: &mut [Tray], key: &Keypair) -> Vec<u8> {
+        seal_changed(trays, key);
+        let (mut bytes, mut ids) = (FIRST_LINE.to_vec(), BTreeSet::new());
+        for line in trays.iter().flat_map(|tray| &tray.lines) {
+            push(&mut bytes, &line.record);
+            ids.insert(line.id);
+        }
+        *self = Contents { ids, bytes: bytes.len(), has_outdated: false };
+        bytes
     }
-    is_whole
+
+    /// The bytes to append. `None`: the whole file has to be written, as when half of it would be outdated.
+    pub(super) fn encode_changes(&mut self, trays: &mut [Tray], key: &Keypair) -> Option<Vec<u8>> {
+        let (mut bytes, changed) = seal_changed(trays, key);
+        let (mut gone, mut new, mut needed) = (std::mem::take(&mut self.ids), 0, 0);
+        for line in trays.iter().flat_map(|tray| &tray.lines) {
+            new += usize::from(!gone.remove(&line.id));
+            needed += line.record.len();
+            self.ids.insert(line.id);
+        }
+        self.has_outdated |= changed > new || !gone.is_empty();
+        if !gone.is_empty() {
+            let (mut ids, mut record) = (Vec::new(), Vec::new());
+            gone.into_iter().for_each(|id| write_varint(&mut ids, id));
+            write_bytes(&mut record, GONE, &ids);
+            push(&mut bytes, &seal(record, key)?);
+        }
+        let is_known = self.bytes > 0;
+        self.bytes += bytes.len();
+        (is_known && self.bytes <= 2 * needed).then_some(bytes)
+    }
+
+    /// The lines that can be read, and whether they are all.
+    pub(super) fn decode(&mut self, bytes: &[u8], key: &Keypair) -> (Vec<(Destination, Line)>, bool) {
+        let (mut rest, mut is_whole) =
+            (bytes.get(FIRST_LINE.len()..).unwrap_or_default(), bytes.starts_with(FIRST_LINE));
+        let mut lines = Vec::new();
+        while !rest.is_empty() {
+            let Some(record) = varint(&mut rest).and_then(|length| take(&mut rest, length.try_into().ok()?))
+            else {
+                return (lines, false);
+            };
+            let before = lines.len();
+            is_whole &= apply(record, key, &mut lines).is_some();
+            self.has_outdated |= lines.len() <= before;
+        }
+        (lines, is_whole)
+    }
+}
+
+/// Gives a record to each line that lacks one. Returns those records as the file has them, and their number.
+fn seal_changed(trays: &mut [Tray], key: &Keypair) -> (Vec<u8>, usize) {
+    let (mut bytes, mut count) = (Vec::new(), 0);
+    for Tray { to, lines, .. } in trays {
+        for line in lines.iter_mut().filter(|line| line.record.is_empty()) {
+            // Sealing fails only for a key that cannot be exported, and this one has a file.
+            line.record = encode_line(to, line, key).unwrap_or_default();
+            push(&mut bytes, &line.record);
+            count += 1;
+        }
+    }
+    (bytes, count)
+}
+
+fn push(bytes: &mut Vec<u8>, record: &[u8]) {
+    write_varint(bytes, record.len() as u64);
+    bytes.extend_from_slice(record);
+}
+
+/// `None`: the record is damaged.
+fn apply(record: &[u8], key: &Keypair, lines: &mut Vec<(Destination, Line)>) -> Option<()> {
+    let opened = if features::PRIVATE.is_built { sealed::open(key, record)? } else { record.into() };
+    let mut gone = Fields(&opened).bytes(GONE);
+    if gone.is_empty() {
+        let new = decode_line(record, &opened)?;
+        match lines.iter_mut().find(|(_, line)| line.id == new.1.id) {
+            Some(earlier) => *earlier = new,
+            None => lines.push(new),
+        }
+    }
+    while let Some(id) = varint(&mut gone) {
+        lines.retain(|(_, line)| line.id != id);
+    }
+    Some(())
 }
 
 fn encode_line(to: &Destination, line: &Line, key: &Keypair) -> Option<Vec<u8>> {
@@ -74,6 +147,10 @@ fn encode_line(to: &Destination, line: &Line, key: &Keypair) -> Option<Vec<u8>> 
         corrected,
     ];
     (1..).zip(fields).for_each(|(tag, field)| write_bytes(&mut record, tag, field));
+    seal(record, key)
+}
+
+fn seal(record: Vec<u8>, key: &Keypair) -> Option<Vec<u8>> {
     if features::PRIVATE.is_built {
         sealed::seal(key, &sealed::public_key(key)?, &record)
     } else {
@@ -81,9 +158,8 @@ fn encode_line(to: &Destination, line: &Line, key: &Keypair) -> Option<Vec<u8>> 
     }
 }
 
-fn decode_line(record: &[u8], key: &Keypair) -> Option<(Destination, Line)> {
-    let opened = if features::PRIVATE.is_built { sealed::open(key, record)? } else { record.into() };
-    let field = |tag| Fields(&opened).bytes(tag);
+fn decode_line(record: &[u8], opened: &[u8]) -> Option<(Destination, Line)> {
+    let field = |tag| Fields(opened).bytes(tag);
     let [id, time_ms, is_private, kind] = varints(&mut field(1))?;
     let content = match kind {
         0 => Content::Text(parse(field(4))?),
@@ -109,4 +185,59 @@ fn decode_line(record: &[u8], key: &Keypair) -> Option<(Destination, Line)> {
 
 fn parse<T: FromStr>(bytes: &[u8]) -> Option<T> {
     str::from_utf8(bytes).ok()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::Outbox, *};
+
+    /// Types, signs and delivers lines, each with a write of its own. Returns the bytes written after each of these stages.
+    fn written(count: usize) -> [usize; 3] {
+        let key = &Keypair::generate_ed25519();
+        let Outbox { trays, contents, .. } = &mut {
+            let mut outbox = Outbox::open(None, key, &Default::default());
+            outbox.tray(Destination {
+                room: "den".parse().expect("a room"),
+                is_private: false,
+                meeting_point: None,
+            });
+            outbox
+        };
+        let stages: [fn(&mut Vec<Line>, usize); 3] = [
+            |lines, _| lines.push(Line::new(None, 0, Content::Text("x".repeat(100)))),
+            |lines, at| lines[at].set_envelope(&[7; 300]),
+            |lines, _| drop(lines.remove(0)),
+        ];
+        let (mut file, mut total) = (Vec::new(), 0);
+        let totals = stages.map(|change| {
+            for at in 0..count {
+                change(&mut trays[0].lines, at);
+                let bytes = contents.encode_changes(trays, key).unwrap_or_else(|| {
+                    file.clear();
+                    contents.encode(trays, key)
+                });
+                total += bytes.len();
+                file.extend(bytes);
+                if at == 2 {
+                    let (read, is_whole) = Contents::default().decode(&file, key);
+                    assert!(
+                        is_whole
+                            && read
+                                .iter()
+                                .map(|(_, line)| &line.record)
+                                .eq(trays[0].lines.iter().map(|line| &line.record))
+                    );
+                }
+            }
+            total
+        });
+        assert_eq!(file, FIRST_LINE);
+        totals
+    }
+
+    #[test]
+    fn ten_times_the_lines_write_at_most_twelve_times_the_bytes() {
+        let (few, many) = (written(20), written(200));
+        assert!(few.iter().zip(many).all(|(few, many)| many <= 12 * few), "{few:?} {many:?}");
+    }
 }

@@ -1,6 +1,6 @@
 //! What `tests/fuzz` puts into the file `outbox`.
 
-use super::{Outbox, file};
+use super::{Outbox, file::Contents};
 use crate::{
     base::protobuf::{write_bytes, write_varint},
     engine::rooms::private::sealed,
@@ -10,16 +10,17 @@ use crate::{
 /// Reads the input as the file, and as a record behind its encryption, which a fuzzer could not pass.
 pub(crate) fn record(input: &[u8]) -> bool {
     let key = &key(1);
-    file::decode(input, key, &mut |_, _| panic!("a line that nobody has sealed"));
+    assert!(Contents::default().decode(input, key).0.is_empty(), "a line that nobody has sealed");
     round_trip(input, &|record| {
         let (mut outbox, mut bytes) =
-            (Outbox::open(None, key, &Default::default()), file::encode(&mut [], key));
+            (Outbox::open(None, key, &Default::default()), Contents::default().encode(&mut [], key));
         let record = sealed::seal(key, &sealed::public_key(key)?, record)?;
         write_varint(&mut bytes, record.len() as u64);
         bytes.extend(record);
-        file::decode(&bytes, key, &mut |to, line| outbox.tray(to).lines.push(line));
-        outbox.trays.first_mut()?.lines[0].record.clear();
-        file::encode(&mut outbox.trays, key);
+        let (to, line) = outbox.contents.decode(&bytes, key).0.pop()?;
+        outbox.tray(to).lines.push(line);
+        outbox.trays[0].lines[0].record.clear();
+        outbox.contents.encode(&mut outbox.trays, key);
         sealed::open(key, &outbox.trays[0].lines[0].record)
     })
 }

@@ -7,11 +7,12 @@ use crate::{base::rate_limit::Rate, engine::rooms::history::limits::HISTORY_PACE
 /// Lines that wait in all rooms: more than a person types during a holiday of the others.
 pub(crate) const LINES: usize = 1000;
 
-/// Bytes of their texts. Each change writes the whole file.
+/// Bytes of their texts. An edit writes the whole file.
 pub(crate) const BYTES: usize = 512 * 1024;
 
 /// The file has a text twice once it is signed. A deletion, which has the most signatures, takes less than 16 kB.
-pub(super) const FILE_BYTES: u64 = (2 * BYTES + 16 * 1024 * LINES) as u64;
+/// Half of the file may be outdated.
+pub(super) const FILE_BYTES: u64 = 2 * (2 * BYTES + 16 * 1024 * LINES) as u64;
 
 /// The pause after the publisher has refused a line, so that the node does not spin.
 pub(crate) const RETRY: Duration = Duration::from_secs(2);

@@ -124,7 +124,7 @@ impl Sending {
             );
         }
         let view = finish(tray, at, LineState::Dropped, shared.membership.faces());
-        outbox.save();
+        outbox.rewrite();
         shared.membership.faces().emit(Event::Withdrawn(view.content.text().0.into()));
         outbox.answer_when_written(view, true, answer);
     }
@@ -140,7 +140,7 @@ impl Sending {
             while !tray.lines.is_empty() {
                 finish(&mut tray, 0, LineState::Dropped, shared.membership.faces());
             }
-            outbox.save();
+            outbox.rewrite();
         }
     }
 
@@ -247,7 +247,7 @@ impl Sending {
         let Some(outbox) = self.outbox.get_mut() else { return };
         self.publisher.batch.take_if(|batch| batch.is_kept);
         outbox.take_back(shared.clocks.now());
-        outbox.file.flush().await;
+        outbox.flush().await;
         if !outbox.file.is_on_disk() {
             for tray in outbox.trays.drain(..).filter(|tray| tray.reason.is_some()) {
                 logs::warn!(

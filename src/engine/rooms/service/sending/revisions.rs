@@ -165,7 +165,7 @@ impl Sending {
         let view = Box::new(tray.view(at));
         shared.membership.faces().emit(Event::Line(view.clone()));
         shared.membership.faces().emit(Event::Withdrawn(before));
-        outbox.save();
+        outbox.rewrite();
         outbox.answer_when_written(view, true, answer.clone());
         Some(())
     }
@@ -179,17 +179,19 @@ impl Sending {
             .id;
         let (tray, at) = outbox.find(id)?;
         finish(tray, at, LineState::Dropped, shared.membership.faces());
-        outbox.save();
+        outbox.rewrite();
         Some(())
     }
 
     /// A line has a later version, which is `data`. The outbox must neither keep nor send the earlier one.
     pub(crate) fn replace_sent(&mut self, post: &Post, data: &[u8], shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut().filter(|_| post.author == shared.membership.local())?;
+        // The file may still have a line that has arrived.
+        outbox.compact();
         let mut lines = outbox.trays.iter_mut().flat_map(|tray| &mut tray.lines);
         let line = lines.find(|line| line.sent.is_some_and(|sent| sent.time == post.time))?;
         line.replace(post.message.as_ref()?.content.clone(), data);
-        outbox.save();
+        outbox.rewrite();
         Some(())
     }
 }
