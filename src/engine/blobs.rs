@@ -165,6 +165,10 @@ impl Blobs {
         (self.memory_budget / limits::BODY_SHARE).min(LARGE_BYTES)
     }
 
+    pub(crate) fn has(&self, room: &Room, id: BodyId) -> bool {
+        self.cache.find(room, id).is_some_and(|at| self.cache.entries[at].is_whole())
+    }
+
     pub(crate) fn has_disk(&self) -> bool {
         self.folder.is_some()
     }

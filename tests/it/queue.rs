@@ -139,3 +139,28 @@ fn a_brief_answer_counts_the_lines_before_a_refusal() {
         assert!(!answer.has("messageIds"));
     }
 }
+
+#[test]
+fn pub_fails_if_it_evicts_its_own_input_but_not_for_older_lines() {
+    let disk = |sync| with_disk(&["--no-stdin", "--keep-disk", "1M", "--sync", sync]);
+    for (ada, size, option) in [
+        (disk("always"), 3000, "--keep-disk"),
+        (disk("lazy"), 3000, "--keep-disk"),
+        (disk("always"), 100_000, "--keep-disk"),
+        (Node::start("ada", &["--no-stdin", "--keep-bytes", "1M"]), 3000, "--keep-bytes"),
+    ] {
+        for (bytes, code) in [(1_500_000, 1), (200_000, 0)] {
+            let input: String =
+                (0..bytes / size).map(|n| format!("{code} {n} {}\n", "x".repeat(size))).collect();
+            let input = File::open(ada.dir.file("input", input, 0o600)).expect("it opens");
+            let output =
+                warren(&ada.dir).args(["pub", "--queue", "lobby/a"]).stdin(input).output().expect("it runs");
+            let said = String::from_utf8_lossy(&output.stderr);
+            assert_eq!(
+                (output.status.code(), said.contains(option)),
+                (Some(code), code == 1),
+                "{size}: {said}"
+            );
+        }
+    }
+}

@@ -170,6 +170,8 @@ pub(crate) enum Command {
     Payloads(Room, Vec<u64>),
     /// Wait until the neighbours in a room have the latest `lines` that this node has sent there.
     Confirm { room: Option<Room>, lines: u32 },
+    /// Fail if the node has dropped messages that this client has queued in a room.
+    ConfirmQueued(Room),
     /// Return the node's peer ID, nickname, addresses and rooms.
     WhoAmI,
     /// Return the counters.
@@ -249,6 +251,7 @@ impl Command {
                 | Command::History { .. }
                 | Command::Follow { .. }
                 | Command::Confirm { .. }
+                | Command::ConfirmQueued(_)
                 | Command::WhoAmI
                 | Command::Stats
                 | Command::Status

@@ -9,7 +9,7 @@ use crate::{
     base::{
         features::{self, Optional},
         memory::Usage,
-        model::{Content, Room},
+        model::{Content, Room, large::BodyId},
     },
     engine::{
         api::{Answer, BodyCommand, Refusal, Request, Storage, reply},
@@ -56,6 +56,10 @@ impl LargeValues {
 
     pub(super) fn largest(&self) -> usize {
         self.bodies.get().map_or(0, Blobs::largest)
+    }
+
+    pub(super) fn has(&self, room: &Room, id: BodyId) -> bool {
+        self.bodies.get().is_some_and(|bodies| bodies.has(room, id))
     }
 
     pub(super) fn storage(&self) -> Storage {

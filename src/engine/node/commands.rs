@@ -42,6 +42,7 @@ impl Node {
             | Command::Scan(..)
             | Command::Retained(..)
             | Command::Payloads(..)
+            | Command::ConfirmQueued(_)
             | Command::Confirm { .. } => return self.on_message_request(request),
             Command::Join(..)
             | Command::Accept(..)
@@ -145,6 +146,12 @@ impl Node {
             Command::Scan(search) => return self.rooms.scan(search, answer),
             Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),
             Command::Payloads(room, subjects) => Ok(self.rooms.payloads(&room, &subjects)),
+            Command::ConfirmQueued(_) if !features::CONTROL.is_built => {
+                Err(Refusal::NotBuilt(features::CONTROL.noun))
+            }
+            Command::ConfirmQueued(room) => {
+                return self.rooms.check_input(&room, client, &|id| self.large.has(&room, id), answer);
+            }
             Command::Confirm { room, lines } => {
                 return self.large.confirm(
                     room,

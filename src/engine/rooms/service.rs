@@ -278,6 +278,9 @@ impl Rooms {
             match asker {
                 Asker::Exchange(errand, end) => recovery::supply(*errand, Some(found), end, &mut self.shared),
                 Asker::Reader(page) => self.readers.on_page(page, found),
+                Asker::Input(answer) if features::CONTROL.is_built => {
+                    self.shared.log.answer_input(!found.entries.is_empty(), &answer)
+                }
                 _ if !features::HISTORY.is_built => {}
                 Asker::Listing(listing, answer) => {
                     listing::on_listing_page(room, listing, &found, answer, &mut self.shared)
@@ -291,7 +294,7 @@ impl Rooms {
                 }
                 Asker::Lookup(lookup) => lookup::on_lookup(room, lookup, &found, &mut self.shared),
                 Asker::StrayEdits => self.stray_edits.on_page(room, &found, &self.shared),
-                Asker::Ledger => {}
+                Asker::Ledger | Asker::Input(_) => {}
             }
         }
     }
@@ -508,6 +511,8 @@ pub(crate) enum Asker {
     Search(Box<Search>, Sender<Result<Answer, Refusal>>),
     Lookup(Box<Lookup>),
     StrayEdits,
+    /// A client that wants to know whether its first queued line is still there.
+    Input(Sender<Result<Answer, Refusal>>),
     Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
     /// The backlog, which wants the latest messages before the offset `end`.
     Backlog {

@@ -180,6 +180,7 @@ pub(super) static TABLE: &[Row] = &[
         mode.is_brief = f.flag_if_any("brief") == Some(true);
         Ok(mode.apply(Command::SendLines { room: f.room()?, lines: f.lines()? }))
     }),
+    command("confirm_queued", |f| Ok(Command::ConfirmQueued(f.parsed("room")?))),
     command("confirm", |f| {
         let lines = f.number("lines")?.map_or(1, |lines| lines.try_into().unwrap_or(u32::MAX));
         Ok(Command::Confirm { room: f.room()?, lines })

@@ -315,20 +315,24 @@ impl Publisher {
         if self.is_json { print_json(Err(refused)).map(|()| false) } else { Err(refused) }
     }
 
-    /// Waits until the node's neighbours have what was sent.
+    /// Waits until the node's neighbours have what was sent, or checks that the node still has what was queued.
     fn confirm(&mut self) -> Result<(), CtlError> {
-        if self.sent == 0 || self.is_queued {
+        // A single message cannot push itself out of the queue.
+        if self.sent <= usize::from(self.is_queued) {
             return Ok(());
         }
-        let _waiting = waiting(&"the members to confirm that they have all");
+        let _waiting = (!self.is_queued).then(|| waiting(&"the members to confirm that they have all"));
         // The node takes the command only when the last line has left its queue.
         self.client.patience += PUBLISH_PATIENCE + CONFIRM_PATIENCE_MOST;
         if self.has_large {
             self.client.patience += BODY_PATIENCE_MOST;
         }
-        match self.client.ask(&Object::command("confirm").show("room", &self.room).number("lines", self.sent))
-        {
-            // A node of 0.2 cannot tell.
+        let command = match self.is_queued {
+            true => Object::command("confirm_queued"),
+            false => Object::command("confirm").number("lines", self.sent),
+        };
+        match self.client.ask(&command.show("room", &self.room)) {
+            // An older node cannot tell.
             Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Ok(()),
             Err(e) if self.is_json => print_json(Err(e)),
             answer => answer.map(drop),

@@ -19,7 +19,7 @@ use crate::{
         faults::FaultList,
         features,
         memory::Usage,
-        model::{Content, Nick, Reach, Room, dating::millis, invitation::secret::RoomId},
+        model::{Content, Nick, Reach, Room, dating::millis, invitation::secret::RoomId, large::BodyId},
     },
     engine::{
         api::{
@@ -198,6 +198,18 @@ impl Rooms {
     ) -> Result<Answer, Refusal> {
         let own_run = |room: &Room| self.sending.place(room).run;
         self.readers.follow(room, start, has_last, client, &own_run, &mut self.shared)
+    }
+
+    /// See [`RoomLog::check_input`].
+    pub(crate) fn check_input(
+        &mut self,
+        room: &Room,
+        client: u32,
+        has_body: &dyn Fn(BodyId) -> bool,
+        answer: Sender<Result<Answer, Refusal>>,
+    ) {
+        self.shared.log.check_input(room, client, has_body, answer);
+        self.route_answers();
     }
 
     /// The next retained values and deletions of a walk. Without a walk, the subjects of all retained values.

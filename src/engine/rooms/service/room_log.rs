@@ -4,6 +4,7 @@
 
 mod lone;
 mod queries;
+mod queue;
 mod rooms;
 mod store;
 

@@ -265,7 +265,7 @@ impl Sending {
             // Queued lines and those of a series need no peer now: peers fetch them from the history, and put them in order.
             Err(error) if is_for_later(room, &outgoing, *is_queued, &error, shared, cx) => {
                 shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
-                queue(room, &outgoing, shared)
+                queue(room, *client, &outgoing, shared)
             }
             Err(SendError::Busy | SendError::Away) if shared.clocks.now() < outgoing.give_up => {
                 *kept = Some(outgoing);
@@ -273,7 +273,7 @@ impl Sending {
             }
             // The message is of use at this node, and members that come later fetch it from the history.
             Err(SendError::NoPeers | SendError::Away) if is_wanted_here(*client, room, body, shared) => {
-                queue(room, &outgoing, shared)
+                queue(room, *client, &outgoing, shared)
             }
             Err(error) if batch.answer.is_some() => return Err(refusal_of(error, room)),
             Err(error) => {
@@ -480,8 +480,13 @@ fn may_keep(room: &Room, lines: &[Line], shared: &Shared) -> bool {
 }
 
 /// An envelope is accepted although no neighbour gets it now. Returns its ID.
-fn queue(room: &Room, Outgoing { body, sealed, .. }: &Outgoing, shared: &mut Shared) -> MessageId {
-    shared.log.on_queued(room, body.lines(), &shared.clocks);
+fn queue(
+    room: &Room,
+    client: u32,
+    Outgoing { body, sealed, .. }: &Outgoing,
+    shared: &mut Shared,
+) -> MessageId {
+    shared.log.on_queued(room, client, sealed.header.place, body, &shared.clocks);
     message_id(&sealed.data)
 }
 

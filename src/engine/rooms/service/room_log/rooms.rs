@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use super::{LogEvent, RoomLog, lone::LoneValue};
+use super::{LogEvent, RoomLog, lone::LoneValue, queue::Input};
 use crate::{
     base::model::{
         Room, Timestamp,
@@ -37,7 +37,9 @@ pub(crate) struct LoggedRoom {
     /// When the checkpoints were last reset, because this node wanted more of the past.
     rewound: Instant,
     /// When this node last accepted a line of its own that no neighbour got.
-    queued: Instant,
+    pub(super) queued: Instant,
+    /// The latest clients that have queued lines, until a member has fetched those.
+    pub(super) inputs: Vec<Input>,
 }
 
 impl LoggedRoom {
@@ -75,6 +77,7 @@ impl RoomLog {
             lone: Vec::new(),
             rewound: now,
             queued: now,
+            inputs: Vec::new(),
         };
         self.rooms.insert(room.clone(), Box::new(state));
     }
@@ -157,14 +160,6 @@ impl RoomLog {
         Some((start_point, wants_older))
     }
 
-    /// This node has accepted lines of its own that no neighbour gets now.
-    pub(crate) fn on_queued(&mut self, room: &Room, lines: u32, clocks: &Clocks) {
-        if let Some(state) = self.rooms.get_mut(room) {
-            state.order.ledger.queued += u64::from(lines);
-            state.queued = clocks.now();
-        }
-    }
-
     /// Notes how far this node has come in a neighbour's ledger. Returns whether the neighbour was sent all that it wants.
     pub(crate) fn note_compared(
         &mut self,
@@ -198,6 +193,7 @@ impl RoomLog {
             && ended.began >= state.queued
             && std::mem::take(&mut ledger.queued) > 0
         {
+            state.inputs.clear();
             self.touch(&ended.room, clocks.now());
         }
         has_served
