@@ -225,6 +225,7 @@ impl<A, W> Archive<A, W> {
         if let Some(ledger) = ledger
             && (mem::take(&mut writes.is_touched) || ledger.counts != writes.written)
         {
+            pending.insert(0, Write::HasQueue(ledger.queued > 0));
             pending.extend(ledger.writes(mem::replace(&mut writes.written, ledger.counts)));
         }
         if !pending.is_empty() {

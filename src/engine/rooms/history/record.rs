@@ -26,6 +26,8 @@ pub(crate) enum Write {
     Run(Box<Run>),
     /// See [`StoredRoom`].
     Counts { length: u64, changes: u64, state: Vec<u8> },
+    /// Whether the room has lines of this node that no other member has yet.
+    HasQueue(bool),
     /// The data of an author's messages and last values is unwanted.
     Deny(Author),
     /// The room's chat does not expire, unless `--keep` is given.

@@ -99,6 +99,9 @@ pub(super) struct Tally {
     /// What remains of the runs that were pruned.
     #[prost(message, required, tag = "16")]
     pub(super) floors: Floors,
+    /// The room has lines of this node that no other member has yet.
+    #[prost(bool, tag = "17")]
+    pub(super) has_queue: bool,
 }
 
 /// The messages of one class of one author.

@@ -13,6 +13,9 @@ impl Work<'_> {
     /// Makes room for a row with so much data.
     pub(super) fn make_room(&mut self, data: usize) -> Result<()> {
         while !self.space.reserve(&self.sql, data)? {
+            if self.books.all().any(|(_, tally)| tally.has_queue) && self.space.stretch_for_queue() {
+                continue;
+            }
             // With so little space, each message would push out one that was just acknowledged.
             let is_cramped = self.space.ceiling < self.space.least;
             let has_evicted = !is_cramped && self.evict(limits::EVICTED_ROWS.min(self.space.step_rows()))?;

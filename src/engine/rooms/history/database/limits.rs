@@ -18,6 +18,9 @@ pub(super) const HEADROOM_BYTES: u64 = 4 * 1024 * 1024;
 /// The database may always have a thousandth of its file system, since a large one that is nearly full still has gigabytes.
 pub(super) const GRANTED_PART: u64 = 1000;
 
+/// While the database has the only copy of some lines, it leaves only this part of a large disk free, beside the headroom.
+pub(super) const QUEUE_FREE_PART: u64 = 100;
+
 /// Bytes of a page. Smaller ones cost more system calls for each large message.
 pub(super) const PAGE_BYTES: u64 = 4096;
 

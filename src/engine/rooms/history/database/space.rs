@@ -24,6 +24,8 @@ pub(super) struct Space {
     pub(super) ceiling: u64,
     /// The ceiling for retained values, which cannot be evicted. They may take half of the headroom.
     utmost: u64,
+    /// The ceiling while lines are queued.
+    for_queue: u64,
     /// The disk sets the ceiling.
     pub(super) is_disk_short: bool,
     /// At least so much is left below the ceiling.
@@ -41,16 +43,20 @@ impl Space {
         let page = Sql::new(&file.connection).pragma("page_size")?;
         let least = limits::LEAST_PAGES * page + limits::LEAST_DATA_BYTES;
         let most = if file.is_on_fat { limits::FAT_WAL_BYTES } else { limits::WAL_BYTES };
-        let wal = (bytes.min(allowed(file).usual) / limits::WAL_PART).min(most).max(least);
+        let usual = allowed(Disk::of(&file.path), file.bytes()).usual;
+        let wal = (bytes.min(usual) / limits::WAL_PART).min(most).max(least);
         file.limit_wal(wal, page)?;
         Ok(Space { page, least, wal, is_on_fat: file.is_on_fat, ..Space::default() })
     }
 
     pub(super) fn on_begun(&mut self, file: &File, bytes: u64) -> Result<()> {
         let (size, used) = self.measure(&Sql::new(&file.connection))?;
-        let Allowed { usual, utmost } = allowed(file);
+        let (disk, taken) = (Disk::of(&file.path), file.bytes());
+        let Allowed { usual, utmost } = allowed(disk, taken);
         let [by_disk, utmost] = [usual, utmost].map(|bytes| bytes.saturating_sub(self.wal).max(size));
         self.bound = bytes.saturating_sub(self.wal);
+        let for_queue = disk.map_or(0, |disk| allowed_for_queue(disk, taken));
+        self.for_queue = self.bound.min(for_queue.saturating_sub(self.wal));
         self.is_disk_short = by_disk < self.bound;
         self.ceiling = self.bound.min(by_disk).max(used);
         (self.spare, self.utmost) = (self.ceiling - used, self.bound.min(utmost).max(used));
@@ -62,6 +68,14 @@ impl Space {
         std::mem::replace(&mut self.ceiling, self.utmost) < self.utmost
     }
 
+    /// An eviction may cost the only copy of a line. Returns whether the ceiling has risen.
+    pub(super) fn stretch_for_queue(&mut self) -> bool {
+        let rises = self.ceiling < self.for_queue;
+        (self.ceiling, self.utmost) = (self.ceiling.max(self.for_queue), self.utmost.max(self.for_queue));
+        self.is_disk_short &= self.for_queue < self.bound;
+        rises
+    }
+
     pub(super) fn on_committed(&mut self, file: &File) {
         if self.wants_checkpoint || file.owes_checkpoint() || self.is_due() && file.wal_bytes() > self.wal {
             file.checkpoint(true);
@@ -69,7 +83,7 @@ impl Space {
         if self.has_evicted {
             let name = file.path.display();
             let remedy = match self.is_disk_short {
-                true => "make room on its disk, of which at least a tenth stays free",
+                true => "make room on its disk, a part of which stays free",
                 false => "raise --keep-disk",
             };
             let message =
@@ -147,9 +161,18 @@ pub(super) struct Allowed {
     pub(super) utmost: u64,
 }
 
-fn allowed(file: &File) -> Allowed {
-    Disk::of(&file.path)
-        .map_or(Allowed { usual: u64::MAX, utmost: u64::MAX }, |disk| allowed_of(disk, file.bytes()))
+fn allowed(disk: Option<Disk>, taken: u64) -> Allowed {
+    disk.map_or(Allowed { usual: u64::MAX, utmost: u64::MAX }, |disk| allowed_of(disk, taken))
+}
+
+/// A router's flash has nothing to spare.
+fn allowed_for_queue(disk: Disk, taken: u64) -> u64 {
+    let free = disk.size / limits::QUEUE_FREE_PART + limits::HEADROOM_BYTES;
+    if disk.size < limits::SMALL_DISK_BYTES {
+        0
+    } else {
+        disk.free.saturating_add(taken).saturating_sub(free)
+    }
 }
 
 pub(super) fn allowed_of(disk: Disk, taken: u64) -> Allowed {

@@ -64,6 +64,7 @@ impl<'sql> Work<'sql> {
                     let tally = self.books.edit(room);
                     (tally.length, tally.changes, tally.state) = (length, changes, state);
                 }
+                Write::HasQueue(has_queue) => self.books.edit(room).has_queue = has_queue,
                 Write::Deny(author) => self.deny(room, author)?,
                 Write::KeepConversation => self.books.edit(room).keeps_conversation = true,
                 Write::Forget => {

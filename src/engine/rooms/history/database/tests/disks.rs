@@ -63,3 +63,20 @@ fn a_disk_that_others_have_filled_costs_no_message_and_is_used_again_when_it_has
     let error = try_open(&disk.0, DiskKeep::default()).err().expect("it cannot write");
     assert_eq!(error.kind(), io::ErrorKind::ReadOnlyFilesystem);
 }
+
+#[test]
+#[ignore = "needs root"]
+fn only_a_queue_uses_the_last_tenth_of_a_large_disk() {
+    let disk = Tmpfs::new(limits::SMALL_DISK_BYTES);
+    let filler = fs::File::create(disk.0.0.join("filler")).expect("a file");
+    let mut database = open_with(&disk.0, bounded(50 * MB)).0;
+    let lines = |numbers: std::ops::Range<u32>| numbers.map(|number| Write::Add(line(0, number, 16_000)));
+    database.put(&den(), lines(0..50));
+    rustix::fs::fallocate(filler, rustix::fs::FallocateFlags::empty(), 0, 236 * MB).expect("it fits");
+    database.put(&den(), lines(50..100));
+    let first = database.numbers()[0];
+    database.put(&den(), [Write::HasQueue(true)].into_iter().chain(lines(100..300)));
+    assert!(first > 0 && database.numbers().into_iter().eq(first..300));
+    database.put(&den(), lines(300..1200));
+    assert!(Disk::of(&disk.0.0).expect("its size").free > limits::HEADROOM_BYTES);
+}
