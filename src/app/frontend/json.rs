@@ -174,6 +174,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         }
         Answer::Visiting(Ok(storage)) => ok.text("queue", self::storage(*storage)),
         Answer::Visiting(Err(why)) => ok.text("noQueue", why),
+        Answer::Left(dropped) => ok.number("dropped", dropped),
         Answer::Line(_) | Answer::Outbox(_) => outbox::answer(ok, answer),
         Answer::Saved(path) => ok.text("path", path),
         Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),

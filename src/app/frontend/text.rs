@@ -52,6 +52,11 @@ pub(super) fn gap(room: &str, author: Option<String>, count: u32) -> String {
     format!("[{room}] {count} message{}{from} did not arrive", if count == 1 { "" } else { "s" })
 }
 
+/// What leaving a room costs.
+pub(super) fn only_copies(count: u64) -> String {
+    format!("{count} message{} that no other member has", if count == 1 { "" } else { "s" })
+}
+
 /// A message from or to one peer, which is a [`label`]. No room can pass for its beginning, which has a space.
 pub(super) fn direct(state: &str, peer: &str, text: &str) -> String {
     let text = printable(text);

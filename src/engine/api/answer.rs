@@ -115,6 +115,8 @@ pub(crate) enum Answer {
     Mainline { choice: Option<bool>, is_wanted: bool, is_local: bool },
     /// To `Command::Join` and `Command::Accept`: the name that the room has here.
     Joined { room: Room, is_private: bool },
+    /// To `Command::Leave`: how many of the deleted messages no other member had.
+    Left(u64),
     /// To `Command::Roster` and `Command::Remove`.
     Roster(IfPrivate<RosterAnswer>),
     /// What 0.2 knows of a removal: the peer, and the others that came by the same invitation.

@@ -310,7 +310,9 @@ impl Node {
 
     /// Leaves a room. For a paired one, the answer waits until no restart leads back there.
     pub(super) fn leave_for_good(&mut self, room: &Room, answer: Sender<Result<Answer, Refusal>>) {
-        let result = self.leave(room).map(|()| Answer::Done);
+        let dropped = self.rooms.only_copies(room);
+        let result =
+            self.leave(room).map(|()| if dropped > 0 { Answer::Left(dropped) } else { Answer::Done });
         let Some(paired) = self.paired_rooms.get_mut() else { return reply(&answer, result) };
         if !paired.remove(room) {
             return reply(&answer, result);

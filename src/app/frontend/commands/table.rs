@@ -12,6 +12,7 @@ use crate::{
         frontend::{
             display::{self, View},
             json::{BadLine, Fields, Reading},
+            text::only_copies,
         },
     },
     base::{
@@ -104,9 +105,10 @@ pub(super) static TABLE: &[Row] = &[
         .takes(&[ROOM])
         .or_current_room()
         .everyday("leave", "Leave a room.")
-        .says("left {room}")
+        .lists(|view| view.answer.number("dropped").map(|count| only_copies(count as u64)).into_iter().collect())
+        .says("left {room}, and deleted {@lines}|left {room}")
         .chat("leave", "leave a room")
-        .tells("you left {room}"),
+        .tells("you left {room}, and deleted {@lines}|you left {room}"),
     command("visit", |f| {
         // To a program of 0.2, a field of that name is its own.
         let inviter = if MAINLINE.is_built { f.parsed("inviter").ok() } else { None };

@@ -2,7 +2,7 @@
 //! are more than one question and its answer.
 
 use std::{
-    io,
+    io::{self, IsTerminal},
     os::fd::AsFd,
     thread,
     time::{Duration, Instant},
@@ -25,14 +25,15 @@ use crate::{
             commands::{self, Order},
             display,
             json::{self, Object, Reading},
-            mainline::TO_JOIN,
+            mainline::{TO_JOIN, answer},
+            text,
         },
     },
     base::{
         faults::Kind,
         features,
         model::Room,
-        standard_streams::{print_error, waiting},
+        standard_streams::{print_error, waiting, write},
     },
     engine::api::Command,
 };
@@ -86,6 +87,11 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
     }
     let need = if matches!(name, "allow" | "contacts") { Need::Files } else { Need::Running };
     let (mut client, is_own) = job.node.connect_for(need)?;
+    if let Command::Leave(room) = &command
+        && !job.is_json
+    {
+        confirm_leaving(room, &mut client)?;
+    }
     let call = prepare(name, &command, call, &mut client)?;
     let wait = waiting(&"the node's answer");
     let answer = client.ask(&call);
@@ -129,6 +135,35 @@ fn prepare(
         _ => {}
     }
     Ok(call)
+}
+
+/// Asks a user at a terminal before messages are deleted of which the node has the only copy.
+fn confirm_leaving(room: &Room, client: &mut ControlClient) -> Result<(), CtlError> {
+    if !is_terminal() || !io::stdin().is_terminal() {
+        return Ok(());
+    }
+    let mut count = 0;
+    // A node without an outbox refuses the second command. A line with an ID is in the history, too.
+    for (command, list, each) in [("status", "histories", 0), ("outbox", "lines", 1)] {
+        let Ok(listed) = client.ask(&Object::command(command)) else { continue };
+        let items = listed
+            .value
+            .list(list)
+            .iter()
+            .filter(|item| item.text("room") == room.as_str() && !item.has("messageId"));
+        count += items.map(|item| item.number("queued").map_or(each, |lines| lines as u64)).sum::<u64>();
+    }
+    if count == 0 {
+        return Ok(());
+    }
+    let (prompt, mut line) =
+        (format!("Leave '{room}', and delete {}? [y/N] ", text::only_copies(count)), String::new());
+    write(prompt).and_then(|()| io::stdin().read_line(&mut line)).map_err(CtlError::Stdio)?;
+    if answer(&line) == Some(true) {
+        Ok(())
+    } else {
+        Err(CtlError::Failed(format!("the node stays in '{room}'")))
+    }
 }
 
 /// Offers to turn on the DHT that an invitation needs. A program that wants JSON gets no question.

@@ -13,6 +13,11 @@ use crate::{
 };
 
 impl Rooms {
+    /// The number of this node's messages for a room that no other member has.
+    pub(crate) fn only_copies(&self, room: &Room) -> u64 {
+        self.shared.log.reach(room).queued + self.sending.unsigned_lines(room) as u64
+    }
+
     pub(crate) fn join_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.shared.membership.stay(&room);
         match self.shared.membership.joined().contains_key(&room) {

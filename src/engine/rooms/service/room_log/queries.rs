@@ -55,7 +55,9 @@ impl RoomLog {
     pub(crate) fn reach(&self, room: &Room) -> Reach {
         let stored =
             self.store().and_then(|store| store.archive.reaches.iter().find(|(other, _)| other == room));
-        let queued = self.rooms.get(room).map_or(0, |state| state.order.ledger.queued);
+        let ledger =
+            self.rooms.get(room).map(|state| &state.order.ledger).or_else(|| self.store()?.parked.get(room));
+        let queued = ledger.map_or(0, |ledger| ledger.queued);
         Reach {
             queued,
             is_on_disk: self.store().is_some(),

@@ -46,7 +46,7 @@ pub(super) struct Store {
     /// See [`Opened::is_cut`].
     pub(super) is_cut: bool,
     /// The ledgers of the rooms that the disk has, and that this node is not in.
-    parked: FlatMap<Room, Ledger>,
+    pub(super) parked: FlatMap<Room, Ledger>,
     /// For each room that the node has not joined since its start: the messages without an offset, and those with large values.
     unopened: FlatMap<Room, [Vec<Entry>; 2]>,
     /// Joined rooms whose stored messages readers have yet to hear of, each with the length of its log at the join.

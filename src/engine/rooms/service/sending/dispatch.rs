@@ -91,6 +91,16 @@ impl Sending {
         Answer::Outbox(lines)
     }
 
+    /// The number of lines for a room that only the outbox has.
+    pub(crate) fn unsigned_lines(&self, room: &Room) -> usize {
+        let trays = self.outbox.get().into_iter().flat_map(|outbox| &outbox.trays);
+        trays
+            .filter(|tray| tray.to.room == *room)
+            .flat_map(|tray| &tray.lines)
+            .filter(|line| line.envelope().is_none())
+            .count()
+    }
+
     /// Takes back a line that has not left: the one with this ID, or else the latest of a room.
     pub(crate) fn unsend(
         &mut self,
