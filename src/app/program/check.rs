@@ -4,6 +4,7 @@ use std::{
     fs, io,
     os::unix::{fs::FileTypeExt, net::SocketAddr},
     path::Path,
+    time::SystemTime,
 };
 
 use rustix::{fs::Access, io::Errno};
@@ -15,10 +16,14 @@ use crate::{
         features,
         files::{durable::dir_of, mounts::Mount, os_text},
         identity::{self, IdentityError},
+        model::Timestamp,
         standard_streams::print_error,
         store,
     },
-    engine::settings::{Config, ControlSocket, IdentitySource, Kept},
+    engine::{
+        rooms::history::database::Database,
+        settings::{Config, ControlSocket, IdentitySource, Kept},
+    },
 };
 
 /// What is wrong with the paths that the node needs.
@@ -103,6 +108,12 @@ impl Findings {
         }
         let bodies = dir.join("bodies");
         self.note("the history's directory", &bodies, directory(&bodies), true);
+        let now = Timestamp::from_ms(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64);
+        if self.0.is_empty()
+            && let Some(warning) = Database::check_keep(dir, config.disk, now)
+        {
+            print_error(&warning);
+        }
     }
 
     /// Returns whether the path is usable.

@@ -18,6 +18,7 @@ mod reading;
 mod replacing;
 mod rows;
 mod runs;
+mod shortening;
 mod space;
 mod sql;
 mod wal;
@@ -41,6 +42,7 @@ use super::{
 };
 use crate::base::{
     faults::FaultList,
+    logs,
     model::{DiskKeep, Reach, Room, Timestamp, dating::Steady},
 };
 
@@ -90,6 +92,12 @@ impl Database {
         // Reading comes first, so that nothing is written to a file in which it finds damage.
         let mut opened = database.read(|view, _| view.opened())?;
         database.file.is_sound = true;
+        database.books.warn_of_options(&path);
+        if let Some(warning) =
+            shortening::warning(&Sql::new(&database.file.connection), &database.books, &path, now)
+        {
+            logs::warn!("{warning}");
+        }
         let is_cut = database.file.check_wal().map_err(|failure| failure.explain(&path))?;
         if database.import(dir, keep, now, describe)? {
             opened.rooms.clear();

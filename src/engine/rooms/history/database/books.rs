@@ -29,6 +29,9 @@ pub(super) struct Books {
     pub(super) is_changed: bool,
     /// The file has other options than the head.
     pub(super) are_options_new: bool,
+    /// This start keeps messages for a shorter time than the previous one, or fewer bytes of them.
+    pub(super) is_shortened: bool,
+    is_shrunk: bool,
     /// This start has `--keep`.
     pub(super) is_age_given: bool,
     /// What the files may take if `--keep-disk` was never given.
@@ -141,23 +144,26 @@ impl Books {
         let age_ms = keep.age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         (books.head.age_ms, books.head.bytes) = (age_ms.or(stored.age_ms), keep.bytes.or(stored.bytes));
         books.are_options_new = books.head != stored;
-        let name = path.display();
         let ends_conversations = books.head.age_ms != stored.age_ms
             && books.age() != Duration::MAX
             && books.rooms.values().any(|tally| tally.keeps_conversation);
-        if !books.rooms.is_empty() && books.age() < age || ends_conversations {
-            let seconds = books.age().as_secs();
+        books.is_shortened = !books.rooms.is_empty() && books.age() < age || ends_conversations;
+        books.is_shrunk = !books.rooms.is_empty() && books.bytes() < bytes;
+        books.head.start += 1;
+        books.committed = books.head.clone();
+        Ok(books)
+    }
+
+    pub(super) fn warn_of_options(&self, path: &Path) {
+        let (name, seconds, bytes) = (path.display(), self.age().as_secs(), self.bytes());
+        if self.is_shortened {
             logs::warn!("--keep is shorter than before: '{name}' now drops messages after {seconds} seconds");
         }
-        if !books.rooms.is_empty() && books.bytes() < bytes {
-            let bytes = books.bytes();
+        if self.is_shrunk {
             logs::warn!(
                 "--keep-disk is smaller than before: '{name}' now drops messages beyond {bytes} bytes"
             );
         }
-        books.head.start += 1;
-        books.committed = books.head.clone();
-        Ok(books)
     }
 
     pub(super) fn age(&self) -> Duration {

@@ -254,6 +254,20 @@ impl Drop for File {
     }
 }
 
+/// Opens the files for reading, without a lock. Beside a running node, a statement may fail. That node's own process must not
+/// call this.
+pub(super) fn peek(path: &Path) -> Result<Connection> {
+    let name: String =
+        path.as_os_str().as_encoded_bytes().iter().map(|byte| format!("%{byte:02x}")).collect();
+    // SQLite would create a missing log.
+    let mode = if length(path) > 0 && length(&wal_of(path)) > 0 { "vfs=unix-none" } else { "immutable=1" };
+    let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
+    let connection = Connection::open_with_flags(format!("file:{name}?{mode}"), flags)?;
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+    Sql::new(&connection).pragma("locking_mode=EXCLUSIVE")?;
+    Ok(connection)
+}
+
 /// The bound without `--keep-disk`. Files in a tmpfs, such as OpenWrt's `/tmp`, take memory.
 pub(super) fn default_bytes(path: &Path) -> u64 {
     match rustix::fs::statfs(path).is_ok_and(|disk| i128::from(disk.f_type) == TMPFS_TYPE) {

@@ -24,6 +24,10 @@ impl Database {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    pub(crate) fn check_keep(_: &Path, _: DiskKeep, _: Timestamp) -> Option<String> {
+        None
+    }
+
     pub(crate) fn write(&mut self, _: &Room, _: Vec<Write>) -> io::Result<()> {
         match *self {}
     }

@@ -159,3 +159,23 @@ fn about_half_of_a_routers_flash_stays_free() {
         );
     }
 }
+
+#[test]
+fn a_check_warns_of_a_keep_that_deletes_most_and_changes_no_file() {
+    let dir = TestDir::new();
+    let keep = |age| DiskKeep { age: Some(age), ..DiskKeep::default() };
+    let check = || {
+        let before = contents(&dir);
+        let [most, few] = [2, 8].map(|ms| {
+            Database::check_keep(&dir.0, keep(Duration::from_millis(ms)), Timestamp::from_ms(NOW_MS + 10))
+        });
+        assert!(few.is_none() && contents(&dir) == before);
+        most.is_some_and(|warning| warning.contains("8 of the 10 messages"))
+    };
+    assert!(!check());
+    let mut database = open_with(&dir, keep(Duration::MAX)).0;
+    database.put(&den(), (0..10).map(|number| Write::Add(line(0, number, 0))));
+    assert!(check(), "beside a running node");
+    drop(database);
+    assert!(check());
+}

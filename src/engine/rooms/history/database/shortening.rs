@@ -1,0 +1,28 @@
+//! Warns of a `--keep` that deletes most of a history, as when `6m` was meant as six months.
+
+use std::path::Path;
+
+use super::{Database, books::Books, file, rows::time_column, sql::Sql};
+use crate::base::model::{DiskKeep, Timestamp};
+
+impl Database {
+    /// The warning that a start with these options would give. Changes no file, and also works beside a running node.
+    pub(crate) fn check_keep(dir: &Path, keep: DiskKeep, now: Timestamp) -> Option<String> {
+        let path = dir.join(file::NAME);
+        let connection = file::peek(&path).ok()?;
+        let sql = Sql::new(&connection);
+        warning(&sql, &Books::load(&sql, keep, &path).ok()?, &path, now)
+    }
+}
+
+/// The count goes by the times of the messages, since their arrivals have no index.
+pub(super) fn warning(sql: &Sql<'_>, books: &Books, path: &Path, now: Timestamp) -> Option<String> {
+    if !books.is_shortened {
+        return None;
+    }
+    let text = "SELECT count(*) FROM messages INDEXED BY by_time WHERE time < ?";
+    let old = sql.number(text, &[&time_column(now.back(books.age()))]).ok()??;
+    let all: i64 = books.all().map(|(_, tally)| tally.total.count).sum();
+    let (name, seconds) = (path.display(), books.age().as_secs());
+    (old > all / 2).then(|| format!("--keep is now {seconds} seconds, which deletes {old} of the {all} messages in '{name}' soon after a start; if you did not mean that, give a longer time, as 180d"))
+}
