@@ -3,19 +3,20 @@
 //!
 //! After a failure the node goes on in memory, and from time to time tries to write all that the disk lacks.
 
+mod thread;
 mod worker;
 
 use std::{
     collections::VecDeque,
     io, mem,
     path::{Path, PathBuf},
-    thread::JoinHandle,
     time::{Duration, Instant},
 };
 
-use async_channel::{Receiver, Sender};
-
-use self::worker::{Done, Job, Outcome, Worker};
+use self::{
+    thread::Thread,
+    worker::{Done, Job, Outcome, Worker},
+};
 use super::{
     database::Database,
     ledger::{Counts, Ledger},
@@ -28,19 +29,13 @@ use crate::base::{
     flat::FlatMap,
     memory,
     model::{DiskKeep, Reach, Room, dating::Steady},
-    on_thread,
-    store::Retry,
 };
 
 /// `A` asks a query, and `W` waits for a commit.
 pub(crate) struct Archive<A, W> {
     dir: PathBuf,
     pub(crate) keep: DiskKeep,
-    jobs: Sender<Job>,
-    done: Receiver<Done>,
-    thread: Option<JoinHandle<()>>,
-    /// Jobs that the thread has not answered.
-    running: usize,
+    thread: Thread,
     rooms: FlatMap<Room, RoomWrites>,
     /// Bytes of messages that the thread has yet to write, and that no commit has been asked for.
     unwritten: usize,
@@ -56,7 +51,10 @@ pub(crate) struct Archive<A, W> {
     latest: Instant,
     /// What has arrived before this time is on the disk.
     pub(crate) committed: Steady,
-    failure: Option<(String, Retry)>,
+    /// The reason, and the pause before the next attempt.
+    failure: Option<(String, Duration)>,
+    /// After a failure, the thread has agreed to an attempt.
+    is_ready: bool,
     /// This run of the node has had something of the user to write.
     pub(crate) has_had_data: bool,
     /// Writes go to the thread. After a failure they do so only during an attempt.
@@ -100,19 +98,18 @@ impl<A, W> Archive<A, W> {
         now: Instant,
         faults: &FaultList,
     ) -> Self {
-        let ((jobs, to_do), (sender, done)) = (async_channel::unbounded(), async_channel::unbounded());
         let failure = database.as_ref().err().map(io::Error::to_string);
         let transaction = database.as_ref().map_or(usize::MAX, Database::transaction_bytes);
-        let worker = Worker {
+        let mut worker = Worker {
             dir: dir.into(),
             keep,
             database: database.ok(),
             failure: failure.clone(),
+            attempted: Instant::now(),
             faults: faults.clone(),
         };
-        let thread =
-            on_thread::start(Box::new(move || worker.run(&to_do, &sender)), limits::DATABASE_STACK_BYTES);
-        let failure = failure.or(thread.as_ref().err().map(|e| format!("the history has no thread: {e}")));
+        let thread = Thread::start(move |job| worker.answer(job));
+        let failure = failure.or(thread.refusal().map(|e| format!("the history has no thread: {e}")));
         let mut rooms = FlatMap::default();
         for &StoredRoom { ref room, length, changes, .. } in &opened.rooms {
             let counts = Counts { length, changes };
@@ -124,10 +121,7 @@ impl<A, W> Archive<A, W> {
         let mut archive = Archive {
             dir: dir.into(),
             keep,
-            jobs,
-            done,
-            thread: thread.ok(),
-            running: 0,
+            thread,
             rooms,
             unwritten: 0,
             uncommitted: 0,
@@ -138,6 +132,7 @@ impl<A, W> Archive<A, W> {
             latest: now,
             committed: opened.steady,
             failure: None,
+            is_ready: false,
             has_had_data: false,
             is_writing: true,
             tidy: None,
@@ -156,7 +151,8 @@ impl<A, W> Archive<A, W> {
 
     /// Whether the disk is so far behind that the node is to take no more messages.
     pub(crate) fn is_behind(&self) -> bool {
-        self.unwritten > self.backlog.min(limits::HISTORY_SAVE_BYTES.saturating_add(memory::window()))
+        self.is_writing
+            && self.unwritten > self.backlog.min(limits::HISTORY_SAVE_BYTES.saturating_add(memory::window()))
     }
 
     /// The counts of a room that a query finds.
@@ -210,7 +206,7 @@ impl<A, W> Archive<A, W> {
     /// [`News::Stored`] tells when all writes so far are on the disk.
     pub(crate) fn wait(&mut self, waiter: W, now: Instant) {
         // The user may just have made room, so a waiter is worth an attempt.
-        let may_try = self.thread.is_some() && now >= self.latest + limits::COMMIT_DELAY;
+        let may_try = self.thread.takes_jobs() && now >= self.latest + limits::COMMIT_DELAY;
         match self.failure.as_ref().filter(|_| !self.is_writing && !may_try) {
             Some((why, _)) => self.news.push_back(News::Stored(waiter, Some(why.clone()))),
             None => self.waiters.push(waiter),
@@ -230,7 +226,7 @@ impl<A, W> Archive<A, W> {
         }
         if !pending.is_empty() {
             let bytes = mem::take(&mut writes.bytes);
-            self.send(Job::Write(room.clone(), pending, bytes));
+            self.thread.send(Job::Write(room.clone(), pending, bytes));
         }
     }
 
@@ -241,24 +237,21 @@ impl<A, W> Archive<A, W> {
 
     /// `since`: a query by offset may skip what has arrived before.
     pub(crate) fn ask(&mut self, room: &Room, query: Query, since: Steady, asker: A) {
-        match self.send(Job::Query(room.clone(), query, since)) {
+        match self.thread.send(Job::Query(room.clone(), query, since)) {
             true => self.askers.push_back(asker),
             false => self.news.push_back(News::Found(asker, None)),
         }
     }
 
     pub(crate) fn tidy(&mut self, tidy: Tidy) {
-        self.send(Job::Tidy(tidy));
+        self.thread.send(Job::Tidy(tidy));
     }
 
     /// When to commit, to try again, or to take the news.
     pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         match &self.failure {
-            _ if !self.news.is_empty() => Some(now),
-            Some((_, retry)) if !self.is_writing => {
-                Some(if self.waiters.is_empty() { retry.next } else { now })
-                    .filter(|_| self.running == 0 && self.thread.is_some())
-            }
+            _ if !self.news.is_empty() || self.is_ready => Some(now),
+            Some(_) if !self.is_writing => self.next_attempt(),
             _ => self.due.filter(|_| self.commit.is_none()),
         }
     }
@@ -272,37 +265,41 @@ impl<A, W> Archive<A, W> {
         self.rooms.values_mut().for_each(|writes| writes.committing = writes.written);
         self.commit = Some((steady, mem::take(&mut self.waiters)));
         (self.due, self.uncommitted, self.latest) = (None, 0, now);
-        self.send(Job::Commit(steady));
+        self.thread.send(Job::Commit(steady));
         self.tidy.take().into_iter().for_each(|tidy| self.tidy(tidy));
     }
 
-    /// Whether to write again all that the disk lacks. `is_last`: the node ends, so there is no later attempt.
-    pub(crate) fn resume(&mut self, is_last: bool, now: Instant) -> bool {
-        let Some((_, retry)) = self.failure.as_mut().filter(|_| !self.is_writing && self.running == 0) else {
-            return false;
-        };
-        self.is_writing = (is_last || !self.waiters.is_empty() || retry.is_due(&self.dir, 0, now))
-            && self.send(Job::Resume);
-        for writes in self.rooms.values_mut().filter(|_| self.is_writing) {
-            writes.pending.extend((writes.forgetting > 0).then_some(Write::Forget));
-            (writes.is_touched, self.due) = (true, Some(now));
+    /// After a failure, has the thread look at the disk if that is due. `is_last`: the node ends, which makes it due.
+    pub(crate) fn retry(&mut self, is_last: bool, now: Instant) {
+        if self.next_attempt().is_some_and(|due| is_last || due <= now) {
+            self.thread.send(Job::Resume { is_urgent: is_last || !self.waiters.is_empty() });
         }
-        self.is_writing
+    }
+
+    /// Whether to write again all that the disk lacks.
+    pub(crate) fn resume(&mut self, now: Instant) -> bool {
+        if !mem::take(&mut self.is_ready) {
+            return false;
+        }
+        self.is_writing = true;
+        for writes in self.rooms.values_mut() {
+            writes.pending.extend((writes.forgetting > 0).then_some(Write::Forget));
+            writes.is_touched = true;
+        }
+        self.commit_at(now);
+        true
     }
 
     /// Waits until the thread has done a job.
     pub(crate) async fn next(&mut self, now: impl Fn() -> Instant) {
-        match self.done.recv().await {
-            Ok(done) => self.on_done(done, now()),
-            Err(_) => std::future::pending().await,
-        }
+        let done = self.thread.next(limits::SILENT_LOOKS).await;
+        self.on_done(done, now());
     }
 
     /// Waits until it has done all.
     pub(crate) async fn finish(&mut self, now: Instant) {
-        while self.running > 0
-            && let Ok(done) = self.done.recv().await
-        {
+        while self.thread.is_busy() && self.thread.takes_jobs() {
+            let done = self.thread.next(limits::LAST_LOOKS).await;
             self.on_done(done, now);
         }
     }
@@ -322,16 +319,26 @@ impl<A, W> Archive<A, W> {
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
 
-    /// Returns `false` if there is no thread.
-    fn send(&mut self, job: Job) -> bool {
-        let is_sent = self.jobs.try_send(job).is_ok();
-        self.running += usize::from(is_sent);
-        is_sent
+    fn next_attempt(&self) -> Option<Instant> {
+        let (_, pause) = self.failure.as_ref()?;
+        let may_try =
+            !self.is_writing && !self.is_ready && self.thread.takes_jobs() && !self.thread.is_busy();
+        may_try.then(|| if self.waiters.is_empty() { self.latest + *pause } else { self.latest })
     }
 
-    fn on_done(&mut self, Done { outcome, failure, is_due, reaches }: Done, now: Instant) {
-        (self.running, self.reaches) = (self.running - 1, reaches);
-        if let Some(why) = failure.filter(|_| self.is_writing) {
+    /// `None`: the disk is silent. The thread may still do its jobs later, and writing the same again changes nothing.
+    fn on_done(&mut self, done: Option<Done>, now: Instant) {
+        let Some(Done { outcome, failure, is_due, reaches }) = done else {
+            self.news.extend(self.askers.drain(..).map(|asker| News::Found(asker, None)));
+            let dir = self.dir.display();
+            return self.fail(
+                format!("the disk of the history '{dir}' does not answer; check the disk and its cable"),
+                now,
+            );
+        };
+        self.reaches = reaches;
+        self.is_ready |= matches!(outcome, Outcome::Resumed) && !self.thread.is_silent();
+        if let Some(why) = failure.filter(|_| self.is_writing || self.is_ready) {
             self.fail(why, now);
         }
         if is_due && self.commit.is_none() {
@@ -347,7 +354,7 @@ impl<A, W> Archive<A, W> {
                 self.commit_at(now);
                 self.tidy = more;
             }
-            Outcome::Resumed => self.commit_at(now),
+            Outcome::Resumed => {}
         }
     }
 
@@ -374,16 +381,63 @@ impl<A, W> Archive<A, W> {
         let waiters =
             self.commit.take().into_iter().flat_map(|(_, waiters)| waiters).chain(self.waiters.drain(..));
         self.news.extend(waiters.map(|waiter| News::Stored(waiter, Some(why.clone()))));
-        let retry = Retry::after(self.failure.take().map(|(_, retry)| retry), now);
-        (self.failure, self.is_writing, self.latest) = (Some((why, retry)), false, now);
+        let pause = limits::DISK_RETRY.after(self.failure.take().map_or(Duration::ZERO, |(_, pause)| pause));
+        (self.failure, self.latest) = (Some((why, pause)), now);
+        (self.is_writing, self.is_ready) = (false, false);
     }
 }
 
-/// Another node can open the database afterwards. What is not committed is lost.
-impl<A, W> Drop for Archive<A, W> {
-    fn drop(&mut self) {
-        self.jobs.close();
-        // A panic there has been reported.
-        let _ = self.thread.take().map(JoinHandle::join);
+#[cfg(test)]
+mod tests {
+    use smol::future::block_on;
+
+    use super::*;
+
+    #[test]
+    fn a_silent_disk_is_a_failed_one_until_it_answers() {
+        let (faults, now, room) = (FaultList::default(), Instant::now(), "den".parse().expect("a room"));
+        let mut archive = Archive::new(
+            Path::new("usb"),
+            DiskKeep::default(),
+            Err(io::Error::other("")),
+            &Opened::default(),
+            now,
+            &faults,
+        );
+        let (release, hang) = async_channel::bounded::<()>(1);
+        archive.thread = Thread::start(move |job| {
+            let outcome = match job {
+                Job::Write(_, _, bytes) => Outcome::Written(hang.recv_blocking().map_or(bytes, |()| 0)),
+                Job::Query(..) => Outcome::Found(Some(Found::default())),
+                Job::Resume { .. } => Outcome::Resumed,
+                _ => Outcome::Committed,
+            };
+            Done { outcome, failure: None, is_due: false, reaches: Vec::new() }
+        });
+        let resume = |archive: &mut Archive<(), ()>| {
+            archive.retry(true, now);
+            block_on(archive.finish(now));
+            archive.resume(now)
+        };
+        assert!(resume(&mut archive));
+        while !archive.is_behind() {
+            archive.write(&room, Write::Release(1), now);
+        }
+        archive.flush(&room, None);
+        for _ in 0..2 {
+            archive.ask(&room, Query::FromOffset(0), 0, ());
+            archive.wait((), now);
+            assert!(!resume(&mut archive) && !archive.is_behind());
+            assert!(matches!(archive.next_news(), Some(News::Found((), None))));
+            assert!(
+                matches!(archive.next_news(), Some(News::Stored((), Some(why))) if why.contains("'usb' does not answer"))
+            );
+        }
+        drop(release);
+        (0..2).for_each(|_| block_on(archive.next(|| now)));
+        assert!(resume(&mut archive) && archive.next_news().is_none() && faults.why_unsaved().is_some());
+        archive.commit(0, now);
+        block_on(archive.finish(now));
+        assert_eq!(faults.why_unsaved(), None);
     }
 }

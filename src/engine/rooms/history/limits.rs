@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    base::model::limits::ROOMS,
+    base::{backoff::Backoff, limits::STORE_RETRY, model::limits::ROOMS},
     engine::rooms::limits::{ENVELOPE_BYTES, HISTORY_SYNC_BYTES},
     net::{
         connections::limits::CONNECTION_YOUNG, gossip::limits::PUBLISH_PATIENCE, limits::STREAMS_PER_PEER,
@@ -272,3 +272,18 @@ pub(crate) const DATABASE_STACK_BYTES: usize = 512 * 1024;
 
 /// When stored messages first expire after a start. By then a neighbour may have confirmed the clock.
 pub(crate) const FIRST_EXPIRY: Duration = Duration::from_secs(15);
+
+/// How often the loop looks whether the database's thread has answered. Counting looks ignores the time of a paused process.
+pub(crate) const DISK_LOOK: Duration = Duration::from_secs(2);
+
+/// Looks without an answer after which the disk counts as failed. A hard disk takes up to 10 s to spin up.
+pub(crate) const SILENT_LOOKS: u32 = 8;
+
+/// The same while the node ends, for which it has 10 s in all.
+pub(crate) const LAST_LOOKS: u32 = 3;
+
+/// How often a node that ends looks whether the database is closed. That takes a few syncs.
+pub(crate) const CLOSE_LOOK: Duration = Duration::from_millis(1);
+
+/// The pauses between attempts to use a failed disk, so that one that works again is in use within a minute.
+pub(crate) const DISK_RETRY: Backoff = Backoff { first: STORE_RETRY, most: Duration::from_secs(30) };

@@ -1,13 +1,13 @@
 //! The thread that owns the database. It does its jobs in order, so a query sees each write before it.
 
-use std::{io, path::PathBuf};
-
-use async_channel::{Receiver, Sender};
+use std::{io, path::PathBuf, time::Instant};
 
 use crate::{
     base::{
         faults::{FaultList, Kind, faults},
+        limits::STORE_RETRY_FULL,
         model::{DiskKeep, Reach, Room, Timestamp, dating::Steady},
+        store::Disk,
     },
     engine::rooms::history::{
         database::Database,
@@ -24,8 +24,10 @@ pub(super) enum Job {
     /// With the time before which arrivals are of no interest to a query by offset.
     Query(Room, Query, Steady),
     Tidy(Tidy),
-    /// All that a failure has rolled back follows again.
-    Resume,
+    /// All that a failure has rolled back follows again, unless the failure stands. `is_urgent`: somebody waits for that.
+    Resume {
+        is_urgent: bool,
+    },
 }
 
 pub(super) struct Done {
@@ -52,21 +54,18 @@ pub(super) struct Worker {
     /// `None`: it could not be opened yet.
     pub(super) database: Option<Database>,
     pub(super) failure: Option<String>,
+    /// When writing was last tried again.
+    pub(super) attempted: Instant,
     pub(super) faults: FaultList,
 }
 
 impl Worker {
-    pub(super) fn run(mut self, jobs: &Receiver<Job>, done: &Sender<Done>) {
-        while let Ok(job) = jobs.recv_blocking() {
-            let outcome = self.work(job);
-            let reaches = self.database.as_ref().map(Database::reaches).unwrap_or_default();
-            // The node may have ended.
-            let _ = done.try_send(Done {
-                outcome,
-                failure: self.failure.clone(),
-                is_due: self.database.as_ref().is_some_and(Database::is_due),
-                reaches,
-            });
+    pub(super) fn answer(&mut self, job: Job) -> Done {
+        Done {
+            outcome: self.work(job),
+            failure: self.failure.clone(),
+            is_due: self.database.as_ref().is_some_and(Database::is_due),
+            reaches: self.database.as_ref().map(Database::reaches).unwrap_or_default(),
         }
     }
 
@@ -96,8 +95,14 @@ impl Worker {
                 let has_more = self.change(|database| database.tidy(&tidy)) == Some(true);
                 Outcome::Tidied(has_more.then_some(tidy))
             }
-            Job::Resume => {
-                self.failure = self.reopen().err().map(|e| e.to_string());
+            Job::Resume { is_urgent } => {
+                if is_urgent
+                    || self.attempted.elapsed() >= STORE_RETRY_FULL
+                    || Disk::of(&self.dir).is_none_or(|disk| disk.free > 0)
+                {
+                    self.attempted = Instant::now();
+                    self.failure = self.reopen().err().map(|e| e.to_string());
+                }
                 Outcome::Resumed
             }
         }

@@ -291,6 +291,8 @@ impl RoomLog {
             let Some(Some(store)) = self.store.get_mut() else { return };
             store.archive.finish(clocks.now()).await;
             if is_before {
+                store.archive.retry(true, clocks.now());
+                store.archive.finish(clocks.now()).await;
                 self.rooms.keys().for_each(|room| store.archive.touch(room, clocks.now()));
                 self.commit(true, clocks);
             } else {
@@ -367,7 +369,8 @@ impl RoomLog {
         let Some(Some(store)) = self.store.get_mut() else { return };
         let archive = &mut store.archive;
         store.replacements.retain(|(_, entry)| entry.arrived >= archive.committed);
-        if archive.resume(is_last, now) {
+        archive.retry(false, now);
+        if archive.resume(now) {
             // Memory may also have messages from the files of 0.3.
             let has_had_data = archive.has_had_data;
             for room in archive.rooms() {

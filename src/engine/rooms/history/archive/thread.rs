@@ -1,0 +1,111 @@
+//! The loop's end of the database's thread. A disk that hangs holds that thread, and nothing here waits for it without a limit.
+
+use std::{
+    io,
+    thread::{JoinHandle, sleep},
+    time::Instant,
+};
+
+use async_channel::{Receiver, Sender};
+use smol::future;
+
+use super::worker::{Done, Job};
+use crate::{
+    base::{delay::Delay, on_thread},
+    engine::rooms::history::limits,
+};
+
+pub(super) struct Thread {
+    jobs: Sender<Job>,
+    done: Receiver<Done>,
+    handle: io::Result<JoinHandle<()>>,
+    /// Jobs that the thread has not answered.
+    running: usize,
+    /// The next look for an answer, and the number of looks since the latest answer.
+    look: Option<Delay>,
+    looks: u32,
+    /// The thread was given up, and gets no job until it has answered all.
+    is_silent: bool,
+}
+
+impl Thread {
+    pub(super) fn start(mut work: impl FnMut(Job) -> Done + Send + 'static) -> Self {
+        let ((jobs, to_do), (sender, done)) = (async_channel::unbounded(), async_channel::unbounded());
+        let run = move || {
+            while let Ok(job) = to_do.recv_blocking() {
+                // The node may have ended.
+                let _ = sender.try_send(work(job));
+            }
+        };
+        let handle = on_thread::start(Box::new(run), limits::DATABASE_STACK_BYTES);
+        Thread { jobs, done, handle, running: 0, look: None, looks: 0, is_silent: false }
+    }
+
+    /// Why the system has refused the thread.
+    pub(super) fn refusal(&self) -> Option<&io::Error> {
+        self.handle.as_ref().err()
+    }
+
+    pub(super) fn is_silent(&self) -> bool {
+        self.is_silent
+    }
+
+    pub(super) fn takes_jobs(&self) -> bool {
+        !self.is_silent && !self.jobs.is_closed()
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.running > 0
+    }
+
+    /// Returns whether the thread has taken the job.
+    pub(super) fn send(&mut self, job: Job) -> bool {
+        let is_sent = !self.is_silent && self.jobs.try_send(job).is_ok();
+        self.running += usize::from(is_sent);
+        is_sent
+    }
+
+    /// Waits for the next answer. `None`: the thread is given up, since it has not answered for so many looks.
+    pub(super) async fn next(&mut self, most_looks: u32) -> Option<Done> {
+        loop {
+            let done = async {
+                match self.done.recv().await {
+                    Ok(done) => Some(done),
+                    Err(_) => future::pending().await,
+                }
+            };
+            let look = async {
+                if self.running == 0 || self.is_silent {
+                    return future::pending().await;
+                }
+                self.look.get_or_insert_with(|| Delay::new(limits::DISK_LOOK)).await;
+                None
+            };
+            if let Some(done) = future::or(done, look).await {
+                (self.running, self.looks) = (self.running - 1, 0);
+                self.is_silent &= self.running > 0;
+                return Some(done);
+            }
+            // The first look may have been set for an earlier job.
+            (self.look, self.looks) = (None, self.looks + 1);
+            if self.looks > most_looks {
+                self.is_silent = true;
+                return None;
+            }
+        }
+    }
+}
+
+/// Another node can open the database afterwards, unless the disk hangs. What is not committed is lost.
+impl Drop for Thread {
+    fn drop(&mut self) {
+        self.jobs.close();
+        let give_up = Instant::now() + limits::DISK_LOOK * limits::LAST_LOOKS;
+        while !self.is_silent
+            && self.handle.as_ref().is_ok_and(|handle| !handle.is_finished())
+            && Instant::now() < give_up
+        {
+            sleep(limits::CLOSE_LOOK);
+        }
+    }
+}
