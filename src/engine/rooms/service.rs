@@ -448,6 +448,7 @@ impl Rooms {
 
     /// Serves the exchanges and the disk, and validates some of what neighbours have sent.
     fn poll_history(&mut self, cx: &mut Context<'_>) {
+        self.poll_return();
         while let Some(errand) = self.recovery.next_errand() {
             self.on_errand(errand);
         }
@@ -474,6 +475,19 @@ impl Rooms {
         self.recovery.begin_exchanges(&mut self.shared, cx);
     }
 
+    /// When the history's disk is back, readers and neighbours get what it has.
+    fn poll_return(&mut self) {
+        if features::HISTORY.is_built
+            && let Some(merged) = self.shared.log.take_return(&self.shared.membership, &self.shared.clocks)
+        {
+            for room in &merged {
+                readers::rejoin_readers(room, &mut self.shared);
+                self.shared.log.rewind(room, &self.shared.clocks);
+            }
+            self.shared.compare_all();
+        }
+    }
+
     fn on_restored(&mut self, room: &Room, restored: Restored, cx: &mut Context<'_>) {
         restored.large.iter().for_each(|entry| self.references.note_stored(room, entry, &self.shared));
         if let Some(offset) = restored.replay_from {
@@ -489,6 +503,9 @@ impl Rooms {
         features::run_if(|| features::OUTBOX.is_built, self.sending.save_outbox(&self.shared)).await;
         self.shared.membership.moderation().file().flush().await;
         self.shared.membership.privacy_mut().flush_names().await;
+        features::run_if(|| features::HISTORY.is_built, self.shared.log.await_disk(&self.shared.clocks))
+            .await;
+        self.poll_return();
         features::run_if(|| features::HISTORY.is_built, self.shared.log.save_history(&self.shared.clocks))
             .await;
         self.route_answers();

@@ -3,16 +3,19 @@
 //!
 //! After a failure the node goes on in memory, and from time to time tries to write all that the disk lacks.
 
+mod opener;
+mod skew;
 mod thread;
 mod worker;
 
 use std::{
     collections::VecDeque,
     io, mem,
-    path::{Path, PathBuf},
+    path::PathBuf,
     time::{Duration, Instant},
 };
 
+pub(crate) use self::opener::Opener;
 use self::{
     thread::Thread,
     worker::{Done, Job, Outcome, Worker},
@@ -55,6 +58,10 @@ pub(crate) struct Archive<A, W> {
     failure: Option<(String, Duration)>,
     /// After a failure, the thread has agreed to an attempt.
     is_ready: bool,
+    /// The contents of a database that has come after the start. Nothing is written until the node has taken them.
+    other: Option<Opened>,
+    /// The disk may have failed to answer queries, or lost runs, since [`Self::take_return`].
+    pub(crate) was_away: bool,
     /// This run of the node has had something of the user to write.
     pub(crate) has_had_data: bool,
     /// Writes go to the thread. After a failure they do so only during an attempt.
@@ -90,39 +97,18 @@ pub(crate) enum News<A, W> {
 
 impl<A, W> Archive<A, W> {
     /// Takes a database, or the reason why it cannot be opened.
-    pub(crate) fn new(
-        dir: &Path,
-        keep: DiskKeep,
-        database: io::Result<Database>,
-        opened: &Opened,
-        now: Instant,
-        faults: &FaultList,
-    ) -> Self {
+    pub(crate) fn new(opener: Opener, database: io::Result<Database>, opened: &Opened, now: Instant) -> Self {
         let failure = database.as_ref().err().map(io::Error::to_string);
         let transaction = database.as_ref().map_or(usize::MAX, Database::transaction_bytes);
-        let mut worker = Worker {
-            dir: dir.into(),
-            keep,
-            database: database.ok(),
-            failure: failure.clone(),
-            attempted: Instant::now(),
-            faults: faults.clone(),
-        };
+        let (dir, keep, faults) = (opener.dir.clone(), opener.keep, opener.faults.clone());
+        let mut worker = Worker::new(opener, database, opened.steady);
         let thread = Thread::start(move |job| worker.answer(job));
         let failure = failure.or(thread.refusal().map(|e| format!("the history has no thread: {e}")));
-        let mut rooms = FlatMap::default();
-        for &StoredRoom { ref room, length, changes, .. } in &opened.rooms {
-            let counts = Counts { length, changes };
-            rooms.insert(
-                room.clone(),
-                RoomWrites { written: counts, committed: counts, ..RoomWrites::default() },
-            );
-        }
         let mut archive = Archive {
-            dir: dir.into(),
+            dir,
             keep,
             thread,
-            rooms,
+            rooms: FlatMap::default(),
             unwritten: 0,
             uncommitted: 0,
             backlog: transaction.min(limits::UNWRITTEN_BYTES),
@@ -133,14 +119,17 @@ impl<A, W> Archive<A, W> {
             committed: opened.steady,
             failure: None,
             is_ready: false,
+            other: None,
+            was_away: false,
             has_had_data: false,
             is_writing: true,
             tidy: None,
             askers: VecDeque::new(),
             news: VecDeque::new(),
             reaches: opened.rooms.iter().map(|stored| (stored.room.clone(), stored.reach)).collect(),
-            faults: faults.clone(),
+            faults,
         };
+        archive.count(opened);
         failure.into_iter().for_each(|why| archive.fail(why, now));
         archive
     }
@@ -276,9 +265,24 @@ impl<A, W> Archive<A, W> {
         }
     }
 
+    /// Whether a disk is back whose database was out of reach, and the database's contents if it is another one than before.
+    pub(crate) fn take_return(&mut self) -> Option<Option<Opened>> {
+        if !self.is_ready || !mem::take(&mut self.was_away) {
+            return None;
+        }
+        let other = self.other.take();
+        if let Some(opened) = &other {
+            // Without this database, the node could not tell what forgetting a room would delete.
+            self.rooms.values_mut().for_each(|writes| *writes = RoomWrites::default());
+            self.committed = Steady::MIN;
+            self.count(opened);
+        }
+        Some(other)
+    }
+
     /// Whether to write again all that the disk lacks.
     pub(crate) fn resume(&mut self, now: Instant) -> bool {
-        if !mem::take(&mut self.is_ready) {
+        if self.other.is_some() || !mem::take(&mut self.is_ready) {
             return false;
         }
         self.is_writing = true;
@@ -315,6 +319,16 @@ impl<A, W> Archive<A, W> {
         self.news.pop_front()
     }
 
+    fn count(&mut self, opened: &Opened) {
+        for &StoredRoom { ref room, length, changes, .. } in &opened.rooms {
+            let counts = Counts { length, changes };
+            self.rooms.insert(
+                room.clone(),
+                RoomWrites { written: counts, committed: counts, ..RoomWrites::default() },
+            );
+        }
+    }
+
     fn commit_at(&mut self, at: Instant) {
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
@@ -328,7 +342,8 @@ impl<A, W> Archive<A, W> {
 
     /// `None`: the disk is silent. The thread may still do its jobs later, and writing the same again changes nothing.
     fn on_done(&mut self, done: Option<Done>, now: Instant) {
-        let Some(Done { outcome, failure, is_due, reaches }) = done else {
+        let Some(Done { outcome, failure, is_due, may_pass, reaches }) = done else {
+            self.was_away = true;
             self.news.extend(self.askers.drain(..).map(|asker| News::Found(asker, None)));
             let dir = self.dir.display();
             return self.fail(
@@ -337,9 +352,13 @@ impl<A, W> Archive<A, W> {
             );
         };
         self.reaches = reaches;
-        self.is_ready |= matches!(outcome, Outcome::Resumed) && !self.thread.is_silent();
+        self.was_away |= may_pass;
+        self.is_ready |= matches!(outcome, Outcome::Resumed(_)) && !self.thread.is_silent();
         if let Some(why) = failure.filter(|_| self.is_writing || self.is_ready) {
+            // Those who wait get one more attempt.
+            let spared = if may_pass && !self.has_failed() { self.take_waiters() } else { Vec::new() };
             self.fail(why, now);
+            self.waiters = spared;
         }
         if is_due && self.commit.is_none() {
             self.commit_at(now);
@@ -354,7 +373,7 @@ impl<A, W> Archive<A, W> {
                 self.commit_at(now);
                 self.tidy = more;
             }
-            Outcome::Resumed => {}
+            Outcome::Resumed(other) => self.other = other.or(self.other.take()),
         }
     }
 
@@ -372,14 +391,22 @@ impl<A, W> Archive<A, W> {
         }
     }
 
+    fn take_waiters(&mut self) -> Vec<W> {
+        self.commit
+            .take()
+            .into_iter()
+            .flat_map(|(_, waiters)| waiters)
+            .chain(self.waiters.drain(..))
+            .collect()
+    }
+
     fn fail(&mut self, why: String, now: Instant) {
         faults!(self.faults, Kind::NotStored).begin(&self.dir.display(), why.clone());
         for writes in self.rooms.values_mut() {
             self.unwritten -= mem::take(&mut writes.bytes);
             (writes.pending, writes.written) = (Vec::new(), writes.committed);
         }
-        let waiters =
-            self.commit.take().into_iter().flat_map(|(_, waiters)| waiters).chain(self.waiters.drain(..));
+        let waiters = self.take_waiters().into_iter();
         self.news.extend(waiters.map(|waiter| News::Stored(waiter, Some(why.clone()))));
         let pause = limits::DISK_RETRY.after(self.failure.take().map_or(Duration::ZERO, |(_, pause)| pause));
         (self.failure, self.latest) = (Some((why, pause)), now);
@@ -396,23 +423,17 @@ mod tests {
     #[test]
     fn a_silent_disk_is_a_failed_one_until_it_answers() {
         let (faults, now, room) = (FaultList::default(), Instant::now(), "den".parse().expect("a room"));
-        let mut archive = Archive::new(
-            Path::new("usb"),
-            DiskKeep::default(),
-            Err(io::Error::other("")),
-            &Opened::default(),
-            now,
-            &faults,
-        );
+        let opener = Opener::new("usb".as_ref(), DiskKeep::default(), &faults);
+        let mut archive = Archive::new(opener, Err(io::Error::other("")), &Opened::default(), now);
         let (release, hang) = async_channel::bounded::<()>(1);
         archive.thread = Thread::start(move |job| {
             let outcome = match job {
                 Job::Write(_, _, bytes) => Outcome::Written(hang.recv_blocking().map_or(bytes, |()| 0)),
                 Job::Query(..) => Outcome::Found(Some(Found::default())),
-                Job::Resume { .. } => Outcome::Resumed,
+                Job::Resume { .. } => Outcome::Resumed(None),
                 _ => Outcome::Committed,
             };
-            Done { outcome, failure: None, is_due: false, reaches: Vec::new() }
+            Done { outcome, failure: None, is_due: false, may_pass: false, reaches: Vec::new() }
         });
         let resume = |archive: &mut Archive<(), ()>| {
             archive.retry(true, now);

@@ -38,7 +38,7 @@ use self::{
 };
 use super::{
     query::{Found, Query},
-    record::{Import, Opened, Tidy, Write},
+    record::{Import, Opened, Tidy, Trace, Write},
 };
 use crate::base::{
     faults::FaultList,
@@ -54,6 +54,8 @@ pub(crate) struct Database {
     cutoffs: Cutoffs,
     /// Why a query has lost the open transaction. The next change or commit reports it.
     lost: Option<io::Error>,
+    /// Only a new connection can work, as after the disk was unplugged.
+    is_detached: bool,
 }
 
 /// Read access to the tables during one call. A view sees the open transaction, too.
@@ -112,7 +114,7 @@ impl Database {
         let file = File::open(path, faults)?;
         let books = Books::load(&Sql::new(&file.connection), keep, path)?;
         let space = Space::new(&file, books.bytes())?;
-        Ok(Database { file, books, space, cutoffs: Cutoffs::default(), lost: None })
+        Ok(Database { file, books, space, cutoffs: Cutoffs::default(), lost: None, is_detached: false })
     }
 
     /// Adds changes to the open transaction. An error discards the whole transaction.
@@ -159,6 +161,31 @@ impl Database {
         self.books.named().map(|(_, room, tally)| (room, tally.reach())).collect()
     }
 
+    pub(crate) fn is_detached(&self) -> bool {
+        self.is_detached
+    }
+
+    pub(crate) fn close(mut self) -> Trace {
+        // SQLite would remove the log by its name, which may now be that on another disk.
+        self.file.is_sound = false;
+        self.books.trace()
+    }
+
+    /// Returns whether this is the database that has left the trace.
+    pub(crate) fn resume(&mut self, trace: Trace) -> bool {
+        self.books.resume(trace)
+    }
+
+    /// Notes what a failure means for the open file, and returns its true cause.
+    fn diagnose(&mut self, failure: Failure) -> Failure {
+        // SQLite reports a read from a disk that is gone as damage.
+        let failure = self.file.check_disk().err().unwrap_or(failure);
+        self.file.is_sound &= !failure.is_damage();
+        // A disk that has become read-only can still be read, but its database could not be opened again.
+        self.is_detached = matches!(failure, Failure::Gone | Failure::Io(_)) && !self.file.is_read_only();
+        failure
+    }
+
     fn work(&mut self) -> Work<'_> {
         debug_assert!(self.file.is_in_transaction(), "a change outside a transaction cannot be rolled back");
         let Database { file, books, space, cutoffs, .. } = self;
@@ -173,7 +200,7 @@ impl Database {
             cutoffs,
         );
         result.map_err(|failure| {
-            self.file.is_sound &= !failure.is_damage();
+            let failure = self.diagnose(failure);
             // A read can push changed pages out of the cache, and SQLite rolls back if it cannot write them.
             if was_open && !self.file.is_in_transaction() {
                 self.roll_back();
@@ -194,7 +221,7 @@ impl Database {
             result
         });
         result.map_err(|failure| {
-            self.file.is_sound &= !failure.is_damage();
+            let failure = self.diagnose(failure);
             self.roll_back();
             failure.explain(&self.file.path)
         })

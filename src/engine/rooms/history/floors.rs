@@ -30,6 +30,14 @@ struct Floor {
 }
 
 impl Floors {
+    /// Converts the floors for a steady clock that is so far ahead.
+    pub(super) fn shift(&mut self, by: Steady) {
+        self.authors
+            .iter_mut()
+            .chain(&mut self.others)
+            .for_each(|floor| floor.said = floor.said.saturating_add(by));
+    }
+
     /// Notes a forgotten run, whose last line was `said` at that time.
     pub(crate) fn raise(&mut self, (author, run): RunId, said: Steady) {
         let floor = Floor { author, run, said }.above(self.of(author));

@@ -14,6 +14,7 @@ mod shares;
 use std::{
     collections::{BTreeMap, VecDeque, vec_deque::Iter},
     sync::Arc,
+    time::Duration,
 };
 
 use libp2p::PeerId;
@@ -207,6 +208,21 @@ impl History {
                 log.entries[at].offset = Some(offset);
             }
         }
+    }
+
+    /// A room's log gets so many lines before its first. The messages that are among those lines go.
+    pub(crate) fn shift_offsets(&mut self, room: &Room, by: u64, is_among: &dyn Fn(&Entry) -> bool) {
+        if let Some(log) = self.logs.get_mut(room) {
+            log.remove_if(&mut |entry, _| is_among(entry));
+        }
+        for log in self.logs.get_mut(room).into_iter().chain(self.retained.get_mut(room)) {
+            log.offsets.iter_mut().for_each(|(offset, _)| *offset += by);
+            log.entries.iter_mut().flat_map(|entry| &mut entry.offset).for_each(|(offset, _)| *offset += by);
+        }
+    }
+
+    pub(crate) fn set_age(&mut self, age: Duration) {
+        self.keep.age = age;
     }
 
     /// Leaves only the IDs of messages whose data is unwanted.

@@ -90,3 +90,12 @@ pub(crate) struct Tidy {
     /// Last values have no age in these rooms.
     pub(crate) joined: Vec<Room>,
 }
+
+/// Tells whether a file is the database that this start of the node has had open, with all its commits.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Trace {
+    /// The database's number for this start.
+    pub(crate) start: i64,
+    /// The start and the time of the latest commit, and those of a failed one that may have reached the disk.
+    pub(crate) commits: [(i64, Steady); 2],
+}

@@ -5,6 +5,7 @@
 mod lone;
 mod queries;
 mod queue;
+mod returning;
 mod rooms;
 mod store;
 

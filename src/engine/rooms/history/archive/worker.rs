@@ -1,18 +1,19 @@
 //! The thread that owns the database. It does its jobs in order, so a query sees each write before it.
 
-use std::{io, path::PathBuf, time::Instant};
+use std::{io, mem, time::Instant};
 
+use super::{opener::Opener, skew::Skew};
 use crate::{
     base::{
-        faults::{FaultList, Kind, faults},
+        faults::{Kind, faults},
         limits::STORE_RETRY_FULL,
-        model::{DiskKeep, Reach, Room, Timestamp, dating::Steady},
+        model::{Reach, Room, Timestamp, dating::Steady},
         store::Disk,
     },
     engine::rooms::history::{
         database::Database,
         query::{Found, Query},
-        record::{Import, Tidy, Write},
+        record::{Import, Opened, Tidy, Trace, Write},
     },
 };
 
@@ -36,6 +37,8 @@ pub(super) struct Done {
     pub(super) failure: Option<String>,
     /// The open transaction is as large as it should get.
     pub(super) is_due: bool,
+    /// The failure may end at once, since the database is opened anew.
+    pub(super) may_pass: bool,
     pub(super) reaches: Vec<(Room, Reach)>,
 }
 
@@ -45,67 +48,106 @@ pub(super) enum Outcome {
     Found(Option<Found>),
     /// `Some`: more has expired than one job removes.
     Tidied(Option<Tidy>),
-    Resumed,
+    /// `Some`: the database is another one than the node has counted its offsets with.
+    Resumed(Option<Opened>),
 }
 
 pub(super) struct Worker {
-    pub(super) dir: PathBuf,
-    pub(super) keep: DiskKeep,
-    /// `None`: it could not be opened yet.
-    pub(super) database: Option<Database>,
-    pub(super) failure: Option<String>,
+    opener: Opener,
+    /// `None`: it cannot be opened.
+    database: Option<Database>,
+    failure: Option<String>,
     /// When writing was last tried again.
-    pub(super) attempted: Instant,
-    pub(super) faults: FaultList,
+    attempted: Instant,
+    /// The trace of the database that was closed last.
+    trace: Option<Trace>,
+    /// The contents of another database, until the loop is told.
+    other: Option<Opened>,
+    /// The database was opened anew during this job.
+    is_reopened: bool,
+    skew: Skew,
+    /// The node's time at the latest commit.
+    steady: Steady,
 }
 
 impl Worker {
+    pub(super) fn new(opener: Opener, database: io::Result<Database>, steady: Steady) -> Self {
+        Worker {
+            opener,
+            failure: database.as_ref().err().map(io::Error::to_string),
+            database: database.ok(),
+            attempted: Instant::now(),
+            trace: None,
+            other: None,
+            is_reopened: false,
+            skew: Skew::default(),
+            steady,
+        }
+    }
+
     pub(super) fn answer(&mut self, job: Job) -> Done {
         Done {
             outcome: self.work(job),
             failure: self.failure.clone(),
             is_due: self.database.as_ref().is_some_and(Database::is_due),
+            may_pass: mem::take(&mut self.is_reopened) || self.must_reopen(),
             reaches: self.database.as_ref().map(Database::reaches).unwrap_or_default(),
         }
     }
 
     fn work(&mut self, job: Job) -> Outcome {
+        let skew = self.skew;
         match job {
-            Job::Write(room, writes, bytes) => {
+            Job::Write(room, mut writes, bytes) => {
+                writes.iter_mut().for_each(|write| skew.write(write));
                 self.change(|database| database.write(&room, writes));
                 Outcome::Written(bytes)
             }
             Job::Commit(steady) => {
-                self.change(|database| database.commit(steady));
+                self.steady = steady;
+                self.change(|database| database.commit(skew.time(steady)));
                 Outcome::Committed
             }
-            Job::Query(room, query, since) => {
-                let found = self.database.as_mut().map_or(Ok(Found::default()), |database| match query {
-                    Query::FromOffset(from) if since > Steady::MIN => {
-                        arrived_since(database, &room, from, since)
-                    }
-                    query => database.query(&room, &query),
-                });
-                let report = |e: io::Error| {
-                    faults!(self.faults, Kind::Unreadable).occur(&self.dir.display(), e.to_string())
-                };
-                Outcome::Found(found.map_err(report).ok())
+            Job::Query(room, mut query, since) => {
+                skew.query(&mut query);
+                Outcome::Found(self.query(&room, &query, skew.time(since)).map(|found| skew.found(found)))
             }
             Job::Tidy(tidy) => {
-                let has_more = self.change(|database| database.tidy(&tidy)) == Some(true);
+                let converted = Tidy { steady: skew.time(tidy.steady), ..tidy.clone() };
+                let has_more = self.change(|database| database.tidy(&converted)) == Some(true);
                 Outcome::Tidied(has_more.then_some(tidy))
             }
             Job::Resume { is_urgent } => {
                 if is_urgent
                     || self.attempted.elapsed() >= STORE_RETRY_FULL
-                    || Disk::of(&self.dir).is_none_or(|disk| disk.free > 0)
+                    || Disk::of(&self.opener.dir).is_none_or(|disk| disk.free > 0)
                 {
                     self.attempted = Instant::now();
                     self.failure = self.reopen().err().map(|e| e.to_string());
                 }
-                Outcome::Resumed
+                Outcome::Resumed(self.other.take())
             }
         }
+    }
+
+    /// A query that fails is repeated if opening the database anew can help, so that the asker gets no gap.
+    fn query(&mut self, room: &Room, query: &Query, since: Steady) -> Option<Found> {
+        let (Some(database), None) = (&mut self.database, &self.other) else {
+            return self.trace.is_none().then(Found::default);
+        };
+        let result = match *query {
+            Query::FromOffset(from) if since > Steady::MIN => arrived_since(database, room, from, since),
+            _ => database.query(room, query),
+        };
+        let Err(error) = result else { return result.ok() };
+        if self.is_reopened || !self.must_reopen() {
+            faults!(self.opener.faults, Kind::Unreadable)
+                .occur(&self.opener.dir.display(), error.to_string());
+            return None;
+        }
+        // The open transaction is lost in any case.
+        self.failure = Some(self.reopen().err().unwrap_or(error).to_string());
+        self.query(room, query, since)
     }
 
     /// After a failure nothing is changed, since it would build on what was rolled back.
@@ -114,23 +156,23 @@ impl Worker {
         change(database).map_err(|e| self.failure = Some(e.to_string())).ok()
     }
 
+    fn must_reopen(&self) -> bool {
+        self.database.as_ref().is_some_and(Database::is_detached)
+    }
+
     fn reopen(&mut self) -> io::Result<()> {
+        if self.must_reopen() {
+            self.trace = self.database.take().map(Database::close);
+        }
         if self.database.is_none() {
-            let (database, opened) = Database::open(
-                &self.dir,
-                self.keep,
-                Timestamp::default(),
-                &mut |_, _| Import::Later,
-                &self.faults,
-            )?;
-            // The node has counted its offsets without them.
-            if !opened.rooms.is_empty() {
-                let dir = self.dir.display();
-                return Err(io::Error::other(format!(
-                    "the history in '{dir}' can be opened now; restart the node to use it"
-                )));
+            // Only the loop has the keys to read messages.
+            let (mut database, opened) = self.opener.open(Timestamp::default(), &mut |_, _| Import::Later)?;
+            if !self.trace.is_some_and(|trace| database.resume(trace)) {
+                self.skew = Skew(opened.steady - self.steady);
+                self.other = Some(self.skew.opened(opened));
             }
-            self.database = Some(database);
+            (self.database, self.is_reopened) = (Some(database), true);
+            faults!(self.opener.faults, Kind::Unreadable).end(&self.opener.dir.display());
         }
         Ok(())
     }

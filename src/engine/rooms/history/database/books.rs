@@ -14,7 +14,7 @@ use crate::{
         logs,
         model::{DiskKeep, Reach, Room, dating::Steady},
     },
-    engine::rooms::history::floors::Floors,
+    engine::rooms::history::{floors::Floors, record::Trace},
 };
 
 #[derive(Default)]
@@ -22,6 +22,8 @@ pub(super) struct Books {
     pub(super) head: Head,
     /// The head before the open transaction.
     committed: Head,
+    /// The start and the time in the head as it was loaded, last committed, and last written.
+    stamps: [(i64, Steady); 3],
     rooms: BTreeMap<RoomId, Tally>,
     /// The tallies that the open transaction has touched, as they were before.
     before: Vec<(RoomId, Option<Tally>)>,
@@ -149,6 +151,7 @@ impl Books {
             && books.rooms.values().any(|tally| tally.keeps_conversation);
         books.is_shortened = !books.rooms.is_empty() && books.age() < age || ends_conversations;
         books.is_shrunk = !books.rooms.is_empty() && books.bytes() < bytes;
+        books.stamps = [(stored.start, stored.steady); 3];
         books.head.start += 1;
         books.committed = books.head.clone();
         Ok(books)
@@ -164,6 +167,19 @@ impl Books {
                 "--keep-disk is smaller than before: '{name}' now drops messages beyond {bytes} bytes"
             );
         }
+    }
+
+    pub(super) fn trace(&self) -> Trace {
+        Trace { start: self.head.start, commits: [self.stamps[1], self.stamps[2]] }
+    }
+
+    /// Goes on with the start that has left a trace, if the file is as that start has left it. Returns whether it is.
+    pub(super) fn resume(&mut self, trace: Trace) -> bool {
+        let is_same = trace.commits.contains(&self.stamps[0]);
+        if is_same {
+            (self.head.start, self.committed.start) = (trace.start, trace.start);
+        }
+        is_same
     }
 
     pub(super) fn age(&self) -> Duration {
@@ -281,12 +297,14 @@ impl Books {
         }
         if self.is_changed || self.are_options_new || sql.has_changed() {
             sql.change(SAVE, &[&0_i64, &seal(&self.head)])?;
+            self.stamps[2] = (self.head.start, self.head.steady);
         }
         Ok(())
     }
 
     pub(super) fn on_committed(&mut self) {
         self.before.clear();
+        self.stamps[1] = self.stamps[2];
         (self.committed, self.is_changed, self.are_options_new) = (self.head.clone(), false, false);
     }
 

@@ -46,7 +46,7 @@ impl Failure {
                 "is in use by another node or program; stop that, or give --history another directory",
             ),
             Failure::Gone => {
-                (io::ErrorKind::NotFound, "was removed or replaced while the node ran; restart the node")
+                (io::ErrorKind::NotFound, "was removed or replaced while the node ran; check its disk")
             }
             Failure::DiskFull => (
                 StorageFull,

@@ -191,6 +191,15 @@ impl File {
         identity(&self.path) == self.identity && store::exists(&wal_of(&self.path))
     }
 
+    /// Fails if the file is gone, or its disk does not work.
+    pub(super) fn check_disk(&self) -> Result<()> {
+        if self.is_in_place() { Ok(durable::sync_path(&wal_of(&self.path))?) } else { Err(Failure::Gone) }
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        rustix::fs::access(&self.path, rustix::fs::Access::WRITE_OK) == Err(rustix::io::Errno::ROFS)
+    }
+
     pub(super) fn is_in_transaction(&self) -> bool {
         !self.connection.is_autocommit()
     }

@@ -4,7 +4,7 @@ use std::{io, path::Path};
 
 use super::{
     query::{Found, Query},
-    record::{Import, Opened, Tidy, Write},
+    record::{Import, Opened, Tidy, Trace, Write},
 };
 use crate::base::{
     faults::FaultList,
@@ -33,6 +33,18 @@ impl Database {
     }
 
     pub(crate) fn transaction_bytes(&self) -> usize {
+        match *self {}
+    }
+
+    pub(crate) fn is_detached(&self) -> bool {
+        match *self {}
+    }
+
+    pub(crate) fn close(self) -> Trace {
+        match self {}
+    }
+
+    pub(crate) fn resume(&mut self, _: Trace) -> bool {
         match *self {}
     }
 

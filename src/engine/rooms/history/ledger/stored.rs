@@ -77,6 +77,53 @@ impl Ledger {
         }
     }
 
+    /// Whether a stored state is that of a public room.
+    pub(crate) fn was_public(state: &[u8]) -> bool {
+        State::decode(state).is_ok_and(|state| state.is_public)
+    }
+
+    /// Converts a stored state for a steady clock that is so far ahead.
+    pub(crate) fn shift_state(bytes: &mut Vec<u8>, by: Steady) {
+        if by != 0
+            && let Ok(state) = State::decode(&bytes[..])
+        {
+            *bytes = State { joined: state.joined.map(|joined| joined + by), ..state }.encode_to_vec();
+        }
+    }
+
+    /// Continues a restored ledger with the one that the node has kept while it lacked this one.
+    pub(crate) fn append(&mut self, later: &Ledger) {
+        let Counts { length, changes } = self.counts;
+        for mut run in later.runs().cloned() {
+            (run.changed, run.end_offset) = (run.changed + changes, run.end_offset + length);
+            run.heard.iter_mut().for_each(|heard| heard.offset += length);
+            run.unseen.iter_mut().for_each(|unseen| unseen.offset += length);
+            if self.get(run.id()).is_some() {
+                run.unseen = None;
+            }
+            self.merge(run);
+        }
+        self.counts =
+            Counts { length: length + later.counts.length, changes: changes + later.counts.changes };
+        if later.late_offset > 0 {
+            self.late_offset = length + later.late_offset;
+        }
+        self.queued += later.queued;
+        self.joined = self.joined.or(later.joined);
+        self.unsearched_ms = self.unsearched_ms.into_iter().chain(later.unsearched_ms).min();
+        self.is_ending = later.is_ending;
+    }
+
+    /// Counts each run as changed, so that it is written again, and neighbours look at it again.
+    pub(crate) fn renew_runs(&mut self) {
+        let mut runs: Vec<_> = self.runs.values_mut().collect();
+        runs.sort_unstable_by_key(|run| run.changed);
+        for run in runs {
+            self.counts.changes += 1;
+            run.changed = self.counts.changes;
+        }
+    }
+
     fn beginnings(&self) -> Vec<(RunId, Steady)> {
         self.runs().map(|run| (run.id(), run.began)).collect()
     }

@@ -167,6 +167,7 @@ impl RoomLog {
         latest_old: Option<Timestamp>,
         clocks: &Clocks,
     ) -> bool {
+        let is_readable = self.store().is_none_or(|store| !store.archive.was_away);
         let Some(state) = self.rooms.get_mut(&ended.room) else { return false };
         let (ledger, outcome) = (&mut state.order.ledger, ended.by_numbers.as_ref());
         let before = ledger.checkpoint(&ended.peer).unwrap_or_default();
@@ -189,6 +190,7 @@ impl RoomLog {
         let stays = ended.wants_last || ended.window.terms.is_some_and(|terms| terms.is_keeper);
         if ended.result.is_ok()
             && has_served
+            && is_readable
             && stays
             && ended.began >= state.queued
             && std::mem::take(&mut ledger.queued) > 0

@@ -11,7 +11,13 @@ use crate::{
     base::{
         faults::{FaultList, Kind, faults},
         flat::FlatMap,
-        model::{Keep, Room, Timestamp, cursor::author_of, dating::Steady, post::Origin, spans::Spans},
+        model::{
+            Room, Timestamp,
+            cursor::author_of,
+            dating::Steady,
+            post::{Appended, Origin},
+            spans::Spans,
+        },
     },
     engine::{
         api::{Answer, Refusal, reply},
@@ -19,8 +25,7 @@ use crate::{
             Settings,
             history::{
                 Entry, History, Key,
-                archive::{Archive, News},
-                database::Database,
+                archive::{Archive, News, Opener},
                 disk,
                 ledger::{Counts, Ledger},
                 limits::{FIRST_EXPIRY, HISTORY_SAVE, UNSTORED_REPLACEMENT_BYTES},
@@ -31,7 +36,7 @@ use crate::{
             service::{
                 Asker, Context,
                 clocks::Clocks,
-                privacy::{Privacy, recall_with_header},
+                privacy::{Privacy, recall_post, recall_with_header},
             },
         },
     },
@@ -50,7 +55,10 @@ pub(super) struct Store {
     /// For each room that the node has not joined since its start: the messages without an offset, and those with large values.
     unopened: FlatMap<Room, [Vec<Entry>; 2]>,
     /// Joined rooms whose stored messages readers have yet to hear of, each with the length of its log at the join.
-    restored: Vec<(Room, u64)>,
+    /// The flag tells that the database has come only after the join.
+    pub(super) restored: Vec<(Room, u64, bool)>,
+    /// The authors whose messages are unwanted.
+    denied: Vec<PeerId>,
     /// The rooms whose chat does not expire.
     pub(super) conversations: Vec<Room>,
     /// When messages first expire after this start of the node. `None`: that has happened.
@@ -92,51 +100,61 @@ impl Store {
         let mut import = |room: &Room, data: &[u8]| {
             describe(privacy, room, data, &mut |data| imported.push((room.clone(), data.to_vec())))
         };
-        let (database, opened) = match Database::open(dir, settings.disk, time, &mut import, &settings.faults)
-        {
+        let mut opener = Opener::new(dir, settings.disk, &settings.faults);
+        let (database, opened) = match opener.open(time, &mut import) {
             Ok((database, opened)) => (Ok(database), opened),
             Err(e) => (Err(e), Opened { age: settings.keep.age, ..Opened::default() }),
         };
-        *history = History::new(Keep { age: opened.age, ..settings.keep });
+        history.set_age(opened.age);
         if database.is_err() {
             read_unimported(dir, privacy, settings.deny, history, &settings.faults);
         }
         let mut store = Store {
-            archive: Archive::new(dir, settings.disk, database, &opened, now, &settings.faults),
+            archive: Archive::new(opener, database, &opened, now),
             bytes: Some(opened.bytes).filter(|bytes| *bytes > 0),
             is_cut: opened.is_cut,
             parked: FlatMap::default(),
             unopened: FlatMap::default(),
             restored: Vec::new(),
+            denied: settings.deny.into(),
             conversations: Vec::new(),
             first_expiry: Some(now + FIRST_EXPIRY),
             replacements: Vec::new(),
             imported,
         };
         for stored in opened.rooms {
-            let StoredRoom { room, length, changes, .. } = stored;
-            for Entry { data, said, arrived, offset, .. } in stored.retained {
-                if let Some(Import::Message(mut entry, author, _)) =
-                    data.map(|data| describe(privacy, &room, &data, &mut |_| {}))
-                    && !settings.deny.contains(&author)
-                {
-                    (entry.said, entry.arrived, entry.offset) = (said, arrived, offset);
-                    history.retain(&room, entry);
-                }
-            }
-            let mut ledger = Ledger::restore(Counts { length, changes }, &stored.state, stored.runs);
-            ledger.floors = stored.floors;
-            store.parked.insert(room.clone(), ledger);
-            store.unopened.insert(room.clone(), [stored.waiting, stored.large]);
-            store.conversations.extend(stored.keeps_conversation.then_some(room));
+            store.load(stored, privacy, history);
         }
-        // What a smaller `--keep-bytes` has no room for stays on the disk.
-        history.released.clear();
         store.deny(settings.deny, now);
         (store, opened.steady)
     }
 
+    /// Parks a stored room, and fills the history with its retained values. What the node has of the room follows behind.
+    pub(super) fn load(&mut self, stored: StoredRoom, privacy: &Privacy, history: &mut History) {
+        let StoredRoom { room, length, changes, .. } = stored;
+        let mut ledger = Ledger::restore(Counts { length, changes }, &stored.state, stored.runs);
+        ledger.floors = stored.floors;
+        history.shift_offsets(&room, length, &|entry| ledger.has(entry.author(), entry.place));
+        self.parked.remove(&room).iter().for_each(|later| ledger.append(later));
+        for Entry { data, said, arrived, offset, .. } in stored.retained {
+            if let Some(Import::Message(mut entry, author, _)) =
+                data.map(|data| describe(privacy, &room, &data, &mut |_| {}))
+                && !self.denied.contains(&author)
+            {
+                (entry.said, entry.arrived, entry.offset) = (said, arrived, offset);
+                history.retain(&room, entry);
+            }
+        }
+        // What a smaller `--keep-bytes` has no room for stays on the disk.
+        history.released.clear();
+        self.parked.insert(room.clone(), ledger);
+        self.unopened.insert(room.clone(), [stored.waiting, stored.large]);
+        self.conversations.retain(|other| *other != room);
+        self.conversations.extend(stored.keeps_conversation.then_some(room));
+    }
+
     pub(super) fn deny(&mut self, authors: &[PeerId], now: Instant) {
+        self.denied = authors.into();
         for room in self.archive.rooms() {
             authors.iter().for_each(|author| self.archive.write(&room, Write::Deny(author_of(author)), now));
         }
@@ -174,7 +192,7 @@ impl Store {
             self.conversations.push(room.clone());
             self.archive.write(room, Write::KeepConversation, now);
         }
-        self.restored.extend(ledger.as_ref().map(|ledger| (room.clone(), ledger.counts.length)));
+        self.restored.extend(ledger.as_ref().map(|ledger| (room.clone(), ledger.counts.length, false)));
         ledger
     }
 
@@ -291,8 +309,6 @@ impl RoomLog {
             let Some(Some(store)) = self.store.get_mut() else { return };
             store.archive.finish(clocks.now()).await;
             if is_before {
-                store.archive.retry(true, clocks.now());
-                store.archive.finish(clocks.now()).await;
                 self.rooms.keys().for_each(|room| store.archive.touch(room, clocks.now()));
                 self.commit(true, clocks);
             } else {
@@ -316,7 +332,8 @@ impl RoomLog {
 
     /// Posts the stored messages without an offset, of the next room that was just joined.
     pub(crate) fn restore_next(&mut self, privacy: &Privacy, clocks: &Clocks) -> Option<(Room, Restored)> {
-        let ((ref room, length), mut restored) = (self.store_mut()?.restored.pop()?, Restored::default());
+        let ((ref room, length, is_late), mut restored) =
+            (self.store_mut()?.restored.pop()?, Restored::default());
         let mut waiting: Vec<Entry> = self
             .history
             .entries(room, Timestamp::default())
@@ -327,12 +344,23 @@ impl RoomLog {
             restored.large = large;
             // About as many as a history in memory would have.
             let share = self.keep().bytes as f64 / self.reach(room).bytes.max(1) as f64;
-            restored.replay_from = Some(length.saturating_sub((length as f64 * share) as u64));
+            restored.replay_from =
+                (!is_late).then_some(length.saturating_sub((length as f64 * share) as u64));
             for is_chat in [true, false] {
                 let before = (u64::MAX, Timestamp::END, [u8::MAX; _]);
                 self.query(room, Query::Page { before, is_chat }, Asker::Backlog { is_chat, end: length });
             }
             waiting = stored;
+        }
+        if is_late {
+            // Readers have had the retained values without those of the disk.
+            let is_stored =
+                |entry: &&Entry| matches!(entry.offset, Some((offset, Origin::Earlier)) if offset <= length);
+            for entry in Vec::from_iter(self.history.retained(room).filter(is_stored).cloned()) {
+                if let Some(post) = recall_post(&privacy.keys, room, &entry, Origin::Earlier) {
+                    self.append(room, Appended { is_late: true, ..post.into() }, clocks);
+                }
+            }
         }
         for entry in waiting {
             if let Some((post, header)) = recall_with_header(&privacy.keys, room, &entry, Origin::Earlier) {
@@ -382,7 +410,12 @@ impl RoomLog {
                     history.entries(&room, Timestamp::default()).filter(is_new).cloned().map(Write::Add);
                 let values = history.retained(&room).filter(is_new).cloned().map(Write::Retain);
                 let rule = store.conversations.contains(&room).then_some(Write::KeepConversation);
-                messages.chain(values).chain(rule).for_each(|write| archive.write(&room, write, now));
+                let denials = store.denied.iter().map(|author| Write::Deny(author_of(author)));
+                messages
+                    .chain(values)
+                    .chain(rule)
+                    .chain(denials)
+                    .for_each(|write| archive.write(&room, write, now));
             }
             for (room, entry) in &store.replacements {
                 archive.write(room, Write::Replace(entry.clone()), now);

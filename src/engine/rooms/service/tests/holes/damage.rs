@@ -1,7 +1,10 @@
-//! An author's disk loses lines that it has acknowledged.
+//! A disk loses lines that it has acknowledged, or is away for a while.
 
-use super::super::lasting::{apart, restart, reunite, say};
-use crate::base::files::TestDir;
+use super::super::{
+    lasting::{apart, restart, reunite, say},
+    network::{Network, room},
+};
+use crate::{base::files::TestDir, engine::rooms::history::limits::HISTORY_FIRST};
 
 #[test]
 fn lines_behind_damage_in_the_write_ahead_log_are_told_as_a_gap() {
@@ -18,4 +21,59 @@ fn lines_behind_damage_in_the_write_ahead_log_are_told_as_a_gap() {
     (0..2).for_each(|_| restart(&mut network, 0, false));
     let (lines, gaps) = reunite(&mut network);
     assert!((3..22).contains(&lines.len()) && gaps == [0], "{lines:?} {gaps:?}");
+}
+
+/// Puts a file in the place of a machine's disk. Returns what brings the disk back.
+fn unplug(network: &Network, at: usize) -> impl FnOnce() + use<> {
+    let (dir, shelf) = (network.machines[at].disk.as_ref().expect("a disk").0.clone(), TestDir::new());
+    std::fs::rename(&dir, &shelf.0).and_then(|()| std::fs::write(&dir, "")).expect("it moves");
+    move || std::fs::remove_file(&dir).and_then(|()| std::fs::rename(&shelf.0, &dir)).expect("it moves")
+}
+
+#[test]
+fn a_reader_gets_each_line_once_although_its_disk_was_away() {
+    for starts_without in [false, true] {
+        let mut network = apart(true);
+        reunite(&mut network);
+        let plug = unplug(&network, 1);
+        if starts_without {
+            restart(&mut network, 1, false);
+        }
+        say(&mut network, 3);
+        reunite(&mut network);
+        assert!(network.machines[1].node.faults.why_unsaved().is_some());
+        plug();
+        reunite(&mut network);
+        assert_eq!(network.machines[1].node.faults.why_unsaved(), None);
+        say(&mut network, 2);
+        assert_eq!(reunite(&mut network), (Vec::from_iter(0..7), vec![]), "{starts_without}");
+        network.kill(0, true);
+        network.machines[1].follower = Default::default();
+        restart(&mut network, 1, false);
+        assert_eq!(reunite(&mut network), (Vec::from_iter(0..7), vec![]), "the disk alone: {starts_without}");
+    }
+}
+
+#[test]
+fn a_member_gets_the_queue_that_it_has_asked_for_while_the_disk_was_away() {
+    for starts_without in [false, true] {
+        let mut network = apart(true);
+        say(&mut network, 100);
+        let plug = unplug(&network, 0);
+        match starts_without {
+            true => restart(&mut network, 0, false),
+            false => {
+                let shared = &mut network.machines[0].node.rooms.shared;
+                shared.log.expire(&shared.clocks);
+                network.run(HISTORY_FIRST);
+            }
+        }
+        let stored = |network: &mut Network| {
+            reunite(network);
+            network.machines[1].node.rooms.log().reach(&room()).messages
+        };
+        assert!(stored(&mut network) < 102);
+        plug();
+        assert_eq!(stored(&mut network), 102, "{starts_without}");
+    }
 }

@@ -1,0 +1,78 @@
+//! A node that starts without its database begins its steady clock at 0. If the database comes later, the node's clock does not
+//! jump, since all parts hold times of it. The database's thread converts each time that goes in or out instead. Pure.
+
+use crate::{
+    base::model::dating::{LONGEST, Steady},
+    engine::rooms::history::{
+        Entry,
+        ledger::Ledger,
+        query::{Found, Query},
+        record::{Opened, Write},
+        runs::Run,
+    },
+};
+
+/// Milliseconds by which the database's steady clock is ahead of the node's.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Skew(pub(super) Steady);
+
+impl Skew {
+    /// Converts a time of the node. The values that mean "always" and "never" stay.
+    pub(super) fn time(self, time: Steady) -> Steady {
+        if time.saturating_abs() < LONGEST { time + self.0 } else { time }
+    }
+
+    pub(super) fn write(self, write: &mut Write) {
+        match write {
+            Write::Add(entry) | Write::Replace(entry) | Write::Retain(entry) => self.entry(entry),
+            Write::Run(run) => self.run(run),
+            Write::Counts { state, .. } => Ledger::shift_state(state, self.0),
+            Write::Offset(..) | Write::Release(_) | Write::HasQueue(_) | Write::Deny(_) => {}
+            Write::KeepConversation | Write::Forget => {}
+        }
+    }
+
+    pub(super) fn query(self, query: &mut Query) {
+        match query {
+            Query::Changed { since, .. } => *since = self.time(*since),
+            Query::Lines { wants, .. } => {
+                wants.iter_mut().for_each(|want| want.since = self.time(want.since))
+            }
+            Query::FromOffset(_) | Query::Page { .. } | Query::Runs(_) | Query::Window { .. } => {}
+        }
+    }
+
+    pub(super) fn found(self, mut found: Found) -> Found {
+        let back = Skew(-self.0);
+        found.entries.iter_mut().for_each(|entry| back.entry(entry));
+        found.runs.iter_mut().for_each(|run| back.run(run));
+        found.floors.shift(back.0);
+        found
+    }
+
+    pub(super) fn opened(self, mut opened: Opened) -> Opened {
+        let back = Skew(-self.0);
+        opened.steady = back.time(opened.steady);
+        for room in &mut opened.rooms {
+            room.retained
+                .iter_mut()
+                .chain(&mut room.waiting)
+                .chain(&mut room.large)
+                .for_each(|entry| back.entry(entry));
+            room.runs.iter_mut().for_each(|run| back.run(run));
+            room.floors.shift(back.0);
+            Ledger::shift_state(&mut room.state, back.0);
+        }
+        opened
+    }
+
+    fn entry(self, entry: &mut Entry) {
+        (entry.said.at, entry.arrived) = (self.time(entry.said.at), self.time(entry.arrived));
+    }
+
+    fn run(self, run: &mut Run) {
+        (run.began, run.said) = (self.time(run.began), self.time(run.said));
+        run.heard.iter_mut().for_each(|heard| heard.said_by = self.time(heard.said_by));
+        run.unseen.iter_mut().for_each(|unseen| unseen.until = self.time(unseen.until));
+    }
+}

@@ -1,0 +1,62 @@
+//! A disk comes back. Its database may be another one than the node has had, as after a start without it. The node then takes that
+//! database as a start would, and the log in memory follows behind the stored one.
+
+use std::mem;
+
+use super::RoomLog;
+use crate::{
+    base::model::Room,
+    engine::rooms::{
+        history::{
+            ledger::Ledger,
+            record::{Opened, Write},
+        },
+        service::{clocks::Clocks, membership::Membership},
+    },
+};
+
+impl RoomLog {
+    /// Makes a last attempt to reach a disk that has failed.
+    pub(crate) async fn await_disk(&mut self, clocks: &Clocks) {
+        if let Some(store) = self.store_mut() {
+            store.archive.finish(clocks.now()).await;
+            store.archive.retry(true, clocks.now());
+            store.archive.finish(clocks.now()).await;
+        }
+    }
+
+    /// If the disk has just come back, returns the joined rooms whose offsets have changed.
+    pub(crate) fn take_return(&mut self, membership: &Membership, clocks: &Clocks) -> Option<Vec<Room>> {
+        let other = self.store_mut()?.archive.take_return()?;
+        // Neighbours have not got the stored lines that they asked for meanwhile.
+        self.rooms.values_mut().for_each(|state| state.order.ledger.renew_runs());
+        other.map_or(Some(Vec::new()), |opened| self.merge(opened, membership, clocks))
+    }
+
+    fn merge(&mut self, opened: Opened, membership: &Membership, clocks: &Clocks) -> Option<Vec<Room>> {
+        self.history.set_age(opened.age);
+        self.store_mut()?.bytes = Some(opened.bytes);
+        let mut merged = Vec::new();
+        for stored in opened.rooms {
+            let (store, room, length) = (self.store.get_mut()?.as_mut()?, stored.room.clone(), stored.length);
+            // The members of a private room must not be sent what a public one of its name has left.
+            if membership.is_founded(&room) && Ledger::was_public(&stored.state) {
+                store.archive.write(&room, Write::Forget, clocks.now());
+                continue;
+            }
+            store.load(stored, membership.privacy(), &mut self.history);
+            if let Some(state) = self.rooms.get_mut(&room)
+                && let Some(ledger) = store.parked.remove(&room)
+            {
+                let later = mem::replace(&mut state.order.ledger, ledger);
+                state.order.ledger.append(&later);
+                store.restored.push((room.clone(), length, true));
+                if later.joined.is_some() {
+                    self.listen_since_first_stay(&room, membership.is_private(&room), clocks);
+                }
+                merged.push(room);
+            }
+        }
+        Some(merged)
+    }
+}
