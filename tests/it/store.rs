@@ -2,6 +2,7 @@
 
 mod disks;
 mod names;
+mod returning;
 mod syncs;
 
 use std::{collections::BTreeMap, fs, path::Path, sync::Arc};

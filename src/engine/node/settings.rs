@@ -70,6 +70,7 @@ pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
         keep: config.keep,
         history_dir: config.history.as_deref(),
         disk: disk(config),
+        disk_file: kept.filter(|_| features::HISTORY.is_built).map(|kept| kept.named("history-disk")),
         clock_file: kept.map(|kept| kept.clock.as_path()),
         runs_file: kept.map(|kept| kept.named("runs")),
         outbox_file: kept.filter(|_| features::OUTBOX.is_built).map(|kept| kept.named("outbox")),

@@ -19,6 +19,8 @@ pub(crate) struct Settings<'a> {
     /// Where the history is written. `None`: it is in memory only.
     pub(crate) history_dir: Option<&'a Path>,
     pub(crate) disk: crate::base::model::DiskKeep,
+    /// Notes where the history's disk is mounted.
+    pub(crate) disk_file: Option<std::path::PathBuf>,
     /// The upper bound of the clock.
     pub(crate) clock_file: Option<&'a Path>,
     /// How this node's runs have ended.
@@ -63,6 +65,7 @@ impl Settings<'_> {
             keep: Keep { age: crate::base::limits::HISTORY_AGE, bytes: keep_bytes },
             history_dir: None,
             disk: Default::default(),
+            disk_file: None,
             clock_file: None,
             runs_file: None,
             outbox_file: None,

@@ -423,7 +423,7 @@ mod tests {
     #[test]
     fn a_silent_disk_is_a_failed_one_until_it_answers() {
         let (faults, now, room) = (FaultList::default(), Instant::now(), "den".parse().expect("a room"));
-        let opener = Opener::new("usb".as_ref(), DiskKeep::default(), &faults);
+        let opener = Opener::new("usb".as_ref(), None, DiskKeep::default(), &faults);
         let mut archive = Archive::new(opener, Err(io::Error::other("")), &Opened::default(), now);
         let (release, hang) = async_channel::bounded::<()>(1);
         archive.thread = Thread::start(move |job| {

@@ -100,7 +100,7 @@ impl Store {
         let mut import = |room: &Room, data: &[u8]| {
             describe(privacy, room, data, &mut |data| imported.push((room.clone(), data.to_vec())))
         };
-        let mut opener = Opener::new(dir, settings.disk, &settings.faults);
+        let mut opener = Opener::new(dir, settings.disk_file.clone(), settings.disk, &settings.faults);
         let (database, opened) = match opener.open(time, &mut import) {
             Ok((database, opened)) => (Ok(database), opened),
             Err(e) => (Err(e), Opened { age: settings.keep.age, ..Opened::default() }),

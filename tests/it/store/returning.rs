@@ -1,0 +1,73 @@
+//! The disk of the history is away, and comes back.
+
+use std::{process::Command, sync::Arc};
+
+use crate::{
+    faults::fault,
+    home::stop,
+    net::{Dir, Node, finish, until},
+};
+
+/// A home in which the folder `stick` can be mounted at `usb`.
+struct Stick(Arc<Dir>);
+
+const PLUG: &str = "mkdir -p stick usb && mount --bind stick usb";
+const UNPLUG: &str = "umount --lazy usb";
+
+impl Stick {
+    fn run(&self, line: &str) -> bool {
+        Command::new("sh")
+            .args(["-c", line])
+            .current_dir(self.0.path(""))
+            .status()
+            .is_ok_and(|status| status.success())
+    }
+}
+
+impl Drop for Stick {
+    fn drop(&mut self) {
+        self.run(UNPLUG);
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn nothing_is_acknowledged_without_the_disk_and_all_is_stored_when_it_is_back() {
+    for (harm, cure, restarts, cause) in [
+        (UNPLUG, PLUG, true, "mount its disk"),
+        (UNPLUG, PLUG, false, "mount its disk"),
+        ("mount -o remount,bind,ro usb", "mount -o remount,bind,rw usb", true, "Read-only"),
+        ("mv usb/history usb/away", "mv usb/away usb/history", false, "put its directory back"),
+    ] {
+        let stick = Stick(Arc::new(Dir::new()));
+        let (dir, history) = (&stick.0, stick.0.path("usb/history"));
+        let start = || Node::at_home(dir, "ada", &["--history", &history]);
+        let queue = |text: &str| finish(dir, &["pub", "--queue", "lobby/a", text]).code;
+        let [old, held] = ["old", "held"].map(String::from);
+        assert!(stick.run(PLUG));
+        let mut ada = start();
+        assert_eq!(queue(&old), Some(0));
+        if restarts {
+            stop(ada);
+            assert!(stick.run(harm));
+            ada = start();
+        } else {
+            assert!(stick.run(harm));
+        }
+        assert_eq!(queue(&held), Some(1), "{harm}");
+        until(cause, || fault(&mut ada, "not_stored", &history).contains(cause).then_some(()));
+        assert!(stick.run(cure));
+        crate::faults::until_sound(&mut ada);
+        assert_eq!(queue("new"), Some(0));
+        for _ in 0..2 {
+            let read = finish(dir, &["sub", "lobby/a", "--since", "1h", "-n", "3"]);
+            assert!(read.stdout == format!("{old}\n{held}\nnew\n"), "{harm}: {}", read.stderr);
+            drop(ada);
+            ada = start();
+        }
+        stop(ada);
+        assert!(stick.run("rm -r usb/history"));
+        let _ada = start();
+        assert_eq!(queue("a first start"), Some(0));
+    }
+}
