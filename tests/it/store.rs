@@ -117,7 +117,7 @@ fn with_each_file(harm: fn(&str, &[u8]) -> Vec<u8>, check: fn(&Home, &str, &[u8]
         ada.meets(&home.stranger);
         let answers = home.change_all(&mut ada);
         home.keeps_its_secret(&mut ada);
-        if name.ends_with(".db") && !harmed.is_empty() {
+        if name.ends_with(".db") && harmed.starts_with(b"warren") {
             assert_eq!(ada.ask("quit", &[]).text("error"), "not_stored");
             drop(ada);
         } else {

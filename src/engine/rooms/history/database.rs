@@ -14,7 +14,9 @@ pub(crate) mod fuzzing;
 mod import;
 mod limits;
 mod lines;
+mod pages;
 mod reading;
+mod rebuilding;
 mod replacing;
 mod rows;
 mod runs;
@@ -90,6 +92,8 @@ impl Database {
         faults: &FaultList,
     ) -> io::Result<(Database, Opened)> {
         let path = dir.join(file::NAME);
+        rebuilding::finish(dir).map_err(|e| Failure::from(e).explain(&path))?;
+        rebuilding::report(dir, faults);
         let mut database = Self::load(&path, keep, faults).map_err(|failure| failure.explain(&path))?;
         // Reading comes first, so that nothing is written to a file in which it finds damage.
         let mut opened = database.read(|view, _| view.opened())?;
@@ -159,6 +163,10 @@ impl Database {
 
     pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
         self.books.named().map(|(_, room, tally)| (room, tally.reach())).collect()
+    }
+
+    pub(crate) fn is_damaged(&self) -> bool {
+        !self.file.is_sound && !self.is_detached
     }
 
     pub(crate) fn is_detached(&self) -> bool {

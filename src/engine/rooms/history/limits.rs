@@ -290,3 +290,7 @@ pub(crate) const DISK_RETRY: Backoff = Backoff { first: STORE_RETRY, most: Durat
 
 /// Bytes of the file `history-disk` that are read: its first line, and two of the longest paths.
 pub(crate) const DISK_NOTE_BYTES: u64 = 3 * 4096;
+
+/// The pauses between two rebuilds of the database, each of which reads and writes all of it.
+pub(crate) const REBUILD_PAUSES: Backoff =
+    Backoff { first: Duration::from_secs(10), most: Duration::from_secs(24 * 60 * 60) };

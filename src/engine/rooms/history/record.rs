@@ -47,6 +47,9 @@ pub(crate) enum Import {
     Never,
 }
 
+/// Finds the room and the author of a stored message.
+pub(crate) type Identify<'a> = &'a dyn Fn(&[u8]) -> Option<(Room, PeerId)>;
+
 /// What earlier starts have left.
 #[derive(Debug, Default)]
 pub(crate) struct Opened {

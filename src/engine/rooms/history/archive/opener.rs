@@ -10,6 +10,7 @@
 use std::{
     fs, io,
     path::{self, Path, PathBuf},
+    time::{Duration, Instant},
 };
 
 use crate::{
@@ -22,7 +23,7 @@ use crate::{
     engine::rooms::history::{
         database::Database,
         limits,
-        record::{Import, Opened},
+        record::{Identify, Import, Opened},
     },
 };
 
@@ -38,6 +39,8 @@ pub(crate) struct Opener {
     mount: Option<String>,
     /// This start has had a database.
     has_opened: bool,
+    /// When the latest rebuild has ended, and the pause before the next.
+    rebuilt: (Instant, Duration),
 }
 
 impl Opener {
@@ -47,19 +50,44 @@ impl Opener {
             .and_then(|note| store::read(note, limits::DISK_NOTE_BYTES).ok())
             .unwrap_or_default();
         let mount = String::from_utf8_lossy(&bytes).strip_prefix(&heading(dir)).map(String::from);
-        Opener { dir: dir.into(), keep, faults: faults.clone(), note, mount, has_opened: false }
+        Opener {
+            dir: dir.into(),
+            keep,
+            faults: faults.clone(),
+            note,
+            mount,
+            has_opened: false,
+            rebuilt: (Instant::now(), Duration::ZERO),
+        }
     }
 
-    /// See [`Database::open`].
+    /// See [`Database::open`]. A database that shows damage is rebuilt.
     pub(crate) fn open(
         &mut self,
         now: Timestamp,
         describe: &mut dyn FnMut(&Room, &[u8]) -> Import,
+        identify: Option<Identify<'_>>,
     ) -> io::Result<(Database, Opened)> {
         self.check_place()?;
-        let opened = Database::open(&self.dir, self.keep, now, describe, &self.faults)?;
+        let opened = match Database::open(&self.dir, self.keep, now, describe, &self.faults) {
+            Err(e) if e.kind() == io::ErrorKind::InvalidData && self.may_rebuild() => {
+                self.rebuild(identify)?;
+                Database::open(&self.dir, self.keep, now, describe, &self.faults)?
+            }
+            result => result?,
+        };
         self.note_place();
         Ok(opened)
+    }
+
+    pub(super) fn may_rebuild(&self) -> bool {
+        self.rebuilt.0.elapsed() >= self.rebuilt.1 && Database::can_rebuild(&self.dir)
+    }
+
+    pub(super) fn rebuild(&mut self, identify: Option<Identify<'_>>) -> io::Result<()> {
+        let result = Database::rebuild(&self.dir, identify, &self.faults);
+        self.rebuilt = (Instant::now(), limits::REBUILD_PAUSES.after(self.rebuilt.1));
+        result
     }
 
     /// Fails with `NotFound` if no new database may be begun, since the old one may come back.

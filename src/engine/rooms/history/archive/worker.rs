@@ -157,16 +157,23 @@ impl Worker {
     }
 
     fn must_reopen(&self) -> bool {
-        self.database.as_ref().is_some_and(Database::is_detached)
+        self.database.as_ref().is_some_and(|database| {
+            database.is_detached() || database.is_damaged() && self.opener.may_rebuild()
+        })
     }
 
     fn reopen(&mut self) -> io::Result<()> {
         if self.must_reopen() {
+            let is_damaged = self.database.as_ref().is_some_and(Database::is_damaged);
             self.trace = self.database.take().map(Database::close);
+            if is_damaged {
+                self.opener.rebuild(None)?;
+            }
         }
         if self.database.is_none() {
             // Only the loop has the keys to read messages.
-            let (mut database, opened) = self.opener.open(Timestamp::default(), &mut |_, _| Import::Later)?;
+            let (mut database, opened) =
+                self.opener.open(Timestamp::default(), &mut |_, _| Import::Later, None)?;
             if !self.trace.is_some_and(|trace| database.resume(trace)) {
                 self.skew = Skew(opened.steady - self.steady);
                 self.other = Some(self.skew.opened(opened));

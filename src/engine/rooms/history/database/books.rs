@@ -203,6 +203,22 @@ impl Books {
         self.head.steady = self.head.steady.max(steady);
     }
 
+    /// The number of messages in all rooms.
+    pub(super) fn count_all(&self) -> i64 {
+        self.rooms.values().map(|tally| tally.total.count).sum()
+    }
+
+    /// Forgets the counts of messages and of empty runs. Returns all rooms.
+    pub(super) fn clear_counts(&mut self) -> Vec<RoomId> {
+        (self.head.empty_runs, self.is_changed) = (0, true);
+        let rooms = Vec::from_iter(self.rooms.keys().copied());
+        for room in &rooms {
+            let tally = self.edit(*room);
+            (tally.total, tally.shares, tally.hot, tally.oldest_ms) = Default::default();
+        }
+        rooms
+    }
+
     /// All rooms, forgotten ones too.
     pub(super) fn all(&self) -> impl Iterator<Item = (RoomId, &Tally)> {
         self.rooms.iter().map(|(id, tally)| (*id, tally))

@@ -9,6 +9,8 @@ pub(super) type Result<T> = std::result::Result<T, Failure>;
 #[derive(Debug)]
 pub(super) enum Failure {
     Damaged,
+    /// Damage has cost the name of a room, and nothing here can read the room's messages.
+    Nameless,
     Foreign,
     Later,
     InUse,
@@ -29,10 +31,12 @@ impl Failure {
         use io::ErrorKind::{InvalidData, ResourceBusy, StorageFull};
         let name = path.display();
         let (kind, reason) = match self {
-            Failure::Damaged => (
-                InvalidData,
-                "is damaged, and is left as it is; restore it from a backup, or move it away to begin a new one",
-            ),
+            Failure::Damaged => {
+                (InvalidData, "is damaged; the node rebuilds it when its disk has room for a copy")
+            }
+            Failure::Nameless => {
+                (InvalidData, "is damaged in the list of its rooms; restart the node to rebuild it")
+            }
             Failure::Foreign => (
                 InvalidData,
                 "is damaged or another program's file, and is left as it is; move it away, or give --history another directory",

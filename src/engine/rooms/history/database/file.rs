@@ -34,13 +34,11 @@ use crate::base::{
 
 pub(super) const NAME: &str = "history.db";
 
-const WAL_NAME: &str = "history.db-wal";
-
 /// SQLite's `application_id`.
-const APPLICATION: u64 = u32::from_be_bytes(*b"wrrn") as u64;
+pub(super) const APPLICATION: u64 = u32::from_be_bytes(*b"wrrn") as u64;
 
 /// SQLite's `user_version`.
-const VERSION: u64 = 1;
+pub(super) const VERSION: u64 = 1;
 
 /// What statfs(2) calls vfat and exFAT.
 const FAT_TYPES: [i128; 2] = [0x4d44, 0x2011_bab0];
@@ -319,13 +317,13 @@ fn provide(path: &Path) -> Result<()> {
 }
 
 /// SQLite follows a symbolic link, and keeps the log beside its target.
-fn wal_of(path: &Path) -> PathBuf {
+pub(super) fn wal_of(path: &Path) -> PathBuf {
     match path.is_symlink().then(|| path.canonicalize()) {
         Some(Ok(mut target)) => {
             target.as_mut_os_string().push("-wal");
             target
         }
-        _ => path.with_file_name(WAL_NAME),
+        _ => store::with_suffix(path, "-wal"),
     }
 }
 
@@ -333,6 +331,6 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }
 
-fn length(path: &Path) -> u64 {
+pub(super) fn length(path: &Path) -> u64 {
     fs::metadata(path).map_or(0, |file| file.len())
 }

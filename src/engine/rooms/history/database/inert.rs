@@ -4,7 +4,7 @@ use std::{io, path::Path};
 
 use super::{
     query::{Found, Query},
-    record::{Import, Opened, Tidy, Trace, Write},
+    record::{Identify, Import, Opened, Tidy, Trace, Write},
 };
 use crate::base::{
     faults::FaultList,
@@ -33,6 +33,18 @@ impl Database {
     }
 
     pub(crate) fn transaction_bytes(&self) -> usize {
+        match *self {}
+    }
+
+    pub(crate) fn can_rebuild(_: &Path) -> bool {
+        false
+    }
+
+    pub(crate) fn rebuild(_: &Path, _: Option<Identify<'_>>, _: &FaultList) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub(crate) fn is_damaged(&self) -> bool {
         match *self {}
     }
 

@@ -88,3 +88,9 @@ pub(super) const EMPTY_RUN_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60
 
 /// One such run is kept for so many bytes of the bound. Together they take a sixteenth of it.
 pub(super) const EMPTY_RUN_BYTES: u64 = 4096;
+
+/// Pages that a rebuild gives up because the disk cannot read them: a few erase blocks of flash. With more, the disk has failed.
+pub(super) const UNREADABLE_PAGES: usize = 1024;
+
+/// A row that claims more bytes is damaged. The largest true ones have an envelope or the state of a room.
+pub(super) const ROW_BYTES: u64 = 256 * 1024;

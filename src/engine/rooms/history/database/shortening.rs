@@ -22,7 +22,7 @@ pub(super) fn warning(sql: &Sql<'_>, books: &Books, path: &Path, now: Timestamp)
     }
     let text = "SELECT count(*) FROM messages INDEXED BY by_time WHERE time < ?";
     let old = sql.number(text, &[&time_column(now.back(books.age()))]).ok()??;
-    let all: i64 = books.all().map(|(_, tally)| tally.total.count).sum();
+    let all = books.count_all();
     let (name, seconds) = (path.display(), books.age().as_secs());
     (old > all / 2).then(|| format!("--keep is now {seconds} seconds, which deletes {old} of the {all} messages in '{name}' soon after a start; if you did not mean that, give a longer time, as 180d"))
 }

@@ -6,6 +6,7 @@ mod disks;
 mod files;
 mod imports;
 mod model;
+mod rebuilds;
 
 use std::{cell::Cell, fs, path::PathBuf, time::Duration};
 

@@ -7,7 +7,7 @@
 //! ```
 //! Each checksum goes on from the one before. The salt changes when the log begins anew, and outdated frames keep the old one.
 
-use std::{fs::File, os::unix::fs::FileExt};
+use std::{collections::BTreeMap, fs::File, os::unix::fs::FileExt};
 
 use super::limits;
 
@@ -20,10 +20,27 @@ const MAGIC: [u32; 2] = [0x377f_0682, 0x377f_0683];
 /// Counts the commits that end behind the first damage.
 pub(super) fn lost_commits(wal: &File) -> usize {
     // A damaged header does not tell the size of a page. With the wrong size, no commit is found.
-    [limits::PAGE_BYTES, limits::SMALL_PAGE_BYTES].into_iter().map(|page| scan(wal, page as usize)).sum()
+    [limits::PAGE_BYTES, limits::SMALL_PAGE_BYTES]
+        .into_iter()
+        .map(|page| scan(wal, page as usize, &mut |_, _| {}))
+        .sum()
 }
 
-fn scan(wal: &File, page_bytes: usize) -> usize {
+/// Where the log has the latest committed version of each page, and the number of the database's pages at the last commit.
+pub(super) fn pages(wal: &File, page_bytes: usize) -> (BTreeMap<u32, u64>, Option<u32>) {
+    let (mut pages, mut open, mut count) = (BTreeMap::new(), Vec::new(), None);
+    scan(wal, page_bytes, &mut |[number, committed], offset| {
+        open.push((number, offset));
+        if committed != 0 {
+            pages.extend(open.drain(..));
+            count = Some(committed);
+        }
+    });
+    (pages, count)
+}
+
+/// `sound` gets the first two numbers of each frame before the first damage, and the offset of its page.
+fn scan(wal: &File, page_bytes: usize, sound: &mut dyn FnMut([u32; 2], u64)) -> usize {
     let (mut header, mut frame) = ([0; HEADER_BYTES], vec![0; FRAME_HEADER_BYTES + page_bytes]);
     if wal.read_exact_at(&mut header, 0).is_err() {
         return 0;
@@ -43,6 +60,9 @@ fn scan(wal: &File, page_bytes: usize) -> usize {
         };
         if is_whole {
             is_whole = has_salt && follows();
+            if is_whole {
+                sound(pair(&frame), offset + FRAME_HEADER_BYTES as u64);
+            }
         } else if pair(&frame)[1] != 0 {
             // Without a header the salt is unknown, so any sound commit counts.
             lost += usize::from(if has_header { has_salt } else { follows() });

@@ -22,7 +22,7 @@ use crate::{
     engine::{
         api::{Answer, Refusal, reply},
         rooms::{
-            Settings,
+            Settings, envelope,
             history::{
                 Entry, History, Key,
                 archive::{Archive, News, Opener},
@@ -101,7 +101,7 @@ impl Store {
             describe(privacy, room, data, &mut |data| imported.push((room.clone(), data.to_vec())))
         };
         let mut opener = Opener::new(dir, settings.disk_file.clone(), settings.disk, &settings.faults);
-        let (database, opened) = match opener.open(time, &mut import) {
+        let (database, opened) = match opener.open(time, &mut import, Some(&|data| identify(privacy, data))) {
             Ok((database, opened)) => (Ok(database), opened),
             Err(e) => (Err(e), Opened { age: settings.keep.age, ..Opened::default() }),
         };
@@ -495,4 +495,13 @@ fn describe(privacy: &Privacy, room: &Room, data: &[u8], carried: &mut dyn FnMut
         None if privacy.may_be_lost(room) => Import::Later,
         None => Import::Never,
     }
+}
+
+/// The room and the author of a stored message. A public one names its room, and a private one opens with its room's key only.
+fn identify(privacy: &Privacy, data: &[u8]) -> Option<(Room, PeerId)> {
+    let public = envelope::read(data).ok().map(|message| message.trust().room);
+    public
+        .iter()
+        .chain(privacy.keys.names())
+        .find_map(|room| Some((room.clone(), privacy.read(room, data, Source::Memory).ok()?.0.author())))
 }

@@ -77,3 +77,22 @@ fn a_member_gets_the_queue_that_it_has_asked_for_while_the_disk_was_away() {
         assert_eq!(stored(&mut network), 102, "{starts_without}");
     }
 }
+
+#[test]
+fn a_damaged_page_costs_a_member_only_its_lines() {
+    // The roots of the schema, the books, the messages, an index and the runs, and the last page.
+    for page in [0, 2, 3, 7, 15, usize::MAX] {
+        let mut network = apart(true);
+        say(&mut network, 20);
+        network.machines[0].node.rooms.close();
+        let path = network.machines[0].disk.as_ref().expect("a disk").0.join("history.db");
+        let mut bytes = std::fs::read(&path).expect("a database");
+        bytes.chunks_mut(4096).take(page.saturating_add(1)).next_back().expect("a page").fill(0);
+        std::fs::write(&path, bytes).expect("it writes");
+        restart(&mut network, 0, false);
+        say(&mut network, 1);
+        let ((lines, gaps), lost) = (reunite(&mut network), usize::from(page == usize::MAX));
+        assert_eq!((lines.len(), gaps.iter().sum()), (23 - lost, lost), "page {page}: {lines:?} {gaps:?}");
+        assert!(path.with_extension("db.damaged").exists(), "page {page}");
+    }
+}

@@ -1,0 +1,126 @@
+//! Reads the rows of a damaged database page by page. SQLite reaches no row below a damaged inner page, and none at all behind a
+//! damaged header. `secure_delete` wipes freed pages, so each row that is found is a current one.
+//! <https://sqlite.org/fileformat2.html> describes the pages in section 1.6, and the records in 2.1.
+
+use std::{collections::BTreeMap, fs::File, io, os::unix::fs::FileExt};
+
+use rusqlite::types::Value;
+
+use super::{failure::Result, limits, wal};
+
+/// The kinds of pages that have records. A table without row IDs has the pages of an index.
+const INDEX_INNER: u8 = 2;
+const INDEX_LEAF: u8 = 10;
+const TABLE_LEAF: u8 = 13;
+
+pub(super) struct Pages<'a> {
+    main: &'a File,
+    wal: Option<&'a File>,
+    /// The pages that the log has, with their offsets there.
+    logged: BTreeMap<u32, u64>,
+    page_bytes: usize,
+    count: u32,
+    /// Reads that the disk has refused.
+    errors: usize,
+}
+
+impl<'a> Pages<'a> {
+    pub(super) fn new(main: &'a File, wal: Option<&'a File>, page_bytes: u64) -> io::Result<Self> {
+        let (logged, count) = wal.map(|wal| wal::pages(wal, page_bytes as usize)).unwrap_or_default();
+        let count = count.unwrap_or(main.metadata()?.len().div_ceil(page_bytes) as u32);
+        Ok(Pages { main, wal, logged, page_bytes: page_bytes as usize, count, errors: 0 })
+    }
+
+    /// Hands over the records of all tables and indexes. A row ID takes the place of the column that stands for it.
+    pub(super) fn each_row(mut self, visit: &mut dyn FnMut(&[Value]) -> Result<()>) -> Result<()> {
+        // The first page has only the schema.
+        for number in 2..=self.count {
+            let page = self.read(number);
+            let header = match page[0] {
+                INDEX_INNER => 12,
+                INDEX_LEAF | TABLE_LEAF => 8,
+                _ => page.len(),
+            };
+            for pointer in page[header..].chunks_exact(2).take(unsigned(&page[3..5]) as usize) {
+                let row = page.get(unsigned(pointer) as usize..).and_then(|cell| self.row(page[0], cell));
+                row.map_or(Ok(()), |row| visit(&row))?;
+            }
+            if self.errors > limits::UNREADABLE_PAGES {
+                return Err(io::Error::from(rustix::io::Errno::IO).into());
+            }
+        }
+        Ok(())
+    }
+
+    /// What cannot be read is zeros.
+    fn read(&mut self, number: u32) -> Vec<u8> {
+        let mut page = vec![0; self.page_bytes];
+        let result = match self.wal.zip(self.logged.get(&number)) {
+            Some((wal, offset)) => wal.read_exact_at(&mut page, *offset),
+            None => {
+                self.main.read_exact_at(&mut page, u64::from(number.wrapping_sub(1)) * self.page_bytes as u64)
+            }
+        };
+        self.errors += usize::from(result.is_err_and(|e| e.kind() != io::ErrorKind::UnexpectedEof));
+        page
+    }
+
+    fn row(&mut self, kind: u8, cell: &[u8]) -> Option<Vec<Value>> {
+        let (mut cell, page) = (if kind == INDEX_INNER { cell.get(4..)? } else { cell }, self.page_bytes);
+        let size = varint(&mut cell).filter(|size| *size <= limits::ROW_BYTES)? as usize;
+        let id = if kind == TABLE_LEAF { Some(varint(&mut cell)? as i64) } else { None };
+        let most = if kind == TABLE_LEAF { page - 35 } else { (page - 12) * 64 / 255 - 23 };
+        let least = (page - 12) * 32 / 255 - 23;
+        let local = if size <= most { size } else { least + (size - least) % (page - 4) };
+        let mut record = cell.split_off(..if local <= most { local } else { least })?.to_vec();
+        let mut next = cell.get(..4).map(unsigned);
+        while record.len() < size {
+            let overflow = self.read(next.filter(|next| *next > 0)? as u32);
+            record.extend(overflow[4..].iter().take(size - record.len()));
+            next = Some(unsigned(&overflow[..4]));
+        }
+        let mut row = values(&record)?;
+        if let (Some(id), Some(first @ Value::Null)) = (id, row.first_mut()) {
+            *first = Value::Integer(id);
+        }
+        Some(row)
+    }
+}
+
+/// The history has no texts and no fractions.
+fn values(record: &[u8]) -> Option<Vec<Value>> {
+    let (mut types, mut body) = record.split_at_checked(varint(&mut &*record)? as usize)?;
+    varint(&mut types)?;
+    let mut row = Vec::new();
+    while let Some(kind) = varint(&mut types) {
+        row.push(match kind {
+            0 => Value::Null,
+            1..=6 => {
+                let bytes = body.split_off(..[1, 2, 3, 4, 6, 8][kind as usize - 1])?;
+                let unused = 64 - 8 * bytes.len();
+                Value::Integer((unsigned(bytes) << unused).cast_signed() >> unused)
+            }
+            8 | 9 => Value::Integer(kind as i64 - 8),
+            12.. if kind % 2 == 0 => Value::Blob(body.split_off(..((kind - 12) / 2) as usize)?.into()),
+            _ => return None,
+        });
+    }
+    Some(row)
+}
+
+/// Unlike those of protobuf, these are big-endian, and their ninth byte has 8 bits.
+fn varint(bytes: &mut &[u8]) -> Option<u64> {
+    let mut number = 0;
+    for _ in 0..8 {
+        let byte = bytes.split_off_first()?;
+        number = number << 7 | u64::from(byte & 0x7f);
+        if byte & 0x80 == 0 {
+            return Some(number);
+        }
+    }
+    Some(number << 8 | u64::from(*bytes.split_off_first()?))
+}
+
+pub(super) fn unsigned(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
+}

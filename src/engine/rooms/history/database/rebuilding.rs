@@ -1,0 +1,243 @@
+//! Replaces a damaged database by a new one with all its sound rows. Indexes and counters are made anew, and the messages stand
+//! in for lost records of runs and rooms.
+//!
+//! The new file is `history.db.part` until it is complete. The old one is then set aside, so a cut at any point loses nothing.
+
+use std::{
+    fs, io,
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use rusqlite::{
+    ToSql,
+    types::Value::{self, Blob, Integer, Null},
+};
+
+use super::{
+    Database, Work,
+    books::{Books, Share},
+    failure::{Failure, Result},
+    file, limits,
+    pages::{Pages, unsigned},
+    rows::{self, RoomId},
+    sql::{Sql, numbers_of},
+};
+use crate::{
+    base::{
+        faults::{FaultList, Kind, faults},
+        files::{self, durable},
+        hash::sha256,
+        logs,
+        model::DiskKeep,
+        store,
+    },
+    engine::rooms::history::{Entry, record::Identify, runs::Run},
+};
+
+impl Database {
+    /// Whether the disk has room for a second database.
+    pub(crate) fn can_rebuild(dir: &Path) -> bool {
+        let (path, part) = paths(dir);
+        let needed = file::length(&path) + file::length(&file::wal_of(&path));
+        store::Disk::of(&path).is_none_or(|disk| disk.free + file::length(&part) > needed)
+    }
+
+    /// This process must not have the database open. Another program's file, or that of a later warren, is an error.
+    pub(crate) fn rebuild(dir: &Path, identify: Option<Identify<'_>>, faults: &FaultList) -> io::Result<()> {
+        let (path, part) = paths(dir);
+        let _lock = store::lock(&path, Duration::ZERO).map_err(|_| Failure::InUse.explain(&path))?;
+        let discard = || {
+            // Most often there is none.
+            let _ = [file::wal_of(&part), part.clone()].map(fs::remove_file);
+        };
+        discard();
+        let copied = copy(&path, &part, identify, faults).inspect_err(|_| discard());
+        let (kept, all) = copied.map_err(|failure| failure.explain(&path))?;
+        store::set_aside(&path).and_then(|()| finish(dir)).map_err(|e| Failure::from(e).explain(&path))?;
+        let all = if all < kept { "its".into() } else { format!("its {all}") };
+        logs::warn!(
+            "the history '{}' was damaged, and is rebuilt with {kept} of {all} messages",
+            path.display()
+        );
+        Ok(())
+    }
+}
+
+/// Gives the new database its name, if the damaged one has made way.
+pub(super) fn finish(dir: &Path) -> io::Result<()> {
+    let (path, part) = paths(dir);
+    if store::exists(&path) || !store::exists(&part) {
+        return Ok(());
+    }
+    if file::length(&file::wal_of(&path)) > 0 {
+        store::set_aside(&file::wal_of(&path))?;
+    }
+    durable::rename(&part, &path)
+}
+
+/// Reports a damaged database until the user has removed it.
+pub(super) fn report(dir: &Path, faults: &FaultList) {
+    let (path, _) = paths(dir);
+    if let Some(copy) = store::damaged_copy(&path) {
+        let (name, copy) = (path.display().to_string(), copy.display());
+        let message = format!(
+            "'{name}' was damaged, and is rebuilt from what was sound; check its disk, and remove '{copy}'"
+        );
+        faults!(faults, Kind::Damaged)
+            .begin_while(&name, message, move || store::damaged_copy(&path).is_some());
+    }
+}
+
+/// The database behind any link, and its successor.
+fn paths(dir: &Path) -> (PathBuf, PathBuf) {
+    let path = dir.join(fs::read_link(dir.join(file::NAME)).unwrap_or(file::NAME.into()));
+    let part = store::with_suffix(&path, ".part");
+    (path, part)
+}
+
+/// Returns the number of messages that were copied, and of those that the old database has counted.
+fn copy(path: &Path, part: &Path, identify: Option<Identify<'_>>, faults: &FaultList) -> Result<(i64, i64)> {
+    let (main, wal, mut header) = (files::open(path)?, files::open(&file::wal_of(path)).ok(), [0; 72]);
+    // A header that cannot be read is a damaged one.
+    let _ = main.read_exact_at(&mut header, 0);
+    let mut is_own = unsigned(&header[68..]) == file::APPLICATION;
+    if is_own && unsigned(&header[60..64]) > file::VERSION {
+        return Err(Failure::Later);
+    }
+    let mut new = Database::load(part, DiskKeep::default(), faults)?;
+    let sql = Sql::new(&new.file.connection);
+    sql.pragma("journal_mode=OFF")?;
+    sql.batch("BEGIN")?;
+    let (sizes, named) = ([limits::PAGE_BYTES, limits::SMALL_PAGE_BYTES], unsigned(&header[16..18]));
+    for page_bytes in sizes.into_iter().filter(|size| *size == named || !sizes.contains(&named)) {
+        Pages::new(&main, wal.as_ref(), page_bytes)?.each_row(&mut |row| {
+            if let Some(text) = insertion(row) {
+                is_own |= sql.change(text, &Vec::from_iter(row.iter().map(|value| value as &dyn ToSql)))?;
+            }
+            Ok(())
+        })?;
+    }
+    if !is_own {
+        return Err(Failure::Foreign);
+    }
+    // The default options must not delete what the lost ones have kept.
+    let has_head = sql.number("SELECT 1 FROM books WHERE room = 0", &[])?.is_some();
+    let bytes = Some(2 * file::length(path)).filter(|bytes| *bytes > file::default_bytes(path));
+    let cautious = DiskKeep { age: Some(Duration::MAX), bytes, ..DiskKeep::default() };
+    new.books = Books::load(&sql, if has_head { DiskKeep::default() } else { cautious }, part)?;
+    drop(sql);
+    let all = new.books.count_all();
+    new.work().recount(identify)?;
+    new.file.connection.execute_batch("COMMIT")?;
+    durable::sync_path(part)?;
+    Ok((new.books.count_all(), all))
+}
+
+/// The statement that stores a sound row. No two tables or indexes have records of the same shape.
+fn insertion(row: &[Value]) -> Option<&'static str> {
+    let is_sealed =
+        |record: &[u8]| record.split_at_checked(4).is_some_and(|(sum, rest)| sha256(rest).starts_with(sum));
+    let are_numbers = |values: &[Value]| values.iter().all(|value| matches!(value, Integer(_)));
+    match row {
+        [Integer(_), Blob(record)] if is_sealed(record) => Some("REPLACE INTO books VALUES(?,?)"),
+        [Blob(hash), Blob(_)] if hash.len() == 32 => Some("REPLACE INTO imports VALUES(?,?)"),
+        [numbers @ .., _, Blob(record)]
+            if numbers.len() == 6 && are_numbers(numbers) && is_sealed(record) =>
+        {
+            Some("REPLACE INTO runs VALUES(?,?,?,?,?,?,NULL,?8)")
+        }
+        [
+            Integer(first),
+            Integer(room @ 1..),
+            Integer(0..8),
+            Integer(_),
+            _,
+            size,
+            Integer(_),
+            Blob(id),
+            rest @ ..,
+            data,
+        ] if rest.len() == 15 && are_numbers(&rest[..11]) => {
+            let is_sound = match data {
+                Blob(data) => sha256(data) == id[..] && *size == Integer(data.len() as i64),
+                _ => id.len() == 32 && (data, size) == (&Null, &Null),
+            };
+            match first {
+                _ if !is_sound => None,
+                0 | 1 => {
+                    Some("REPLACE INTO retained VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)")
+                }
+                seq => (seq / rows::lane_start(1, 0) == *room).then_some(
+                    "REPLACE INTO messages VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+                ),
+            }
+        }
+        _ => None,
+    }
+}
+
+impl Work<'_> {
+    /// Makes the books and the runs agree with the messages.
+    fn recount(&mut self, identify: Option<Identify<'_>>) -> Result<()> {
+        let (reader, known) = (Sql::new(&self.file.connection), self.books.clear_counts());
+        reader.each("SELECT room, author, run, changed FROM runs NOT INDEXED", &[], &mut |row| {
+            let [room, author, run, changed] = numbers_of(row)?;
+            let tally = self.books.edit(room);
+            tally.changes = tally.changes.max(changed as u64);
+            self.note_emptiness([room, author, run]).map(|_| true)
+        })?;
+        for (text, is_message) in [("SELECT * FROM messages", true), ("SELECT * FROM retained", false)] {
+            reader.each(text, &[], &mut |row| {
+                let [seq, room, kind] = numbers_of(row)?;
+                let is_nameless = self.books.edit(room).name.is_empty() && !known.contains(&room);
+                let Some(entry) = self.view().entry(room, row) else { return Ok(true) };
+                // A room that stays without a name counts as forgotten.
+                if is_nameless
+                    && let Some(data) = &entry.data
+                    && let Some((name, _)) = identify.ok_or(Failure::Nameless)?(data)
+                    && self.books.find(name.as_str()).is_none()
+                {
+                    self.books.edit(room).name = name.as_str().into();
+                }
+                self.books.advance(entry.arrived);
+                if is_message {
+                    let tally = self.books.edit(room);
+                    tally.added = tally.added.max(seq % rows::lane_start(0, 1));
+                    tally.kinds |= 1 << kind;
+                    tally.length = tally.length.max(end_of(&entry));
+                    tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
+                    let cost = rows::cost_of(row.get::<_, Option<i64>>(5)?.unwrap_or(0));
+                    self.books.count(&self.sql, room, Share { id: entry.author as i64, count: 1, cost })?;
+                    self.restore_run(room, &entry, identify)?;
+                }
+                Ok(true)
+            })?;
+        }
+        // The head stays that of the latest commit, so that a running node knows its database again.
+        self.books.head.start -= 1;
+        self.books.save(&self.sql, self.books.head.steady)
+    }
+
+    /// Members learn of a message only from the record of its run.
+    fn restore_run(&mut self, room: RoomId, entry: &Entry, identify: Option<Identify<'_>>) -> Result<()> {
+        let stored = self.view().run(room, entry.run())?;
+        if entry.place.run == 0 || stored.as_ref().is_some_and(|run| run.had.missing(entry.span()) == 0) {
+            return Ok(());
+        }
+        let new = || Some(Run::new(identify?(entry.data.as_ref()?)?.1, entry.place.run, entry.said.at));
+        let Some(mut run) = stored.clone().or_else(new) else { return Ok(()) };
+        let tally = self.books.edit(room);
+        tally.changes += 1;
+        run.add(entry, tally.changes);
+        if entry.offset.is_some() {
+            (run.next, run.time, run.end_offset) = (entry.span().numbers().end, entry.time, end_of(entry));
+        }
+        self.merge_run(room, run, stored.as_ref())
+    }
+}
+
+fn end_of(entry: &Entry) -> u64 {
+    entry.offset.map_or(0, |(offset, _)| offset.saturating_add(entry.lines.into()))
+}
