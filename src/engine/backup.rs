@@ -2,8 +2,6 @@
 //! own, so the node may be running or stopped.
 
 mod contents;
-#[cfg_attr(not(feature = "history"), path = "backup/inert.rs")]
-mod database;
 mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;

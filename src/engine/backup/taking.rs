@@ -18,7 +18,7 @@ use std::{
 use rustix::fs::FlockOperation;
 
 use super::{
-    Contents, Result, cannot, database,
+    Contents, Result, cannot,
     format::{Writer, is_backup_file},
     limits, names,
     places::{self, Places},
@@ -31,7 +31,10 @@ use crate::{
         model::Timestamp,
         store,
     },
-    engine::settings::{Kept, name_notes::SERVICE_STATE_DIRS},
+    engine::{
+        rooms::history::database::Database,
+        settings::{Kept, name_notes::SERVICE_STATE_DIRS},
+    },
 };
 
 /// Bytes of the header of SQLite's write-ahead log. It changes before the log is overwritten from its start.
@@ -229,8 +232,8 @@ impl Taking<'_> {
             Some(wal) => self.wal(wal, &wal_path, &to)? || self.wal(wal, &wal_path, &to)?,
             None => true,
         };
-        let is_sound = || database::is_sound(path, wal.is_some());
-        // SQLite would remove the log of an empty file. A log that begins anew spoils one reading.
+        let is_sound = || Database::is_sound(path);
+        // A log that begins anew spoils one reading.
         if main.about.len() == 0 || !(is_sound() || is_sound()) {
             self.writer.contents().on_damage(names::DATABASE);
         }

@@ -7,7 +7,6 @@ use std::{
 };
 
 use libp2p::PeerId;
-
 use smol::future;
 
 use super::{

@@ -4,6 +4,7 @@
 //! `database/schema.sql` describes the file.
 
 mod books;
+mod checking;
 mod cutoffs;
 mod evicting;
 mod expiring;

@@ -271,7 +271,9 @@ pub(super) fn peek(path: &Path) -> Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
     let connection = Connection::open_with_flags(format!("file:{name}?{mode}"), flags)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+    // In this mode the log needs no shared memory.
     Sql::new(&connection).pragma("locking_mode=EXCLUSIVE")?;
+    Sql::new(&connection).pragma("cell_size_check=ON")?;
     Ok(connection)
 }
 

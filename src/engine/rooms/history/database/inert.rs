@@ -24,6 +24,10 @@ impl Database {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    pub(crate) fn is_sound(_: &Path) -> bool {
+        true
+    }
+
     pub(crate) fn check_keep(_: &Path, _: DiskKeep, _: Timestamp) -> Option<String> {
         None
     }

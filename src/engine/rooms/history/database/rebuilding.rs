@@ -137,8 +137,7 @@ fn copy(path: &Path, part: &Path, identify: Option<Identify<'_>>, faults: &Fault
 
 /// The statement that stores a sound row. No two tables or indexes have records of the same shape.
 fn insertion(row: &[Value]) -> Option<&'static str> {
-    let is_sealed =
-        |record: &[u8]| record.split_at_checked(4).is_some_and(|(sum, rest)| sha256(rest).starts_with(sum));
+    let is_sealed = |record: &[u8]| rows::unsealed(record).is_some();
     let are_numbers = |values: &[Value]| values.iter().all(|value| matches!(value, Integer(_)));
     match row {
         [Integer(_), Blob(record)] if is_sealed(record) => Some("REPLACE INTO books VALUES(?,?)"),

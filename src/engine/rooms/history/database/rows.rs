@@ -124,8 +124,13 @@ pub(super) fn seal(record: &impl prost::Message) -> Vec<u8> {
 
 /// `None`: it is damaged.
 pub(super) fn unseal<T: prost::Message + Default>(row: &Row<'_>, column: usize) -> Option<T> {
-    let (sum, bytes) = row.get_ref(column).ok()?.as_blob().ok()?.split_at_checked(4)?;
-    T::decode(bytes).ok().filter(|_| sha256(bytes).starts_with(sum))
+    T::decode(unsealed(row.get_ref(column).ok()?.as_blob().ok()?)?).ok()
+}
+
+/// A record without its checksum, if that is right.
+pub(super) fn unsealed(record: &[u8]) -> Option<&[u8]> {
+    let (sum, bytes) = record.split_at_checked(4)?;
+    sha256(bytes).starts_with(sum).then_some(bytes)
 }
 
 impl View<'_, '_> {
