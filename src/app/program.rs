@@ -288,7 +288,7 @@ fn run_node(
     // Before the node starts, since `--history` may name the former path of this file.
     let history = config.kept.as_ref().map(|kept| terminal::history_file(kept.history.clone()));
     let (node, handle) = host.start(&config)?;
-    open_mqtt(&mut config, host, &handle)?;
+    open_mqtt(&mut config, host, &node, &handle)?;
     if let Some(metrics) = metrics.filter(|_| features::METRICS.is_built) {
         when_open(executor, &handle, metrics, MetricsServer::run).detach();
     }
@@ -383,14 +383,14 @@ fn page_handle(config: &Config, handle: &Handle) -> Handle {
 }
 
 /// Starts the MQTT server, if there is one.
-fn open_mqtt(config: &mut Config, host: &Host, handle: &Handle) -> Result<(), Fault> {
+fn open_mqtt(config: &mut Config, host: &Host, node: &Node, handle: &Handle) -> Result<(), Fault> {
     if features::MQTT.is_built
         && let Some(mqtt) = config.mqtt.take()
         && let Some(server) = bind(features::MQTT, Some(mqtt.addr), &config.faults, MqttServer::bind)?
     {
         let (bytes, _entered) = (config.keep.retained_bytes(), Account::Mqtt.enter());
         let (stored, files, origins) = (
-            crate::app::frontend::mqtt::SessionFile::new(config, &host.key),
+            crate::app::frontend::mqtt::SessionFile::new(config, &host.key).awaiting(node.missing_disk()),
             config.mqtt_files.clone(),
             config.web_origins.clone(),
         );

@@ -16,7 +16,8 @@ use crate::base::{limits, mutex::Mutex, on_thread};
 type Errand = Box<dyn FnOnce() + Send>;
 
 pub(crate) struct Errands {
-    patience: Duration,
+    /// `None`: callers never block.
+    patience: Option<Duration>,
     queue: Mutex<Queue>,
     /// Wakes the thread for an errand, and the callers when none is left.
     changed: Condvar,
@@ -33,13 +34,18 @@ struct Queue {
 
 impl Errands {
     pub(crate) fn new(patience: Duration) -> Arc<Self> {
-        Arc::new(Errands { patience, queue: Mutex::default(), changed: Condvar::new() })
+        Arc::new(Errands { patience: Some(patience), queue: Mutex::default(), changed: Condvar::new() })
+    }
+
+    /// For tasks that await their results. Their number bounds the queue, so no errand is dropped.
+    pub(crate) fn for_tasks() -> Arc<Self> {
+        Arc::new(Errands { patience: None, queue: Mutex::default(), changed: Condvar::new() })
     }
 
     /// Returns `false` if the errand is dropped, because [`limits::ERRANDS`] are unfinished.
     pub(crate) fn run(self: &Arc<Self>, errand: Errand) -> bool {
         let mut queue = self.queue.lock();
-        if queue.unfinished >= limits::ERRANDS {
+        if queue.unfinished >= limits::ERRANDS && self.patience.is_some() {
             return false;
         }
         let shared = self.clone();
@@ -73,8 +79,9 @@ impl Errands {
 
     /// Waits until all errands are done, or for the time of the patience.
     pub(crate) fn wait(&self) {
+        let Some(patience) = self.patience else { return };
         let waited =
-            self.changed.wait_timeout_while(self.queue.lock(), self.patience, |queue| queue.unfinished > 0);
+            self.changed.wait_timeout_while(self.queue.lock(), patience, |queue| queue.unfinished > 0);
         let mut queue = waited.unwrap_or_else(PoisonError::into_inner).0;
         queue.is_behind = queue.unfinished > 0;
     }

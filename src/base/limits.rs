@@ -62,6 +62,9 @@ pub(crate) const STORE_RETRY_MOST: Duration = Duration::from_secs(PRIVATE_SAVE_R
 /// stops needs some of its 10 s for other disks and for its goodbyes.
 pub(crate) const DISK_SILENCE: Duration = Duration::from_secs(6);
 
+/// Bytes of a note of mount points that are read: hundreds of usual paths.
+pub(crate) const MOUNT_NOTE_BYTES: u64 = 64 * 1024;
+
 /// Time between two looks at the calls that wait for a disk. On a silent one, each further write fails after this time.
 pub(crate) const DISK_LOOK: Duration = Duration::from_millis(100);
 

@@ -11,7 +11,9 @@
 //! line are of version 1, and gain the line with version 2.
 
 mod disk;
+mod drive;
 mod file;
+mod mount_note;
 mod retry;
 mod silence;
 
@@ -26,7 +28,14 @@ use std::{
 
 use rustix::{fs::FlockOperation, io::Errno};
 
-pub(crate) use self::{disk::Disk, file::StateFile, retry::Retry, silence::Watch};
+pub(crate) use self::{
+    disk::Disk,
+    drive::{Drive, DriveFile},
+    file::StateFile,
+    mount_note::MountNote,
+    retry::Retry,
+    silence::Watch,
+};
 use crate::base::{
     faults::{FaultList, Kind, Reporter, faults},
     files, limits, text_input,

@@ -17,9 +17,10 @@ pub(super) fn whole(node: &Handle, mut message: Message) -> Boxed<Result<Message
     Box::pin(async move {
         let Some(body) = body else { return Ok(message) };
         let body = body.await.map_err(|why| Gap::of_value(&message, &why))?;
-        let mut bytes = vec![0; body.len()];
-        for (number, part) in bytes.chunks_mut(limits::PART_BYTES).enumerate() {
-            body.read_at(number * limits::PART_BYTES, part).map_err(|why| Gap::of_value(&message, &why))?;
+        let mut bytes = Vec::with_capacity(body.len());
+        while bytes.len() < body.len() {
+            let part = body.read(bytes.len(), limits::PART_BYTES).await;
+            bytes.extend(part.map_err(|why| Gap::of_value(&message, &why))?);
             // The program's executor may have other tasks.
             future::yield_now().await;
         }

@@ -15,6 +15,7 @@ mod offering;
 mod receipts;
 mod serving;
 mod storing;
+mod surveys;
 #[cfg(test)]
 mod tests;
 mod wire;
@@ -27,12 +28,13 @@ use smol::future;
 
 use self::{
     cache::{Cache, Draft, Life, Rank, Search},
-    disk::Folder,
+    disk::{Folder, Survey},
     fetching::Call,
     losses::Losses,
     offering::{Confirmation, Told},
     receipts::Receipt,
     storing::Held,
+    surveys::Surveys,
 };
 use crate::{
     base::{
@@ -71,8 +73,7 @@ pub(crate) struct Blobs {
     failure: String,
     /// Bodies are acknowledged before they are written.
     is_lazy: bool,
-    /// When to look at the free space of the disk again.
-    survey: Instant,
+    surveys: Surveys,
     /// When the bodies of earlier starts were found.
     opened: Option<Steady>,
     receipts: Vec<Receipt>,
@@ -112,8 +113,9 @@ enum Outcome {
     /// A peer has answered a question of this node.
     Answered(Call, io::Result<(Stream, Vec<u8>)>),
     Pulled(Call, Box<Draft>, io::Result<()>),
-    /// The file of a body was verified for a client.
-    Verified(Room, Body, Reply, bool),
+    /// The file of a body was opened for a client. With `true`, peers may be asked instead.
+    Opened(Room, BodyId, bool, Reply, io::Result<Body>),
+    Surveyed(io::Result<Survey>),
     Written(Room, BodyId, io::Result<()>),
     /// The rooms have answered for a [`Receipt`].
     Sent,
@@ -130,16 +132,17 @@ impl Blobs {
         now: Instant,
         faults: &FaultList,
     ) -> Self {
-        let mut cache = Cache { entries: Vec::new(), budget, withheld: 0 };
-        let folder = history.filter(|_| budget > 0).map(|history| Folder::open(history, &mut cache, now));
-        Blobs {
+        let folder = history.filter(|_| budget > 0).map(Folder::new);
+        let survey = folder.as_ref().map(|folder| smol::block_on(folder.survey(true)));
+        let all = if folder.is_some() { limits::BODY_DISK_BYTES } else { budget };
+        let mut blobs = Blobs {
             failure: String::new(),
             is_lazy,
-            survey: now,
+            surveys: Surveys::new(now),
             opened: None,
             receipts: Vec::new(),
             retry: None,
-            cache,
+            cache: Cache { entries: Vec::new(), budget: all, withheld: 0 },
             memory_budget: budget,
             memory_allowed: budget,
             share: Share::default(),
@@ -157,7 +160,9 @@ impl Blobs {
             losses: Losses::default(),
             faults: faults.clone(),
             due: Some(now),
-        }
+        };
+        survey.into_iter().for_each(|survey| blobs.on_surveyed(survey, now));
+        blobs
     }
 
     /// Bytes of the largest body that a client may publish. It is in memory then.
@@ -209,9 +214,14 @@ impl Blobs {
             StreamEvent::Done(Outcome::Pulled(call, draft, result)) => {
                 self.on_pulled(&call, draft, result, view)
             }
-            StreamEvent::Done(Outcome::Verified(room, body, answer, is_sound)) => {
-                self.on_verified(room, body, answer, is_sound, view);
-            }
+            StreamEvent::Done(Outcome::Opened(room, id, may_fetch, answer, result)) => match result {
+                Ok(body) => self.on_opened(&room, body, &answer, view.now),
+                Err(e) => {
+                    self.on_unreadable(&room, id, &e, view.now);
+                    self.get(room, id, may_fetch, answer, view);
+                }
+            },
+            StreamEvent::Done(Outcome::Surveyed(survey)) => self.on_surveyed(survey, view.now),
             StreamEvent::Done(Outcome::Written(room, id, result)) => {
                 self.on_written(&room, id, result, view.now)
             }
@@ -301,7 +311,8 @@ impl Blobs {
     /// Does what is due.
     pub(crate) fn poll(&mut self, view: &View<'_>) {
         let now = view.now;
-        if self.due.is_none_or(|due| now < due) {
+        let is_back = self.surveys.follow_history(view.rooms.log().has_failed(), now);
+        if !is_back && self.due.is_none_or(|due| now < due) {
             return;
         }
         self.due = None;

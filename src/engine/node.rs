@@ -280,6 +280,11 @@ impl Node {
         self.browsers.handshakes()
     }
 
+    /// If the history's disk is missing, a channel that closes when it has come.
+    pub(crate) fn missing_disk(&self) -> Option<async_channel::Receiver<()>> {
+        self.rooms.log().missing_disk()
+    }
+
     /// Runs until `Command::Quit`, [`Handle::stop`], or until no handle is left.
     pub async fn run(mut self) {
         self.api.event_bus.emit(Event::Started(self.who_am_i()));

@@ -9,6 +9,7 @@
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+mod inboxes;
 pub(crate) mod limits;
 mod listing;
 mod part;

@@ -50,7 +50,12 @@ use self::{
 };
 use super::limits;
 use crate::{
-    base::{delay::Delay, descriptors::Caller, memory},
+    base::{
+        delay::Delay,
+        descriptors::Caller,
+        faults::{Kind, faults},
+        memory,
+    },
     engine::{
         api::Handle,
         settings::{MqttConfig, MqttFiles},
@@ -89,6 +94,7 @@ struct Server {
     clients: Vec<Client>,
     broker: Broker,
     room: RoomLink,
+    retained_bytes: usize,
     started: Instant,
     timer: Delay,
     /// For all reads, so that a silent client has no buffer.
@@ -148,6 +154,7 @@ impl MqttServer {
             clients: Vec::new(),
             broker,
             room: RoomLink::new(node, config.room, self.wants_late),
+            retained_bytes,
             started: Instant::now(),
             timer: Delay::never(),
             buffer: vec![0; limits::MQTT_CHUNK_BYTES],
@@ -172,10 +179,7 @@ impl Future for Server {
         }
         server.follow_files(cx);
         server.poll_certificate(cx);
-        if let Some(stored) = &mut server.stored {
-            stored.load(&mut server.broker, &mut server.room);
-            stored.poll_written(&mut server.broker, cx);
-        }
+        server.poll_stored(cx);
         server.release(cx);
         server.accept(cx);
         // Neither the room nor the clients can use up the other's turn.
@@ -201,6 +205,42 @@ impl Future for Server {
 }
 
 impl Server {
+    /// Loads the sessions when their disk is there, and follows their journal.
+    fn poll_stored(&mut self, cx: &mut Context<'_>) {
+        let Some(stored) = &mut self.stored else { return };
+        let is_missing = stored.poll_disk(cx);
+        if std::mem::replace(&mut self.broker.lacks_sessions, is_missing) != is_missing {
+            let why = || {
+                "MQTT: clients with persistent sessions are refused until the history's disk is there".into()
+            };
+            faults!(self.room.faults, Kind::Unavailable).set(&"MQTT sessions", is_missing.then(why));
+            if !is_missing {
+                self.load_late(cx);
+            }
+        } else if !is_missing {
+            stored.load(&mut self.broker, &mut self.room);
+            stored.poll_written(&mut self.broker, cx);
+        }
+    }
+
+    /// Stored sessions read the room from their own cursor on. If there are any, the server therefore begins anew with them.
+    fn load_late(&mut self, cx: &mut Context<'_>) {
+        let (Some(stored), Some((node, room))) = (&mut self.stored, self.broker.bodies.node.clone()) else {
+            return;
+        };
+        let mut broker = self.broker.successor(self.retained_bytes, fastrand::u32(..));
+        let mut room = RoomLink::new(node, room, self.room.wants_late);
+        stored.load(&mut broker, &mut room);
+        self.broker.commits.is_on = broker.commits.is_on;
+        if room.cursor.is_some() {
+            while !self.clients.is_empty() {
+                self.close(0, Reason::Stopping, cx);
+            }
+            room.has_warned = self.room.has_warned;
+            (self.broker, self.room) = (broker, room);
+        }
+    }
+
     /// Applies the files, at the start and after a reload. Whoever could not connect now is disconnected.
     fn follow_files(&mut self, cx: &mut Context<'_>) {
         let Some(access) = self.files.take(cx) else { return };

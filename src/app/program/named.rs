@@ -1,7 +1,7 @@
 //! What the operator named with an option, and what may be there only later: an address that DHCP assigns after the
 //! start, or a port that another program still uses.
 
-use std::fmt::Display;
+use std::{fmt::Display, sync::Arc};
 
 use smol::future;
 
@@ -11,6 +11,8 @@ use crate::{
         delay::Delay,
         faults::{FaultList, Kind, faults},
         logs,
+        mutex::Mutex,
+        on_thread,
     },
     engine::{api::Handle, limits},
 };
@@ -25,7 +27,7 @@ pub(super) struct Named<T> {
     open: Box<dyn FnMut() -> Option<T> + Send>,
 }
 
-impl<T> Named<T> {
+impl<T: Send + 'static> Named<T> {
     pub(super) fn new(opened: Option<T>, open: impl FnMut() -> Option<T> + Send + 'static) -> Self {
         Self { opened, open: Box::new(open) }
     }
@@ -56,12 +58,14 @@ impl<T> Named<T> {
 
     /// Waits until it is open. `None`: the node has ended before.
     pub(super) async fn opened(self, node: &Handle) -> Option<T> {
-        let Self { mut opened, mut open } = self;
+        let (mut opened, open) = (self.opened, Arc::new(Mutex::new(self.open)));
         let retry = async {
             let mut delay = RETRY.first;
             while opened.is_none() {
                 Delay::new(RETRY.advance(&mut delay)).await;
-                opened = open();
+                // A socket may be on a disk that hangs. Without a thread, the next attempt has to do.
+                let open = open.clone();
+                opened = on_thread::run(move || open.lock()()).await.ok().flatten();
             }
             opened
         };

@@ -1,5 +1,4 @@
-//! Makes what warren has written outlast a power cut. Every sync of a file or a directory is in here. All functions block, but
-//! for [`settle_on_thread`].
+//! Makes what warren has written outlast a power cut. Every sync of a file or a directory is in here. All functions block.
 //!
 //! A file gets its name in four steps: sync the file, rename it, sync the file again, and sync its directory. The third step is
 //! for FAT, which keeps the size and the place of a file in its entry in the directory. A rename makes an empty entry there, and
@@ -41,16 +40,6 @@ pub(crate) fn sync_file_system(file: &File) -> io::Result<()> {
 pub(crate) fn settle(file: &File, path: &Path) -> io::Result<()> {
     sync(file)?;
     sync_path(dir_of(path))
-}
-
-/// The same for a task of the node's thread, which must not wait for a disk.
-pub(crate) async fn settle_on_thread(file: &File, path: &Path) -> io::Result<()> {
-    let owned = (file.try_clone()?, path.to_owned());
-    match crate::base::on_thread::on_thread(move || settle(&owned.0, &owned.1)) {
-        Ok(result) => result.recv().await.map_err(io::Error::other)?,
-        // If the system refuses a thread, a node that stands still for a moment is better than one that forgets.
-        Err(_) => settle(file, path),
-    }
 }
 
 /// Renames a file whose contents are synced, within its directory.

@@ -132,10 +132,8 @@ fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
 }
 
 fn fill(mut file: File, path: &Path, body: &Body) -> io::Result<()> {
-    let mut part = vec![0; limits::PART_BYTES];
-    for offset in (0..body.len()).step_by(part.len()) {
-        let count = body.read_at(offset, &mut part)?;
-        file.write_all(&part[..count])?;
+    for offset in (0..body.len()).step_by(limits::PART_BYTES) {
+        file.write_all(&smol::block_on(body.read(offset, limits::PART_BYTES))?)?;
     }
     durable::settle(&file, path)
 }

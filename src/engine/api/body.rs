@@ -4,7 +4,9 @@
 //! verified by itself. In a private room each piece is encrypted first: by ChaCha20 as RFC 8439 uses it in its AEAD, with the
 //! piece's number as the nonce. It needs no tag, since the author has signed the hash.
 
-use std::{fmt, fs::File, io, os::unix::fs::FileExt, sync::Arc};
+use std::{fmt, io, sync::Arc};
+
+use futures::future::BoxFuture;
 
 use crate::{
     base::{
@@ -13,6 +15,7 @@ use crate::{
             Data, Room,
             large::{BodyId, Large},
         },
+        store::DriveFile,
     },
     engine::limits,
 };
@@ -31,8 +34,7 @@ pub(crate) struct Pieces {
     pub(crate) hashes: Vec<u8>,
     /// Empty if they are in a file.
     pub(crate) bytes: Vec<u8>,
-    /// With the offset of the first piece.
-    pub(crate) file: Option<(File, u64)>,
+    pub(crate) file: Option<DriveFile>,
 }
 
 /// What a `Handle` asks of the node's bodies. No frontend can spell these.
@@ -64,23 +66,25 @@ impl Body {
         self.key.is_some()
     }
 
-    /// Fills `buffer` with the clear text from an offset on, and returns how many bytes that were: fewer only at the end.
+    /// So many bytes of the clear text from an offset on: fewer only at the end.
     /// Multiples of [`limits::BODY_PIECE_BYTES`] are the fastest.
     ///
     /// # Errors
     /// Its file cannot be read, or was damaged since it was verified.
-    pub(crate) fn read_at(&self, offset: usize, buffer: &mut [u8]) -> io::Result<usize> {
-        let (wanted, mut done) = (buffer.len().min(self.len().saturating_sub(offset)), 0);
-        while done < wanted {
-            let (number, skipped) =
-                ((offset + done) / limits::BODY_PIECE_BYTES, (offset + done) % limits::BODY_PIECE_BYTES);
-            let mut piece = self.pieces.piece(number)?;
-            cipher::apply(self.key.as_ref(), number, &mut piece);
-            let count = (piece.len() - skipped).min(wanted - done);
-            buffer[done..][..count].copy_from_slice(&piece[skipped..][..count]);
-            done += count;
-        }
-        Ok(done)
+    pub(crate) fn read(&self, offset: usize, most: usize) -> BoxFuture<'static, io::Result<Vec<u8>>> {
+        let (Body { pieces, key }, wanted) = (self.clone(), most.min(self.len().saturating_sub(offset)));
+        Box::pin(async move {
+            let mut bytes = Vec::with_capacity(wanted);
+            while bytes.len() < wanted {
+                let at = offset + bytes.len();
+                let (number, skipped) = (at / limits::BODY_PIECE_BYTES, at % limits::BODY_PIECE_BYTES);
+                let mut piece = pieces.piece(number).await?;
+                cipher::apply(key.as_ref(), number, &mut piece);
+                piece.truncate(skipped + wanted - bytes.len());
+                bytes.extend_from_slice(&piece[skipped..]);
+            }
+            Ok(bytes)
+        })
     }
 }
 
@@ -110,12 +114,11 @@ impl Pieces {
     /// A piece, whose number is below [`Self::count`].
     ///
     /// # Errors
-    /// Those of the file; [`io::ErrorKind::InvalidData`] if it is damaged.
-    pub(crate) fn piece(&self, number: usize) -> io::Result<Vec<u8>> {
+    /// [`io::ErrorKind::TimedOut`] if its disk is silent. Any other one means that the file is damaged.
+    pub(crate) async fn piece(&self, number: usize) -> io::Result<Vec<u8>> {
         let (start, length) = (number * limits::BODY_PIECE_BYTES, self.length(number));
-        let Some((file, offset)) = &self.file else { return Ok(self.bytes[start..][..length].to_vec()) };
-        let mut piece = vec![0; length];
-        file.read_exact_at(&mut piece, offset + start as u64)?;
+        let Some(file) = &self.file else { return Ok(self.bytes[start..][..length].to_vec()) };
+        let piece = file.read(start, length).await?;
         if self.has(number, &piece) { Ok(piece) } else { Err(io::ErrorKind::InvalidData.into()) }
     }
 

@@ -3,14 +3,18 @@
 //! That of a node with a disk follows `--keep-disk` and the free space, and a disk that fills up or fails takes
 //! nothing away that is stored.
 
-use std::time::Instant;
+use std::{io, time::Instant};
 
 use super::{
-    Blobs, View,
+    Blobs, Outcome, View,
     cache::{Entry, Full, Need, Rank},
+    disk::Survey,
     limits,
 };
-use crate::base::memory::{Usage, limits::LARGE_VALUES};
+use crate::base::{
+    faults::{Kind, faults},
+    memory::{Usage, limits::LARGE_VALUES},
+};
 
 impl Blobs {
     pub(crate) fn on_memory(&mut self, usage: &Usage, now: Instant) {
@@ -30,18 +34,38 @@ impl Blobs {
         }
     }
 
+    pub(super) fn on_surveyed(&mut self, survey: io::Result<Survey>, now: Instant) {
+        let Some(folder) = &self.folder else { return };
+        let (dir, silence) =
+            (folder.path.display(), survey.as_ref().err().filter(|e| e.kind() == io::ErrorKind::TimedOut));
+        faults!(self.faults, Kind::Unavailable)
+            .set(&dir, silence.map(|e| format!("cannot read large values in '{dir}': {e}")));
+        let Ok(Survey { space, files }) = survey else { return self.surveys.on_ended(None, false, now) };
+        let has_listed = files.map(|files| folder.enter(files, &mut self.cache, now)).is_some();
+        self.surveys.on_ended(Some((space, self.cache.stored())), has_listed, now);
+        for at in 0..self.cache.entries.len() {
+            if self.cache.entries[at].is_whole() {
+                for (answer, _) in std::mem::take(&mut self.cache.entries[at].waiters) {
+                    self.hand_out(at, true, answer, now);
+                }
+            }
+        }
+    }
+
     pub(super) fn poll_budget(&mut self, view: &View<'_>) {
-        let Some(folder) = self.folder.as_ref().filter(|_| view.now >= self.survey) else { return };
-        self.survey = view.now + limits::BODY_FRESH;
+        let Some(folder) = &self.folder else { return };
+        if let Some(survey) = self.surveys.begin(view.now).map(|lists| folder.survey(lists)) {
+            self.protocol.spawn(async { Outcome::Surveyed(survey.await) });
+        }
+        self.surveys.due().into_iter().for_each(|due| self.wake_at(due));
         let stored = self.cache.stored();
-        let space = match self.retry {
-            Some(_) => self.memory_allowed as u64,
-            // Half of what they could take is left for the messages.
-            None => folder.space().saturating_sub(stored) / 2,
+        let room = match self.retry {
+            Some(_) => stored + self.memory_allowed as u64,
+            None => self.surveys.room().max(stored),
         };
         // Without any space, the largest value still passes through memory.
         let largest = self.largest() as u64;
-        let room = stored.saturating_add(space).max(largest);
+        let room = room.max(largest);
         let wanted = view.rooms.log().disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
         let budget = room.max(limits::BODY_SHARE as u64 * largest).min(wanted);
         self.cache.budget = budget.min(limits::BODY_DISK_BYTES_MOST as u64) as usize;

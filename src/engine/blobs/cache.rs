@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Instant};
 
 use libp2p::PeerId;
 
-use super::{Reply, limits};
+use super::{Reply, disk::BodyFile, limits};
 use crate::{
     base::model::{Room, Timestamp, cursor::Author, dating::Steady, large::BodyId},
     engine::{
@@ -104,8 +104,8 @@ pub(super) enum State {
 /// The first pieces of a body.
 pub(super) struct Draft {
     pub(super) pieces: Pieces,
-    /// Where the file of the pieces is, if they have one.
-    pub(super) path: Option<std::path::PathBuf>,
+    /// The file that the first piece begins. `None`: the pieces stay in memory.
+    pub(super) place: Option<BodyFile>,
     pub(super) count: usize,
     /// The latest holder has added some.
     pub(super) has_grown: bool,
@@ -206,6 +206,10 @@ impl Entry {
 
     pub(super) fn is_whole(&self) -> bool {
         matches!(self.state, State::Whole)
+    }
+
+    pub(super) fn is_verified(&self, now: Instant) -> bool {
+        self.verified.is_some_and(|time| now < time + limits::BODY_VERIFIED)
     }
 
     pub(super) fn takes_room(&self) -> bool {

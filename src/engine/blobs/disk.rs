@@ -8,12 +8,14 @@
 //! line is warren's, and no other is removed. A file is synced with its last piece, and each piece is verified whenever it is read.
 
 use std::{
-    fs::{self, File},
-    io,
+    fs, io,
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
+    sync::Arc,
     time::Instant,
 };
+
+use futures::future::BoxFuture;
 
 use super::{
     cache::{Cache, Draft, Entry, Life, State},
@@ -24,14 +26,13 @@ use crate::{
     base::{
         base64, files,
         hash::sha256,
-        memory,
         model::{
             Room,
             cursor::Author,
-            large::{read_short, write_short},
+            large::{BodyId, read_short, write_short},
         },
-        on_thread::on_thread,
-        store,
+        mutex::Mutex,
+        store::{self, Drive, DriveFile},
     },
     engine::{
         api::Pieces,
@@ -44,117 +45,220 @@ const MAGIC: &[u8] = b"warren body 1\n";
 /// More than a header has.
 const HEADER_BYTES: u64 = 256;
 
-pub(super) struct Folder(pub(super) PathBuf);
+/// A clone is the same folder. After the start, only the drive's thread touches the disk.
+#[derive(Clone)]
+pub(super) struct Folder {
+    pub(super) path: Arc<Path>,
+    drive: Drive,
+    /// Files that have yet to be removed.
+    unwanted: Arc<Mutex<Vec<PathBuf>>>,
+}
+
+/// The file of a body, which need not exist.
+#[derive(Clone)]
+pub(super) struct BodyFile {
+    folder: Folder,
+    path: PathBuf,
+    header: Vec<u8>,
+    id: BodyId,
+}
+
+/// What a look at the folder has found.
+pub(super) struct Survey {
+    /// Bytes that may still be written.
+    pub(super) space: u64,
+    /// The header and the length of each file, if they were asked for.
+    pub(super) files: Option<Vec<(Header, u64)>>,
+}
+
+type Header = (Offered, Author, Room);
 
 impl Folder {
-    /// Enters the bodies of earlier runs.
-    pub(super) fn open(history: &Path, cache: &mut Cache, now: Instant) -> Self {
-        let folder = Folder(history.join("bodies"));
-        cache.budget = limits::BODY_DISK_BYTES;
-        // The folder is made for the first body.
-        for file in fs::read_dir(&folder.0).into_iter().flatten().flatten() {
-            let path = file.path();
-            let head = store::read(&path, HEADER_BYTES).unwrap_or_default();
-            let Some((Offered { id, time, rank }, author, room)) = read_header(&head) else { continue };
+    pub(super) fn new(history: &Path) -> Self {
+        let drive = Drive::new(limits::BODY_DISK_SILENCE);
+        Folder { path: history.join("bodies").into(), drive, unwanted: Arc::default() }
+    }
+
+    pub(super) fn survey(&self, lists: bool) -> BoxFuture<'static, io::Result<Survey>> {
+        self.call(move |folder| Ok(Survey { space: folder.space(), files: lists.then(|| folder.list()) }))
+    }
+
+    /// Enters the stored bodies that the cache lacks.
+    pub(super) fn enter(&self, files: Vec<(Header, u64)>, cache: &mut Cache, now: Instant) {
+        for ((Offered { id, time, rank }, author, room), length) in files {
             let at = cache.enter(&room, id, author, now);
             let entry = &mut cache.entries[at];
-            if path != folder.path(entry) {
+            if entry.takes_room() {
                 continue;
             }
-            if id.size > LARGE_BYTES || file.metadata().is_ok_and(|file| file.len() != length(entry)) {
+            if id.size > LARGE_BYTES || length != self.file(entry).length() {
                 // The node has ended while it wrote that.
-                folder.remove(entry);
+                self.remove(entry);
                 continue;
             }
-            (entry.time, entry.floor, entry.state, entry.has_file) = (time, rank, State::Whole, true);
-            (entry.serial, entry.life) = (1, Life::Stored);
+            if entry.life == Life::Over {
+                (entry.time, entry.floor, entry.serial, entry.life) = (time, rank, 1, Life::Stored);
+            }
+            (entry.state, entry.has_file, entry.search.due) = (State::Whole, true, None);
             // A start reads only the latest references.
             if author & 1 == 1 {
                 entry.add_referrer((author & !1, time));
             }
         }
-        folder
     }
 
-    /// Bytes that may still be written.
-    pub(super) fn space(&self) -> u64 {
-        store::Disk::of(&self.0).map_or(u64::MAX, |disk| disk.allows(0))
-    }
-
-    /// Opens the file of a whole body. Its pieces are verified when they are read.
-    pub(super) fn read(&self, entry: &Entry) -> io::Result<Pieces> {
-        let (file, offset) = (files::open(&self.path(entry))?, header(entry).len() as u64);
-        let mut hashes = vec![0; Pieces::hash_bytes(entry.id)];
-        file.read_exact_at(&mut hashes, offset)?;
-        let file = Some((file, offset + hashes.len() as u64));
-        Ok(Pieces { file, ..Pieces::new(entry.id, hashes).ok_or(io::ErrorKind::InvalidData)? })
-    }
-
-    /// Begins the file of a body, and returns it with the offset of the first piece.
-    pub(super) fn create(&self, entry: &Entry, hashes: &[u8]) -> io::Result<(File, u64)> {
-        files::make_private_dir(&self.0)?;
-        // A value that is published again gets the same bytes in place, so that a power cut cannot take the earlier one.
-        let is_there = fs::symlink_metadata(self.path(entry))
-            .is_ok_and(|file| file.is_file() && file.len() == length(entry));
-        if !is_there {
-            self.remove(entry);
-            if self.space() < length(entry) {
-                return Err(io::Error::new(
-                    io::ErrorKind::StorageFull,
-                    "a tenth of the disk has to stay free",
-                ));
-            }
+    pub(super) fn file(&self, entry: &Entry) -> BodyFile {
+        BodyFile {
+            folder: self.clone(),
+            path: self.path_of(entry.id, &entry.room),
+            header: header(entry),
+            id: entry.id,
         }
-        let mut options = fs::OpenOptions::new();
-        let file = options.read(true).write(true).create_new(!is_there).mode(0o600).open(self.path(entry))?;
-        files::owner::inherit(&self.path(entry));
-        let head = [&header(entry), hashes].concat();
-        file.write_all_at(&head, 0).inspect_err(|_| self.remove(entry))?;
-        Ok((file, head.len() as u64))
     }
 
+    /// Removes a file before any later call. While the disk is missing, that waits for its return.
     pub(super) fn remove(&self, entry: &Entry) {
-        // If this fails, the file only takes space.
-        let _ = fs::remove_file(self.path(entry));
+        let mut unwanted = self.unwanted.lock();
+        let is_first = unwanted.is_empty();
+        // A file that stays only takes space, until it expires.
+        if unwanted.len() < limits::BODIES.1 {
+            unwanted.push(self.path_of(entry.id, &entry.room));
+        }
+        drop(unwanted);
+        if is_first {
+            let folder = self.clone();
+            self.drive.detach(move || drop(folder.prepare()));
+        }
     }
 
-    pub(super) fn path(&self, entry: &Entry) -> PathBuf {
-        let name = sha256([&entry.id.hash, entry.room.as_str().as_bytes()].concat());
-        self.0.join(base64::encode_url(&name) + ".body")
+    /// Waits until the files are removed, or the disk has failed.
+    pub(super) async fn flush(&self) {
+        // A removal that is under way has a clone. Without one, a disk that hangs need not delay the end.
+        if Arc::strong_count(&self.unwanted) > 1 || !self.unwanted.lock().is_empty() {
+            // The next start finds what is left.
+            let _ = self.call(|_| Ok(())).await;
+        }
+    }
+
+    fn call<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Folder) -> io::Result<T> + Send + 'static,
+    ) -> BoxFuture<'static, io::Result<T>> {
+        let folder = self.clone();
+        self.drive.call(move || folder.prepare().and_then(|()| work(&folder)))
+    }
+
+    /// Removes the unwanted files. Fails if the disk is missing, which the database shows: only a present disk gets one.
+    fn prepare(&self) -> io::Result<()> {
+        if !store::exists(&self.path.with_file_name("history.db")) {
+            return Err(io::Error::new(
+                io::ErrorKind::NotConnected,
+                "the history's database is not beside it",
+            ));
+        }
+        let unwanted = std::mem::take(&mut *self.unwanted.lock());
+        // If this fails, the file only takes space.
+        unwanted.iter().for_each(|path| drop(fs::remove_file(path)));
+        Ok(())
+    }
+
+    fn list(&self) -> Vec<(Header, u64)> {
+        let read = |file: fs::DirEntry| {
+            let header = read_header(&store::read(&file.path(), HEADER_BYTES).ok()?)?;
+            (file.path() == self.path_of(header.0.id, &header.2))
+                .then_some((header, file.metadata().ok()?.len()))
+        };
+        // The folder is made for the first body.
+        fs::read_dir(&self.path).into_iter().flatten().flatten().filter_map(read).collect()
+    }
+
+    fn space(&self) -> u64 {
+        store::Disk::of(&self.path).map_or(u64::MAX, |disk| disk.allows(0))
+    }
+
+    fn path_of(&self, id: BodyId, room: &Room) -> PathBuf {
+        let name = sha256([&id.hash, room.as_str().as_bytes()].concat());
+        self.path.join(base64::encode_url(&name) + ".body")
+    }
+}
+
+impl BodyFile {
+    /// Opens the file of a whole body. Its pieces are verified when they are read.
+    pub(super) fn open(self) -> BoxFuture<'static, io::Result<Arc<Pieces>>> {
+        let BodyFile { folder, path, header, id } = self;
+        folder.call(move |folder| {
+            let (file, mut hashes) =
+                (files::open(&path).map_err(as_damage)?, vec![0; Pieces::hash_bytes(id)]);
+            file.read_exact_at(&mut hashes, header.len() as u64).map_err(as_damage)?;
+            let file = Some(folder.drive.adopt(file, (header.len() + hashes.len()) as u64));
+            Ok(Arc::new(Pieces { file, ..Pieces::new(id, hashes).ok_or(io::ErrorKind::InvalidData)? }))
+        })
+    }
+
+    /// Begins the file with all that comes before the pieces.
+    fn create(&self, hashes: &[u8]) -> BoxFuture<'static, io::Result<DriveFile>> {
+        let (path, length, head) = (self.path.clone(), self.length(), [&self.header, hashes].concat());
+        self.folder.call(move |folder| {
+            files::make_private_dir(&folder.path)?;
+            // A value that is published again gets the same bytes in place, so that a power cut cannot take the earlier one.
+            let is_there =
+                fs::symlink_metadata(&path).is_ok_and(|file| file.is_file() && file.len() == length);
+            if !is_there {
+                // Most often there is none, and otherwise the next call fails.
+                let _ = fs::remove_file(&path);
+                if folder.space() < length {
+                    return Err(io::Error::new(
+                        io::ErrorKind::StorageFull,
+                        "a tenth of the disk has to stay free",
+                    ));
+                }
+            }
+            let file = fs::OpenOptions::new()
+                .read(true)
+                .write(true)
+                .create_new(!is_there)
+                .mode(0o600)
+                .open(&path)?;
+            files::owner::inherit(&path);
+            file.write_all_at(&head, 0)?;
+            Ok(folder.drive.adopt(file, head.len() as u64))
+        })
+    }
+
+    /// Bytes of the whole file.
+    fn length(&self) -> u64 {
+        self.header.len() as u64 + Pieces::hash_bytes(self.id) as u64 + self.id.size as u64
     }
 }
 
 impl Draft {
     /// Adds the next piece, which is verified. The last one counts only when the file is on the disk.
     pub(super) async fn add(&mut self, piece: &[u8]) -> io::Result<()> {
-        match &self.pieces.file {
-            Some((file, offset)) => {
-                write_on_thread(file, piece, offset + (self.count * BODY_PIECE_BYTES) as u64).await?;
-                let is_last = (self.count + 1) * BODY_PIECE_BYTES >= self.pieces.id.size;
-                if let Some(path) = self.path.as_ref().filter(|_| is_last) {
-                    files::durable::settle_on_thread(file, path).await?;
-                    memory::drop_cached(file);
-                }
+        if let Some(place) = &self.place {
+            let file = match &mut self.pieces.file {
+                Some(file) => file,
+                none => none.insert(place.create(&self.pieces.hashes).await?),
+            };
+            file.write(self.count * BODY_PIECE_BYTES, piece.into()).await?;
+            if (self.count + 1) * BODY_PIECE_BYTES >= place.id.size {
+                file.settle(place.path.clone()).await?;
             }
-            None => self.pieces.bytes.extend_from_slice(piece),
+        } else {
+            self.pieces.bytes.extend_from_slice(piece);
         }
         self.count += 1;
         Ok(())
     }
 }
 
-/// jffs2 has no cache for writes, so a piece would stop the node for as long as the flash takes.
-async fn write_on_thread(file: &File, piece: &[u8], offset: u64) -> io::Result<()> {
-    let (clone, bytes) = (file.try_clone()?, piece.to_vec());
-    match on_thread(move || clone.write_all_at(&bytes, offset)) {
-        Ok(result) => result.recv().await.map_err(io::Error::other)?,
-        Err(_) => file.write_all_at(piece, offset),
-    }
+/// A file that cannot be read is damaged, which is [`io::ErrorKind::InvalidData`], unless its disk is silent or missing.
+pub(super) fn as_damage(error: io::Error) -> io::Error {
+    if is_away(&error) { error } else { io::ErrorKind::InvalidData.into() }
 }
 
-/// Bytes of a whole file.
-fn length(entry: &Entry) -> u64 {
-    header(entry).len() as u64 + Pieces::hash_bytes(entry.id) as u64 + entry.id.size as u64
+/// Whether an error of the folder is that of a silent or missing disk.
+pub(super) fn is_away(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::NotConnected)
 }
 
 fn header(entry: &Entry) -> Vec<u8> {
@@ -166,7 +270,7 @@ fn header(entry: &Entry) -> Vec<u8> {
 }
 
 /// Any input gives a header or `None`.
-pub(super) fn read_header(bytes: &[u8]) -> Option<(Offered, Author, Room)> {
+pub(super) fn read_header(bytes: &[u8]) -> Option<Header> {
     let mut bytes = bytes.strip_prefix(MAGIC)?;
     let body = Offered::read(&mut bytes)?;
     let author = Author::from_be_bytes(*bytes.split_off(..8)?.first_chunk()?);

@@ -225,7 +225,7 @@ impl Blobs {
             self.on_full(at, full, view);
             return Ok(None);
         }
-        Ok(self.begin_draft(at, pieces, view.now))
+        Ok(self.begin_draft(at, pieces))
     }
 
     pub(super) fn on_pulled(

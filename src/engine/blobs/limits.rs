@@ -92,3 +92,6 @@ pub(crate) const BODY_OFFERED: usize = 512;
 
 /// Lines with the same body that are told apart, at 16 bytes each. A body that was sent so often stays until it expires.
 pub(super) const BODY_REFERRERS: usize = 8;
+
+/// How long the disk may take for a call before it counts as failed. A hard disk takes up to 10 s to spin up.
+pub(super) const BODY_DISK_SILENCE: Duration = Duration::from_secs(16);

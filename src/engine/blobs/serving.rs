@@ -52,39 +52,46 @@ impl Blobs {
         question: &[u8],
         view: &View<'_>,
     ) {
-        let (mut answer, mut served) = (Vec::new(), None);
-        match Question::decode(question) {
-            Some(Question::Get { id, has_hashes }) => {
-                let at = self.cache.find(&room, id);
-                let body = at.and_then(|at| self.open(at, view.now));
-                match (at.map(|at| &self.cache.entries[at]), body) {
-                    (Some(entry), Some(body)) => {
-                        answer = [&[wire::HOLDS][..], if has_hashes { &[] } else { &body.hashes }].concat();
-                        // A peer must not pin memory. An open file takes none.
-                        let weak = Arc::downgrade(&body);
-                        served =
-                            Some((id, weak, (entry.readers.clone(), body.file.is_some().then_some(body))));
-                    }
-                    (Some(entry), _) if entry.is_coming() => answer.push(wire::FETCHES),
-                    _ => answer.push(wire::LACKS),
+        let answer = match Question::decode(question) {
+            Some(Question::Get { id, has_hashes }) => match self.cache.find(&room, id) {
+                Some(at) if self.cache.entries[at].is_whole() => {
+                    return self.serve(caller, stream, at, has_hashes);
                 }
-            }
+                Some(at) if self.cache.entries[at].is_coming() => vec![wire::FETCHES],
+                _ => vec![wire::LACKS],
+            },
             Some(Question::Offer(bodies)) => {
-                bodies.iter().for_each(|body| answer.push(self.on_offered(&room, body, caller.peer, view)));
+                bodies.iter().map(|body| self.on_offered(&room, body, caller.peer, view)).collect()
             }
             None => return,
-        }
-        let serve = async move {
-            let sent = wire::send(&mut stream, &answer).await;
-            let Some((id, body, _alive)) = served.filter(|_| sent.is_ok()) else {
-                // A stream that is dropped may take its last bytes along.
-                let _ = wire::receive(&mut stream).await;
-                return Outcome::Nothing;
-            };
-            mark_bulk(&mut stream);
-            Outcome::Served(room, id, wire::serve(&mut stream, &body).await)
         };
-        self.protocol.serve_for(limits::BODY_TURN, caller, serve, Outcome::Nothing);
+        let send = async move {
+            send_last(&mut stream, &answer).await;
+            Outcome::Nothing
+        };
+        self.protocol.serve_for(limits::BODY_TURN, caller, send, Outcome::Nothing);
+    }
+
+    /// Sends a peer the pieces of a whole body.
+    fn serve(&mut self, caller: Caller, mut stream: Stream, at: usize, has_hashes: bool) {
+        let entry = &self.cache.entries[at];
+        let (room, id, reader, body) = (entry.room.clone(), entry.id, entry.readers.clone(), self.open(at));
+        let serve = async move {
+            let body = body.await;
+            if body.is_err() {
+                send_last(&mut stream, &[wire::LACKS]).await;
+            }
+            let body = body?;
+            let answer = [&[wire::HOLDS][..], if has_hashes { &[] } else { &body.hashes }].concat();
+            // A peer must not pin memory. An open file takes none.
+            let weak = Arc::downgrade(&body);
+            let _alive = (reader, body.file.is_some().then_some(body));
+            wire::send(&mut stream, &answer).await?;
+            mark_bulk(&mut stream);
+            wire::serve(&mut stream, &weak).await
+        };
+        let served = async move { Outcome::Served(room, id, serve.await) };
+        self.protocol.serve_for(limits::BODY_TURN, caller, served, Outcome::Nothing);
     }
 
     /// Returns the status of a body. A keeper fetches it from now on.
@@ -111,4 +118,10 @@ impl Blobs {
             _ => wire::LACKS,
         }
     }
+}
+
+/// Waits for the peer's end afterwards, since a stream that is dropped may take its last bytes along.
+async fn send_last(stream: &mut Stream, answer: &[u8]) {
+    // The peer may be gone.
+    let _ = (wire::send(stream, answer).await, wire::receive(stream).await);
 }

@@ -2,11 +2,12 @@
 
 use std::{io, sync::Arc, time::Instant};
 
-use smol::future;
+use futures::future::BoxFuture;
 
 use super::{
     Blobs, Outcome, Reply, View,
     cache::{Draft, Entry, Full, Life, Need, Rank, Search, State},
+    disk::{as_damage, is_away},
     limits,
 };
 use crate::{
@@ -52,29 +53,34 @@ impl Blobs {
         let entry = &mut self.cache.entries[at];
         entry.await_reference(view.now);
         entry.read = Some(view.now);
-        let is_verified = entry.verified.is_some_and(|time| view.now < time + limits::BODY_VERIFIED);
-        let Some(pieces) = self.open(at, view.now) else {
-            if !may_fetch {
-                return reply(&answer, Err(Refusal::NoBody(id.size)));
-            }
-            let entry = &mut self.cache.entries[at];
-            if entry.waiters.is_empty() {
-                entry.look_for(view.now);
-            }
-            return entry.waiters.push((answer, view.now + limits::BODY_PATIENCE_MOST));
-        };
-        if pieces.file.is_none() || is_verified {
-            return reply(&answer, Ok(Answer::Body(Body::new(pieces))));
+        if entry.is_whole() {
+            return self.hand_out(at, may_fetch, answer, view.now);
         }
-        self.protocol.spawn(async move {
-            let mut number = 0;
-            while number < pieces.count() && pieces.piece(number).is_ok() {
-                number += 1;
-                future::yield_now().await;
+        if !may_fetch {
+            return reply(&answer, Err(Refusal::NoBody(id.size)));
+        }
+        if entry.waiters.is_empty() {
+            entry.look_for(view.now);
+        }
+        entry.waiters.push((answer, view.now + limits::BODY_PATIENCE_MOST));
+    }
+
+    /// Answers with a whole body. Its file is verified first, unless that was done a moment ago.
+    pub(super) fn hand_out(&mut self, at: usize, may_fetch: bool, answer: Reply, now: Instant) {
+        let entry = &self.cache.entries[at];
+        if let Some(pieces) = &entry.memory {
+            return reply(&answer, Ok(Answer::Body(Body::new(pieces.clone()))));
+        }
+        let (room, id, pieces, is_verified) =
+            (entry.room.clone(), entry.id, self.open(at), entry.is_verified(now));
+        let verify = async move {
+            let pieces = pieces.await?;
+            for number in (0..pieces.count()).filter(|_| !is_verified) {
+                pieces.piece(number).await.map_err(as_damage)?;
             }
-            let is_sound = number == pieces.count();
-            Outcome::Verified(room, Body::new(pieces), answer, is_sound)
-        });
+            Ok(Body::new(pieces))
+        };
+        self.protocol.spawn(async move { Outcome::Opened(room, id, may_fetch, answer, verify.await) });
     }
 
     /// Writes what is not written yet.
@@ -93,25 +99,36 @@ impl Blobs {
         if self.may_write {
             self.on_all_written();
         }
+        if let Some(folder) = &self.folder {
+            folder.flush().await;
+        }
         self.losses.report(None, &self.faults);
     }
 
-    /// A body, if it is whole.
-    pub(super) fn open(&mut self, at: usize, now: Instant) -> Option<Arc<Pieces>> {
-        let entry = Some(&self.cache.entries[at]).filter(|entry| entry.is_whole())?;
-        let pieces = entry.memory.clone().or_else(|| self.folder.as_ref()?.read(entry).ok().map(Arc::new));
-        if pieces.is_none() {
-            self.on_damage(at, now);
+    /// The pieces of a whole body.
+    pub(super) fn open(&self, at: usize) -> BoxFuture<'static, io::Result<Arc<Pieces>>> {
+        let entry = &self.cache.entries[at];
+        match (entry.memory.clone(), &self.folder) {
+            (None, Some(folder)) => folder.file(entry).open(),
+            (pieces, _) => Box::pin(std::future::ready(pieces.ok_or(io::ErrorKind::InvalidData.into()))),
         }
-        pieces
     }
 
-    pub(super) fn on_damage(&mut self, at: usize, now: Instant) {
-        if self.cache.entries[at].is_whole() && self.cache.entries[at].memory.is_none() {
+    /// The node looks for a body elsewhere. If only the disk is away, the file stays, and a survey finds it again.
+    pub(super) fn on_unreadable(&mut self, room: &Room, id: BodyId, error: &io::Error, now: Instant) {
+        let Some(at) = self.cache.find(room, id) else { return };
+        let entry = &mut self.cache.entries[at];
+        if !entry.is_whole() || entry.memory.is_some() {
+            return;
+        }
+        if is_away(error) {
+            (entry.state, entry.has_file) = (State::Absent, false);
+            self.surveys.set_stale();
+        } else {
             self.losses.add(BodyLoss::Damaged);
             self.release(at);
-            self.cache.entries[at].look_for(now);
         }
+        self.cache.entries[at].look_for(now);
     }
 
     /// Evicts what is in the way of a body.
@@ -129,18 +146,16 @@ impl Blobs {
     }
 
     /// Where the pieces of a body go, for which there is room: in a file, or at a lazy node in memory while enough is left.
-    pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces, now: Instant) -> Option<Box<Draft>> {
+    pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces) -> Option<Box<Draft>> {
         let is_tight = self.cache.memory() + pieces.id.size > self.memory_allowed / limits::BODY_SHARE;
         let entry = &mut self.cache.entries[at];
-        if let Some(folder) = self.folder.as_ref().filter(|_| (is_tight || !self.is_lazy) && self.may_write) {
-            let file = folder.create(entry, &pieces.hashes);
-            entry.has_file = file.is_ok();
-            pieces.file = Some(file.inspect_err(|e| self.on_write_failure(e, now)).ok()?);
-        } else {
+        let folder = self.folder.as_ref().filter(|_| (is_tight || !self.is_lazy) && self.may_write);
+        let place = folder.map(|folder| folder.file(entry));
+        entry.has_file = place.is_some();
+        if place.is_none() {
             pieces.bytes.try_reserve_exact(pieces.id.size).ok()?;
         }
-        let path = self.folder.as_ref().map(|folder| folder.path(&self.cache.entries[at]));
-        Some(Box::new(Draft { pieces, path, count: 0, has_grown: false }))
+        Some(Box::new(Draft { pieces, place, count: 0, has_grown: false }))
     }
 
     /// The node has all of a body now.
@@ -278,18 +293,16 @@ impl Blobs {
         }
     }
 
-    /// Creates the file of a body that is in memory only and worth keeping. The future fills it, and tells whether that worked.
+    /// Writes the file of a body that is in memory only and worth keeping.
     fn begin_write(&self, at: usize) -> Option<impl Future<Output = io::Result<()>> + use<>> {
         let entry = Some(&self.cache.entries[at]).filter(|entry| is_unwritten(entry))?;
         let body = entry.memory.clone().filter(|_| self.may_write)?;
-        let folder = self.folder.as_ref()?;
-        let (file, path) = (folder.create(entry, &body.hashes), Some(folder.path(entry)));
+        let place = Some(self.folder.as_ref()?.file(entry));
         Some(async move {
-            let pieces = Pieces { id: body.id, hashes: Vec::new(), bytes: Vec::new(), file: Some(file?) };
-            let mut draft = Draft { pieces, path, count: 0, has_grown: false };
+            let pieces = Pieces { id: body.id, hashes: body.hashes.clone(), bytes: Vec::new(), file: None };
+            let mut draft = Draft { pieces, place, count: 0, has_grown: false };
             for piece in body.bytes.chunks(BODY_PIECE_BYTES) {
                 draft.add(piece).await?;
-                future::yield_now().await;
             }
             Ok(())
         })
@@ -301,7 +314,9 @@ impl Blobs {
         if let Some(at) = self.cache.find(room, id) {
             let entry = &mut self.cache.entries[at];
             entry.has_file = is_written;
-            self.folder.iter().filter(|_| !is_written).for_each(|folder| folder.remove(entry));
+            // On a disk that is away, the file may be that of an earlier value with the same bytes.
+            let is_spoiled = result.as_ref().is_err_and(|e| !is_away(e));
+            self.folder.iter().filter(|_| is_spoiled).for_each(|folder| folder.remove(entry));
         }
         if let Err(e) = result {
             self.on_write_failure(&e, now);
@@ -313,8 +328,8 @@ impl Blobs {
             self.losses.add(BodyLoss::Unwritten);
         }
         self.retry = Some(Retry::after(self.retry.take(), now));
-        (self.may_write, self.survey) = (false, now);
-        if let Some(dir) = self.folder.as_ref().map(|folder| folder.0.display()) {
+        self.may_write = false;
+        if let Some(dir) = self.folder.as_ref().map(|folder| folder.path.display()) {
             self.failure = format!("cannot write large values in '{dir}': {error}");
             faults!(self.faults, Kind::NotStored).begin(&dir, self.failure.clone());
         }
@@ -322,49 +337,38 @@ impl Blobs {
 
     /// After a failure, lets the bodies be written again when it is time.
     pub(super) fn poll_retry(&mut self, now: Instant) {
-        let (Some(retry), Some(folder)) = (&mut self.retry, &self.folder) else { return };
-        let unwritten = self.cache.entries.iter().filter(|entry| is_unwritten(entry));
-        let bytes = unwritten.map(|entry| entry.id.size).sum();
-        self.may_write = self.may_write || retry.is_due(&folder.0, bytes, now);
+        let Some(retry) = &self.retry else { return };
+        // An attempt writes nothing while the disk lacks room.
+        self.may_write |= now >= retry.next;
         if !self.may_write {
             let next = retry.next;
             self.wake_at(next);
-        } else if bytes == 0 {
+        } else if !self.cache.entries.iter().any(is_unwritten) {
             self.on_all_written();
         }
     }
 
     fn on_all_written(&mut self) {
         if let (Some(_), Some(folder)) = (self.retry.take(), &self.folder) {
-            faults!(self.faults, Kind::NotStored).end(&folder.0.display());
+            faults!(self.faults, Kind::NotStored).end(&folder.path.display());
         }
     }
 
-    /// The file of a body was read for a client.
-    pub(super) fn on_verified(
-        &mut self,
-        room: Room,
-        body: Body,
-        answer: Reply,
-        is_sound: bool,
-        view: &View<'_>,
-    ) {
-        let id = body.pieces.id;
-        if !is_sound {
-            self.on_served(&room, id, Err(io::ErrorKind::InvalidData.into()), view.now);
-            return self.get(room, id, true, answer, view);
+    /// The file of a body was opened for a client, and is sound.
+    pub(super) fn on_opened(&mut self, room: &Room, body: Body, answer: &Reply, now: Instant) {
+        if let Some(at) = self.cache.find(room, body.pieces.id)
+            && !self.cache.entries[at].is_verified(now)
+        {
+            self.cache.entries[at].verified = Some(now);
         }
-        if let Some(at) = self.cache.find(&room, id) {
-            self.cache.entries[at].verified = Some(view.now);
-        }
-        reply(&answer, Ok(Answer::Body(body)));
+        reply(answer, Ok(Answer::Body(body)));
     }
 
     /// A stream has served a body. `result`: whether the peer has all of it.
     pub(super) fn on_served(&mut self, room: &Room, id: BodyId, result: io::Result<bool>, now: Instant) {
         match (self.cache.find(room, id), result) {
             (Some(at), Ok(true)) => self.cache.entries[at].unshared = None,
-            (Some(at), Err(e)) if e.kind() == io::ErrorKind::InvalidData => self.on_damage(at, now),
+            (_, Err(e)) if e.kind() == io::ErrorKind::InvalidData => self.on_unreadable(room, id, &e, now),
             _ => {}
         }
     }

@@ -119,7 +119,8 @@ fn receiver(Offer { token, name, traits, .. }: Offer, size: usize, scratch: &Scr
         faults: Default::default(),
     };
     let (reports, stop) = (async_channel::bounded(1).0, async_channel::bounded(1).1);
-    Worker { slot: 0, record, reports, stop, next_report: Instant::now() }
+    let inboxes = super::inboxes::Inboxes::new(None, &record.faults);
+    Worker { slot: 0, record, reports, stop, inboxes, next_report: Instant::now() }
 }
 
 /// A stream that is cut after these bytes.

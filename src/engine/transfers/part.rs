@@ -283,14 +283,6 @@ fn rename_to(
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
-/// Fails if nothing can be received in a directory. One that is missing is not made yet: its disk may be mounted later.
-pub(super) fn check_writable(dir: &str) -> io::Result<()> {
-    let dir = os_text::decode(dir);
-    let nearest = dir.ancestors().find(|dir| store::exists(dir)).unwrap_or(Path::new("/"));
-    let probe = nearest.join(format!(".warren-{}", fastrand::u64(..)));
-    fs::create_dir(&probe).and_then(|()| fs::remove_dir(&probe))
-}
-
 /// Opens or creates a file, but follows no link: other users may write to the directory.
 pub(super) fn create(path: &Path) -> io::Result<File> {
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();

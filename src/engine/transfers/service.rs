@@ -10,7 +10,8 @@ use smol::future;
 
 use self::slot::{Lane, Slot, StreamProgress, Wait};
 use super::{
-    limits, part,
+    inboxes::Inboxes,
+    limits,
     record::{NOT_ALLOWED, Record},
     wire::{Offer, OfferStatus, Version},
     worker::{Job, Report, Worker},
@@ -71,6 +72,7 @@ pub(crate) struct Transfers {
     faults: FaultList,
     /// Tries the directories of the rules.
     errands: Arc<Errands>,
+    inboxes: Inboxes,
 }
 
 /// What [`Transfers::next`] has waited for.
@@ -121,6 +123,7 @@ impl Transfers {
             streams: streams.clone(),
             event_bus: event_bus.clone(),
             rules: Vec::new(),
+            inboxes: Inboxes::new(dirs.as_ref().map(|[list, _]| os_text::decode(list).join("disks")), faults),
             dirs,
             slots,
             spared,
@@ -144,8 +147,8 @@ impl Transfers {
             if let Some(dir) = &rule.dir
                 && rules[..index].iter().all(|earlier| earlier.dir != rule.dir)
             {
-                let (dir, event_bus) = (dir.clone(), self.event_bus.clone());
-                self.errands.run(Box::new(move || warn_unless_writable(&dir, &event_bus)));
+                let (dir, inboxes, event_bus) = (dir.clone(), self.inboxes.clone(), self.event_bus.clone());
+                self.errands.run(Box::new(move || warn_unless_writable(&dir, &inboxes, &event_bus)));
             }
         }
         self.advance(rooms);
@@ -453,7 +456,14 @@ impl Transfers {
         let job = slot.job.take_if(|_| !slot.is_unsaved).unwrap_or(Job::Save);
         let (stopper, stop) = async_channel::bounded(1);
         let (record, reports) = (slot.record.clone(), self.reporter.clone());
-        let worker = Worker { slot: index, record, reports, stop, next_report: Instant::now() };
+        let worker = Worker {
+            slot: index,
+            record,
+            reports,
+            stop,
+            inboxes: self.inboxes.clone(),
+            next_report: Instant::now(),
+        };
         on_thread(move || worker.run(job))?;
         (slot.worker, slot.is_unsaved) = (Some((lane, stopper)), false);
         Ok(())
@@ -493,13 +503,10 @@ impl Transfers {
     }
 }
 
-fn warn_unless_writable(dir: &str, event_bus: &EventBus) {
-    if let Err(e) = part::check_writable(dir) {
+fn warn_unless_writable(dir: &str, inboxes: &Inboxes, event_bus: &EventBus) {
+    if let Err(e) = inboxes.check(&os_text::decode(dir)) {
         let dir = os_text::shown(dir);
-        let problem = format!(
-            "no files can be received in '{dir}': {e}; let the node's user write there (under systemd also \
-             by ReadWritePaths=), or name another directory"
-        );
+        let problem = format!("no files can be received in '{dir}': {e}");
         logs::warn!("{problem}");
         event_bus.emit(api::Event::Problem(problem));
     }

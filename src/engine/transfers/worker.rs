@@ -17,6 +17,7 @@ use rustix::io::Errno;
 use smol::future;
 
 use super::{
+    inboxes::Inboxes,
     limits, listing,
     part::{self, PartialFile},
     record::Record,
@@ -24,14 +25,17 @@ use super::{
 };
 use crate::{
     base::{
+        faults::{self, faults},
         files::{
             self,
             archive::changed,
             exceptions::Exceptions,
+            os_text,
             packer::Packer,
             traits::{Kind, Traits},
         },
         hash::sha256,
+        store::Watch,
         timeout::io_timeout,
     },
     engine::api::{Transfer, TransferState as State, obstacle},
@@ -61,6 +65,7 @@ pub(super) struct Worker {
     pub(super) reports: Sender<Box<Report>>,
     /// Closes when the stream is not wanted any more.
     pub(super) stop: Receiver<()>,
+    pub(super) inboxes: Inboxes,
     pub(super) next_report: Instant,
 }
 
@@ -130,6 +135,7 @@ impl Worker {
     }
 
     fn prepare(&mut self, bytes: &[u8], has_more: bool) -> io::Result<()> {
+        let watch = self.watch();
         let record = &mut self.record;
         let source = record.source();
         if record.transfer.path.is_empty() {
@@ -149,6 +155,8 @@ impl Worker {
         } else {
             record.traits = Traits::of(&fs::metadata(&source)?);
         }
+        // Listing a large folder takes long on a sound disk, too.
+        drop(watch);
         let mut notes = Vec::new();
         (record.transfer.size, record.modified) = if is_folder(record) {
             let summary = listing::make(record)?;
@@ -174,14 +182,18 @@ impl Worker {
 
     fn send(&mut self, stream: &mut Blocking, buffer: &mut [u8], version: Version) -> Result<(), Fault> {
         let Record { transfer: Transfer { size, offset: mut sent, .. }, modified, .. } = self.record;
+        let watch = self.watch();
         let (mut source, mut offset) = (Source::open(&mut self.record, version)?, sent / PIECE * PIECE);
+        drop(watch);
         if let Source::Folder(packer) = &mut source {
             packer.advance(offset, &mut [])?;
         }
         while sent < size {
             self.progress(sent);
             let piece = wire::piece(buffer, offset, size);
+            let watch = self.watch();
             source.read(&mut piece[HASH_BYTES..], offset, (size, modified))?;
+            drop(watch);
             let mut preface = Preface::default();
             if let Source::Folder(packer) = &mut source {
                 check_exceptions(&packer.exceptions, version)?;
@@ -212,11 +224,15 @@ impl Worker {
         buffer: &mut [u8],
         version: Version,
     ) -> Result<(), Fault> {
+        let watch = self.watch();
+        self.inboxes.check_disk(&os_text::decode(self.record.dir()))?;
         let mut part = PartialFile::open(&self.record, buffer)?;
+        drop(watch);
         if version == Version::One {
             part.begun = 0;
         }
         let result = self.receive_pieces(stream, buffer, &mut part, version);
+        let _watch = self.watch();
         if let Err(Fault::Cut(_)) = result {
             // A relay may cut each connection before a piece is whole.
             part.sync(&buffer[HASH_BYTES..][..part.begun])?;
@@ -257,9 +273,15 @@ impl Worker {
                 part.begun = 0;
                 return Err(Fault::Cut(io::Error::other("a piece does not match its hash")));
             }
+            let _watch = self.watch();
             part.append(hash, data, &preface.marks)?;
         }
         Ok(())
+    }
+
+    /// Until the result is dropped, a disk that does not answer is a standing fault.
+    fn watch(&self) -> Watch {
+        Watch::new(&self.record.source(), faults!(self.record.faults, faults::Kind::Unavailable))
     }
 
     fn progress(&mut self, offset: u64) {

@@ -59,7 +59,7 @@ impl<'a> Parts<'a> {
                 let size = large.size as u64;
                 let (body, answers) = (handle.find_body(room, &large, may_fetch), answers.clone());
                 self.reads.push(Box::pin(async move {
-                    let part = body.await.and_then(|body| part_of(&body, offset));
+                    let part = part_of(body.await, offset).await;
                     if !part.as_ref().is_ok_and(|bytes| offset + (bytes.len() as u64) < size) {
                         is_paused.store(false, Ordering::Relaxed);
                     }
@@ -126,12 +126,12 @@ async fn search(Parsed { command, name, id, typed }: Parsed, handle: Handle, ans
     let _ = answers.send(QueuedAnswer::Awaited { name, id, typed: typed.map(Box::new), answer }).await;
 }
 
-fn part_of(body: &Body, offset: u64) -> Result<Vec<u8>, Refusal> {
-    let mut bytes = vec![0; PART_BYTES];
-    let length = body.read_at(offset.try_into().unwrap_or(usize::MAX), &mut bytes);
-    // Its file is damaged.
-    bytes.truncate(length.map_err(|_| Refusal::NoBody(body.len()))?);
-    Ok(bytes)
+async fn part_of(body: Result<Body, Refusal>, offset: u64) -> Result<Vec<u8>, Refusal> {
+    let body = body?;
+    // Its file is damaged, or its disk is silent.
+    body.read(offset.try_into().unwrap_or(usize::MAX), PART_BYTES)
+        .await
+        .map_err(|_| Refusal::NoBody(body.len()))
 }
 
 fn read_line(part: Result<Vec<u8>, Refusal>, id: Option<&str>, offset: u64) -> String {

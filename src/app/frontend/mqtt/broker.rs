@@ -12,7 +12,7 @@ mod system;
 mod trimming;
 mod wills;
 
-use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
+use std::{collections::VecDeque, fmt, sync::Arc, task::Poll, time::Duration};
 
 use libp2p::PeerId;
 
@@ -58,6 +58,8 @@ pub(super) struct Broker {
     known: VecDeque<(Option<PeerId>, Position)>,
     pub(super) losses: Losses,
     pub(super) room: RoomState,
+    /// The stored sessions are on a disk that is missing.
+    pub(super) lacks_sessions: bool,
     /// Publishers wait for a subscriber, at most until then.
     pub(super) congested: Option<Uptime>,
     /// They have waited in vain. Until then they wait neither for a slow connection nor for a new one, which may be the same client.
@@ -122,6 +124,7 @@ impl Broker {
             known: VecDeque::new(),
             losses: Losses::default(),
             room: RoomState::Unknown,
+            lacks_sessions: false,
             congested: None,
             impatient: Uptime(0),
             work: 0,
@@ -136,6 +139,15 @@ impl Broker {
             local: None,
             stop: None,
         }
+    }
+
+    /// A new broker with the users, the node and the time of this one.
+    pub(super) fn successor(&self, retained_bytes: usize, series: u32) -> Self {
+        let Broker { now, wall_ms, began, local, .. } = *self;
+        let new = Broker::new(self.users.known.clone(), retained_bytes, series);
+        let mut new = Broker { now, wall_ms, began, local, bodies: self.bodies.clone(), ..new };
+        new.users.acl.clone_from(&self.users.acl);
+        new
     }
 
     /// Begins a turn, and does what is due.
@@ -263,9 +275,10 @@ impl Broker {
         // Reading a body is work, too, of which other tasks get their share.
         if self.work < 2 * limits::MQTT_TURN_BYTES
             && let Some(download) = to.download.as_mut().filter(|download| download.piece.is_empty())
+            && let Poll::Ready(goes_on) = download.refill(&self.bodies.waker, self.now)
         {
             self.work += BODY_PIECE_BYTES;
-            if !download.refill(self.now) {
+            if !goes_on {
                 to.download = None;
             }
         }

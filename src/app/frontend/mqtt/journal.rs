@@ -46,7 +46,7 @@ impl Journal {
     pub(super) fn open(path: &Path, key: &Keypair, faults: &FaultList) -> (Self, Vec<Vec<u8>>) {
         files::remove_leftovers(path);
         let (mut file, bytes) = StateFile::open(Some(path), 3 * limits::MQTT_STORED_FILE_BYTES, faults);
-        // The history's disk may come after the start.
+        // At a first start, the node cannot tell that the history's disk is yet to come.
         file.follow_later_mounts();
         let (commits, is_damaged) = frames::read(key, bytes.as_deref().unwrap_or(FIRST_LINE));
         if is_damaged {

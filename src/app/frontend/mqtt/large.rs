@@ -1,7 +1,8 @@
 //! Payloads that fit no envelope. A message has only a reference then, and the node has the body, which all its readers share.
 
 use std::{
-    task::{Context, Poll, Waker},
+    io,
+    task::{Context, Poll, Waker, ready},
     time::Duration,
 };
 
@@ -21,6 +22,7 @@ use crate::{
 };
 
 /// How the broker reaches the node's bodies. Its requests wait neither for each other nor for envelopes.
+#[derive(Clone)]
 pub(super) struct Blobs {
     /// `None`: there are none.
     pub(super) node: Option<(Handle, Room)>,
@@ -37,6 +39,8 @@ pub(super) struct Download {
     pub(super) piece: Vec<u8>,
     body: Body,
     offset: usize,
+    /// The next piece, while its disk is reading it.
+    reading: Option<BoxFuture<'static, io::Result<Vec<u8>>>>,
     /// The client has to take the piece by then: the node cannot drop the body while it waits.
     pub(super) deadline: Uptime,
 }
@@ -82,17 +86,21 @@ impl Blobs {
 impl Download {
     /// `head`: all output before the payload.
     pub(super) fn new(head: Vec<u8>, body: Body, now: Uptime) -> Self {
-        Download { piece: head, body, offset: 0, deadline: now.after(limits::MQTT_STALLED) }
+        Download { piece: head, body, offset: 0, reading: None, deadline: now.after(limits::MQTT_STALLED) }
     }
 
     /// Reads the next piece, since the previous one is written. Returns `false` if there is none.
-    pub(super) fn refill(&mut self, now: Uptime) -> bool {
-        self.piece.resize(BODY_PIECE_BYTES, 0);
-        let read = self.body.read_at(self.offset, &mut self.piece).ok();
-        self.piece.truncate(read.unwrap_or(0));
-        self.offset += self.piece.len();
-        // A packet that cannot be completed ends its connection.
-        self.deadline = now.after(read.map_or(Duration::ZERO, |_| limits::MQTT_STALLED));
-        read != Some(0)
+    pub(super) fn refill(&mut self, waker: &Waker, now: Uptime) -> Poll<bool> {
+        let reading = self.reading.get_or_insert_with(|| self.body.read(self.offset, BODY_PIECE_BYTES));
+        let read = ready!(reading.as_mut().poll(&mut Context::from_waker(waker)));
+        self.reading = None;
+        let Ok(piece) = read else {
+            // A packet that cannot be completed ends its connection.
+            self.deadline = now;
+            return Poll::Ready(true);
+        };
+        self.offset += piece.len();
+        (self.piece, self.deadline) = (piece, now.after(limits::MQTT_STALLED));
+        Poll::Ready(!self.piece.is_empty())
     }
 }

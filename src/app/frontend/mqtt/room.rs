@@ -35,7 +35,7 @@ pub(super) struct RoomLink {
     /// How far the broker has read the room. `None`: it begins with the next message.
     pub(super) cursor: Option<Cursor>,
     /// `--mqtt-late`.
-    wants_late: bool,
+    pub(super) wants_late: bool,
     /// The cursor has moved since the journal's latest commit.
     pub(super) has_advanced: bool,
     /// An envelope of the journal that has come back before the node's answer. If the cursor passed it now, the start after a crash
@@ -54,7 +54,7 @@ pub(super) struct RoomLink {
     /// When to repeat what the node has refused, if an envelope waits.
     retry: Uptime,
     /// A standing fault says that clients are refused.
-    has_warned: bool,
+    pub(super) has_warned: bool,
     pub(super) faults: FaultList,
 }
 

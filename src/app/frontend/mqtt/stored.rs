@@ -5,9 +5,14 @@
 //! repeat what clients have acknowledged since. If the node stores before it acknowledges, the [`Journal`] has the sessions
 //! meanwhile. That is beside the history, which may be on a disk that bears more writes. Sessions leave one file only when the other
 //! has them, and this one counts if both do.
+//!
+//! While the history's disk is missing after a start, the sessions stay unread, and their clients are refused. A new session would
+//! take the place of the stored one, with its subscriptions and its messages.
 
-use std::{path::PathBuf, task::Context};
+use std::{path::PathBuf, pin::Pin, task::Context};
 
+use async_channel::Receiver;
+use futures::StreamExt;
 use libp2p::identity::Keypair;
 
 use super::{
@@ -37,6 +42,8 @@ pub(crate) struct SessionFile {
     budget: usize,
     /// Without it, there is no journal, and large payloads are not on disk.
     history: Option<PathBuf>,
+    /// Ends when the history's disk has come.
+    missing_disk: Option<Pin<Box<Receiver<()>>>>,
 }
 
 impl SessionFile {
@@ -59,7 +66,19 @@ impl SessionFile {
             key: key.clone(),
             budget,
             history: config.history.clone(),
+            missing_disk: None,
         }
+    }
+
+    /// Has the sessions wait for the history's disk, if they need the journal there.
+    pub(crate) fn awaiting(self, missing_disk: Option<Receiver<()>>) -> Self {
+        SessionFile { missing_disk: missing_disk.filter(|_| self.syncs()).map(Box::pin), ..self }
+    }
+
+    /// Returns whether the disk is still missing.
+    pub(super) fn poll_disk(&mut self, cx: &mut Context<'_>) -> bool {
+        self.missing_disk.take_if(|disk| disk.poll_next_unpin(cx).is_ready());
+        self.missing_disk.is_some()
     }
 
     /// Whether the node syncs a message before it acknowledges it.
@@ -92,8 +111,10 @@ impl SessionFile {
 
     /// Tells the broker when the journal has ended a write.
     pub(super) fn poll_written(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
-        if self.journal.as_mut().is_some_and(|journal| journal.poll_written(broker, cx)) {
-            self.empty();
+        if self.journal.as_mut().is_some_and(|journal| journal.poll_written(broker, cx))
+            && std::mem::take(&mut self.is_outdated)
+        {
+            self.file.write(FIRST_LINE.to_vec());
         }
     }
 

@@ -288,9 +288,6 @@ pub(crate) const CLOSE_LOOK: Duration = Duration::from_millis(1);
 /// The pauses between attempts to use a failed disk, so that one that works again is in use within a minute.
 pub(crate) const DISK_RETRY: Backoff = Backoff { first: STORE_RETRY, most: Duration::from_secs(30) };
 
-/// Bytes of the file `history-disk` that are read: its first line, and two of the longest paths.
-pub(crate) const DISK_NOTE_BYTES: u64 = 3 * 4096;
-
 /// The pauses between two rebuilds of the database, each of which reads and writes all of it.
 pub(crate) const REBUILD_PAUSES: Backoff =
     Backoff { first: Duration::from_secs(10), most: Duration::from_secs(24 * 60 * 60) };

@@ -42,6 +42,7 @@ pub(crate) struct CertificateFiles {
 type Hashes = Vec<(&'static str, [u8; 32])>;
 
 /// A line `topic` or `pattern` of the ACL file.
+#[derive(Clone)]
 pub(crate) struct AclLine {
     /// Whose topic it is; empty for clients without a user name. `None`: it is a pattern, for all clients.
     pub(crate) user: Option<String>,

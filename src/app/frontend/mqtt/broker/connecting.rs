@@ -138,7 +138,9 @@ impl Broker {
         };
         let Connect { flags, keep_alive, properties, name, will, user, password } =
             Connect::read(body, from)?;
-        if self.room != RoomState::Open {
+        let usual = if from.is_v5 || flags & CLEAN != 0 { 0 } else { u32::MAX };
+        let expiry = properties.number(packet::SESSION_EXPIRY).unwrap_or(usual);
+        if self.room != RoomState::Open || self.lacks_sessions && expiry > 0 {
             return Err(Reason::Unavailable);
         }
         from.is_paused = self.now < from.heard.after(limits::MQTT_TAKEOVER)
@@ -155,8 +157,6 @@ impl Broker {
             name.is_empty().then(|| format!("warren-{}-{}", self.outbox.position.series, self.connections));
         let name = assigned.as_deref().unwrap_or(name);
         let slot = self.find_slot(name, user, flags & CLEAN != 0)?;
-        let usual = if from.is_v5 || flags & CLEAN != 0 { 0 } else { u32::MAX };
-        let expiry = properties.number(packet::SESSION_EXPIRY).unwrap_or(usual);
 
         let session = &mut self.sessions[slot];
         // MQTT 3.1 has no flag for a session that is present.

@@ -1,24 +1,16 @@
-//! Opens the database, at the start and after each failure that has closed it.
-//!
-//! Below a mount point without its disk, a new database would take messages, and vanish when the disk comes. So the node notes
-//! the mount point, unless the state directory is on the same disk.
-//!
-//! ```text
-//! the file `history-disk` = "warren history disk 1\n", the history's directory, NUL, the mount point
-//! ```
+//! Opens the database, at the start and after each failure that has closed it. No new one is begun while its disk is missing.
 
 use std::{
-    fs, io,
-    path::{self, Path, PathBuf},
+    io,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
 use crate::{
     base::{
-        faults::{FaultList, Kind, faults},
-        files::{self, mounts::Mount},
+        faults::FaultList,
         model::{DiskKeep, Room, Timestamp},
-        store,
+        store::{self, MountNote},
     },
     engine::rooms::history::{
         database::Database,
@@ -27,16 +19,12 @@ use crate::{
     },
 };
 
-const FIRST_LINE: &str = "warren history disk 1\n";
-
 pub(crate) struct Opener {
     pub(super) dir: PathBuf,
     pub(super) keep: DiskKeep,
     pub(super) faults: FaultList,
-    /// The path of the file `history-disk`.
-    note: Option<PathBuf>,
-    /// Where the database's disk was last mounted.
-    mount: Option<String>,
+    /// The file `history-disk`.
+    note: MountNote,
     /// This start has had a database.
     has_opened: bool,
     /// When the latest rebuild has ended, and the pause before the next.
@@ -45,17 +33,11 @@ pub(crate) struct Opener {
 
 impl Opener {
     pub(crate) fn new(dir: &Path, note: Option<PathBuf>, keep: DiskKeep, faults: &FaultList) -> Self {
-        let bytes = note
-            .as_ref()
-            .and_then(|note| store::read(note, limits::DISK_NOTE_BYTES).ok())
-            .unwrap_or_default();
-        let mount = String::from_utf8_lossy(&bytes).strip_prefix(&heading(dir)).map(String::from);
         Opener {
             dir: dir.into(),
             keep,
             faults: faults.clone(),
-            note,
-            mount,
+            note: MountNote::read(note),
             has_opened: false,
             rebuilt: (Instant::now(), Duration::ZERO),
         }
@@ -76,7 +58,8 @@ impl Opener {
             }
             result => result?,
         };
-        self.note_place();
+        self.has_opened = true;
+        self.note.update(&self.dir, &self.faults);
         Ok(opened)
     }
 
@@ -93,9 +76,9 @@ impl Opener {
     /// Fails with `NotFound` if no new database may be begun, since the old one may come back.
     fn check_place(&self) -> io::Result<()> {
         let path = self.dir.join("history.db");
-        let remedy = match &self.mount {
+        let remedy = match self.note.missing_disk(&self.dir) {
             _ if store::exists(&path) => return Ok(()),
-            Some(point) if mount_point(Path::new(point)).is_some_and(|now| now != *point) => {
+            Some(point) => {
                 format!("mount its disk at '{point}'")
             }
             _ if self.has_opened && !store::exists(&self.dir) => "put its directory back".into(),
@@ -107,36 +90,4 @@ impl Opener {
         );
         Err(io::Error::new(io::ErrorKind::NotFound, why))
     }
-
-    fn note_place(&mut self) {
-        let earlier = std::mem::replace(&mut self.mount, mount_point(&self.dir));
-        self.has_opened = true;
-        let (Some(note), Some(point), true) = (&self.note, &self.mount, earlier != self.mount) else {
-            return;
-        };
-        let written = match mount_point(note) == self.mount {
-            true => {
-                if earlier.is_some() && store::exists(note) {
-                    fs::remove_file(note)
-                } else {
-                    Ok(())
-                }
-            }
-            false => files::replace(note, (heading(&self.dir) + point).as_bytes(), None),
-        };
-        if let Err(e) = written {
-            let name = note.display();
-            faults!(self.faults, Kind::NotCached).occur(&name, format!("'{name}' cannot be written: {e}"));
-        }
-    }
-}
-
-/// What the note has before the mount point.
-fn heading(dir: &Path) -> String {
-    let dir: PathBuf = path::absolute(dir).unwrap_or_default().components().collect();
-    format!("{FIRST_LINE}{}\0", dir.display())
-}
-
-fn mount_point(path: &Path) -> Option<String> {
-    Mount::of(path).map(|mount| mount.point)
 }

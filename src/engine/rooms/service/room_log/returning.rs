@@ -3,6 +3,8 @@
 
 use std::mem;
 
+use async_channel::Receiver;
+
 use super::RoomLog;
 use crate::{
     base::model::Room,
@@ -16,6 +18,16 @@ use crate::{
 };
 
 impl RoomLog {
+    /// Whether the history has a disk, and cannot write there.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.store().is_some_and(|store| store.archive.has_failed())
+    }
+
+    /// If the disk has been missing since the start, a channel that closes when the node has its database.
+    pub(crate) fn missing_disk(&self) -> Option<Receiver<()>> {
+        Some(self.store()?.missing.as_ref()?.1.clone())
+    }
+
     /// Makes a last attempt to reach a disk that has failed.
     pub(crate) async fn await_disk(&mut self, clocks: &Clocks) {
         if let Some(store) = self.store_mut() {
@@ -35,7 +47,8 @@ impl RoomLog {
 
     fn merge(&mut self, opened: Opened, membership: &Membership, clocks: &Clocks) -> Option<Vec<Room>> {
         self.history.set_age(opened.age);
-        self.store_mut()?.bytes = Some(opened.bytes);
+        let store = self.store_mut()?;
+        (store.bytes, store.missing) = (Some(opened.bytes), None);
         let mut merged = Vec::new();
         for stored in opened.rooms {
             let (store, room, length) = (self.store.get_mut()?.as_mut()?, stored.room.clone(), stored.length);

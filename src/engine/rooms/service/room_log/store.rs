@@ -1,8 +1,8 @@
 //! The log on disk: what a start finds there, and when a message counts as stored.
 
-use std::{path::Path, time::Instant};
+use std::{io, path::Path, time::Instant};
 
-use async_channel::Sender;
+use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 use smol::future;
 
@@ -48,6 +48,8 @@ pub(super) struct Store {
     pub(super) archive: Archive<(Room, Query, Asker), Waiter>,
     /// Bytes that the database may take. `None`: the database could not be opened.
     pub(super) bytes: Option<u64>,
+    /// See [`RoomLog::missing_disk`].
+    pub(super) missing: Option<(Sender<()>, Receiver<()>)>,
     /// See [`Opened::is_cut`].
     pub(super) is_cut: bool,
     /// The ledgers of the rooms that the disk has, and that this node is not in.
@@ -109,7 +111,9 @@ impl Store {
         if database.is_err() {
             read_unimported(dir, privacy, settings.deny, history, &settings.faults);
         }
+        let is_missing = database.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::NotFound);
         let mut store = Store {
+            missing: is_missing.then(|| async_channel::bounded(1)),
             archive: Archive::new(opener, database, &opened, now),
             bytes: Some(opened.bytes).filter(|bytes| *bytes > 0),
             is_cut: opened.is_cut,

@@ -1,0 +1,69 @@
+//! Notes where the disks of directories are mounted. What a node stores below a mount point without its disk vanishes when the
+//! disk comes. A directory on the note's own disk needs no entry.
+//!
+//! ```text
+//! note = "warren disks 1\n", (directory, NUL, mount point, NUL)*
+//! ```
+
+use std::{
+    collections::BTreeMap,
+    path::{self, Path, PathBuf},
+};
+
+use crate::base::{
+    faults::{FaultList, Kind, faults},
+    files::{self, mounts::Mount},
+    limits,
+};
+
+const FIRST_LINE: &str = "warren disks 1\n";
+
+/// All methods block.
+pub(crate) struct MountNote {
+    /// `None`: the note is in memory only.
+    path: Option<PathBuf>,
+    points: BTreeMap<String, String>,
+}
+
+impl MountNote {
+    pub(crate) fn read(path: Option<PathBuf>) -> Self {
+        let bytes = path.as_ref().and_then(|path| super::read(path, limits::MOUNT_NOTE_BYTES).ok());
+        let text = String::from_utf8_lossy(bytes.as_deref().unwrap_or_default());
+        let (mut words, mut points) =
+            (text.strip_prefix(FIRST_LINE).unwrap_or_default().split('\0'), BTreeMap::new());
+        while let Some((dir, point)) = words.next().zip(words.next()) {
+            points.insert(dir.into(), point.into());
+        }
+        MountNote { path, points }
+    }
+
+    /// The mount point that a directory has had, if nothing is mounted there now.
+    pub(crate) fn missing_disk(&self, dir: &Path) -> Option<&str> {
+        let point = self.points.get(&name_of(dir))?;
+        (mount_point(Path::new(point))? != *point).then_some(point)
+    }
+
+    /// The directory is on its disk now.
+    pub(crate) fn update(&mut self, dir: &Path, faults: &FaultList) {
+        let own = self.path.as_deref().and_then(mount_point);
+        let point = mount_point(dir).filter(|point| Some(point) != own.as_ref());
+        let earlier = match &point {
+            Some(point) => self.points.insert(name_of(dir), point.clone()),
+            None => self.points.remove(&name_of(dir)),
+        };
+        let Some(path) = self.path.as_ref().filter(|_| earlier != point) else { return };
+        let entries: String = self.points.iter().flat_map(|(dir, point)| [dir, "\0", point, "\0"]).collect();
+        if let Err(e) = files::write_atomically(path, [FIRST_LINE, &entries].concat().as_bytes()) {
+            let name = path.display();
+            faults!(faults, Kind::NotCached).occur(&name, format!("'{name}' cannot be written: {e}"));
+        }
+    }
+}
+
+fn name_of(dir: &Path) -> String {
+    path::absolute(dir).unwrap_or_default().components().collect::<PathBuf>().display().to_string()
+}
+
+fn mount_point(path: &Path) -> Option<String> {
+    Mount::of(path).map(|mount| mount.point)
+}
