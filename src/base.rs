@@ -9,6 +9,7 @@ pub(crate) mod bell;
 pub(crate) mod delay;
 pub(crate) mod descriptors;
 pub(crate) mod errands;
+pub(crate) mod error_stream;
 pub(crate) mod faults;
 pub(crate) mod features;
 pub(crate) mod files;

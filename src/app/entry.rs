@@ -25,8 +25,10 @@ use crate::{
         program::{self, Fault, clients},
     },
     base::{
-        accounts, features, memory,
-        standard_streams::{flush_errors, print, print_error},
+        accounts,
+        error_stream::flush_errors,
+        features, memory,
+        standard_streams::{print, print_error},
     },
 };
 

@@ -17,8 +17,8 @@ use env_logger::{Builder, Logger};
 use log::{Level, LevelFilter, Log, Metadata, Record};
 
 use crate::base::{
+    error_stream,
     model::{Invitation, unprintable},
-    standard_streams,
 };
 
 /// The macros of the crate `log`, with the caller's [target](targets).
@@ -178,14 +178,14 @@ impl Log for Current {
                 let text = format!("{dropped} lines were dropped while the log was blocked");
                 line = format.line(Level::Warn, targets::target!(), &text, now) + &line;
             }
-            if !standard_streams::write_error(line) {
+            if !error_stream::write_error(line) {
                 DROPPED.fetch_add(dropped + 1, Ordering::Relaxed);
             }
         });
     }
 
     fn flush(&self) {
-        standard_streams::flush_errors();
+        error_stream::flush_errors();
     }
 }
 

@@ -3,21 +3,18 @@
 use std::{
     fmt::Display,
     io::{self, IsTerminal, Write},
-    sync::{Arc, OnceLock},
+    sync::Arc,
     thread,
 };
 
 use crate::base::{
-    errands::Errands,
+    error_stream::write_error,
     features,
     files::os_text,
     limits,
     model::{Invitation, unprintable},
     on_thread,
 };
-
-/// Writes standard error in the process of a node. A command waits for its reader instead, and loses no line.
-static ERRORS: OnceLock<Arc<Errands>> = OnceLock::new();
 
 /// Prints a text to standard output. A reader that has closed its end, such as `head`, has read enough: that is no
 /// error.
@@ -52,31 +49,6 @@ pub fn print_error(message: &str) {
     }
     line.push('\n');
     write_error(line);
-}
-
-/// Writes to standard error. Returns `false` if the text is dropped, because too many wait for the reader.
-pub(crate) fn write_error(text: String) -> bool {
-    // There is no other place to report a failure; the exit code remains.
-    let write = move || drop(io::stderr().write_all(text.as_bytes()));
-    let Some(errors) = ERRORS.get() else {
-        write();
-        return true;
-    };
-    errors.run(Box::new(write))
-}
-
-/// From now on, standard error cannot hold up this process.
-pub(crate) fn detach_errors() {
-    ERRORS.get_or_init(|| Errands::new(limits::ERRAND_PATIENCE));
-}
-
-pub(crate) fn are_errors_blocked() -> bool {
-    ERRORS.get().is_some_and(|errors| errors.is_behind())
-}
-
-/// Gives the lines that wait a last moment before the process ends.
-pub(crate) fn flush_errors() {
-    ERRORS.get().inspect(|errors| errors.wait());
 }
 
 /// A command waits for as long as this lives.

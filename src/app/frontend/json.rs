@@ -181,13 +181,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Qr(rows) => words(ok, "rows", rows),
         Answer::Peers { peers, traffic: bytes } => self::peers(ok, peers, bytes),
         Answer::Rooms { rooms, roles } => self::rooms(ok, rooms, roles),
-        Answer::History(room, messages) if features::HAS_LARGE => {
-            large::history(ok.show("room", room), messages)
-        }
-        Answer::History(room, messages) => {
-            let messages = messages.iter().map(|message| self::message(Object::new(), message).line());
-            ok.show("room", room).array("messages", messages)
-        }
+        Answer::History(room, messages) => history(ok.show("room", room), messages),
         Answer::Search(_) if !features::HISTORY.is_built => ok,
         Answer::Search(search) => large::hits(ok, search),
         Answer::Following(room, cursor) => following(ok.show("room", room), cursor),
@@ -231,6 +225,13 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Reloaded(changes) => words(words(ok, "changed", &changes.live), "restart", &changes.restart),
     }
     .line()
+}
+
+fn history(ok: Object, messages: &[Message]) -> Object {
+    if features::HAS_LARGE {
+        return large::history(ok, messages);
+    }
+    ok.array("messages", messages.iter().map(|message| self::message(Object::new(), message).line()))
 }
 
 /// Encodes an error as one line, without the keys of private rooms.

@@ -21,7 +21,7 @@ use crate::{
         store,
     },
     engine::{
-        rooms::history::database::Database,
+        rooms::history::database,
         settings::{Config, ControlSocket, IdentitySource, Kept},
     },
 };
@@ -110,7 +110,7 @@ impl Findings {
         self.note("the history's directory", &bodies, directory(&bodies), true);
         let now = Timestamp::from_ms(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64);
         if self.0.is_empty()
-            && let Some(warning) = Database::check_keep(dir, config.disk, now)
+            && let Some(warning) = database::check_keep(dir, config.disk, now)
         {
             print_error(&warning);
         }

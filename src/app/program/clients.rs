@@ -18,6 +18,7 @@ use crate::{
         },
     },
     base::{
+        error_stream::detach_errors,
         features::{self, Feature},
         identity,
         limits::CONTROL_LOCK,
@@ -25,7 +26,7 @@ use crate::{
         mutex::Mutex,
         on_thread,
         signals::Signals,
-        standard_streams::{detach_errors, print},
+        standard_streams::print,
     },
     embed::Host,
     engine::{

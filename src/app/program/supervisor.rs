@@ -17,10 +17,8 @@ use super::Fault;
 use crate::{
     app::limits,
     base::{
-        delay::Delay,
-        faults::FaultList,
-        logs, on_thread,
-        standard_streams::{flush_errors, print_error},
+        delay::Delay, error_stream::flush_errors, faults::FaultList, logs, on_thread,
+        standard_streams::print_error,
     },
     engine::api::{Command, Handle},
 };

@@ -12,7 +12,7 @@ use std::{
 
 use rustix::{fs::OFlags, process::geteuid};
 
-use super::{archive::open_in, durable::dir_of};
+use super::archive::open_in;
 
 /// Gives a new folder, or a new file that is still empty, the owner of its directory. Opens and closes the file.
 pub(crate) fn inherit(path: &Path) {
@@ -29,7 +29,7 @@ pub(crate) fn inherit_in(folder: &File, name: &[u8]) {
 pub(super) fn succeed(path: &Path, former: Option<Metadata>) {
     let name = path.file_name().unwrap_or_default().as_bytes();
     // Some file systems keep no owners.
-    let _ = super::open_any(dir_of(path)).and_then(|folder| hand_over(&folder, name, former));
+    let _ = super::open_any(&path.with_file_name(".")).and_then(|folder| hand_over(&folder, name, former));
 }
 
 fn hand_over(folder: &File, name: &[u8], former: Option<Metadata>) -> io::Result<()> {

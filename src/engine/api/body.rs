@@ -114,11 +114,14 @@ impl Pieces {
     /// A piece, whose number is below [`Self::count`].
     ///
     /// # Errors
-    /// [`io::ErrorKind::TimedOut`] if its disk is silent. Any other one means that the file is damaged.
+    /// [`io::ErrorKind::TimedOut`] if its disk is silent; [`io::ErrorKind::InvalidData`] if its file is damaged.
     pub(crate) async fn piece(&self, number: usize) -> io::Result<Vec<u8>> {
         let (start, length) = (number * limits::BODY_PIECE_BYTES, self.length(number));
         let Some(file) = &self.file else { return Ok(self.bytes[start..][..length].to_vec()) };
-        let piece = file.read(start, length).await?;
+        let piece = file.read(start, length).await.map_err(|e| match e.kind() {
+            io::ErrorKind::TimedOut => e,
+            _ => io::Error::new(io::ErrorKind::InvalidData, e),
+        })?;
         if self.has(number, &piece) { Ok(piece) } else { Err(io::ErrorKind::InvalidData.into()) }
     }
 

@@ -32,7 +32,7 @@ use crate::{
         store,
     },
     engine::{
-        rooms::history::database::Database,
+        rooms::history::database,
         settings::{Kept, name_notes::SERVICE_STATE_DIRS},
     },
 };
@@ -232,7 +232,7 @@ impl Taking<'_> {
             Some(wal) => self.wal(wal, &wal_path, &to)? || self.wal(wal, &wal_path, &to)?,
             None => true,
         };
-        let is_sound = || Database::is_sound(path);
+        let is_sound = || database::is_sound(path);
         // A log that begins anew spoils one reading.
         if main.about.len() == 0 || !(is_sound() || is_sound()) {
             self.writer.contents().on_damage(names::DATABASE);

@@ -3,13 +3,17 @@
 //! Those of replaced values go first, and those of current retained values last. Among equals the largest room gives way, in it
 //! the author with the most, and of that author's bodies the oldest.
 
-use std::{sync::Arc, time::Instant};
+use std::{io, path::PathBuf, sync::Arc, time::Instant};
 
+use futures::future::BoxFuture;
 use libp2p::PeerId;
 
-use super::{Reply, disk::BodyFile, limits};
+use super::{Reply, limits};
 use crate::{
-    base::model::{Room, Timestamp, cursor::Author, dating::Steady, large::BodyId},
+    base::{
+        model::{Room, Timestamp, cursor::Author, dating::Steady, large::BodyId},
+        store::DriveFile,
+    },
     engine::{
         api::Pieces,
         limits::LARGE_BYTES,
@@ -104,8 +108,10 @@ pub(super) enum State {
 /// The first pieces of a body.
 pub(super) struct Draft {
     pub(super) pieces: Pieces,
-    /// The file that the first piece begins. `None`: the pieces stay in memory.
-    pub(super) place: Option<BodyFile>,
+    /// Where the file of the pieces is, if they have one.
+    pub(super) path: Option<PathBuf>,
+    /// Creates that file for the first piece.
+    pub(super) creation: Option<BoxFuture<'static, io::Result<DriveFile>>>,
     pub(super) count: usize,
     /// The latest holder has added some.
     pub(super) has_grown: bool,
@@ -145,6 +151,13 @@ pub(super) struct Full {
     pub(super) most: usize,
     /// What is in the way is in use for the moment.
     pub(super) will_pass: bool,
+}
+
+impl Draft {
+    /// One in memory.
+    pub(super) fn new(pieces: Pieces) -> Self {
+        Draft { pieces, path: None, creation: None, count: 0, has_grown: false }
+    }
 }
 
 impl Rank {

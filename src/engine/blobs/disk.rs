@@ -55,7 +55,6 @@ pub(super) struct Folder {
 }
 
 /// The file of a body, which need not exist.
-#[derive(Clone)]
 pub(super) struct BodyFile {
     folder: Folder,
     path: PathBuf,
@@ -187,12 +186,21 @@ impl BodyFile {
     pub(super) fn open(self) -> BoxFuture<'static, io::Result<Arc<Pieces>>> {
         let BodyFile { folder, path, header, id } = self;
         folder.call(move |folder| {
-            let (file, mut hashes) =
-                (files::open(&path).map_err(as_damage)?, vec![0; Pieces::hash_bytes(id)]);
-            file.read_exact_at(&mut hashes, header.len() as u64).map_err(as_damage)?;
+            let (file, mut hashes) = (files::open(&path)?, vec![0; Pieces::hash_bytes(id)]);
+            file.read_exact_at(&mut hashes, header.len() as u64)?;
             let file = Some(folder.drive.adopt(file, (header.len() + hashes.len()) as u64));
             Ok(Arc::new(Pieces { file, ..Pieces::new(id, hashes).ok_or(io::ErrorKind::InvalidData)? }))
         })
+    }
+
+    /// A draft whose pieces go into this file.
+    pub(super) fn draft(self, pieces: Pieces) -> Draft {
+        let (path, hashes) = (Some(self.path.clone()), pieces.hashes.clone());
+        Draft {
+            path,
+            creation: Some(Box::pin(async move { self.create(&hashes).await })),
+            ..Draft::new(pieces)
+        }
     }
 
     /// Begins the file with all that comes before the pieces.
@@ -234,14 +242,13 @@ impl BodyFile {
 impl Draft {
     /// Adds the next piece, which is verified. The last one counts only when the file is on the disk.
     pub(super) async fn add(&mut self, piece: &[u8]) -> io::Result<()> {
-        if let Some(place) = &self.place {
-            let file = match &mut self.pieces.file {
-                Some(file) => file,
-                none => none.insert(place.create(&self.pieces.hashes).await?),
-            };
+        if let Some(creation) = self.creation.take() {
+            self.pieces.file = Some(creation.await?);
+        }
+        if let (Some(file), Some(path)) = (&self.pieces.file, &self.path) {
             file.write(self.count * BODY_PIECE_BYTES, piece.into()).await?;
-            if (self.count + 1) * BODY_PIECE_BYTES >= place.id.size {
-                file.settle(place.path.clone()).await?;
+            if (self.count + 1) * BODY_PIECE_BYTES >= self.pieces.id.size {
+                file.settle(path.clone()).await?;
             }
         } else {
             self.pieces.bytes.extend_from_slice(piece);
@@ -249,11 +256,6 @@ impl Draft {
         self.count += 1;
         Ok(())
     }
-}
-
-/// A file that cannot be read is damaged, which is [`io::ErrorKind::InvalidData`], unless its disk is silent or missing.
-pub(super) fn as_damage(error: io::Error) -> io::Error {
-    if is_away(&error) { error } else { io::ErrorKind::InvalidData.into() }
 }
 
 /// Whether an error of the folder is that of a silent or missing disk.

@@ -36,5 +36,5 @@ pub(super) fn pieces(bytes: Vec<u8>) -> Pieces {
 
 pub(super) fn draft_of(body: &Pieces) -> Draft {
     let pieces = Pieces { id: body.id, hashes: body.hashes.clone(), bytes: Vec::new(), file: None };
-    Draft { pieces, place: None, count: 0, has_grown: false }
+    Draft::new(pieces)
 }

@@ -1,12 +1,13 @@
 //! Answering the questions of peers.
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
 use libp2p::{PeerId, Stream};
 
 use super::{
     Blobs, Outcome, View,
     cache::Life,
+    disk::is_away,
     limits,
     wire::{self, Offered, Question},
 };
@@ -81,7 +82,7 @@ impl Blobs {
             if body.is_err() {
                 send_last(&mut stream, &[wire::LACKS]).await;
             }
-            let body = body?;
+            let body = body.map_err(|e| if is_away(&e) { e } else { io::ErrorKind::InvalidData.into() })?;
             let answer = [&[wire::HOLDS][..], if has_hashes { &[] } else { &body.hashes }].concat();
             // A peer must not pin memory. An open file takes none.
             let weak = Arc::downgrade(&body);

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use super::{
     Blobs, Outcome, Reply, View,
     cache::{Draft, Entry, Full, Life, Need, Rank, Search, State},
-    disk::{as_damage, is_away},
+    disk::is_away,
     limits,
 };
 use crate::{
@@ -76,7 +76,7 @@ impl Blobs {
         let verify = async move {
             let pieces = pieces.await?;
             for number in (0..pieces.count()).filter(|_| !is_verified) {
-                pieces.piece(number).await.map_err(as_damage)?;
+                pieces.piece(number).await?;
             }
             Ok(Body::new(pieces))
         };
@@ -150,12 +150,12 @@ impl Blobs {
         let is_tight = self.cache.memory() + pieces.id.size > self.memory_allowed / limits::BODY_SHARE;
         let entry = &mut self.cache.entries[at];
         let folder = self.folder.as_ref().filter(|_| (is_tight || !self.is_lazy) && self.may_write);
-        let place = folder.map(|folder| folder.file(entry));
-        entry.has_file = place.is_some();
-        if place.is_none() {
-            pieces.bytes.try_reserve_exact(pieces.id.size).ok()?;
+        entry.has_file = folder.is_some();
+        if let Some(folder) = folder {
+            return Some(Box::new(folder.file(entry).draft(pieces)));
         }
-        Some(Box::new(Draft { pieces, place, count: 0, has_grown: false }))
+        pieces.bytes.try_reserve_exact(pieces.id.size).ok()?;
+        Some(Box::new(Draft::new(pieces)))
     }
 
     /// The node has all of a body now.
@@ -297,10 +297,8 @@ impl Blobs {
     fn begin_write(&self, at: usize) -> Option<impl Future<Output = io::Result<()>> + use<>> {
         let entry = Some(&self.cache.entries[at]).filter(|entry| is_unwritten(entry))?;
         let body = entry.memory.clone().filter(|_| self.may_write)?;
-        let place = Some(self.folder.as_ref()?.file(entry));
+        let mut draft = self.folder.as_ref()?.file(entry).draft(Pieces::new(body.id, body.hashes.clone())?);
         Some(async move {
-            let pieces = Pieces { id: body.id, hashes: body.hashes.clone(), bytes: Vec::new(), file: None };
-            let mut draft = Draft { pieces, place, count: 0, has_grown: false };
             for piece in body.bytes.chunks(BODY_PIECE_BYTES) {
                 draft.add(piece).await?;
             }

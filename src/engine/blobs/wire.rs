@@ -28,7 +28,6 @@ use smol::future;
 
 use super::{
     cache::{Draft, Rank},
-    disk::as_damage,
     limits,
 };
 use crate::{
@@ -170,7 +169,7 @@ pub(super) async fn serve(stream: &mut dyn Duplex, body: &Weak<Pieces>) -> io::R
         let asked = receive(stream).await?;
         let number = asked.first_chunk().map_or(usize::MAX, |number| u16::from_be_bytes(*number).into());
         let piece = match body.upgrade().filter(|body| number < body.count()) {
-            Some(body) => body.piece(number).await.map_err(as_damage)?,
+            Some(body) => body.piece(number).await?,
             None => return Ok(asked == HAS_ALL),
         };
         send(stream, &piece).await?;

@@ -5,8 +5,9 @@ use std::time::Instant;
 use super::{Node, limits};
 use crate::{
     base::{
+        error_stream,
         faults::{Kind, faults},
-        features, standard_streams,
+        features,
     },
     engine::api::advice::remedy,
     net::named_hosts::{HostState, NamedHost},
@@ -32,7 +33,7 @@ impl Node {
         super::pressure::review_fault(now, &self.api.faults);
         let blocked = || "the log is blocked; check the program or the disk that takes standard error".into();
         faults!(self.api.faults, Kind::Unavailable)
-            .set(&"log", standard_streams::are_errors_blocked().then(blocked));
+            .set(&"log", error_stream::are_errors_blocked().then(blocked));
         self.warn_of_hidden_relay();
         let is_down =
             |host: &NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;

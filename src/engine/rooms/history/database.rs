@@ -39,6 +39,7 @@ use self::{
     space::Space,
     sql::Sql,
 };
+pub(crate) use self::{checking::is_sound, shortening::check_keep};
 use super::{
     query::{Found, Query},
     record::{Import, Opened, Tidy, Trace, Write},

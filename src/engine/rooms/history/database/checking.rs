@@ -7,14 +7,12 @@ use std::path::Path;
 
 use rusqlite::Row;
 
-use super::{Database, failure::Result, file, rows::unsealed};
+use super::{failure::Result, file, rows::unsealed};
 use crate::base::{hash::sha256, logs};
 
-impl Database {
-    /// Writes nothing, and takes no lock. The caller keeps the node from changing the main file.
-    pub(crate) fn is_sound(path: &Path) -> bool {
-        scan(path).map_err(|failure| logs::debug!("{}", failure.explain(path))).unwrap_or(false)
-    }
+/// Writes nothing, and takes no lock. The caller keeps the node from changing the main file.
+pub(crate) fn is_sound(path: &Path) -> bool {
+    scan(path).map_err(|failure| logs::debug!("{}", failure.explain(path))).unwrap_or(false)
 }
 
 fn scan(path: &Path) -> Result<bool> {

@@ -24,14 +24,6 @@ impl Database {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    pub(crate) fn is_sound(_: &Path) -> bool {
-        true
-    }
-
-    pub(crate) fn check_keep(_: &Path, _: DiskKeep, _: Timestamp) -> Option<String> {
-        None
-    }
-
     pub(crate) fn write(&mut self, _: &Room, _: Vec<Write>) -> io::Result<()> {
         match *self {}
     }
@@ -83,4 +75,12 @@ impl Database {
     pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
         match *self {}
     }
+}
+
+pub(crate) fn is_sound(_: &Path) -> bool {
+    true
+}
+
+pub(crate) fn check_keep(_: &Path, _: DiskKeep, _: Timestamp) -> Option<String> {
+    None
 }

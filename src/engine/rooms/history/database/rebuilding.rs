@@ -129,7 +129,7 @@ fn copy(path: &Path, part: &Path, identify: Option<Identify<'_>>, faults: &Fault
     new.books = Books::load(&sql, if has_head { DiskKeep::default() } else { cautious }, part)?;
     drop(sql);
     let all = new.books.count_all();
-    new.work().recount(identify)?;
+    recount(&mut new.work(), identify)?;
     new.file.connection.execute_batch("COMMIT")?;
     durable::sync_path(part)?;
     Ok((new.books.count_all(), all))
@@ -177,64 +177,67 @@ fn insertion(row: &[Value]) -> Option<&'static str> {
     }
 }
 
-impl Work<'_> {
-    /// Makes the books and the runs agree with the messages.
-    fn recount(&mut self, identify: Option<Identify<'_>>) -> Result<()> {
-        let (reader, known) = (Sql::new(&self.file.connection), self.books.clear_counts());
-        reader.each("SELECT room, author, run, changed FROM runs NOT INDEXED", &[], &mut |row| {
-            let [room, author, run, changed] = numbers_of(row)?;
-            let tally = self.books.edit(room);
-            tally.changes = tally.changes.max(changed as u64);
-            self.note_emptiness([room, author, run]).map(|_| true)
+/// Makes the books and the runs agree with the messages.
+fn recount(work: &mut Work<'_>, identify: Option<Identify<'_>>) -> Result<()> {
+    let (reader, known) = (Sql::new(&work.file.connection), work.books.clear_counts());
+    reader.each("SELECT room, author, run, changed FROM runs NOT INDEXED", &[], &mut |row| {
+        let [room, author, run, changed] = numbers_of(row)?;
+        let tally = work.books.edit(room);
+        tally.changes = tally.changes.max(changed as u64);
+        work.note_emptiness([room, author, run]).map(|_| true)
+    })?;
+    for (text, is_message) in [("SELECT * FROM messages", true), ("SELECT * FROM retained", false)] {
+        reader.each(text, &[], &mut |row| {
+            let [seq, room, kind] = numbers_of(row)?;
+            let is_nameless = work.books.edit(room).name.is_empty() && !known.contains(&room);
+            let Some(entry) = work.view().entry(room, row) else { return Ok(true) };
+            // A room that stays without a name counts as forgotten.
+            if is_nameless
+                && let Some(data) = &entry.data
+                && let Some((name, _)) = identify.ok_or(Failure::Nameless)?(data)
+                && work.books.find(name.as_str()).is_none()
+            {
+                work.books.edit(room).name = name.as_str().into();
+            }
+            work.books.advance(entry.arrived);
+            if is_message {
+                let tally = work.books.edit(room);
+                tally.added = tally.added.max(seq % rows::lane_start(0, 1));
+                tally.kinds |= 1 << kind;
+                tally.length = tally.length.max(end_of(&entry));
+                tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
+                let cost = rows::cost_of(row.get::<_, Option<i64>>(5)?.unwrap_or(0));
+                work.books.count(&work.sql, room, Share { id: entry.author as i64, count: 1, cost })?;
+                restore_run(work, room, &entry, identify)?;
+            }
+            Ok(true)
         })?;
-        for (text, is_message) in [("SELECT * FROM messages", true), ("SELECT * FROM retained", false)] {
-            reader.each(text, &[], &mut |row| {
-                let [seq, room, kind] = numbers_of(row)?;
-                let is_nameless = self.books.edit(room).name.is_empty() && !known.contains(&room);
-                let Some(entry) = self.view().entry(room, row) else { return Ok(true) };
-                // A room that stays without a name counts as forgotten.
-                if is_nameless
-                    && let Some(data) = &entry.data
-                    && let Some((name, _)) = identify.ok_or(Failure::Nameless)?(data)
-                    && self.books.find(name.as_str()).is_none()
-                {
-                    self.books.edit(room).name = name.as_str().into();
-                }
-                self.books.advance(entry.arrived);
-                if is_message {
-                    let tally = self.books.edit(room);
-                    tally.added = tally.added.max(seq % rows::lane_start(0, 1));
-                    tally.kinds |= 1 << kind;
-                    tally.length = tally.length.max(end_of(&entry));
-                    tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
-                    let cost = rows::cost_of(row.get::<_, Option<i64>>(5)?.unwrap_or(0));
-                    self.books.count(&self.sql, room, Share { id: entry.author as i64, count: 1, cost })?;
-                    self.restore_run(room, &entry, identify)?;
-                }
-                Ok(true)
-            })?;
-        }
-        // The head stays that of the latest commit, so that a running node knows its database again.
-        self.books.head.start -= 1;
-        self.books.save(&self.sql, self.books.head.steady)
     }
+    // The head stays that of the latest commit, so that a running node knows its database again.
+    work.books.head.start -= 1;
+    work.books.save(&work.sql, work.books.head.steady)
+}
 
-    /// Members learn of a message only from the record of its run.
-    fn restore_run(&mut self, room: RoomId, entry: &Entry, identify: Option<Identify<'_>>) -> Result<()> {
-        let stored = self.view().run(room, entry.run())?;
-        if entry.place.run == 0 || stored.as_ref().is_some_and(|run| run.had.missing(entry.span()) == 0) {
-            return Ok(());
-        }
-        let new = || Some(Run::new(identify?(entry.data.as_ref()?)?.1, entry.place.run, entry.said.at));
-        let Some(mut run) = stored.clone().or_else(new) else { return Ok(()) };
-        let tally = self.books.edit(room);
-        tally.changes += 1;
-        run.add(entry, tally.changes);
-        if entry.offset.is_some() {
-            (run.next, run.time, run.end_offset) = (entry.span().numbers().end, entry.time, end_of(entry));
-        }
-        self.merge_run(room, run, stored.as_ref())
+/// Members learn of a message only from the record of its run.
+fn restore_run(
+    work: &mut Work<'_>,
+    room: RoomId,
+    entry: &Entry,
+    identify: Option<Identify<'_>>,
+) -> Result<()> {
+    let stored = work.view().run(room, entry.run())?;
+    if entry.place.run == 0 || stored.as_ref().is_some_and(|run| run.had.missing(entry.span()) == 0) {
+        return Ok(());
     }
+    let new = || Some(Run::new(identify?(entry.data.as_ref()?)?.1, entry.place.run, entry.said.at));
+    let Some(mut run) = stored.clone().or_else(new) else { return Ok(()) };
+    let tally = work.books.edit(room);
+    tally.changes += 1;
+    run.add(entry, tally.changes);
+    if entry.offset.is_some() {
+        (run.next, run.time, run.end_offset) = (entry.span().numbers().end, entry.time, end_of(entry));
+    }
+    work.merge_run(room, run, stored.as_ref())
 }
 
 fn end_of(entry: &Entry) -> u64 {

@@ -2,17 +2,15 @@
 
 use std::path::Path;
 
-use super::{Database, books::Books, file, rows::time_column, sql::Sql};
+use super::{books::Books, file, rows::time_column, sql::Sql};
 use crate::base::model::{DiskKeep, Timestamp};
 
-impl Database {
-    /// The warning that a start with these options would give. Changes no file, and also works beside a running node.
-    pub(crate) fn check_keep(dir: &Path, keep: DiskKeep, now: Timestamp) -> Option<String> {
-        let path = dir.join(file::NAME);
-        let connection = file::peek(&path).ok()?;
-        let sql = Sql::new(&connection);
-        warning(&sql, &Books::load(&sql, keep, &path).ok()?, &path, now)
-    }
+/// The warning that a start with these options would give. Changes no file, and also works beside a running node.
+pub(crate) fn check_keep(dir: &Path, keep: DiskKeep, now: Timestamp) -> Option<String> {
+    let path = dir.join(file::NAME);
+    let connection = file::peek(&path).ok()?;
+    let sql = Sql::new(&connection);
+    warning(&sql, &Books::load(&sql, keep, &path).ok()?, &path, now)
 }
 
 /// The count goes by the times of the messages, since their arrivals have no index.

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use async_channel::Sender;
+
 use super::{LoggedRoom, RoomLog, store::Store};
 use crate::{
     base::{
@@ -11,11 +13,12 @@ use crate::{
             Keep, MessageId, Reach, Room, Timestamp,
             cursor::author_of,
             dating::{Steady, millis},
+            large::BodyId,
             post::{Origin, Post},
         },
     },
     engine::{
-        api::{Refusal, reply},
+        api::{Answer, Refusal, reply},
         limits::HISTORY_YOUNG,
         rooms::{
             envelope::Unverified,
@@ -40,6 +43,30 @@ impl RoomLog {
 
     pub(crate) fn keep(&self) -> Keep {
         self.history.keep()
+    }
+
+    /// Answers whether the node still has all that a client has queued, and that no member has fetched.
+    pub(crate) fn check_input(
+        &mut self,
+        room: &Room,
+        client: u32,
+        has_body: &dyn Fn(BodyId) -> bool,
+        answer: Sender<Result<Answer, Refusal>>,
+    ) {
+        match self.logged(room).and_then(|state| state.inputs.of(client)) {
+            Some(input) if input.body.is_none_or(has_body) => {
+                self.query(room, input.query(author_of(&self.local)), Asker::Input(answer));
+            }
+            input => self.answer_input(input.is_none(), &answer),
+        }
+    }
+
+    pub(crate) fn answer_input(&self, is_whole: bool, answer: &Sender<Result<Answer, Refusal>>) {
+        let bound = if self.has_disk() { "--keep-disk, or make room on its disk" } else { "--keep-bytes" };
+        let why = format!(
+            "the node has dropped the first of these messages, which no member has; raise its {bound}"
+        );
+        reply(answer, if is_whole { Ok(Answer::Done) } else { Err(Refusal::NotStored(why)) });
     }
 
     /// The `--keep-disk` that is in force. `None`: the default.

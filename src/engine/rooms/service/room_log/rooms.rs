@@ -3,12 +3,15 @@
 
 use std::time::Instant;
 
-use super::{LogEvent, RoomLog, lone::LoneValue, queue::Input};
+use super::{LogEvent, RoomLog, lone::LoneValue, queue::Inputs};
 use crate::{
-    base::model::{
-        Room, Timestamp,
-        cursor::{Mark, Position},
-        dating::{LONGEST, millis},
+    base::{
+        features,
+        model::{
+            Room, Timestamp,
+            cursor::{Mark, Place, Position},
+            dating::{LONGEST, millis},
+        },
     },
     engine::{
         api::{
@@ -16,6 +19,7 @@ use crate::{
             start_point::{Present, StartPoint},
         },
         rooms::{
+            envelope::Body,
             history::{ledger::Checkpoint, runs::End, service::Ended},
             order::Order,
             service::clocks::Clocks,
@@ -37,9 +41,9 @@ pub(crate) struct LoggedRoom {
     /// When the checkpoints were last reset, because this node wanted more of the past.
     rewound: Instant,
     /// When this node last accepted a line of its own that no neighbour got.
-    pub(super) queued: Instant,
+    queued: Instant,
     /// The latest clients that have queued lines, until a member has fetched those.
-    pub(super) inputs: Vec<Input>,
+    pub(super) inputs: Inputs,
 }
 
 impl LoggedRoom {
@@ -77,7 +81,7 @@ impl RoomLog {
             lone: Vec::new(),
             rewound: now,
             queued: now,
-            inputs: Vec::new(),
+            inputs: Inputs::default(),
         };
         self.rooms.insert(room.clone(), Box::new(state));
     }
@@ -160,6 +164,16 @@ impl RoomLog {
         Some((start_point, wants_older))
     }
 
+    /// This node has accepted lines of its own that no neighbour gets now.
+    pub(crate) fn on_queued(&mut self, room: &Room, client: u32, line: Place, body: &Body, clocks: &Clocks) {
+        let Some(state) = self.rooms.get_mut(room) else { return };
+        state.order.ledger.queued += u64::from(body.lines());
+        state.queued = clocks.now();
+        if features::CONTROL.is_built {
+            state.inputs.note(client, line, body);
+        }
+    }
+
     /// Notes how far this node has come in a neighbour's ledger. Returns whether the neighbour was sent all that it wants.
     pub(crate) fn note_compared(
         &mut self,
@@ -195,7 +209,7 @@ impl RoomLog {
             && ended.began >= state.queued
             && std::mem::take(&mut ledger.queued) > 0
         {
-            state.inputs.clear();
+            state.inputs = Inputs::default();
             self.touch(&ended.room, clocks.now());
         }
         has_served

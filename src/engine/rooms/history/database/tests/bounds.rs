@@ -166,9 +166,8 @@ fn a_check_warns_of_a_keep_that_deletes_most_and_changes_no_file() {
     let keep = |age| DiskKeep { age: Some(age), ..DiskKeep::default() };
     let check = || {
         let before = contents(&dir);
-        let [most, few] = [2, 8].map(|ms| {
-            Database::check_keep(&dir.0, keep(Duration::from_millis(ms)), Timestamp::from_ms(NOW_MS + 10))
-        });
+        let [most, few] = [2, 8]
+            .map(|ms| check_keep(&dir.0, keep(Duration::from_millis(ms)), Timestamp::from_ms(NOW_MS + 10)));
         assert!(few.is_none() && contents(&dir) == before);
         most.is_some_and(|warning| warning.contains("8 of the 10 messages"))
     };
