@@ -215,7 +215,10 @@ impl Retained {
             }
             stays
         });
-        (self.entries, self.checked_bytes) = (entries, self.bytes.iter().sum());
+        // What has come since the serial needs another check.
+        let checked = entries.iter().filter(|entry| entry.serial < serial);
+        self.checked_bytes = checked.map(|entry| self.cost(&entry.message, entry.shed)).sum();
+        self.entries = entries;
     }
 
     fn find(&self, topic: &str) -> Result<usize, usize> {
