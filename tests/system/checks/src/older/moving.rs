@@ -19,6 +19,9 @@ use crate::talk::{self, Member};
 /// One way. Without it the new connection would be there at once.
 const DELAY: Duration = Duration::from_millis(30);
 
+/// Until 0.1 has noticed that a connection is dead, it can send every second message there. No peer can prevent that.
+const DEAD_LINK: Duration = Duration::from_secs(30);
+
 /// Of the homes, in the addresses of their networks.
 const FIXED: u16 = 1;
 const MOVING: u16 = 2;
@@ -44,6 +47,10 @@ pub(super) fn hold(versions: &Versions, trial: &Trial, mover: Version, number: u
     say_some(&mut members)?;
     moving.renumber(&lab, ELSEWHERE)?;
     let resumed = talk::settle(&mut members)?;
+    if mover == Version::Today {
+        std::thread::sleep(DEAD_LINK.saturating_sub(resumed));
+        talk::settle(&mut members)?;
+    }
     say_some(&mut members)?;
     talk::part(members)?;
     Ok(format!("each heard the other after {met:.1?}, and again {resumed:.1?} after the change"))
