@@ -242,6 +242,24 @@ fn a_journal_is_written_anew_after_a_failure_and_set_aside_if_it_is_damaged() {
 }
 
 #[test]
+fn messages_behind_damage_in_the_journal_come_from_the_history() {
+    let mut ada = Home::start("ada", true, &["--mqtt-public"]);
+    let file = ada.dir.path(JOURNAL);
+    ada.leave_session("note");
+    let sound = fs::read(&file).expect("a file").len();
+    for note in ["1", "2", "3"] {
+        ada.client().publish(0, "note", note.as_bytes()).expect("a receipt");
+    }
+    ada.stop(Signal::KILL);
+    let mut bytes = fs::read(&file).expect("a file");
+    bytes[sound + 10] ^= 1;
+    fs::write(&file, &bytes).expect("a file");
+    ada.resume();
+    let mut away = ada.connect("away", LASTING, &[]).0;
+    assert_eq!([(); 3].map(|()| next(&mut away)), ["note 1", "note 2", "note 3"]);
+}
+
+#[test]
 fn a_device_that_has_moved_stays_online_when_its_former_home_stops() {
     let [ada, mut bob] = homes(false);
     let mut heirs = [&ada, &bob].map(|home| home.subscriber("plug"));

@@ -60,6 +60,8 @@ pub(super) struct Broker {
     pub(super) room: RoomState,
     /// The stored sessions are on a disk that is missing.
     pub(super) lacks_sessions: bool,
+    /// Damage has cost the end of the journal, so the queues may lack messages of this node's own clients.
+    pub(super) lacks_own: bool,
     /// Publishers wait for a subscriber, at most until then.
     pub(super) congested: Option<Uptime>,
     /// They have waited in vain. Until then they wait neither for a slow connection nor for a new one, which may be the same client.
@@ -125,6 +127,7 @@ impl Broker {
             losses: Losses::default(),
             room: RoomState::Unknown,
             lacks_sessions: false,
+            lacks_own: false,
             congested: None,
             impatient: Uptime(0),
             work: 0,
@@ -323,9 +326,10 @@ impl Broker {
             if self.local.is_some() && message.author == self.local {
                 // What the clients of this node have sent is in the queues already, also from before a restart.
                 self.outbox.on_found(place);
-                return self.on_retained(message, *rank, *age, false);
-            }
-            if data.values().any(|value| value.qos == 2) && self.is_repeated(message.author, place) {
+                if !self.lacks_own || place.series == self.outbox.position.series {
+                    return self.on_retained(message, *rank, *age, false);
+                }
+            } else if data.values().any(|value| value.qos == 2) && self.is_repeated(message.author, place) {
                 return self.on_retained(message, *rank, *age, true);
             }
         }

@@ -26,6 +26,7 @@ const PAUSES: Backoff = Backoff { first: limits::MQTT_RETRY, most: limits::MQTT_
 
 pub(super) struct Journal {
     pub(super) file: StateFile,
+    pub(super) was_damaged: bool,
     key: Keypair,
     /// `None`: the next commit begins the file anew.
     frames: Option<Frames>,
@@ -53,7 +54,20 @@ impl Journal {
             file.set_damaged();
         }
         let (key, is_empty, pause) = (key.clone(), commits.is_empty() && !is_damaged, Duration::ZERO);
-        (Journal { file, key, frames: None, most: 0, is_empty, write: None, due: None, pause }, commits)
+        (
+            Journal {
+                file,
+                was_damaged: is_damaged,
+                key,
+                frames: None,
+                most: 0,
+                is_empty,
+                write: None,
+                due: None,
+                pause,
+            },
+            commits,
+        )
     }
 
     /// Tells the broker when a write has ended. Returns whether it has just stored a commit.

@@ -142,6 +142,7 @@ impl SessionFile {
         let (journal, commits) = Journal::open(&dir.join("mqtt-journal"), &self.key, &room.faults);
         let journal = self.journal.insert(journal);
         if room.cursor.is_none() {
+            broker.lacks_own = journal.was_damaged;
             match broker.recover(&room.client.room, &commits) {
                 Ok(cursor) => room.cursor = cursor,
                 Err(_) => journal.file.set_damaged(),
