@@ -3,8 +3,9 @@
 
 use std::{
     fs::{self, File},
+    io,
     os::unix::ffi::OsStrExt,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
@@ -146,7 +147,7 @@ impl Record {
         let (faults, name) = (faults!(self.faults, faults::Kind::NotCached), os_text::shown(&self.file));
         let path = os_text::decode(&self.file);
         let _watch = store::Watch::new(&path, faults!(self.faults, faults::Kind::Unavailable));
-        let written = files::write_atomically(&path, &bytes);
+        let written = check_state(&path).and_then(|()| files::write_atomically(&path, &bytes));
         let e = written.inspect(|()| faults.end(&name)).err()?;
         let why = format!("cannot save the transfer in '{name}', so a restart forgets it: {e}");
         faults.occur(&name, why.clone());
@@ -244,4 +245,10 @@ impl Record {
         };
         self.set(state, cause);
     }
+}
+
+/// Fails if the state directory of a record is missing or empty, as below a mount point without its disk.
+fn check_state(record: &Path) -> io::Result<()> {
+    let mut files = fs::read_dir(durable::dir_of(durable::dir_of(record)))?;
+    files.next().map(drop).ok_or_else(|| io::Error::other("the state directory is gone"))
 }

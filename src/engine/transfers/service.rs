@@ -5,6 +5,7 @@ mod slot;
 use std::{io, path::Path, sync::Arc, task::Poll, time::Instant};
 
 use async_channel::{Receiver, Sender};
+use futures::FutureExt;
 use libp2p::{PeerId, Stream};
 use smol::future;
 
@@ -18,12 +19,13 @@ use super::{
 };
 use crate::{
     base::{
+        delay::Delay,
         errands::Errands,
         faults::FaultList,
         features,
         files::{archive, name, os_text, traits::Kind},
         flat::FlatMap,
-        limits::{ERRAND_PATIENCE, FILE_PATH_BYTES},
+        limits::{ERRAND_PATIENCE, FILE_PATH_BYTES, STORE_RETRY_MOST},
         logs,
         memory::{self, Pressure},
         on_thread::on_thread,
@@ -180,6 +182,10 @@ impl Transfers {
         let Self { protocols: [one, two, three], slots, callers, reports, .. } = self;
         let step = future::poll_fn(|cx| {
             for slot in &mut *slots {
+                if slot.next_save.take_if(|due| due.poll_unpin(cx).is_ready()).is_some() {
+                    slot.is_unsaved = true;
+                    return Poll::Ready(Event::Changed);
+                }
                 if let Some(Poll::Ready(step)) = slot.wait.as_mut().map(|wait| wait.as_mut().poll(cx)) {
                     slot.wait = None;
                     slot.on_step(step);
@@ -221,6 +227,9 @@ impl Transfers {
                 let slot = &mut self.slots[report.slot];
                 if report.is_last {
                     slot.worker = None;
+                    if report.is_unsaved {
+                        slot.next_save = Some(Delay::new(STORE_RETRY_MOST));
+                    }
                 } else if slot.state() == State::Running {
                     slot.has_progress = true;
                 }
@@ -463,6 +472,7 @@ impl Transfers {
             stop,
             inboxes: self.inboxes.clone(),
             next_report: Instant::now(),
+            is_unsaved: false,
         };
         on_thread(move || worker.run(job))?;
         (slot.worker, slot.is_unsaved) = (Some((lane, stopper)), false);

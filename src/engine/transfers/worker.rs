@@ -57,6 +57,8 @@ pub(crate) struct Report {
     pub(super) record: Option<Record>,
     /// The job has ended.
     pub(super) is_last: bool,
+    /// It could not save the record.
+    pub(super) is_unsaved: bool,
 }
 
 pub(super) struct Worker {
@@ -67,6 +69,7 @@ pub(super) struct Worker {
     pub(super) stop: Receiver<()>,
     pub(super) inboxes: Inboxes,
     pub(super) next_report: Instant,
+    pub(super) is_unsaved: bool,
 }
 
 /// Why a job ends early.
@@ -90,7 +93,7 @@ impl Worker {
                 if self.record.transfer.state.has_ended() {
                     self.record.clean();
                 }
-                self.record.save();
+                self.is_unsaved = self.record.save().is_some();
                 return self.report(None, true);
             }
             Job::Prepare(bytes, has_more) => self.prepare(&bytes, has_more).map_err(Fault::Disk),
@@ -175,7 +178,7 @@ impl Worker {
         };
         record.transfer.offset = 0;
         record.set(State::Waiting, "");
-        notes.extend(record.save());
+        notes.extend(record.save().inspect(|_| self.is_unsaved = true));
         record.transfer.cause = notes.join("; ");
         Ok(())
     }
@@ -300,6 +303,7 @@ impl Worker {
             slot: self.slot,
             record: record.cloned(),
             is_last,
+            is_unsaved: self.is_unsaved,
         }));
     }
 }

@@ -31,6 +31,8 @@ pub(super) struct Slot {
     pub(super) record: Record,
     /// The record on disk is older.
     pub(super) is_unsaved: bool,
+    /// When to try again, after the disk has refused the record.
+    pub(super) next_save: Option<Delay>,
     /// The state that frontends know.
     pub(super) shown: Option<State>,
     /// Frontends do not know its offset.
@@ -93,6 +95,7 @@ impl Slot {
         Slot {
             record,
             is_unsaved: false,
+            next_save: None,
             shown: None,
             has_progress: false,
             changed: 0,
