@@ -44,6 +44,7 @@ use crate::{
         error_stream::detach_errors,
         faults::FaultList,
         features::{self, Feature},
+        files::os_text,
         identity::{self, IdentityError},
         logs::{self, LogConfig},
         memory,
@@ -51,6 +52,7 @@ use crate::{
         on_thread,
         signals::Signals,
         standard_streams::{print, print_error, waiting},
+        store::Watch,
         task,
         timeout::timeout,
     },
@@ -158,7 +160,9 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
 
 /// The configuration of a node that a user starts.
 fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
-    let found = settings::user_file().filter(|_| args.config.is_none() && args.mode == cli::Mode::Run);
+    let file = args.config.as_ref().map(os_text::decode).or_else(settings::user_file_path);
+    let _watch = file.map(|file| Watch::printing(&file));
+    let found = (args.config.is_none() && args.mode == cli::Mode::Run).then(settings::user_file).flatten();
     if found.is_some() {
         args.config.clone_from(&found);
     }
@@ -250,11 +254,12 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     if features::HAS_TUNNELS {
         ports::raise_file_limit();
     }
-    config.name_notes = NameNotes::of(&config);
+
     // It outlives the host, since closing a file can hang, too.
     let deadline = Deadline::default();
     let host = Host::open(&mut config, KEY_LOCK_OF_CLIENT)?;
     config.proxy = Proxy::from_environment();
+    config.name_notes = NameNotes::of(&config);
     config.source.is_service = !config.stdin && !config.source.forbids_memory;
     if features::HISTORY.is_built {
         config.settle_memory();

@@ -105,6 +105,11 @@ pub(crate) fn exists(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok()
 }
 
+/// Whether a path or one of its directories is a link that leads nowhere, as to a disk that is not mounted.
+pub(crate) fn has_broken_link(path: &Path) -> bool {
+    path.ancestors().any(|path| matches!(path.try_exists(), Ok(false)) && exists(path))
+}
+
 /// Whether the first line of a file names a version after 1.
 pub(crate) fn is_later(bytes: &[u8]) -> bool {
     let start = text_input::decode(&bytes[..bytes.len().min(VERSION_LINE_BYTES)]);
@@ -124,7 +129,12 @@ pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 
 /// Renames a damaged file to `NAME.damaged`, or to `NAME.damaged-2` and so on. It replaces no other file.
 pub(crate) fn set_aside(path: &Path) -> io::Result<()> {
-    match find_aside(path, false) {
+    set_aside_as(path, path)
+}
+
+/// The same under the name of another path on its disk.
+pub(crate) fn set_aside_as(path: &Path, name: &Path) -> io::Result<()> {
+    match find_aside(name, false) {
         _ if !exists(path) => Ok(()),
         Some(aside) => files::durable::rename(path, &aside),
         None => Err(io::Error::other("too many of its damaged copies are beside it; remove them")),
@@ -145,7 +155,7 @@ pub(crate) fn report_damage(reporter: &Reporter, path: &Path, message: String) {
 }
 
 /// Reports what an earlier run has set aside of a file, until the user removes it.
-fn report_damaged_copy(path: &Path, faults: &FaultList) {
+pub(crate) fn report_damaged_copy(path: &Path, faults: &FaultList) {
     if let Some(copy) = damaged_copy(path) {
         let (name, copy, file) = (path.display(), copy.display(), path.to_owned());
         let message = format!("'{name}' was damaged; restore what is missing, and remove '{copy}'");

@@ -26,6 +26,7 @@ use async_channel::Sender;
 use libp2p::{PeerId, Stream};
 use smol::future;
 
+pub(crate) use self::disk::is_sound;
 use self::{
     cache::{Cache, Draft, Life, Rank, Search},
     disk::{Folder, Survey},
@@ -132,7 +133,7 @@ impl Blobs {
         now: Instant,
         faults: &FaultList,
     ) -> Self {
-        let folder = history.filter(|_| budget > 0).map(Folder::new);
+        let folder = history.filter(|_| budget > 0).map(|history| Folder::new(history, faults));
         let survey = folder.as_ref().map(|folder| smol::block_on(folder.survey(true)));
         let all = if folder.is_some() { limits::BODY_DISK_BYTES } else { budget };
         let mut blobs = Blobs {

@@ -43,7 +43,7 @@ pub use self::{
 pub(crate) use self::{
     mainline::MainlineConfig,
     mqtt::MqttFiles,
-    state::{home_state_dir, user_file, usual_state_dir},
+    state::{home_state_dir, user_file, user_file_path, usual_state_dir},
     tunnels::ForwardRule,
 };
 use crate::{

@@ -15,7 +15,7 @@ use crate::{
         logs,
         store::{self, Disk, InUse, Watch},
     },
-    engine::settings::{Config, IdentitySource, Kept},
+    engine::settings::{Config, IdentitySource, Kept, name_notes::NameNotes},
 };
 
 /// Why a node has no key.
@@ -35,7 +35,8 @@ pub(crate) fn open_directory(
 ) -> Result<(Keypair, Option<fs::File>), NoKey> {
     // A start that hangs here names its disk, and a signal still ends it.
     let watch = |path: &Path| Watch::new(path, faults!(config.faults, Kind::Unavailable));
-    for path in config.history.iter().chain(config.kept.as_ref().map(|kept| &kept.clock)) {
+    let notes = NameNotes::dir();
+    for path in config.history.iter().chain(&notes).chain(config.kept.as_ref().map(|kept| &kept.clock)) {
         let _watch = watch(path);
         Disk::of(path);
     }
@@ -58,10 +59,7 @@ pub(crate) fn open_directory(
         IdentitySource::State(path) => (path, false),
     };
     let _watch = watch(path);
-    if is_on_absent_disk(path, config) {
-        let why = "its disk seems not to be mounted; mount that, or make a new key with 'warren id' and the same path";
-        return Err(NoKey::File(IdentityError::Read(path.clone(), io::Error::other(why))));
-    }
+    check_disk(path, config).map_err(NoKey::File)?;
     let loaded = identity::load_or_create_for(path, identity::generate, &config.faults);
     match loaded.map(|key| (key, store::lock(path, patience))) {
         Ok((key, Ok(lock))) => {
@@ -97,14 +95,24 @@ pub(crate) fn open_directory(
     Ok((identity::generate(), None))
 }
 
+/// Fails if a new key would hide one whose disk is not mounted.
+pub(crate) fn check_disk(key: &Path, config: &Config) -> Result<(), IdentityError> {
+    let why =
+        "its disk seems not to be mounted; mount that, or make a new key with 'warren id' and the same path";
+    if is_on_absent_disk(key, config) {
+        Err(IdentityError::Read(key.into(), io::Error::other(why)))
+    } else {
+        Ok(())
+    }
+}
+
 /// Whether a key is missing because its disk is: a link to the key leads nowhere, or a file elsewhere shows that the node has
 /// run before, and the key's place looks like a mount point without its disk.
 fn is_on_absent_disk(key: &Path, config: &Config) -> bool {
     if !matches!(key.try_exists(), Ok(false)) {
         return false;
     }
-    let has_run = config
-        .name_notes
+    let has_run = NameNotes::of(config)
         .in_home
         .iter()
         .chain(config.kept.as_ref().map(|kept| &kept.clock))
@@ -113,7 +121,7 @@ fn is_on_absent_disk(key: &Path, config: &Config) -> bool {
     // The key's directory or its parent is empty, or both are missing.
     let is_bare =
         !fs::read_dir(dir).or_else(|_| fs::read_dir(dir_of(dir))).is_ok_and(|mut all| all.next().is_some());
-    store::exists(key) || has_run && is_bare
+    store::has_broken_link(key) || has_run && is_bare
 }
 
 fn report_temporary(faults: &FaultList, why: String) {

@@ -8,7 +8,11 @@ use std::{
     thread,
 };
 
-use crate::net::{Dir, Ended, Json, Node, finish, warren};
+use crate::{
+    faults::fault,
+    home::stop,
+    net::{Dir, Ended, Json, Node, finish, warren},
+};
 
 fn with_disk(options: &[&str]) -> Node {
     let dir = Arc::new(Dir::new());
@@ -179,4 +183,17 @@ fn leave_counts_the_only_copies_and_asks_only_at_a_terminal() {
         (left.code, &*left.stdout),
         (Some(0), "left lobby, and deleted 3 messages that no other member has\n")
     );
+}
+
+#[test]
+fn a_fault_tells_of_queued_values_that_are_evicted_or_expire() {
+    let mut ada = with_disk(&["--keep-disk", "1M"]);
+    for byte in 0..3 {
+        let file = ada.dir.file("photo", vec![byte; 400_000], 0o600);
+        assert_eq!(finish(&ada.dir, &["pub", "--queue", "lobby/a", "--file", &file]).code, Some(0));
+    }
+    assert!(fault(&mut ada, "over_budget", "large values of lobby").contains("--keep-disk"));
+    let dir = stop(ada);
+    let mut ada = Node::at_home(&dir, "ada", &["--history", &dir.path("history"), "--keep", "1s"]);
+    assert!(fault(&mut ada, "over_budget", "queue of lobby").contains("expired"));
 }

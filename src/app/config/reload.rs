@@ -35,6 +35,7 @@ impl ReadOptions {
         let has_mqtt_files =
             given.mqtt_users.is_some() || given.mqtt_acl.is_some() || given.mqtt_cert.is_some();
         ConfigSource {
+            file: given.config.as_deref().map(os_text::decode),
             is_reloadable: given.config.is_some() || given.mqtt.is_some() && has_mqtt_files,
             names_rooms: !all.room.is_empty() || all.room_file.is_some(),
             forbids_public_rooms: all.no_public_rooms,

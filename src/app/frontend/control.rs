@@ -208,14 +208,29 @@ fn remove_dead_socket(path: &Path) -> Result<(), ControlError> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(e) => return Err(error(e)),
     }
-    // Only a refused connection shows a dead node. A full queue or missing permission does not.
+    // Only a refused connection shows a dead node. A full queue does not.
     let probe = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(error)?;
     probe.set_nonblocking(true).map_err(error)?;
     match probe.connect(&SockAddr::unix(path).map_err(error)?) {
         Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(path).map_err(error),
-        Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Err(error(e)),
+        Err(e) if e.kind() == io::ErrorKind::PermissionDenied => {
+            (if is_left_by_root(path) { fs::remove_file(path) } else { Err(e) }).map_err(error)
+        }
         _ => Err(ControlError::InUse(path.into())),
     }
+}
+
+/// Whether a socket is root's, and the kernel lists none that may have its path. Only root could connect to find that out.
+fn is_left_by_root(path: &Path) -> bool {
+    let (Ok(file), Ok(sockets)) = (fs::symlink_metadata(path), fs::read("/proc/net/unix")) else {
+        return false;
+    };
+    let (sockets, name) =
+        (String::from_utf8_lossy(&sockets), path.file_name().unwrap_or_default().to_string_lossy());
+    let may_be_it = |line: &str| {
+        line.find(" /").is_none_or(|at| is_at(line[at + 1..].as_ref(), (file.dev(), file.ino())))
+    };
+    file.uid() == 0 && !sockets.lines().filter(|line| line.ends_with(&*name)).any(may_be_it)
 }
 
 /// Locks a directory, so that no other node examines its sockets meanwhile. If the lock is never released, or the file

@@ -169,7 +169,14 @@ fn loss(earlier: &File, new: &Contents, source: &Source) -> Option<String> {
         old if old.has_history && !new.has_history && source.with_history => {
             Some("the earlier backup has a history, and the node has none".into())
         }
-        _ => None,
+        old => {
+            let is_lost =
+                |name: &&str| !new.lasting.contains(name) && (source.with_history || *name != "history.db");
+            old.lasting
+                .into_iter()
+                .find(is_lost)
+                .map(|name| format!("the earlier backup has '{name}', and the node has lost it"))
+        }
     })
 }
 

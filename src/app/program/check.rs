@@ -23,6 +23,7 @@ use crate::{
     engine::{
         rooms::history::database,
         settings::{Config, ControlSocket, IdentitySource, Kept},
+        state_dir,
     },
 };
 
@@ -67,6 +68,9 @@ impl Findings {
             IdentitySource::State(path) => (path, config.needs_key_file),
             IdentitySource::Seed(_) | IdentitySource::Temporary => return,
         };
+        if let Err(e) = state_dir::check_disk(path, config) {
+            return self.0.push(e.to_string());
+        }
         let usable = match identity::load(path) {
             Ok(_) => return,
             Err(IdentityError::Read(_, e)) if e.kind() == io::ErrorKind::NotFound => directory(dir_of(path)),

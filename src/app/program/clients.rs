@@ -33,6 +33,7 @@ use crate::{
         api::Handle,
         limits, ports,
         settings::{Config, IdentitySource, MainlineConfig, user_file},
+        state_dir,
         state_dir::NoKey,
     },
     net::transport::proxy::Proxy,
@@ -216,6 +217,10 @@ fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
         && is_user
     {
         config.identity = IdentitySource::File(path.clone());
+    }
+    // Before the lock of the shared node makes the directory.
+    if let IdentitySource::File(path) = &config.identity {
+        state_dir::check_disk(path, &config).map_err(|e| e.to_string())?;
     }
     Ok(config)
 }

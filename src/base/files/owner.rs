@@ -26,7 +26,7 @@ pub(crate) fn inherit_in(folder: &File, name: &[u8]) {
 }
 
 /// The same for a file that may replace a `former` one, whose owner it then gets.
-pub(super) fn succeed(path: &Path, former: Option<Metadata>) {
+pub(crate) fn succeed(path: &Path, former: Option<Metadata>) {
     let name = path.file_name().unwrap_or_default().as_bytes();
     // Some file systems keep no owners.
     let _ = super::open_any(&path.with_file_name(".")).and_then(|folder| hand_over(&folder, name, former));

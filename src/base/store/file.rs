@@ -313,7 +313,7 @@ impl Writer {
         let _watch = self.watch();
         let result = match is_appended {
             _ if !self.is_in_place() => Err(io::Error::other(
-                "its directory is gone or on another disk now; bring that back, or restart the node",
+                "its directory is gone or on another disk now; bring that back, since a restart loses what waits",
             )),
             true => super::append(&self.path, bytes),
             false => files::replace(&self.path, bytes, is_damaged.then_some(super::set_aside)),

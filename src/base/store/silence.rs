@@ -3,12 +3,14 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Once},
     thread,
     time::Duration,
 };
 
-use crate::base::{faults::Reporter, files::durable::dir_of, limits, mutex::Mutex, on_thread};
+use crate::base::{
+    faults::Reporter, files::durable::dir_of, limits, mutex::Mutex, on_thread, standard_streams::print_error,
+};
 
 /// `None`: no thread watches.
 static CALLS: Mutex<Option<Vec<Call>>> = Mutex::new(None);
@@ -35,6 +37,12 @@ impl Watch {
         let mut watch = Self::calling(path, Box::new(move |why| reporter.begin(&subject.display(), why)));
         watch.faults = Some(faults);
         watch
+    }
+
+    /// Silence is printed, for a process that has no log yet.
+    pub(crate) fn printing(path: &Path) -> Self {
+        let once = Once::new();
+        Self::calling(path, Box::new(move |why| once.call_once(|| print_error(&why))))
     }
 
     /// `on_silent` gets a sentence at each look that finds the disk silent, and never after the drop.

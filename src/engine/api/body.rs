@@ -130,7 +130,7 @@ impl Pieces {
         self.hashes.as_chunks().0.get(number) == Some(&sha256(piece)) && piece.len() == self.length(number)
     }
 
-    fn length(&self, number: usize) -> usize {
+    pub(crate) fn length(&self, number: usize) -> usize {
         (self.id.size - number * limits::BODY_PIECE_BYTES).min(limits::BODY_PIECE_BYTES)
     }
 }

@@ -17,6 +17,9 @@ use crate::{
     engine::{direct, rooms::private, settings::contacts::ContactList},
 };
 
+/// Files with the user's data that a node never removes.
+const LASTING: [&str; 3] = ["contacts", "private-rooms", names::DATABASE];
+
 #[derive(Default)]
 pub(crate) struct Contents {
     /// When the backup was made, in milliseconds since 1970.
@@ -29,6 +32,8 @@ pub(crate) struct Contents {
     pub(crate) contacts: Vec<Nick>,
     pub(crate) has_history: bool,
     pub(crate) has_received: bool,
+    /// Which of the [`LASTING`] files it has.
+    pub(crate) lasting: Vec<&'static str>,
     /// The names of damaged files, and of the copies that a node has kept of such files.
     pub(crate) damaged: Vec<String>,
     /// Of the whole backup.
@@ -54,6 +59,9 @@ impl Contents {
         if !is_received && (names::tells_of_loss(name) || is_judged && is_damaged(path, &bytes)) {
             self.on_damage(name);
         }
+        self.lasting.extend(
+            LASTING.into_iter().find(|file| *file == name && !is_received && !self.lasting.contains(file)),
+        );
         match path {
             b"state/identity.key" => {
                 self.peer =
@@ -96,7 +104,7 @@ impl Contents {
 /// Whether a node would find damage in one of the state files that a user cannot type again.
 fn is_damaged(path: &[u8], bytes: &[u8]) -> bool {
     match path {
-        b"state/contacts" => ContactList::parse(bytes).1,
+        b"state/contacts" => bytes.is_empty() || ContactList::parse(bytes).1,
         b"state/mail" => features::MAIL.is_built && direct::is_damaged(bytes),
         b"state/private-rooms" => features::PRIVATE.is_built && private::is_damaged(bytes),
         _ => false,

@@ -26,12 +26,14 @@ use super::{
 };
 use crate::{
     base::{
+        features,
         files::{self, exceptions::printable, traits::Traits},
         identity, logs,
         model::Timestamp,
         store,
     },
     engine::{
+        blobs,
         rooms::history::database,
         settings::{Kept, name_notes::SERVICE_STATE_DIRS},
     },
@@ -167,6 +169,13 @@ impl Taking<'_> {
                     logs::warn!("'{}' is a backup itself, and is left out", shown(path));
                 }
                 return Ok(());
+            }
+            if features::HAS_LARGE
+                && to.ends_with(b".body")
+                && !to.starts_with(b"state/files/")
+                && !blobs::is_sound(file)
+            {
+                self.writer.contents().on_damage("bodies");
             }
             return self.writer.add(to, Traits::of(about), about.len(), &mut file);
         }

@@ -55,6 +55,8 @@ pub(super) struct Entry {
     pub(super) said: Option<Instant>,
     /// An answer waits until it is on the disk.
     pub(super) is_owed: bool,
+    /// This node has queued it, and no member has fetched that queue.
+    pub(super) is_queued: bool,
     /// The retained values that have it, while they are the last ones of their subjects.
     pub(super) claims: Vec<Claim>,
     /// Its rank without those. At a keeper, what members say.
@@ -288,6 +290,7 @@ impl Cache {
             life: Life::Over,
             said: None,
             is_owed: false,
+            is_queued: false,
             claims: Vec::new(),
             referrers: Vec::new(),
             floor: Rank::Spare,

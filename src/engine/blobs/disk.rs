@@ -24,7 +24,9 @@ use super::{
 };
 use crate::{
     base::{
-        base64, files,
+        base64,
+        faults::FaultList,
+        files,
         hash::sha256,
         model::{
             Room,
@@ -50,6 +52,7 @@ const HEADER_BYTES: u64 = 256;
 pub(super) struct Folder {
     pub(super) path: Arc<Path>,
     drive: Drive,
+    faults: FaultList,
     /// Files that have yet to be removed.
     unwanted: Arc<Mutex<Vec<PathBuf>>>,
 }
@@ -73,9 +76,14 @@ pub(super) struct Survey {
 type Header = (Offered, Author, Room);
 
 impl Folder {
-    pub(super) fn new(history: &Path) -> Self {
+    pub(super) fn new(history: &Path, faults: &FaultList) -> Self {
         let drive = Drive::new(limits::BODY_DISK_SILENCE);
-        Folder { path: history.join("bodies").into(), drive, unwanted: Arc::default() }
+        Folder {
+            path: history.join("bodies").into(),
+            drive,
+            faults: faults.clone(),
+            unwanted: Arc::default(),
+        }
     }
 
     pub(super) fn survey(&self, lists: bool) -> BoxFuture<'static, io::Result<Survey>> {
@@ -110,7 +118,11 @@ impl Folder {
         BodyFile {
             folder: self.clone(),
             path: self.path_of(entry.id, &entry.room),
-            header: header(entry),
+            header: write_header(&(
+                Offered { id: entry.id, time: entry.time, rank: entry.floor },
+                entry.author,
+                entry.room.clone(),
+            )),
             id: entry.id,
         }
     }
@@ -128,6 +140,16 @@ impl Folder {
             let folder = self.clone();
             self.drive.detach(move || drop(folder.prepare()));
         }
+    }
+
+    /// Moves a damaged file out of the folder, to `bodies.damaged`.
+    pub(super) fn set_aside(&self, entry: &Entry) {
+        let (folder, path) = (self.clone(), self.path_of(entry.id, &entry.room));
+        self.drive.detach(move || {
+            // If this fails, the file stays until a sound copy overwrites it.
+            let _ = store::set_aside_as(&path, &folder.path);
+            store::report_damaged_copy(&folder.path, &folder.faults);
+        });
     }
 
     /// Waits until the files are removed, or the disk has failed.
@@ -162,6 +184,7 @@ impl Folder {
     }
 
     fn list(&self) -> Vec<(Header, u64)> {
+        store::report_damaged_copy(&self.path, &self.faults);
         let read = |file: fs::DirEntry| {
             let header = read_header(&store::read(&file.path(), HEADER_BYTES).ok()?)?;
             (file.path() == self.path_of(header.0.id, &header.2))
@@ -258,16 +281,38 @@ impl Draft {
     }
 }
 
+/// Whether a file has a header, and each piece matches its hash. A file that is still being written counts as sound. Blocks.
+pub(crate) fn is_sound(file: &fs::File) -> bool {
+    let read = |offset: usize, length| {
+        let mut bytes = vec![0; length];
+        file.read_exact_at(&mut bytes, offset as u64).map(|()| bytes)
+    };
+    let verify = || -> io::Result<bool> {
+        let Some(header) =
+            read_header(&read(0, HEADER_BYTES as usize)?).filter(|header| header.0.id.size <= LARGE_BYTES)
+        else {
+            return Ok(false);
+        };
+        let (id, start) = (header.0.id, write_header(&header).len());
+        let Some(pieces) = Pieces::new(id, read(start, Pieces::hash_bytes(id))?) else { return Ok(false) };
+        (0..pieces.count()).try_fold(true, |is_sound, number| {
+            let piece = read(start + pieces.hashes.len() + number * BODY_PIECE_BYTES, pieces.length(number))?;
+            Ok(is_sound && pieces.has(number, &piece))
+        })
+    };
+    verify().unwrap_or_else(|e| e.kind() == io::ErrorKind::UnexpectedEof)
+}
+
 /// Whether an error of the folder is that of a silent or missing disk.
 pub(super) fn is_away(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::NotConnected)
 }
 
-fn header(entry: &Entry) -> Vec<u8> {
+fn write_header((body, author, room): &Header) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
-    Offered { id: entry.id, time: entry.time, rank: entry.floor }.write(&mut bytes);
-    bytes.extend_from_slice(&entry.author.to_be_bytes());
-    write_short(entry.room.as_str().as_bytes(), &mut bytes);
+    body.write(&mut bytes);
+    bytes.extend_from_slice(&author.to_be_bytes());
+    write_short(room.as_str().as_bytes(), &mut bytes);
     bytes
 }
 

@@ -14,7 +14,7 @@ use crate::{
     base::{
         faults::{Kind, faults},
         metrics::BodyLoss,
-        model::{Room, cursor::author_of, large::BodyId},
+        model::{Room, cursor::author_of, dating::Steady, large::BodyId},
         store::Retry,
     },
     engine::{
@@ -121,14 +121,14 @@ impl Blobs {
         if !entry.is_whole() || entry.memory.is_some() {
             return;
         }
+        (entry.state, entry.has_file) = (State::Absent, false);
         if is_away(error) {
-            (entry.state, entry.has_file) = (State::Absent, false);
             self.surveys.set_stale();
-        } else {
+        } else if let Some(folder) = &self.folder {
             self.losses.add(BodyLoss::Damaged);
-            self.release(at);
+            folder.set_aside(entry);
         }
-        self.cache.entries[at].look_for(now);
+        entry.look_for(now);
     }
 
     /// Evicts what is in the way of a body.
@@ -140,7 +140,7 @@ impl Blobs {
             if entry.rank() == Rank::Current && entry.is_whole() && !is_replaced {
                 self.losses.add(BodyLoss::Evicted);
             }
-            self.release(victim);
+            self.evict(victim);
         }
         Ok(())
     }
@@ -182,8 +182,12 @@ impl Blobs {
     /// Notes which values were replaced, and drops the bodies that no remembered message has.
     pub(super) fn tidy(&mut self, view: &View<'_>) {
         let opened = *self.opened.get_or_insert(view.rooms.clocks().steady());
+        let (queues, local) =
+            (Vec::from_iter(view.rooms.log().queues()), Some(view.rooms.membership().local()));
         for at in (0..self.cache.entries.len()).rev() {
             let entry = &mut self.cache.entries[at];
+            let is_in = |(room, since): &(&Room, Steady)| entry.room == **room && entry.recency().0 >= *since;
+            entry.is_queued = entry.source == local && queues.iter().any(is_in);
             let (room, rank) = (&entry.room, entry.rank());
             entry.claims.retain(|claim| view.rooms.is_current(room, claim));
             if entry.rank() != rank {
@@ -214,8 +218,21 @@ impl Blobs {
             if entry.rank() == Rank::Current {
                 self.losses.add(BodyLoss::Evicted);
             }
-            self.release(at);
+            self.evict(at);
         }
+    }
+
+    /// Drops a body for want of room.
+    fn evict(&mut self, at: usize) {
+        let Entry { room, is_queued, floor, .. } = &self.cache.entries[at];
+        if *is_queued && *floor == Rank::Passing {
+            let bound = if self.has_disk() { "--keep-disk" } else { "--keep-bytes" };
+            let message = format!(
+                "queued large values of '{room}' were dropped before a member got them; raise {bound}"
+            );
+            faults!(self.faults, Kind::OverBudget).occur(&format_args!("large values of {room}"), message);
+        }
+        self.release(at);
     }
 
     /// Answers the clients whose bodies have found room, or will not.

@@ -50,11 +50,13 @@ impl Paired {
     pub(crate) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
         let path = kept.filter(|_| features::PAIRING.is_built).map(Kept::contacts);
         let (file, bytes) = StateFile::open(path.as_deref(), limits::CONTACTS_FILE_BYTES, faults);
+        // The node writes a first line in any case.
+        let is_emptied = bytes.as_ref().is_some_and(Vec::is_empty);
         let (list, is_damaged) = match features::PAIRING.is_built {
             true => ContactList::parse(&bytes.unwrap_or_default()),
             false => Default::default(),
         };
-        if is_damaged {
+        if is_damaged || is_emptied {
             file.set_damaged();
         }
         Paired { list, file, is_changed: false, save_due: None, save_after: None, leaving: Vec::new() }

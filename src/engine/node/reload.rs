@@ -13,6 +13,7 @@ use crate::{
         features, logs,
         model::{Room, limits},
         on_thread::on_thread,
+        store::Watch,
     },
     engine::{
         api::{Answer, Refusal, reply},
@@ -59,7 +60,13 @@ impl Node {
             return reply(&answer, Err(Refusal::Reload("it is being read already".into())));
         }
         let source = self.reloads.now.source.clone();
-        match on_thread(move || Box::new(source.read_again())) {
+        let watch =
+            source.file.as_ref().map(|file| Watch::new(file, faults!(self.api.faults, Kind::Unavailable)));
+        let read = move || {
+            let _watch = watch;
+            Box::new(source.read_again())
+        };
+        match on_thread(read) {
             Ok(reading) => {
                 self.reloads.reading = Some(reading);
                 self.reloads.asker = Some(answer);

@@ -8,6 +8,7 @@ use super::{Config, ConfigError, Grantee, Service, contacts::ContactList};
 #[derive(Clone, Debug, Default)]
 pub struct ConfigSource {
     pub(crate) options: Option<Arc<dyn Options>>,
+    pub(crate) file: Option<std::path::PathBuf>,
     /// A reload has something to read: a configuration file, or the files of the MQTT server.
     pub(crate) is_reloadable: bool,
     /// The rooms are the user's, and not the default one.

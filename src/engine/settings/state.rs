@@ -116,11 +116,16 @@ pub(crate) fn home_state_dir() -> Option<PathBuf> {
 
 /// The configuration file of this user, if there is one. Those in `/etc/warren` are for the services that name them.
 pub(crate) fn user_file() -> Option<String> {
-    let path =
-        features::HISTORY.is_built.then(|| usual_dir("XDG_CONFIG_HOME", ".config"))??.join("warren.conf");
+    let path = user_file_path()?;
     // A broken link is a file that cannot be read, and may have named a private room.
-    let is_there = !path.starts_with("/etc/warren") && store::exists(&path);
+    let is_there =
+        !path.starts_with("/etc/warren") && (store::exists(&path) || store::has_broken_link(&path));
     is_there.then(|| crate::base::files::os_text::encode(path))
+}
+
+/// Where that file would be.
+pub(crate) fn user_file_path() -> Option<PathBuf> {
+    Some(features::HISTORY.is_built.then(|| usual_dir("XDG_CONFIG_HOME", ".config"))??.join("warren.conf"))
 }
 
 fn usual_dir(variable: &str, in_home: &str) -> Option<PathBuf> {

@@ -4,6 +4,7 @@ use std::{fs, sync::Arc};
 
 use super::{command, done, exists, refused, run, tree};
 use crate::{
+    faults::fault,
     home::stop,
     net::{Dir, Node},
 };
@@ -45,6 +46,12 @@ fn damage_to_any_page_of_the_database_is_found() {
 #[test]
 fn each_sign_of_a_loss_keeps_the_earlier_backup() {
     let dir = home();
+    for name in ["ada/private-rooms", "usb/history.db"] {
+        fs::rename(dir.path(name), dir.path("away")).expect("moved");
+        refused(&dir, NIGHTLY, "the earlier backup has");
+        fs::rename(dir.path("away"), dir.path(name)).expect("moved");
+    }
+    let keys = fs::read(dir.path("ada/private-rooms")).expect("there");
     for name in
         ["ada/private-rooms", "ada/contacts", "ada/mail", "ada/muted.damaged", "usb/history.db.damaged-2"]
     {
@@ -52,6 +59,7 @@ fn each_sign_of_a_loss_keeps_the_earlier_backup() {
         refused(&dir, NIGHTLY, &name[4..]);
         fs::remove_file(path).expect("removed");
     }
+    dir.file("ada/private-rooms", keys, 0o600);
     dir.file("ada/peers.damaged", "only a cache", 0o600);
     done(&dir, NIGHTLY);
     fs::remove_dir_all(dir.path("usb")).and_then(|()| fs::create_dir(dir.path("usb"))).expect("emptied");
@@ -73,4 +81,31 @@ fn a_backup_holds_no_backup() {
     }
     done(&dir, "restore --state-dir new ada/old/last");
     assert!(exists(&dir, "new/script") && !exists(&dir, "new/first") && tree(&dir, "new/old").is_empty());
+}
+
+#[test]
+fn a_damaged_body_and_emptied_files_are_told_and_keep_the_earlier_backup() {
+    let dir = home();
+    let start = || Node::lasting(&dir, "ada", &["--history", &dir.path("usb")]);
+    let ada = start();
+    dir.file("map", [7; 40_000], 0o600);
+    done(&dir, "pub --control ada.socket --queue lobby/map --file map");
+    stop(ada);
+    done(&dir, NIGHTLY);
+    let body = fs::read_dir(dir.path("usb/bodies")).expect("there").flatten().next().expect("a body").path();
+    let mut bytes = fs::read(&body).expect("there");
+    bytes[30_000] ^= 1;
+    fs::write(body, &bytes).expect("written");
+    refused(&dir, NIGHTLY, "(bodies)");
+    let mut ada = start();
+    run(&dir, "sub --control ada.socket lobby/map --since 1h --timeout 2");
+    fault(&mut ada, "damaged", &dir.path("usb/bodies"));
+    assert!(fs::read(dir.path("usb/bodies.damaged")).expect("kept") == bytes);
+    stop(ada);
+    let emptied = ["usb/history.db", "ada/contacts"].map(|name| dir.file(name, "", 0o600));
+    let mut ada = start();
+    emptied.iter().for_each(|path| drop(fault(&mut ada, "damaged", path)));
+    ["bodies.damaged", "history.db.damaged", "contacts"]
+        .into_iter()
+        .for_each(|name| refused(&dir, NIGHTLY, name));
 }

@@ -103,6 +103,7 @@ fn a_run_as_root_leaves_the_files_to_the_owner_of_the_state() {
     for (command, words) in [
         ("allow", &[&*peer, "22"][..]),
         ("pub", &["--queue", "den/map", "--file", &map]),
+        ("sub", &["den/map", "--since", "1h", "-n", "1", "--cursor", &dir.path("kept/cursor")]),
         ("send-file", &["--no-wait", "--copy", &peer, &map]),
     ] {
         assert_eq!(ada.run(command, words).code, Some(0), "{command}");
@@ -144,8 +145,17 @@ fn no_new_key_is_made_under_a_disk_that_is_not_mounted() {
         let peer = ada.peer.clone();
         stop(ada);
         fs::rename(&usb, &away).and_then(|()| fs::create_dir(&usb)).expect("unmounted");
-        let ended = finish(&dir, &words);
-        assert!(ended.code == Some(1) && ended.stderr.contains("not to be mounted"), "{ended:?}");
+        for words in [words.clone(), [&words[..], &["--check"]].concat()] {
+            let ended = finish(&dir, &words);
+            assert!(ended.code == Some(1) && ended.stderr.contains("not to be mounted"), "{ended:?}");
+        }
+        let lines: String =
+            options.chunks(2).map(|pair| format!("{} {}\n", &pair[0][2..], pair[1])).collect();
+        fs::create_dir_all(dir.path("other/warren")).expect("made");
+        dir.file("other/warren/warren.conf", lines, 0o600);
+        let contacts =
+            warren(&dir).env("XDG_CONFIG_HOME", dir.path("other")).arg("contacts").output().expect("ends");
+        assert!(String::from_utf8_lossy(&contacts.stderr).contains("not to be mounted"), "{contacts:?}");
         fs::rename(&away, &usb).expect("the mount point is still empty");
         assert_eq!(Node::start_in(dir.clone(), "ada", &words).peer, peer);
     }

@@ -20,8 +20,9 @@ use rustix::{fs::FlockOperation, io::Errno};
 
 use super::{CtlError, limits};
 use crate::base::{
-    files::{durable, os_text},
+    files::{durable, os_text, owner},
     model::{Room, cursor::Cursor, limits::CURSOR_WORD_CHARS},
+    standard_streams::print_error,
     store,
 };
 
@@ -43,12 +44,22 @@ impl CursorFile {
         room: &Room,
     ) -> Result<(Self, Option<Cursor>), CtlError> {
         let path = os_text::decode(path);
+        let was_there = store::exists(&path);
         let file = open_locked(&path).map_err(|e| failure(&path, &e))?;
+        if !was_there {
+            owner::inherit(&path);
+        }
         // The file is replaced from time to time, and a link to it must stay one.
         let path = fs::canonicalize(&path).unwrap_or(path);
         let mut this =
             CursorFile { path, file, head: format!("warren cursor 1 {room}\n"), words: String::new() };
         let cursor = this.read().map_err(|e| failure(&this.path, &e))?;
+        if was_there && cursor.is_none() {
+            print_error(&format!(
+                "--cursor '{}' is empty, so reading begins as with a new file",
+                this.path.display()
+            ));
+        }
         Ok((this, cursor))
     }
 
@@ -98,6 +109,7 @@ impl CursorFile {
         // A process that was killed may have left one.
         let _ = fs::remove_file(&temporary);
         let mut file = open_locked(&temporary)?;
+        owner::succeed(&temporary, self.file.metadata().ok());
         file.write_all(format!("{}{}", self.head, self.words).as_bytes())?;
         durable::sync(&file)?;
         durable::rename(&temporary, &self.path)?;

@@ -49,6 +49,8 @@ pub(crate) struct Ledger {
     pub(crate) is_public: bool,
     /// Lines of this node that no other member has yet.
     pub(crate) queued: u64,
+    /// When a client queued the first of them that can expire.
+    pub(crate) queued_since: Option<Steady>,
     /// The offset of the latest line that came after later lines of its author.
     pub(crate) late_offset: u64,
     /// The greatest [`Run::end_offset`] of the runs that are no longer in memory.

@@ -223,7 +223,7 @@ impl Sending {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        let Batch { room, client, is_queued, lines, draft, outgoing: kept, ids, .. } = batch;
+        let Batch { room, client, is_queued, is_kept, lines, draft, outgoing: kept, ids, .. } = batch;
         let give_up = shared.clocks.now() + PUBLISH_PATIENCE;
         if lines.is_empty() {
             return Ok(());
@@ -265,7 +265,8 @@ impl Sending {
             // Queued lines and those of a series need no peer now: peers fetch them from the history, and put them in order.
             Err(error) if is_for_later(room, &outgoing, *is_queued, &error, shared, cx) => {
                 shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
-                queue(room, *client, &outgoing, shared)
+                // The outbox has a copy of its own lines.
+                queue(room, (*is_queued && !*is_kept).then_some(*client), &outgoing, shared)
             }
             Err(SendError::Busy | SendError::Away) if shared.clocks.now() < outgoing.give_up => {
                 *kept = Some(outgoing);
@@ -273,7 +274,7 @@ impl Sending {
             }
             // The message is of use at this node, and members that come later fetch it from the history.
             Err(SendError::NoPeers | SendError::Away) if is_wanted_here(*client, room, body, shared) => {
-                queue(room, *client, &outgoing, shared)
+                queue(room, None, &outgoing, shared)
             }
             Err(error) if batch.answer.is_some() => return Err(refusal_of(error, room)),
             Err(error) => {
@@ -482,7 +483,7 @@ fn may_keep(room: &Room, lines: &[Line], shared: &Shared) -> bool {
 /// An envelope is accepted although no neighbour gets it now. Returns its ID.
 fn queue(
     room: &Room,
-    client: u32,
+    client: Option<u32>,
     Outgoing { body, sealed, .. }: &Outgoing,
     shared: &mut Shared,
 ) -> MessageId {

@@ -1,7 +1,7 @@
 //! Opens the database, at the start and after each failure that has closed it. No new one is begun while its disk is missing.
 
 use std::{
-    io,
+    fs, io,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -51,10 +51,22 @@ impl Opener {
         identify: Option<Identify<'_>>,
     ) -> io::Result<(Database, Opened)> {
         self.check_place()?;
+        let path = self.dir.join("history.db");
+        // Below an empty mount point, the user asks for a new history in this way.
+        if is_empty(&path) && !self.has_opened && self.note.missing_disk(&self.dir).is_none() {
+            // If this fails, so does opening.
+            let _ = store::set_aside(&path);
+        }
+        let is_new = !store::exists(&path);
         let opened = match Database::open(&self.dir, self.keep, now, describe, &self.faults) {
             Err(e) if e.kind() == io::ErrorKind::InvalidData && self.may_rebuild() => {
                 self.rebuild(identify)?;
                 Database::open(&self.dir, self.keep, now, describe, &self.faults)?
+            }
+            Err(e) if is_new && is_empty(&path) => {
+                // If the file stays, the next attempt takes it for a damaged one.
+                let _ = fs::remove_file(&path);
+                return Err(e);
             }
             result => result?,
         };
@@ -90,4 +102,10 @@ impl Opener {
         );
         Err(io::Error::new(io::ErrorKind::NotFound, why))
     }
+}
+
+/// Whether a database has no byte, and no log either. A power cut can leave a file on FAT like that.
+fn is_empty(path: &Path) -> bool {
+    let length = |path: &Path| path.symlink_metadata().ok().map(|file| file.len());
+    length(path) == Some(0) && length(&store::with_suffix(path, "-wal")).unwrap_or(0) == 0
 }

@@ -39,6 +39,8 @@ struct State {
     run_order: Vec<u64>,
     #[prost(uint64, optional, tag = "10")]
     unsearched_ms: Option<u64>,
+    #[prost(sint64, optional, tag = "11")]
+    queued_since: Option<i64>,
 }
 
 impl Ledger {
@@ -71,6 +73,7 @@ impl Ledger {
             counts,
             joined,
             queued: state.queued,
+            queued_since: state.queued_since,
             late_offset: state.late_offset,
             is_public: state.is_public,
             ..ledger
@@ -87,7 +90,8 @@ impl Ledger {
         if by != 0
             && let Ok(state) = State::decode(&bytes[..])
         {
-            *bytes = State { joined: state.joined.map(|joined| joined + by), ..state }.encode_to_vec();
+            let [joined, queued_since] = [state.joined, state.queued_since].map(|time| Some(time? + by));
+            *bytes = State { joined, queued_since, ..state }.encode_to_vec();
         }
     }
 
@@ -109,6 +113,7 @@ impl Ledger {
             self.late_offset = length + later.late_offset;
         }
         self.queued += later.queued;
+        self.queued_since = self.queued_since.or(later.queued_since);
         self.joined = self.joined.or(later.joined);
         self.unsearched_ms = self.unsearched_ms.into_iter().chain(later.unsearched_ms).min();
         self.is_ending = later.is_ending;
@@ -137,6 +142,7 @@ impl Ledger {
             joined: self.joined.map(|(steady, _)| steady),
             joined_ms: self.joined.map_or(0, |(_, ms)| ms),
             queued: self.queued,
+            queued_since: self.queued_since,
             late_offset: self.late_offset,
             is_public: self.is_public,
             has_left: self.is_ending,

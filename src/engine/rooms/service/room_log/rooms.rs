@@ -10,7 +10,7 @@ use crate::{
         model::{
             Room, Timestamp,
             cursor::{Mark, Place, Position},
-            dating::{LONGEST, millis},
+            dating::{LONGEST, Steady, millis},
         },
     },
     engine::{
@@ -164,14 +164,34 @@ impl RoomLog {
         Some((start_point, wants_older))
     }
 
-    /// This node has accepted lines of its own that no neighbour gets now.
-    pub(crate) fn on_queued(&mut self, room: &Room, client: u32, line: Place, body: &Body, clocks: &Clocks) {
+    /// This node has accepted lines of its own that no neighbour gets now. `client`: who has asked for that.
+    pub(crate) fn on_queued(
+        &mut self,
+        room: &Room,
+        client: Option<u32>,
+        line: Place,
+        body: &Body,
+        clocks: &Clocks,
+    ) {
+        let can_expire = matches!(body, Body::Said(content)
+            if self.age(room, content.is_chat()) == self.keep().age && !content.data().is_some_and(|data| data.is_retained));
         let Some(state) = self.rooms.get_mut(room) else { return };
         state.order.ledger.queued += u64::from(body.lines());
         state.queued = clocks.now();
+        let Some(client) = client else { return };
+        if can_expire {
+            state.order.ledger.queued_since.get_or_insert(clocks.steady());
+        }
         if features::CONTROL.is_built {
             state.inputs.note(client, line, body);
         }
+    }
+
+    /// The rooms in which clients have queued lines that no member has, each with the time of the first.
+    pub(crate) fn queues(&self) -> impl Iterator<Item = (&Room, Steady)> {
+        let joined = self.rooms.iter().map(|(room, state)| (room, &state.order.ledger));
+        let parked = self.store().into_iter().flat_map(|store| store.parked.iter());
+        joined.chain(parked).filter_map(|(room, ledger)| Some((room, ledger.queued_since?)))
     }
 
     /// Notes how far this node has come in a neighbour's ledger. Returns whether the neighbour was sent all that it wants.
@@ -209,7 +229,7 @@ impl RoomLog {
             && ended.began >= state.queued
             && std::mem::take(&mut ledger.queued) > 0
         {
-            state.inputs = Inputs::default();
+            (state.inputs, ledger.queued_since) = (Inputs::default(), None);
             self.touch(&ended.room, clocks.now());
         }
         has_served

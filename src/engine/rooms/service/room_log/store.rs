@@ -11,6 +11,7 @@ use crate::{
     base::{
         faults::{FaultList, Kind, faults},
         flat::FlatMap,
+        logs,
         model::{
             Room, Timestamp,
             cursor::author_of,
@@ -324,6 +325,9 @@ impl RoomLog {
 
     /// Closes the history on disk, so that another node can open it.
     pub(crate) fn close(&mut self) {
+        for (room, _) in self.queues().filter(|_| !self.has_disk()) {
+            logs::warn!("the queued messages of '{room}' end with this run; --history keeps them");
+        }
         self.store.with(|store| *store = None);
     }
 
