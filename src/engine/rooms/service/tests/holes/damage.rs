@@ -4,7 +4,7 @@ use super::super::{
     lasting::{apart, restart, reunite, say},
     network::{Network, room},
 };
-use crate::{base::files::TestDir, engine::rooms::history::limits::HISTORY_FIRST};
+use crate::base::files::TestDir;
 
 #[test]
 fn lines_behind_damage_in_the_write_ahead_log_are_told_as_a_gap() {
@@ -60,34 +60,32 @@ fn a_member_gets_the_queue_that_it_has_asked_for_while_the_disk_was_away() {
         let mut network = apart(true);
         say(&mut network, 100);
         let plug = unplug(&network, 0);
-        match starts_without {
-            true => restart(&mut network, 0, false),
-            false => {
-                let shared = &mut network.machines[0].node.rooms.shared;
-                shared.log.expire(&shared.clocks);
-                network.run(HISTORY_FIRST);
-            }
+        if starts_without {
+            restart(&mut network, 0, false);
         }
+        // A running node notices at its next write.
+        say(&mut network, 1);
         let stored = |network: &mut Network| {
             reunite(network);
             network.machines[1].node.rooms.log().reach(&room()).messages
         };
-        assert!(stored(&mut network) < 102);
+        assert!(stored(&mut network) < 103);
         plug();
-        assert_eq!(stored(&mut network), 102, "{starts_without}");
+        assert_eq!(stored(&mut network), 103, "{starts_without}");
     }
 }
 
 #[test]
 fn a_damaged_page_costs_a_member_only_its_lines() {
-    // The roots of the schema, the books, the messages, an index and the runs, and the last page.
+    // The roots of the schema, the books, the messages, an index and the runs, and the leaf of a queued line.
     for page in [0, 2, 3, 7, 15, usize::MAX] {
         let mut network = apart(true);
         say(&mut network, 20);
         network.machines[0].node.rooms.close();
         let path = network.machines[0].disk.as_ref().expect("a disk").0.join("history.db");
         let mut bytes = std::fs::read(&path).expect("a database");
-        bytes.chunks_mut(4096).take(page.saturating_add(1)).next_back().expect("a page").fill(0);
+        let line = bytes.windows(7).position(|text| text == b"0 9 xxx").expect("a line");
+        bytes[4096 * page.min(line / 4096)..][..4096].fill(0);
         std::fs::write(&path, bytes).expect("it writes");
         restart(&mut network, 0, false);
         say(&mut network, 1);
