@@ -36,14 +36,16 @@ fn line(author: PeerId, number: u32, shared: &Shared) -> Post {
     let place = Place { run: shared.clocks.time().bits(), number };
     let (time, body) =
         (Timestamp::from_bits(place.run + u64::from(number)), Body::text(format!("7 {number} ")));
-    let envelope = Envelope { author, room: room(), nick: "bob".parse().unwrap(), time, body };
+    let envelope = Envelope { author, room: room(), nick: "bob".parse().expect("a nick"), time, body };
     shared.clocks.live_post(envelope, &place.into(), MessageId::default(), Origin::Gossip)
 }
 
 /// The number and the offset of each post that the log has appended.
 fn appended(shared: &mut Shared) -> Vec<(u32, u64)> {
     let describe = |event| match event {
-        LogEvent::Appended { appended, .. } => (appended.post.place.number, appended.offset.unwrap()),
+        LogEvent::Appended { appended, .. } => {
+            (appended.post.place.number, appended.offset.expect("an offset"))
+        }
         _ => panic!("no line was replaced"),
     };
     iter::from_fn(|| shared.log.next_log_event()).map(describe).collect()
@@ -82,7 +84,7 @@ fn the_membership_reports_a_neighbour_and_is_alone_only_without_the_last_one() {
     let first = network.machines[1].id;
     network.machines[0].node.in_rooms(|rooms, cx| {
         let Shared { membership, clocks, .. } = &mut rooms.shared;
-        membership.on_subscribed(second, membership.subscription(&room()).unwrap(), clocks, cx);
+        membership.on_subscribed(second, membership.subscription(&room()).expect("a topic"), clocks, cx);
         assert!(matches!(membership.next_member_event(), Some(MemberEvent::Neighbour { peer, .. }) if peer == second));
         assert_eq!(membership.on_lost(&first, true, clocks), []);
         assert!(membership.has_member(&first), "the other neighbour may still reach it");
@@ -117,16 +119,16 @@ fn intake_gives_the_log_a_line_but_not_its_forged_copy() {
     let (mut network, key) = (pair(), Keypair::generate_ed25519());
     network.pause(1);
     network.machines[0].node.in_rooms(|Rooms { shared, .. }, cx| {
-        let (time, topic) = (shared.clocks.time(), shared.membership.subscription(&room()).unwrap());
+        let (time, topic) = (shared.clocks.time(), shared.membership.subscription(&room()).expect("a topic"));
         let (header, name) = (Place { run: time.bits(), number: 0 }.into(), room());
         let valid =
             envelope::seal_at(&key, &name, shared.membership.nick(), (time, &header), &Body::text("hi"))
-                .unwrap();
+                .expect("sealed");
         let mut forged = valid.clone();
         forged[valid.len() - 10] ^= 1;
         for data in [&forged, &valid] {
             let raw = RawMessage { data, topic: name.as_str().as_bytes(), ..RawMessage::default() };
-            cx.mesh.publish(topic, &raw, shared.clocks.now()).unwrap();
+            cx.mesh.publish(topic, &raw, shared.clocks.now()).expect("published");
         }
     });
     network.run(Duration::from_secs(1));
