@@ -66,6 +66,10 @@ impl Guarded {
 pub(crate) struct SessionFile;
 
 impl SessionFile {
+    pub(crate) fn awaiting(self, _: Option<async_channel::Receiver<()>>) -> Self {
+        self
+    }
+
     pub(crate) fn new(_: &Config, _: &Keypair) -> Self {
         SessionFile
     }
