@@ -45,7 +45,10 @@ pub(crate) fn open_directory(
             logs::warn!(
                 "the identity comes from --secret-key-seed {seed}: anyone can derive it, so use this only for tests"
             );
-            config.kept.iter().for_each(|kept| token_rights::settle(kept, config.web.is_some()));
+            config
+                .kept
+                .iter()
+                .for_each(|kept| token_rights::settle(kept, config.web.is_some(), &config.faults));
             return Ok((identity::from_seed(*seed), None));
         }
         IdentitySource::Temporary => {
@@ -66,7 +69,7 @@ pub(crate) fn open_directory(
             files::remove_leftovers(path);
             if let Some(kept) = &config.kept {
                 remove_leftovers(kept);
-                token_rights::settle(kept, config.web.is_some());
+                token_rights::settle(kept, config.web.is_some(), &config.faults);
             }
             return Ok((key, lock));
         }

@@ -10,7 +10,10 @@
 use std::path::PathBuf;
 
 use crate::{
-    base::{files, logs, store},
+    base::{
+        faults::{FaultList, Kind, faults},
+        files, logs, store,
+    },
     engine::{limits, settings::Kept},
 };
 
@@ -40,10 +43,19 @@ const LATER_FILES: [&str; 5] =
     ["contacts", "remembered", "private-rooms.names", "history.typed", "mqtt-sessions"];
 
 /// Stores the decision, before the node writes any other file. `has_page`: the node will make a token if it has none.
-pub(super) fn settle(kept: &Kept, has_page: bool) {
+pub(super) fn settle(kept: &Kept, has_page: bool, faults: &FaultList) {
     let is_due = if store::exists(&kept.web_token) { !store::exists(&path(kept)) } else { has_page };
     if is_due && let Err(e) = files::write_atomically(&path(kept), of(kept).text()) {
         logs::info!("'{}' cannot be written: {e}; the next start tries again", path(kept).display());
+    }
+    let is_damaged = |bytes: Vec<u8>| bytes != of(kept).text() && !store::is_later(&bytes);
+    if has_page && !is_due && store::read(&path(kept), limits::WEB_TOKEN_FILE_BYTES).is_ok_and(is_damaged) {
+        let message = format!(
+            "'{}' is damaged, so the node's page has the fewest rights; delete '{}', and restart the node",
+            path(kept).display(),
+            kept.web_token.display()
+        );
+        faults!(faults, Kind::Damaged).begin(&path(kept).display(), message);
     }
 }
 
