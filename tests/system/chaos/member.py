@@ -5,7 +5,7 @@ import re
 import signal
 
 from pylab import mqtt
-from pylab.checks import expect
+from pylab.checks import Failed, expect
 from pylab.machines import kill
 from pylab.nodes import Json, Node
 from readers import Cursor, Session
@@ -52,7 +52,13 @@ class Member:
         if self.is_awake:
             lines = [self.next_line() for _ in range(count)]
             data = "".join(f"{self.stage.text_of(line)}\n" for line in lines).encode()
-            self.machine.run(self.machine.warren, "pub", "--queue", f"{ROOM}/{SUBJECT}", data=data)
+            try:
+                self.machine.run(self.machine.warren, "pub", "--queue", f"{ROOM}/{SUBJECT}", data=data)
+            except Failed:
+                # The input has overflowed a small history. Readers must still get each line, or a gap.
+                is_overflow = "has dropped the first" in "".join(self.machine.lines("errors")[-1:])
+                if not (is_overflow and self.role.store.startswith("small")):
+                    raise
             self.stage.record.acknowledged.update(lines)
 
     def start(self) -> None:
