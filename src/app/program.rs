@@ -396,7 +396,8 @@ fn open_mqtt(config: &mut Config, host: &Host, node: &Node, handle: &Handle) -> 
     {
         let (bytes, _entered) = (config.keep.retained_bytes(), Account::Mqtt.enter());
         let (stored, files, origins) = (
-            crate::app::frontend::mqtt::SessionFile::new(config, &host.key).awaiting(node.missing_disk()),
+            crate::app::frontend::mqtt::SessionFile::new(config, &host.key)
+                .awaiting(node.missing_disk(), &config.faults),
             config.mqtt_files.clone(),
             config.web_origins.clone(),
         );

@@ -189,6 +189,10 @@ impl FaultList {
         self.0.lock().iter().map(fault).collect()
     }
 
+    pub(crate) fn has(&self, kind: Kind) -> bool {
+        self.0.lock().iter().any(|entry| entry.kind == kind)
+    }
+
     /// Why data of the user is not on the disk, if some is not.
     pub(crate) fn why_unsaved(&self) -> Option<String> {
         let entries = self.0.lock();

@@ -5,7 +5,8 @@
 //! - A write that the disk does not answer counts as failed until it ends.
 //! - A write fails while the directory is missing or on another mount. The next start would not find the file.
 //! - A damaged file is never overwritten: the write that replaces it first renames it to `NAME.damaged`.
-//! - A file of a later version, or one that cannot be read, is left alone. Every write to it is refused.
+//! - A file of a later version, or one that cannot be read, is left alone. Every write to it is refused. When it can be
+//!   read again, its owner takes the bytes and merges them with what has changed in memory.
 //!
 //! A format names its version in its first line, as `warren private rooms 1` or `# warren clock 1`. The formats without such a
 //! line are of version 1, and gain the line with version 2.

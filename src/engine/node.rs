@@ -20,13 +20,13 @@ mod listening;
 #[cfg_attr(not(feature = "mainline"), path = "node/inert/meeting.rs")]
 mod meeting;
 mod membership;
-mod paired_rooms;
+pub(crate) mod paired_rooms;
 mod pairing;
 mod path_events;
 mod pressure;
 mod relaying;
 mod reload;
-mod remembered;
+pub(crate) mod remembered;
 mod remote;
 mod review;
 mod roster;

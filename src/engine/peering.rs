@@ -285,6 +285,14 @@ impl Connections {
         networks
     }
 
+    /// Dials the peers of a book that could not be read at the start.
+    pub(crate) fn take_returned(&mut self, now: Instant) {
+        if let Some(peers) = self.store.take_returned(&mut self.book, now) {
+            self.candidates.saved = peers;
+            self.schedule_dials(now);
+        }
+    }
+
     /// Takes effect with the next [`Self::set_networks`].
     pub fn set_lan(&mut self, lan: Vec<Prefix>) {
         self.lan = lan;

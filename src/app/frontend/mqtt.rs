@@ -208,15 +208,17 @@ impl Server {
     /// Loads the sessions when their disk is there, and follows their journal.
     fn poll_stored(&mut self, cx: &mut Context<'_>) {
         let Some(stored) = &mut self.stored else { return };
-        let is_missing = stored.poll_disk(cx);
+        stored.take_returned(&mut self.broker, &self.room.faults);
+        let late = stored.poll_late(cx);
+        let is_missing = stored.is_waiting();
         if std::mem::replace(&mut self.broker.lacks_sessions, is_missing) != is_missing {
             let why = || {
                 "MQTT: clients with persistent sessions are refused until the history's disk is there".into()
             };
             faults!(self.room.faults, Kind::Unavailable).set(&"MQTT sessions", is_missing.then(why));
-            if !is_missing {
-                self.load_late(cx);
-            }
+        }
+        if let Some(files) = late {
+            self.load_late(files, cx);
         } else if !is_missing {
             stored.load(&mut self.broker, &mut self.room);
             stored.poll_written(&mut self.broker, cx);
@@ -224,13 +226,13 @@ impl Server {
     }
 
     /// Stored sessions read the room from their own cursor on. If there are any, the server therefore begins anew with them.
-    fn load_late(&mut self, cx: &mut Context<'_>) {
+    fn load_late(&mut self, files: stored::Files, cx: &mut Context<'_>) {
         let (Some(stored), Some((node, room))) = (&mut self.stored, self.broker.bodies.node.clone()) else {
             return;
         };
         let mut broker = self.broker.successor(self.retained_bytes, fastrand::u32(..));
         let mut room = RoomLink::new(node, room, self.room.wants_late);
-        stored.load(&mut broker, &mut room);
+        stored.restore(files, &mut broker, &mut room);
         self.broker.commits.is_on = broker.commits.is_on;
         if room.cursor.is_some() {
             while !self.clients.is_empty() {

@@ -17,9 +17,11 @@ use crate::{
         frontend::{
             backup::{json, text},
             ctl,
+            mqtt::SessionFile,
         },
     },
     base::{
+        features,
         files::{self, durable, os_text},
         logs::{self, LogConfig},
         standard_streams::{print, print_error},
@@ -27,6 +29,7 @@ use crate::{
     },
     engine::{
         backup::{self, Contents, Destination, Source, cannot},
+        node::{paired_rooms, remembered::Remembered},
         settings::{self, Config, ConfigError, IdentitySource, Kept, path},
     },
 };
@@ -50,6 +53,14 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
         history: path("history", args.history)?,
         with_history: !args.no_history,
         with_received: !args.no_files,
+        checks: &[
+            ("remembered", |_, bytes| Remembered::parse(Some(bytes)).1),
+            ("paired-rooms", |_, bytes| paired_rooms::parse(bytes, &mut Vec::new())),
+            ("mqtt-sessions", |key, bytes| !features::MQTT.is_built || SessionFile::is_whole(key, bytes)),
+            ("mqtt-journal", |key, bytes| {
+                !features::MQTT.is_built || SessionFile::is_journal_whole(key, bytes)
+            }),
+        ],
     };
     let file = named(args.file.filter(|file| file != "/dev/stdout"));
     let contents = match &file {
@@ -168,6 +179,9 @@ fn loss(earlier: &File, new: &Contents, source: &Source) -> Option<String> {
         old if old.peer != new.peer => Some("the earlier backup has another key than the node".into()),
         old if old.has_history && !new.has_history && source.with_history => {
             Some("the earlier backup has a history, and the node has none".into())
+        }
+        old if old.has_received && source.with_received && !source.kept.files.exists() => {
+            Some("the earlier backup has received files, and the node has lost their folder".into())
         }
         old => {
             let is_lost =

@@ -112,7 +112,7 @@ impl Findings {
         }
         let bodies = dir.join("bodies");
         self.note("the history's directory", &bodies, directory(&bodies), true);
-        let now = Timestamp::from_ms(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64);
+        let now = Timestamp::from_wall(SystemTime::now());
         if self.0.is_empty()
             && let Some(warning) = database::check_keep(dir, config.disk, now)
         {

@@ -33,8 +33,7 @@ use crate::{
         api::Handle,
         limits, ports,
         settings::{Config, IdentitySource, MainlineConfig, user_file},
-        state_dir,
-        state_dir::NoKey,
+        state_dir::{self, NoKey},
     },
     net::transport::proxy::Proxy,
 };

@@ -36,6 +36,7 @@ pub(crate) fn check(path: &Path) -> io::Result<&Path> {
     }
 }
 
-fn identity(path: &Path) -> Option<(u64, u64)> {
+/// The device and the inode of a file.
+pub(crate) fn identity(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }

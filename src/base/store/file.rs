@@ -24,8 +24,15 @@ type Waiter = Box<dyn FnOnce(Option<&str>) + Send>;
 #[derive(Default)]
 pub(crate) struct StateFile {
     writer: Option<Arc<Writer>>,
+    blockage: Arc<Mutex<Blockage>>,
+}
+
+#[derive(Default)]
+struct Blockage {
     /// Why nothing may be written.
     obstacle: Option<String>,
+    /// See [`StateFile::take_returned`].
+    returned: Option<Option<Vec<u8>>>,
 }
 
 /// What the node shares with the thread, which runs only while there is something to write.
@@ -81,20 +88,7 @@ impl StateFile {
         faults: &FaultList,
     ) -> (Self, Option<Vec<u8>>) {
         let Some(path) = path else { return (Self::default(), None) };
-        let name = path.display();
         let _watch = Watch::new(path, faults!(faults, Kind::Unavailable));
-        let (bytes, obstacle) = match super::read(path, most + 1) {
-            Ok(bytes) if super::is_later(&bytes) => {
-                (None, Some(format!("'{name}' is of a later warren, and is left alone; upgrade this one")))
-            }
-            Ok(bytes) => (Some(bytes), None),
-            Err(e) if is_missing(path, &e) => (None, None),
-            Err(e) => (None, Some(format!("'{name}' cannot be read, and is left alone: {e}"))),
-        };
-        if let Some(why) = obstacle {
-            faults!(faults, Kind::Unreadable).begin(&name, format!("{why}; the next start reads it again"));
-            return (Self::refusing(why), None);
-        }
         super::report_damaged_copy(path, faults);
         let faults = faults.clone();
         let writer = Writer {
@@ -106,7 +100,8 @@ impl StateFile {
             queue: Mutex::default(),
             wake: Condvar::new(),
         };
-        let file = StateFile { writer: Some(Arc::new(writer)), obstacle: None };
+        let file = StateFile { writer: Some(Arc::new(writer)), blockage: Arc::default() };
+        let bytes = read(path, most).map_err(|why| file.block(why, most)).unwrap_or_default();
         if bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 > most) {
             file.set_damaged();
         }
@@ -115,7 +110,38 @@ impl StateFile {
 
     /// A file that the node should have, and cannot.
     pub(crate) fn refusing(why: String) -> Self {
-        StateFile { writer: None, obstacle: Some(why) }
+        StateFile {
+            writer: None,
+            blockage: Arc::new(Mutex::new(Blockage { obstacle: Some(why), returned: None })),
+        }
+    }
+
+    /// Refuses writes, and reports a fault whose probe reads the file again.
+    fn block(&self, why: String, most: u64) {
+        let Some(writer) = &self.writer else { return };
+        self.blockage.lock().obstacle = Some(why.clone());
+        let (path, blockage) = (writer.path.clone(), self.blockage.clone());
+        let is_cache = writer.unwritten == Kind::NotCached;
+        let stands = move || {
+            let Ok(bytes) = read(&path, most) else { return true };
+            let mut blockage = blockage.lock();
+            blockage.returned = Some(bytes);
+            // The owner of a cache may have no use for its old contents.
+            if is_cache {
+                blockage.obstacle = None;
+            }
+            false
+        };
+        faults!(writer.faults, Kind::Unreadable).begin_while(&writer.path.display(), why, stands);
+    }
+
+    /// If the file has become readable since it was opened, returns once what [`Self::open`] would have. Writes work from then
+    /// on, and the owner has to repeat the refused ones.
+    pub(crate) fn take_returned(&self) -> Option<Option<Vec<u8>>> {
+        let mut blockage = self.blockage.lock();
+        let bytes = blockage.returned.take()?;
+        blockage.obstacle = None;
+        Some(bytes)
     }
 
     /// Lets writes go to a disk that is mounted over the directory later, and replace the unread file there. To be called before
@@ -127,13 +153,13 @@ impl StateFile {
     }
 
     /// Why every write is refused, in a sentence.
-    pub(crate) fn obstacle(&self) -> Option<&str> {
-        self.obstacle.as_deref()
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        self.blockage.lock().obstacle.clone()
     }
 
     /// Whether writes go to a disk.
     pub(crate) fn is_on_disk(&self) -> bool {
-        self.writer.is_some()
+        self.writer.is_some() && self.blockage.lock().obstacle.is_none()
     }
 
     /// The owner could not read all of the file. It stays in its place until its successor is complete, so that what is left of
@@ -162,9 +188,9 @@ impl StateFile {
 
     /// Calls `waiter`, perhaps on another thread, when all writes so far have ended. A failed one is tried again first.
     pub(crate) fn when_written(&self, waiter: Waiter) {
-        match self.writer {
-            Some(_) => self.enqueue(None, Some(waiter)),
-            None => waiter(self.obstacle()),
+        match self.obstacle() {
+            None if self.writer.is_some() => self.enqueue(None, Some(waiter)),
+            obstacle => waiter(obstacle.as_deref()),
         }
     }
 
@@ -192,7 +218,7 @@ impl StateFile {
     }
 
     fn enqueue(&self, write: Option<(Vec<u8>, bool)>, waiter: Option<Waiter>) {
-        let Some(writer) = &self.writer else { return };
+        let (Some(writer), true) = (&self.writer, self.is_on_disk()) else { return };
         let mut queue = writer.queue.lock();
         match (write, &mut queue.bytes) {
             (Some((more, true)), Some(bytes)) => bytes.extend_from_slice(&more),
@@ -211,6 +237,19 @@ impl StateFile {
                 writer.work(false);
             }
         }
+    }
+}
+
+/// Reads one byte more than `most`, so that a longer file shows. Fails with the reason why the file has to be left alone.
+fn read(path: &Path, most: u64) -> Result<Option<Vec<u8>>, String> {
+    let name = path.display();
+    match super::read(path, most + 1) {
+        Ok(bytes) if super::is_later(&bytes) => {
+            Err(format!("'{name}' is of a later warren, and is left alone; upgrade this one"))
+        }
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(e) if is_missing(path, &e) => Ok(None),
+        Err(e) => Err(format!("'{name}' cannot be read, and is left alone until it can: {e}")),
     }
 }
 

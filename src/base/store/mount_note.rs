@@ -1,5 +1,5 @@
 //! Notes where the disks of directories are mounted. What a node stores below a mount point without its disk vanishes when the
-//! disk comes. A directory on the note's own disk needs no entry.
+//! disk comes. A directory on the note's own disk has no entry, or one with an empty mount point.
 //!
 //! ```text
 //! note = "warren disks 1\n", (directory, NUL, mount point, NUL)*
@@ -39,14 +39,35 @@ impl MountNote {
 
     /// The mount point that a directory has had, if nothing is mounted there now.
     pub(crate) fn missing_disk(&self, dir: &Path) -> Option<&str> {
-        let point = self.points.get(&name_of(dir))?;
+        let point = self.points.get(&name_of(dir)).filter(|point| !point.is_empty())?;
         (mount_point(Path::new(point))? != *point).then_some(point)
+    }
+
+    pub(crate) fn has(&self, dir: &Path) -> bool {
+        self.points.contains_key(&name_of(dir))
     }
 
     /// The directory is on its disk now.
     pub(crate) fn update(&mut self, dir: &Path, faults: &FaultList) {
+        self.set(dir, self.other_disk(dir), faults);
+    }
+
+    /// The same, but a directory on the note's own disk gets an entry, too.
+    pub(crate) fn enter(&mut self, dir: &Path, faults: &FaultList) {
+        self.set(dir, Some(self.other_disk(dir).unwrap_or_default()), faults);
+    }
+
+    fn other_disk(&self, dir: &Path) -> Option<String> {
         let own = self.path.as_deref().and_then(mount_point);
-        let point = mount_point(dir).filter(|point| Some(point) != own.as_ref());
+        mount_point(dir).filter(|point| Some(point) != own.as_ref())
+    }
+
+    fn set(&mut self, dir: &Path, point: Option<String>, faults: &FaultList) {
+        let bytes: usize = self.points.iter().map(|(dir, point)| dir.len() + point.len() + 2).sum();
+        // Scripts may use a new directory each time.
+        if bytes as u64 > limits::MOUNT_NOTE_BYTES / 2 {
+            self.points.retain(|dir, _| Path::new(dir).exists());
+        }
         let earlier = match &point {
             Some(point) => self.points.insert(name_of(dir), point.clone()),
             None => self.points.remove(&name_of(dir)),

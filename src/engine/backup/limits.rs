@@ -8,6 +8,9 @@ pub(super) const PIECE_BYTES: usize = 64 * 1024;
 /// Bytes of a file that are read for the summary. The largest of those files is that of the contacts.
 pub(super) const SUMMARIZED_BYTES: usize = crate::engine::directory::limits::CONTACTS_FILE_BYTES as usize;
 
+/// Bytes of a state file that are checked: more than MQTT's journal, the largest one, can have.
+pub(super) const CHECKED_BYTES: u64 = 256 << 20;
+
 /// Rooms that a summary names: more than a node remembers.
 pub(super) const NAMED_ROOMS: usize = 1024;
 

@@ -21,7 +21,7 @@ pub(super) const REPLACED: &str = "before-restore";
 /// Whether an entry of the state directory is no part of the node. It is neither taken nor replaced.
 pub(super) fn is_foreign(name: &str) -> bool {
     name.starts_with(REPLACED)
-        || [RESTORE_STAGE, "commands-lock", "lost+found", "other-nodes"].contains(&name)
+        || [RESTORE_STAGE, "commands-lock", "cursor-disks", "lost+found", "other-nodes"].contains(&name)
 }
 
 /// Whether an entry would be wrong at a later time or on another machine. An old `runs` would tell the members that a run has

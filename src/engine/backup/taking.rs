@@ -15,6 +15,7 @@ use std::{
     time::SystemTime,
 };
 
+use libp2p::identity::Keypair;
 use rustix::fs::FlockOperation;
 
 use super::{
@@ -42,6 +43,9 @@ use crate::{
 /// Bytes of the header of SQLite's write-ahead log. It changes before the log is overwritten from its start.
 const WAL_HEADER_BYTES: usize = 32;
 
+/// Whether a node with a key can read all of a file.
+pub(crate) type IsWhole = fn(&Keypair, &[u8]) -> bool;
+
 /// Where a node's files are. What is `None` is where the node had it last.
 pub(crate) struct Source {
     pub(crate) kept: Kept,
@@ -49,6 +53,8 @@ pub(crate) struct Source {
     pub(crate) history: Option<PathBuf>,
     pub(crate) with_history: bool,
     pub(crate) with_received: bool,
+    /// Checks for the state files whose formats other layers own, each with the file's name.
+    pub(crate) checks: &'static [(&'static str, IsWhole)],
 }
 
 /// Writes a backup. After a failure the output has no valid end.
@@ -62,9 +68,14 @@ pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> 
             shown(&key)
         ));
     }
-    let encoded = identity::encode(&identity::load(&key).map_err(|e| e.to_string())?).unwrap_or_default();
-    let mut taking =
-        Taking { source, key, writer: Writer::new(output, Timestamp::from_wall(SystemTime::now()).ms())? };
+    let identity = identity::load(&key).map_err(|e| e.to_string())?;
+    let encoded = identity::encode(&identity).unwrap_or_default();
+    let mut taking = Taking {
+        source,
+        key,
+        identity,
+        writer: Writer::new(output, Timestamp::from_wall(SystemTime::now()).ms())?,
+    };
     if let Some(dir) = source.history.clone().or(noted.history)
         && source.with_history
         && !places::is_among(&source.kept, &dir)
@@ -82,6 +93,7 @@ pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> 
 struct Taking<'a> {
     source: &'a Source,
     key: PathBuf,
+    identity: Keypair,
     writer: Writer<'a>,
 }
 
@@ -170,12 +182,10 @@ impl Taking<'_> {
                 }
                 return Ok(());
             }
-            if features::HAS_LARGE
-                && to.ends_with(b".body")
-                && !to.starts_with(b"state/files/")
-                && !blobs::is_sound(file)
+            if !to.starts_with(b"state/files/")
+                && let Some(name) = self.damage(file, about, to)
             {
-                self.writer.contents().on_damage("bodies");
+                self.writer.contents().on_damage(name);
             }
             return self.writer.add(to, Traits::of(about), about.len(), &mut file);
         }
@@ -192,6 +202,18 @@ impl Taking<'_> {
         self.add_entries(path, to, &|name| {
             !(name.starts_with(".warren-") || is_history && names::is_of_history(name))
         })
+    }
+
+    /// The name under which to report a file, if it is damaged.
+    fn damage(&self, file: &File, about: &Metadata, to: &[u8]) -> Option<&'static str> {
+        if features::HAS_LARGE && to.ends_with(b".body") {
+            return (!blobs::is_sound(file)).then_some("bodies");
+        }
+        let own = to.rsplit(|byte| *byte == b'/').next()?;
+        let (name, is_whole) = self.source.checks.iter().find(|(name, _)| name.as_bytes() == own)?;
+        let mut bytes = vec![0; about.len().min(limits::CHECKED_BYTES) as usize];
+        file.read_exact_at(&mut bytes, 0).ok()?;
+        (!store::is_later(&bytes) && !is_whole(&self.identity, &bytes)).then_some(name)
     }
 
     fn add_entries(&mut self, dir: &Path, to: &[u8], is_wanted: &dyn Fn(&str) -> bool) -> Result<()> {

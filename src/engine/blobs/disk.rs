@@ -16,6 +16,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use rustix::io::Errno;
 
 use super::{
     cache::{Cache, Draft, Entry, Life, State},
@@ -87,7 +88,11 @@ impl Folder {
     }
 
     pub(super) fn survey(&self, lists: bool) -> BoxFuture<'static, io::Result<Survey>> {
-        self.call(move |folder| Ok(Survey { space: folder.space(), files: lists.then(|| folder.list()) }))
+        let folder = self.clone();
+        Box::pin(async move {
+            let space = folder.call(|folder| Ok(folder.space())).await?;
+            Ok(Survey { space, files: if lists { Some(folder.list().await?) } else { None } })
+        })
     }
 
     /// Enters the stored bodies that the cache lacks.
@@ -183,15 +188,26 @@ impl Folder {
         Ok(())
     }
 
-    fn list(&self) -> Vec<(Header, u64)> {
-        store::report_damaged_copy(&self.path, &self.faults);
-        let read = |file: fs::DirEntry| {
-            let header = read_header(&store::read(&file.path(), HEADER_BYTES).ok()?)?;
-            (file.path() == self.path_of(header.0.id, &header.2))
-                .then_some((header, file.metadata().ok()?.len()))
-        };
-        // The folder is made for the first body.
-        fs::read_dir(&self.path).into_iter().flatten().flatten().filter_map(read).collect()
+    /// Each file is a call of its own, so that a slow disk with many files does not count as silent.
+    async fn list(&self) -> io::Result<Vec<(Header, u64)>> {
+        let paths = self.call(|folder| {
+            store::report_damaged_copy(&folder.path, &folder.faults);
+            // The folder is made for the first body.
+            let entries = unless_away(fs::read_dir(&folder.path))?.into_iter().flatten().flatten();
+            Ok(entries.map(|entry| entry.path()).collect::<Vec<_>>())
+        });
+        let mut files = Vec::new();
+        for path in paths.await? {
+            files.extend(self.call(move |folder| folder.examine(&path)).await?);
+        }
+        Ok(files)
+    }
+
+    /// The header and the length of a file, if it is a body.
+    fn examine(&self, path: &Path) -> io::Result<Option<(Header, u64)>> {
+        let header = unless_away(store::read(path, HEADER_BYTES))?.and_then(|bytes| read_header(&bytes));
+        let header = header.filter(|header| path == self.path_of(header.0.id, &header.2));
+        Ok(header.zip(path.metadata().ok().map(|about| about.len())))
     }
 
     fn space(&self) -> u64 {
@@ -303,9 +319,18 @@ pub(crate) fn is_sound(file: &fs::File) -> bool {
     verify().unwrap_or_else(|e| e.kind() == io::ErrorKind::UnexpectedEof)
 }
 
-/// Whether an error of the folder is that of a silent or missing disk.
+/// Whether an error says nothing about a file: the disk is silent or missing, or the process lacks descriptors or memory.
 pub(super) fn is_away(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::NotConnected)
+        || matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
+}
+
+/// Keeps only the errors after which the node has to look again.
+fn unless_away<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(e) if is_away(&e) => Err(e),
+        result => Ok(result.ok()),
+    }
 }
 
 fn write_header((body, author, room): &Header) -> Vec<u8> {

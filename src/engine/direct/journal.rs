@@ -51,6 +51,18 @@ impl Journal {
         Journal { has_failed: file.obstacle().is_some(), file, slack, writing: None }
     }
 
+    /// Returns whether the file has just become readable. The next write then has all letters.
+    pub(super) fn take_returned(&self, store: &mut Store, seen: &mut Seen) -> bool {
+        let Some(bytes) = self.file.take_returned() else { return false };
+        let recent = encode(store, seen, true);
+        store.letters.clear();
+        if decode(&bytes.unwrap_or_default(), store, seen) > 0 {
+            self.file.set_damaged();
+        }
+        decode(&recent, store, seen);
+        true
+    }
+
     pub(super) fn is_writing(&self) -> bool {
         self.writing.is_some()
     }

@@ -154,6 +154,13 @@ impl Mail {
         }
     }
 
+    /// Takes the letters of a file that could not be read at the start.
+    pub(crate) fn take_returned(&mut self, seen: &mut Seen, now: Instant) {
+        if self.journal.take_returned(&mut self.store, seen) {
+            (self.is_unsaved, self.due) = (true, Some(now));
+        }
+    }
+
     pub(crate) fn on_command(
         &mut self,
         command: MailCommand,
@@ -433,7 +440,7 @@ impl Mail {
         self.covered = self.effects.len();
         self.journal.write(&mut self.store, seen);
         if !self.journal.is_writing() {
-            self.take_effect(self.journal.file.obstacle().map(String::from));
+            self.take_effect(self.journal.file.obstacle());
         }
     }
 

@@ -50,16 +50,32 @@ impl Paired {
     pub(crate) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
         let path = kept.filter(|_| features::PAIRING.is_built).map(Kept::contacts);
         let (file, bytes) = StateFile::open(path.as_deref(), limits::CONTACTS_FILE_BYTES, faults);
+        let list = if features::PAIRING.is_built { Self::read(&file, bytes) } else { ContactList::default() };
+        Paired { list, file, is_changed: false, save_due: None, save_after: None, leaving: Vec::new() }
+    }
+
+    fn read(file: &StateFile, bytes: Option<Vec<u8>>) -> ContactList {
+        let Some(bytes) = bytes else { return ContactList::default() };
+        let (list, is_damaged) = ContactList::parse(&bytes);
         // The node writes a first line in any case.
-        let is_emptied = bytes.as_ref().is_some_and(Vec::is_empty);
-        let (list, is_damaged) = match features::PAIRING.is_built {
-            true => ContactList::parse(&bytes.unwrap_or_default()),
-            false => Default::default(),
-        };
-        if is_damaged || is_emptied {
+        if is_damaged || bytes.is_empty() {
             file.set_damaged();
         }
-        Paired { list, file, is_changed: false, save_due: None, save_after: None, leaving: Vec::new() }
+        list
+    }
+
+    /// Returns whether the file has just become readable. The contacts and rights since the start are added to it.
+    pub(crate) fn take_returned(&mut self) -> bool {
+        let Some(bytes) = self.file.take_returned() else { return false };
+        let recent = std::mem::replace(&mut self.list, Self::read(&self.file, bytes));
+        // Only a full list refuses, and the user was told that these changes were not stored.
+        for Contact { name, peer, secret, .. } in recent.contacts {
+            let _ = self.add(self.free_name(&name, &peer), peer, secret);
+        }
+        for Grant { to, right, namings, .. } in recent.rights {
+            let _ = self.grant_named(&to, &[right], &namings);
+        }
+        true
     }
 
     pub(crate) fn list(&self) -> &ContactList {

@@ -66,6 +66,30 @@ impl Node {
         Ok(())
     }
 
+    /// Joins the rooms that were closed or unknown while a state file could not be read.
+    pub(super) fn join_returned(&mut self) {
+        let order = self.rooms.membership().order().to_vec();
+        let mut rooms = self.in_rooms(|rooms, cx| rooms.take_returned(cx));
+        let is_remembered = features::HISTORY.is_built && self.remembered.take_returned();
+        let is_paired = self.paired_rooms.get_mut().is_some_and(|paired| paired.take_returned());
+        if rooms.is_empty() && !is_remembered && !is_paired {
+            return;
+        }
+        let config = &self.reloads.now.clone();
+        if is_remembered {
+            self.remembered.nick().into_iter().for_each(|nick| self.rooms.set_nick(nick));
+            if !config.source.names_rooms {
+                rooms.extend(self.without_forbidden(&self.remembered.rooms(), config));
+            }
+            self.restore_mainline();
+        }
+        rooms.iter().for_each(|room| self.join_or_report(room, config));
+        self.rooms.membership_mut().sort(&order);
+        if config.source.is_service {
+            self.return_to_paired_rooms();
+        }
+    }
+
     /// With `--no-public-rooms`, leaves out the public rooms that no option names: the lobby, and remembered ones. They are
     /// no reason not to start, since only a running node can forget them.
     pub(super) fn without_forbidden(&mut self, rooms: &[Room], config: &Config) -> Vec<Room> {

@@ -39,18 +39,24 @@ impl PairedRooms {
         let path = kept.map(|kept| kept.named("paired-rooms"));
         path.iter().for_each(|path| files::remove_leftovers(path));
         let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES, faults);
-        let text = bytes.map_or(HEADER.into(), |bytes| text_input::decode(&bytes));
-        let (mut rooms, mut is_whole) = (Vec::new(), text.starts_with(HEADER));
-        for line in text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
-            match line.parse() {
-                Ok(room) if rooms.len() < limits::ROOMS => rooms.push(room),
-                _ => is_whole = false,
-            }
+        let mut this = PairedRooms { file, rooms: Vec::new() };
+        this.read(bytes);
+        this
+    }
+
+    /// Returns whether the file has just become readable.
+    pub(super) fn take_returned(&mut self) -> bool {
+        let Some(bytes) = self.file.take_returned() else { return false };
+        self.read(bytes);
+        self.save();
+        true
+    }
+
+    /// Adds the rooms of the file.
+    fn read(&mut self, bytes: Option<Vec<u8>>) {
+        if bytes.is_some_and(|bytes| !parse(&bytes, &mut self.rooms)) {
+            self.file.set_damaged();
         }
-        if !is_whole {
-            file.set_damaged();
-        }
-        PairedRooms { file, rooms }
     }
 
     pub(super) fn rooms(&self) -> &[Room] {
@@ -108,6 +114,20 @@ impl PairedRooms {
         self.rooms.iter().for_each(|room| text.extend([room.as_str(), "\n"]));
         self.file.write(text.into_bytes());
     }
+}
+
+/// Adds the rooms of a file to a list. Returns whether all of the file was understood.
+pub(crate) fn parse(bytes: &[u8], rooms: &mut Vec<Room>) -> bool {
+    let text = text_input::decode(bytes);
+    let mut is_whole = text.starts_with(HEADER);
+    for line in text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
+        match line.parse() {
+            Ok(room) if rooms.contains(&room) => {}
+            Ok(room) if rooms.len() < limits::ROOMS => rooms.push(room),
+            _ => is_whole = false,
+        }
+    }
+    is_whole
 }
 
 #[cfg(test)]

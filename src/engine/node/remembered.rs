@@ -30,7 +30,7 @@ use crate::{
 const HEADER: &str = "warren remembered 1";
 
 #[derive(Default)]
-pub(super) struct Remembered {
+pub(crate) struct Remembered {
     pub(super) file: StateFile,
     /// What the file has. Flash is not written for nothing.
     pub(super) text: String,
@@ -55,18 +55,45 @@ pub(super) struct Remembered {
 
 impl Remembered {
     pub(super) fn open(config: &Config) -> Self {
-        let mut this = Remembered::default();
         if !features::MAINLINE.is_built && !features::HISTORY.is_built {
-            return this;
+            return Remembered::default();
         }
         let path = config.kept.as_ref().map(|kept| kept.named("remembered"));
         path.iter().for_each(|path| files::remove_leftovers(path));
         let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES, &config.faults);
-        this.text = bytes.as_ref().map_or(HEADER.into(), |bytes| crate::base::text_input::decode(bytes));
-        if !this.read() {
+        let (this, is_whole) = Self::parse(bytes.as_deref());
+        if !is_whole {
             file.set_damaged();
         }
         Remembered { file, is_on: config.remembers, is_interactive: config.is_interactive, ..this }
+    }
+
+    /// The contents of a file, and whether all of it was understood.
+    pub(crate) fn parse(bytes: Option<&[u8]>) -> (Self, bool) {
+        let text = bytes.map_or(HEADER.into(), crate::base::text_input::decode);
+        let mut this = Remembered { text, ..Remembered::default() };
+        let is_whole = this.read();
+        (this, is_whole)
+    }
+
+    /// Returns whether the file has just become readable. Choices since the start win over those in the file.
+    pub(super) fn take_returned(&mut self) -> bool {
+        let Some(bytes) = self.file.take_returned() else { return false };
+        let (mut stored, is_whole) = Self::parse(bytes.as_deref());
+        if !is_whole {
+            self.file.set_damaged();
+        }
+        // The lobby has only stood in for the unread rooms.
+        self.rooms.retain(|room| !stored.rooms.contains(room) && (self.is_lobby_named || !is_lobby(room)));
+        stored.rooms.append(&mut self.rooms);
+        stored.rooms.truncate(limits::ROOMS);
+        self.inviters.append(&mut stored.inviters);
+        (self.rooms, self.text) = (stored.rooms, stored.text);
+        (self.nick, self.mainline) = (self.nick.take().or(stored.nick), self.mainline.or(stored.mainline));
+        self.has_used_mainline |= stored.has_used_mainline;
+        self.is_lobby_named |= stored.is_lobby_named;
+        self.save();
+        true
     }
 
     /// Reads what it can of the text, and returns whether that is all.

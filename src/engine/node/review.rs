@@ -25,10 +25,27 @@ impl Node {
         }
     }
 
+    /// An idle node wakes only to try a file again that it could not read.
+    pub(super) fn next_review(&self) -> Option<Instant> {
+        self.api.faults.has(Kind::Unreadable).then(|| self.api.reviewed + limits::FAULT_REVIEW)
+    }
+
+    /// Puts the state files to use that could not be read at the start, and can be now.
+    fn take_returned_files(&mut self, now: Instant) {
+        self.connections.take_returned(now);
+        self.mail.with(|mail| mail.take_returned(&mut self.seen, now));
+        self.transfers.with(|transfers| transfers.take_returned(&self.rooms));
+        if features::PAIRING.is_built && self.paired.take_returned() {
+            self.begin_contacts();
+        }
+        self.join_returned();
+    }
+
     /// Brings the list up to date.
     pub(super) fn review_faults(&mut self, now: Instant) {
         self.api.reviewed = now;
         self.api.faults.probe(now);
+        self.take_returned_files(now);
         self.rooms.review_faults(&self.api.faults);
         super::pressure::review_fault(now, &self.api.faults);
         let blocked = || "the log is blocked; check the program or the disk that takes standard error".into();

@@ -130,6 +130,7 @@ impl Node {
             self.tunnels.get().and_then(Tunnels::next_timeout),
             self.meeting.next_timeout(),
             self.paired.next_timeout(),
+            self.next_review(),
             self.pairing.get().and_then(Pairing::next_timeout),
         ];
         all.into_iter().flatten().min()

@@ -47,7 +47,7 @@ pub struct Candidates {
     /// Peers of the local network, and until when their rooms need not be checked again.
     pub(super) lan: FlatMap<PeerId, Instant>,
     /// Peers of an earlier run, the best first.
-    saved: Vec<PeerId>,
+    pub(super) saved: Vec<PeerId>,
 }
 
 impl Candidates {

@@ -45,6 +45,17 @@ impl KnownNames {
         KnownNames { names, file, is_changed }
     }
 
+    /// Adds the names of a file that could not be read at the start.
+    pub(super) fn take_returned(&mut self) {
+        let Some(bytes) = self.file.take_returned() else { return };
+        for (name, is_private) in parse(&crate::base::text_input::decode(&bytes.unwrap_or_default())).0 {
+            if self.is_private(&name).is_none() {
+                self.note(&name, is_private);
+            }
+        }
+        self.is_changed = true;
+    }
+
     /// Whether a name is private. `None`: nothing is known of it.
     pub(super) fn is_private(&self, room: &Room) -> Option<bool> {
         self.names.iter().find(|(name, _)| name == room).map(|(_, is_private)| *is_private)

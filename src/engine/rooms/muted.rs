@@ -42,6 +42,19 @@ impl Muted {
         Muted { peers, file }
     }
 
+    /// Adds the peers of a file that could not be read at the start.
+    pub(super) fn take_returned(&mut self) {
+        let Some(bytes) = self.file.take_returned() else { return };
+        let (stored, damaged) = parse(&text_input::decode(&bytes.unwrap_or_default()));
+        if !damaged.is_empty() {
+            self.file.set_damaged();
+        }
+        for peer in std::mem::replace(&mut self.peers, stored).iter() {
+            // Only a full list refuses, and the user was told that this change was not stored.
+            let _ = self.insert(*peer);
+        }
+    }
+
     pub(super) fn has(&self, peer: &PeerId) -> bool {
         features::MODERATION.is_built && self.peers.contains(peer)
     }

@@ -119,13 +119,27 @@ impl Outbox {
             writing: None,
             questions: None,
         };
-        let Some(bytes) = bytes else { return outbox };
-        let (lines, is_whole) = outbox.contents.decode(&bytes, key);
-        lines.into_iter().for_each(|(to, line)| outbox.tray(to).lines.push(line));
-        if !is_whole {
-            outbox.file.set_damaged();
-        }
+        bytes.into_iter().for_each(|bytes| outbox.read(&bytes));
         outbox
+    }
+
+    /// Takes the lines of a file that could not be read at the start.
+    pub(super) fn take_returned(&mut self) {
+        if let Some(bytes) = self.file.take_returned() {
+            bytes.into_iter().for_each(|bytes| self.read(&bytes));
+            self.rewrite();
+        }
+    }
+
+    /// Puts the lines of the file before those in memory.
+    fn read(&mut self, bytes: &[u8]) {
+        let recent = std::mem::take(&mut self.trays);
+        let (lines, is_whole) = self.contents.decode(bytes, &self.key);
+        lines.into_iter().for_each(|(to, line)| self.tray(to).lines.push(line));
+        recent.into_iter().for_each(|tray| self.tray(tray.to).lines.extend(tray.lines));
+        if !is_whole {
+            self.file.set_damaged();
+        }
     }
 
     /// The tray for a room, which may be new.

@@ -48,12 +48,23 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Reads a record as it is after a restart. `None`: there is none that this node can read. If the file is still there then,
-    /// it must be left alone.
-    pub(super) fn load(file: String, faults: &FaultList) -> Option<Self> {
+    /// Reads a record as it is after a restart. If there is none that this node can read, returns the file. If that is still
+    /// there, it must be left alone.
+    pub(super) fn load(file: String, faults: &FaultList) -> Result<Self, StateFile> {
+        let (stored, bytes) =
+            StateFile::open(Some(&os_text::decode(&file)), 8 * limits::FILE_PATH_BYTES as u64, faults);
+        bytes.and_then(|bytes| Self::restore(&bytes, &stored, file, faults)).ok_or(stored)
+    }
+
+    /// The same with the bytes of the file.
+    pub(super) fn restore(
+        bytes: &[u8],
+        stored: &StateFile,
+        file: String,
+        faults: &FaultList,
+    ) -> Option<Self> {
         let path = os_text::decode(&file);
-        let (stored, bytes) = StateFile::open(Some(&path), 8 * limits::FILE_PATH_BYTES as u64, faults);
-        let Some(mut record) = Self::decode(&bytes?, &file, faults) else {
+        let Some(mut record) = Self::decode(bytes, &file, faults) else {
             stored.set_damaged();
             // If this fails, the file stays.
             let _ = store::set_aside(&path);

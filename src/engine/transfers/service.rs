@@ -1,5 +1,6 @@
 //! The transfers of a node: commands, offers of peers, and the threads that they share.
 
+mod saved;
 mod slot;
 
 use std::{io, path::Path, sync::Arc, task::Poll, time::Instant};
@@ -9,6 +10,7 @@ use futures::FutureExt;
 use libp2p::{PeerId, Stream};
 use smol::future;
 
+use self::saved::Spared;
 use self::slot::{Lane, Slot, StreamProgress, Wait};
 use super::{
     inboxes::Inboxes,
@@ -30,7 +32,6 @@ use crate::{
         memory::{self, Pressure},
         on_thread::on_thread,
         rate_limit::{self, Bucket, Rate},
-        store,
     },
     engine::{
         api::{
@@ -61,8 +62,7 @@ pub(crate) struct Transfers {
     dirs: Option<[String; 2]>,
     /// At most [`limits::TRANSFERS`]. A slot keeps its index and its file.
     slots: Vec<Slot>,
-    /// The numbers of files that this node could neither read nor set aside. No slot gets one of them.
-    spared: Vec<usize>,
+    spared: Spared,
     /// Streams of named peers whose offers are being read or refused.
     callers: Vec<(PeerId, Wait)>,
     /// For new offers that need acceptance.
@@ -98,26 +98,7 @@ impl Transfers {
         faults: &FaultList,
     ) -> Self {
         let dirs = dirs.and_then(|[list, files]| Some([absolute(list)?, absolute(files)?]));
-        let (mut slots, mut spared) = (Vec::new(), Vec::new());
-        if let Some([dir, _]) = &dirs
-            && os_text::decode(dir).exists()
-        {
-            for number in 0..limits::TRANSFERS {
-                let file = format!("{dir}/{number}");
-                let Some(record) = Record::load(file.clone(), faults) else {
-                    if store::exists(&os_text::decode(&file)) {
-                        spared.push(number);
-                    }
-                    continue;
-                };
-                let mut slot = Slot::new(record);
-                if slot.state() == State::Preparing {
-                    slot.end(State::Failed, "a broken upload");
-                }
-                slot.shown = Some(slot.state());
-                slots.push(slot);
-            }
-        }
+        let (slots, spared) = dirs.as_ref().map(|[dir, _]| saved::read(dir, faults)).unwrap_or_default();
         let (reporter, reports) = async_channel::bounded(limits::TRANSFER_THREADS);
         Transfers {
             protocols: Version::ALL
@@ -154,6 +135,14 @@ impl Transfers {
             }
         }
         self.advance(rooms);
+    }
+
+    /// Goes on with the transfers whose records could not be read at the start.
+    pub(crate) fn take_returned(&mut self, rooms: &Rooms) {
+        while let Some(slot) = self.spared.take_returned(&self.slots, &self.faults) {
+            self.slots.push(slot);
+            self.advance(rooms);
+        }
     }
 
     /// Reports the offers of earlier runs that wait to be accepted.
@@ -355,7 +344,7 @@ impl Transfers {
         match self.slots.get(index) {
             Some(slot) => Some(slot.record.file.clone()),
             None => (0..limits::TRANSFERS)
-                .filter(|number| !self.spared.contains(number))
+                .filter(|number| !self.spared.has(*number))
                 .map(|number| format!("{dir}/{number}"))
                 .find(is_unused),
         }

@@ -52,18 +52,33 @@ fn each_sign_of_a_loss_keeps_the_earlier_backup() {
         fs::rename(dir.path("away"), dir.path(name)).expect("moved");
     }
     let keys = fs::read(dir.path("ada/private-rooms")).expect("there");
-    for name in
-        ["ada/private-rooms", "ada/contacts", "ada/mail", "ada/muted.damaged", "usb/history.db.damaged-2"]
-    {
+    for name in [
+        "ada/private-rooms",
+        "ada/contacts",
+        "ada/mail",
+        "ada/remembered",
+        "ada/paired-rooms",
+        "ada/mqtt-sessions",
+        "usb/mqtt-journal",
+        "ada/muted.damaged",
+        "usb/history.db.damaged-2",
+    ] {
         let path = dir.file(name, "torn\n", 0o600);
         refused(&dir, NIGHTLY, &name[4..]);
         fs::remove_file(path).expect("removed");
     }
     dir.file("ada/private-rooms", keys, 0o600);
     dir.file("ada/peers.damaged", "only a cache", 0o600);
+    fs::create_dir(dir.path("ada/files")).expect("made");
+    dir.file("ada/files/letter", "dear ada", 0o600);
     done(&dir, NIGHTLY);
+    fs::remove_dir_all(dir.path("ada/files")).expect("removed");
+    refused(&dir, NIGHTLY, "received files");
     fs::remove_dir_all(dir.path("usb")).and_then(|()| fs::create_dir(dir.path("usb"))).expect("emptied");
     refused(&dir, NIGHTLY, "has a history");
+    let mut ada = Node::lasting(&dir, "ada", &["--history", &dir.path("usb")]);
+    fault(&mut ada, "damaged", &dir.path("usb/history.db"));
+    refused(&dir, NIGHTLY, "history.db.damaged");
     done(&dir, "id --state-dir bob");
     refused(&dir, "backup --state-dir bob nightly", "another key");
 }

@@ -1,9 +1,9 @@
-//! The disk of the history is away, and comes back.
+//! A disk or a file is away, and comes back.
 
-use std::{process::Command, sync::Arc};
+use std::{fs, process::Command, sync::Arc};
 
 use crate::{
-    faults::fault,
+    faults::{Machine, fault},
     home::stop,
     net::{Dir, Node, finish, until},
 };
@@ -70,4 +70,24 @@ fn nothing_is_acknowledged_without_the_disk_and_all_is_stored_when_it_is_back() 
         let _ada = start();
         assert_eq!(queue("a first start"), Some(0));
     }
+}
+
+#[test]
+fn a_private_room_opens_with_its_values_and_its_queue_when_its_key_can_be_read() {
+    let dir = Arc::new(Dir::new());
+    let start = |room| Machine::start_in(&dir, &["--history", &dir.path("usb"), "--room", room]);
+    let mut ada = start("lobby");
+    ada.node.invitation("den");
+    assert_eq!(ada.run("pub", &["--queue", "--retain", "den/door", "shut"]).code, Some(0));
+    ada.stop();
+    ada = start("lobby");
+    assert!(ada.run("status", &[]).stdout.contains("den: 1 message that no other member has"));
+    ada.stop();
+    let (keys, away) = (dir.path("kept/private-rooms"), dir.path("away"));
+    fs::rename(&keys, &away).and_then(|()| fs::create_dir(&keys)).expect("blocked");
+    ada = start("den");
+    fault(&mut ada.node, "unreadable", &keys);
+    fs::remove_dir(&keys).and_then(|()| fs::rename(&away, &keys)).expect("back");
+    crate::faults::until_sound(&mut ada.node);
+    assert_eq!(ada.run("sub", &["den/door", "--retained", "-n", "1"]).stdout, "shut\n");
 }

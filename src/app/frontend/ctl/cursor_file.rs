@@ -19,11 +19,15 @@ use std::{
 use rustix::{fs::FlockOperation, io::Errno};
 
 use super::{CtlError, limits};
-use crate::base::{
-    files::{durable, os_text, owner},
-    model::{Room, cursor::Cursor, limits::CURSOR_WORD_CHARS},
-    standard_streams::print_error,
-    store,
+use crate::{
+    base::{
+        faults::FaultList,
+        files::{durable, os_text, owner},
+        model::{Room, cursor::Cursor, limits::CURSOR_WORD_CHARS},
+        standard_streams::print_error,
+        store::{self, MountNote, Watch},
+    },
+    engine::settings::home_state_dir,
 };
 
 /// A cursor file, which no other process uses.
@@ -44,8 +48,9 @@ impl CursorFile {
         room: &Room,
     ) -> Result<(Self, Option<Cursor>), CtlError> {
         let path = os_text::decode(path);
+        let _watch = Watch::printing(&path);
         let was_there = store::exists(&path);
-        let file = open_locked(&path).map_err(|e| failure(&path, &e))?;
+        let file = check_disk(&path).and_then(|()| open_locked(&path)).map_err(|e| failure(&path, &e))?;
         if !was_there {
             owner::inherit(&path);
         }
@@ -127,6 +132,21 @@ impl Drop for CursorFile {
 
 fn parse(words: &str) -> io::Result<Cursor> {
     words.parse::<Cursor>().map_err(|e| io::Error::other(e.to_string()))
+}
+
+/// Fails if the file is missing because its disk is. A new cursor would skip the lines that the old one has not passed.
+fn check_disk(path: &Path) -> io::Result<()> {
+    let (mut note, dir) =
+        (MountNote::read(home_state_dir().map(|dir| dir.join("cursor-disks"))), durable::dir_of(path));
+    if !store::exists(path)
+        && let Some(point) = note.missing_disk(dir)
+    {
+        return Err(io::Error::other(format!(
+            "its disk is missing; mount that at '{point}', or make an empty file of that name to begin anew"
+        )));
+    }
+    note.update(dir, &FaultList::default());
+    Ok(())
 }
 
 /// Creates the file if it is missing. A file system without locks is not an error.

@@ -9,28 +9,32 @@
 //! While the history's disk is missing after a start, the sessions stay unread, and their clients are refused. A new session would
 //! take the place of the stored one, with its subscriptions and its messages.
 
-use std::{path::PathBuf, pin::Pin, task::Context};
+use std::{
+    path::PathBuf,
+    task::{Context, Poll},
+};
 
 use async_channel::Receiver;
-use futures::StreamExt;
+use futures::future::BoxFuture;
 use libp2p::identity::Keypair;
 
 use super::{
     broker::Broker,
-    journal::{Journal, is_written},
+    journal::{Journal, frames, is_written},
     room::RoomLink,
 };
 use crate::{
     app::frontend::limits,
-    base::{features, files, logs, store::StateFile},
+    base::{faults::FaultList, features, files, logs, on_thread, store::StateFile},
     engine::{node, rooms::private::sealed, settings::Config},
 };
 
 const FIRST_LINE: &[u8] = b"warren mqtt sessions 1\n";
 
 pub(crate) struct SessionFile {
-    /// Until the file is read.
     path: Option<PathBuf>,
+    /// The sessions were restored, or wait for `late`.
+    is_begun: bool,
     file: StateFile,
     /// It still has the sessions of the previous run, since the journal could not take them.
     is_outdated: bool,
@@ -42,8 +46,14 @@ pub(crate) struct SessionFile {
     budget: usize,
     /// Without it, there is no journal, and large payloads are not on disk.
     history: Option<PathBuf>,
-    /// Ends when the history's disk has come.
-    missing_disk: Option<Pin<Box<Receiver<()>>>>,
+    /// The files, when the history's disk has come or one of them has become readable. A thread reads them.
+    late: Option<BoxFuture<'static, Files>>,
+}
+
+/// The two files, and what they hold.
+pub(super) struct Files {
+    sessions: (StateFile, Option<Vec<u8>>),
+    journal: Option<(Journal, Vec<Vec<u8>>)>,
 }
 
 impl SessionFile {
@@ -66,19 +76,82 @@ impl SessionFile {
             key: key.clone(),
             budget,
             history: config.history.clone(),
-            missing_disk: None,
+            late: None,
+            is_begun: false,
         }
     }
 
     /// Has the sessions wait for the history's disk, if they need the journal there.
-    pub(crate) fn awaiting(self, missing_disk: Option<Receiver<()>>) -> Self {
-        SessionFile { missing_disk: missing_disk.filter(|_| self.syncs()).map(Box::pin), ..self }
+    pub(crate) fn awaiting(mut self, missing_disk: Option<Receiver<()>>, faults: &FaultList) -> Self {
+        if missing_disk.is_some() && self.syncs() {
+            self.read_late(missing_disk, faults);
+        }
+        self
     }
 
-    /// Returns whether the disk is still missing.
-    pub(super) fn poll_disk(&mut self, cx: &mut Context<'_>) -> bool {
-        self.missing_disk.take_if(|disk| disk.poll_next_unpin(cx).is_ready());
-        self.missing_disk.is_some()
+    /// Whether a node with this key can read all of a file of sessions.
+    pub(crate) fn is_whole(key: &Keypair, bytes: &[u8]) -> bool {
+        bytes == FIRST_LINE || unseal(key, bytes).is_some()
+    }
+
+    pub(crate) fn is_journal_whole(key: &Keypair, bytes: &[u8]) -> bool {
+        !frames::read(key, bytes).1
+    }
+
+    /// Returns the work of reading both files, which blocks.
+    fn reader(&self, faults: &FaultList) -> impl FnOnce() -> Files + Clone + use<> {
+        let (path, history, key, faults) =
+            (self.path.clone(), self.history.clone(), self.key.clone(), faults.clone());
+        move || {
+            path.iter().for_each(|path| files::remove_leftovers(path));
+            Files {
+                sessions: StateFile::open(path.as_deref(), limits::MQTT_STORED_FILE_BYTES, &faults),
+                journal: history.map(|dir| Journal::open(&dir.join("mqtt-journal"), &key, &faults)),
+            }
+        }
+    }
+
+    fn read_late(&mut self, missing_disk: Option<Receiver<()>>, faults: &FaultList) {
+        let read = self.reader(faults);
+        (self.is_begun, self.journal) = (true, None);
+        self.late = Some(Box::pin(async move {
+            if let Some(disk) = missing_disk {
+                // The channel only closes.
+                let _ = disk.recv().await;
+            }
+            on_thread::run(read.clone()).await.unwrap_or_else(|_| read())
+        }));
+    }
+
+    /// Whether sessions may be in files that are not read yet.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.late.is_some()
+    }
+
+    /// Returns the files when they have been read late. They are for [`Self::restore`].
+    pub(super) fn poll_late(&mut self, cx: &mut Context<'_>) -> Option<Files> {
+        let Poll::Ready(files) = self.late.as_mut()?.as_mut().poll(cx) else { return None };
+        self.late = None;
+        Some(files)
+    }
+
+    /// Uses a file that could not be read at the start, and can be now. If clients have begun new persistent sessions meanwhile,
+    /// those stay, and the file is set aside.
+    pub(super) fn take_returned(&mut self, broker: &mut Broker, faults: &FaultList) {
+        let journal = self.journal.as_ref().map(|journal| &journal.file);
+        let returned = [Some(&self.file), journal]
+            .into_iter()
+            .flatten()
+            .find_map(|file| Some((file, file.take_returned()?)));
+        let Some((file, bytes)) = returned else { return };
+        if !broker.has_persistent() {
+            return self.read_late(None, faults);
+        }
+        if bytes.is_some_and(|bytes| bytes.len() > FIRST_LINE.len()) {
+            file.set_damaged();
+        }
+        self.file.write(FIRST_LINE.to_vec());
+        broker.commits.is_on = !self.is_lazy && journal.is_some_and(StateFile::is_on_disk);
     }
 
     /// Whether the node syncs a message before it acknowledges it.
@@ -90,30 +163,43 @@ impl SessionFile {
         self.file.is_on_disk()
     }
 
-    /// The first call restores the sessions.
+    /// The first call restores the sessions, unless they come late. It waits for the disk, as the node's start does.
     pub(super) fn load(&mut self, broker: &mut Broker, room: &mut RoomLink) {
-        let Some(path) = self.path.take() else { return };
-        files::remove_leftovers(&path);
+        if std::mem::replace(&mut self.is_begun, true) || self.path.is_none() {
+            return;
+        }
+        self.restore(self.reader(&room.faults)(), broker, room);
+        if let Some(journal) = &mut self.journal {
+            if !broker.commits.is_on || room.cursor.is_none() {
+                journal.clear();
+            } else if !journal.write_now(broker, room) {
+                return;
+            }
+        }
+        self.empty();
+    }
+
+    /// Gives the sessions to a new broker. They stay in the files until the journal's next commit.
+    pub(super) fn restore(&mut self, files: Files, broker: &mut Broker, room: &mut RoomLink) {
         let bytes;
-        (self.file, bytes) = StateFile::open(Some(&path), limits::MQTT_STORED_FILE_BYTES, &room.faults);
+        (self.file, bytes) = files.sessions;
         if let Some(bytes) = bytes.filter(|bytes| bytes != FIRST_LINE) {
-            let record = bytes.strip_prefix(FIRST_LINE).and_then(|rest| self.unseal(rest));
+            let record = unseal(&self.key, &bytes);
             match record.map(|record| broker.restore(&room.client.room, &record)) {
                 Some(Ok(cursor)) => room.cursor = cursor,
                 _ => self.file.set_damaged(),
             }
             self.is_outdated = true;
         }
-        if self.load_journal(broker, room) {
-            self.empty();
+        if let Some((journal, commits)) = files.journal {
+            self.restore_journal(journal, &commits, broker, room);
         }
     }
 
     /// Tells the broker when the journal has ended a write.
     pub(super) fn poll_written(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
-        if self.journal.as_mut().is_some_and(|journal| journal.poll_written(broker, cx))
-            && std::mem::take(&mut self.is_outdated)
-        {
+        let is_journaled = self.journal.as_mut().is_some_and(|journal| journal.poll_written(broker, cx));
+        if (is_journaled || !broker.commits.is_on) && std::mem::take(&mut self.is_outdated) {
             self.file.write(FIRST_LINE.to_vec());
         }
     }
@@ -136,25 +222,23 @@ impl SessionFile {
         }
     }
 
-    /// Returns `false` if the journal is to have the sessions, and has not.
-    fn load_journal(&mut self, broker: &mut Broker, room: &mut RoomLink) -> bool {
-        let Some(dir) = &self.history else { return true };
-        let (journal, commits) = Journal::open(&dir.join("mqtt-journal"), &self.key, &room.faults);
+    fn restore_journal(
+        &mut self,
+        journal: Journal,
+        commits: &[Vec<u8>],
+        broker: &mut Broker,
+        room: &mut RoomLink,
+    ) {
         let journal = self.journal.insert(journal);
         if room.cursor.is_none() {
             broker.lacks_own = journal.was_damaged;
-            match broker.recover(&room.client.room, &commits) {
+            match broker.recover(&room.client.room, commits) {
                 Ok(cursor) => room.cursor = cursor,
                 Err(_) => journal.file.set_damaged(),
             }
         }
-        drop(commits);
+
         broker.commits.is_on = !self.is_lazy && journal.file.is_on_disk();
-        if broker.commits.is_on && room.cursor.is_some() {
-            return journal.write_now(broker, room);
-        }
-        journal.clear();
-        true
     }
 
     fn empty(&mut self) {
@@ -185,8 +269,10 @@ impl SessionFile {
             false => Some(record.to_vec()),
         }
     }
+}
 
-    fn unseal(&self, bytes: &[u8]) -> Option<Vec<u8>> {
-        if features::PRIVATE.is_built { sealed::open(&self.key, bytes) } else { Some(bytes.to_vec()) }
-    }
+/// The record in a file.
+fn unseal(key: &Keypair, file: &[u8]) -> Option<Vec<u8>> {
+    let bytes = file.strip_prefix(FIRST_LINE)?;
+    if features::PRIVATE.is_built { sealed::open(key, bytes) } else { Some(bytes.to_vec()) }
 }

@@ -1,6 +1,11 @@
 //! The token that clients need.
 
-use std::{fmt, fs, io, os::unix::fs::MetadataExt, path::Path};
+use std::{
+    fmt, fs, io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
 
 use subtle::ConstantTimeEq;
 
@@ -14,7 +19,10 @@ pub(super) struct Token {
     /// Random bytes in hexadecimal.
     word: String,
     /// A write that has failed is tried again for as long as this lives.
-    _file: StateFile,
+    file: StateFile,
+    path: Option<PathBuf>,
+    /// The token of a file that has become readable after the start. It is valid, too.
+    returned: OnceLock<String>,
 }
 
 impl Token {
@@ -22,36 +30,51 @@ impl Token {
     pub(super) fn load(path: Option<&Path>, faults: &FaultList) -> io::Result<Self> {
         // A longer file is no token.
         let (file, bytes) = StateFile::open_cache(path, WEB_TOKEN_FILE_BYTES, faults);
-        if let (Some(path), Some(bytes)) = (path, bytes) {
-            let text = text_input::decode(&bytes);
-            let word =
-                text_input::entries(&text).next().map_or("", |(_, line)| text_input::without_comment(line));
-            let is_token =
-                word.len() == 2 * limits::WEB_TOKEN_BYTES && word.bytes().all(|b| b.is_ascii_hexdigit());
-            if is_token && fs::metadata(path).is_ok_and(|file| file.mode() & 0o077 == 0) {
-                return Ok(Self { word: word.into(), _file: file });
-            }
-            let name = path.display();
-            logs::warn!("a new token replaces the one in '{name}', which is invalid or open to other users");
-            if !is_token && !word.is_empty() {
-                file.set_damaged();
-            }
+        let stored = path.zip(bytes).and_then(|(path, bytes)| read(path, &bytes, &file));
+        let mut token = Self { file, path: path.map(Into::into), ..Self::new()? };
+        match stored {
+            Some(word) => token.word = word,
+            None => token.file.write_now(format!("{token}\n").into_bytes()),
         }
-        let token = Self::new()?;
-        file.write_now(format!("{token}\n").into_bytes());
-        Ok(Self { _file: file, ..token })
+        Ok(token)
     }
 
     /// Generates a token.
     fn new() -> io::Result<Self> {
         let bytes: [u8; limits::WEB_TOKEN_BYTES] = random::bytes()?;
-        Ok(Self { word: hex(&bytes), _file: StateFile::default() })
+        Ok(Self { word: hex(&bytes), file: StateFile::default(), path: None, returned: OnceLock::new() })
     }
 
     /// Compares in constant time, so that the duration reveals only the length.
     pub(super) fn is(&self, word: &str) -> bool {
-        self.word.as_bytes().ct_eq(word.as_bytes()).into()
+        if let Some((path, bytes)) = self.path.as_deref().zip(self.file.take_returned()) {
+            match bytes.and_then(|bytes| read(path, &bytes, &self.file)) {
+                Some(stored) => _ = self.returned.set(stored),
+                None => self.file.write(format!("{self}\n").into_bytes()),
+            }
+        }
+        self.returned
+            .get()
+            .into_iter()
+            .chain([&self.word])
+            .any(|own| own.as_bytes().ct_eq(word.as_bytes()).into())
     }
+}
+
+/// The token in a file, unless a new one has to replace it.
+fn read(path: &Path, bytes: &[u8], file: &StateFile) -> Option<String> {
+    let text = text_input::decode(bytes);
+    let word = text_input::entries(&text).next().map_or("", |(_, line)| text_input::without_comment(line));
+    let is_token = word.len() == 2 * limits::WEB_TOKEN_BYTES && word.bytes().all(|b| b.is_ascii_hexdigit());
+    if is_token && fs::metadata(path).is_ok_and(|file| file.mode() & 0o077 == 0) {
+        return Some(word.into());
+    }
+    let name = path.display();
+    logs::warn!("a new token replaces the one in '{name}', which is invalid or open to other users");
+    if !is_token && !word.is_empty() {
+        file.set_damaged();
+    }
+    None
 }
 
 impl fmt::Display for Token {

@@ -48,6 +48,15 @@ impl KnownRooms {
         self.0.remove(name);
     }
 
+    /// Adds the rooms of another table whose names and IDs are new.
+    pub(super) fn add_missing(&mut self, other: KnownRooms) {
+        for (name, known) in other.names_of(&|_| true).into_iter().zip(other.0.into_values()) {
+            if self.get(&name).is_none() && self.find_mut(known.id()).is_none() {
+                self.insert(name, known);
+            }
+        }
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Room, &Known)> {
         self.0.iter()
     }

@@ -302,7 +302,7 @@ impl PrivateRooms {
             return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
         }
         if let Some(why) = self.file.state_file().obstacle() {
-            return Err(Refusal::NotStored(why.into()));
+            return Err(Refusal::NotStored(why));
         }
         if !self.file.state_file().is_on_disk() {
             logs::warn!("'{name}' is private only until this node ends; --state-dir keeps its keys");
@@ -552,6 +552,12 @@ impl PrivateRooms {
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &Room> {
         self.rooms.iter().map(|(name, _)| name).chain(self.file.truncated_room())
+    }
+
+    /// Takes the rooms of a key file that has just become readable, in place of those with the same names or IDs. Returns
+    /// whether there was such a file. The node then has to join its private rooms again.
+    pub(crate) fn take_returned(&mut self) -> bool {
+        features::PRIVATE.is_built && self.file.take_returned(&mut self.rooms, &self.own)
     }
 
     /// Begins to write what has changed, and returns the file.

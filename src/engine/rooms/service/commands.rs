@@ -264,8 +264,14 @@ impl Rooms {
         listing::visit_authors(visit, &self.shared);
     }
 
+    /// The histories of the joined rooms, and of other rooms in which queued lines wait.
     pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
-        self.membership().order().iter().map(|room| (room.clone(), self.log().reach(room))).collect()
+        let joined = self.membership().order();
+        joined
+            .iter()
+            .chain(self.log().parked_queues())
+            .map(|room| (room.clone(), self.log().reach(room)))
+            .collect()
     }
 
     pub(crate) fn on_memory(&mut self, usage: &Usage) {

@@ -84,6 +84,24 @@ impl Rooms {
         Ok(())
     }
 
+    /// Takes the files that could not be read at the start, and can be now. Returns the rooms that were left for that, which
+    /// the node has to join again.
+    pub(crate) fn take_returned(&mut self, cx: &mut Context<'_>) -> Vec<Room> {
+        self.sending.take_returned();
+        let membership = &mut self.shared.membership;
+        membership.take_returned();
+        if !membership.privacy_mut().keys.take_returned() {
+            return Vec::new();
+        }
+        let mut left: Vec<Room> =
+            membership.order().iter().filter(|room| membership.is_private(room)).cloned().collect();
+        left.retain(|room| self.part(room, cx).is_ok());
+        let privacy = self.shared.membership.privacy_mut();
+
+        Vec::from_iter(privacy.keys.names().cloned()).iter().for_each(|room| privacy.note_private(room));
+        left
+    }
+
     /// Leaves the rooms that only this client visited.
     pub fn end_visits(&mut self, client: u32, cx: &mut Context<'_>) {
         while let Some(room) = self.shared.membership.end_visit(client) {

@@ -381,6 +381,12 @@ impl Membership {
         &mut self.privacy
     }
 
+    /// Takes the muted peers and the names of rooms from files that could not be read at the start.
+    pub(super) fn take_returned(&mut self) {
+        self.moderation.take_returned();
+        self.privacy.take_returned_names();
+    }
+
     pub(super) fn moderation(&self) -> &Moderation {
         &self.moderation
     }

@@ -55,6 +55,12 @@ impl Moderation {
         }
     }
 
+    pub(super) fn take_returned(&mut self) {
+        if features::MODERATION.is_built {
+            self.muted.take_returned();
+        }
+    }
+
     pub(super) fn set_authors(&mut self, settings: &Settings<'_>) {
         self.authors = Authors::new(settings.deny, settings.author_rate);
     }

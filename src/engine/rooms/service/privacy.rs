@@ -250,6 +250,10 @@ impl Privacy {
         !self.keys.has(room) || access.is_some_and(|access| access.admitted(author, admission, time))
     }
 
+    pub(super) fn take_returned_names(&mut self) {
+        self.names.take_returned();
+    }
+
     /// Begins to write the names, if they have changed.
     pub(super) fn save_names(&mut self) {
         self.names.save();

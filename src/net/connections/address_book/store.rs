@@ -30,6 +30,18 @@ impl Store {
         faults: &FaultList,
     ) -> (Self, Vec<PeerId>) {
         let (file, bytes) = StateFile::open_cache(path, limits::SAVED_FILE_BYTES, faults);
+        let peers = Self::read(&file, bytes, book, now);
+        let mut schedule = SaveSchedule::default();
+        schedule.note(book.generation(), now);
+        (Store { file, schedule, is_unwatched: false }, peers)
+    }
+
+    /// Like [`Self::load`], if the file has just become readable.
+    pub(crate) fn take_returned(&self, book: &mut Book, now: Instant) -> Option<Vec<PeerId>> {
+        Some(Self::read(&self.file, self.file.take_returned()?, book, now))
+    }
+
+    fn read(file: &StateFile, bytes: Option<Vec<u8>>, book: &mut Book, now: Instant) -> Vec<PeerId> {
         // Bytes that are not UTF-8 affect only their line.
         let contents = file::from_text(&crate::base::text_input::decode(&bytes.unwrap_or_default()));
         if contents.skipped > 0 {
@@ -38,9 +50,7 @@ impl Store {
         }
         let peers = contents.peers.iter().map(|saved| saved.peer).collect();
         book.restore(contents.peers, now);
-        let mut schedule = SaveSchedule::default();
-        schedule.note(book.generation(), now);
-        (Store { file, schedule, is_unwatched: false }, peers)
+        peers
     }
 
     /// When [`Self::poll`] has something to write.

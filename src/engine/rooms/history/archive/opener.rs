@@ -9,6 +9,8 @@ use std::{
 use crate::{
     base::{
         faults::FaultList,
+        files::{self, mounts::Mount},
+        logs,
         model::{DiskKeep, Room, Timestamp},
         store::{self, MountNote},
     },
@@ -52,6 +54,11 @@ impl Opener {
     ) -> io::Result<(Database, Opened)> {
         self.check_place()?;
         let path = self.dir.join("history.db");
+        if !store::exists(&path) && self.note.has(&self.dir) && !self.has_opened && !is_in_memory(&self.dir) {
+            logs::warn!("the history '{}' was removed, so a new one begins", path.display());
+            // An empty file is set aside below, which reports the loss and protects the backup. If this fails, so does opening.
+            let _ = files::write_atomically(&path, &[]);
+        }
         // Below an empty mount point, the user asks for a new history in this way.
         if is_empty(&path) && !self.has_opened && self.note.missing_disk(&self.dir).is_none() {
             // If this fails, so does opening.
@@ -71,7 +78,7 @@ impl Opener {
             result => result?,
         };
         self.has_opened = true;
-        self.note.update(&self.dir, &self.faults);
+        self.note.enter(&self.dir, &self.faults);
         Ok(opened)
     }
 
@@ -102,6 +109,11 @@ impl Opener {
         );
         Err(io::Error::new(io::ErrorKind::NotFound, why))
     }
+}
+
+/// Whether a directory is empty after each boot.
+fn is_in_memory(dir: &Path) -> bool {
+    Mount::of(dir).is_some_and(|mount| matches!(mount.kind.as_str(), "tmpfs" | "ramfs"))
 }
 
 /// Whether a database has no byte, and no log either. A power cut can leave a file on FAT like that.

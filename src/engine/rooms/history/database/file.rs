@@ -13,7 +13,7 @@ use std::{
     cell::Cell,
     fs,
     io::{self, Read},
-    os::unix::fs::{MetadataExt, OpenOptionsExt},
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -89,7 +89,7 @@ impl File {
         let file = File {
             connection,
             path: path.into(),
-            identity: identity(path),
+            identity: files::locked::identity(path),
             is_on_fat,
             is_sound: false,
             wal_limits: Cell::default(),
@@ -186,7 +186,7 @@ impl File {
 
     /// Whether the next start would find it. An open file takes writes even if it was removed.
     pub(super) fn is_in_place(&self) -> bool {
-        identity(&self.path) == self.identity && store::exists(&wal_of(&self.path))
+        files::locked::identity(&self.path) == self.identity && store::exists(&wal_of(&self.path))
     }
 
     /// Fails if the file is gone, or its disk does not work.
@@ -327,10 +327,6 @@ pub(super) fn wal_of(path: &Path) -> PathBuf {
         }
         _ => store::with_suffix(path, "-wal"),
     }
-}
-
-fn identity(path: &Path) -> Option<(u64, u64)> {
-    fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }
 
 pub(super) fn length(path: &Path) -> u64 {

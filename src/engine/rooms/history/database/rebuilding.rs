@@ -83,7 +83,7 @@ pub(super) fn report(dir: &Path, faults: &FaultList) {
     if let Some(copy) = store::damaged_copy(&path) {
         let (name, copy) = (path.display().to_string(), copy.display());
         let message = format!(
-            "'{name}' was damaged, and is rebuilt from what was sound; check its disk, and remove '{copy}'"
+            "'{name}' was damaged or lost, and is rebuilt from what was sound; check its disk, and remove '{copy}'"
         );
         faults!(faults, Kind::Damaged)
             .begin_while(&name, message, move || store::damaged_copy(&path).is_some());

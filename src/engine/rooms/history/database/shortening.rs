@@ -22,6 +22,9 @@ pub(super) fn warning(sql: &Sql<'_>, books: &Books, path: &Path, now: Timestamp)
     let old = sql.number(text, &[&time_column(now.back(books.age()))]).ok()??;
     let all = books.count_all();
     let (name, seconds) = (path.display(), books.age().as_secs());
-    (old > all / 2).then(|| format!("--keep is now {seconds} seconds, which deletes {old} of the {all} messages in '{name}' soon after a start; \
-             if you did not mean that, give a longer time, as 180d"))
+    let deleted = format!("{old} of the {all} messages in '{name}'");
+    let remedy = "if you did not mean that, give a longer time, as 180d";
+    (old > all / 2).then(|| {
+        format!("--keep is now {seconds} seconds, which deletes {deleted} soon after a start; {remedy}")
+    })
 }

@@ -1,6 +1,6 @@
 //! The file with the keys of the private rooms: when it is written, and whether it was damaged. `stored.rs` has its format.
 
-use std::{io, time::Instant};
+use std::{fmt::Display, io, time::Instant};
 
 use async_channel::Receiver;
 use smol::future;
@@ -28,8 +28,9 @@ pub(super) struct KeyFile {
     activity_due: Option<Instant>,
     /// The result of the write for which a client waits.
     awaited: Option<Receiver<io::Result<()>>>,
-    /// See [`Self::doubt`].
-    doubt: Option<String>,
+    /// Why the file cannot be read, and what to do about its damage. See [`Self::doubt`].
+    obstacle: Option<String>,
+    damage: Option<String>,
     /// The room within whose record the file was truncated.
     truncated: Option<Room>,
 }
@@ -43,7 +44,7 @@ impl KeyFile {
             return Default::default();
         };
         let (mut file, bytes) = StateFile::open(Some(path), stored::FILE_BYTES, &settings.faults);
-        let obstacle = file.obstacle().map(String::from);
+        let obstacle = file.obstacle();
         if !settings.owns_files {
             file = match settings.state_key {
                 // The identity is temporary only because its key file cannot be opened, so writes fail with that reason.
@@ -60,13 +61,24 @@ impl KeyFile {
             file.write_now(stored::encode(&rooms));
         }
         let damaged = store::damaged_copy(path).or_else(|| (!is_whole).then(|| path.into()));
-        let doubt = damaged.map(|damaged| {
-        let damaged = damaged.display();
-        format!(
-                "'{damaged}' is a damaged file of private rooms; restore a backup or get new invitations, then remove it and restart"
-        )
-    });
-        (KeyFile { file, doubt: obstacle.or(doubt), truncated, ..KeyFile::default() }, rooms)
+        let damage = damaged.map(|damaged| advice(&damaged.display()));
+        (KeyFile { file, obstacle, damage, truncated, ..KeyFile::default() }, rooms)
+    }
+
+    /// Returns whether the file has just become readable. Its rooms then replace those with the same names or IDs.
+    pub(super) fn take_returned(&mut self, all: &mut KnownRooms, own: &Identity) -> bool {
+        let Some(bytes) = self.file.take_returned() else { return false };
+        let (rooms, is_whole, truncated) =
+            bytes.map_or((KnownRooms::default(), true, None), |bytes| stored::decode(&bytes, own));
+        (self.obstacle, self.truncated) = (None, truncated);
+        if !is_whole {
+            self.file.set_damaged();
+            self.damage = Some(advice(&"private-rooms"));
+        }
+        let recent = std::mem::replace(all, rooms);
+        all.add_missing(recent);
+        self.on_change();
+        true
     }
 
     pub(super) fn state_file(&self) -> &StateFile {
@@ -75,7 +87,7 @@ impl KeyFile {
 
     /// A sentence for the user, if the file may have had rooms that could not be read.
     pub(super) fn doubt(&self) -> Option<&str> {
-        self.doubt.as_deref()
+        self.obstacle.as_deref().or(self.damage.as_deref())
     }
 
     pub(super) fn truncated_room(&self) -> Option<&Room> {
@@ -133,6 +145,12 @@ impl KeyFile {
         let _ = written.recv().await;
         self.awaited = None;
     }
+}
+
+fn advice(damaged: &dyn Display) -> String {
+    format!(
+        "'{damaged}' is a damaged file of private rooms; restore a backup or get new invitations, then remove it and restart"
+    )
 }
 
 #[cfg(test)]

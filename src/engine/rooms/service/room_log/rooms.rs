@@ -194,6 +194,12 @@ impl RoomLog {
         joined.chain(parked).filter_map(|(room, ledger)| Some((room, ledger.queued_since?)))
     }
 
+    /// The rooms that this node is not in, but in which it has lines that no member has.
+    pub(crate) fn parked_queues(&self) -> impl Iterator<Item = &Room> {
+        let parked = self.store().into_iter().flat_map(|store| store.parked.iter());
+        parked.filter(|(_, ledger)| ledger.queued > 0).map(|(room, _)| room)
+    }
+
     /// Notes how far this node has come in a neighbour's ledger. Returns whether the neighbour was sent all that it wants.
     pub(crate) fn note_compared(
         &mut self,

@@ -60,6 +60,8 @@ pub(super) struct Store {
     /// Joined rooms whose stored messages readers have yet to hear of, each with the length of its log at the join.
     /// The flag tells that the database has come only after the join.
     pub(super) restored: Vec<(Room, u64, bool)>,
+    /// The stored retained values of rooms whose keys may come back.
+    keyless: FlatMap<Room, Vec<Entry>>,
     /// The authors whose messages are unwanted.
     denied: Vec<PeerId>,
     /// The rooms whose chat does not expire.
@@ -120,6 +122,7 @@ impl Store {
             is_cut: opened.is_cut,
             parked: FlatMap::default(),
             unopened: FlatMap::default(),
+            keyless: FlatMap::default(),
             restored: Vec::new(),
             denied: settings.deny.into(),
             conversations: Vec::new(),
@@ -141,21 +144,27 @@ impl Store {
         ledger.floors = stored.floors;
         history.shift_offsets(&room, length, &|entry| ledger.has(entry.author(), entry.place));
         self.parked.remove(&room).iter().for_each(|later| ledger.append(later));
-        for Entry { data, said, arrived, offset, .. } in stored.retained {
-            if let Some(Import::Message(mut entry, author, _)) =
-                data.map(|data| describe(privacy, &room, &data, &mut |_| {}))
-                && !self.denied.contains(&author)
-            {
-                (entry.said, entry.arrived, entry.offset) = (said, arrived, offset);
-                history.retain(&room, entry);
-            }
-        }
-        // What a smaller `--keep-bytes` has no room for stays on the disk.
-        history.released.clear();
+        self.retain(&room, stored.retained, privacy, history);
         self.parked.insert(room.clone(), ledger);
         self.unopened.insert(room.clone(), [stored.waiting, stored.large]);
         self.conversations.retain(|other| *other != room);
         self.conversations.extend(stored.keeps_conversation.then_some(room));
+    }
+
+    /// Fills the history with stored retained values.
+    fn retain(&mut self, room: &Room, values: Vec<Entry>, privacy: &Privacy, history: &mut History) {
+        for stored in values {
+            match stored.data.as_ref().map(|data| describe(privacy, room, data, &mut |_| {})) {
+                Some(Import::Message(mut entry, author, _)) if !self.denied.contains(&author) => {
+                    (entry.said, entry.arrived, entry.offset) = (stored.said, stored.arrived, stored.offset);
+                    history.retain(room, entry);
+                }
+                Some(Import::Later) => self.keyless.get_or_insert(room.clone(), Vec::new()).push(stored),
+                _ => {}
+            }
+        }
+        // What a smaller `--keep-bytes` has no room for stays on the disk.
+        history.released.clear();
     }
 
     pub(super) fn deny(&mut self, authors: &[PeerId], now: Instant) {
@@ -210,6 +219,7 @@ impl Store {
     pub(super) fn forget(&mut self, room: &Room, now: Instant) {
         self.parked.remove(room);
         self.unopened.remove(room);
+        self.keyless.remove(room);
         self.replacements.retain(|(other, _)| other != room);
         self.conversations.retain(|other| other != room);
         self.archive.write(room, Write::Forget, now);
@@ -342,6 +352,14 @@ impl RoomLog {
     pub(crate) fn restore_next(&mut self, privacy: &Privacy, clocks: &Clocks) -> Option<(Room, Restored)> {
         let ((ref room, length, is_late), mut restored) =
             (self.store_mut()?.restored.pop()?, Restored::default());
+        if privacy.is_keyless(room) {
+            return Some((room.clone(), restored));
+        }
+        if let Some(Some(store)) = self.store.get_mut()
+            && let Some(values) = store.keyless.remove(room)
+        {
+            store.retain(room, values, privacy, &mut self.history);
+        }
         let mut waiting: Vec<Entry> = self
             .history
             .entries(room, Timestamp::default())

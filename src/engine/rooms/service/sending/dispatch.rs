@@ -82,6 +82,10 @@ impl Sending {
         if has_room { Ok(()) } else { Err(Refusal::NoQueue(Refusal::OUTBOX_FULL)) }
     }
 
+    pub(crate) fn take_returned(&mut self) {
+        self.outbox.with(|outbox| outbox.take_returned());
+    }
+
     /// All lines that wait, room by room.
     pub(crate) fn list_outbox(&self) -> Answer {
         let mut lines = Vec::new();
