@@ -66,7 +66,11 @@ impl Guarded {
 pub(crate) struct SessionFile;
 
 impl SessionFile {
-    pub(crate) fn awaiting(self, _: Option<async_channel::Receiver<()>>) -> Self {
+    pub(crate) fn awaiting(
+        self,
+        _: Option<async_channel::Receiver<()>>,
+        _: &crate::base::faults::FaultList,
+    ) -> Self {
         self
     }
 

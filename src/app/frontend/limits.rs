@@ -171,6 +171,9 @@ pub const MQTT_SESSION_SECONDS: u32 = 7 * 24 * 60 * 60;
 /// How long a server that stops waits for its clients' acknowledgements, and for the room to take the next envelope.
 pub(crate) const MQTT_STOP: Duration = Duration::from_secs(1);
 
+/// Time between two looks at whether a file of sessions has become readable. They touch no disk.
+pub(crate) const MQTT_UNREADABLE_LOOK: Duration = Duration::from_secs(1);
+
 /// The messages of stored sessions may take this part of `--keep-bytes`, which is 1 MB of a router's flash ...
 pub(crate) const MQTT_STORED_SHARE: usize = 4;
 

@@ -208,19 +208,19 @@ impl Server {
     /// Loads the sessions when their disk is there, and follows their journal.
     fn poll_stored(&mut self, cx: &mut Context<'_>) {
         let Some(stored) = &mut self.stored else { return };
-        stored.take_returned(&mut self.broker, &self.room.faults);
+        stored.load(&mut self.broker, &mut self.room);
         let late = stored.poll_late(cx);
         let is_missing = stored.is_waiting();
         if std::mem::replace(&mut self.broker.lacks_sessions, is_missing) != is_missing {
             let why = || {
-                "MQTT: clients with persistent sessions are refused until the history's disk is there".into()
+                "MQTT: clients with persistent sessions are refused until the stored sessions can be read"
+                    .into()
             };
             faults!(self.room.faults, Kind::Unavailable).set(&"MQTT sessions", is_missing.then(why));
         }
         if let Some(files) = late {
             self.load_late(files, cx);
         } else if !is_missing {
-            stored.load(&mut self.broker, &mut self.room);
             stored.poll_written(&mut self.broker, cx);
         }
     }

@@ -39,7 +39,8 @@ impl MountNote {
 
     /// The mount point that a directory has had, if nothing is mounted there now.
     pub(crate) fn missing_disk(&self, dir: &Path) -> Option<&str> {
-        let point = self.points.get(&name_of(dir)).filter(|point| !point.is_empty())?;
+        let by_link = || self.points.get(&name_of(&resolved(dir)?));
+        let point = self.points.get(&name_of(dir)).or_else(by_link).filter(|point| !point.is_empty())?;
         (mount_point(Path::new(point))? != *point).then_some(point)
     }
 
@@ -83,6 +84,12 @@ impl MountNote {
 
 fn name_of(dir: &Path) -> String {
     path::absolute(dir).unwrap_or_default().components().collect::<PathBuf>().display().to_string()
+}
+
+/// The path without links, as far as it exists.
+fn resolved(dir: &Path) -> Option<PathBuf> {
+    let dir = path::absolute(dir).ok()?;
+    dir.ancestors().find_map(|part| Some(part.canonicalize().ok()?.join(dir.strip_prefix(part).ok()?)))
 }
 
 fn mount_point(path: &Path) -> Option<String> {

@@ -43,6 +43,8 @@ pub(crate) struct Paired {
     save_after: Option<Instant>,
     /// Removed contacts, and when to close the connections to each. The earliest first.
     leaving: Vec<(PeerId, Instant)>,
+    /// The rights that were withdrawn while the file could not be read.
+    withdrawn: Vec<(Grantee, Vec<Right>)>,
 }
 
 impl Paired {
@@ -51,7 +53,15 @@ impl Paired {
         let path = kept.filter(|_| features::PAIRING.is_built).map(Kept::contacts);
         let (file, bytes) = StateFile::open(path.as_deref(), limits::CONTACTS_FILE_BYTES, faults);
         let list = if features::PAIRING.is_built { Self::read(&file, bytes) } else { ContactList::default() };
-        Paired { list, file, is_changed: false, save_due: None, save_after: None, leaving: Vec::new() }
+        Paired {
+            list,
+            file,
+            is_changed: false,
+            save_due: None,
+            save_after: None,
+            leaving: Vec::new(),
+            withdrawn: Vec::new(),
+        }
     }
 
     fn read(file: &StateFile, bytes: Option<Vec<u8>>) -> ContactList {
@@ -64,10 +74,13 @@ impl Paired {
         list
     }
 
-    /// Returns whether the file has just become readable. The contacts and rights since the start are added to it.
+    /// Returns whether the file has just become readable. The changes since the start are applied to it.
     pub(crate) fn take_returned(&mut self) -> bool {
         let Some(bytes) = self.file.take_returned() else { return false };
         let recent = std::mem::replace(&mut self.list, Self::read(&self.file, bytes));
+        for (grantee, rights) in std::mem::take(&mut self.withdrawn) {
+            self.withdraw(&grantee, &rights);
+        }
         // Only a full list refuses, and the user was told that these changes were not stored.
         for Contact { name, peer, secret, .. } in recent.contacts {
             let _ = self.add(self.free_name(&name, &peer), peer, secret);
@@ -190,6 +203,10 @@ impl Paired {
 
     /// Takes these rights away; without any, all.
     pub(crate) fn withdraw(&mut self, grantee: &Grantee, rights: &[Right]) {
+        let entry = (grantee.clone(), rights.to_vec());
+        if self.file.obstacle().is_some() && !self.withdrawn.contains(&entry) {
+            self.withdrawn.push(entry);
+        }
         let is_meant = |right: &Right| rights.is_empty() || rights.contains(right);
         self.list.rights.retain(|grant| grant.to != *grantee || !is_meant(&grant.right));
         self.change();

@@ -32,6 +32,8 @@ pub(super) struct PairedRooms {
     file: StateFile,
     /// The rooms, the oldest first.
     rooms: Vec<Room>,
+    /// The rooms that were left while the file could not be read.
+    left: Vec<Room>,
 }
 
 impl PairedRooms {
@@ -39,7 +41,7 @@ impl PairedRooms {
         let path = kept.map(|kept| kept.named("paired-rooms"));
         path.iter().for_each(|path| files::remove_leftovers(path));
         let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES, faults);
-        let mut this = PairedRooms { file, rooms: Vec::new() };
+        let mut this = PairedRooms { file, rooms: Vec::new(), left: Vec::new() };
         this.read(bytes);
         this
     }
@@ -48,6 +50,7 @@ impl PairedRooms {
     pub(super) fn take_returned(&mut self) -> bool {
         let Some(bytes) = self.file.take_returned() else { return false };
         self.read(bytes);
+        self.rooms.retain(|room| !self.left.contains(room));
         self.save();
         true
     }
@@ -74,6 +77,7 @@ impl PairedRooms {
 
     /// `joined`: all rooms that the node is in. The others make way if there are too many.
     pub(super) fn add(&mut self, room: &Room, joined: &[Room]) {
+        self.left.retain(|other| other != room);
         if !self.rooms.contains(room) {
             if self.rooms.len() >= limits::ROOMS {
                 self.rooms.retain(|other| joined.contains(other));
@@ -85,6 +89,9 @@ impl PairedRooms {
 
     /// Returns whether the room was in the list.
     pub(super) fn remove(&mut self, room: &Room) -> bool {
+        if self.file.obstacle().is_some() && !self.left.contains(room) {
+            self.left.push(room.clone());
+        }
         let was_there = self.rooms.contains(room);
         if was_there {
             self.rooms.retain(|other| other != room);

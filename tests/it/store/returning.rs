@@ -89,5 +89,5 @@ fn a_private_room_opens_with_its_values_and_its_queue_when_its_key_can_be_read()
     fault(&mut ada.node, "unreadable", &keys);
     fs::remove_dir(&keys).and_then(|()| fs::rename(&away, &keys)).expect("back");
     crate::faults::until_sound(&mut ada.node);
-    assert_eq!(ada.run("sub", &["den/door", "--retained", "-n", "1"]).stdout, "shut\n");
+    assert_eq!(ada.run("sub", &["den/door", "--last", "-n", "1"]).stdout, "shut\n");
 }

@@ -6,7 +6,7 @@
 //! meanwhile. That is beside the history, which may be on a disk that bears more writes. Sessions leave one file only when the other
 //! has them, and this one counts if both do.
 //!
-//! While the history's disk is missing after a start, the sessions stay unread, and their clients are refused. A new session would
+//! While the history's disk is missing after a start, or a file cannot be read, persistent clients are refused. A new session would
 //! take the place of the stored one, with its subscriptions and its messages.
 
 use std::{
@@ -54,6 +54,14 @@ pub(crate) struct SessionFile {
 pub(super) struct Files {
     sessions: (StateFile, Option<Vec<u8>>),
     journal: Option<(Journal, Vec<Vec<u8>>)>,
+}
+
+impl Files {
+    /// A file that may have sessions, and could not be read.
+    fn unreadable(&self, has_journal: bool) -> Option<&StateFile> {
+        let journal = self.journal.iter().filter(|_| has_journal).map(|(journal, _)| &journal.file);
+        journal.chain([&self.sessions.0]).find(|file| file.obstacle().is_some())
+    }
 }
 
 impl SessionFile {
@@ -112,14 +120,20 @@ impl SessionFile {
     }
 
     fn read_late(&mut self, missing_disk: Option<Receiver<()>>, faults: &FaultList) {
-        let read = self.reader(faults);
+        let (read, syncs) = (self.reader(faults), self.syncs());
         (self.is_begun, self.journal) = (true, None);
         self.late = Some(Box::pin(async move {
             if let Some(disk) = missing_disk {
                 // The channel only closes.
                 let _ = disk.recv().await;
             }
-            on_thread::run(read.clone()).await.unwrap_or_else(|_| read())
+            loop {
+                let files = on_thread::run(read.clone()).await.unwrap_or_else(|_| read.clone()());
+                let Some(file) = files.unreadable(syncs) else { return files };
+                while file.take_returned().is_none() {
+                    async_io::Timer::after(limits::MQTT_UNREADABLE_LOOK).await;
+                }
+            }
         }));
     }
 
@@ -133,25 +147,6 @@ impl SessionFile {
         let Poll::Ready(files) = self.late.as_mut()?.as_mut().poll(cx) else { return None };
         self.late = None;
         Some(files)
-    }
-
-    /// Uses a file that could not be read at the start, and can be now. If clients have begun new persistent sessions meanwhile,
-    /// those stay, and the file is set aside.
-    pub(super) fn take_returned(&mut self, broker: &mut Broker, faults: &FaultList) {
-        let journal = self.journal.as_ref().map(|journal| &journal.file);
-        let returned = [Some(&self.file), journal]
-            .into_iter()
-            .flatten()
-            .find_map(|file| Some((file, file.take_returned()?)));
-        let Some((file, bytes)) = returned else { return };
-        if !broker.has_persistent() {
-            return self.read_late(None, faults);
-        }
-        if bytes.is_some_and(|bytes| bytes.len() > FIRST_LINE.len()) {
-            file.set_damaged();
-        }
-        self.file.write(FIRST_LINE.to_vec());
-        broker.commits.is_on = !self.is_lazy && journal.is_some_and(StateFile::is_on_disk);
     }
 
     /// Whether the node syncs a message before it acknowledges it.
@@ -168,7 +163,11 @@ impl SessionFile {
         if std::mem::replace(&mut self.is_begun, true) || self.path.is_none() {
             return;
         }
-        self.restore(self.reader(&room.faults)(), broker, room);
+        let files = self.reader(&room.faults)();
+        if files.unreadable(self.syncs()).is_some() {
+            return self.read_late(None, &room.faults);
+        }
+        self.restore(files, broker, room);
         if let Some(journal) = &mut self.journal {
             if !broker.commits.is_on || room.cursor.is_none() {
                 journal.clear();

@@ -46,10 +46,6 @@ impl Broker {
         (out.len() > head).then_some(out)
     }
 
-    pub(in crate::app::frontend::mqtt) fn has_persistent(&self) -> bool {
-        self.sessions.iter().any(|session| !session.name.is_empty() && session.expiry > 0)
-    }
-
     pub(in crate::app::frontend::mqtt) fn queued_bytes(&self) -> usize {
         self.sessions.iter().map(|session| session.queue.bytes).sum()
     }
