@@ -8,6 +8,7 @@ pub(crate) mod backup;
 pub(crate) mod blobs;
 pub(crate) mod direct;
 pub(crate) mod directory;
+pub(crate) mod leaves;
 pub(crate) mod limits;
 #[cfg_attr(not(feature = "mainline"), path = "engine/meeting/inert.rs")]
 pub(crate) mod meeting;

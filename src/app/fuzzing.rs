@@ -64,6 +64,7 @@ pub const PEERS: Target = Target(&[
         crate::engine::meeting::peer_record::fuzzing::card,
         crate::engine::meeting::peer_record::fuzzing::samples,
     ),
+    (crate::engine::leaves::fuzzing::stream, crate::engine::leaves::fuzzing::streams),
     (crate::engine::pairing::fuzzing::guest, crate::engine::pairing::fuzzing::samples),
     (crate::engine::tunnels::endpoint::fuzzing::stream, crate::engine::tunnels::endpoint::fuzzing::samples),
     #[cfg(feature = "stun")]
@@ -95,6 +96,7 @@ pub const STATE: Target = Target(&[
     (node::fuzzing::rooms, node::fuzzing::room_files),
     (rooms::fuzzing::stored::list, rooms::fuzzing::stored::lists),
     (rooms::fuzzing::stored::ending, rooms::fuzzing::stored::endings),
+    (crate::engine::leaves::fuzzing::file, crate::engine::leaves::fuzzing::files),
     (rooms::fuzzing::stored::outbox::record, rooms::fuzzing::stored::outbox::records),
     (rooms::private::fuzzing::file::read, rooms::private::fuzzing::file::samples),
     (system::address_book, system::address_books),

@@ -66,6 +66,10 @@ pub const HAS_BROWSERS: bool = WEB.is_built;
 /// Whether this build has large values. They are a part of what members keep for each other.
 pub(crate) const HAS_LARGE: bool = HISTORY.is_built;
 
+/// Whether a node of this build can be a leaf or a hub.
+pub(crate) const LEAVES: Feature =
+    Feature { name: "history", is_built: HISTORY.is_built && PAIRING.is_built, noun: "leaves" };
+
 /// Whether the users of this build can reply, edit and delete. Every build applies the edits and deletions of others.
 pub(crate) const HAS_EDITING: bool = HISTORY.is_built;
 

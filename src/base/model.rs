@@ -8,6 +8,7 @@ pub(crate) mod invitation;
 mod keep;
 pub(crate) mod label;
 pub(crate) mod large;
+pub(crate) mod leaf;
 pub(crate) mod limits;
 mod message;
 pub(crate) mod names;

@@ -52,6 +52,10 @@ impl RoomClient {
         matches!(self.node.room(Some(&self.room)), Some((_, false)))
     }
 
+    pub(crate) fn leaf(&self) -> Option<crate::base::model::leaf::LeafRoom> {
+        self.node.leaf(&self.room)
+    }
+
     pub(crate) fn stop_node(&self) {
         self.node.stop();
     }

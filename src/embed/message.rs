@@ -63,6 +63,16 @@ impl Message {
         time(self.inner.time_ms)
     }
 
+    /// The name of the leaf that has published it, if its author is a hub. See [`Room::invite_leaves`](crate::Room::invite_leaves).
+    pub fn device(&self) -> Option<&str> {
+        self.inner.device()
+    }
+
+    /// When it was first published. That is before [`time`](Self::time) if it has waited between a leaf and its hub.
+    pub fn taken(&self) -> SystemTime {
+        time(self.inner.taken_ms.as_ref().and_then(|all| all.first().copied()).unwrap_or(self.inner.time_ms))
+    }
+
     /// A hash that is the same at all members.
     pub fn id(&self) -> [u8; 32] {
         self.inner.id

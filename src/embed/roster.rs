@@ -6,7 +6,10 @@ use libp2p::PeerId;
 
 use super::{Error, Invitation, Result, Room};
 use crate::{
-    base::model::{self, Nick, PeerName},
+    base::{
+        features,
+        model::{self, Nick, PeerName, invitation::terms::Terms},
+    },
     engine::api::{
         Answer, Command,
         roster::{self, RosterAnswer, RosterChange, RosterCommand},
@@ -91,6 +94,28 @@ impl Room {
     pub async fn make_recovery_code(&self) -> Result<String> {
         match self.ask_roster(RosterCommand::MakeCode).await?.change {
             RosterChange::Code { code, .. } => Ok(code.to_string()),
+            _ => Err(Error::unexpected()),
+        }
+    }
+
+    /// An invitation that makes its holders leaves of this node, which needs a [`history_dir`](crate::Builder::history_dir).
+    ///
+    /// A leaf gives the invitation to [`Warren::join`](crate::Warren::join). It publishes below its nickname, and gets only the
+    /// subjects below `all` and `to/NICKNAME`. It is no member, so the [`roster`](Self::roster) does not list it.
+    ///
+    /// # Errors
+    /// The room is public, this node has no history on disk, or `group` or `valid_for` is out of range.
+    pub async fn invite_leaves(&self, group: impl AsRef<str>, valid_for: Duration) -> Result<Invitation> {
+        if !features::LEAVES.is_built {
+            return Err(Error::not_built(features::LEAVES));
+        }
+        let lifetime = Some(format!("{}s", valid_for.as_secs()).parse().map_err(Error::invalid)?);
+        let (name, terms) = (
+            Some(group.as_ref().parse().map_err(Error::invalid)?),
+            Terms { is_leaf: true, is_once: false, lifetime },
+        );
+        match self.ask(Command::Invite { room: Some(self.id()), role: None, name, terms }).await? {
+            Answer::Invitation { invitation, .. } => Ok(Invitation::new(invitation)),
             _ => Err(Error::unexpected()),
         }
     }

@@ -77,7 +77,7 @@ use crate::{
     base::{
         faults::FaultList,
         features,
-        model::{Nick, Room},
+        model::{Nick, Room, leaf::LeafRoom},
     },
     engine::limits::CONTROL_EVENT_BYTES,
 };
@@ -166,6 +166,16 @@ impl Handle {
     /// Whether the node is in a private room of this name.
     pub(crate) fn is_private(&self, room: &Room) -> bool {
         matches!(self.room(Some(room)), Some((_, true)))
+    }
+
+    /// What the node is in a room, if it is a leaf there. This does not wait for the node.
+    pub(crate) fn leaf(&self, room: &Room) -> Option<LeafRoom> {
+        self.event_bus.leaf().filter(|leaf| leaf.room == *room)
+    }
+
+    /// A handle for a task of the node itself. The node ends when all other handles are gone.
+    pub(crate) fn internal(&self) -> Self {
+        Handle { stop: async_channel::bounded(1).0, ..self.clone() }
     }
 
     /// The names by which members know this node's user. This does not wait for the node.

@@ -13,6 +13,7 @@ mod contacts;
 mod dht;
 mod diagnosis;
 mod events;
+mod fleet;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 pub(crate) mod limits;
@@ -64,6 +65,7 @@ use crate::{
         api::{Command, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI},
         direct::Mail,
         directory::{Directory, Paired, Seen},
+        leaves::Leaves,
         meeting::Meeting,
         pairing::Pairing,
         paths::{self, Paths},
@@ -92,6 +94,8 @@ pub struct Node {
     paths: Optional<Paths, { paths::IS_BUILT as usize }>,
     rooms: Rooms,
     large: LargeValues,
+    leaves: Optional<Leaves, { features::LEAVES.is_built as usize }>,
+    seclusion: fleet::Seclusion,
     traffic: transport::traffic::Traffic,
     seen: Seen,
     paired: Paired,
@@ -207,22 +211,22 @@ impl Node {
         let mut seen = Seen::default();
         let mail = Optional::new(|| Mail::new(settings::mail(config), &mut seen, &key, &streams, &event_bus));
         let tunnels = Optional::new(|| Tunnels::new(&config.tunnels, local, &streams, side.as_ref(), faults));
-        let of_rooms = settings::rooms(config);
+        let rooms =
+            Rooms::from_settings(&settings::rooms(config), &key, nick, &streams, event_bus.clone(), now);
+        let large = LargeValues::new(config, &streams, now);
+        let handle = handle.with_largest_body(large.largest());
+        let (of_peers, given_up) = (settings::connections(config), outbound.given_up.clone());
+        let bootstrap = others(&config.bootstrap, local);
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
             browsers,
-            connections: Connections::from_settings(
-                settings::connections(config),
-                local,
-                others(&config.bootstrap, local),
-                &streams,
-                now,
-                outbound.given_up.clone(),
-            ),
+            connections: Connections::from_settings(of_peers, local, bootstrap, &streams, now, given_up),
             paths,
-            rooms: Rooms::from_settings(&of_rooms, &key, nick, &streams, event_bus.clone(), now),
-            large: LargeValues::new(config, &streams, now),
+            rooms,
+            large,
+            leaves: Optional::new(|| Leaves::new(kept, &handle, &streams, now)),
+            seclusion: fleet::Seclusion::default(),
             traffic,
             seen,
             paired: Paired::open(kept, faults),
@@ -244,13 +248,15 @@ impl Node {
             api: Api::new(inbox, event_bus, now, faults),
             timer: Timer::new(now, SystemTime::now()),
         };
-        node.swarm.behaviour_mut().mesh.abridge(local, node.rooms.membership().abridgers());
+
         node.begin(config)?;
-        let handle = handle.with_largest_body(node.large.largest());
+
         Ok((node, handle))
     }
 
     fn begin(&mut self, config: &Config) -> Result<(), StartFault> {
+        let (local, abridgers) = (*self.swarm.local_peer_id(), self.rooms.membership().abridgers());
+        self.swarm.behaviour_mut().mesh.abridge(local, abridgers);
         self.dht.begin(self.exposure.is_relay, &self.swarm, &self.connections);
         self.guess_networks();
         self.listen(config)?;
@@ -258,6 +264,7 @@ impl Node {
         self.restore_mainline();
         self.join_at_start(config)?;
         self.begin_contacts();
+        self.poll_leaves(Instant::now());
         Ok(())
     }
 
@@ -331,6 +338,7 @@ impl Node {
                 Some(Task::Tunnel(caller, stream)) => {
                     self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &self.rooms))
                 }
+                Some(Task::Leaves(event)) => _ = self.on_leaves(event),
                 Some(Task::Pairing(event)) => self.on_pairing(event),
                 Some(Task::Meeting(event)) => self.meeting.on_event(event, Instant::now()),
                 Some(Task::Dht(event)) => self.on_dht(event),
@@ -368,7 +376,9 @@ impl Node {
         self.poll_connections(now);
         self.poll_paths(now);
         Account::Discovery.switch();
-        self.dht.poll(&self.rooms, &mut self.swarm, &mut self.connections.book, now);
+        if !self.seclusion.is_only_leaf() {
+            self.dht.poll(&self.rooms, &mut self.swarm, &mut self.connections.book, now);
+        }
         self.poll_meeting(now);
         Account::Nat.switch();
         self.poll_traversal(now);
@@ -390,6 +400,7 @@ impl Node {
         self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
         self.large.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
         Account::Node.switch();
+        self.poll_leaves(now);
         self.poll_faults(now);
     }
 

@@ -28,7 +28,13 @@ mod weak_key;
 
 pub(crate) use self::service::large::{Claim, Reference, Referrer};
 pub use self::service::{Context, RoomEvent, Rooms, StreamResult};
-pub(crate) use self::{service::Stored, settings::Settings};
+pub(crate) use self::{
+    service::{
+        Arrival, Outcome, Stored,
+        bridge::{Bridge, BridgedLine, FarEnd, Read},
+    },
+    settings::Settings,
+};
 
 #[cfg(test)]
 mod tests;

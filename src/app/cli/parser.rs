@@ -78,6 +78,7 @@ pub(crate) const COMMAND_OPTIONS: Parser = parser! {
     force: bool = switch();
     json: bool = switch();
     keep: Vec<String> = value();
+    keep_invitation: bool = switch();
     name: Option<String> = value();
     names: bool = switch();
     new_code: bool = switch();

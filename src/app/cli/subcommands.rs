@@ -279,6 +279,8 @@ arguments! {
     /// the holder's node keeps what is said for those that are away, and cannot read it
     keeper: bool = switch();
 
+    /// the holders are leaves of this node, which write only below their nicknames; --as names their group
+    leaf: bool = switch();
     /// end all earlier invitations to the room instead; with --keeper, have no node keep it any more. 'warren revoke' ends a single one
     revoke: bool = switch();
 
@@ -400,6 +402,8 @@ arguments_with_peers! {
     /// If no node runs on this machine, this command runs one.
     struct Ask = subcommand("ask").needs(features::CONTROL);
 
+    /// ask every device of the fleet; give only the name of the service then
+    all: bool = switch();
     /// how long to wait for the response (default: 60 s)
     timeout: Option<String> = value("seconds");
 
@@ -410,9 +414,8 @@ arguments_with_peers! {
 
     /// contact, nickname or peer ID
     peer: String = operand();
-
     /// name of the service
-    name: String = operand();
+    name: Option<String> = operand();
 }
 
 arguments! {

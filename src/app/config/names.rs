@@ -23,7 +23,14 @@ pub(super) fn with_stored(mut options: NodeOptions) -> Result<NodeOptions, Confi
         let dir = options.state_dir.clone().map(crate::base::files::os_text::decode);
         let identity =
             identity_source(options.identity.clone(), options.secret_key_seed.clone(), dir.clone())?;
-        let list = read(Kept::new(&identity, dir).as_ref());
+        let mut list = read(Kept::new(&identity, dir).as_ref());
+        // An image names its hub before the first start has made that a contact. Until then, the name has no right.
+        let hub = options
+            .room
+            .iter()
+            .filter(|_| crate::base::features::LEAVES.is_built)
+            .find_map(|room| crate::engine::leaves::hub_of(&room.parse().ok()?));
+        list.former.extend(crate::base::model::leaf::HUB.parse().ok().zip(hub));
         if let Some(error) = replace(&mut options, &list) {
             return Err(error);
         }

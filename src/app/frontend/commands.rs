@@ -7,6 +7,7 @@ pub(super) mod chat;
 mod contacts;
 pub(super) mod inviting;
 mod large;
+mod leaves;
 pub(super) mod outbox;
 pub(super) mod pairing;
 mod revising;

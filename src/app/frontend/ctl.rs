@@ -219,14 +219,18 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
         }
     }
     let terms = inviting::terms(args.once, args.r#for.as_deref(), args.keeper).map_err(CtlError::Usage)?;
+    if args.leaf && (args.owner || args.keeper || args.revoke) {
+        return Err(CtlError::Usage("--leaf goes with none of --owner, --keeper and --revoke".into()));
+    }
+    let terms = Terms { is_leaf: args.leaf, ..terms };
     if args.revoke && terms.are_chosen() {
         return Err(CtlError::Usage("--revoke makes no invitation; leave --once and --for out".into()));
     }
     let mut client = connect(args.control)?;
     if terms.are_chosen() {
-        check_terms(&mut client, "honour --once or --for")?;
+        check_terms(&mut client, if args.leaf { "have leaves" } else { "honour --once or --for" })?;
     }
-    let given = [args.owner, args.keeper, args.revoke, args.private];
+    let given = [args.owner, args.keeper, args.revoke, args.private || args.leaf];
     let role = match given {
         [false, false, false, is_private] => is_private.then_some(Role::Member),
         [true, false, false, _] => Some(Role::Owner),
@@ -241,7 +245,9 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
         }
         _ => return Err(CtlError::Invite),
     };
-    mainline::offer(&mut client, TO_INVITE, "localOnly")?;
+    if !args.leaf {
+        mainline::offer(&mut client, TO_INVITE, "localOnly")?;
+    }
     let answer = invitation(&mut client, room, role, args.r#as.as_ref(), terms)?.value;
     let line = answer.text("invitation");
     if is_terminal()
@@ -251,11 +257,12 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
     }
     print(line)?;
     print_notes(&answer);
-    if args.private {
+    if args.private || args.leaf {
         client.warn_of_restart(answer.text("room"));
     }
     if features::MAINLINE.is_built && answer.has("localOnly") {
-        print_error(&format!("{LOCAL_ONLY}; --relay or 'warren ctl mainline on' lets other homes in"));
+        let other = if args.leaf { "--external" } else { "'warren ctl mainline on'" };
+        print_error(&format!("{LOCAL_ONLY}; --relay or {other} lets other homes in"));
     }
     show_code_if_new(&mut client, role, &answer)
 }
@@ -307,12 +314,13 @@ fn invitation(
     terms: Terms,
 ) -> Result<ReceivedLine, CtlError> {
     check_names(client, name)?;
-    let call =
-        Object::command("invite").maybe("room", room.as_ref()).maybe("role", role.map(Role::word).as_ref());
+    let call = Object::command("invite")
+        .maybe("room", room.as_ref())
+        .maybe("role", if terms.is_leaf { Some("leaf") } else { role.map(Role::word) }.as_ref());
     let time = terms.lifetime.map(|lifetime| format!("{}s", lifetime.seconds()));
     let answer = client
         .ask(&call.maybe("as", name).flag_if("once", terms.is_once).maybe("validFor", time.as_ref()))?;
-    if answer.value.has("existing") && role != Some(Role::Keeper) {
+    if answer.value.has("existing") && role != Some(Role::Keeper) && !terms.is_leaf {
         print_error(&display::not_new(answer.value.text("room")));
     }
     Ok(answer)

@@ -20,7 +20,10 @@ use super::{
 };
 use crate::{
     base::{features, logs, timeout::timeout},
-    engine::api::{Answer, Command, Handle, Snapshot},
+    engine::api::{
+        Answer, Command, Handle, Snapshot,
+        roster::{RosterCommand, if_private},
+    },
 };
 
 /// The listening server.
@@ -89,7 +92,15 @@ async fn own_metrics(handle: &Handle) -> Option<String> {
     let answer = timeout(limits::SNAPSHOT_TIMEOUT, handle.request(Command::Stats)).await?;
     let Ok(Answer::Stats { lost, reaches, mainline, .. }) = answer else { return None };
     let faults = handle.faults.standing(Instant::now());
-    encode::encode(snapshot(handle).await?, lost, reaches, mainline, faults, process::Usage::now()).ok()
+    let mut fleets = Vec::new();
+    for (room, _) in reaches.iter().filter(|(room, _)| handle.is_private(room)) {
+        let roster = handle.request(Command::Roster(Some(room.clone()), if_private(RosterCommand::List)));
+        if let Ok(Answer::Roster(answer)) = timeout(limits::SNAPSHOT_TIMEOUT, roster).await? {
+            fleets.extend(answer.get().cloned());
+        }
+    }
+    encode::encode(snapshot(handle).await?, lost, reaches, fleets, mainline, faults, process::Usage::now())
+        .ok()
 }
 
 /// Metrics in the format that the client accepts.

@@ -20,7 +20,7 @@ pub(super) fn of_issue(Issue { role, terms, older_owners, .. }: &Issue) -> Vec<S
             ));
         }
     }
-    if terms.are_long() {
+    if terms.are_long() && !terms.is_leaf {
         notes
             .push("a guest with warren 0.4 or older can use this invitation only in its first 7 days".into());
     }
@@ -31,6 +31,13 @@ pub(super) fn of_issue(Issue { role, terms, older_owners, .. }: &Issue) -> Vec<S
         );
     }
     notes
+}
+
+/// What it means that the removal of a leaf has closed its invitation.
+pub(super) fn of_closed(id: crate::base::model::invitation::terms::InvitationId) -> String {
+    format!(
+        "closed the invitation {id}, which the leaf's card has; further boards with it wait for 'warren approve'"
+    )
 }
 
 /// What a removal has ended, and what remains. `roster`: the one after the removal.

@@ -29,6 +29,7 @@ use crate::{
     },
     engine::{
         backup::{self, Contents, Destination, Source, cannot},
+        leaves::{Registry, Uplink},
         node::{paired_rooms, remembered::Remembered},
         settings::{self, Config, ConfigError, IdentitySource, Kept, path},
     },
@@ -54,6 +55,8 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
         with_history: !args.no_history,
         with_received: !args.no_files,
         checks: &[
+            ("leaves", |_, bytes| !features::LEAVES.is_built || Registry::default().read(bytes)),
+            ("hub", |_, bytes| !features::LEAVES.is_built || Uplink::default().read(bytes)),
             ("remembered", |_, bytes| Remembered::parse(Some(bytes)).1),
             ("paired-rooms", |_, bytes| paired_rooms::parse(bytes, &mut Vec::new())),
             ("mqtt-sessions", |key, bytes| !features::MQTT.is_built || SessionFile::is_whole(key, bytes)),
@@ -112,6 +115,11 @@ pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
         may_replace: args.replace,
     };
     let (contents, replaced) = backup::restore(&mut input, &to).map_err(failure)?;
+    if contents.lasting.contains(&"leaves") {
+        print_error(
+            "this hub may repeat lines of its leaves, and has forgotten the removals since the backup; repeat those",
+        );
+    }
     print(&summary(&contents, Some(&to.dir), &replaced)).map_err(Fault::Stdio)
 }
 

@@ -27,4 +27,6 @@ pub(crate) struct Message {
     pub(crate) id: MessageId,
     /// `None` for a message that refers to no other one.
     pub(crate) links: Option<Box<Links>>,
+    /// If it has crossed between a hub and a leaf: when each of its lines was first published, in milliseconds since 1970.
+    pub(crate) taken_ms: Option<std::sync::Arc<[u64]>>,
 }

@@ -162,6 +162,11 @@ impl StateFile {
         self.writer.is_some() && self.blockage.lock().obstacle.is_none()
     }
 
+    /// Whether the latest write has failed.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.writer.as_ref().is_some_and(|writer| writer.queue.lock().failure.is_some())
+    }
+
     /// The owner could not read all of the file. It stays in its place until its successor is complete, so that what is left of
     /// it can be read again after a start with a full disk.
     pub(crate) fn set_damaged(&self) {
@@ -335,7 +340,8 @@ impl Writer {
         let writer = self.clone();
         let on_silent = move |why: String| {
             faults!(writer.faults, writer.unwritten).begin(&writer.path.display(), why.clone());
-            let Queue { served, waiters, .. } = &mut *writer.queue.lock();
+            let Queue { served, waiters, failure, .. } = &mut *writer.queue.lock();
+            *failure = Some(why.clone());
             served.drain(..).chain(waiters.drain(..)).for_each(|waiter| waiter(Some(&why)));
         };
         Watch::calling(&self.path, Box::new(on_silent))

@@ -262,7 +262,7 @@ impl Message {
 }
 
 twins! {
-    struct Message, model::Message { room, author, nick, content, time_ms, id; links: None }
+    struct Message, model::Message { room, author, nick, content, time_ms, id; links: None, taken_ms: None }
 }
 
 /// Why a command that is newer than 0.2 cannot be given to a program of 0.2.

@@ -198,17 +198,25 @@ impl Command {
             Command::Contact(command) => !matches!(command, ContactCommand::List | ContactCommand::Rights(_)),
             Command::Pair(_) => true,
             _ if !features::PRIVATE.is_built => false,
-            Command::Invite { name: Some(_), .. } | Command::Remove { .. } => true,
-            Command::Roster(_, command) => command
-                .get()
-                .is_some_and(|command| !matches!(**command, RosterCommand::List | RosterCommand::Revoke(_))),
+            // The contact `hub` may have rights.
+            Command::Accept(invitation) => invitation.secret.as_ref().is_some_and(|secret| secret.is_leaf),
+            Command::Invite { terms: Terms { is_leaf: true, .. }, .. }
+            | Command::Invite { name: Some(_), .. }
+            | Command::Remove { .. } => true,
+            Command::Roster(_, command) => command.get().is_some_and(|command| {
+                !matches!(
+                    **command,
+                    RosterCommand::List | RosterCommand::Revoke(_) | RosterCommand::Rollout(_)
+                )
+            }),
             _ => false,
         }
     }
 
     /// Whether the page and operators may give it. A command that is not listed is for the node's own machine alone.
     pub(crate) fn is_open(&self) -> bool {
-        if let Command::Contact(_) | Command::Invite { .. } | Command::Roster(..) = self {
+        if let Command::Contact(_) | Command::Accept(_) | Command::Invite { .. } | Command::Roster(..) = self
+        {
             return !self.grants();
         }
         matches!(
@@ -223,7 +231,6 @@ impl Command {
                 | Command::Unsend { .. }
                 | Command::Typing(_)
                 | Command::Join(_)
-                | Command::Accept(_)
                 | Command::Revoke { .. }
                 | Command::Remove { .. }
                 | Command::Leave(_)

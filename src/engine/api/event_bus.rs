@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     base::{
-        model::{Nick, Room},
+        model::{Nick, Room, leaf::LeafRoom},
         mutex::Mutex,
     },
     engine::limits,
@@ -37,6 +37,7 @@ struct Readers {
     no_default: Option<Refusal>,
     /// The nickname, and the name of the user in the rosters.
     own_names: [Option<Nick>; 2],
+    leaf: Option<LeafRoom>,
     /// What [`Queue::is_live`] is at first.
     is_live: bool,
     /// The node has ended.
@@ -194,6 +195,14 @@ impl EventBus {
     /// A room, or the first one, with whether it is private. `None`: the node is not in it.
     pub(crate) fn room(&self, room: Option<&Room>) -> Option<(Room, bool)> {
         self.0.lock().rooms.iter().find(|(other, _)| room.is_none_or(|room| room == other)).cloned()
+    }
+
+    pub(crate) fn set_leaf(&self, leaf: Option<LeafRoom>) {
+        self.0.lock().leaf = leaf;
+    }
+
+    pub(super) fn leaf(&self) -> Option<LeafRoom> {
+        self.0.lock().leaf.clone()
     }
 
     pub(crate) fn set_own_names(&self, names: [Option<Nick>; 2]) {

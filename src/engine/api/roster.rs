@@ -44,6 +44,51 @@ pub(crate) struct Device {
     pub(crate) last_seen: Option<u32>,
     /// It ran 0.2 or 0.3 when it was last connected to this node, and so cannot follow a succession.
     pub(crate) is_old: bool,
+    /// Known only while it is connected to this node.
+    pub(crate) version: Option<String>,
+}
+
+/// The leaves that this node has in a room, by their names, and their open invitations.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Fleet {
+    pub(crate) leaves: Vec<LeafDevice>,
+    pub(crate) invitations: Vec<OpenInvitation>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct LeafDevice {
+    pub(crate) peer: PeerId,
+    pub(crate) group: Nick,
+    pub(crate) name: Nick,
+    pub(crate) state: LeafState,
+    pub(crate) version: String,
+    pub(crate) is_online: bool,
+    /// The latest contact, in seconds since 1970. 0: there was none.
+    pub(crate) last_seen: u32,
+    /// The lines that waited at the leaf then.
+    pub(crate) backlog: u64,
+    /// The hub has lines for the leaf that it has not acknowledged.
+    pub(crate) awaits_commands: bool,
+    /// For [`RosterCommand::Rollout`], if the value is meant for this leaf.
+    pub(crate) has_value: Option<bool>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LeafState {
+    Enrolled,
+    /// It needs the operator's approval.
+    Waiting,
+    Removed,
+}
+
+impl Roster {
+    /// Whether a word is the person, the device or the nickname of a present member.
+    pub(crate) fn has_name(&self, word: &str) -> bool {
+        self.devices.iter().filter(|device| !device.is_removed).any(|Device { name, nick, .. }| {
+            let given = name.iter().flat_map(|name| name.whole().as_str().split('/'));
+            given.chain(nick.as_ref().map(Nick::as_str)).any(|own| own.eq_ignore_ascii_case(word))
+        })
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -127,6 +172,12 @@ pub(crate) enum RosterCommand {
     /// End one invitation. Without a room, it is looked for in all.
     Revoke(InvitationId),
     Recover(Recovery),
+    /// Enrol a board that waits.
+    Approve(PeerName),
+    /// Remove a leaf, and leave its invitation open.
+    RemoveLeaf(PeerName),
+    /// List which leaves have the retained value of a subject.
+    Rollout(crate::base::model::Subject),
 }
 
 #[derive(Clone, Debug)]
@@ -145,6 +196,7 @@ pub(crate) struct Recovery {
 #[derive(Clone, Debug)]
 pub(crate) struct RosterAnswer {
     pub(crate) roster: Roster,
+    pub(crate) fleet: Fleet,
     pub(crate) change: RosterChange,
 }
 
@@ -180,6 +232,12 @@ pub(crate) enum RosterChange {
         effects: Box<RemovalEffects>,
     },
     Revoked(InvitationId),
+    /// `closed`: the invitation of a removed leaf.
+    Leaves {
+        approved: Option<PeerId>,
+        removed: Vec<PeerId>,
+        closed: Option<InvitationId>,
+    },
     /// What the names of a recovery mean.
     Planned {
         remove: Vec<PeerId>,

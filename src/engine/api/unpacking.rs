@@ -1,14 +1,22 @@
 //! The lines of a post, and the events by which readers get them. Pure.
 
 use super::Event;
+use crate::base::features;
 use crate::base::model::{
     Message,
     cursor::Position,
+    leaf,
     post::{Origin, Post},
 };
 
 /// The event that shows a message.
 pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
+    if features::LEAVES.is_built
+        && let Some(count) = message.lost_lines()
+    {
+        let nick = message.device().unwrap_or(leaf::HUB).parse().ok();
+        return Event::Gap { room: message.room.clone(), peer: message.author, nick, count };
+    }
     let message = message.clone();
     match origin {
         Origin::Earlier => Event::History(vec![message]),

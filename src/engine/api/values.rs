@@ -24,6 +24,7 @@ impl Message {
                 }
             }
             single.id = line_id(self.id, index);
+            single.taken_ms = self.taken_ms.as_ref().and_then(|all| all.get(index..=index)).map(Into::into);
             each(&single);
         }
         // It has no valid value.

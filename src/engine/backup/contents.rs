@@ -18,8 +18,17 @@ use crate::{
 };
 
 /// Files with the user's data that a node never removes.
-const LASTING: [&str; 7] =
-    ["contacts", "mail", "muted", "paired-rooms", "remembered", "private-rooms", names::DATABASE];
+const LASTING: [&str; 9] = [
+    "contacts",
+    "hub",
+    "leaves",
+    "mail",
+    "muted",
+    "paired-rooms",
+    "remembered",
+    "private-rooms",
+    names::DATABASE,
+];
 
 #[derive(Default)]
 pub(crate) struct Contents {

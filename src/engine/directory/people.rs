@@ -111,6 +111,7 @@ mod tests {
     /// A word with a slash is a name, and another one a nickname. A `-` before it marks a removed device.
     fn roster(words: &str) -> Roster {
         let device = |word: &str| Device {
+            version: None,
             peer: PeerId::random(),
             name: word.trim_start_matches('-').parse().ok().filter(|_| word.contains('/')),
             nick: word.parse().ok(),

@@ -101,14 +101,14 @@ impl Behaviour {
         }
     }
 
-    /// Whether a peer has a reservation or a circuit at this relay.
+    /// Whether a peer has a reservation or a circuit at this relay, or is a leaf of this hub.
     pub(super) fn is_served(&self, peer: &PeerId) -> bool {
-        self.relay_server().is_some_and(|relay| relay.has(peer))
+        self.relay_server().is_some_and(|relay| relay.has(peer)) || self.admission.leaves().contains(peer)
     }
 
     /// The number of such peers.
     pub(super) fn served(&self) -> usize {
-        self.relay_server().map_or(0, relay::server::Behaviour::holders)
+        self.relay_server().map_or(0, relay::server::Behaviour::holders) + self.admission.leaves().len()
     }
 
     /// The current numbers of reservations and circuits.

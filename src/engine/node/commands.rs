@@ -26,6 +26,7 @@ impl Node {
         {
             return reply(&request.answer, Err(refusal));
         }
+        let Some(request) = self.on_fleet_request(request) else { return };
         let is_given_up = request.answer.is_closed();
         let result = match request.command {
             // The caller has given up, and would never learn of the effect.

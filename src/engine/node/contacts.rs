@@ -169,7 +169,7 @@ impl Node {
     }
 
     /// Ends all that is open with a contact. Returns it if the configuration has its peer ID, and so still gives it a right.
-    fn remove_contact(&mut self, peer: PeerId) -> Vec<Holder> {
+    pub(super) fn remove_contact(&mut self, peer: PeerId) -> Vec<Holder> {
         self.paired.remove(peer, Instant::now());
         self.change_rights();
         self.tunnels.with(|tunnels| tunnels.forget(peer));

@@ -49,7 +49,7 @@ impl Node {
         };
         let is_down = named.iter().any(|host| host.state == HostState::Down);
         let of_proxy = self.paths.get().filter(|_| is_down).and_then(Paths::advice);
-        let advice = match of_proxy.or_else(|| self.meeting_advice()) {
+        let advice = match of_proxy.or_else(|| self.fleet_advice(is_down)).or_else(|| self.meeting_advice()) {
             Some(advice) => advice,
             None if self.has_only_contacts() && !is_down => {
                 format!("{NOTHING_TO_DO}: this node is in no room, and waits for its contacts")

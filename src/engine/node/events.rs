@@ -155,6 +155,7 @@ impl Node {
 
     fn on_established(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint, now: Instant) {
         self.relay_if_listed(peer);
+        self.welcome_if_leaf(peer);
         self.dht.on_connected(&peer, now);
         let (mut addr, is_inbound) = match endpoint {
             ConnectedPoint::Dialer { address, .. } => (address.clone(), false),
@@ -283,15 +284,20 @@ impl Node {
         self.connections.on_introduced(peer, id, info, now);
         self.paths.with(|paths| paths.on_introduced(peer, &info.listen_addrs, &self.connections));
         self.paired.note_addresses(peer, &self.connections.book, now);
+        self.welcome_if_leaf(peer);
+        let is_only_for_link = self.is_only_for_link(&peer);
         let behaviour = self.swarm.behaviour_mut();
         behaviour.streams.on_identified(&peer, id);
-        if info.protocols.contains(&rooms::private::PROTOCOL) {
+        if info.protocols.contains(&rooms::private::PROTOCOL) && !is_only_for_link {
             self.rooms.membership_mut().on_private_peer(peer);
         }
         // It changes with each start of a warren.
         if info.agent_version.starts_with(AGENT) {
             behaviour.mesh.on_program(&peer, id, &info.agent_version);
             behaviour.mesh.set_peer_metered(&peer, info.is_metered);
+        }
+        if is_only_for_link {
+            return;
         }
         self.traverse(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
         self.dht.on_identified(peer, info, &mut self.swarm, &mut self.connections, now);
@@ -471,7 +477,7 @@ impl Node {
                 });
             }
         }
-        let reservations = if self.is_dialable() { 0 } else { RESERVATIONS };
+        let reservations = if self.is_dialable() || self.seclusion.is_only_leaf() { 0 } else { RESERVATIONS };
         self.swarm.behaviour_mut().relay_client.want(reservations);
     }
 

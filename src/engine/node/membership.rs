@@ -7,7 +7,7 @@ use super::{Node, StartFault};
 use crate::{
     base::{
         features, logs,
-        model::{Invitation, Role, Room, invitation::terms::Terms, limits, roster_name::RosterName},
+        model::{Invitation, Role, Room, Secret, invitation::terms::Terms, limits, roster_name::RosterName},
     },
     engine::{
         api::{
@@ -129,6 +129,9 @@ impl Node {
     /// Joins a room of the configuration. One that stays closed is no reason not to run.
     fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
         let result = match config.secrets.iter().find(|(other, _)| other == room) {
+            Some((_, secret)) if features::LEAVES.is_built && secret.is_leaf => {
+                self.accept_configured(room, secret, config)
+            }
             Some((_, secret)) => self.in_rooms(|rooms, cx| {
                 let is_new = !rooms.membership().is_private(room);
                 let room = rooms.accept_secret(room, secret, cx).inspect_err(|refusal| {
@@ -247,6 +250,14 @@ impl Node {
         Invitation { room, mut addrs, secret }: Invitation,
     ) -> Result<Room, Refusal> {
         let room = match secret {
+            Some(Secret { is_leaf: true, .. }) if features::LEAVES.is_built => {
+                self.become_leaf(Invitation {
+                    room: room.clone(),
+                    addrs: std::mem::take(&mut addrs),
+                    secret,
+                })?;
+                room
+            }
             Some(secret) => self.in_rooms(|rooms, cx| rooms.accept_secret(&room, &secret, cx))?,
             None => {
                 self.join(room.clone())?;

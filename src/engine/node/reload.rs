@@ -6,7 +6,7 @@ use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 use smol::future;
 
-use super::{Node, nick_of, others, settings};
+use super::{Node, nick_of, settings};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -220,11 +220,10 @@ impl Node {
             self.connections.set_lan(new.lan.clone());
             self.on_listeners_changed(now);
         }
-        let old = &self.reloads.now;
-        if old.bootstrap != new.bootstrap {
-            self.connections.set_bootstrap(others(&new.bootstrap, *self.swarm.local_peer_id()), now);
+        if self.reloads.now.bootstrap != new.bootstrap {
+            self.set_bootstrap(&new.bootstrap, now);
         }
-        if old.relays != new.relays {
+        if self.reloads.now.relays != new.relays {
             self.swarm.behaviour_mut().relay_client.set_named(new.relays.iter().cloned());
         }
         let nat = settings::nat(new);

@@ -52,6 +52,7 @@ impl Node {
         faults!(self.api.faults, Kind::Unavailable)
             .set(&"log", error_stream::are_errors_blocked().then(blocked));
         self.warn_of_hidden_relay();
+        self.review_leaves();
         let is_down =
             |host: &NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;
         let fault = |host: NamedHost| (format!("{} {}", host.kind.option(), host.addr), remedy(&host));

@@ -27,7 +27,9 @@ impl Node {
         let result = self.run_roster_command(room, command);
         let is_change = !matches!(
             command,
-            RosterCommand::List | RosterCommand::Recover(Recovery { is_preview: true, .. })
+            RosterCommand::List
+                | RosterCommand::Rollout(_)
+                | RosterCommand::Recover(Recovery { is_preview: true, .. })
         );
         self.answer_with_roster(result, is_change, asker);
     }
@@ -141,6 +143,12 @@ impl Node {
         };
         let change = match command {
             RosterCommand::List => RosterChange::None,
+            RosterCommand::Rollout(subject) => return self.rollout(&room, subject),
+            RosterCommand::Approve(name) | RosterCommand::RemoveLeaf(name) => {
+                return Err(Refusal::Private(format!(
+                    "'{name}' is no leaf of this node; 'warren members' lists those"
+                )));
+            }
             RosterCommand::Rename(peer, name) => {
                 let roster = self.rooms.roster(&room)?;
                 if let Some(peer) = only(peer, &self.directory().in_roster(&roster, peer, &[false])?)? {
@@ -177,7 +185,11 @@ impl Node {
         }
         let roster = self.rooms.edit_rosters().roster_after_recovery(&room, code, [&remove, &keep])?;
         let is_old_code = !self.rooms.membership().is_code_bound(&room, code);
-        Ok(RosterAnswer { roster, change: RosterChange::Planned { remove, keep, is_old_code } })
+        Ok(RosterAnswer {
+            roster,
+            fleet: Default::default(),
+            change: RosterChange::Planned { remove, keep, is_old_code },
+        })
     }
 
     /// `is_removed`: which devices are meant if both present and removed ones have a name.
@@ -196,8 +208,27 @@ impl Node {
         Ok(peers)
     }
 
-    fn roster_after(&self, room: &Room, change: RosterChange) -> Result<RosterAnswer, Refusal> {
-        Ok(RosterAnswer { roster: self.rooms.roster(room)?, change })
+    pub(super) fn roster_after(&self, room: &Room, change: RosterChange) -> Result<RosterAnswer, Refusal> {
+        let mut roster = self.rooms.roster(room)?;
+        for device in &mut roster.devices {
+            device.version = if device.is_local {
+                Some(env!("CARGO_PKG_VERSION"))
+            } else {
+                self.connections.table.version(&device.peer)
+            }
+            .map(String::from);
+        }
+        Ok(RosterAnswer { roster, fleet: self.fleet(room, None), change })
+    }
+
+    fn rollout(&self, room: &Room, subject: &crate::base::model::Subject) -> Result<RosterAnswer, Refusal> {
+        let fleet = self.fleet(room, Some(subject));
+        if fleet.leaves.iter().all(|leaf| leaf.has_value.is_none()) {
+            return Err(Refusal::Contact(format!(
+                "'{room}/{subject}' has no retained value for a leaf of this node; those are below all/ and to/NAME/"
+            )));
+        }
+        Ok(RosterAnswer { fleet, ..self.roster_after(room, RosterChange::None)? })
     }
 
     fn answer_with_roster(&mut self, result: Result<RosterAnswer, Refusal>, is_change: bool, asker: Asker) {

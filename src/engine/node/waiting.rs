@@ -16,6 +16,7 @@ use crate::{
     engine::{
         api::{self, Request, SnapshotRequest},
         direct,
+        leaves::{self, Leaves},
         pairing::Pairing,
         paths::{self, Paths},
         peering, rooms, transfers,
@@ -36,6 +37,7 @@ pub(super) enum Task {
     Rooms(rooms::StreamResult),
     Blobs(crate::engine::blobs::Event),
     Mail(direct::Input),
+    Leaves(leaves::Event),
     Attestation(Caller, Stream),
     Tunnel(Caller, Box<Stream>),
     Pairing(crate::engine::pairing::Event),
@@ -52,7 +54,7 @@ impl Task {
             Task::Swarm(_) | Task::Connection(_) | Task::Path(_) => Account::Connections,
             Task::Traversal(_) | Task::Attestation(..) => Account::Nat,
             Task::Transfers(_) => Account::Transfers,
-            Task::Rooms(_) => Account::Rooms,
+            Task::Rooms(_) | Task::Leaves(_) => Account::Rooms,
             Task::Blobs(_) => Account::Bodies,
             Task::Mail(_) => Account::Mail,
             Task::Tunnel(..) => Account::Tunnels,
@@ -99,6 +101,7 @@ impl Node {
             (Account::Node, pin!(self.pairing.next(Pairing::next).map(Task::Pairing))),
             (Account::Discovery, pin!(self.meeting.next().map(Task::Meeting))),
             (Account::Node, pin!(api.event_bus.hungry().map(|()| Task::Timer))),
+            (Account::Rooms, pin!(self.leaves.next(Leaves::next).map(Task::Leaves))),
             // Late, since strangers can keep it busy.
             (Account::Discovery, pin!(self.dht.next().map(Task::Dht))),
             // Last: any event is followed by a poll, and work that is overdue may wait for one.
@@ -126,7 +129,8 @@ impl Node {
             self.large.next_timeout(),
             self.mail.get().and_then(direct::Mail::next_timeout),
             self.traversal.next_timeout(),
-            self.dht.next_timeout(),
+            if self.seclusion.is_only_leaf() { None } else { self.dht.next_timeout() },
+            self.leaves.get().and_then(Leaves::next_timeout),
             self.tunnels.get().and_then(Tunnels::next_timeout),
             self.meeting.next_timeout(),
             self.paired.next_timeout(),

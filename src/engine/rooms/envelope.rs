@@ -31,6 +31,7 @@
 //!   bool    borrowed = 21; // the time to show is not that of the author's system clock
 //!   bytes   links   = 22; // for kinds 1 and 2: see `links.rs`
 //!   uint64  pause   = 23; // for kinds 3 and 4: milliseconds since the run's latest line, at least 1; 0.4 has none
+//!   bytes   taken   = 24; // for kind 5 from a hub or a leaf: when each line was first published, as varints of ms since 1970
 //! }
 //! ```
 //!
@@ -193,6 +194,7 @@ impl Post {
                 time_ms: time.shown_ms(header.lead),
                 id,
                 links: header.decode_links(),
+                taken_ms: header.decode_taken(),
             }));
         }
         post
@@ -278,6 +280,8 @@ struct Content {
     links: Vec<u8>,
     #[prost(uint64, tag = "23")]
     pause: u64,
+    #[prost(bytes = "vec", tag = "24")]
+    taken: Vec<u8>,
 }
 
 const VERSION: u32 = 1;
@@ -339,6 +343,7 @@ pub(crate) fn seal_at(
         run_age: header.run_age,
         links: header.links.clone(),
         pause: header.pause,
+        taken: header.taken.clone(),
     }
     .pack_large()
     .sign(key)

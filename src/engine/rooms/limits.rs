@@ -367,3 +367,20 @@ pub(crate) const RESTORE_NEWS: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// An envelope says how old its run is if its timestamp is wrong about that by more than this.
 pub(crate) const RUN_AGE_ERROR: Duration = Duration::from_secs(1);
+
+// ---- hubs and leaves ----------------------------------------------------------------------------
+
+/// Commands whose offsets a hub has in memory, at some 30 bytes each. A leaf that has missed older ones has the log searched.
+pub(crate) const INDEXED_COMMANDS: usize = 32 * 1024;
+
+/// How long an enrolment or a leaf's acknowledgement stays uncommitted, so that those of many leaves share a commit.
+pub(crate) const CROSSINGS_SAVE: Duration = Duration::from_millis(250);
+
+/// Bytes of the lines of leaves that share an envelope. With the envelope's own bytes, they fill a frame of 4 KiB.
+pub(crate) const BRIDGED_BATCH_BYTES: usize = 3600;
+
+/// Bytes of the largest record that fits an envelope beside the subject and the series of a batch.
+pub(crate) const BRIDGED_RECORD_BYTES: usize = TEXT_BYTES - 7;
+
+/// Bytes that an envelope needs for the time at which a line was taken.
+pub(crate) const TAKEN_BYTES: usize = 6;

@@ -10,7 +10,15 @@ mod file;
 pub(crate) mod fuzzing;
 pub(super) mod limits;
 
-use std::{io, path::Path, time::Instant};
+use std::{
+    io,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Instant,
+};
 
 use async_channel::{Receiver, Sender};
 use libp2p::identity::Keypair;
@@ -44,6 +52,8 @@ pub(super) struct Outbox {
     pub(super) current: Option<u64>,
     /// Tells when the envelope of that line is stored.
     pub(super) writing: Option<Receiver<io::Result<()>>>,
+    /// When to look at a failing disk again. Until it works, unsigned lines that the file has stay: a restart would repeat them.
+    pub(super) held: Option<Instant>,
     /// For [`limits::QUESTIONS`].
     pub(super) questions: Option<Bucket>,
 }
@@ -94,6 +104,8 @@ pub(super) struct Line {
     pub(super) sent: Option<Sent>,
     /// Its part of the file, so that a write encrypts only what has changed. Empty: that is outdated.
     record: Vec<u8>,
+    /// This run has stored it without an envelope.
+    is_stored: Arc<AtomicBool>,
 }
 
 #[derive(Clone, Copy)]
@@ -117,6 +129,7 @@ impl Outbox {
             key: key.clone(),
             current: None,
             writing: None,
+            held: None,
             questions: None,
         };
         bytes.into_iter().for_each(|bytes| outbox.read(&bytes));
@@ -227,6 +240,21 @@ impl Outbox {
         }));
     }
 
+    /// Marks a line when the writes so far have succeeded.
+    pub(super) fn note_when_stored(&mut self, id: u64) {
+        if let Some(is_stored) = self.find(id).map(|(tray, at)| tray.lines[at].is_stored.clone()) {
+            self.file
+                .when_written(Box::new(move |failure| is_stored.store(failure.is_none(), Ordering::Relaxed)));
+        }
+    }
+
+    /// Updates [`Self::held`]. Returns whether the current line has to be taken back.
+    pub(super) fn review_disk(&mut self, now: Instant) -> bool {
+        self.held = (!self.trays.is_empty() && self.file.is_failing()).then_some(now + limits::RETRY);
+        let current = self.current.filter(|_| self.held.is_some());
+        current.and_then(|id| self.find(id)).is_some_and(|(tray, at)| tray.lines[at].is_in_file())
+    }
+
     /// Whether the current line may leave in this envelope. If that is not stored yet, this begins to store it.
     pub(super) fn has_stored(&mut self, envelope: &[u8]) -> bool {
         if let Some((tray, at)) = self.current.and_then(|id| self.find(id))
@@ -243,7 +271,7 @@ impl Outbox {
     pub(super) async fn written(&mut self) {
         let written = async {
             match &self.writing {
-                // A failure is a standing fault, and no reason to hold the line back.
+                // `review_disk` decides what a failure means for the line.
                 Some(writing) => drop(writing.recv().await),
                 None => future::pending().await,
             }
@@ -266,7 +294,7 @@ impl Outbox {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.trays.iter().flat_map(|tray| [tray.pause, tray.question]).flatten().min()
+        self.trays.iter().flat_map(|tray| [tray.pause, tray.question]).chain([self.held]).flatten().min()
     }
 }
 
@@ -329,7 +357,12 @@ impl Line {
             envelope,
             sent,
             record,
+            is_stored: Arc::default(),
         }
+    }
+
+    pub(super) fn is_in_file(&self) -> bool {
+        self.client.is_none() || self.is_stored.load(Ordering::Relaxed)
     }
 
     /// Whether it makes sense as a new line, if its envelope reaches nobody.

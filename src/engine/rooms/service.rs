@@ -11,6 +11,7 @@
 //!
 //! docs/code-words.md defines the words that these files use.
 
+pub(super) mod bridge;
 mod clocks;
 mod commands;
 mod confirmations;
@@ -48,7 +49,9 @@ use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 use smol::future;
 
+pub(crate) use self::sending::{Arrival, Outcome};
 use self::{
+    bridge::{BridgePage, Outbound},
     clocks::Clocks,
     confirmations::Confirmations,
     intake::{Intake, Received},
@@ -81,7 +84,8 @@ use super::{
 };
 use crate::{
     base::{
-        features, logs,
+        features::{self, Optional},
+        logs,
         metrics::Metrics,
         model::{Nick, Room, dating::Steady},
     },
@@ -102,6 +106,7 @@ pub struct Rooms {
     confirmations: Confirmations,
     stray_edits: StrayEdits,
     references: References,
+    outbound: Optional<Outbound, { features::LEAVES.is_built as usize }>,
 }
 
 /// The parts of the node that the rooms borrow while they handle an event.
@@ -168,6 +173,7 @@ impl Rooms {
             confirmations: Confirmations::default(),
             stray_edits: StrayEdits::default(),
             references: References::default(),
+            outbound: Optional::new(Outbound::default),
         }
     }
 
@@ -238,6 +244,8 @@ impl Rooms {
         match event {
             LogEvent::Appended { room, appended, end } => {
                 self.references.note_large(&room, &appended.post, &self.shared);
+                self.outbound
+                    .with(|outbound| _ = outbound.on_appended(&room, &appended, end, &mut self.shared));
                 self.readers.deliver(&room, appended, end, &self.shared, cx);
             }
             LogEvent::Replaced { room, post, entry, is_latest } => {
@@ -293,6 +301,7 @@ impl Rooms {
                     self.readers.on_stored_backlog(room, found, is_chat, end, &mut self.shared)
                 }
                 Asker::Lookup(lookup) => lookup::on_lookup(room, lookup, &found, &mut self.shared),
+                Asker::Bridge(page) => self.outbound.with(|outbound| outbound.on_page(*page, found)),
                 Asker::StrayEdits => self.stray_edits.on_page(room, &found, &self.shared),
                 Asker::Ledger | Asker::Input(_) => {}
             }
@@ -448,7 +457,9 @@ impl Rooms {
 
     /// Serves the exchanges and the disk, and validates some of what neighbours have sent.
     fn poll_history(&mut self, cx: &mut Context<'_>) {
-        self.poll_return();
+        for room in self.poll_return() {
+            self.sending.restore_staged(&room, &mut self.shared, cx);
+        }
         while let Some(errand) = self.recovery.next_errand() {
             self.on_errand(errand);
         }
@@ -475,8 +486,8 @@ impl Rooms {
         self.recovery.begin_exchanges(&mut self.shared, cx);
     }
 
-    /// When the history's disk is back, readers and neighbours get what it has.
-    fn poll_return(&mut self) {
+    /// When the history's disk is back, readers and neighbours get what it has. Returns the rooms that have got its ledgers.
+    fn poll_return(&mut self) -> Vec<Room> {
         if features::HISTORY.is_built
             && let Some(merged) = self.shared.log.take_return(&self.shared.membership, &self.shared.clocks)
         {
@@ -485,7 +496,9 @@ impl Rooms {
                 self.shared.log.rewind(room, &self.shared.clocks);
             }
             self.shared.compare_all();
+            return merged;
         }
+        Vec::new()
     }
 
     fn on_restored(&mut self, room: &Room, restored: Restored, cx: &mut Context<'_>) {
@@ -525,6 +538,7 @@ impl Rooms {
 pub(crate) enum Asker {
     Exchange(Box<Errand>, Checkpoint),
     Reader(Page),
+    Bridge(Box<BridgePage>),
     Search(Box<Search>, Sender<Result<Answer, Refusal>>),
     Lookup(Box<Lookup>),
     StrayEdits,

@@ -5,7 +5,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::{Context, Poll},
     time::Instant,
@@ -68,6 +68,8 @@ pub(super) struct Tunnel {
     buffer: Vec<u8>,
     /// When data last moved, or a channel began or ended.
     active: Instant,
+    /// Tells the node that the initiator has no channel.
+    pub(super) is_unused: Arc<AtomicBool>,
     /// Since when there is no link.
     down: Option<Instant>,
     /// The tunnel is over, and waits until then for its peer to receive that.
@@ -101,6 +103,7 @@ impl Tunnel {
             memory: (memory, 0),
             buffer: Vec::new(),
             active: now,
+            is_unused: Arc::default(),
             down: Some(now),
             ending: None,
             timer: Delay::never(),
@@ -129,6 +132,7 @@ impl Tunnel {
         let is_up = self.link.as_ref().is_some_and(Link::is_up);
         self.down = if is_up { None } else { self.down.or(Some(now)) };
         let is_unused = self.opener.is_some() && self.session.channels.is_empty();
+        self.is_unused.store(is_unused, Ordering::Relaxed);
         let end = self.down.or(is_unused.then_some(self.active)).map(|since| since + limits::TUNNEL_PATIENCE);
         if end.is_some_and(|end| end <= now) {
             return Err(Reason::TimedOut);

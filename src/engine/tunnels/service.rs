@@ -4,7 +4,7 @@ use std::{
     future::poll_fn,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::Poll,
     time::Instant,
@@ -65,6 +65,8 @@ struct Running {
     peer: PeerId,
     is_initiator: bool,
     inputs: mpsc::Sender<TunnelInput>,
+    /// This node has begun the tunnel, and has no channel there. It makes way for a tunnel to another peer.
+    is_unused: Arc<AtomicBool>,
 }
 
 /// A service of a frontend.
@@ -139,7 +141,7 @@ impl Tunnels {
             TunnelCommand::Resolve(name) => {
                 directory.address(&name).map(|peer| Answer::Peer(peer, rooms.membership().name_of(&peer)))
             }
-            TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms),
+            TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms).map(Answer::Fleet),
         };
         // The frontend may not wait any more.
         let _ = reply.try_send(result);
@@ -276,7 +278,12 @@ impl Tunnels {
         open.find(|served| served.service == *service).map(|served| &served.calls)
     }
 
-    fn fleet(&self, or_members: bool, rooms: &Rooms) -> Result<Answer, Refusal> {
+    /// This node, and those of `--fleet`.
+    pub(crate) fn fleet(
+        &self,
+        or_members: bool,
+        rooms: &Rooms,
+    ) -> Result<Vec<(PeerId, Option<crate::base::model::Nick>)>, Refusal> {
         let mut nodes = vec![(self.initiator.local, Some(rooms.membership().nick().clone()))];
         let mut add = |peer: &PeerId| {
             if nodes.iter().all(|(known, _)| known != peer) {
@@ -297,11 +304,11 @@ impl Tunnels {
                 .iter()
                 .for_each(|grantee| rooms.membership().peers_of(grantee).iter().for_each(&mut add)),
         }
-        // Any peer can make up members. Of named nodes, those beyond the limit are reported.
+        // Any peer can make up members.
         if self.config.fleet.is_empty() {
             nodes.truncate(1 + limits::FLEET_NODES);
         }
-        Ok(Answer::Fleet(nodes))
+        Ok(nodes)
     }
 
     fn rights(&self, peer: &PeerId, rooms: &Rooms) -> Vec<Right> {
@@ -363,26 +370,26 @@ impl Tunnels {
         let mut others = 0;
         for tunnel in self.tunnels.iter_mut().filter(|tunnel| tunnel.is_initiator == is_initiator) {
             if tunnel.peer == peer {
+                tunnel.is_unused.store(false, Ordering::Relaxed);
                 return tunnel.inputs.try_send(input).ok();
             }
             others += 1;
         }
         let is_fleet = matches!(input, TunnelInput::Open(Service::Control | Service::Metrics, _));
         if others >= if is_fleet { limits::FLEET_NODES } else { limits::TUNNELS } {
-            return None;
+            self.tunnels.remove(
+                self.tunnels
+                    .iter()
+                    .position(|tunnel| is_initiator && tunnel.is_unused.load(Ordering::Relaxed))?,
+            );
         }
         let (mut inputs, receiver) = mpsc::channel(2 * TUNNEL_PLACES);
         inputs.try_send(input).ok()?;
         let lease = if is_initiator { self.streams.lease(peer) } else { self.streams.keep(peer) };
-        self.streams.spawn(Tunnel::new(
-            peer,
-            is_initiator,
-            lease,
-            receiver,
-            self.memory.clone(),
-            self.carriers.as_ref(),
-        ));
-        self.tunnels.push(Running { peer, is_initiator, inputs });
+        let tunnel =
+            Tunnel::new(peer, is_initiator, lease, receiver, self.memory.clone(), self.carriers.as_ref());
+        self.tunnels.push(Running { peer, is_initiator, inputs, is_unused: tunnel.is_unused.clone() });
+        self.streams.spawn(tunnel);
         Some(())
     }
 }

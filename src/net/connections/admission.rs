@@ -21,7 +21,7 @@ use libp2p::{
 
 use super::{access::AccessLists, limits};
 use crate::{
-    base::flat::FlatMap,
+    base::flat::{FlatMap, FlatSet},
     net::{
         limits::{PENDING_INBOUND, PENDING_OUTBOUND},
         scope::{self, Networks, Prefix},
@@ -44,6 +44,8 @@ pub struct Admission {
     served: HashMap<PeerId, Option<ConnectionId>>,
     /// How many established connections there may be.
     most: usize,
+    /// The connected leaves of this hub. Each has an exempt connection beyond that number.
+    leaves: FlatSet<PeerId>,
     access: AccessLists,
 }
 
@@ -85,6 +87,7 @@ impl Admission {
             connections: FlatMap::default(),
             served: HashMap::new(),
             most,
+            leaves: FlatSet::default(),
             access: AccessLists::default(),
         }
     }
@@ -105,7 +108,7 @@ impl Admission {
 
     /// How many established connections are above the limit. The manager closes as many.
     pub fn excess(&self) -> usize {
-        self.established().count().saturating_sub(self.most)
+        self.established().count().saturating_sub(self.most + self.leaves.len())
     }
 
     /// The networks of this machine: peers in them do not make way.
@@ -119,7 +122,17 @@ impl Admission {
         self.exempt(peer);
     }
 
-    /// A peer has neither any more.
+    /// A connected peer is a leaf of this hub, until its last connection closes.
+    pub(crate) fn add_leaf(&mut self, peer: PeerId) {
+        self.leaves.insert(peer);
+        self.hold(peer);
+    }
+
+    pub(crate) fn leaves(&self) -> &FlatSet<PeerId> {
+        &self.leaves
+    }
+
+    /// A peer has neither a reservation nor a circuit any more.
     pub fn lose(&mut self, peer: PeerId) {
         self.served.remove(&peer);
     }
@@ -145,7 +158,7 @@ impl Admission {
     fn admit(&mut self, ip: IpAddr, origin: Origin) -> Result<(), Denied> {
         let network = Prefix::of_owner(ip);
         let newcomer = (origin, 1);
-        if self.established().count() >= self.most {
+        if self.established().count() >= self.most + self.leaves.len() {
             // The manager closes one if this one is established.
             shares::displaced(newcomer, self.settled()).ok_or(Denied::Share(network))?;
         }
@@ -268,7 +281,12 @@ impl NetworkBehaviour for Admission {
                 self.connections.get_or_insert(connection_id, new).stage = Stage::Established(peer_id);
                 self.exempt(peer_id);
             }
-            FromSwarm::ConnectionClosed(closed) => self.closed(closed.connection_id, closed.peer_id),
+            FromSwarm::ConnectionClosed(closed) => {
+                self.closed(closed.connection_id, closed.peer_id);
+                if closed.remaining_established == 0 && self.leaves.remove(&closed.peer_id) {
+                    self.lose(closed.peer_id);
+                }
+            }
             // Another behaviour refused the connection, or its handshake failed.
             FromSwarm::ListenFailure(failure) => {
                 self.connections.remove(&failure.connection_id);

@@ -86,6 +86,12 @@ pub(crate) fn boot_id(agent: &str) -> Option<u32> {
 }
 
 impl ConnectionTable {
+    /// The version of a connected warren.
+    pub(crate) fn version(&self, peer: &PeerId) -> Option<&str> {
+        let agent = self.peers.get(peer)?.agent.as_ref()?.strip_prefix(AGENT)?;
+        agent.split(|c: char| !c.is_ascii_alphanumeric() && !".-+".contains(c)).next()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.peers.is_empty()
     }

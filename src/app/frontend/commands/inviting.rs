@@ -42,6 +42,16 @@ pub(super) const REVOKE_IN_CHAT: Row = variant_of("revoke", revoke_typed)
     .chat("revoke", "end one open invitation, or all")
     .tells("revoked the invitation {invitationId} to {room}|nobody can join by an earlier invitation now");
 
+/// The role `leaf` is no [`Role`], since a leaf is no member.
+pub(super) fn invite_in_role(fields: &Fields) -> Result<Command, BadLine> {
+    let is_leaf = features::LEAVES.is_built && fields.optional("role")? == Some("leaf");
+    let mut command = invite(fields, if is_leaf { None } else { fields.role()? })?;
+    if let Command::Invite { terms, .. } = &mut command {
+        terms.is_leaf = is_leaf;
+    }
+    Ok(command)
+}
+
 pub(super) fn invite(fields: &Fields, role: Option<Role>) -> Result<Command, BadLine> {
     let mut chosen = Terms::default();
     if features::PRIVATE.is_built {
@@ -58,7 +68,7 @@ pub(in crate::app::frontend) fn terms(
     time: Option<&str>,
     is_keeper: bool,
 ) -> Result<Terms, String> {
-    let terms = Terms { is_once, lifetime: time.map(str::parse).transpose()? };
+    let terms = Terms { is_once, is_leaf: false, lifetime: time.map(str::parse).transpose()? };
     if is_keeper && terms.are_chosen() {
         return Err(
             "a keeper needs its invitation for as long as it keeps the room; leave --once and --for out"

@@ -93,6 +93,9 @@ pub(in crate::app::frontend) fn code(answer: &JsonValue) -> String {
 /// Empty for one member without a name, for which scripts know the words of the template.
 pub(super) fn removal(view: &View<'_>) -> Vec<String> {
     let (answer, removed) = (view.answer, view.answer.list("removed"));
+    if removed.iter().any(|device| device.text("role") == "leaf") {
+        return super::leaves::change(view);
+    }
     let (owners, has_rights) = (labels(answer.list("owners"), &|_| true), answer.has("hasRights"));
     if owners.is_empty()
         && !removed.iter().any(|device| device.has("name"))
@@ -130,7 +133,7 @@ pub(in crate::app::frontend) fn labels(
     labels.join(", ")
 }
 
-fn in_room(fields: &Fields, command: RosterCommand) -> Result<Command, BadLine> {
+pub(super) fn in_room(fields: &Fields, command: RosterCommand) -> Result<Command, BadLine> {
     Ok(Command::Roster(fields.room()?, if_private(command)))
 }
 
@@ -159,9 +162,12 @@ fn recover(fields: &Fields) -> Result<Command, BadLine> {
 fn members(view: &View<'_>) -> Vec<String> {
     let (answer, mut lines) = (view.answer, Vec::new());
     let room = answer.text("room");
-    for (list, heading) in
-        [("devices", "members of"), ("invitations", "open invitations to"), ("removed", "removed from")]
-    {
+    for (list, heading) in [
+        ("devices", "members of"),
+        ("waiting", "waiting for 'warren approve' in"),
+        ("invitations", "open invitations to"),
+        ("removed", "removed from"),
+    ] {
         if !answer.list(list).is_empty() {
             lines.push(format!("{heading} {room}:"));
             lines.append(&mut view.each(list, &entry));
@@ -186,12 +192,13 @@ fn members(view: &View<'_>) -> Vec<String> {
 }
 
 /// A device or an invitation, as `  ada/phone (…RzfL4S)  member  last seen 12-23 21:57`.
-fn entry(one: &JsonValue) -> String {
+pub(super) fn entry(one: &JsonValue) -> String {
     let time =
         |field, words: &str| Some(words.to_owned() + local_time::date(one.number(field)? as u64).trim_end());
     let (who, when) = match (one.has("peerId"), one.text("name")) {
         (false, "") => ("for anybody".into(), time("expiresMs", "until ")),
         (false, name) => (format!("for {}", text::name(name)), time("expiresMs", "until ")),
+        _ if one.has("waiting") => (label(one), Some(one.text("peerId").into())),
         _ if one.has("local") => (label(one), Some("this node".into())),
         _ if one.has("online") => (label(one), Some("online".into())),
         _ => (label(one), time("lastSeenMs", "last seen ").or(Some("not seen here".into()))),
@@ -201,7 +208,12 @@ fn entry(one: &JsonValue) -> String {
     let once = if one.has("once") { ", once" } else { "" };
     let id =
         if one.has("invitationId") { format!(", ID {}", one.text("invitationId")) } else { String::new() };
-    format!("  {who:<30} {:<7} {when}{old}{once}{id}", one.text("role"))
+    let mut state = String::new();
+    if let Some(backlog) = one.number("backlog") {
+        state = format!(", warren {}, backlog {backlog}", text::name(one.text("version")));
+        state += if one.has("awaitsCommands") { ", commands wait" } else { "" };
+    }
+    format!("  {who:<30} {:<7} {when}{old}{once}{id}{state}", one.text("role"))
 }
 
 fn label(device: &JsonValue) -> String {

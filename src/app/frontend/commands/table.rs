@@ -2,7 +2,7 @@
 //! arguments, how these become a [`Command`], and the words for its answer.
 
 use super::{
-    inviting, revising, roster,
+    inviting, leaves, revising, roster,
     row::{Row, command, operand, option, switch, variant_of},
     usage::usage,
 };
@@ -16,7 +16,7 @@ use crate::{
         },
     },
     base::{
-        features::{self, MAIL, MAINLINE, PAIRING, PRIVATE, QR, TRANSFERS},
+        features::{self, LEAVES, MAIL, MAINLINE, PAIRING, PRIVATE, QR, TRANSFERS},
         model::{Content, Role},
     },
     engine::api::{Answer, Chore, Command, Earlier, FileCommand, MailCommand, UploadDetails, limits},
@@ -187,7 +187,7 @@ pub(super) static TABLE: &[Row] = &[
         let lines = f.number("lines")?.map_or(1, |lines| lines.try_into().unwrap_or(u32::MAX));
         Ok(Command::Confirm { room: f.room()?, lines })
     }),
-    command("invite", |f| inviting::invite(f, f.role()?))
+    command("invite", inviting::invite_in_role)
         .takes(const { if PRIVATE.is_built { &[roster::AS, inviting::ONCE, inviting::FOR, ANY_ROOM] } else { &[ANY_ROOM] } })
         .lists(display::invitation)
         .chat("invite", const { if PRIVATE.is_built { "let others in; --as NAME, --once, --for TIME" } else { "print a line that lets others in" } })
@@ -208,15 +208,20 @@ pub(super) static TABLE: &[Row] = &[
     inviting::REVOKE_ONE.only_with(PRIVATE),
     roster::MEMBERS.only_with(PRIVATE),
     roster::RENAME.only_with(PRIVATE),
+    leaves::APPROVE.only_with(LEAVES),
+    leaves::ROLLOUT.only_with(LEAVES),
     roster::RECOVERY_CODE.only_with(PRIVATE),
     roster::RECOVER.only_with(PRIVATE),
     command("remove", |f| {
+        if LEAVES.is_built && f.flag_if_any("keepInvitation") == Some(true) {
+            return leaves::remove(f);
+        }
         let is_forced = PRIVATE.is_built && f.flag_if_any("force") == Some(true);
         Ok(Command::Remove { room: f.room()?, peer: f.peer()?, is_forced })
     })
-        .takes(const { if PRIVATE.is_built { &[IN_ROOM, roster::FORCE, roster::MEMBER] } else { &[IN_ROOM, PEER] } })
+        .takes(const { if PRIVATE.is_built { &[IN_ROOM, roster::FORCE, leaves::KEEP_INVITATION, roster::MEMBER] } else { &[IN_ROOM, PEER] } })
         .lists(|view| if PRIVATE.is_built { roster::removal(view) } else { Vec::new() })
-        .everyday("remove", "Remove a device or a person from a private room. This node has to be an owner. The room gets a new key.")
+        .everyday("remove", "Remove a device or a person from a private room. This node has to be an owner. The room gets a new key. A hub also removes its leaves.")
         .says(
             "{@lines}|removed {peerId}; the room has a new key; still members by the same invitation: {others}|\
             removed {peerId}; the room has a new key",

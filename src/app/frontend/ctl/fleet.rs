@@ -1,9 +1,12 @@
 //! `warren ctl --peer` and `--all`: the same commands for other nodes, through the one on this machine.
 
 use std::{
+    collections::VecDeque,
     os::unix::net::UnixStream,
     time::{Duration, Instant},
 };
+
+use tinyjson::JsonValue;
 
 use super::{
     CtlError, RefusedCommand,
@@ -114,7 +117,7 @@ impl Addressee {
         Ok((client, is_own && self.peer.is_none()))
     }
 
-    /// Asks all nodes of the fleet at once, prints their answers, and fails with the names of those that gave none.
+    /// Asks all nodes of the fleet, prints their answers, and fails with the names of those that gave none.
     pub(super) fn ask_all(
         &self,
         command: &Command,
@@ -122,7 +125,6 @@ impl Addressee {
         asked: &Asked,
         json: bool,
     ) -> Result<(), CtlError> {
-        let deadline = Instant::now() + self.time.unwrap_or(limits::FLEET_TIMEOUT);
         if matches!(command, Command::Quit) {
             return Err(CtlError::Usage("--all quit would leave no node to ask; use --peer".into()));
         }
@@ -131,50 +133,72 @@ impl Addressee {
             command,
             Command::Status | Command::Nat | Command::Peers | Command::Rooms | Command::Reload
         );
-        let no_thread = |e| CtlError::Failed(format!("the system refuses a thread ({e})"));
-        start_reactor().map_err(no_thread)?;
         let fleet = connect(self.control.clone())?.upgrade(&Upgrade::Fleet { or_members })?.value;
-        let (nodes, mut answers, mut failed) = (fleet.list("nodes"), Vec::new(), Vec::new());
-        for node in nodes {
-            let peer = (!answers.is_empty()).then(|| node.text("peerId").into());
-            let (one, call) = (Addressee { is_all: !answers.is_empty(), peer, ..self.clone() }, call.clone());
-            let answer = on_thread(move || one.connect()?.ask(&call));
-            answers.push(answer.map_err(no_thread)?);
-        }
-        let _waiting = waiting(&"the other nodes of the fleet");
-        for (node, answer) in nodes.iter().zip(answers) {
-            let rest = deadline.saturating_duration_since(Instant::now());
-            let answer = smol::future::block_on(timeout(rest, answer.recv())).and_then(Result::ok);
-            let answer = answer
-                .unwrap_or_else(|| Err(CtlError::Failed("no answer in time; --timeout waits longer".into())));
-            let name = display::peer(node).trim_end().to_owned();
-            print_progress(&match (&answer, json) {
-                (Ok(answer), false) => {
-                    format!(
-                        "{name}\n    {}",
-                        text::printable(&asked.in_shell(&answer.value, super::is_terminal()))
-                    )
-                }
-                (Err(e), false) => format!("{name}\n    {}", text::printable(&e.to_string())),
-                (
-                    Ok(ReceivedLine { line, .. })
-                    | Err(CtlError::Refused(RefusedCommand { line: Some(line), .. })),
-                    true,
-                ) => json::fleet_answer(node.text("peerId"), line),
-                (Err(e), true) => json::fleet_answer(
-                    node.text("peerId"),
-                    &json::error(None, None, "tunnel", &e.to_string()),
-                ),
-            })?;
-            failed.extend(answer.is_err().then_some(name));
-        }
-        match failed.len() {
-            0 => Ok(()),
-            count => Err(CtlError::Failed(format!(
-                "{count} of {} nodes did not answer, or refused: {}",
-                nodes.len(),
-                failed.join(", ")
-            ))),
-        }
+        let (nodes, this, call) = (fleet.list("nodes"), self.clone(), call.clone());
+        let (local, time) = (
+            nodes.first().map(|node| node.text("peerId").to_owned()),
+            self.time.unwrap_or(limits::FLEET_TIMEOUT),
+        );
+        let ask = move |peer: String| {
+            let peer = (Some(&peer) != local.as_ref()).then_some(peer);
+            Addressee { is_all: peer.is_some(), peer, time: Some(time + limits::FLEET_GRACE), ..this }
+                .connect()?
+                .ask(&call)
+        };
+        ask_each(nodes, time, ask, &|node, name, answer| match (answer, json) {
+            (Ok(answer), false) => {
+                format!(
+                    "{name}\n    {}",
+                    text::printable(&asked.in_shell(&answer.value, super::is_terminal()))
+                )
+            }
+            (Err(e), false) => format!("{name}\n    {}", text::printable(&e.to_string())),
+            (
+                Ok(ReceivedLine { line, .. })
+                | Err(CtlError::Refused(RefusedCommand { line: Some(line), .. })),
+                true,
+            ) => json::fleet_answer(node.text("peerId"), line),
+            (Err(e), true) => {
+                json::fleet_answer(node.text("peerId"), &json::error(None, None, "tunnel", &e.to_string()))
+            }
+        })
     }
 }
+
+/// Asks some nodes at a time, each on a thread, and prints what `show` makes of each node, its name and its answer. Fails with the
+/// names of those that gave none within `time`.
+pub(super) fn ask_each<T: Send + 'static>(
+    nodes: &[JsonValue],
+    time: Duration,
+    ask: impl FnOnce(String) -> Result<T, CtlError> + Clone + Send + 'static,
+    show: Show<'_, T>,
+) -> Result<(), CtlError> {
+    let no_thread = |e| CtlError::Failed(format!("the system refuses a thread ({e})"));
+    start_reactor().map_err(no_thread)?;
+    let _waiting = waiting(&"the other nodes of the fleet");
+    let (mut unasked, mut asked, mut failed) = (nodes.iter(), VecDeque::new(), Vec::new());
+    loop {
+        for node in unasked.by_ref().take(limits::FLEET_AT_ONCE - asked.len()) {
+            let (ask, peer) = (ask.clone(), node.text("peerId").to_owned());
+            asked.push_back((node, Instant::now() + time, on_thread(move || ask(peer)).map_err(no_thread)?));
+        }
+        let Some((node, deadline, answer)) = asked.pop_front() else { break };
+        let rest = deadline.saturating_duration_since(Instant::now());
+        let answer = smol::future::block_on(timeout(rest, answer.recv())).and_then(Result::ok);
+        let answer = answer
+            .unwrap_or_else(|| Err(CtlError::Failed("no answer in time; --timeout waits longer".into())));
+        let name = display::peer(node).trim_end().to_owned();
+        print_progress(&show(node, &name, &answer))?;
+        failed.extend(answer.is_err().then_some(name));
+    }
+    match failed.len() {
+        0 => Ok(()),
+        count => Err(CtlError::Failed(format!(
+            "{count} of {} nodes did not answer, or refused: {}",
+            nodes.len(),
+            failed.join(", ")
+        ))),
+    }
+}
+
+type Show<'a, T> = &'a dyn Fn(&JsonValue, &str, &Result<T, CtlError>) -> String;

@@ -94,3 +94,9 @@ pub(super) const RECOVERY_WAIT: Duration = Duration::from_secs(120);
 
 /// Messages that `warren export` asks for at once. The node reads so many in one slice of a search.
 pub(crate) const EXPORT_MESSAGES: usize = 250;
+
+/// Nodes that `--all` asks at once: half of the tunnels for a fleet, since those to absent nodes end a little later.
+pub(crate) const FLEET_AT_ONCE: usize = crate::engine::tunnels::limits::FLEET_NODES / 2;
+
+/// The thread that asks a node gives up so long after `--all` has reported the node as absent.
+pub(crate) const FLEET_GRACE: Duration = Duration::from_millis(100);

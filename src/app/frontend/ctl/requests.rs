@@ -42,6 +42,7 @@ use crate::{
         },
     },
     base::{
+        model::PeerName,
         model::limits::{COMMAND_WORD_BYTES, PEER_ID_CHARS},
         on_thread::on_thread,
         signals::Signals,
@@ -60,7 +61,16 @@ pub type Spawn = fn(&[String], &str, [BorrowedFd<'_>; 2]) -> io::Result<Pid>;
 
 /// Sends one request, and prints the response.
 pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
-    let open = Upgrade::Open(args.peer.parse()?, Service::named(&args.name).map_err(CtlError::Usage)?);
+    let (peer, name): (Option<PeerName>, _) = match (args.all, &args.name) {
+        (true, None) => (None, &args.peer),
+        (false, Some(name)) => (Some(args.peer.parse()?), name),
+        _ => {
+            return Err(CtlError::Usage(
+                "give a peer and the name of a service, or --all and the name".into(),
+            ));
+        }
+    };
+    let service = Service::named(name).map_err(CtlError::Usage)?;
     let time = seconds(args.timeout, 2 * limits::REQUEST_SECONDS)?;
     let mut request = Vec::new();
     if !io::stdin().is_terminal() {
@@ -69,19 +79,54 @@ pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
             .and_then(check_length)
             .map_err(|e| CtlError::Failed(format!("cannot send standard input: {e}")))?;
     }
-    let deadline = Deadline { at: Instant::now() + time, watched: None };
-    let mut client = node(args.control, &args.bootstrap, start)?.0;
-    client.patience = time;
-    client.upgrade(&open)?;
+    let Some(peer) = peer else { return ask_all(args.control, service, request.into(), time) };
+    let client = node(args.control, &args.bootstrap, start)?.0;
     let _waiting = waiting(&format_args!("the response of {}", args.peer));
+    write(exchange(client, peer, service, &request, time)?).map_err(CtlError::Stdio)
+}
+
+/// Sends a request to each other node of the fleet, and prints each response below the node's name.
+fn ask_all(
+    control: Option<String>,
+    service: Service,
+    request: Arc<[u8]>,
+    time: Duration,
+) -> Result<(), CtlError> {
+    let fleet = connect(control.clone())?.upgrade(&Upgrade::Fleet { or_members: false })?.value;
+    let ask = move |peer: String| {
+        exchange(connect(control)?, peer.parse()?, service, &request, time + limits::FLEET_GRACE)
+    };
+    super::fleet::ask_each(
+        fleet.list("nodes").get(1..).unwrap_or_default(),
+        time,
+        ask,
+        &|_, name, response| {
+            let words = response
+                .as_ref()
+                .map_or_else(CtlError::to_string, |bytes| String::from_utf8_lossy(bytes).trim_end().into());
+            format!("{name}\n    {}", crate::app::frontend::text::printable(&words))
+        },
+    )
+}
+
+fn exchange(
+    mut client: super::client::ControlClient,
+    peer: PeerName,
+    service: Service,
+    request: &[u8],
+    time: Duration,
+) -> Result<Vec<u8>, CtlError> {
+    let (deadline, place) =
+        (Deadline { at: Instant::now() + time, watched: None }, format!("'{service}' at {peer}"));
+    client.patience = time;
+    client.upgrade(&Upgrade::Open(peer, service))?;
     let channel = client.into_stream()?;
-    let early = channel.buffer().to_vec();
     let socket = channel.get_ref().as_fd();
     // The response says why the request was not taken.
-    let _ = deadline.write(socket, &message(&request));
-    let response = deadline.read_message(socket, early);
-    write(response.map_err(|e| CtlError::Failed(format!("'{}' at {}: {e}", args.name, args.peer)))?)
-        .map_err(CtlError::Stdio)
+    let _ = deadline.write(socket, &message(request));
+    deadline
+        .read_message(socket, channel.buffer().to_vec())
+        .map_err(|e| CtlError::Failed(format!("{place}: {e}")))
 }
 
 /// Answers requests until a signal comes. Commands that still run then, or when the node ends, are killed.

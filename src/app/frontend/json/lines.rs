@@ -85,6 +85,12 @@ pub(super) fn body(head: Object, message: &Message) -> Object {
     let line = content(head, &message.content)
         .number("timeMs", message.time_ms)
         .text("messageId", &hex(&message.id));
+    let line = match message.taken_ms.as_deref() {
+        Some([ms, ..]) if features::LEAVES.is_built => {
+            line.maybe("device", message.device().as_ref()).number("takenMs", *ms)
+        }
+        _ => line,
+    };
     match &message.links {
         Some(links) if features::HAS_EDITING => linked(line, message, links),
         _ => line,

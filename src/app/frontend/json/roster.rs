@@ -5,15 +5,29 @@ use libp2p::PeerId;
 use super::{Object, hex, value::string};
 use crate::{
     app::frontend::notes,
+    base::features,
     base::model::{Role, roster_name::RosterName},
     engine::api::roster::{
-        Device, IfPrivate, Issue, OpenInvitation, OwnersChanged, RosterAnswer, RosterChange,
+        Device, IfPrivate, Issue, LeafDevice, LeafState, OpenInvitation, OwnersChanged, RosterAnswer,
+        RosterChange,
     },
 };
 
 pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
-    let Some(RosterAnswer { roster, change }) = answer.get().map(AsRef::as_ref) else { return ok };
+    let Some(RosterAnswer { roster, fleet, change }) = answer.get().map(AsRef::as_ref) else { return ok };
+    let leaves = |is_meant: &dyn Fn(&LeafDevice) -> bool| -> Vec<String> {
+        fleet.leaves.iter().filter(|one| features::LEAVES.is_built && is_meant(one)).map(leaf).collect()
+    };
     let ok = match change {
+        RosterChange::Leaves { approved, removed, closed } => {
+            let ok = ok
+                .show("room", &roster.room)
+                .maybe("peerId", approved.as_ref().or(removed.first()))
+                .maybe("invitationId", closed.as_ref());
+            return with_notes(ok, &Vec::from_iter(closed.map(notes::of_closed)))
+                .array("approved", leaves(&|one| Some(one.peer) == *approved).into_iter())
+                .array("removed", leaves(&|one| removed.contains(&one.peer)).into_iter());
+        }
         RosterChange::None => ok,
         RosterChange::Revoked(id) => ok.show("invitationId", id),
         RosterChange::Planned { remove, keep, is_old_code } => {
@@ -35,9 +49,20 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
             });
         }
     };
-    let ok = devices(ok.show("room", &roster.room), "devices", &roster.devices, &|one| !one.is_removed);
-    devices(ok, "removed", &roster.devices, &|one| one.is_removed)
-        .array("invitations", roster.invitations.iter().map(invitation))
+    let all = |is_removed, state| {
+        roster
+            .devices
+            .iter()
+            .filter(move |one| one.is_removed == is_removed)
+            .map(device)
+            .chain(leaves(&|one| one.state == state))
+    };
+    let of_leaves = fleet.invitations.iter().map(|one| invitation_as("leaf", one));
+    ok.show("room", &roster.room)
+        .array("devices", all(false, LeafState::Enrolled))
+        .array("removed", all(true, LeafState::Removed))
+        .array("waiting", leaves(&|one| one.state == LeafState::Waiting).into_iter())
+        .array("invitations", roster.invitations.iter().map(invitation).chain(of_leaves))
         .flag("hasRecoveryCode", roster.has_recovery_code)
         .maybe("recoveryKey", roster.recovery_key.as_ref().map(|reader| hex(&reader.key)).as_ref())
         .flag_if("recoveryKeyUnverified", roster.recovery_key.as_ref().is_some_and(|key| !key.is_verified))
@@ -74,26 +99,45 @@ fn devices(object: Object, name: &str, all: &[Device], is_meant: &dyn Fn(&Device
 }
 
 fn device(device: &Device) -> String {
-    entry(device.name.as_ref(), device.role, "lastSeenMs", device.last_seen)
+    entry(device.name.as_ref(), device.role.word(), "lastSeenMs", device.last_seen)
         .show("peerId", &device.peer)
         .maybe("nick", device.nick.as_ref())
         .flag_if("local", device.is_local)
         .flag_if("online", device.is_online)
         .flag_if("old", device.is_old)
+        .maybe("version", device.version.as_ref())
         .line()
 }
 
+fn leaf(leaf: &LeafDevice) -> String {
+    let object = entry(None, "leaf", "lastSeenMs", (leaf.last_seen > 0).then_some(leaf.last_seen))
+        .text("name", &format!("{}/{}", leaf.group, leaf.name))
+        .show("person", &leaf.group)
+        .show("peerId", &leaf.peer)
+        .show("nick", &leaf.name)
+        .flag_if("online", leaf.is_online)
+        .flag_if("waiting", leaf.state == LeafState::Waiting)
+        .text("version", &leaf.version)
+        .maybe_number("backlog", (leaf.state == LeafState::Enrolled).then_some(leaf.backlog as f64))
+        .flag_if("awaitsCommands", leaf.awaits_commands);
+    leaf.has_value.into_iter().fold(object, |object, has_it| object.flag("hasValue", has_it)).line()
+}
+
 fn invitation(invitation: &OpenInvitation) -> String {
-    entry(invitation.name.as_ref(), invitation.role, "expiresMs", invitation.expires)
+    invitation_as(invitation.role.word(), invitation)
+}
+
+fn invitation_as(role: &str, invitation: &OpenInvitation) -> String {
+    entry(invitation.name.as_ref(), role, "expiresMs", invitation.expires)
         .show("invitationId", &invitation.id)
         .flag_if("once", invitation.is_once)
         .line()
 }
 
-fn entry(name: Option<&RosterName>, role: Role, time: &str, seconds: Option<u32>) -> Object {
+fn entry(name: Option<&RosterName>, role: &str, time: &str, seconds: Option<u32>) -> Object {
     Object::new()
         .maybe("name", name.map(RosterName::whole))
         .maybe("person", name.map(RosterName::person))
-        .text("role", role.word())
+        .text("role", role)
         .maybe_number(time, seconds.map(|seconds| f64::from(seconds) * 1000.0))
 }

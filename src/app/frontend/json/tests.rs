@@ -133,6 +133,7 @@ fn a_line_of_brackets_does_not_use_up_the_stack() {
 fn events_are_one_line_whatever_is_in_them() {
     let event = Event::Message(Message {
         links: None,
+        taken_ms: None,
         room: "lobby".parse().expect("valid"),
         author: None,
         nick: None,

@@ -17,7 +17,10 @@ use crate::{
         features, memory,
         model::{Reach, Room},
     },
-    engine::api::{MainlineStatus, RoomSnapshot, Snapshot},
+    engine::api::{
+        MainlineStatus, RoomSnapshot, Snapshot,
+        roster::{LeafDevice, LeafState, RosterAnswer},
+    },
     net::named_hosts::{HostState, NamedHost},
 };
 
@@ -26,6 +29,7 @@ pub(super) fn encode(
     snapshot: Box<Snapshot>,
     lost: Vec<(Room, u64)>,
     reaches: Vec<(Room, Reach)>,
+    fleets: Vec<std::sync::Arc<RosterAnswer>>,
     mainline: Option<Box<MainlineStatus>>,
     faults: Vec<StandingFault>,
     usage: Usage,
@@ -34,6 +38,7 @@ pub(super) fn encode(
     let mut warren = Registry::with_prefix("warren");
     warren.register_collector(Box::new(MetricSource((*snapshot, lost, mainline))));
     warren.register_collector(Box::new(MetricSource(reaches)));
+    warren.register_collector(Box::new(MetricSource(fleets)));
     warren.register_collector(Box::new(MetricSource(faults)));
     text::encode_registry(&mut text, &warren)?;
     let mut process = Registry::with_prefix("process");
@@ -117,6 +122,38 @@ impl Collector for MetricSource<Vec<(Room, Reach)>> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
         let samples = self.0.iter().map(|(room, reach)| ([room.as_str()], reach.queued));
         Encoder(encoder).gauges("queued_messages", "Messages that no other member has yet", ["room"], samples)
+    }
+}
+
+impl Collector for MetricSource<Vec<std::sync::Arc<RosterAnswer>>> {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
+        let (mut to, mut leaves, mut waiting) = (Encoder(encoder), Vec::new(), 0);
+        for RosterAnswer { roster, fleet, .. } in self.0.iter().map(AsRef::as_ref) {
+            leaves.extend(
+                fleet
+                    .leaves
+                    .iter()
+                    .filter(|leaf| leaf.state == LeafState::Enrolled)
+                    .map(|leaf| (roster.room.as_str(), leaf)),
+            );
+            waiting += fleet.leaves.iter().filter(|leaf| leaf.state == LeafState::Waiting).count();
+        }
+        let infos = leaves.iter().map(|(room, leaf)| ([*room, leaf.name.as_str(), &leaf.version], 1));
+        to.gauges("leaf_version", "The warren of each leaf", ["room", "leaf", "version"], infos)?;
+        let mut each = |name, help, value: fn(&LeafDevice) -> u64| {
+            to.gauges(
+                name,
+                help,
+                ["room", "leaf"],
+                leaves.iter().map(|(room, leaf)| ([*room, leaf.name.as_str()], value(leaf))),
+            )
+        };
+        each("leaf_last_contact_seconds", "When a leaf was last connected", |leaf| leaf.last_seen.into())?;
+        each("leaf_backlog_messages", "Messages that waited at a leaf then", |leaf| {
+            leaf.backlog.min(u32::MAX.into())
+        })?;
+        each("leaf_awaits_commands", "Whether messages wait for a leaf", |leaf| leaf.awaits_commands.into())?;
+        to.gauge("leaves_waiting", "Boards that wait for approval", waiting as u64)
     }
 }
 

@@ -149,8 +149,16 @@ fn the_mainline_dht_has_metrics_while_it_is_on() {
     use crate::engine::api::MainlineStatus;
 
     let page = |status| {
-        encode::encode(snapshot(&[]), Vec::new(), Vec::new(), status, Vec::new(), process::Usage::default())
-            .expect("text")
+        encode::encode(
+            snapshot(&[]),
+            Vec::new(),
+            Vec::new(),
+            Vec::new(),
+            status,
+            Vec::new(),
+            process::Usage::default(),
+        )
+        .expect("text")
     };
     assert!(!page(None).contains("warren_mainline"));
     let status = MainlineStatus { nodes: 2, queries: 4, answers: 3, bytes: 5, ..MainlineStatus::default() };
@@ -168,8 +176,16 @@ fn counters_are_encoded() {
     let reaches = vec![("den".parse().expect("a room"), reach)];
     let lost = vec![("den".parse().expect("a name"), 9)];
     let samples = parse(
-        &encode::encode(snapshot(&["den", "attic"]), lost, reaches, None, Vec::new(), process::Usage::now())
-            .expect("text"),
+        &encode::encode(
+            snapshot(&["den", "attic"]),
+            lost,
+            reaches,
+            Vec::new(),
+            None,
+            Vec::new(),
+            process::Usage::now(),
+        )
+        .expect("text"),
     );
     let value = |name, labels: &[(&str, &str)]| value(&samples, name, labels);
     assert_eq!(value("warren_gossip_received_messages_total", &[("room", "attic")]), (1u64 << 40) as f64);
@@ -204,6 +220,7 @@ fn a_room_can_have_any_name() {
             snapshot(&names),
             Vec::new(),
             Vec::new(),
+            Vec::new(),
             None,
             Vec::new(),
             process::Usage::default(),
@@ -217,9 +234,16 @@ fn a_room_can_have_any_name() {
 
 #[test]
 fn a_node_without_rooms_has_the_other_metrics() {
-    let page =
-        encode::encode(snapshot(&[]), Vec::new(), Vec::new(), None, Vec::new(), process::Usage::default())
-            .expect("text");
+    let page = encode::encode(
+        snapshot(&[]),
+        Vec::new(),
+        Vec::new(),
+        Vec::new(),
+        None,
+        Vec::new(),
+        process::Usage::default(),
+    )
+    .expect("text");
     let samples = parse(&page);
     assert!(samples.keys().all(|(name, _)| name.starts_with("warren_")), "{page}");
     assert!(samples.len() > 20, "{page}");
@@ -230,9 +254,16 @@ fn the_largest_page_is_limited() {
     let long = |n: usize| format!("{n:02}{}", "\"".repeat(limits::ROOM_NAME_BYTES - 2));
     let names: Vec<String> = (0..limits::ROOMS).map(long).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let page =
-        encode::encode(snapshot(&names), Vec::new(), Vec::new(), None, Vec::new(), process::Usage::now())
-            .expect("text");
+    let page = encode::encode(
+        snapshot(&names),
+        Vec::new(),
+        Vec::new(),
+        Vec::new(),
+        None,
+        Vec::new(),
+        process::Usage::now(),
+    )
+    .expect("text");
     assert_eq!(parse(&page).keys().filter(|(name, _)| name == "warren_mesh_peers").count(), limits::ROOMS);
     // Eleven series per room.
     assert!(

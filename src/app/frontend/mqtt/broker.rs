@@ -60,6 +60,8 @@ pub(super) struct Broker {
     pub(super) room: RoomState,
     /// The stored sessions are on a disk that is missing.
     pub(super) lacks_sessions: bool,
+    /// At a leaf, clients publish only small values below its name.
+    pub(super) leaf: Option<crate::base::model::leaf::LeafRoom>,
     /// Damage has cost the end of the journal, so the queues may lack messages of this node's own clients.
     pub(super) lacks_own: bool,
     /// Publishers wait for a subscriber, at most until then.
@@ -127,6 +129,7 @@ impl Broker {
             losses: Losses::default(),
             room: RoomState::Unknown,
             lacks_sessions: false,
+            leaf: None,
             lacks_own: false,
             congested: None,
             impatient: Uptime(0),

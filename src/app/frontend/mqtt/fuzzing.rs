@@ -89,7 +89,16 @@ fn start() -> (Broker, [Connection; 4]) {
 
 fn message(data: Data, author: u8, now: Uptime) -> Message {
     let (room, author, nick) = (parsed("den"), Some(peer(author)), Some(parsed("ada")));
-    Message { room, author, nick, content: Content::Data(data), time_ms: now.0, id: [0; 32], links: None }
+    Message {
+        room,
+        author,
+        nick,
+        content: Content::Data(data),
+        time_ms: now.0,
+        id: [0; 32],
+        links: None,
+        taken_ms: None,
+    }
 }
 
 /// Reads what a client gets.

@@ -166,6 +166,7 @@ impl RoomLink {
     /// Handles the node's answer, and makes the next request.
     pub(super) fn poll_requests(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
         broker.outbox.unstored.clear();
+        broker.leaf = self.client.leaf();
         self.restorer.poll(broker, cx);
         self.mirror.is_stale |= self.events.take_earlier();
         if self.step >= NextCommand::LoadRetained && self.may_ask(broker) {

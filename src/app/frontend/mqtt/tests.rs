@@ -85,6 +85,7 @@ fn envelope(content: Content, time_ms: u64) -> Message {
         time_ms,
         id: [0; 32],
         links: None,
+        taken_ms: None,
     }
 }
 

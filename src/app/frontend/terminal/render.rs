@@ -230,6 +230,7 @@ mod tests {
             time_ms: 0,
             id: [number; 32],
             links: None,
+            taken_ms: None,
         };
         let mut missed: Vec<_> = (1..=30).map(line).collect();
         let corrects = Some(LineRef { id: [0; 32], time_ms: 0 });
@@ -256,6 +257,7 @@ mod tests {
             time_ms: 0,
             id: [0; 32],
             links: None,
+            taken_ms: None,
         };
         let bus = EventBus::default();
         let (node, _inbox) = Handle::new(bus.clone());

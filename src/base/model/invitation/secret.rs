@@ -1,11 +1,11 @@
 //! The secret part of an invitation, behind its `#`: base64url of 54 bytes.
 //!
 //! ```text
-//!   1   what its holder becomes: 1 a member, 2 an owner, 3 a keeper
+//!   1   what its holder becomes: 0 a leaf, 1 a member, 2 an owner, 3 a keeper
 //!   4   when it was made, in seconds since 1970
 //!   16  the room
 //!   16  the seed of the invitation's keys
-//!   14  the beginning of the SHA-256 of the owners' public key
+//!   14  the beginning of the SHA-256 of the owners' public key, or for a leaf of the hub's peer ID
 //!   3   the beginning of the SHA-256 of all before it
 //! ```
 //! Pure.
@@ -25,6 +25,8 @@ pub type RoomId = [u8; 16];
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret {
     pub(crate) role: Role,
+    /// It makes a leaf, and opens no room. The role then means nothing.
+    pub(crate) is_leaf: bool,
     /// In seconds since 1970.
     pub(crate) issued: u32,
     pub(crate) room: RoomId,
@@ -52,7 +54,7 @@ impl Ticket {
 
 impl Secret {
     pub(crate) fn new(role: Role, issued: u32, room: RoomId, seed: Seed, owner: &[u8]) -> Self {
-        Secret { role, issued, room, seed, owner: fingerprint(owner), lifetime: None }
+        Secret { role, is_leaf: false, issued, room, seed, owner: fingerprint(owner), lifetime: None }
     }
 
     /// Until when it admits, in seconds since 1970. 0: a keeper's does not expire.
@@ -80,7 +82,7 @@ fn fingerprint<const LENGTH: usize>(bytes: &[u8]) -> [u8; LENGTH] {
 /// Only an invitation shows it.
 impl fmt::Display for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut bytes = vec![self.role as u8];
+        let mut bytes = vec![if self.is_leaf { 0 } else { self.role as u8 }];
         bytes.extend(self.issued.to_be_bytes());
         bytes.extend([&self.room[..], &self.seed, &self.owner].concat());
         bytes.extend(fingerprint::<3>(&bytes));
@@ -109,9 +111,11 @@ impl FromStr for Secret {
             let (issued, rest) = rest.split_first_chunk::<4>()?;
             let (room, rest) = rest.split_first_chunk()?;
             let (seed, owner) = rest.split_first_chunk()?;
-            let role = Role::ALL.into_iter().find(|known| *known as u8 == *role)?;
+            let is_leaf = *role == 0;
+            let role = Role::ALL.into_iter().find(|known| is_leaf || *known as u8 == *role)?;
             let secret = Secret {
                 role,
+                is_leaf,
                 issued: u32::from_be_bytes(*issued),
                 room: *room,
                 seed: *seed,

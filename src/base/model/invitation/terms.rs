@@ -9,6 +9,8 @@ use crate::base::model::{limits, spelling};
 pub(crate) struct Terms {
     /// The invitation closes when it has admitted one device.
     pub(crate) is_once: bool,
+    /// Its holders become leaves of this node, and no members.
+    pub(crate) is_leaf: bool,
     pub(crate) lifetime: Option<Lifetime>,
 }
 
@@ -21,7 +23,7 @@ pub(crate) struct Lifetime(u32);
 pub(crate) struct InvitationId(pub(crate) u32);
 
 impl Terms {
-    pub(crate) const ONCE: Terms = Terms { is_once: true, lifetime: None };
+    pub(crate) const ONCE: Terms = Terms { is_once: true, is_leaf: false, lifetime: None };
 
     pub(crate) fn are_chosen(self) -> bool {
         self != Terms::default()

@@ -225,10 +225,10 @@ fn secret_end(squeezed: &str, from: usize) -> Option<usize> {
     None
 }
 
-/// Whether letters begin as a secret does: with one of the three roles, and a time from 2021 to 2046. One that a machine
+/// Whether letters begin as a secret does: with the byte of a role, and a time from 2021 to 2046. One that a machine
 /// without a clock made is known by the `#` or `%23` before it.
 fn has_head(letters: &[u8]) -> bool {
-    matches!(letters, [b'A', b'W'..=b'Y' | b'm'..=b'o' | b'2'..=b'4', ..])
+    matches!(letters, [b'A', b'G'..=b'I' | b'W'..=b'Y' | b'm'..=b'o' | b'2'..=b'4', ..])
 }
 
 /// Checks the sum without `Secret`, since a build without private rooms must not publish a secret either.

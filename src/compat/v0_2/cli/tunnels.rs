@@ -112,6 +112,17 @@ twins! {
     struct Serve, live::Serve { from, jobs, timeout, control, name, command }
 }
 
-twins! {
-    struct Ask, live::Ask { timeout, bootstrap, control, peer, name; mainline: false, mainline_node: Vec::new() }
+impl From<Ask> for live::Ask {
+    fn from(Ask { timeout, bootstrap, control, peer, name }: Ask) -> Self {
+        live::Ask {
+            timeout,
+            bootstrap,
+            control,
+            peer,
+            name: Some(name),
+            all: false,
+            mainline: false,
+            mainline_node: Vec::new(),
+        }
+    }
 }

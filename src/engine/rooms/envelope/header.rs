@@ -1,10 +1,11 @@
 //! What an envelope says beside the fields of [`Envelope`](super::Envelope).
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use super::Unverified;
 use crate::{
     base::model::{Timestamp, cursor::Place},
+    base::{features, protobuf::varint},
     engine::rooms::history::version::Version,
 };
 
@@ -30,9 +31,17 @@ pub(crate) struct Header {
     pub(crate) version: Version,
     /// Its links to other lines, as `links.rs` encodes them.
     pub(crate) links: Vec<u8>,
+    /// When its lines were first published, if they have crossed between a hub and a leaf.
+    pub(crate) taken: Vec<u8>,
 }
 
 impl Header {
+    pub(super) fn decode_taken(&self) -> Option<Arc<[u64]>> {
+        let mut bytes = &self.taken[..];
+        (features::LEAVES.is_built && !bytes.is_empty())
+            .then(|| std::iter::from_fn(|| Some(varint(&mut bytes)?.min(Timestamp::END.ms()))).collect())
+    }
+
     /// What time it was for the author of an envelope with the timestamp `time`.
     pub(crate) fn shown(&self, time: Timestamp) -> Timestamp {
         time.back(Duration::from_secs(self.lead.into()))
@@ -63,6 +72,7 @@ impl Unverified {
             place: Place::decode(&content.place),
             run_age: content.run_age,
             pause: content.pause,
+            taken: content.taken.clone(),
             lead: content.lead,
             is_borrowed: content.borrowed,
             echoes: content.echoes.clone(),

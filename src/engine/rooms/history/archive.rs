@@ -84,6 +84,8 @@ struct RoomWrites {
     written: Counts,
     committing: Counts,
     committed: Counts,
+    /// Whether the thread, the commit under way, and the disk have the ledger with the ID of this start.
+    has_start: [bool; 3],
     /// How many more commits have to succeed until the disk has surely forgotten what it had of the room.
     forgetting: u8,
 }
@@ -150,6 +152,11 @@ impl<A, W> Archive<A, W> {
         self.rooms.get(room).map(counts).unwrap_or_default()
     }
 
+    /// The length of a room's log on the disk, once a commit of this start has stored the room.
+    pub(crate) fn stored_length(&self, room: &Room) -> Option<u64> {
+        self.rooms.get(room).filter(|writes| writes.has_start[2]).map(|writes| writes.committed.length)
+    }
+
     pub(crate) fn write(&mut self, room: &Room, write: Write, now: Instant) {
         let is_retained = matches!(write, Write::Retain(_));
         self.has_had_data |= is_retained || matches!(write, Write::Add(_) | Write::Forget);
@@ -210,6 +217,7 @@ impl<A, W> Archive<A, W> {
         if let Some(ledger) = ledger
             && (mem::take(&mut writes.is_touched) || ledger.counts != writes.written)
         {
+            writes.has_start[0] = true;
             pending.insert(0, Write::HasQueue(ledger.queued > 0));
             pending.extend(ledger.writes(mem::replace(&mut writes.written, ledger.counts)));
         }
@@ -251,7 +259,9 @@ impl<A, W> Archive<A, W> {
 
     /// Commits what was flushed.
     pub(crate) fn commit(&mut self, steady: Steady, now: Instant) {
-        self.rooms.values_mut().for_each(|writes| writes.committing = writes.written);
+        self.rooms.values_mut().for_each(|writes| {
+            (writes.committing, writes.has_start[1]) = (writes.written, writes.has_start[0])
+        });
         self.commit = Some((steady, mem::take(&mut self.waiters)));
         (self.due, self.uncommitted, self.latest) = (None, 0, now);
         self.thread.send(Job::Commit(steady));
@@ -382,6 +392,7 @@ impl<A, W> Archive<A, W> {
         self.committed = steady;
         self.news.extend(waiters.into_iter().map(|waiter| News::Stored(waiter, None)));
         self.rooms.retain(|_, writes| {
+            writes.has_start[2] = writes.has_start[1];
             let is_forgotten = writes.forgetting == 1 && writes.written == Counts::default();
             (writes.committed, writes.forgetting) = (writes.committing, writes.forgetting.saturating_sub(1));
             !is_forgotten || writes.is_touched || !writes.pending.is_empty()

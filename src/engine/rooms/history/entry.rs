@@ -132,6 +132,11 @@ impl Entry {
         (self.author(), self.place.run)
     }
 
+    /// The offsets of its lines in the log. They are empty while it waits for earlier messages.
+    pub(crate) fn offsets(&self) -> std::ops::Range<u64> {
+        self.offset.map_or(0..0, |(first, _)| first..first + u64::from(self.lines))
+    }
+
     pub(crate) fn span(&self) -> Span {
         Span { first: self.place, lines: self.lines }
     }

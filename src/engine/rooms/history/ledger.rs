@@ -5,6 +5,7 @@
 //! counts, and go on from there. A crash or a restored backup takes counts back, so each start of the node has an ID, and a
 //! ledger knows where the counts of earlier starts have ended.
 
+pub(crate) mod crossings;
 mod stored;
 
 use libp2p::PeerId;
@@ -59,6 +60,7 @@ pub(crate) struct Ledger {
     pub(crate) floors: Floors,
     /// The shown time from which on the history has yet to be searched for edits that a deletion has missed.
     pub(crate) unsearched_ms: Option<u64>,
+    pub(crate) crossings: crossings::Crossings,
     /// How many runs were left by the latest [`Self::prune`].
     pruned: usize,
     /// The node is leaving the room. Posts that are released now get no offset, and are appended when the node is back.

@@ -104,6 +104,7 @@ impl Sightings {
         let sighting = self.0.get(&peer);
         Device {
             peer,
+            version: None,
             name: None,
             nick: self.nick(&peer),
             role,

@@ -65,7 +65,7 @@ impl Clocks {
     }
 
     /// The time of day, as far as this node knows it.
-    pub(super) fn time(&self) -> Timestamp {
+    pub(crate) fn time(&self) -> Timestamp {
         self.hybrid.time()
     }
 

@@ -6,6 +6,7 @@ use libp2p::PeerId;
 
 use super::{
     Context, Rooms,
+    bridge::Bridge,
     clocks::Clocks,
     large::{Claim, Reference, Referrer},
     listing,
@@ -41,6 +42,15 @@ impl Rooms {
 
     pub(crate) fn edit_rosters(&mut self) -> RosterEditor<'_> {
         self.shared.membership.edit_rosters(&mut self.shared.clocks)
+    }
+
+    /// `None`: this build has no leaves.
+    pub(crate) fn bridge(&mut self) -> Option<Bridge<'_>> {
+        Some(Bridge {
+            shared: &mut self.shared,
+            sending: &mut self.sending,
+            outbound: self.outbound.get_mut()?,
+        })
     }
 
     pub(crate) fn log(&self) -> &RoomLog {

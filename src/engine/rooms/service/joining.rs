@@ -77,8 +77,9 @@ impl Rooms {
         let Shared { membership, log, clocks, .. } = &mut self.shared;
         let is_private = membership.enter(room, is_closed, clocks, cx)?;
         log.on_joined(room, is_private, membership.is_founded(room), clocks);
-        self.sending.on_joined(room, &self.shared);
         rejoin_readers(room, &mut self.shared);
+        self.sending.restore_staged(room, &mut self.shared, cx);
+        self.sending.on_joined(room, &self.shared);
         self.shared.exchanges.on_alone(room);
         self.route(cx);
         Ok(())
@@ -115,12 +116,14 @@ impl Rooms {
     /// Leaves a room. A closed private room is forgotten at once. Any other private room that this node does not own is
     /// forgotten when the user leaves it a second time.
     pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        self.sending.drop_lines(room, &self.shared);
+        let had_lines = self.sending.drop_lines(room, &self.shared);
         let left = self.part(room, cx);
         let left =
             if self.shared.membership.privacy_mut().forget(room, left.is_ok()) { Ok(()) } else { left };
         self.shared.membership.show_rooms();
-        left.inspect(|()| self.shared.log.forget(room, self.shared.clocks.now()))
+        let left = left.inspect(|()| self.shared.log.forget(room, self.shared.clocks.now()));
+        // Only an answer of success names the lines that were dropped.
+        if had_lines { Ok(()) } else { left }
     }
 
     /// Leaves a room, but keeps its keys. The history on disk is kept too, unless the node has only visited the room.
@@ -134,6 +137,7 @@ impl Rooms {
         self.intake.take_unread(room);
         self.recovery.on_left(room, &mut self.shared);
         self.readers.on_left(room);
+        self.outbound.with(|outbound| outbound.on_left(room));
         self.sending.on_left(room);
         self.confirmations.on_left(room);
         Ok(())
@@ -162,6 +166,9 @@ impl Rooms {
         secret: &Secret,
         cx: &mut Context<'_>,
     ) -> Result<Room, Refusal> {
+        if secret.is_leaf {
+            return Err(Refusal::NotBuilt(features::LEAVES.noun));
+        }
         self.shared.membership.check_private(name)?;
         let was_keyless = self.shared.membership.is_keyless(name);
         let time = self.shared.membership.time_as_guest(&secret.room, &self.shared.clocks);
@@ -201,6 +208,9 @@ impl Rooms {
         terms: Terms,
         cx: &mut Context<'_>,
     ) -> Result<Option<Secret>, Refusal> {
+        if self.shared.membership.leaf(name).is_some() {
+            return Err(Refusal::NotOwner(name.clone()));
+        }
         if role.is_none() && !self.shared.membership.is_founded(name) {
             return match guest {
                 _ if self.shared.membership.is_keyless(name) => {

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     base::{
         features, logs,
-        model::{Nick, Room, recovery_code::CodeGuard, spelling},
+        model::{Nick, Room, leaf::LeafRoom, recovery_code::CodeGuard, spelling},
     },
     engine::{
         api::{Event, EventBus, Refusal},
@@ -57,6 +57,7 @@ pub(crate) struct Membership {
     has_typing: bool,
     /// The room whose MQTT broker this node is.
     mqtt_room: Option<Room>,
+    leaf: Option<LeafRoom>,
 }
 
 /// A change in a room that concerns another part.
@@ -97,6 +98,7 @@ impl Membership {
             is_plain: settings.plain,
             has_typing: settings.has_typing,
             mqtt_room: settings.mqtt_room.cloned(),
+            leaf: None,
         }
     }
 
@@ -349,6 +351,19 @@ impl Membership {
     /// Whether a text has a recovery code.
     pub(super) fn has_code(&self, text: &str) -> bool {
         features::PRIVATE.is_built && CodeGuard::has_code(text.as_bytes(), &self.privacy.keys.code_heads())
+    }
+
+    /// What this node is in a room, if it is a leaf there.
+    #[inline]
+    pub(crate) fn leaf(&self, room: &Room) -> Option<&LeafRoom> {
+        self.leaf.as_ref().filter(|leaf| features::LEAVES.is_built && leaf.room == *room)
+    }
+
+    pub(crate) fn set_leaf(&mut self, leaf: Option<LeafRoom>) {
+        if self.leaf != leaf {
+            self.faces().set_leaf(leaf.clone());
+            self.leaf = leaf;
+        }
     }
 
     /// The private rooms.

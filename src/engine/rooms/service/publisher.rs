@@ -20,6 +20,7 @@ use crate::{
             limits::TEXT_BYTES,
             recovery_code::{Channel, CodeGuard},
         },
+        protobuf::write_varints,
     },
     engine::{
         api::{Answer, Line, Refusal},
@@ -81,6 +82,8 @@ pub(super) struct Target<'a> {
     pub(super) run: &'a mut OwnRun,
     /// The version that a retained value has to exceed.
     pub(super) seen: Version,
+    /// When the lines were first published, if they have crossed between a hub and a leaf.
+    pub(super) taken_ms: Vec<u64>,
     pub(super) clock: &'a mut PersistentClock,
     pub(super) endings: &'a mut Endings,
     pub(super) steady: Steady,
@@ -257,6 +260,9 @@ impl Publisher {
         if self.plain.is_some() && !matches!(content, Content::Text(_)) {
             return Err(Refusal::TextOnly);
         }
+        if let Some(leaf) = target.membership.leaf(target.room) {
+            leaf.check(content).map_err(Refusal::Publish)?;
+        }
         if target.privacy().is_private(target.room) {
             return Ok(());
         }
@@ -295,7 +301,7 @@ impl Publisher {
         body: &Body,
         draft: Option<&Draft>,
     ) -> Result<Option<SealedMessage>, SendError> {
-        let Target { room, membership, run, seen, clock, endings, steady, now, .. } = target;
+        let Target { room, membership, run, seen, taken_ms, clock, endings, steady, now, .. } = target;
         let Some(topic) = membership.privacy().topic(room) else { return Ok(None) };
         let time = clock.tick();
         // The first line begins a new run, so that a reader that was there earlier knows that it should get the whole run.
@@ -309,6 +315,7 @@ impl Publisher {
         }
         let dated = if body.is_said() { clock.header_of_message(time) } else { clock.header(time) };
         let mut header = Header { is_broker: membership.is_broker(room), place: run.place, ..dated };
+        write_varints(&mut header.taken, taken_ms);
         if matches!(body, Body::Here(..)) {
             header.echoes = membership.echoes().encode(room, *now);
         } else if body.retained() != 0 {

@@ -218,6 +218,7 @@ impl RoomLog {
             time_ms: clocks.hybrid().header(time).shown(time).ms(),
             id,
             links: None,
+            taken_ms: None,
         };
         let said = Dating { at: clocks.steady(), is_exact: true, is_dated: true };
         let head = Post::head(author, None, time, Place::default());

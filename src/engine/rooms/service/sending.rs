@@ -5,6 +5,7 @@ mod announcements;
 mod dispatch;
 mod receipts;
 mod revisions;
+mod staging;
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -13,8 +14,11 @@ use libp2p::identity::Keypair;
 use smol::future;
 
 pub(super) use self::dispatch::NO_CLIENT;
+use self::staging::Staging;
+pub(crate) use self::staging::{Arrival, Outcome};
 use super::{
     Context,
+    bridge::is_for_leaves,
     publisher::{Batch, Outgoing, OwnRun, Publisher, SealedMessage, SendError, Target},
     recovered::accept_replacements,
     shared::Shared,
@@ -55,6 +59,7 @@ pub(super) struct Sending {
     endings: Endings,
     outbox: Optional<Outbox, { features::OUTBOX.is_built as usize }>,
     writers: Writers,
+    staging: Optional<Staging, { features::LEAVES.is_built as usize }>,
 }
 
 impl Sending {
@@ -65,6 +70,7 @@ impl Sending {
         Sending {
             publisher: Publisher::new(settings, key),
             runs: FlatMap::default(),
+            staging: Optional::new(Staging::default),
             endings,
             outbox: Optional::new(|| Outbox::open(settings.outbox_file.as_deref(), key, &settings.faults)),
             writers: Writers::new(Inquiries::new(streams, shared.log.history().is_on())),
@@ -134,9 +140,10 @@ impl Sending {
             }
         }
         let batch = Batch {
+            // The link to the hub reads the lines from the log.
+            is_queued: mode.is_queued || shared.membership.leaf(&room).is_some_and(|leaf| leaf.is_linked),
             room,
             client,
-            is_queued: mode.is_queued,
             is_brief: mode.is_brief,
             is_kept: false,
             began: shared.clocks.now(),
@@ -190,6 +197,9 @@ impl Sending {
 
     /// Tries to publish the next envelope of the waiting batch. Each call sends only one, so that other events have their turn.
     pub(super) fn retry(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
+        if self.is_staging() {
+            return;
+        }
         let Some(mut batch) = self.publisher.batch.take() else { return };
         if let Err(refusal) = self.try_send(&mut batch, shared, cx) {
             batch.lines.drain(..).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
@@ -262,6 +272,12 @@ impl Sending {
         let Outgoing { body, sealed, .. } = &outgoing;
         let id = match publisher.hand_over(&target, sealed, body, cx) {
             Ok(id) => id,
+            // The links read these lines from the log, and the hub lists the leaves for which they wait.
+            Err(SendError::NoPeers | SendError::Away) if is_for_leaves(room, body, shared) => {
+                shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
+                shared.log.note_input(room, *client, sealed.header.place, body);
+                message_id(&sealed.data)
+            }
             // Queued lines and those of a series need no peer now: peers fetch them from the history, and put them in order.
             Err(error) if is_for_later(room, &outgoing, *is_queued, &error, shared, cx) => {
                 shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
@@ -366,7 +382,8 @@ impl Sending {
                 self.endings.end(run.place, post.said.at);
             }
         }
-        let (is_alone, seen) = (self.writers.is_alone(room), self.writers.seen(room));
+        let (is_alone, seen) =
+            (self.writers.is_alone(room) && sealed.header.taken.is_empty(), self.writers.seen(room));
         shared.log.note_written(room, &post, is_alone, seen, &shared.clocks);
         expect_acknowledgement(room, &post, shared, cx);
         shared.post(room, post, true, cx);
@@ -393,6 +410,7 @@ impl Sending {
             run: self.runs.get_mut(room)?,
             endings: &mut self.endings,
             seen: self.writers.seen(room),
+            taken_ms: Vec::new(),
             steady: clocks.steady(),
             now: clocks.now(),
             clock: clocks.hybrid_mut(),
@@ -402,7 +420,11 @@ impl Sending {
 
     /// Whether a message waits for a slow peer or a slow disk.
     pub(super) fn is_blocked(&self, shared: &Shared) -> bool {
-        self.publisher.batch.is_some() || shared.log.is_behind()
+        self.publisher.batch.is_some() || shared.log.is_behind() || self.is_staging()
+    }
+
+    fn is_staging(&self) -> bool {
+        self.staging.get().is_some_and(Staging::is_waiting)
     }
 
     /// Whether a message was sent a moment ago, and may still be on its way.
@@ -445,6 +467,7 @@ impl Sending {
 
     /// Sends what has waited long enough, and what the outbox has.
     pub(super) fn poll(&mut self, now: Instant, shared: &mut Shared, cx: &mut Context<'_>) {
+        self.poll_staged(shared, cx);
         if self.writers.expire(shared.clocks.now())
             || self.publisher.next_timeout(now).is_some_and(|due| due <= now)
         {
@@ -455,7 +478,16 @@ impl Sending {
 
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         let outbox = self.outbox.get().and_then(Outbox::next_timeout);
-        [self.publisher.next_timeout(now), self.writers.next_timeout(), outbox].into_iter().flatten().min()
+        let batch = if self.is_staging() { None } else { self.publisher.next_timeout(now) };
+        [
+            batch,
+            self.staging.get().is_some_and(Staging::is_due).then_some(now),
+            self.writers.next_timeout(),
+            outbox,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// The parts that a simulated machine stores, or drives without streams.

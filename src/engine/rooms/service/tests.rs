@@ -14,6 +14,8 @@ mod gaps;
 #[cfg(feature = "history")]
 mod holes;
 mod lasting;
+#[cfg(feature = "default")]
+mod leaves;
 mod network;
 mod node;
 mod oracle;

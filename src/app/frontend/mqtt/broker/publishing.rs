@@ -89,6 +89,7 @@ impl Broker {
         let (size, largest) = (body.0.len() + missing, self.bodies.largest());
         // The reference has to fit where the beginning of the payload did.
         if size <= largest
+            && self.leaf.is_none()
             && body.0.len() >= limits::MQTT_REFERENCE_BYTES
             && self.sessions[slot].queue.rights.may_write(subject)
         {

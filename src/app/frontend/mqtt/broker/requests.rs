@@ -84,6 +84,10 @@ impl Broker {
 
     /// Whether a client may publish to a topic. A refusal is logged.
     pub(super) fn may_publish(&mut self, slot: usize, topic: &str) -> bool {
+        if let Some(Err(why)) = self.leaf.as_ref().map(|leaf| leaf.check_subject(topic)) {
+            self.report(format_args!("no client may publish to '{topic}': {why}"));
+            return false;
+        }
         let session = &self.sessions[slot];
         let is_allowed = session.queue.rights.may_write(topic) && self.system.admits(topic);
         if !is_allowed {

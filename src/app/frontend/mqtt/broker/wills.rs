@@ -55,7 +55,11 @@ impl Broker {
         let session = &self.sessions[slot];
         let (Some(will), Some(id)) = (&session.will, &session.device.id) else { return message.clone() };
         let is_state = will.topic == message.topic;
-        if !is_state && session.device.is_announced || !session.queue.rights.may_write(&will.topic) {
+        let is_foreign = self.leaf.as_ref().is_some_and(|leaf| leaf.check_subject(&will.topic).is_err());
+        if !is_state && session.device.is_announced
+            || is_foreign
+            || !session.queue.rights.may_write(&will.topic)
+        {
             return message.clone();
         }
         let marked = self.marked(message, Sign::Alive, id);

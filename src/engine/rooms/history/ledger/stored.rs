@@ -41,6 +41,8 @@ struct State {
     unsearched_ms: Option<u64>,
     #[prost(sint64, optional, tag = "11")]
     queued_since: Option<i64>,
+    #[prost(message, required, tag = "12")]
+    crossings: super::crossings::Crossings,
 }
 
 impl Ledger {
@@ -73,6 +75,7 @@ impl Ledger {
             counts,
             joined,
             queued: state.queued,
+            crossings: state.crossings,
             queued_since: state.queued_since,
             late_offset: state.late_offset,
             is_public: state.is_public,
@@ -113,6 +116,8 @@ impl Ledger {
             self.late_offset = length + later.late_offset;
         }
         self.queued += later.queued;
+        // No link runs without the disk, so the later lines were never searched for commands.
+        self.crossings.on_command(length, None);
         self.queued_since = self.queued_since.or(later.queued_since);
         self.joined = self.joined.or(later.joined);
         self.unsearched_ms = self.unsearched_ms.into_iter().chain(later.unsearched_ms).min();
@@ -142,6 +147,7 @@ impl Ledger {
             joined: self.joined.map(|(steady, _)| steady),
             joined_ms: self.joined.map_or(0, |(_, ms)| ms),
             queued: self.queued,
+            crossings: self.crossings.clone(),
             queued_since: self.queued_since,
             late_offset: self.late_offset,
             is_public: self.is_public,

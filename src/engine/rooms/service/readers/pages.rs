@@ -3,7 +3,6 @@
 
 use std::{
     collections::VecDeque,
-    ops::Range,
     sync::{Arc, Weak},
 };
 
@@ -148,7 +147,7 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
         // The memory is only a cache, so use its entries only as far as their offsets are contiguous.
         let mut next = from;
         let follows =
-            |entry: &&Entry| offsets_of(entry).contains(&std::mem::replace(&mut next, offsets_of(entry).end));
+            |entry: &&Entry| entry.offsets().contains(&std::mem::replace(&mut next, entry.offsets().end));
         let count = found.entries.iter().take_while(follows).count();
         if count == 0 {
             // The query can skip entries that arrived well before the reader's start: no line arrives before it is said, and
@@ -161,7 +160,7 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
             return Next::Query(Query::FromOffset(from), Page { since, ..Page::new(feed, end) });
         }
         found.entries.truncate(count);
-        found.next = found.entries.last().filter(|last| offsets_of(last).end < end).map(|last| last.time);
+        found.next = found.entries.last().filter(|last| last.offsets().end < end).map(|last| last.time);
     }
     Next::Page(Page::new(feed, end).filled(found))
 }
@@ -172,7 +171,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
     let mut has_moved = false;
     while let Some(entry) = page.entries.front() {
         let (line, offsets, bookmark) =
-            (entry.line_info(), offsets_of(entry), feed.bookmark.unwrap_or_default());
+            (entry.line_info(), entry.offsets(), feed.bookmark.unwrap_or_default());
         if queue.is_fed() {
             return Next::Page(page);
         }
@@ -345,7 +344,7 @@ fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Post {
 
 /// The query for the unread lines that an entry's author said before the entry, but that were appended after it.
 fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
-    let (offsets, (author, own)) = (offsets_of(entry), entry.run());
+    let (offsets, (author, own)) = (entry.offsets(), entry.run());
     let next_in = |run| feed.cursor().position(author, run).map(|read| read.next.number);
     let is_done =
         feed.detoured.is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_offset);
@@ -373,8 +372,4 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
         }));
     }
     (!wants.is_empty()).then_some(Query::Lines { wants, after: Timestamp::default(), most: QUERY_BYTES })
-}
-
-fn offsets_of(entry: &Entry) -> Range<u64> {
-    entry.offset.map_or(0..0, |(first, _)| first..first + u64::from(entry.lines))
 }

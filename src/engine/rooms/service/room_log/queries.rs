@@ -24,6 +24,7 @@ use crate::{
             envelope::Unverified,
             history::{
                 Entry, History,
+                ledger::crossings::Crossings,
                 query::{Found, Query},
             },
             service::{Asker, clocks::Clocks},
@@ -90,6 +91,27 @@ impl RoomLog {
             is_on_disk: self.store().is_some(),
             ..stored.map_or_else(|| self.history.reach(room), |(_, reach)| *reach)
         }
+    }
+
+    /// The length of a room's log that a crash would leave. `None`: this start has not stored the room yet.
+    pub(crate) fn stored_length(&self, room: &Room) -> Option<u64> {
+        match self.store() {
+            Some(store) => store.archive.stored_length(room),
+            None => Some(self.logged(room)?.order.ledger.counts.length),
+        }
+    }
+
+    /// Whether the disk may have entries that queries do not find.
+    pub(crate) fn is_away(&self) -> bool {
+        self.store().is_some_and(|store| store.archive.was_away)
+    }
+
+    pub(crate) fn crossings(&self, room: &Room) -> Option<&Crossings> {
+        Some(&self.logged(room)?.order.ledger.crossings)
+    }
+
+    pub(crate) fn has_answer(&self) -> bool {
+        !self.answers.is_empty()
     }
 
     pub(crate) fn is_short(&self) -> bool {

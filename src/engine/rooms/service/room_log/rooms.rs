@@ -20,7 +20,11 @@ use crate::{
         },
         rooms::{
             envelope::Body,
-            history::{ledger::Checkpoint, runs::End, service::Ended},
+            history::{
+                ledger::{Checkpoint, Ledger},
+                runs::End,
+                service::Ended,
+            },
             order::Order,
             service::clocks::Clocks,
         },
@@ -56,6 +60,18 @@ impl LoggedRoom {
 impl RoomLog {
     pub(crate) fn logged(&self, room: &Room) -> Option<&LoggedRoom> {
         self.rooms.get(room).map(|state| &**state)
+    }
+
+    /// The ledger of a room, for the positions of hubs and leaves.
+    pub(crate) fn ledger_mut(&mut self, room: &Room) -> Option<&mut Ledger> {
+        self.rooms.get_mut(room).map(|state| &mut state.order.ledger)
+    }
+
+    /// Forgets where the queue of a leaf began, if the hub has acknowledged all of it.
+    pub(crate) fn review_queue(&mut self, room: &Room) {
+        if let Some(state) = self.rooms.get_mut(room).filter(|state| state.order.ledger.queued == 0) {
+            (state.inputs, state.order.ledger.queued_since) = (Inputs::default(), None);
+        }
     }
 
     /// This node has joined a room. `has_key`: the node has a key or an invitation for the room.
@@ -182,7 +198,12 @@ impl RoomLog {
         if can_expire {
             state.order.ledger.queued_since.get_or_insert(clocks.steady());
         }
-        if features::CONTROL.is_built {
+        self.note_input(room, client, line, body);
+    }
+
+    /// Remembers a client's lines for [`Self::check_input`].
+    pub(crate) fn note_input(&mut self, room: &Room, client: u32, line: Place, body: &Body) {
+        if let Some(state) = self.rooms.get_mut(room).filter(|_| features::CONTROL.is_built) {
             state.inputs.note(client, line, body);
         }
     }

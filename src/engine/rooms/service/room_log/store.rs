@@ -348,6 +348,22 @@ impl RoomLog {
         }
     }
 
+    /// Has the ledger of a room committed by a time, even with `--sync lazy`.
+    pub(crate) fn commit_ledger(&mut self, room: &Room, at: Instant) {
+        self.store_mut().into_iter().for_each(|store| store.archive.touch(room, at));
+    }
+
+    /// The same at once. The receiver gets the result.
+    pub(crate) fn store_ledger(&mut self, room: &Room, now: Instant) -> Receiver<Result<Answer, Refusal>> {
+        let (sender, receiver) = async_channel::bounded(1);
+        self.commit_ledger(room, now);
+        match self.store_mut() {
+            Some(store) => store.archive.wait(Waiter::Answer(sender, Box::new(Ok(Answer::Done))), now),
+            None => reply(&sender, Ok(Answer::Done)),
+        }
+        receiver
+    }
+
     /// Posts the stored messages without an offset, of the next room that was just joined.
     pub(crate) fn restore_next(&mut self, privacy: &Privacy, clocks: &Clocks) -> Option<(Room, Restored)> {
         let ((ref room, length, is_late), mut restored) =

@@ -80,6 +80,7 @@ impl Sending {
         let has_neighbour = shared.membership.receiving_neighbours(room) > 0;
         // An unsure clock delays the texts only until the first announcement, which calls this function again.
         let is_ready = has_neighbour
+            && !self.is_staging()
             && shared.membership.privacy().keys.is_confirmed(room)
             && !shared.clocks.hybrid().is_unsure();
         if shared.membership.order().first() == Some(room)
@@ -157,6 +158,8 @@ impl Sending {
 
     /// Says goodbye in a room, and notes where the run has ended.
     pub(crate) fn end_run(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
+        self.poll_staged(shared, cx);
+        self.abandon_staged(room);
         // While its clock is unsure, this node has not said that it is there.
         if !shared.membership.is_plain() && !shared.clocks.hybrid().is_unsure() {
             // The goodbye fails if no peer is there, and then nobody needs it.

@@ -65,6 +65,7 @@ impl Sending {
         // A line that was signed at once is being written already.
         if outbox.current != Some(id) || outbox.writing.is_none() {
             outbox.save();
+            outbox.note_when_stored(id);
         }
         // A line that leaves now does not depend on the disk.
         outbox.answer_when_written(view, obstacle.is_some(), answer);
@@ -143,9 +144,10 @@ impl Sending {
         outbox.answer_when_written(view, true, answer);
     }
 
-    /// The user has left a room, and its lines go with its history.
-    pub(crate) fn drop_lines(&mut self, room: &Room, shared: &Shared) {
-        let Some(outbox) = self.outbox.get_mut() else { return };
+    /// The user has left a room, and its lines go with its history. Returns whether there were any.
+    pub(crate) fn drop_lines(&mut self, room: &Room, shared: &Shared) -> bool {
+        let Some(outbox) = self.outbox.get_mut() else { return false };
+        let trays = outbox.trays.len();
         if self.publisher.batch.take_if(|batch| batch.is_kept && batch.room == *room).is_some() {
             outbox.take_back(shared.clocks.now());
         }
@@ -156,6 +158,7 @@ impl Sending {
             }
             outbox.rewrite();
         }
+        outbox.trays.len() < trays
     }
 
     /// Sends the lines that can leave, and tells frontends why the others wait.
@@ -163,7 +166,10 @@ impl Sending {
         let Some(outbox) = self.outbox.get_mut() else { return };
         outbox.trays.retain(|tray| !tray.lines.is_empty());
         let count = outbox.trays.len();
-        if outbox.current.is_some() && outbox.writing.is_none() {
+        if outbox.review_disk(shared.clocks.now()) {
+            self.publisher.batch.take_if(|batch| batch.is_kept);
+            outbox.take_back(shared.clocks.now());
+        } else if outbox.current.is_some() && outbox.writing.is_none() {
             self.retry(shared, cx);
         }
         for at in 0..count {
@@ -200,14 +206,18 @@ impl Sending {
         cx: &mut Context<'_>,
     ) -> Option<()> {
         let (outbox, faces) = (self.outbox.get_mut()?, shared.membership.faces());
+        let is_held = outbox.held.is_some();
+        let is_due = |line: &Line| line.envelope().is_none() && !(is_held && line.is_in_file());
         let tray = outbox.trays.get_mut(at).filter(|tray| tray.pause.is_none())?;
-        let (room, first) =
-            (tray.to.room.clone(), tray.lines.iter().position(|line| line.envelope().is_none())?);
+        let (room, first) = (tray.to.room.clone(), tray.lines.iter().position(is_due)?);
         // Without a member, a correction still takes effect here, and a program that listens here still gets its line.
         let is_wanted = !is_alone
             || tray.lines.last()?.client.is_some_and(|client| faces.has_other_program(client, &room));
-        let at =
-            if is_wanted { first } else { tray.lines.iter().position(|line| !line.corrected.is_empty())? };
+        let at = if is_wanted {
+            first
+        } else {
+            tray.lines.iter().position(|line| !line.corrected.is_empty() && is_due(line))?
+        };
         let line = &tray.lines[at];
         let draft = match line
             .corrects
@@ -279,29 +289,40 @@ impl Sending {
             |line: &Line| line.sent.is_none() && line.envelope().is_some() && Some(line.id) != current;
         loop {
             let Tray { to, lines, .. } = self.outbox.get_mut()?.trays.get_mut(at)?;
-            let line = lines.iter_mut().find(|line| is_earlier(line))?;
-            let (room, data) = (&to.room.clone(), line.envelope()?);
-            let Ok((message, _)) = shared.membership.privacy().read(room, data, Source::Memory) else {
-                // The node no longer has the key of that time.
+            let index = lines.iter().position(is_earlier)?;
+            let (room, data) = (to.room.clone(), lines[index].envelope()?.to_vec());
+            let sent = self.restore(&room, &data, shared, cx);
+            let line = &mut self.tray(at)?.lines[index];
+            if sent.is_none() {
                 line.set_envelope(&[]);
-                continue;
-            };
-            let (id, header, envelope) = (message_id(data), message.header(), message.trust());
-            let entry = Entry::of(&envelope, &header, id, data);
-            line.sent =
-                Some(Sent { at: shared.clocks.now(), place: header.place, time: envelope.time, misses: 0 });
-            // A neighbour tells of a run once, and the crash may have come just after that.
-            shared.log.in_order(room, |order| order.ledger.rewind_checkpoints(), &shared.clocks);
-            if !shared.log.logged(room)?.order.ledger.has(author_of(&shared.membership.local()), header.place)
-            {
-                let said = shared.clocks.date_by_time(entry.shown_ms());
-                let post = Post { said, ..Post::new(envelope, &header, id, Origin::Earlier) };
-                accept_replacements(room, &header, shared, cx);
-                self.endings.extend(post.place.after(post.lines));
-                shared.log.store_post(room, &post, entry, &shared.clocks);
-                shared.post(room, post, true, cx);
             }
+            line.sent = sent;
         }
+    }
+
+    /// Puts one such envelope into the history, unless that has it. `None`: the node no longer has the key of that time.
+    pub(super) fn restore(
+        &mut self,
+        room: &Room,
+        data: &[u8],
+        shared: &mut Shared,
+        cx: &mut Context<'_>,
+    ) -> Option<Sent> {
+        let (message, _) = shared.membership.privacy().read(room, data, Source::Memory).ok()?;
+        let (id, header, envelope) = (message_id(data), message.header(), message.trust());
+        let entry = Entry::of(&envelope, &header, id, data);
+        let sent = Sent { at: shared.clocks.now(), place: header.place, time: envelope.time, misses: 0 };
+        // A neighbour tells of a run once, and the crash may have come just after that.
+        shared.log.in_order(room, |order| order.ledger.rewind_checkpoints(), &shared.clocks);
+        if !shared.log.logged(room)?.order.ledger.has(author_of(&shared.membership.local()), header.place) {
+            let said = shared.clocks.date_by_time(entry.shown_ms());
+            let post = Post { said, ..Post::new(envelope, &header, id, Origin::Earlier) };
+            accept_replacements(room, &header, shared, cx);
+            self.endings.extend(post.place.after(post.lines));
+            shared.log.store_post(room, &post, entry, &shared.clocks);
+            shared.post(room, post, true, cx);
+        }
+        Some(sent)
     }
 
     fn tray(&mut self, at: usize) -> Option<&mut Tray> {

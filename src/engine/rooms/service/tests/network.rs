@@ -414,7 +414,7 @@ impl Network {
 }
 
 impl Machine {
-    fn new(keep_bytes: usize, now: Instant) -> Self {
+    pub(super) fn new(keep_bytes: usize, now: Instant) -> Self {
         let secret: [u8; 32] = std::array::from_fn(|_| fastrand::u8(..));
         let key = Keypair::ed25519_from_bytes(secret).expect("32 bytes");
         let skew = between(Duration::ZERO, Duration::from_millis(300));

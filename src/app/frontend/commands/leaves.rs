@@ -1,0 +1,68 @@
+//! The rows for a hub's leaves in the table of commands, and the words for their answers.
+
+use tinyjson::JsonValue;
+
+use super::{
+    roster::{in_room, labels},
+    row::{Row, command, operand, option, switch},
+};
+use crate::{
+    app::{
+        cli::Spec,
+        frontend::{
+            display::View,
+            json::{self, BadLine, Fields, Reading},
+        },
+    },
+    engine::api::{
+        Command,
+        roster::{RosterCommand, if_private},
+    },
+};
+
+pub(super) const KEEP_INVITATION: Spec =
+    switch("keep_invitation", "leave the invitation of a leaf open").fills("keepInvitation");
+
+pub(super) const APPROVE: Row = command("approve", |f| in_room(f, RosterCommand::Approve(f.peer()?)))
+    .takes(&[
+        option("room", "name", "name of the room (default: the one in which it waits)").fills("room"),
+        operand("peer", "name or peer ID of the board").fills("nick"),
+    ])
+    .lists(change)
+    .everyday("approve", "Admit a board that waits at this hub. A leaf of the same name is removed.");
+
+pub(super) const ROLLOUT: Row = command("rollout", rollout)
+    .takes(&[operand("value", "room and subject, as plant/all/config").fills("value")])
+    .lists(holders)
+    .everyday("rollout", "List which leaves have a retained value. Ask their hub.");
+
+pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
+    in_room(fields, RosterCommand::RemoveLeaf(fields.peer()?))
+}
+
+/// The words for an approval, or for the removal of a leaf.
+pub(super) fn change(view: &View<'_>) -> Vec<String> {
+    let lists = ["approved", "removed"].into_iter().filter(|list| !view.answer.list(list).is_empty());
+    lists.map(|list| format!("{list} the leaf {}", labels(view.answer.list(list), &|_| true))).collect()
+}
+
+fn rollout(fields: &Fields) -> Result<Command, BadLine> {
+    let value = fields.text("value")?;
+    let (room, subject) = value.split_once('/').unwrap_or((value, ""));
+    Ok(Command::Roster(
+        Some(json::value("room", room)?),
+        if_private(RosterCommand::Rollout(json::value("subject", subject)?)),
+    ))
+}
+
+fn holders(view: &View<'_>) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (has_it, words) in [(true, "have it"), (false, "lack it")] {
+        let is_meant =
+            |device: &&JsonValue| json::value::field(device, "hasValue") == Some(&JsonValue::Boolean(has_it));
+        let leaves = view.answer.list("devices").iter().filter(is_meant);
+        lines.push(format!("leaves that {words}: {}", leaves.clone().count()));
+        lines.extend(leaves.map(super::roster::entry));
+    }
+    lines
+}

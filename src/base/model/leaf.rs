@@ -1,0 +1,100 @@
+//! The subjects of a room that has leaves. Pure.
+
+use super::{Content, Message, Nick, Room};
+
+/// The first level of the subjects that go down to all leaves.
+pub(crate) const ALL: &str = "all";
+
+/// The first level of the subjects that go down to the leaf whose name is the second level.
+pub(crate) const TO: &str = "to";
+
+/// The last level of a line that stands for lost lines. Its value is their number, or 0 if that is unknown.
+pub(crate) const GAP: &str = "$gap";
+
+/// The name under which a leaf has its hub as a contact.
+pub(crate) const HUB: &str = "hub";
+
+/// The levels of a subject that say which leaves it concerns: `all`, `to/NAME`, or `NAME`.
+pub(crate) fn scope(subject: &str) -> &str {
+    let mut ends = subject.match_indices('/').map(|(at, _)| at);
+    let levels = if subject.starts_with("to/") { 2 } else { 1 };
+    ends.nth(levels - 1).map_or(subject, |end| &subject[..end])
+}
+
+/// The scope of what goes down to one leaf.
+pub(crate) fn scope_to(name: &str) -> String {
+    format!("{TO}/{name}")
+}
+
+pub(crate) fn is_downward(subject: &str) -> bool {
+    matches!(subject.split('/').next(), Some(ALL | TO))
+}
+
+/// Fails with the reason if no leaf can have a name.
+pub(crate) fn check_name(name: &str) -> Result<(), String> {
+    if is_downward(name) || name.contains(|c: char| c.is_whitespace() || "/+#$@:\"\\".contains(c)) {
+        return Err(format!(
+            "'{name}' is no name for a leaf; give --nick one word other than all and to, without any of / + # $ @ : \" \\"
+        ));
+    }
+    Ok(())
+}
+
+/// The room in which this node is a leaf.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct LeafRoom {
+    pub(crate) room: Room,
+    pub(crate) name: Nick,
+    /// The hub takes lines now.
+    pub(crate) is_linked: bool,
+}
+
+impl LeafRoom {
+    /// Fails with the reason if the leaf may not publish a message. The MQTT server has checked the values of its series.
+    pub(crate) fn check(&self, content: &Content) -> Result<(), String> {
+        match content.data() {
+            _ if content.is_of_series() => Ok(()),
+            Some(data) if data.is_large() => {
+                Err("this node is a leaf, and sends no large value; split it, or use 'warren send-file'"
+                    .into())
+            }
+            data => self.check_subject(data.map_or("", |data| data.subject.as_str())),
+        }
+    }
+
+    pub(crate) fn check_subject(&self, subject: &str) -> Result<(), String> {
+        let LeafRoom { room, name, .. } = self;
+        if scope(subject) == name.as_str() && !is_downward(subject) {
+            return Ok(());
+        }
+        Err(format!("this node is a leaf, and writes only below its name, as '{room}/{name}/temp'"))
+    }
+}
+
+impl Message {
+    /// The name of the leaf that has said a single line.
+    pub(crate) fn device(&self) -> Option<&str> {
+        let subject = self.taken_ms.as_ref().and(self.content.data())?.subject.as_str();
+        (!is_downward(subject)).then(|| scope(subject))
+    }
+
+    /// The number of lines that were lost between a leaf and its hub, if this line stands for them.
+    pub(crate) fn lost_lines(&self) -> Option<u32> {
+        let data = self.taken_ms.as_ref().and(self.content.data())?;
+        data.subject.as_str().strip_suffix(GAP)?.strip_suffix('/')?;
+        str::from_utf8(&data.bytes).ok()?.parse().ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scope_is_made_of_whole_levels() {
+        let subjects = ["all", "all/a/b", "to/ada", "to/ada/a", "to", "tom/a", "/a"];
+        assert_eq!(subjects.map(scope), ["all", "all", "to/ada", "to/ada", "to", "tom", ""]);
+
+        assert!(["all", "to", "a/b", "$SYS", "a b"].into_iter().all(|name| check_name(name).is_err()));
+    }
+}

@@ -1,0 +1,209 @@
+//! Hubs and their leaves. A leaf is no member of its hub's room. It has a private room of its own under the same name, and one
+//! *link* to the hub carries lines between the two rooms. docs/leaves.md has the promises.
+//!
+//! [`Hub`], [`Leaf`] and [`Links`] do no networking and take the time as an argument. This file runs their streams.
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
+mod hub;
+mod leaf;
+mod limits;
+mod link;
+mod links;
+mod pump;
+mod registry;
+mod uplink;
+mod wire;
+
+use std::{io, sync::Arc, time::Instant};
+
+use async_channel::Receiver;
+use futures::AsyncReadExt;
+use libp2p::{PeerId, Stream};
+use smol::future;
+
+pub(crate) use self::{
+    hub::Hub,
+    leaf::Leaf,
+    links::{LinkOutput, Links},
+    registry::Registry,
+    uplink::{Uplink, hub_of},
+};
+use self::{
+    pump::{Input, Pumps},
+    wire::Greeting,
+};
+use crate::{
+    base::{faults::FaultList, files, logs, timeout::io_timeout},
+    engine::{api::Handle, rooms::Rooms, settings::Kept},
+    net::protocols::{Caller, Protocol, StreamEvent, Streams, frame},
+};
+
+pub(crate) struct Leaves {
+    pub(crate) hub: Hub,
+    pub(crate) leaf: Leaf,
+    pub(crate) links: Links,
+    protocol: Protocol<Greeted>,
+    streams: Streams,
+    pumps: Arc<Pumps>,
+    inputs: Receiver<Box<Input>>,
+    /// The hub is connected, and has no link.
+    may_call: bool,
+    /// When to write the latest enrolments. A leaf that a crash makes the hub forget enrols again.
+    save_due: Option<Instant>,
+}
+
+/// For [`Leaves::on_event`].
+pub(crate) enum Event {
+    Stream(Box<StreamEvent<Greeted>>),
+    Input(Box<Input>),
+}
+
+/// The result of a task that waits for a greeting.
+pub(crate) enum Greeted {
+    ByLeaf(Caller, Stream, Greeting),
+    ByHub(PeerId, io::Result<(Stream, Greeting)>),
+    Not,
+}
+
+impl Leaves {
+    pub(crate) fn new(kept: Option<&Kept>, node: &Handle, streams: &Streams, now: Instant) -> Self {
+        let ((sender, inputs), faults): (_, &FaultList) =
+            (async_channel::bounded(limits::INPUTS), &node.faults);
+        let [leaves, hub] = ["leaves", "hub"]
+            .map(|name| kept.map(|kept| kept.named(name)).inspect(|path| files::remove_leftovers(path)));
+        Leaves {
+            hub: Hub::new(Registry::open(leaves.as_deref(), faults)),
+            leaf: Leaf::new(Uplink::open(hub.as_deref(), faults), faults, now),
+            links: Links::new(faults, now),
+            protocol: Protocol::new(streams, wire::PROTOCOL, limits::GREETINGS, false),
+            streams: streams.clone(),
+            pumps: Pumps::new(node.internal(), sender),
+            inputs,
+            may_call: false,
+            save_due: None,
+        }
+    }
+
+    pub(crate) async fn next(&mut self) -> Event {
+        let input = async {
+            match self.inputs.recv().await {
+                Ok(input) => Event::Input(input),
+                Err(_) => future::pending().await,
+            }
+        };
+        future::or(async { Event::Stream(Box::new(self.protocol.next().await)) }, input).await
+    }
+
+    /// Returns a leaf that has just got its link.
+    pub(crate) fn on_event(&mut self, event: Event, rooms: &mut Rooms, now: Instant) -> Option<PeerId> {
+        let event = match event {
+            Event::Stream(event) => *event,
+            Event::Input(input) => {
+                self.links.on_frame(input.peer, input.number, input.frame, &mut rooms.bridge()?);
+                return None;
+            }
+        };
+        match event {
+            StreamEvent::Inbound(caller, mut stream) => {
+                let greeted = async move {
+                    let greeting =
+                        io_timeout(limits::PATIENCE, frame::read(&mut *stream, limits::GREETING_BYTES)).await;
+                    greeting.map_or(Greeted::Not, |greeting| Greeted::ByLeaf(caller, *stream, greeting))
+                };
+                self.protocol.serve(caller, greeted, Greeted::Not);
+            }
+            StreamEvent::Done(Greeted::ByLeaf(caller, stream, greeting)) => {
+                return self.on_call(caller, stream, greeting, rooms);
+            }
+            StreamEvent::Done(Greeted::ByHub(hub, result)) => {
+                let (stream, answer) =
+                    result.inspect_err(|e| logs::info!("the hub {hub} does not answer: {e}")).ok().unzip();
+                let output = self.leaf.on_answer(hub, answer.as_ref(), rooms, &mut self.links, now)?;
+                self.spawn(hub, stream?, output, None);
+            }
+            StreamEvent::Done(Greeted::Not) => {}
+        }
+        None
+    }
+
+    fn on_call(
+        &mut self,
+        caller: Caller,
+        mut stream: Stream,
+        greeting: Greeting,
+        rooms: &mut Rooms,
+    ) -> Option<PeerId> {
+        let answer = match self.leaf.hub() {
+            Some((hub, _)) if *hub == caller.peer => Err("two nodes cannot be each other's leaves".into()),
+            _ => self.hub.on_call(caller.peer, &greeting, rooms, &mut self.links),
+        };
+        match answer.transpose()? {
+            Ok((own, output)) => {
+                self.spawn(caller.peer, stream, output, Some([greeting, own]));
+                Some(caller.peer)
+            }
+            Err(refusal) => {
+                logs::info!("the board {} is refused: {refusal}", caller.peer);
+                let refuse = async move {
+                    frame::write(&mut stream, &Greeting { refusal, ..Greeting::default() }).await?;
+                    // A reset could overtake the refusal, so this waits for the leaf's end.
+                    stream.read(&mut [0]).await.map(|_| Greeted::Not)
+                };
+                self.protocol.serve(
+                    caller,
+                    async { io_timeout(limits::PATIENCE, refuse).await.unwrap_or(Greeted::Not) },
+                    Greeted::Not,
+                );
+                None
+            }
+        }
+    }
+
+    fn spawn(&self, peer: PeerId, stream: Stream, output: LinkOutput, greetings: Option<[Greeting; 2]>) {
+        self.streams.spawn(self.pumps.clone().run(peer, stream, output, greetings));
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        [self.links.next_timeout(), self.leaf.next_timeout(self.may_call), self.save_due]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// Does what is due. `is_connected`: whether this node has a connection with a peer.
+    pub(crate) fn poll(
+        &mut self,
+        rooms: &mut Rooms,
+        is_connected: &dyn Fn(&PeerId) -> bool,
+        now: Instant,
+    ) -> Option<()> {
+        self.protocol.offer(self.hub.is_used());
+        if self.save_due.take_if(|due| *due <= now).is_some() {
+            self.hub.save();
+        } else if self.hub.registry.is_unsaved() {
+            self.save_due.get_or_insert(now + limits::ROUND);
+        }
+        self.links.poll(&mut rooms.bridge()?, now);
+        self.leaf.poll(rooms, &self.links, now);
+        let hub =
+            self.leaf.hub().map(|(hub, _)| *hub).filter(|hub| !self.links.has(hub) && is_connected(hub));
+        self.may_call = hub.is_some();
+        let (hub, greeting) = (hub?, self.pumps.complete(self.leaf.call(rooms, &mut self.links, now)?));
+        let stream = self.protocol.open(hub);
+        let call = async move {
+            let mut stream = stream.await?;
+            frame::write(&mut stream, &greeting).await?;
+            let answer = frame::read(&mut stream, limits::GREETING_BYTES).await?;
+            Ok((stream, answer))
+        };
+        self.protocol.spawn(async move { Greeted::ByHub(hub, io_timeout(limits::PATIENCE, call).await) });
+        Some(())
+    }
+
+    /// Waits until both files are written.
+    pub(crate) async fn flush(&mut self) {
+        self.hub.save().flush().await;
+        self.leaf.file().flush().await;
+    }
+}

@@ -1,0 +1,66 @@
+//! What `tests/fuzz` puts into the files of hubs and leaves, and into their streams.
+
+use prost::Message;
+
+use super::{
+    Registry, Uplink,
+    link::Link,
+    registry::hash_of,
+    wire::{Frame, Greeting},
+};
+use crate::{
+    base::model::{Subject, leaf},
+    engine::rooms::{BridgedLine, FarEnd},
+    net::fuzzing::{key, round_trip},
+};
+
+pub(crate) fn file(input: &[u8]) -> bool {
+    round_trip(input, &|bytes| {
+        let (mut registry, mut uplink) = (Registry::default(), Uplink::default());
+        let text = registry.read(bytes).then(|| registry.text());
+        text.or(uplink.read(bytes).then(|| uplink.text())).map(String::into_bytes)
+    })
+}
+
+pub(crate) fn files() -> Vec<Vec<u8>> {
+    let (hash, peer) = (hash_of(b"seed"), key(1).public().to_peer_id());
+    let leaves = format!(
+        "warren leaves 1\ninvitation den 3fa2c01b sensor open {hash} 9\nleaf den 3fa2c01b sensor attic {peer} 0.5\n"
+    );
+    vec![leaves.into(), b"warren hub 1\nname attic\nhistory on\nformer 3fa2c01b\n".into()]
+}
+
+/// Reads the input as a greeting and as a frame of a leaf, which must not get a line past its own name.
+pub(crate) fn stream(input: &[u8]) -> bool {
+    let mut registry = Registry::default();
+    registry.read(&files()[0]);
+    let admit = |greeting| registry.admit(key(2).public().to_peer_id(), &greeting, 0, &|_| false).ok();
+    let is_enrolled = Greeting::decode(input).ok().and_then(admit).is_some();
+    assert!(Registry::default().read(registry.text().as_bytes()), "an enrolment spoils the file");
+    let (Ok(frame), Ok(room)) = (Frame::decode(input), "den".parse()) else { return is_enrolled };
+    let mut link = Link::new(FarEnd::leaf(room, 0, "attic"), 0, async_channel::bounded(1).0, 0, 0);
+    let lines: Vec<_> = frame.lines.into_iter().map_while(|line| link.for_room(line)).collect();
+    for line in &lines {
+        assert!(
+            leaf::scope(&line.subject) == "attic"
+                && line.subject.parse::<Subject>().is_ok()
+                && line.large.is_empty()
+        );
+    }
+    is_enrolled || !lines.is_empty()
+}
+
+pub(crate) fn streams() -> Vec<Vec<u8>> {
+    let greeting = Greeting {
+        name: "cellar".into(),
+        seed: b"seed".into(),
+        version: "0.5".into(),
+        ..Greeting::default()
+    };
+    let line =
+        BridgedLine { subject: "/temp".into(), bytes: b"21.5".into(), end: 1, ..BridgedLine::default() };
+    vec![
+        greeting.encode_to_vec(),
+        Frame { lines: vec![line, BridgedLine::gap(2, 3)], ..Frame::default() }.encode_to_vec(),
+    ]
+}

@@ -1,0 +1,270 @@
+//! This node as a hub: which callers become its leaves, and the operator's commands about them.
+
+use libp2p::PeerId;
+
+use super::{
+    links::{LinkOutput, Links},
+    registry::{self, Enrolment, LeafInvitation, Registry},
+    wire::Greeting,
+};
+use crate::{
+    base::{
+        model::{
+            Nick, PeerName, Role, Room, Secret, Subject,
+            cursor::author_of,
+            invitation::terms::{InvitationId, Terms},
+            roster_name::RosterName,
+        },
+        random,
+        store::StateFile,
+    },
+    engine::{
+        api::{
+            Refusal,
+            roster::{Fleet, LeafDevice, LeafState, OpenInvitation},
+        },
+        rooms::{FarEnd, Rooms, private::invitation_id},
+    },
+};
+
+pub(crate) struct Hub {
+    pub(super) registry: Registry,
+}
+
+impl Hub {
+    pub(crate) fn new(registry: Registry) -> Self {
+        Hub { registry }
+    }
+
+    /// Whether this node has ever invited a leaf.
+    pub(crate) fn is_used(&self) -> bool {
+        !self.registry.invitations.is_empty() || !self.registry.leaves.is_empty()
+    }
+
+    pub(crate) fn has(&self, peer: &PeerId) -> bool {
+        self.registry.present(peer).is_some()
+    }
+
+    /// Begins to write the changes so far, and returns their file.
+    pub(crate) fn save(&mut self) -> &StateFile {
+        self.registry.save()
+    }
+
+    pub(crate) fn take_returned(&mut self) {
+        self.registry.file.take_returned().into_iter().for_each(|bytes| self.registry.load(bytes));
+    }
+
+    /// Fails while the file of leaves cannot be read. A change would not outlast its return.
+    pub(crate) fn check_file(&self) -> Result<(), Refusal> {
+        self.registry.file.obstacle().map_or(Ok(()), |why| Err(Refusal::Private(why)))
+    }
+
+    /// Answers a caller's greeting. `Ok(None)`: the caller should try again in a moment.
+    pub(crate) fn on_call(
+        &mut self,
+        peer: PeerId,
+        greeting: &Greeting,
+        rooms: &mut Rooms,
+        links: &mut Links,
+    ) -> Result<Option<(Greeting, LinkOutput)>, String> {
+        let room =
+            room_of(self.registry.fleet_of(&peer, greeting)?, rooms).ok_or("the hub is not in the room")?;
+        if !rooms.log().has_disk() {
+            return Err("the hub runs without its history on disk".into());
+        }
+        if let Some(why) = rooms.bridge().and_then(|bridge| bridge.obstacle(&room)) {
+            return Err(format!("at the hub, {why}"));
+        }
+        let is_member = |word: &str| rooms.roster(&room).is_ok_and(|roster| roster.has_name(word));
+        let name = self.registry.admit(peer, greeting, seconds(rooms), &is_member)?;
+        let far = FarEnd::leaf(room, author_of(&peer), name.as_str());
+        Ok(rooms.bridge().and_then(|ref mut bridge| {
+            Some((links.greeting(&peer, &far, bridge)?, links.open(peer, far, greeting, bridge)?))
+        }))
+    }
+
+    /// Makes an invitation to a private room that this node is in.
+    pub(crate) fn invite(
+        &mut self,
+        room: &Room,
+        group: Nick,
+        terms: Terms,
+        rooms: &Rooms,
+    ) -> Result<Secret, Refusal> {
+        self.check_file()?;
+        let (seed, local) =
+            (random::bytes().map_err(|e| Refusal::Private(e.to_string()))?, rooms.membership().local());
+        // A leaf has no use for the ID of the room.
+        let mut secret =
+            Secret::new(Role::Member, seconds(rooms), Default::default(), seed, &local.to_bytes());
+        (secret.is_leaf, secret.lifetime) = (true, terms.lifetime);
+        let new = LeafInvitation {
+            fleet: rooms.membership().meeting_point(room),
+            id: invitation_id(&secret).map_err(|e| Refusal::Private(e.to_string()))?,
+            group,
+            is_open: true,
+            is_once: terms.is_once,
+            hash: registry::hash_of(&seed),
+            expires: secret.expires(),
+        };
+        self.registry
+            .add_invitation(new, seconds(rooms))
+            .ok_or_else(|| Refusal::Private("too many invitations of leaves are open; revoke some".into()))?;
+        Ok(secret)
+    }
+
+    /// Closes an invitation, and returns its room. `None`: no such invitation of leaves is open.
+    pub(crate) fn revoke(&mut self, id: InvitationId, rooms: &Rooms) -> Option<Room> {
+        let room = room_of(&self.registry.invitations.iter().find(|one| one.id == id)?.fleet, rooms)?;
+        self.registry.close_invitations(&|one| one.id == id).pop().map(|_| room)
+    }
+
+    /// Closes the invitations to a room. Returns whether any was open.
+    pub(crate) fn revoke_all(&mut self, room: &Room, rooms: &Rooms) -> bool {
+        let fleet = rooms.membership().meeting_point(room);
+        !self.registry.close_invitations(&|one| one.fleet == fleet).is_empty()
+    }
+
+    /// The leaf that a name means, in one room or in any, with its room.
+    pub(crate) fn find(
+        &self,
+        name: &PeerName,
+        room: Option<&Room>,
+        rooms: &Rooms,
+    ) -> Result<Option<(PeerId, Room)>, Refusal> {
+        let present = self.registry.leaves.iter().filter(|(_, one)| !one.is_removed);
+        find(&mut present.map(|(peer, one)| (peer, &**one)), name, room, rooms)
+    }
+
+    /// Removes a leaf. Returns its invitation if that was closed now.
+    pub(crate) fn remove(
+        &mut self,
+        peer: PeerId,
+        keeps_invitation: bool,
+        rooms: &mut Rooms,
+        links: &mut Links,
+    ) -> Option<InvitationId> {
+        let Enrolment { fleet, invitation, .. } = self.registry.present(&peer)?.clone();
+        self.registry.remove(&peer);
+        links.close(&peer);
+        room_of(&fleet, rooms)
+            .zip(rooms.bridge())
+            .into_iter()
+            .for_each(|(room, mut bridge)| bridge.close(&room, author_of(&peer)));
+        self.registry.close_invitations(&|one| one.id == invitation && !keeps_invitation).pop()
+    }
+
+    /// Enrols a board that waits. Returns its room, the board, and the leaves that were removed because they had its name.
+    pub(crate) fn approve(
+        &mut self,
+        name: &PeerName,
+        room: Option<&Room>,
+        rooms: &mut Rooms,
+        links: &mut Links,
+    ) -> Result<(Room, PeerId, Vec<PeerId>), Refusal> {
+        let waiting = || self.registry.waiting.iter().map(|(peer, one)| (peer, one));
+        let found = find(&mut waiting(), name, room, rooms)?.and_then(|(peer, room)| {
+            Some((waiting().find(|(other, _)| **other == peer)?.1.clone(), peer, room))
+        });
+        let (new, peer, room) = found.ok_or_else(|| {
+            Refusal::Private(format!("no board '{name}' waits; 'warren members' lists those that do"))
+        })?;
+        let mut replaced = self.registry.namesakes(&new);
+        replaced.retain(|old| self.has(old));
+        self.registry.enrol(peer, new).map_err(Refusal::Private)?;
+        for old in &replaced {
+            self.remove(*old, true, rooms, links);
+        }
+        Ok((room, peer, replaced))
+    }
+
+    /// The leaves and their open invitations. With a `subject`, tells for the leaves that it is meant for whether they have
+    /// its retained value.
+    pub(crate) fn fleet(
+        &self,
+        room: &Room,
+        subject: Option<&Subject>,
+        rooms: &Rooms,
+        links: &Links,
+    ) -> Fleet {
+        let (fleet, crossings) = (rooms.membership().meeting_point(room), rooms.log().crossings(room));
+        let value = subject.and_then(|subject| {
+            Some((subject, rooms.log().history().last(room, subject.hash())?.offsets().end))
+        });
+        let device = |peer: &PeerId, one: &Enrolment, state| {
+            let crossing = crossings.and_then(|all| all.get(author_of(peer))).cloned().unwrap_or_default();
+            let meant = value.filter(|(subject, _)| {
+                FarEnd::leaf(room.clone(), 0, one.name.as_str()).is_for_leaf(subject.as_str())
+            });
+            LeafDevice {
+                peer: *peer,
+                group: one.group.clone(),
+                name: one.name.clone(),
+                state,
+                version: one.version.clone(),
+                is_online: links.has(peer),
+                last_seen: if links.has(peer) { seconds(rooms) } else { crossing.seen },
+                backlog: crossing.backlog,
+                awaits_commands: crossing.due.is_some(),
+                has_value: meant.map(|(_, end)| crossing.passed >= end && !crossing.missed.contains(&end)),
+            }
+        };
+        let enrolled = self.registry.leaves.iter().map(|(peer, one)| {
+            (peer, &**one, if one.is_removed { LeafState::Removed } else { LeafState::Enrolled })
+        });
+        let all =
+            enrolled.chain(self.registry.waiting.iter().map(|(peer, one)| (peer, one, LeafState::Waiting)));
+        let mut leaves: Vec<LeafDevice> = all
+            .filter(|(_, one, _)| one.fleet == fleet)
+            .map(|(peer, one, state)| device(peer, one, state))
+            .collect();
+        leaves.sort_unstable_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
+        let open =
+            self.registry.invitations.iter().filter(|one| one.fleet == fleet && one.admits(seconds(rooms)));
+        let invitation = |one: &LeafInvitation| OpenInvitation {
+            id: one.id,
+            is_once: one.is_once,
+            role: Role::Member,
+            name: one.group.as_str().parse::<RosterName>().ok(),
+            expires: Some(one.expires),
+        };
+        Fleet { leaves, invitations: open.map(invitation).collect() }
+    }
+}
+
+/// The one of some boards that a name means: its peer ID, `NAME` or `GROUP/NAME`.
+fn find(
+    boards: &mut dyn Iterator<Item = (&PeerId, &Enrolment)>,
+    name: &PeerName,
+    room: Option<&Room>,
+    rooms: &Rooms,
+) -> Result<Option<(PeerId, Room)>, Refusal> {
+    let is_called = |(peer, one): &(&PeerId, &Enrolment)| match name {
+        PeerName::Id(id) => id == *peer,
+        PeerName::Word(word) => {
+            word.as_str().split_once('/').unwrap_or((one.group.as_str(), word.as_str()))
+                == (one.group.as_str(), one.name.as_str())
+        }
+    };
+    let found = boards.filter(is_called).filter_map(|(peer, one)| Some((*peer, room_of(&one.fleet, rooms)?)));
+    let mut found = found.filter(|(_, own)| room.is_none_or(|room| room == own));
+    match (found.next(), found.next()) {
+        (Some((one, _)), Some((other, _))) => Err(Refusal::Contact(format!(
+            "several boards are called '{name}'; give a peer ID, as {one} or {other}"
+        ))),
+        (first, _) => Ok(first),
+    }
+}
+
+fn room_of(fleet: &Room, rooms: &Rooms) -> Option<Room> {
+    let membership = rooms.membership();
+    membership
+        .order()
+        .iter()
+        .find(|room| membership.is_founded(room) && membership.meeting_point(room) == *fleet)
+        .cloned()
+}
+
+fn seconds(rooms: &Rooms) -> u32 {
+    (rooms.clocks().time().ms() / 1000) as u32
+}

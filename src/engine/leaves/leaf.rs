@@ -1,0 +1,222 @@
+//! This node as a leaf: when it calls its hub, and the clients that wait for the hub's acknowledgement.
+
+use std::time::{Duration, Instant};
+
+use async_channel::Sender;
+use libp2p::PeerId;
+
+use super::{
+    limits,
+    links::{LinkOutput, Links},
+    uplink::Uplink,
+    wire::Greeting,
+};
+use crate::{
+    base::{
+        faults::{FaultList, Kind, faults},
+        model::{
+            Invitation, Nick, Room,
+            leaf::{self, LeafRoom},
+            unprintable,
+        },
+        store::StateFile,
+    },
+    engine::{
+        api::{Answer, Refusal, reply},
+        rooms::{FarEnd, Rooms, limits::CONFIRM_PATIENCE},
+    },
+};
+
+pub(crate) struct Leaf {
+    uplink: Uplink,
+    /// The hub as the bridge knows it, while this node is in the room.
+    far: Option<FarEnd>,
+    /// The earliest time for the next call, and the pause before it. No time: a call is under way.
+    call: (Option<Instant>, Duration),
+    confirmations: Vec<Confirmation>,
+    /// Why a connection with the hub brings no link.
+    obstacle: Option<String>,
+    faults: FaultList,
+}
+
+/// A client that waits until the hub has the lines before an offset.
+struct Confirmation {
+    end: u64,
+    /// How far the hub had acknowledged at the latest look, and when to give up if it stays there.
+    progress: (u64, Instant),
+    answer: Sender<Result<Answer, Refusal>>,
+}
+
+impl Leaf {
+    pub(crate) fn new(uplink: Uplink, faults: &FaultList, now: Instant) -> Self {
+        Leaf {
+            uplink,
+            far: None,
+            call: (Some(now), Duration::ZERO),
+            confirmations: Vec::new(),
+            obstacle: None,
+            faults: faults.clone(),
+        }
+    }
+
+    /// The hub with its invitation, if this node is a leaf.
+    pub(crate) fn hub(&self) -> Option<&(PeerId, Invitation)> {
+        self.uplink.hub.as_ref()
+    }
+
+    pub(crate) fn is_in(&self, room: &Room) -> bool {
+        self.hub().is_some_and(|(_, invitation)| invitation.room == *room)
+    }
+
+    pub(crate) fn file(&self) -> &StateFile {
+        &self.uplink.file
+    }
+
+    pub(crate) fn has_moved_from(&self, invitation: &Invitation) -> bool {
+        self.uplink.has_moved_from(invitation)
+    }
+
+    pub(crate) fn take_returned(&mut self, links: &mut Links) {
+        if let Some(bytes) = self.uplink.file.take_returned() {
+            self.hub().into_iter().for_each(|(hub, _)| links.close(hub));
+            self.uplink.load(bytes);
+            self.uplink.save();
+        }
+    }
+
+    /// Makes this node a leaf, or moves it. The node has founded the room.
+    pub(crate) fn set_hub(&mut self, hub: PeerId, invitation: Invitation, links: &mut Links, now: Instant) {
+        if self.hub().is_none_or(|(_, known)| *known != invitation) {
+            self.hub().into_iter().for_each(|(hub, _)| links.close(hub));
+            self.uplink.set(hub, invitation);
+            self.call = (self.call.0.and(Some(now)), Duration::ZERO);
+        }
+    }
+
+    /// The user has left the room, and its history with it.
+    pub(crate) fn on_left(&mut self) {
+        self.uplink.has_history = false;
+        self.uplink.save();
+        self.report(None);
+    }
+
+    /// Tells the rooms what this node is, and answers the clients that wait.
+    pub(crate) fn poll(&mut self, rooms: &mut Rooms, links: &Links, now: Instant) -> Option<()> {
+        let (hub, Invitation { room, .. }) = self.uplink.hub.as_ref()?;
+        let name = self.uplink.name.as_ref().unwrap_or(rooms.membership().nick()).clone();
+        self.far.take_if(|far| far.room != *room || far.name != name.as_str());
+        let far = self.far.get_or_insert_with(|| FarEnd::hub(room.clone(), name.as_str()));
+        rooms.membership_mut().set_leaf(Some(LeafRoom {
+            room: room.clone(),
+            name,
+            is_linked: links.has(hub),
+        }));
+        let passed = rooms.bridge()?.open(far).map_or(0, |crossing| crossing.passed);
+        self.confirmations.retain_mut(|Confirmation { end, progress, answer }| {
+            if passed > progress.0 {
+                *progress = (passed, now + CONFIRM_PATIENCE);
+            }
+            let why = "the hub has not acknowledged all lines; they stay queued, so do not send them again";
+            match (passed >= *end, now >= progress.1) {
+                (true, _) => reply(answer, Ok(Answer::Done)),
+                (_, true) => reply(answer, Err(Refusal::Undelivered(why.into()))),
+                _ => return true,
+            }
+            false
+        });
+        Some(())
+    }
+
+    /// When to poll again. `may_call`: the hub is connected, and has no link.
+    pub(crate) fn next_timeout(&self, may_call: bool) -> Option<Instant> {
+        self.confirmations
+            .iter()
+            .map(|one| one.progress.1)
+            .chain(if may_call { self.call.0 } else { None })
+            .min()
+    }
+
+    /// Answers a client when the hub has all lines so far.
+    pub(crate) fn confirm(
+        &mut self,
+        answer: Sender<Result<Answer, Refusal>>,
+        rooms: &mut Rooms,
+        links: &mut Links,
+        now: Instant,
+    ) -> Option<()> {
+        let (hub, invitation) = self.hub()?;
+        let end = rooms.bridge()?.ledger(&invitation.room)?.counts.length;
+        links.await_offset(*hub, end);
+        self.confirmations.push(Confirmation { end, progress: (0, now + CONFIRM_PATIENCE), answer });
+        Some(())
+    }
+
+    /// The greeting for a connected hub without a link, if a call is due. [`Self::on_answer`] has to follow.
+    pub(crate) fn call(&mut self, rooms: &mut Rooms, links: &mut Links, now: Instant) -> Option<Greeting> {
+        self.call.0.take_if(|due| *due <= now)?;
+        let greeting = self.greeting(rooms, links);
+        if greeting.is_none() {
+            self.back_off(now);
+        }
+        greeting
+    }
+
+    fn greeting(&mut self, rooms: &mut Rooms, links: &mut Links) -> Option<Greeting> {
+        let ((hub, invitation), far, has_disk) =
+            (self.uplink.hub.as_ref()?, self.far.as_ref()?, rooms.log().has_disk());
+        let bridge = &mut rooms.bridge().filter(|bridge| bridge.obstacle(&far.room).is_none())?;
+        if self.uplink.has_history && !has_disk {
+            self.report(Some("this leaf runs without its history, and stays away from its hub; give --remember or --history again".into()));
+            return None;
+        }
+        if std::mem::replace(&mut self.uplink.has_history, has_disk) != has_disk {
+            self.uplink.save();
+        }
+        let (seed, version) = (invitation.secret.as_ref()?.seed.into(), env!("CARGO_PKG_VERSION").into());
+        Some(Greeting { seed, version, ..links.greeting(hub, far, bridge)? })
+    }
+
+    /// A call has ended, with the greeting of the called peer or without.
+    pub(crate) fn on_answer(
+        &mut self,
+        peer: PeerId,
+        answer: Option<&Greeting>,
+        rooms: &mut Rooms,
+        links: &mut Links,
+        now: Instant,
+    ) -> Option<LinkOutput> {
+        self.back_off(now);
+        let (answer, room) = (answer?, self.hub().filter(|(hub, _)| *hub == peer)?.1.room.clone());
+        if !answer.refusal.is_empty() {
+            self.report(Some(format!(
+                "the hub of '{room}' refuses this leaf, so its lines stay queued: {}",
+                answer.refusal.replace(unprintable, " ")
+            )));
+            return None;
+        }
+        let name = answer.name.parse::<Nick>().ok().filter(|name| leaf::check_name(name.as_str()).is_ok())?;
+        let far = FarEnd::hub(room, name.as_str());
+        if self.uplink.name.replace(name) != self.uplink.name {
+            self.uplink.save();
+        }
+        self.report(None);
+        self.call = (Some(now + limits::RETRY.first), Duration::ZERO);
+        let output = links.open(peer, far, answer, &mut rooms.bridge()?);
+        self.confirmations.last().into_iter().for_each(|last| links.await_offset(peer, last.end));
+        output
+    }
+
+    fn back_off(&mut self, now: Instant) {
+        let pause = limits::RETRY.after(self.call.1);
+        self.call = (Some(now + pause), pause);
+    }
+
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        self.obstacle.clone()
+    }
+
+    fn report(&mut self, why: Option<String>) {
+        self.obstacle.clone_from(&why);
+        faults!(self.faults, Kind::Unavailable).set(&leaf::HUB, why);
+    }
+}

@@ -1,0 +1,206 @@
+//! One end of the link between a hub and a leaf, for as long as their stream lasts. Both ends work alike.
+
+use std::{collections::VecDeque, mem, time::Instant};
+
+use async_channel::Sender;
+
+use super::{limits, wire::Frame};
+use crate::{
+    base::model::{Subject, cursor::Mark, limits::TEXT_BYTES},
+    engine::{
+        api::Body,
+        rooms::{Arrival, Bridge, BridgedLine, FarEnd, Read},
+    },
+};
+
+pub(super) struct Link {
+    pub(super) far: FarEnd,
+    /// Tells this link's frames from those of an earlier stream.
+    pub(super) number: u32,
+    output: Sender<Box<Frame>>,
+    sent: Sent,
+    received: Received,
+}
+
+#[derive(Default)]
+struct Sent {
+    /// The offset at which to read on.
+    offset: u64,
+    /// Lines that are read, and wait for the window.
+    unsent: VecDeque<BridgedLine>,
+    /// The `end` and the cost of each line that is not acknowledged.
+    in_flight: VecDeque<(u64, usize)>,
+    /// A client waits until the lines before this offset are acknowledged.
+    awaited: Option<u64>,
+}
+
+#[derive(Default)]
+struct Received {
+    /// The ID of the far end's log.
+    log: u64,
+    /// Lines that wait for a round, and what they cost.
+    lines: Vec<Arrival>,
+    cost: usize,
+    /// The bodies of large values, which the node must not drop before it has their lines.
+    bodies: Vec<Body>,
+    /// Lines in the round that is under way, and stored ones that are not acknowledged yet.
+    staged: u32,
+    stored: u32,
+    /// When to acknowledge those.
+    due: Option<Instant>,
+    /// The far end waits for the acknowledgement of all its lines.
+    is_urgent: bool,
+    missed: Vec<u64>,
+}
+
+impl Link {
+    /// `log`: the ID of the far end's log. `offset`: where to begin in this node's log.
+    pub(super) fn new(far: FarEnd, number: u32, output: Sender<Box<Frame>>, log: u64, offset: u64) -> Self {
+        Link {
+            far,
+            number,
+            output,
+            sent: Sent { offset, ..Sent::default() },
+            received: Received { log, ..Received::default() },
+        }
+    }
+
+    pub(super) fn offset(&self) -> u64 {
+        self.sent.offset
+    }
+
+    /// What the lines cost that wait for a round.
+    pub(super) fn waiting_cost(&self) -> usize {
+        self.received.cost
+    }
+
+    pub(super) fn is_urgent(&self) -> bool {
+        self.received.is_urgent
+    }
+
+    pub(super) fn owes_acknowledgement(&self) -> bool {
+        self.received.due.is_some()
+    }
+
+    /// Has the far end acknowledge the lines before an offset at once.
+    pub(super) fn await_offset(&mut self, offset: u64) {
+        self.sent.awaited = Some(offset);
+    }
+
+    /// Takes a frame. `None`: the far end has broken the protocol.
+    pub(super) fn on_frame(
+        &mut self,
+        frame: Frame,
+        bodies: Vec<Body>,
+        bridge: &mut Bridge<'_>,
+    ) -> Option<()> {
+        let (time_ms, crossing) = (bridge.time_ms(), bridge.crossing(&self.far)?);
+        crossing.backlog = frame.backlog;
+        crossing.missed.splice(..0, frame.missed.into_iter().take(limits::MISSED));
+        crossing.missed.truncate(limits::MISSED);
+        if let Some(last) = (frame.stored as usize).checked_sub(1) {
+            bridge.pass(&self.far, self.sent.in_flight.get(last)?.0);
+            self.sent.in_flight.drain(..=last);
+        }
+        for line in frame.lines {
+            let taken_ms = time_ms.saturating_sub(line.age_ms);
+            self.received.cost += line.cost();
+            let line = self.for_room(line)?;
+            self.received.lines.push((line, taken_ms));
+        }
+        self.received.bodies.extend(bodies);
+        self.received.is_urgent |= frame.is_urgent;
+        (self.received.cost <= limits::FRAME_BYTES).then_some(())
+    }
+
+    /// A received line as the room gets it. One that the room cannot take becomes a gap, since it would come again for ever.
+    pub(super) fn for_room(&mut self, mut line: BridgedLine) -> Option<BridgedLine> {
+        if line.lost.is_none() {
+            line.subject = self.far.subject_in_room(&line.subject)?;
+            let fits = line.subject.len() + line.bytes.len() <= TEXT_BYTES
+                && (line.large.is_empty() || self.far.is_hub());
+            if fits && line.subject.parse::<Subject>().is_ok() {
+                return Some(line);
+            }
+        } else if !line.large.is_empty() && self.far.is_hub() {
+            self.received.missed.push(line.end);
+        }
+        let lost = line.lost.unwrap_or(1);
+        Some(BridgedLine {
+            subject: self.far.gap_subject(),
+            bytes: lost.to_string().into(),
+            ..BridgedLine::gap(lost, line.end)
+        })
+    }
+
+    /// The lines for a round, and the mark behind them.
+    pub(super) fn take_lines(&mut self) -> Option<(Vec<Arrival>, Mark)> {
+        let mark = Mark { log: self.received.log, offset: self.received.lines.last()?.0.end };
+        (self.received.staged, self.received.cost) = (self.received.lines.len() as u32, 0);
+        Some((mem::take(&mut self.received.lines), mark))
+    }
+
+    /// The lines of the round are stored.
+    pub(super) fn on_stored(&mut self, now: Instant) {
+        let received = &mut self.received;
+        received.stored += mem::take(&mut received.staged);
+        received.due.get_or_insert(now + limits::ACKNOWLEDGEMENT);
+        if received.lines.is_empty() {
+            received.bodies.clear();
+        }
+    }
+
+    /// Sends what the window allows, and the acknowledgement if that is due. Returns how the reading has ended.
+    pub(super) fn poll(&mut self, bridge: &mut Bridge<'_>, now: Instant) -> Read {
+        let mut frame = Frame::default();
+        let read = self.fill(&mut frame, bridge);
+        let Link { far, sent, received, .. } = self;
+        if sent.in_flight.is_empty() && sent.unsent.is_empty() {
+            bridge.pass(far, sent.offset);
+        }
+        frame.is_urgent |=
+            sent.awaited.take_if(|end| *end <= sent.offset && sent.unsent.is_empty()).is_some();
+        if received.due.take_if(|due| *due <= now || received.is_urgent).is_some() {
+            (frame.stored, frame.missed) = (mem::take(&mut received.stored), mem::take(&mut received.missed));
+        }
+        received.is_urgent &= received.staged > 0 || !received.lines.is_empty();
+        if frame != Frame::default() {
+            if far.is_hub() && !sent.unsent.is_empty() {
+                frame.backlog =
+                    bridge.end(&far.room, true).saturating_sub(sent.offset) + sent.unsent.len() as u64;
+            }
+            if self.output.len() >= limits::QUEUED_FRAMES || self.output.try_send(Box::new(frame)).is_err() {
+                self.output.close();
+            }
+        }
+        let seconds = (bridge.time_ms() / 1000) as u32;
+        bridge.crossing(far).into_iter().for_each(|crossing| crossing.seen = seconds);
+        read
+    }
+
+    fn fill(&mut self, frame: &mut Frame, bridge: &mut Bridge<'_>) -> Read {
+        let Link { far, sent, .. } = self;
+        let mut cost: usize = sent.in_flight.iter().map(|(_, cost)| cost).sum();
+        for _ in 0..limits::READS_PER_TURN {
+            while cost < limits::WINDOW_BYTES
+                && let Some(line) = sent.unsent.pop_front()
+            {
+                cost += line.cost();
+                frame.is_urgent |= !far.is_hub()
+                    || cost >= limits::WINDOW_BYTES / 2
+                    || line.age_ms >= limits::BACKLOG_AGE_MS;
+                sent.in_flight.push_back((line.end, line.cost()));
+                frame.lines.push(line);
+            }
+            if !sent.unsent.is_empty() {
+                return Read::End;
+            }
+            sent.unsent = VecDeque::new();
+            match bridge.read(far, sent.offset, &mut sent.unsent) {
+                Read::Until(offset) => sent.offset = offset,
+                other => return other,
+            }
+        }
+        Read::Until(sent.offset)
+    }
+}

@@ -1,0 +1,268 @@
+//! All links of a node. Their received lines are stored in *rounds*, one commit for each, and they take turns at the disk.
+
+use std::{collections::VecDeque, time::Instant};
+
+use async_channel::Receiver;
+use libp2p::PeerId;
+
+use super::{
+    limits,
+    link::Link,
+    wire::{Frame, Greeting},
+};
+use crate::{
+    base::{
+        faults::{FaultList, Kind, faults},
+        flat::{FlatMap, FlatSet},
+        logs,
+        model::{Room, Subject},
+        rate_limit::{self, Bucket},
+    },
+    engine::{
+        api::Body,
+        rooms::{Arrival, Bridge, FarEnd, Outcome, Read},
+    },
+};
+
+pub(crate) struct Links {
+    links: FlatMap<PeerId, Box<Link>>,
+    /// The number of the latest link. Wraps.
+    number: u32,
+    /// For each room that has had a link: whether this node is the leaf, and how far the log could be sent at the latest sweep.
+    ends: FlatMap<Room, (bool, u64)>,
+    /// The links that have something to do now.
+    ready: FlatSet<PeerId>,
+    /// The links that wait for a page, and those whose lines wait for a round, in the order of their turns.
+    readers: VecDeque<PeerId>,
+    senders: VecDeque<PeerId>,
+    /// The senders of the round that is under way.
+    round: Vec<PeerId>,
+    round_ended: Instant,
+    round_due: Option<Instant>,
+    sweep_due: Option<Instant>,
+    /// When to poll again, unless the rooms wake the node.
+    due: Option<Instant>,
+    /// For [`limits::RATE`]. A bucket outlasts its link.
+    rates: FlatMap<PeerId, Bucket>,
+    faults: FaultList,
+}
+
+/// The stream's side of a link.
+pub(crate) struct LinkOutput {
+    pub(crate) number: u32,
+    pub(crate) room: Room,
+    /// It is closed when the link ends.
+    pub(crate) frames: Receiver<Box<Frame>>,
+}
+
+impl Links {
+    pub(crate) fn new(faults: &FaultList, now: Instant) -> Self {
+        Links {
+            links: FlatMap::default(),
+            number: 0,
+            ends: FlatMap::default(),
+            ready: FlatSet::default(),
+            readers: VecDeque::new(),
+            senders: VecDeque::new(),
+            round: Vec::new(),
+            round_ended: now,
+            round_due: None,
+            sweep_due: None,
+            due: None,
+            rates: FlatMap::default(),
+            faults: faults.clone(),
+        }
+    }
+
+    pub(crate) fn has(&self, peer: &PeerId) -> bool {
+        self.links.contains_key(peer)
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.links.len()
+    }
+
+    /// Ends a peer's link, and returns this node's greeting for the next. `None`: the mark is in doubt until a round has ended.
+    pub(super) fn greeting(
+        &mut self,
+        peer: &PeerId,
+        far: &FarEnd,
+        bridge: &mut Bridge<'_>,
+    ) -> Option<Greeting> {
+        self.close(peer);
+        let (mark, log) = (bridge.open(far)?.received(), bridge.ledger(&far.room)?.id);
+        let greeting = Greeting {
+            log,
+            stored_log: mark.log,
+            stored_offset: mark.offset,
+            name: far.name.clone(),
+            ..Greeting::default()
+        };
+        (!self.round.contains(peer)).then_some(greeting)
+    }
+
+    /// Begins a link with the far end's greeting.
+    pub(super) fn open(
+        &mut self,
+        peer: PeerId,
+        far: FarEnd,
+        greeting: &Greeting,
+        bridge: &mut Bridge<'_>,
+    ) -> Option<LinkOutput> {
+        let ((output, frames), offset, room) =
+            (async_channel::unbounded(), bridge.resume(&far, greeting.stored())?, far.room.clone());
+        bridge.pass(&far, offset);
+        self.number = self.number.wrapping_add(1);
+        self.ends.get_or_insert(room.clone(), (false, 0)).0 = far.is_hub();
+        self.links.insert(peer, Box::new(Link::new(far, self.number, output, greeting.log, offset)));
+        self.ready.insert(peer);
+        Some(LinkOutput { number: self.number, room, frames })
+    }
+
+    pub(super) fn close(&mut self, peer: &PeerId) {
+        self.links.remove(peer);
+    }
+
+    /// Takes a frame of a link's stream. Without one, the stream has ended.
+    pub(crate) fn on_frame(
+        &mut self,
+        peer: PeerId,
+        number: u32,
+        frame: Option<(Frame, Vec<Body>)>,
+        bridge: &mut Bridge<'_>,
+    ) {
+        let Some(link) = self.links.get_mut(&peer).filter(|link| link.number == number) else { return };
+        if frame.and_then(|(frame, bodies)| link.on_frame(frame, bodies, bridge)).is_none() {
+            logs::debug!("the link with {peer} has ended");
+            return self.close(&peer);
+        }
+        self.ready.insert(peer);
+        if link.waiting_cost() > 0 {
+            let due = self.round_ended + if link.is_urgent() { limits::URGENT_ROUND } else { limits::ROUND };
+            self.round_due = self.round_due.into_iter().chain([due]).min();
+            if !self.senders.contains(&peer) {
+                self.senders.push_back(peer);
+            }
+        }
+    }
+
+    /// See [`Link::await_offset`].
+    pub(super) fn await_offset(&mut self, peer: PeerId, offset: u64) {
+        self.links.get_mut(&peer).into_iter().for_each(|link| link.await_offset(offset));
+        self.ready.insert(peer);
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        self.due
+    }
+
+    pub(crate) fn poll(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
+        if let Some(outcome) = bridge.take_outcome() {
+            self.end_round(outcome, now);
+        }
+        let mut has_grown = false;
+        self.ends.retain(|room, (is_leaf, end)| {
+            has_grown |= std::mem::replace(end, bridge.end(room, *is_leaf)) != *end;
+            bridge.obstacle(room).inspect(|_| self.links.retain(|_, link| link.far.room != *room)).is_none()
+        });
+        if self.sweep_due.take_if(|due| *due <= now).is_some() || has_grown {
+            self.ready = self.links.keys().copied().collect();
+        }
+        self.poll_links(bridge, now);
+        if bridge.can_stage() && self.round_due.take_if(|due| *due <= now).is_some() {
+            self.begin_round(bridge, now);
+        }
+        let has_work = !self.ready.is_empty() || !self.readers.is_empty() && !bridge.awaits_page();
+        let round = if bridge.can_stage() { self.round_due } else { None };
+        self.due = [has_work.then_some(now), round, self.sweep_due].into_iter().flatten().min();
+    }
+
+    /// All readers try the present page before the first of them asks for another.
+    fn poll_links(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
+        let readers = if bridge.awaits_page() { VecDeque::new() } else { std::mem::take(&mut self.readers) };
+        for peer in readers.iter().chain(std::mem::take(&mut self.ready).iter()) {
+            let Some(link) = self.links.get_mut(peer) else { continue };
+            match link.poll(bridge, now) {
+                Read::Until(_) => _ = self.ready.insert(*peer),
+                Read::Page if !self.readers.contains(peer) => self.readers.push_back(*peer),
+                Read::Page | Read::End => {}
+            }
+            if link.owes_acknowledgement() || link.offset() < bridge.end(&link.far.room, link.far.is_hub()) {
+                self.sweep_due.get_or_insert(now + limits::SWEEP);
+            }
+        }
+        if let Some(link) = self.readers.front().and_then(|peer| self.links.get(peer))
+            && bridge.ask(&link.far.room, link.offset())
+        {
+            self.readers.rotate_left(1);
+        }
+    }
+
+    /// Stages the lines of the first senders of one room.
+    fn begin_round(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
+        let (mut room, mut lines, mut marks, mut cost, mut pause) =
+            (None, Vec::new(), Vec::new(), 0, limits::ROUND);
+        for peer in std::mem::take(&mut self.senders) {
+            let Some(link) = self.links.get_mut(&peer) else { continue };
+            let counted = if link.far.is_hub() { 0 } else { link.waiting_cost() as u32 };
+            let Some(bucket) = limits::RATE.take_many(self.rates.get(&peer).copied(), counted, now) else {
+                self.senders.push_back(peer);
+                continue;
+            };
+            if cost >= limits::ROUND_BYTES || *room.get_or_insert(link.far.room.clone()) != link.far.room {
+                self.senders.push_back(peer);
+                pause = limits::URGENT_ROUND;
+                continue;
+            }
+            cost += link.waiting_cost();
+            let Some((mut own, mark)) = link.take_lines() else { continue };
+            rate_limit::store(&mut self.rates, limits::LEAVES, peer, bucket);
+            if !link.far.is_hub() {
+                limit_retained(&mut own, &link.far, bridge, &self.faults);
+            }
+            lines.append(&mut own);
+            marks.push((link.far.peer, mark));
+            self.round.push(peer);
+        }
+        self.round_due = (!self.senders.is_empty()).then_some(now + pause);
+        if let (Some(room), false) = (room, lines.is_empty()) {
+            bridge.stage(&room, &lines, marks);
+        }
+    }
+
+    fn end_round(&mut self, outcome: Outcome, now: Instant) {
+        self.round_ended = now;
+        self.round_due = self.round_due.map(|due| due.max(now + limits::URGENT_ROUND));
+        for peer in std::mem::take(&mut self.round) {
+            match (outcome, self.links.get_mut(&peer)) {
+                (Outcome::Published, Some(link)) => link.on_stored(now),
+                // The next link begins at the stored mark.
+                _ => self.close(&peer),
+            }
+            self.ready.insert(peer);
+        }
+    }
+}
+
+/// Makes ordinary lines of the retained values that exceed a leaf's share.
+fn limit_retained(lines: &mut [Arrival], far: &FarEnd, bridge: &mut Bridge<'_>, faults: &FaultList) {
+    let ([most, least], mut values) = (limits::RETAINED_BYTES, None);
+    for (line, _) in lines.iter_mut().filter(|(line, _)| line.is_retained) {
+        let values = values.get_or_insert_with(|| bridge.retained_of(far));
+        let subject = line.subject.parse().map_or(0, |subject: Subject| subject.hash());
+        let others = values.iter().filter(|(other, bytes)| *other != subject && *bytes > 0);
+        line.is_retained = line.bytes.is_empty()
+            || others.map(|(_, bytes)| least.max(*bytes)).sum::<usize>() + least.max(line.bytes.len())
+                <= most;
+        if line.is_retained {
+            values.retain(|(other, _)| *other != subject);
+            values.push((subject, line.bytes.len()));
+        } else {
+            let why = format!(
+                "the leaf '{}' has {most} bytes of retained values, so further ones are not retained; delete some",
+                far.name
+            );
+            faults!(faults, Kind::OverBudget).occur(&format_args!("leaf {}", far.name), why);
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! The task of a link: moves frames between its stream and the node's loop, and large values from the hub's bodies to the leaf's.
+
+use std::{io, sync::Arc};
+
+use async_channel::Sender;
+use futures::{
+    AsyncReadExt,
+    io::{ReadHalf, WriteHalf},
+};
+use libp2p::{PeerId, Stream};
+use smol::{future, lock::Semaphore};
+
+use super::{
+    limits,
+    links::LinkOutput,
+    wire::{Frame, Greeting, Piece},
+};
+use crate::{
+    base::{
+        logs,
+        model::{Data, Room, large::Large},
+        mutex::Mutex,
+        timeout::io_timeout,
+    },
+    engine::{
+        api::{Body, BodyCommand, Command, Handle, Refusal},
+        limits::BODY_PIECE_BYTES,
+        rooms::BridgedLine,
+    },
+    net::protocols::frame,
+};
+
+/// What all these tasks share.
+pub(super) struct Pumps {
+    node: Handle,
+    inputs: Sender<Box<Input>>,
+    /// For [`limits::BODIES`].
+    bodies: Semaphore,
+    /// The hash of the large value that a leaf is receiving, and its bytes so far. They outlast a stream.
+    partial: Mutex<([u8; 32], Vec<u8>)>,
+}
+
+/// A frame with the bodies of its large values, or the end of a stream.
+pub(crate) struct Input {
+    pub(super) peer: PeerId,
+    pub(super) number: u32,
+    pub(super) frame: Option<(Frame, Vec<Body>)>,
+}
+
+impl Pumps {
+    pub(super) fn new(node: Handle, inputs: Sender<Box<Input>>) -> Arc<Self> {
+        Arc::new(Pumps { node, inputs, bodies: Semaphore::new(limits::BODIES), partial: Mutex::default() })
+    }
+
+    /// Adds to a leaf's greeting what the hub has to know about large values.
+    pub(super) fn complete(&self, greeting: Greeting) -> Greeting {
+        let (hash, bytes) = &*self.partial.lock();
+        Greeting {
+            largest: self.node.largest_value() as u64,
+            partial: hash.into(),
+            partial_bytes: bytes.len() as u64,
+            ..greeting
+        }
+    }
+
+    /// Runs until the stream or the link ends. A hub has the leaf's `greetings` and its own, which it has yet to send.
+    pub(super) async fn run(
+        self: Arc<Self>,
+        peer: PeerId,
+        stream: Stream,
+        output: LinkOutput,
+        greetings: Option<[Greeting; 2]>,
+    ) {
+        let ((mut reader, mut writer), number, is_leaf) =
+            (stream.split(), output.number, greetings.is_none());
+        let send = async {
+            let [mut leaf, own] = greetings.unwrap_or_default();
+            if !is_leaf {
+                frame::write(&mut writer, &own).await?;
+            }
+            while let Ok(frame) = output.frames.recv().await {
+                frame::write(&mut writer, &*frame).await?;
+                for large in
+                    frame.lines.iter().filter(|_| !is_leaf).filter_map(|line| Large::decode(&line.large))
+                {
+                    Box::pin(self.send_body(&mut writer, &output.room, large, &mut leaf)).await?;
+                }
+            }
+            io::Result::Ok(())
+        };
+        let receive = async {
+            loop {
+                let (mut frame, mut bodies): (Frame, _) =
+                    (frame::read(&mut reader, limits::FRAME_BYTES).await?, Vec::new());
+                for line in frame.lines.iter_mut().filter(|line| is_leaf && !line.large.is_empty()) {
+                    bodies.extend(Box::pin(self.receive_body(&mut reader, &output.room, line)).await?);
+                }
+                let input = Box::new(Input { peer, number, frame: Some((frame, bodies)) });
+                self.inputs.send(input).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+            }
+        };
+        if let Err(e) = future::or(send, receive).await {
+            logs::debug!("the stream of the link with {peer} has ended: {e}");
+        }
+        // The node may have ended.
+        let _ = self.inputs.send(Box::new(Input { peer, number, frame: None })).await;
+    }
+
+    async fn send_body(
+        &self,
+        writer: &mut WriteHalf<Stream>,
+        room: &Room,
+        large: Large,
+        leaf: &mut Greeting,
+    ) -> io::Result<()> {
+        let _turn = self.bodies.acquire().await;
+        let body = match large.size as u64 <= leaf.largest {
+            true => Some(self.node.body(room.clone(), &large).await),
+            false => None,
+        };
+        let body = match body {
+            Some(Ok(body)) => body,
+            None | Some(Err(Refusal::NoBody(_) | Refusal::TooLarge { .. })) => {
+                return io_timeout(limits::PATIENCE, frame::write(writer, &Piece::default())).await;
+            }
+            Some(Err(refusal)) => return Err(io::Error::other(refusal)),
+        };
+        let is_resumed =
+            std::mem::take(&mut leaf.partial) == large.hash && leaf.partial_bytes < large.size as u64;
+        for offset in
+            (if is_resumed { leaf.partial_bytes as usize } else { 0 }..large.size).step_by(BODY_PIECE_BYTES)
+        {
+            let piece = Piece { offset: offset as u64, bytes: body.read(offset, BODY_PIECE_BYTES).await? };
+            io_timeout(limits::PATIENCE, frame::write(writer, &piece)).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores the value of a line, and gives the line this node's own reference. A value that cannot be had leaves a gap.
+    async fn receive_body(
+        &self,
+        reader: &mut ReadHalf<Stream>,
+        room: &Room,
+        line: &mut BridgedLine,
+    ) -> io::Result<Option<Body>> {
+        let Large { size, hash, media_type, name, .. } =
+            Large::decode(&line.large).ok_or_else(frame::malformed)?;
+        line.lost = Some(1);
+        let bytes = loop {
+            let Piece { offset, bytes } = frame::read(reader, limits::FRAME_BYTES).await?;
+            if bytes.is_empty() || size > self.node.largest_value() {
+                logs::warn!(
+                    "the value of '{}' with {size} bytes is gone at the hub, or exceeds half of --keep-bytes",
+                    line.subject.escape_debug()
+                );
+                return Ok(None);
+            }
+            let mut partial = self.partial.lock();
+            if offset == 0 {
+                *partial = (hash, Vec::with_capacity(size));
+            }
+            if partial.0 != hash || partial.1.len() as u64 != offset || partial.1.len() + bytes.len() > size {
+                return Err(frame::malformed());
+            }
+            partial.1.extend_from_slice(&bytes);
+            if partial.1.len() == size {
+                break std::mem::take(&mut partial.1);
+            }
+        };
+        let data = Data::new(line.subject.parse().map_err(|_| frame::malformed())?, bytes, line.is_retained);
+        match self.node.stow(Command::SendLarge { room: Some(room.clone()), data, media_type, name }).await {
+            Ok(Command::Body(BodyCommand::Send(_, body, data))) => {
+                (line.large, line.lost) = (data.large().ok_or_else(frame::malformed)?.encode(), None);
+                Ok(Some(body))
+            }
+            Ok(_) | Err(Refusal::TooLarge { .. }) => Ok(None),
+            Err(refusal) => Err(io::Error::other(refusal)),
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! What a leaf knows of its hub, and the file `hub`.
+//!
+//! ```text
+//! warren hub 1
+//! invitation warren:plant?p&a=...
+//! name cellar          once the hub has accepted the name
+//! history on           the leaf has run with a history on disk
+//! former 3fa2c01b      an invitation from before a move
+//! ```
+
+use std::path::Path;
+
+use libp2p::PeerId;
+
+use super::limits;
+use crate::{
+    base::{
+        faults::FaultList,
+        model::{Invitation, Nick, invitation::terms::InvitationId},
+        store::StateFile,
+        text_input,
+    },
+    engine::rooms::private::invitation_id,
+    net::scope::peer_of,
+};
+
+const HEADER: &str = "warren hub 1";
+
+#[derive(Default)]
+pub(crate) struct Uplink {
+    pub(super) file: StateFile,
+    /// `None`: this node is no leaf.
+    pub(super) hub: Option<(PeerId, Invitation)>,
+    pub(super) name: Option<Nick>,
+    /// A start without that history, as that of a single command, would acknowledge commands and then forget them.
+    pub(super) has_history: bool,
+    /// The configuration must not lead back to these.
+    former: Vec<InvitationId>,
+}
+
+impl Uplink {
+    pub(super) fn open(path: Option<&Path>, faults: &FaultList) -> Self {
+        let (file, bytes) = StateFile::open(path, limits::UPLINK_BYTES, faults);
+        let mut uplink = Uplink { file, ..Uplink::default() };
+        uplink.load(bytes);
+        uplink
+    }
+
+    pub(super) fn load(&mut self, bytes: Option<Vec<u8>>) {
+        if bytes.is_some_and(|bytes| !self.read(&bytes)) {
+            self.file.set_damaged();
+        }
+    }
+
+    /// Takes the lines of a file. Returns whether all of it was understood.
+    pub(crate) fn read(&mut self, bytes: &[u8]) -> bool {
+        let text = text_input::decode(bytes);
+        let unread = text
+            .lines()
+            .filter(|line| *line != HEADER && !line.is_empty() && self.read_line(line).is_none())
+            .count();
+        unread == 0 && text.starts_with(HEADER)
+    }
+
+    fn read_line(&mut self, line: &str) -> Option<()> {
+        match line.split_once(' ')? {
+            ("invitation", text) => {
+                let invitation = text.parse().ok()?;
+                self.hub = Some((hub_of(&invitation)?, invitation));
+            }
+            ("name", name) => self.name = Some(name.parse().ok()?),
+            ("history", "on") => self.has_history = true,
+            ("former", id) => self.former.push(InvitationId::parse(id)?),
+            _ => return None,
+        }
+        Some(())
+    }
+
+    pub(super) fn text(&self) -> String {
+        let mut text = format!("{HEADER}\n");
+        text.extend(self.hub.iter().map(|(_, invitation)| format!("invitation {invitation}\n")));
+        text.extend(self.name.iter().map(|name| format!("name {name}\n")));
+        text.extend(self.has_history.then_some("history on\n"));
+        text.extend(self.former.iter().map(|id| format!("former {id}\n")));
+        text
+    }
+
+    pub(super) fn save(&self) {
+        self.file.write(self.text().into_bytes());
+    }
+
+    pub(super) fn has_moved_from(&self, invitation: &Invitation) -> bool {
+        id_of(invitation).is_some_and(|id| self.former.contains(&id))
+    }
+
+    pub(super) fn set(&mut self, hub: PeerId, invitation: Invitation) {
+        let id = id_of(&invitation);
+        if let Some((old_hub, old)) = self.hub.replace((hub, invitation)) {
+            self.former.splice(..0, id_of(&old));
+            if old_hub != hub {
+                self.name = None;
+            }
+        }
+        self.former.retain(|former| Some(*former) != id);
+        self.former.truncate(limits::INVITATIONS);
+        self.save();
+    }
+}
+
+/// The peer among an invitation's addresses whose key the secret pins.
+pub(crate) fn hub_of(invitation: &Invitation) -> Option<PeerId> {
+    let secret = invitation.secret.as_ref().filter(|secret| secret.is_leaf)?;
+    invitation.addrs.iter().filter_map(peer_of).find(|peer| secret.is_of(&peer.to_bytes()))
+}
+
+fn id_of(invitation: &Invitation) -> Option<InvitationId> {
+    invitation_id(invitation.secret.as_ref()?).ok()
+}

@@ -1,0 +1,451 @@
+//! What being a hub or a leaf means for the other subsystems, and for the commands about rooms and peers.
+
+use std::time::Instant;
+
+use async_channel::Sender;
+use libp2p::{Multiaddr, PeerId};
+
+use super::{Node, others};
+use crate::{
+    base::{
+        faults::{Kind, faults},
+        features,
+        model::{
+            Invitation, Nick, PeerName, Role, Room, Secret, Subject, invitation::terms::Terms, leaf, limits,
+            roster_name::RosterName,
+        },
+        random,
+        store::StateFile,
+    },
+    engine::{
+        api::{
+            Answer, Command, Refusal, Request, TunnelCommand,
+            advice::NOTHING_TO_DO,
+            reply,
+            roster::{Fleet, Issue, LeafState, RosterAnswer, RosterChange, RosterCommand, if_private},
+        },
+        leaves::{self, Leaves, hub_of},
+        rooms::{Rooms, private::invitation_id},
+        settings::{Config, Grantee},
+    },
+    net::{connections::address_book::Source, relay::limits::RELAY_CIRCUITS_PER_PEER, scope::peer_of},
+};
+
+const NOT_BUILT: Refusal = Refusal::NotBuilt(features::LEAVES.noun);
+
+/// Whom a leaf connects to.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Seclusion {
+    /// The addresses of the hub, while this node is in its room.
+    hub: Vec<Multiaddr>,
+    /// The node is in no other room, and has no other contact. It looks for no peers.
+    is_only_leaf: bool,
+    /// It also has a direct connection to the hub, and so needs no other.
+    is_direct: bool,
+}
+
+impl Seclusion {
+    #[inline]
+    pub(super) fn is_only_leaf(&self) -> bool {
+        features::LEAVES.is_built && self.is_only_leaf
+    }
+}
+
+impl Node {
+    pub(super) fn poll_leaves(&mut self, now: Instant) -> Option<()> {
+        let (leaves, table) = (self.leaves.get_mut()?, &self.connections.table);
+        leaves.poll(&mut self.rooms, &|peer| table.has(peer), now);
+        let ((hub, Invitation { room, addrs, .. }), joined) =
+            (leaves.leaf.hub()?, self.rooms.membership().order());
+        let (hub, config) = (*hub, &self.reloads.now);
+        let is_only_leaf =
+            joined == [room.clone()] && self.paired.list().contacts.len() <= 1 && !config.is_relay;
+        let is_direct = is_only_leaf && leaves.links.has(&hub) && !table.is_relayed(&hub);
+        let new = Seclusion {
+            hub: if joined.contains(room) { addrs.clone() } else { Vec::new() },
+            is_only_leaf,
+            is_direct,
+        };
+        if std::mem::replace(&mut self.seclusion, new) != self.seclusion {
+            self.connections.is_static = config.no_discovery || is_only_leaf;
+            let bootstrap = config.bootstrap.clone();
+            let named: Vec<PeerId> = self
+                .swarm
+                .connected_peers()
+                .filter(|peer| **peer != hub && self.connections.table.dialled(peer).is_some())
+                .copied()
+                .collect();
+            self.set_bootstrap(&bootstrap, now);
+            for peer in named.into_iter().filter(|peer| is_direct && !self.connections.is_leased(peer)) {
+                // It may have disconnected in the meantime.
+                let _ = self.swarm.disconnect_peer_id(peer);
+            }
+            self.ask_peers_for_stun();
+            if !is_only_leaf {
+                self.swarm
+                    .connected_peers()
+                    .for_each(|peer| self.rooms.membership_mut().on_private_peer(*peer));
+            }
+        }
+        Some(())
+    }
+
+    /// Keeps this node connected to the operator's peers, and to its hub.
+    pub(super) fn set_bootstrap(&mut self, named: &[Multiaddr], now: Instant) {
+        let Seclusion { hub, is_direct, .. } = &self.seclusion;
+        let is_wanted = |addr: &Multiaddr| {
+            !hub.contains(addr) && (!is_direct || peer_of(addr) == hub.first().and_then(peer_of))
+        };
+        self.connections.set_bootstrap(
+            others(named, *self.swarm.local_peer_id()).filter(is_wanted).chain(hub.iter().cloned()),
+            now,
+        );
+    }
+
+    pub(super) fn on_leaves(&mut self, event: leaves::Event) -> Option<()> {
+        let leaf = self.leaves.get_mut()?.on_event(event, &mut self.rooms, Instant::now())?;
+        self.welcome_if_leaf(leaf);
+        Some(())
+    }
+
+    /// Gives a connected leaf a place of its own among the connections. No leaf is ever dialled.
+    pub(super) fn welcome_if_leaf(&mut self, peer: PeerId) {
+        if self.leaves.get().is_some_and(|leaves| leaves.hub.has(&peer)) && self.swarm.is_connected(&peer) {
+            self.swarm.behaviour_mut().admission.add_leaf(peer);
+            self.connections.book.forget_source(peer, None, Source::Identify);
+        }
+    }
+
+    /// Whether a peer is a leaf of this node, or this node is nothing but a leaf. They have no use for discovery then.
+    pub(super) fn is_only_for_link(&self, peer: &PeerId) -> bool {
+        self.seclusion.is_only_leaf()
+            || self.leaves.get().is_some_and(|leaves| leaves.hub.has(peer))
+                && !self.rooms.membership().lists(peer)
+    }
+
+    pub(super) fn review_leaves(&mut self) {
+        let Some(leaves) = self.leaves.get_mut() else { return };
+        leaves.hub.take_returned();
+        leaves.leaf.take_returned(&mut leaves.links);
+        // The relay tells only those whom it refuses.
+        let relayed = self
+            .swarm
+            .connected_peers()
+            .filter(|peer| leaves.hub.is_used() && self.connections.table.is_relayed(peer))
+            .count();
+        let why = "this hub has nearly all circuits that a relay gives one peer, so the relay refuses further leaves; open a port for the hub, and invite anew";
+        faults!(self.api.faults, Kind::Unavailable)
+            .set(&"leaves", (relayed as u64 + 1 >= RELAY_CIRCUITS_PER_PEER).then(|| why.into()));
+    }
+
+    /// The advice for a leaf or a hub, neither of which needs other members. `is_down`: a named host does not work.
+    pub(super) fn fleet_advice(&self, is_down: bool) -> Option<String> {
+        let Leaves { leaf, links, .. } = self.leaves.get()?;
+        match (leaf.hub().filter(|_| self.seclusion.is_only_leaf()), links.count()) {
+            (Some((hub, _)), 0) => leaf.obstacle().or_else(|| {
+                Some(format!(
+                    "this leaf queues its lines until it reaches its hub {hub}: check the uplink and the hub"
+                ))
+            }),
+            (Some(_), _) => {
+                Some(format!("{NOTHING_TO_DO}: this node is a leaf, and its hub takes its lines"))
+            }
+            (None, count @ 1..) if !is_down && leaf.hub().is_none() => {
+                Some(format!("{NOTHING_TO_DO}: connected leaves: {count}"))
+            }
+            (None, _) => None,
+        }
+    }
+
+    /// Takes the invitation of a leaf from the configuration, unless the leaf has moved on from it.
+    pub(super) fn accept_configured(
+        &mut self,
+        room: &Room,
+        secret: &Secret,
+        config: &Config,
+    ) -> Result<(), Refusal> {
+        let invitation =
+            Invitation { room: room.clone(), addrs: config.bootstrap.clone(), secret: Some(secret.clone()) };
+        let leaf = &self.leaves.get().ok_or(NOT_BUILT)?.leaf;
+        // A file that cannot be read may tell of a move.
+        if leaf.has_moved_from(&invitation) || leaf.file().obstacle().is_some() {
+            return self.in_rooms(|rooms, cx| rooms.found(room, cx));
+        }
+        self.become_leaf(invitation)
+    }
+
+    /// Founds the room of a leaf, and makes the hub a contact.
+    pub(super) fn become_leaf(&mut self, mut invitation: Invitation) -> Result<(), Refusal> {
+        let (leaves, room) = (self.leaves.get().ok_or(NOT_BUILT)?, &invitation.room.clone());
+        let hub = hub_of(&invitation).ok_or_else(|| {
+            Refusal::NotAdmitted("the invitation has no address of its hub; copy the whole line again".into())
+        })?;
+        invitation.addrs.retain(|addr| peer_of(addr) == Some(hub));
+        let (former, membership) = (leaves.leaf.hub().cloned(), self.rooms.membership());
+        if let Some((_, other)) = former
+            .as_ref()
+            .filter(|(_, other)| other.room != *room && membership.order().contains(&other.room))
+        {
+            return Err(Refusal::NotAdmitted(format!(
+                "this node is a leaf in '{}' already; leave that room first",
+                other.room
+            )));
+        }
+        // After a crash or with a lost file, the room is there without the note that it is that of a leaf.
+        let is_unshared = self
+            .rooms
+            .roster(room)
+            .is_ok_and(|roster| roster.devices.len() == 1 && roster.invitations.is_empty());
+        if hub == membership.local()
+            || membership.is_founded(room)
+                && (!is_unshared || leaves.hub.is_used() && !leaves.leaf.is_in(room))
+        {
+            return Err(Refusal::NameTaken(room.clone()));
+        }
+        leaves.leaf.file().obstacle().map_or(Ok(()), |why| Err(Refusal::Private(why)))?;
+        let is_adopted = membership.is_founded(room) && !leaves.leaf.is_in(room);
+        self.in_rooms(|rooms, cx| rooms.found(room, cx))?;
+        // The hub must not get what was said in a room of this node's own.
+        if is_adopted
+            && self.rooms.bridge().is_some_and(|bridge| {
+                bridge
+                    .ledger(room)
+                    .is_some_and(|ledger| ledger.counts.length > 0 && ledger.crossings.all.is_empty())
+            })
+        {
+            return Err(Refusal::NameTaken(room.clone()));
+        }
+        self.name_hub(hub, former.map(|(hub, _)| hub))?;
+        self.paired_rooms.with(|paired| paired.add(room, self.rooms.membership().order()));
+        self.leaves.with(|leaves| leaves.leaf.set_hub(hub, invitation, &mut leaves.links, Instant::now()));
+        self.poll_leaves(Instant::now());
+        Ok(())
+    }
+
+    /// Makes the hub the contact `hub`. A former hub loses that name and all its rights.
+    fn name_hub(&mut self, hub: PeerId, former: Option<PeerId>) -> Result<(), Refusal> {
+        if let Some(former) = former.filter(|former| *former != hub) {
+            self.remove_contact(former);
+        }
+        match (self.paired.list().get(&hub), leaf::HUB.parse(), random::bytes()) {
+            (None, Ok(name), Ok(secret)) => self.paired.add(name, hub, secret),
+            _ => Ok(()),
+        }
+    }
+
+    /// Handles a request if it is about leaves, and otherwise returns it.
+    pub(super) fn on_fleet_request(&mut self, request: Request) -> Option<Request> {
+        let Some(leaves) = self.leaves.get_mut() else { return Some(request) };
+        let result = match &request.command {
+            Command::Confirm { room, .. }
+                if self.rooms.membership().named(room.clone()).is_ok_and(|room| leaves.leaf.is_in(&room)) =>
+            {
+                leaves.leaf.confirm(request.answer, &mut self.rooms, &mut leaves.links, Instant::now());
+                return None;
+            }
+            Command::Roster(room, _)
+                if room.as_ref().map_or(self.seclusion.is_only_leaf, |room| leaves.leaf.is_in(room)) =>
+            {
+                Err(Refusal::Private(
+                    "this node is a leaf, and knows no members; run the command at its hub".into(),
+                ))
+            }
+            Command::Leave(room) if leaves.leaf.is_in(room) => {
+                leaves.leaf.on_left();
+                Ok(None)
+            }
+            Command::Tunnel(TunnelCommand::Resolve(name)) | Command::WhoIs(name) => self.resolve_leaf(name),
+            Command::Tunnel(TunnelCommand::Open(open))
+                if leaves.hub.has(&open.peer) && !self.connections.table.has(&open.peer) =>
+            {
+                Err(Refusal::Tunnel("the leaf is not connected to this hub".into()))
+            }
+            Command::Tunnel(TunnelCommand::Fleet { or_members }) => self.whole_fleet(*or_members),
+            command => match self.change_fleet(command) {
+                Ok(Some(answer)) => {
+                    answer_when_stored(self.leaves.get_mut()?.hub.save(), answer, request.answer);
+                    return None;
+                }
+                other => other,
+            },
+        };
+        let Some(result) = result.transpose() else { return Some(request) };
+        reply(&request.answer, result);
+        None
+    }
+
+    /// Carries out a command that changes the hub's file. `None`: it is another command.
+    fn change_fleet(&mut self, command: &Command) -> Result<Option<Answer>, Refusal> {
+        let (leaves, rooms) = self.leaves_and_rooms()?;
+        let (room, command) = match command {
+            Command::Invite { room, name, terms, .. } if terms.is_leaf => {
+                return self.invite_leaves(room.clone(), name.as_ref(), *terms).map(Some);
+            }
+            Command::Remove { room, peer, .. } => return self.remove_leaf(peer, room.as_ref(), false),
+            Command::Revoke { room, keepers: false } => {
+                leaves.hub.check_file()?;
+                let Some(room) = rooms
+                    .membership()
+                    .named(room.clone())
+                    .ok()
+                    .filter(|room| leaves.hub.revoke_all(room, rooms))
+                else {
+                    return Ok(None);
+                };
+                leaves.hub.save();
+                // An owner goes on with the invitations of members.
+                let is_owner =
+                    rooms.roster(&room)?.devices.iter().any(|one| one.is_local && one.role == Role::Owner);
+                return Ok((!is_owner).then_some(Answer::Done));
+            }
+            Command::Roster(room, command) => (room.as_ref(), command.get().ok_or(NOT_BUILT)?),
+            _ => return Ok(None),
+        };
+        match &**command {
+            RosterCommand::Revoke(id) => leaves
+                .hub
+                .revoke(*id, rooms)
+                .map(|room| self.fleet_answer(&room, RosterChange::Revoked(*id)))
+                .transpose(),
+            RosterCommand::RemoveLeaf(name) => self.remove_leaf(name, room, true),
+            RosterCommand::Approve(name) => {
+                let (room, peer, removed) = leaves.hub.approve(name, room, rooms, &mut leaves.links)?;
+                removed.iter().for_each(|old| self.drop_leaf(*old));
+                self.fleet_answer(&room, RosterChange::Leaves { approved: Some(peer), removed, closed: None })
+                    .map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    fn invite_leaves(
+        &mut self,
+        room: Option<Room>,
+        group: Option<&RosterName>,
+        terms: Terms,
+    ) -> Result<Answer, Refusal> {
+        let room = room.map_or_else(|| self.rooms.membership().named(None), Ok)?;
+        let local = *self.swarm.local_peer_id();
+        let addrs: Vec<_> = self
+            .advertised()
+            .into_iter()
+            .filter_map(|addr| addr.with_p2p(local).ok())
+            .take(limits::INVITATION_ADDRESSES)
+            .collect();
+        let membership = self.rooms.membership();
+        let obstacles = [
+            (
+                !self.rooms.log().has_disk(),
+                "a hub needs a history on disk; start the node with --remember or --history",
+            ),
+            (membership.leaf(&room).is_some() || membership.is_kept(&room), "only a member can be a hub"),
+            (
+                group.is_some_and(|name| name.device().is_some()),
+                "--as names the group of the leaves, so it has no slash",
+            ),
+            (addrs.is_empty(), "a hub needs an address; give --listen or --external"),
+        ];
+        if let Some((_, why)) = obstacles.into_iter().find(|(applies, _)| *applies) {
+            return Err(Refusal::Private(why.into()));
+        }
+        let is_old = membership.is_founded(&room);
+        self.in_rooms(|rooms, cx| rooms.found(&room, cx))?;
+        self.remembered.on_joined(&room, self.rooms.membership().order());
+        self.rooms.membership_mut().introduce_self(&room);
+        let group: Nick =
+            group.map_or("leaf", |name| name.whole().as_str()).parse().map_err(|_| NOT_BUILT)?;
+        let (leaves, rooms) = self.leaves_and_rooms()?;
+        let secret = leaves.hub.invite(&room, group, terms, rooms)?;
+        let issue = invitation_id(&secret)
+            .ok()
+            .map(|id| if_private(Issue { id, role: secret.role, terms, older_owners: Vec::new() }));
+        Ok(Answer::Invitation {
+            invitation: Invitation { room, addrs, secret: Some(secret) },
+            is_local: self.is_local_only(),
+            is_old,
+            issue,
+        })
+    }
+
+    /// The leaf that a name means. Contacts and the names in rosters come first, since a board chooses its own name.
+    fn find_leaf(&mut self, name: &PeerName, room: Option<&Room>) -> Result<Option<(PeerId, Room)>, Refusal> {
+        let (leaves, rooms) = self.leaves_and_rooms()?;
+        let found = leaves.hub.find(name, room, rooms)?;
+        let is_contact =
+            matches!(name, PeerName::Word(word) if rooms.membership().contact_called(word).is_some());
+        Ok(found.filter(|_| !is_contact && self.directory().device(name) == Ok(None)))
+    }
+
+    fn resolve_leaf(&mut self, name: &PeerName) -> Result<Option<Answer>, Refusal> {
+        let nick = if let PeerName::Word(word) = name { Some(word.clone()) } else { None };
+        Ok(self.find_leaf(name, None)?.map(|(peer, _)| Answer::Peer(peer, nick)))
+    }
+
+    fn remove_leaf(
+        &mut self,
+        name: &PeerName,
+        room: Option<&Room>,
+        keeps_invitation: bool,
+    ) -> Result<Option<Answer>, Refusal> {
+        let Some((peer, room)) = self.find_leaf(name, room)? else { return Ok(None) };
+        let (leaves, rooms) = self.leaves_and_rooms()?;
+        let closed = leaves.hub.remove(peer, keeps_invitation, rooms, &mut leaves.links);
+        self.drop_leaf(peer);
+        self.fleet_answer(&room, RosterChange::Leaves { approved: None, removed: vec![peer], closed })
+            .map(Some)
+    }
+
+    fn drop_leaf(&mut self, peer: PeerId) {
+        self.tunnels.with(|tunnels| tunnels.forget(peer));
+        // It may not be connected.
+        let _ = self.swarm.disconnect_peer_id(peer);
+    }
+
+    /// The nodes of `--fleet`, with the leaves of its rooms.
+    fn whole_fleet(&self, or_members: bool) -> Result<Option<Answer>, Refusal> {
+        let Some(mut nodes) =
+            self.tunnels.get().map(|tunnels| tunnels.fleet(or_members, &self.rooms)).transpose()?
+        else {
+            return Ok(None);
+        };
+        let (named, members) = (&self.reloads.now.tunnels.fleet, nodes.len());
+        for room in self
+            .rooms
+            .membership()
+            .order()
+            .iter()
+            .filter(|room| named.is_empty() || named.contains(&Grantee::Room((*room).clone())))
+        {
+            for leaf in self.fleet(room, None).leaves {
+                if leaf.state == LeafState::Enrolled
+                    && nodes[..members].iter().all(|(other, _)| *other != leaf.peer)
+                {
+                    nodes.push((leaf.peer, Some(leaf.name)));
+                }
+            }
+        }
+        Ok(Some(Answer::Fleet(nodes)))
+    }
+
+    /// See [`leaves::Hub::fleet`].
+    pub(super) fn fleet(&self, room: &Room, subject: Option<&Subject>) -> Fleet {
+        self.leaves
+            .get()
+            .map(|leaves| leaves.hub.fleet(room, subject, &self.rooms, &leaves.links))
+            .unwrap_or_default()
+    }
+
+    fn fleet_answer(&self, room: &Room, change: RosterChange) -> Result<Answer, Refusal> {
+        self.roster_after(room, change).map(|answer: RosterAnswer| Answer::Roster(if_private(answer)))
+    }
+
+    fn leaves_and_rooms(&mut self) -> Result<(&mut Leaves, &mut Rooms), Refusal> {
+        Ok((self.leaves.get_mut().ok_or(NOT_BUILT)?, &mut self.rooms))
+    }
+}
+
+fn answer_when_stored(file: &StateFile, answer: Answer, asker: Sender<Result<Answer, Refusal>>) {
+    file.when_written(Box::new(move |failure| {
+        reply(&asker, failure.map_or(Ok(answer), |why| Err(Refusal::NotStored(why.into()))))
+    }));
+}

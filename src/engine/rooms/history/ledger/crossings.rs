@@ -1,0 +1,88 @@
+//! How far lines have crossed between a hub and its leaves. The ledger has this, so that a commit stores it with the lines.
+
+use crate::base::model::cursor::{Author, Mark};
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Crossings {
+    /// One for each leaf, or one for the hub. They are sorted by their peers.
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) all: Vec<Crossing>,
+    /// Sealed envelopes with received lines that are not in the log yet. A start after a crash publishes them.
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    pub(crate) staged: Vec<Vec<u8>>,
+}
+
+/// This node's positions towards one other end.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Crossing {
+    #[prost(fixed64, tag = "1")]
+    pub(crate) peer: Author,
+    /// The point in the other end's log up to which this node has stored the lines.
+    #[prost(fixed64, tag = "2")]
+    log: u64,
+    #[prost(uint64, tag = "3")]
+    offset: u64,
+    /// The offset in this node's log up to which the other end has acknowledged its lines.
+    #[prost(uint64, tag = "4")]
+    pub(crate) passed: u64,
+    /// At a hub: the offset from which on the log has commands that the leaf has not acknowledged.
+    #[prost(uint64, optional, tag = "5")]
+    pub(crate) due: Option<u64>,
+    /// At a hub: the hash of the scope `to/NAME`.
+    #[prost(fixed32, tag = "6")]
+    pub(crate) scope: u32,
+    /// The latest contact, in seconds since 1970.
+    #[prost(uint32, tag = "7")]
+    pub(crate) seen: u32,
+    /// The lines that waited at the other end then.
+    #[prost(uint64, tag = "8")]
+    pub(crate) backlog: u64,
+    /// The offsets just after the latest large values that the leaf got a gap for.
+    #[prost(uint64, repeated, tag = "9")]
+    pub(crate) missed: Vec<u64>,
+}
+
+impl Crossings {
+    pub(crate) fn get(&self, peer: Author) -> Option<&Crossing> {
+        self.all.get(self.find(peer).ok()?)
+    }
+
+    pub(crate) fn get_mut(&mut self, peer: Author) -> Option<&mut Crossing> {
+        self.find(peer).ok().map(|at| &mut self.all[at])
+    }
+
+    /// The crossing of a peer, which may be new.
+    pub(crate) fn entry(&mut self, peer: Author) -> &mut Crossing {
+        let at = self.find(peer).unwrap_or_else(|at| {
+            self.all.insert(at, Crossing { peer, ..Crossing::default() });
+            at
+        });
+        &mut self.all[at]
+    }
+
+    /// Notes a command at an offset, for the leaves of a scope or else for all.
+    pub(crate) fn on_command(&mut self, offset: u64, scope: Option<u32>) {
+        for crossing in
+            self.all.iter_mut().filter(|crossing| scope.is_none_or(|scope| scope == crossing.scope))
+        {
+            crossing.due.get_or_insert(offset);
+        }
+    }
+
+    fn find(&self, peer: Author) -> Result<usize, usize> {
+        self.all.binary_search_by_key(&peer, |crossing| crossing.peer)
+    }
+}
+
+impl Crossing {
+    /// Stands for the hub at a leaf, whichever peer that is.
+    pub(crate) const HUB: Author = 1;
+
+    pub(crate) fn received(&self) -> Mark {
+        Mark { log: self.log, offset: self.offset }
+    }
+
+    pub(crate) fn set_received(&mut self, mark: Mark) {
+        (self.log, self.offset) = (mark.log, mark.offset);
+    }
+}

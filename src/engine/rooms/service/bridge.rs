@@ -1,0 +1,246 @@
+//! The rooms' side of the link between a hub and a leaf. Each end reads lines from its own log, and the other end publishes
+//! them as its own. `engine/leaves.rs` decides who is at the other end, and when lines cross.
+
+mod index;
+mod line;
+mod outbound;
+
+use std::collections::VecDeque;
+
+use self::index::scope_hash;
+pub(super) use self::outbound::{BridgePage, Outbound};
+pub(crate) use self::{line::BridgedLine, outbound::Read};
+use super::{
+    sending::{Arrival, Outcome, Sending},
+    shared::Shared,
+};
+use crate::{
+    base::{
+        features,
+        model::{
+            Content, Room,
+            cursor::{Author, Mark},
+            leaf,
+        },
+    },
+    engine::rooms::{
+        envelope::Body,
+        history::ledger::{Ledger, crossings::Crossing},
+        limits,
+    },
+};
+
+/// The other end of a link: a leaf of this node, or this node's hub.
+#[derive(Clone)]
+pub(crate) struct FarEnd {
+    pub(crate) room: Room,
+    pub(crate) peer: Author,
+    /// The name of the leaf, whichever end that is.
+    pub(crate) name: String,
+    /// The hashes of the scopes that the far end gets.
+    scopes: Vec<u32>,
+}
+
+/// What a link borrows of the rooms.
+pub(crate) struct Bridge<'a> {
+    pub(super) shared: &'a mut Shared,
+    pub(super) sending: &'a mut Sending,
+    pub(super) outbound: &'a mut Outbound,
+}
+
+impl FarEnd {
+    pub(crate) fn leaf(room: Room, peer: Author, name: &str) -> Self {
+        FarEnd {
+            room,
+            peer,
+            name: name.into(),
+            scopes: vec![scope_hash(&leaf::scope_to(name)), scope_hash(leaf::ALL)],
+        }
+    }
+
+    pub(crate) fn hub(room: Room, own_name: &str) -> Self {
+        FarEnd { room, peer: Crossing::HUB, name: own_name.into(), scopes: vec![scope_hash(own_name)] }
+    }
+
+    pub(crate) fn is_hub(&self) -> bool {
+        self.peer == Crossing::HUB
+    }
+
+    /// Whether a subject goes down to the leaf.
+    pub(crate) fn is_for_leaf(&self, subject: &str) -> bool {
+        leaf::scope(subject) == leaf::ALL || leaf::scope(subject).strip_prefix("to/") == Some(&self.name)
+    }
+
+    /// The subject under which a line of the log is sent, if the line is for the far end.
+    fn subject_on_wire<'s>(&self, subject: &'s str) -> Option<&'s str> {
+        match self.is_hub() {
+            // Lines from before the enrolment may have an earlier nickname.
+            true => (!leaf::is_downward(subject)).then(|| &subject[leaf::scope(subject).len()..]),
+            false => self.is_for_leaf(subject).then_some(subject),
+        }
+    }
+
+    /// The subject under which a received line is published, if the far end may send it.
+    pub(crate) fn subject_in_room(&self, on_wire: &str) -> Option<String> {
+        match self.is_hub() {
+            true => self.is_for_leaf(on_wire).then(|| on_wire.into()),
+            false => leaf::scope(on_wire).is_empty().then(|| [&self.name, on_wire].concat()),
+        }
+    }
+
+    /// The subject of the line that stands for lines of the far end which are lost.
+    pub(crate) fn gap_subject(&self) -> String {
+        format!(
+            "{}/{}",
+            if self.is_hub() { leaf::scope_to(&self.name) } else { self.name.clone() },
+            leaf::GAP
+        )
+    }
+}
+
+/// Whether this node is a hub, and each line of a message goes down to some leaf.
+pub(super) fn is_for_leaves(room: &Room, body: &Body, shared: &Shared) -> bool {
+    let crossings = shared.log.crossings(room).filter(|_| features::LEAVES.is_built);
+    let (Some(crossings), Body::Said(Content::Data(data))) = (crossings, body) else { return false };
+    let has_leaf = |subject| {
+        let scope = (leaf::scope(subject) != leaf::ALL).then(|| scope_hash(subject));
+        crossings.all.iter().any(|one| scope.is_none_or(|scope| scope == one.scope))
+    };
+    data.values().all(|value| leaf::is_downward(value.subject) && has_leaf(value.subject))
+}
+
+impl Bridge<'_> {
+    /// The time in milliseconds since 1970.
+    pub(crate) fn time_ms(&self) -> u64 {
+        self.shared.clocks.time().ms()
+    }
+
+    /// Why no line can cross for a room now.
+    pub(crate) fn obstacle(&self, room: &Room) -> Option<&'static str> {
+        let Shared { membership, log, clocks, .. } = &*self.shared;
+        if membership.subscription(room).is_none()
+            || !membership.is_founded(room)
+            || membership.is_kept(room)
+            || membership.exclusion(room, clocks).is_some()
+        {
+            return Some("the node cannot write in the room");
+        }
+        // Until a commit has the ID of this start, a crash would leave the far end with a position that means nothing.
+        self.shared
+            .check_queue(room)
+            .err()
+            .or(log.stored_length(room).is_none().then_some("the node waits for its history's disk"))
+    }
+
+    pub(crate) fn ledger(&self, room: &Room) -> Option<&Ledger> {
+        Some(&self.shared.log.logged(room)?.order.ledger)
+    }
+
+    /// The positions towards a far end. Changes are stored with the next commit, and cause none.
+    pub(crate) fn crossing(&mut self, far: &FarEnd) -> Option<&mut Crossing> {
+        self.shared.log.ledger_mut(&far.room)?.crossings.get_mut(far.peer)
+    }
+
+    /// Begins to keep positions towards a far end, unless there are some. A leaf is owed the commands from now on.
+    pub(crate) fn open(&mut self, far: &FarEnd) -> Option<&mut Crossing> {
+        let room = &far.room;
+        if self.ledger(room)?.crossings.all.is_empty() {
+            // Old retained values have taken no offset, so the latest of them may lie at the end of the log.
+            let end = self.shared.log.history().retained(room).map(|entry| entry.offsets().end).max();
+            let counts = &mut self.shared.log.ledger_mut(room)?.counts;
+            counts.length = counts.length.max(end.unwrap_or(0));
+            self.outbound.on_left(room);
+        }
+        let scope = &mut self.shared.log.ledger_mut(room)?.crossings.entry(far.peer).scope;
+        if std::mem::replace(scope, far.scopes[0]) != far.scopes[0] {
+            self.store_soon(room);
+        }
+        self.outbound.index(room, self.ledger(room)?.counts.length, self.shared);
+        self.crossing(far)
+    }
+
+    /// Forgets the positions towards a removed leaf.
+    pub(crate) fn close(&mut self, room: &Room, peer: Author) {
+        self.shared
+            .log
+            .ledger_mut(room)
+            .into_iter()
+            .for_each(|ledger| ledger.crossings.all.retain(|crossing| crossing.peer != peer));
+    }
+
+    /// The offset at which to go on for a far end that has stored the lines up to a mark.
+    pub(crate) fn resume(&self, far: &FarEnd, mark: Mark) -> Option<u64> {
+        let ledger = self.ledger(&far.room)?;
+        // A leaf with a foreign mark needs the retained values, and gets the other lines only from its `due` on.
+        let unknown = if far.is_hub() { ledger.crossings.get(far.peer)?.passed } else { 0 };
+        Some(ledger.counts_of(mark.log).map_or(unknown, |counts| counts.length.min(mark.offset)))
+    }
+
+    /// The offset up to which lines may be sent. A line that a crash takes from the log can come back at another offset, and
+    /// would then cross twice. Only a leaf's own lines never come back, so a leaf that does not sync need not wait.
+    pub(crate) fn end(&self, room: &Room, is_leaf: bool) -> u64 {
+        let log = &self.shared.log;
+        match is_leaf && (!log.is_synced() || log.has_failed()) {
+            true => self.ledger(room).map_or(0, |ledger| ledger.counts.length),
+            false => log.stored_length(room).unwrap_or(0),
+        }
+    }
+
+    /// Takes one step through the log, and adds the lines that are for the far end.
+    pub(crate) fn read(&mut self, far: &FarEnd, offset: u64, lines: &mut VecDeque<BridgedLine>) -> Read {
+        let end = self.end(&far.room, far.is_hub());
+        if offset < end { self.outbound.read(far, offset..end, lines, self.shared) } else { Read::End }
+    }
+
+    /// Asks for the page that [`Self::read`] needs. Returns `false` if another page is on its way.
+    pub(crate) fn ask(&mut self, room: &Room, offset: u64) -> bool {
+        self.outbound.ask(room, offset, self.shared)
+    }
+
+    /// Whether the node will be woken by a page from the disk.
+    pub(crate) fn awaits_page(&self) -> bool {
+        self.outbound.is_asking() && !self.shared.log.has_answer()
+    }
+
+    /// The far end has stored its lines up to an offset.
+    pub(crate) fn pass(&mut self, far: &FarEnd, offset: u64) -> Option<()> {
+        let due = self.outbound.next_wanted(far, offset, self.shared);
+        let ledger = self.shared.log.ledger_mut(&far.room)?;
+        let (length, crossing) = (ledger.counts.length, ledger.crossings.get_mut(far.peer)?);
+        crossing.passed = offset;
+        if far.is_hub() {
+            ledger.queued = ledger.queued.min(length.saturating_sub(offset));
+            self.shared.log.review_queue(&far.room);
+        } else if std::mem::replace(&mut crossing.due, due) != due {
+            self.store_soon(&far.room);
+        }
+        Some(())
+    }
+
+    /// The subjects of the retained values below a leaf's name, with their bytes.
+    pub(crate) fn retained_of(&mut self, far: &FarEnd) -> Vec<(u64, usize)> {
+        let length = self.ledger(&far.room).map_or(0, |ledger| ledger.counts.length);
+        self.outbound
+            .index(&far.room, length, self.shared)
+            .map(|index| index.values(scope_hash(&far.name)).collect())
+            .unwrap_or_default()
+    }
+
+    /// Whether [`Self::stage`] can be called now.
+    pub(crate) fn can_stage(&self) -> bool {
+        !self.sending.is_blocked(self.shared) && !self.shared.log.has_failed()
+    }
+
+    /// Stores received lines together with their senders' marks, and then publishes them. [`Self::take_outcome`] follows.
+    pub(crate) fn stage(&mut self, room: &Room, lines: &[Arrival], marks: Vec<(Author, Mark)>) {
+        self.sending.stage(room, lines, marks, self.shared);
+    }
+
+    pub(crate) fn take_outcome(&mut self) -> Option<Outcome> {
+        self.sending.take_outcome()
+    }
+
+    fn store_soon(&mut self, room: &Room) {
+        self.shared.log.commit_ledger(room, self.shared.clocks.now() + limits::CROSSINGS_SAVE);
+    }
+}

@@ -1,0 +1,264 @@
+//! Reads the lines that a hub sends to a leaf, or a leaf to its hub.
+
+use std::{collections::VecDeque, ops::Range};
+
+use super::{
+    BridgedLine, FarEnd,
+    index::{Index, scope_hash},
+};
+use crate::{
+    base::{
+        flat::FlatMap,
+        model::{
+            Room, Timestamp, leaf,
+            post::{Appended, Origin, Post},
+        },
+    },
+    engine::rooms::{
+        history::{
+            Entry,
+            ledger::crossings::Crossing,
+            query::{Found, Query},
+        },
+        service::{Asker, privacy::recall_post, shared::Shared},
+    },
+};
+
+#[derive(Default)]
+pub(crate) struct Outbound {
+    /// One for each room that has crossings.
+    indexes: FlatMap<Room, Index>,
+    /// All leaves share one page, since most often they wait for the same command.
+    page: Option<BridgePage>,
+    is_asking: bool,
+}
+
+/// All entries that a log has at some offsets.
+pub(crate) struct BridgePage {
+    log: u64,
+    offsets: Range<u64>,
+    entries: Vec<Entry>,
+}
+
+/// The result of one step through the log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Read {
+    /// The next step begins at this offset.
+    Until(u64),
+    /// The step needs the page at its offset.
+    Page,
+    /// The log has nothing more that may be sent.
+    End,
+}
+
+impl Outbound {
+    /// The index of a room, if it has crossings. A new one has the commands from `offset` on.
+    pub(super) fn index(&mut self, room: &Room, offset: u64, shared: &Shared) -> Option<&mut Index> {
+        let ledger = &shared.log.logged(room)?.order.ledger;
+        ledger.crossings.all.first()?;
+        let index = self.indexes.get_or_insert(room.clone(), Index::default());
+        if index.log != ledger.id {
+            *index = Index::new(ledger.id, offset);
+            for post in shared.log.history().retained(room).filter_map(|entry| recall(room, entry, shared)) {
+                add_value(index, room, &post, shared);
+            }
+        }
+        Some(index)
+    }
+
+    pub(crate) fn on_left(&mut self, room: &Room) {
+        self.indexes.remove(room);
+    }
+
+    /// Notes which leaves a new post is for, so that the commit of the post stores that, too.
+    pub(crate) fn on_appended(
+        &mut self,
+        room: &Room,
+        appended: &Appended,
+        end: u64,
+        shared: &mut Shared,
+    ) -> Option<()> {
+        let (post, lost, offset) = (&appended.post, appended.lost_offsets(), appended.offset.unwrap_or(end));
+        let index = self.index(room, offset.saturating_sub(lost.into()), shared)?;
+        add_value(index, room, post, shared);
+        let ledger = shared.log.ledger_mut(room)?;
+        if ledger.is_ending || ledger.crossings.get(Crossing::HUB).is_some() {
+            return None;
+        }
+        let data = post.message.as_ref().and_then(|message| message.content.data());
+        let values =
+            data.into_iter().flat_map(|data| data.values()).filter(|value| leaf::is_downward(value.subject));
+        // Lost lines may have been for any leaf.
+        let gap = (lost > 0).then(|| (leaf::ALL, offset - u64::from(lost), lost));
+        let mut is_command = false;
+        for (subject, offset, lines) in
+            gap.into_iter().chain(values.map(|value| (value.subject, offset, post.lines)))
+        {
+            let scope = scope_hash(subject);
+            index.add_command(scope, offset, lines);
+            ledger.crossings.on_command(offset, (leaf::scope(subject) != leaf::ALL).then_some(scope));
+            // An old retained value has taken no offset, and a leaf could not say that it has passed the value.
+            ledger.counts.length = ledger.counts.length.max(offset + 1);
+            is_command = true;
+        }
+        is_command.then(|| shared.log.commit_ledger(room, shared.clocks.now()))
+    }
+
+    /// The first offset from `offset` on whose lines may be for the far end, retained or not.
+    pub(super) fn next_wanted(&self, far: &FarEnd, offset: u64, shared: &Shared) -> Option<u64> {
+        if far.is_hub() {
+            return Some(offset);
+        }
+        let due = shared.log.logged(&far.room)?.order.ledger.crossings.get(far.peer)?.due?;
+        let index = self.indexes.get(&far.room)?;
+        far.scopes.iter().filter_map(|scope| index.next_command(*scope, offset.max(due))).min()
+    }
+
+    /// Adds the far end's lines at an offset to `lines`. Of the offsets that it skips, it takes only the retained values.
+    pub(super) fn read(
+        &mut self,
+        far: &FarEnd,
+        offsets: Range<u64>,
+        lines: &mut VecDeque<BridgedLine>,
+        shared: &Shared,
+    ) -> Read {
+        let offset = offsets.start;
+        let wanted =
+            self.next_wanted(far, offset, shared).map_or(offsets.end, |wanted| wanted.min(offsets.end));
+        if wanted > offset {
+            return self.read_retained(far, offset..wanted, lines, shared).unwrap_or(Read::Until(wanted));
+        }
+        let log = self.indexes.get(&far.room).map(|index| index.log);
+        let Some(page) =
+            self.page.as_ref().filter(|page| Some(page.log) == log && page.offsets.contains(&offset))
+        else {
+            return Read::Page;
+        };
+        let next = page.entries.get(page.entries.partition_point(|entry| entry.offsets().end <= offset));
+        if let Some(entry) = next.filter(|entry| entry.offsets().start <= offset) {
+            lines.extend(lines_of(far, entry, shared).into_iter().filter(|line| line.end > offset));
+            return Read::Until(entry.offsets().end);
+        }
+        let hole = offset..next.map_or(page.offsets.end, |entry| entry.offsets().start).min(offsets.end);
+        // A disk that is out of reach may still have the lines.
+        if shared.log.is_away() && Some(offset) < shared.log.stored_length(&far.room) {
+            self.page = None;
+            return Read::End;
+        }
+        let end =
+            self.retained(far, hole.clone(), shared).first().map_or(hole.end, |entry| entry.offsets().start);
+        if end == offset {
+            return self.read_retained(far, hole, lines, shared).unwrap_or(Read::End);
+        }
+        // At a hub, most of the missing lines were for others.
+        let lost = if far.is_hub() { (end - offset).try_into().unwrap_or(u32::MAX) } else { 0 };
+        lines.push_back(BridgedLine::gap(lost, end));
+        Read::Until(end)
+    }
+
+    fn read_retained(
+        &self,
+        far: &FarEnd,
+        offsets: Range<u64>,
+        lines: &mut VecDeque<BridgedLine>,
+        shared: &Shared,
+    ) -> Option<Read> {
+        let values = self.retained(far, offsets, shared);
+        let (last, others) = values.split_last()?;
+        let Range { start, end } = last.offsets();
+        for entry in others {
+            lines.extend(
+                lines_of(far, entry, shared).into_iter().map(|line| BridgedLine { end: start, ..line }),
+            );
+        }
+        lines.extend(lines_of(far, last, shared));
+        Some(Read::Until(end))
+    }
+
+    /// The far end's retained values at the first of these offsets that has any. Only old values share an offset.
+    fn retained<'a>(&self, far: &FarEnd, offsets: Range<u64>, shared: &'a Shared) -> Vec<&'a Entry> {
+        let (Some(index), mut found) = (self.indexes.get(&far.room), Vec::new()) else { return Vec::new() };
+        for (subject, _) in far.scopes.iter().flat_map(|scope| index.values(*scope)) {
+            let last = shared.log.history().last(&far.room, subject);
+            found.extend(
+                last.filter(|entry| entry.offset.is_some_and(|(offset, _)| offsets.contains(&offset))),
+            );
+        }
+        let first = found.iter().map(|entry| entry.offsets().start).min();
+        found.retain(|entry| Some(entry.offsets().start) == first);
+        found
+    }
+
+    /// Asks for the page at an offset. Returns `false` if another page is on its way.
+    pub(super) fn ask(&mut self, room: &Room, offset: u64, shared: &mut Shared) -> bool {
+        let (Some(state), false) = (shared.log.logged(room), self.is_asking) else { return false };
+        let ledger = &state.order.ledger;
+        let page = BridgePage { log: ledger.id, offsets: offset..ledger.counts.length, entries: Vec::new() };
+        shared.log.query(room, Query::FromOffset(offset), Asker::Bridge(Box::new(page)));
+        self.is_asking = true;
+        true
+    }
+
+    pub(super) fn is_asking(&self) -> bool {
+        self.is_asking
+    }
+
+    pub(crate) fn on_page(&mut self, mut page: BridgePage, found: Found) {
+        if let Some(last) = found.next.and(found.entries.last()) {
+            page.offsets.end = last.offsets().end;
+        }
+        (self.page, self.is_asking) = (Some(BridgePage { entries: found.entries, ..page }), false);
+    }
+}
+
+fn recall(room: &Room, entry: &Entry, shared: &Shared) -> Option<Post> {
+    recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
+}
+
+fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
+    if let Some(data) =
+        post.message.as_ref().and_then(|message| message.content.data()).filter(|data| data.is_retained)
+    {
+        let is_retained = |subject| shared.log.history().last(room, subject).is_some();
+        index.add_value(
+            scope_hash(data.subject.as_str()),
+            data.subject.hash(),
+            data.bytes.len(),
+            &is_retained,
+        );
+    }
+}
+
+/// The lines of an entry that are for the far end. A batch mixes subjects, so each line is checked.
+fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
+    let (mut lines, first) = (Vec::new(), entry.offsets().start);
+    let message = recall(&far.room, entry, shared)
+        .and_then(|post| post.message)
+        .filter(|message| !message.content.is_chat());
+    let Some(data) = message.as_ref().and_then(|message| message.content.data()) else { return lines };
+    // The far end has to end on the value that has won. A large value that was replaced may no longer have its body.
+    if data.is_retained
+        && let Some(winner) = shared.log.history().standing(&far.room, entry.subject, &entry.id).winner_offset
+        && (winner <= first || data.is_large())
+    {
+        return lines;
+    }
+    for (end, value) in (first + 1..).zip(data.values()) {
+        if let Some(subject) = far.subject_on_wire(value.subject) {
+            lines.push(BridgedLine {
+                subject: subject.into(),
+                end,
+                age_ms: age_ms(entry, shared),
+                ..BridgedLine::of(value, data)
+            });
+        }
+    }
+    lines
+}
+
+/// Only the wall clock has counted the time for which the node was off.
+fn age_ms(entry: &Entry, shared: &Shared) -> u64 {
+    let is_from_before = !entry.said.is_exact && Timestamp::from_ms(entry.shown_ms()).is_plausible();
+    let by_wall = if is_from_before { shared.clocks.time().ms().saturating_sub(entry.shown_ms()) } else { 0 };
+    by_wall.max(entry.said.age(shared.clocks.steady()).as_millis() as u64)
+}

@@ -1,0 +1,207 @@
+//! Publishes the lines that have crossed between a hub and a leaf, each exactly once.
+//!
+//! Their envelopes are sealed, and committed together with the senders' marks, before the log or gossip gets them. After a crash
+//! before that commit nobody has seen them, and the senders repeat the lines. After a later crash the same envelopes are
+//! published again, and members know them by their numbers.
+
+use async_channel::{Receiver, TryRecvError};
+
+use super::{NO_CLIENT, Sending};
+use crate::{
+    base::model::{
+        Content, Data, Room, Timestamp,
+        cursor::{Author, Mark, Place},
+        large::Large,
+        post::Origin,
+    },
+    engine::{
+        api::{Answer, Refusal},
+        rooms::{
+            envelope::Body,
+            history::version::Version,
+            limits,
+            series::BATCH,
+            service::{Context, bridge::BridgedLine, publisher::SealedMessage, shared::Shared},
+        },
+    },
+    net::gossip::message_id,
+};
+
+/// A received line under its subject in the room, and when it was said, in milliseconds since 1970.
+pub(crate) type Arrival = (BridgedLine, u64);
+
+/// What has become of staged lines.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Published,
+    /// The senders have to repeat them.
+    Dropped,
+}
+
+#[derive(Default)]
+pub(super) struct Staging {
+    staged: Option<Staged>,
+    outcome: Option<Outcome>,
+}
+
+/// Envelopes that wait for their commit. They have the next numbers of the run, so no other line is sealed meanwhile.
+struct Staged {
+    room: Room,
+    envelopes: Vec<(Body, SealedMessage)>,
+    /// The room's name on the wire, which changes with the key.
+    topic: Option<Room>,
+    /// The senders' marks from before.
+    marks: Vec<(Author, Mark)>,
+    stored: Receiver<Result<Answer, Refusal>>,
+}
+
+impl Staging {
+    pub(super) fn is_waiting(&self) -> bool {
+        self.staged.is_some()
+    }
+
+    pub(super) fn is_due(&self) -> bool {
+        self.outcome.is_some() || self.staged.as_ref().is_some_and(|staged| !staged.stored.is_empty())
+    }
+}
+
+impl Sending {
+    pub(crate) fn stage(
+        &mut self,
+        room: &Room,
+        lines: &[Arrival],
+        mut marks: Vec<(Author, Mark)>,
+        shared: &mut Shared,
+    ) {
+        let (Some(envelopes), Some(ledger)) =
+            (self.seal_ahead(room, lines, shared), shared.log.ledger_mut(room))
+        else {
+            return self.staging.with(|staging| staging.outcome = Some(Outcome::Dropped));
+        };
+        ledger.crossings.staged = envelopes.iter().map(|(_, sealed)| sealed.data.clone()).collect();
+        swap_marks(room, &mut marks, shared);
+        let (topic, stored) =
+            (shared.membership.wire_name(room), shared.log.store_ledger(room, shared.clocks.now()));
+        self.staging.with(|staging| {
+            staging.staged = Some(Staged { room: room.clone(), envelopes, topic, marks, stored })
+        });
+    }
+
+    pub(crate) fn take_outcome(&mut self) -> Option<Outcome> {
+        self.staging.get_mut()?.outcome.take()
+    }
+
+    /// Seals envelopes with the run's next numbers. The run moves on only when they are published.
+    fn seal_ahead(
+        &mut self,
+        room: &Room,
+        mut lines: &[Arrival],
+        shared: &mut Shared,
+    ) -> Option<Vec<(Body, SealedMessage)>> {
+        let mut envelopes: Vec<(Body, SealedMessage)> = Vec::new();
+        while let Some((data, count)) = pack(lines) {
+            let body = Body::Said(Content::Data(data));
+            let earlier = envelopes.iter().rfind(|(other, _)| other.retained() == body.retained());
+            let seen: Version = earlier
+                .map_or(shared.log.history().version(room, body.retained()), |(_, sealed)| {
+                    sealed.header.version
+                });
+            let (publisher, mut target) = self.target(room, shared)?;
+            (target.seen, target.taken_ms) =
+                (seen, lines[..count].iter().map(|(_, taken_ms)| *taken_ms).collect());
+            let Ok(Some(sealed)) = publisher.seal(&mut target, &body, None) else { break };
+            target.run.place = sealed.header.place.after(count as u32);
+            envelopes.push((body, sealed));
+            lines = &lines[count..];
+        }
+        self.runs.get_mut(room)?.place = envelopes.first()?.1.header.place;
+        lines.is_empty().then_some(envelopes)
+    }
+
+    /// Publishes the staged envelopes if their commit has ended.
+    pub(crate) fn poll_staged(&mut self, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
+        let staged = &mut self.staging.get_mut()?.staged;
+        let outcome = match staged.as_ref()?.stored.try_recv() {
+            Err(TryRecvError::Empty) => return None,
+            Ok(Ok(_)) => Outcome::Published,
+            _ => Outcome::Dropped,
+        };
+        let Staged { ref room, envelopes, topic, mut marks, .. } = staged.take()?;
+        self.staging.get_mut()?.outcome = Some(outcome);
+        shared.log.ledger_mut(room)?.crossings.staged.clear();
+        if outcome == Outcome::Dropped {
+            swap_marks(room, &mut marks, shared);
+            // A disk that hangs may still store the envelopes, so no other line may get their numbers.
+            let run = self.runs.get_mut(room)?;
+            self.endings.end(run.place, shared.clocks.steady());
+            (run.place, run.sealed) = (Place::default(), Timestamp::default());
+            return None;
+        }
+        let is_current = topic == shared.membership.wire_name(room);
+        for (body, sealed) in envelopes {
+            let (publisher, target) = self.target(room, shared)?;
+            if !is_current || publisher.hand_over(&target, &sealed, &body, cx).is_err() {
+                shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
+            }
+            self.on_sent(
+                room,
+                body,
+                &sealed,
+                (message_id(&sealed.data), Origin::Client(NO_CLIENT)),
+                shared,
+                cx,
+            );
+        }
+        Some(())
+    }
+
+    /// The room is left while its envelopes wait. They stay in the ledger, and are published at the next join.
+    pub(super) fn abandon_staged(&mut self, room: &Room) {
+        self.staging.with(|staging| {
+            if staging.staged.take_if(|staged| staged.room == *room).is_some() {
+                staging.outcome = Some(Outcome::Dropped);
+            }
+        });
+    }
+
+    /// Publishes the envelopes that an earlier run has staged.
+    pub(crate) fn restore_staged(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
+        if self.staging.get().is_none() || shared.membership.is_keyless(room) {
+            return;
+        }
+        let staged = shared.log.ledger_mut(room).map(|ledger| std::mem::take(&mut ledger.crossings.staged));
+        for data in staged.unwrap_or_default() {
+            self.restore(room, &data, shared, cx);
+        }
+    }
+}
+
+/// Puts marks into the ledger, and leaves the earlier ones in their place.
+fn swap_marks(room: &Room, marks: &mut [(Author, Mark)], shared: &mut Shared) {
+    for (peer, mark) in marks {
+        if let Some(crossing) = shared.log.ledger_mut(room).and_then(|ledger| ledger.crossings.get_mut(*peer))
+        {
+            crossing.set_received(std::mem::replace(mark, crossing.received()));
+        }
+    }
+}
+
+/// The data of an envelope with the first of some lines, and their number.
+fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
+    let (first, _) = lines.first()?;
+    let (mut records, mut count) = (Vec::new(), 0);
+    for (line, _) in lines.iter().take_while(|(line, _)| !line.is_single()) {
+        let most = if count == 0 { limits::BRIDGED_RECORD_BYTES } else { limits::BRIDGED_BATCH_BYTES };
+        if records.len() + line.value().size() + count * limits::TAKEN_BYTES > most {
+            break;
+        }
+        line.value().write(&mut records);
+        count += 1;
+    }
+    // Only a record has a place for MQTT's properties.
+    if count > 1 || count == 1 && (first.qos.is_some() || !first.properties.is_empty()) {
+        return Some((Data { series: vec![0], ..Data::new(BATCH.parse().ok()?, records, false) }, count));
+    }
+    let bytes = Large::decode(&first.large).map_or_else(|| first.bytes.clone(), |large| large.to_bytes());
+    Some((Data::new(first.subject.parse().ok()?, bytes, first.is_retained), 1))
+}
