@@ -18,8 +18,10 @@ runs `warren relay` unless the page has commands for the server. The Pi runs ssh
 A command that keeps running, such as `warren run`, gets a terminal of its own. It must print its TEXT before the block
 ends, and must still run when the page ends, unless `warren ctl quit` has stopped it. A `conf` block is saved under the
 name in its first line, as `# FILE` or `# FILE, on the Pi`. $ADA, $BOB and $PI are peer IDs, $INVITATION is the latest
-invitation that a command printed, and $CODE the code of the latest `warren pair --allow`. $STICK is a folder that all
-machines share. `cargo run --release --` starts the program of --warren instead of building one. The lab has no
+invitation that a command printed, and $CODE the code of the latest `warren pair --allow`. $STICK and $IMAGE are a folder
+that all machines share. `hostname` prints `cellar`.
+
+`cargo run --release --` starts the program of --warren instead of building one. The lab has no
 systemd, so `systemctl --user enable --now warren` only runs the command line of that unit.
 
 Needs root, ip, nft, curl, OpenSSH and mosquitto's tools. Without namespaces it prints "skipped: ...". Exit code 0 or 1.
@@ -46,7 +48,8 @@ from pylab.spaces import Host, Process
 
 MACHINES = {"ada's PC": "ada", "bob's PC": "bob", "the Pi": "pi", "the server": "server"}
 # The guides call the same machines by their roles.
-MACHINES |= {"the laptop": "ada", "the router": "pi", "the sensor": "pi", "the collector": "bob", "the new PC": "new"}
+MACHINES |= {"the laptop": "ada", "the router": "pi", "the new PC": "new"}
+MACHINES |= {"the sensor": "pi", "the collector": "server"}
 PATIENCE_SECONDS = 45
 NODE = re.compile(r"(warren|cargo run --release --) (run|relay)\b(?!.* --check)")
 PAIRING = re.compile(r"warren pair .*--allow\b")
@@ -58,14 +61,15 @@ UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--
 
 # Runs in the lab's folder.
 SETUP = r"""
-printf '127.0.0.1 localhost\n%s relay.example.net\n' "$RELAY" >hosts
+printf '127.0.0.1 localhost\n%s relay.example.net collector.example.net\n' "$RELAY" >hosts
 mount --bind hosts /etc/hosts
 mkdir bin stick
 ln -s "$WARREN" bin/warren
 printf '#!/bin/sh\n[ "$1 $2 $3" = "run --release --" ] && shift 3 && exec warren "$@"\n' >bin/cargo
 # ssh ignores $HOME, so this keeps it away from the user's own files.
 printf '#!/bin/sh\nexec %s %s "$@"\n' "$(command -v ssh)" "$SSH_OPTIONS" >bin/ssh
-chmod +x bin/cargo bin/ssh
+printf '#!/bin/sh\necho cellar\n' >bin/hostname
+chmod +x bin/cargo bin/ssh bin/hostname
 """
 
 
@@ -154,7 +158,7 @@ class Lab(machines.Lab):
         self.terminals: list[Terminal] = []
         self.variables = {"PATH": f"{folder}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "TERM": "xterm", "LANG": "C.UTF-8"}
         self.variables["WARREN_PAGE"] = str(ROOT / "browser/peer.html")
-        self.variables["STICK"] = str(folder / "stick")
+        self.variables["STICK"] = self.variables["IMAGE"] = str(folder / "stick")
         subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
         ssh = shlex.join(sshd(self.machines["pi"]))
         given = {"WARREN": self.warren, "RELAY": spaces["server"].address, "SSH_OPTIONS": ssh}
