@@ -21,6 +21,7 @@ mod listening;
 #[cfg_attr(not(feature = "mainline"), path = "node/inert/meeting.rs")]
 mod meeting;
 mod membership;
+mod network;
 pub(crate) mod paired_rooms;
 mod pairing;
 mod path_events;

@@ -56,6 +56,8 @@ mod id;
 #[cfg(feature = "default")]
 mod interrupted;
 mod layers;
+#[cfg(feature = "default")]
+mod leaves;
 mod life;
 mod lines;
 mod links;

@@ -290,3 +290,26 @@ fn a_history_directory_that_cannot_be_made_is_an_error() {
         "{refused}"
     );
 }
+
+#[test]
+fn a_leaf_and_its_hub_exchange_values() {
+    run(async {
+        let dir = Scratch::new();
+        let hub = builder("office")
+            .state_dir(dir.0.join("state"))
+            .history_dir(dir.0.join("history"))
+            .spawn()
+            .await?;
+        let (plant, leaf) = (hub.create_private("plant").await?, builder("cellar").spawn().await?);
+        let room = leaf.join(plant.invite_leaves("sensor", Duration::from_secs(3600)).await?).await?;
+        let (mut readings, mut commands) = (plant.subscribe("+/t").await?, room.subscribe("to/#").await?);
+        room.publish("cellar/t", "4").await?;
+        room.flush().await?;
+        let reading = readings.next().await.expect("the hub runs")?;
+        assert!(reading.device() == Some("cellar") && reading.taken() <= std::time::SystemTime::now());
+        plant.publish("to/cellar/fan", "on").await?;
+        assert_eq!(next_text(&mut commands).await?, "on");
+        assert!(room.publish("attic/t", "4").await.is_err());
+        hub.shutdown().await
+    });
+}

@@ -24,6 +24,8 @@ pub(crate) struct DiskKeep {
     pub(crate) memory_bytes: u64,
     /// Messages are acknowledged before they are stored, to spare flash memory.
     pub(crate) is_lazy: bool,
+    /// The node is a leaf, whose commits have one small line each. A new database gets small pages.
+    pub(crate) is_of_leaf: bool,
     /// A private room that this node founds or enters keeps its conversation.
     pub(crate) keeps_conversations: bool,
 }

@@ -172,7 +172,10 @@ impl Links {
         if bridge.can_stage() && self.round_due.take_if(|due| *due <= now).is_some() {
             self.begin_round(bridge, now);
         }
-        let has_work = !self.ready.is_empty() || !self.readers.is_empty() && !bridge.awaits_page();
+        // A round can end at once, if its lines cannot be sealed.
+        let has_ended = !self.round.is_empty() && bridge.can_stage();
+        let has_work =
+            has_ended || !self.ready.is_empty() || !self.readers.is_empty() && !bridge.awaits_page();
         let round = if bridge.can_stage() { self.round_due } else { None };
         self.due = [has_work.then_some(now), round, self.sweep_due].into_iter().flatten().min();
     }

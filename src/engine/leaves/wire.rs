@@ -1,11 +1,11 @@
-//! The messages of `/warren/leaf/1`, each behind its length. The leaf opens the stream, both ends send a [`Greeting`], and
+//! The messages of `/warren/leaf/1.0.0`, each behind its length. The leaf opens the stream, both ends send a [`Greeting`], and
 //! [`Frame`]s follow in both directions. Behind a frame come the [`Piece`]s of its large values.
 
 use libp2p::StreamProtocol;
 
 use crate::{base::model::cursor::Mark, engine::rooms::BridgedLine};
 
-pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/leaf/1");
+pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/leaf/1.0.0");
 
 #[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]

@@ -85,11 +85,7 @@ impl Node {
                 Err(Refusal::LocalOnly)
             }
             Command::Listen { own, live, keep } => Ok(self.add_listener(request.client, own, live, keep)),
-            Command::Disconnected => {
-                self.withdraw_pairing(request.client);
-                self.in_rooms(|rooms, cx| rooms.end_visits(request.client, cx));
-                Ok(Answer::Done)
-            }
+            Command::Disconnected => Ok(self.forget_client(request.client)),
             Command::Peers => Ok(self.peers()),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => Ok(self.counters()),
@@ -297,6 +293,12 @@ impl Node {
         if let Some(is_live) = live {
             self.api.event_bus.set_live(client, is_live);
         }
+        Answer::Done
+    }
+
+    fn forget_client(&mut self, client: u32) -> Answer {
+        self.withdraw_pairing(client);
+        self.in_rooms(|rooms, cx| rooms.end_visits(client, cx));
         Answer::Done
     }
 

@@ -3,16 +3,13 @@
 use std::{io, net::IpAddr, time::Instant};
 
 use libp2p::{
-    Multiaddr, PeerId, Stream, Swarm,
+    Multiaddr, PeerId, Stream,
     core::ConnectedPoint,
     ping,
-    swarm::{ConnectionId, DialError, SwarmEvent, dial_opts::DialOpts},
+    swarm::{ConnectionId, DialError, SwarmEvent},
 };
 
-use super::{
-    Api, Node,
-    behaviour::{Behaviour, BehaviourEvent},
-};
+use super::{Api, Node, behaviour::BehaviourEvent};
 use crate::{
     base::{
         features, logs,
@@ -22,7 +19,7 @@ use crate::{
         api::Event,
         directory::Directory,
         limits,
-        peering::{Change, Established, Network},
+        peering::{Change, Established},
         rooms,
         settings::Grantee,
     },
@@ -539,65 +536,5 @@ impl Node {
 
     pub(super) fn with_peer_id(&self, addr: Multiaddr) -> Multiaddr {
         addr.with_p2p(*self.swarm.local_peer_id()).unwrap_or_else(|addr| addr)
-    }
-}
-
-impl Network for Swarm<Behaviour> {
-    fn dial(&mut self, opts: DialOpts) -> Result<(), DialError> {
-        Swarm::dial(self, opts)
-    }
-
-    fn disconnect(&mut self, peer: PeerId) {
-        // It may have disconnected in the meantime.
-        let _ = self.disconnect_peer_id(peer);
-    }
-
-    fn close(&mut self, connection: ConnectionId) {
-        self.close_connection(connection);
-    }
-
-    fn mesh(&self) -> Vec<PeerId> {
-        self.behaviour().mesh.all_mesh().copied().collect()
-    }
-
-    fn is_heard(&self, peer: &PeerId) -> bool {
-        self.behaviour().mesh.is_heard(peer)
-    }
-
-    fn ask(&mut self, peer: PeerId) -> bool {
-        // Older versions and other programs do not know the question, and keep the whole time for their ping.
-        let is_asked = self.behaviour().mesh.acknowledges(&peer);
-        if is_asked {
-            self.behaviour_mut().mesh.ask(peer);
-        }
-        is_asked
-    }
-
-    fn take_silent(&mut self) -> Vec<PeerId> {
-        self.behaviour_mut().mesh.take_silent()
-    }
-
-    fn is_taking(&self, peer: &PeerId, connection: ConnectionId) -> bool {
-        self.behaviour().mesh.is_taking(peer, connection, Instant::now())
-    }
-
-    fn is_relay_in_use(&self, peer: &PeerId) -> bool {
-        self.behaviour().relay_client.reservations().is_used(peer)
-    }
-
-    fn is_served(&self, peer: &PeerId) -> bool {
-        self.behaviour().is_served(peer)
-    }
-
-    fn has_circuit_over(&self, peer: PeerId, connection: ConnectionId) -> bool {
-        self.behaviour().has_circuit_over(peer, connection)
-    }
-
-    fn served(&self) -> usize {
-        self.behaviour().served()
-    }
-
-    fn excess(&self) -> usize {
-        self.behaviour().admission.excess()
     }
 }

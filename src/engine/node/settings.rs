@@ -59,6 +59,7 @@ pub(crate) fn disk(config: &Config) -> DiskKeep {
         bytes: config.disk.bytes,
         memory_bytes: config.keep.bytes as u64,
         is_lazy: if config.is_sync_named { config.disk.is_lazy } else { sync::wears_flash(dir) },
+        is_of_leaf: config.secrets.iter().any(|(_, secret)| secret.is_leaf),
         keeps_conversations: config.remembers,
     }
 }

@@ -12,6 +12,7 @@
 //! docs/code-words.md defines the words that these files use.
 
 pub(super) mod bridge;
+mod bridged_line;
 mod clocks;
 mod commands;
 mod confirmations;

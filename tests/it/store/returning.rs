@@ -83,11 +83,54 @@ fn a_private_room_opens_with_its_values_and_its_queue_when_its_key_can_be_read()
     ada = start("lobby");
     assert!(ada.run("status", &[]).stdout.contains("den: 1 message that no other member has"));
     ada.stop();
-    let (keys, away) = (dir.path("kept/private-rooms"), dir.path("away"));
-    fs::rename(&keys, &away).and_then(|()| fs::create_dir(&keys)).expect("blocked");
+    let bring_back = hide(&dir, "private-rooms");
     ada = start("den");
-    fault(&mut ada.node, "unreadable", &keys);
-    fs::remove_dir(&keys).and_then(|()| fs::rename(&away, &keys)).expect("back");
+    fault(&mut ada.node, "unreadable", &dir.path("kept/private-rooms"));
+    bring_back();
     crate::faults::until_sound(&mut ada.node);
     assert_eq!(ada.run("sub", &["den/door", "--last", "-n", "1"]).stdout, "shut\n");
+}
+
+/// Puts a directory in the place of a state file, and returns what brings the file back.
+fn hide(dir: &Dir, name: &str) -> impl FnOnce() + use<> {
+    let (file, away) = (dir.path(&format!("kept/{name}")), dir.path("away"));
+    fs::rename(&file, &away).and_then(|()| fs::create_dir(&file)).expect("blocked");
+    move || fs::remove_dir(&file).and_then(|()| fs::rename(&away, &file)).expect("back")
+}
+
+#[test]
+fn a_withdrawn_right_does_not_come_back_with_its_file() {
+    let (mut ada, peers) = (Machine::start(&[]), [(); 2].map(|()| libp2p::PeerId::random().to_string()));
+    for peer in &peers {
+        ada.node.done("allow", &[("peer", peer), ("rights", "22")]);
+    }
+    ada.stop();
+    let bring_back = hide(&ada.dir, "contacts");
+    ada = Machine::start_in(&ada.dir, &[]);
+    ada.run("allow", &["--undo", &peers[0]]);
+    bring_back();
+    let listed = until("the file is used", || {
+        ada.node.done("status", &[]);
+        Some(ada.node.done("allow", &[]).list("peers")).filter(|listed| !listed.is_empty())
+    });
+    assert_eq!(Vec::from_iter(listed.iter().map(|peer| peer.text("peerId"))), [&peers[1]]);
+}
+
+#[test]
+fn a_stored_line_leaves_only_when_the_outbox_can_note_that() {
+    let (mut ada, mut bob) = (Machine::start(&[]), Node::start("bob", &[]));
+    let mut type_line = |text| {
+        ada.node.program.write(format!("{{\"cmd\":\"send\",\"outbox\":true,\"text\":\"{text}\"}}\n"));
+        ada.node.wait("an answer", |event| ["ok", "error"].contains(&event.text("event")));
+    };
+    type_line("stored");
+    let bring_back = hide(&ada.dir, "outbox");
+    type_line("in memory");
+    ada.node.done("connect", &[("addr", &bob.addr)]);
+    bob.hear("in memory");
+    ada.stop();
+    assert_eq!(bob.done("history", &[]).list("messages").len(), 1);
+    bring_back();
+    let _ada = Machine::start_in(&ada.dir, &["--bootstrap", &bob.addr]);
+    bob.hear("stored");
 }

@@ -3,7 +3,7 @@
 use tinyjson::JsonValue;
 
 use super::{
-    roster::{in_room, labels},
+    roster::{change_of_leaves, entry, in_room},
     row::{Row, command, operand, option, switch},
 };
 use crate::{
@@ -28,7 +28,7 @@ pub(super) const APPROVE: Row = command("approve", |f| in_room(f, RosterCommand:
         option("room", "name", "name of the room (default: the one in which it waits)").fills("room"),
         operand("peer", "name or peer ID of the board").fills("nick"),
     ])
-    .lists(change)
+    .lists(change_of_leaves)
     .everyday("approve", "Admit a board that waits at this hub. A leaf of the same name is removed.");
 
 pub(super) const ROLLOUT: Row = command("rollout", rollout)
@@ -38,12 +38,6 @@ pub(super) const ROLLOUT: Row = command("rollout", rollout)
 
 pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
     in_room(fields, RosterCommand::RemoveLeaf(fields.peer()?))
-}
-
-/// The words for an approval, or for the removal of a leaf.
-pub(super) fn change(view: &View<'_>) -> Vec<String> {
-    let lists = ["approved", "removed"].into_iter().filter(|list| !view.answer.list(list).is_empty());
-    lists.map(|list| format!("{list} the leaf {}", labels(view.answer.list(list), &|_| true))).collect()
 }
 
 fn rollout(fields: &Fields) -> Result<Command, BadLine> {
@@ -62,7 +56,7 @@ fn holders(view: &View<'_>) -> Vec<String> {
             |device: &&JsonValue| json::value::field(device, "hasValue") == Some(&JsonValue::Boolean(has_it));
         let leaves = view.answer.list("devices").iter().filter(is_meant);
         lines.push(format!("leaves that {words}: {}", leaves.clone().count()));
-        lines.extend(leaves.map(super::roster::entry));
+        lines.extend(leaves.map(entry));
     }
     lines
 }

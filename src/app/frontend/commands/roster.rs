@@ -90,11 +90,17 @@ pub(in crate::app::frontend) fn code(answer: &JsonValue) -> String {
     )
 }
 
+/// The words for an approval, or for the removal of a leaf.
+pub(super) fn change_of_leaves(view: &View<'_>) -> Vec<String> {
+    let lists = ["approved", "removed"].into_iter().filter(|list| !view.answer.list(list).is_empty());
+    lists.map(|list| format!("{list} the leaf {}", labels(view.answer.list(list), &|_| true))).collect()
+}
+
 /// Empty for one member without a name, for which scripts know the words of the template.
 pub(super) fn removal(view: &View<'_>) -> Vec<String> {
     let (answer, removed) = (view.answer, view.answer.list("removed"));
     if removed.iter().any(|device| device.text("role") == "leaf") {
-        return super::leaves::change(view);
+        return change_of_leaves(view);
     }
     let (owners, has_rights) = (labels(answer.list("owners"), &|_| true), answer.has("hasRights"));
     if owners.is_empty()

@@ -12,7 +12,7 @@ use super::{
     CtlError, RefusedCommand,
     client::{ControlClient, ReceivedLine},
     connect, contacts, is_nobody_there, limits, print_progress,
-    requests::seconds,
+    pubsub::patience,
 };
 use crate::{
     app::{
@@ -66,7 +66,7 @@ impl Addressee {
         if !features::FLEET.is_built && (args.all || args.peer.is_some()) {
             return Err(CtlError::Usage(format!("this warren was built without {}", features::FLEET.noun)));
         }
-        let time = args.timeout.is_some().then(|| seconds(args.timeout.clone(), 0)).transpose()?;
+        let time = args.timeout.is_some().then(|| patience(args.timeout.clone(), 0)).transpose()?;
         Ok(Addressee {
             control: args.control.clone(),
             peer: args.peer.clone(),

@@ -473,6 +473,13 @@ pub(super) fn seconds(option: &'static str, value: Option<&str>) -> Result<Optio
     time.map(Some).ok_or_else(|| CtlError::Number { option, value: value.into() })
 }
 
+pub(super) fn patience(value: Option<String>, default: usize) -> Result<Duration, CtlError> {
+    let Some(value) = value else { return Ok(Duration::from_secs(default as u64)) };
+    let time = seconds("timeout", Some(&value))?;
+    time.filter(|time| !time.is_zero() && time.as_secs() <= 86_400)
+        .ok_or_else(|| CtlError::Usage(format!("--timeout '{value}' is not a time from 1 ms to 86400 s")))
+}
+
 pub(super) fn number(option: &'static str, value: &str) -> Result<usize, CtlError> {
     let number = spelling::bare(value).parse().ok().filter(|number| *number <= i32::MAX as usize);
     number.ok_or_else(|| CtlError::Number { option, value: value.into() })

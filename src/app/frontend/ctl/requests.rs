@@ -26,12 +26,15 @@ use rustix::{
 };
 
 use super::{
-    CtlError, connect,
+    CtlError,
+    client::ControlClient,
+    connect,
+    fleet::ask_each,
     forward::{find_again, node},
     limits,
     own_node::Start,
     print_progress,
-    pubsub::number,
+    pubsub::{number, patience},
 };
 use crate::{
     app::{
@@ -71,7 +74,7 @@ pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
         }
     };
     let service = Service::named(name).map_err(CtlError::Usage)?;
-    let time = seconds(args.timeout, 2 * limits::REQUEST_SECONDS)?;
+    let time = patience(args.timeout, 2 * limits::REQUEST_SECONDS)?;
     let mut request = Vec::new();
     if !io::stdin().is_terminal() {
         let input = io::stdin().take(limits::REQUEST_BYTES as u64 + 1).read_to_end(&mut request);
@@ -96,21 +99,16 @@ fn ask_all(
     let ask = move |peer: String| {
         exchange(connect(control)?, peer.parse()?, service, &request, time + limits::FLEET_GRACE)
     };
-    super::fleet::ask_each(
-        fleet.list("nodes").get(1..).unwrap_or_default(),
-        time,
-        ask,
-        &|_, name, response| {
-            let words = response
-                .as_ref()
-                .map_or_else(CtlError::to_string, |bytes| String::from_utf8_lossy(bytes).trim_end().into());
-            format!("{name}\n    {}", crate::app::frontend::text::printable(&words))
-        },
-    )
+    ask_each(fleet.list("nodes").get(1..).unwrap_or_default(), time, ask, &|_, name, response| {
+        let words = response
+            .as_ref()
+            .map_or_else(CtlError::to_string, |bytes| String::from_utf8_lossy(bytes).trim_end().into());
+        format!("{name}\n    {}", crate::app::frontend::text::printable(&words))
+    })
 }
 
 fn exchange(
-    mut client: super::client::ControlClient,
+    mut client: ControlClient,
     peer: PeerName,
     service: Service,
     request: &[u8],
@@ -145,7 +143,7 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
         from.push(grantee.parse::<Grantee>().map_err(|e| CtlError::Usage(format!("--from {e}")))?);
     }
     let jobs = positive("jobs", args.jobs, limits::REQUEST_JOBS, TUNNEL_CHANNELS)?;
-    let time = seconds(args.timeout, limits::REQUEST_SECONDS)?;
+    let time = patience(args.timeout, limits::REQUEST_SECONDS)?;
     let upgrade = Upgrade::Serve(service, from);
     let mut offer = || {
         let mut client = connect(args.control.clone())?;
@@ -339,13 +337,6 @@ fn check_length(length: usize) -> io::Result<usize> {
             limits::REQUEST_BYTES
         ))),
     }
-}
-
-pub(super) fn seconds(value: Option<String>, default: usize) -> Result<Duration, CtlError> {
-    let Some(value) = value else { return Ok(Duration::from_secs(default as u64)) };
-    let time = super::pubsub::seconds("timeout", Some(&value))?;
-    time.filter(|time| !time.is_zero() && time.as_secs() <= 86_400)
-        .ok_or_else(|| CtlError::Usage(format!("--timeout '{value}' is not a time from 1 ms to 86400 s")))
 }
 
 fn positive(

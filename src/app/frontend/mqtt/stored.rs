@@ -11,11 +11,12 @@
 
 use std::{
     path::PathBuf,
+    pin::Pin,
     task::{Context, Poll},
 };
 
 use async_channel::Receiver;
-use futures::future::BoxFuture;
+
 use libp2p::identity::Keypair;
 
 use super::{
@@ -47,7 +48,7 @@ pub(crate) struct SessionFile {
     /// Without it, there is no journal, and large payloads are not on disk.
     history: Option<PathBuf>,
     /// The files, when the history's disk has come or one of them has become readable. A thread reads them.
-    late: Option<BoxFuture<'static, Files>>,
+    late: Option<Pin<Box<dyn Future<Output = Files> + Send + Sync>>>,
 }
 
 /// The two files, and what they hold.

@@ -117,7 +117,7 @@ impl Database {
     }
 
     fn load(path: &Path, keep: DiskKeep, faults: &FaultList) -> Result<Self> {
-        let file = File::open(path, faults)?;
+        let file = File::open(path, keep.is_of_leaf, faults)?;
         let books = Books::load(&Sql::new(&file.connection), keep, path)?;
         let space = Space::new(&file, books.bytes())?;
         Ok(Database { file, books, space, cutoffs: Cutoffs::default(), lost: None, is_detached: false })

@@ -2,30 +2,28 @@
 //! them as its own. `engine/leaves.rs` decides who is at the other end, and when lines cross.
 
 mod index;
-mod line;
 mod outbound;
 
 use std::collections::VecDeque;
 
-use self::index::scope_hash;
+pub(crate) use self::outbound::Read;
 pub(super) use self::outbound::{BridgePage, Outbound};
-pub(crate) use self::{line::BridgedLine, outbound::Read};
+pub(crate) use super::bridged_line::BridgedLine;
 use super::{
     sending::{Arrival, Outcome, Sending},
     shared::Shared,
 };
 use crate::{
-    base::{
-        features,
-        model::{
-            Content, Room,
-            cursor::{Author, Mark},
-            leaf,
-        },
+    base::model::{
+        Room,
+        cursor::{Author, Mark},
+        leaf,
     },
     engine::rooms::{
-        envelope::Body,
-        history::ledger::{Ledger, crossings::Crossing},
+        history::ledger::{
+            Ledger,
+            crossings::{Crossing, scope_hash},
+        },
         limits,
     },
 };
@@ -96,17 +94,6 @@ impl FarEnd {
             leaf::GAP
         )
     }
-}
-
-/// Whether this node is a hub, and each line of a message goes down to some leaf.
-pub(super) fn is_for_leaves(room: &Room, body: &Body, shared: &Shared) -> bool {
-    let crossings = shared.log.crossings(room).filter(|_| features::LEAVES.is_built);
-    let (Some(crossings), Body::Said(Content::Data(data))) = (crossings, body) else { return false };
-    let has_leaf = |subject| {
-        let scope = (leaf::scope(subject) != leaf::ALL).then(|| scope_hash(subject));
-        crossings.all.iter().any(|one| scope.is_none_or(|scope| scope == one.scope))
-    };
-    data.values().all(|value| leaf::is_downward(value.subject) && has_leaf(value.subject))
 }
 
 impl Bridge<'_> {

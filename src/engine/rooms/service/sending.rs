@@ -18,7 +18,6 @@ use self::staging::Staging;
 pub(crate) use self::staging::{Arrival, Outcome};
 use super::{
     Context,
-    bridge::is_for_leaves,
     publisher::{Batch, Outgoing, OwnRun, Publisher, SealedMessage, SendError, Target},
     recovered::accept_replacements,
     shared::Shared,
@@ -272,12 +271,6 @@ impl Sending {
         let Outgoing { body, sealed, .. } = &outgoing;
         let id = match publisher.hand_over(&target, sealed, body, cx) {
             Ok(id) => id,
-            // The links read these lines from the log, and the hub lists the leaves for which they wait.
-            Err(SendError::NoPeers | SendError::Away) if is_for_leaves(room, body, shared) => {
-                shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
-                shared.log.note_input(room, *client, sealed.header.place, body);
-                message_id(&sealed.data)
-            }
             // Queued lines and those of a series need no peer now: peers fetch them from the history, and put them in order.
             Err(error) if is_for_later(room, &outgoing, *is_queued, &error, shared, cx) => {
                 shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
@@ -519,15 +512,27 @@ fn queue(
     Outgoing { body, sealed, .. }: &Outgoing,
     shared: &mut Shared,
 ) -> MessageId {
-    shared.log.on_queued(room, client, sealed.header.place, body, &shared.clocks);
+    if !is_for_leaves(room, body, shared) {
+        shared.log.on_queued(room, client, sealed.header.place, body, &shared.clocks);
+    } else if let Some(client) = client {
+        // The hub need not have other members. It lists the leaves for which lines wait.
+        shared.log.note_input(room, client, sealed.header.place, body);
+    }
     message_id(&sealed.data)
 }
 
-/// Whether a message needs no peer: another client of this node reads it, or the node stays and retains it.
+/// Whether a message needs no peer: another client or a leaf of this node reads it, or the node stays and retains it.
 fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> bool {
     let is_visited = shared.membership.joined().is_visited(room);
     shared.membership.faces().has_other_listener(client, room, is_visited)
         || body.retained() != 0 && !is_visited
+        || is_for_leaves(room, body, shared)
+}
+
+fn is_for_leaves(room: &Room, body: &Body, shared: &Shared) -> bool {
+    let crossings = shared.log.crossings(room).filter(|all| features::LEAVES.is_built && !all.all.is_empty());
+    let (Some(crossings), Body::Said(Content::Data(data))) = (crossings, body) else { return false };
+    data.values().all(|value| crossings.has_leaf_for(value.subject))
 }
 
 /// Whether a message that gossip has refused is accepted anyway, for members to fetch from the history.

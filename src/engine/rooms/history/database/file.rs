@@ -76,7 +76,7 @@ impl Drop for LogLock {
 }
 
 impl File {
-    pub(super) fn open(path: &Path, faults: &FaultList) -> Result<Self> {
+    pub(super) fn open(path: &Path, wants_small_pages: bool, faults: &FaultList) -> Result<Self> {
         provide(path)?;
         // SQLite would take a relative path that begins with `file:` for a URI.
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
@@ -98,11 +98,11 @@ impl File {
             faults: faults.clone(),
             _locked: files::locked::Locked::new(path),
         };
-        file.set_up()?;
+        file.set_up(wants_small_pages)?;
         Ok(file)
     }
 
-    fn set_up(&self) -> Result<()> {
+    fn set_up(&self, wants_small_pages: bool) -> Result<()> {
         let sql = Sql::new(&self.connection);
         for pragma in [
             "locking_mode=EXCLUSIVE",
@@ -118,7 +118,7 @@ impl File {
             (APPLICATION, 0) => return Err(Failure::Damaged),
             (APPLICATION, _) => return Err(Failure::Later),
             (0, 0) if sql.pragma("schema_version")? == 0 && length(&self.path) <= limits::PAGE_BYTES => {
-                self.create(&sql)?;
+                self.create(&sql, wants_small_pages)?;
             }
             _ => return Err(Failure::Foreign),
         }
@@ -131,9 +131,9 @@ impl File {
         Ok(durable::settle(&files::open(&wal)?, &wal)?)
     }
 
-    fn create(&self, sql: &Sql<'_>) -> Result<()> {
+    fn create(&self, sql: &Sql<'_>, wants_small_pages: bool) -> Result<()> {
         let is_small = store::Disk::of(&self.path).is_some_and(|disk| disk.size < limits::SMALL_DISK_BYTES);
-        let page = if is_small { limits::SMALL_PAGE_BYTES } else { limits::PAGE_BYTES };
+        let page = if is_small || wants_small_pages { limits::SMALL_PAGE_BYTES } else { limits::PAGE_BYTES };
         sql.pragma(&format!("page_size={page}"))?;
         sql.pragma("auto_vacuum=INCREMENTAL")?;
         let schema = include_str!("schema.sql");

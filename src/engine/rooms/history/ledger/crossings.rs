@@ -1,6 +1,12 @@
 //! How far lines have crossed between a hub and its leaves. The ledger has this, so that a commit stores it with the lines.
 
-use crate::base::model::cursor::{Author, Mark};
+use crate::base::{
+    hash::sha256,
+    model::{
+        cursor::{Author, Mark},
+        leaf,
+    },
+};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Crossings {
@@ -69,6 +75,12 @@ impl Crossings {
         }
     }
 
+    /// Whether this node is a hub, and a subject goes down to some leaf.
+    pub(crate) fn has_leaf_for(&self, subject: &str) -> bool {
+        let scope = (leaf::scope(subject) != leaf::ALL).then(|| scope_hash(subject));
+        leaf::is_downward(subject) && self.all.iter().any(|one| scope.is_none_or(|scope| scope == one.scope))
+    }
+
     fn find(&self, peer: Author) -> Result<usize, usize> {
         self.all.binary_search_by_key(&peer, |crossing| crossing.peer)
     }
@@ -85,4 +97,9 @@ impl Crossing {
     pub(crate) fn set_received(&mut self, mark: Mark) {
         (self.log, self.offset) = (mark.log, mark.offset);
     }
+}
+
+/// The hash of a [scope](leaf::scope). A collision costs only a read in vain.
+pub(crate) fn scope_hash(subject: &str) -> u32 {
+    sha256(leaf::scope(subject)).first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes))
 }

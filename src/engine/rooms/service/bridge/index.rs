@@ -2,15 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    base::{hash::sha256, model::leaf},
-    engine::rooms::limits,
-};
-
-/// The hash of a [scope](leaf::scope). A collision costs only a read in vain.
-pub(crate) fn scope_hash(subject: &str) -> u32 {
-    sha256(leaf::scope(subject)).first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes))
-}
+use crate::engine::rooms::limits;
 
 #[derive(Default)]
 pub(super) struct Index {

@@ -2,10 +2,7 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use super::{
-    BridgedLine, FarEnd,
-    index::{Index, scope_hash},
-};
+use super::{BridgedLine, FarEnd, index::Index};
 use crate::{
     base::{
         flat::FlatMap,
@@ -17,7 +14,7 @@ use crate::{
     engine::rooms::{
         history::{
             Entry,
-            ledger::crossings::Crossing,
+            ledger::crossings::{Crossing, scope_hash},
             query::{Found, Query},
         },
         service::{Asker, privacy::recall_post, shared::Shared},

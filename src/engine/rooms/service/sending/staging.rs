@@ -21,7 +21,7 @@ use crate::{
             history::version::Version,
             limits,
             series::BATCH,
-            service::{Context, bridge::BridgedLine, publisher::SealedMessage, shared::Shared},
+            service::{Context, bridged_line::BridgedLine, publisher::SealedMessage, shared::Shared},
         },
     },
     net::gossip::message_id,
@@ -61,7 +61,7 @@ impl Staging {
     }
 
     pub(super) fn is_due(&self) -> bool {
-        self.outcome.is_some() || self.staged.as_ref().is_some_and(|staged| !staged.stored.is_empty())
+        self.staged.as_ref().is_some_and(|staged| !staged.stored.is_empty())
     }
 }
 

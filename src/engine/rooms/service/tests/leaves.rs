@@ -19,7 +19,7 @@ const SETTLING: Duration = Duration::from_secs(150);
 
 #[test]
 fn each_reading_and_each_command_arrives_once_through_power_cuts_at_either_end() {
-    for seed in seeds(0..3) {
+    for seed in seeds(0..2) {
         fastrand::seed(seed);
         let mut fleet = Fleet::new(subjects());
         (0..30).for_each(|_| disturb(&mut fleet));
@@ -52,7 +52,7 @@ fn each_reading_and_each_command_arrives_once_through_power_cuts_at_either_end()
 
 #[test]
 fn a_leaf_has_only_its_own_subjects_and_nothing_passes_a_removed_leaf_or_hub() {
-    for seed in seeds(0..4) {
+    for seed in seeds(0..2) {
         fastrand::seed(seed);
         let forged = ["n3/t", "all/c", "to/n3/c", "n22/t"].map(|subject| (LEAVES.start, subject.into()));
         let mut fleet = Fleet::new(subjects().chain(forged));

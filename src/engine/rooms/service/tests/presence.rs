@@ -40,7 +40,7 @@ fn is_left(event: &Event) -> bool {
 
 #[test]
 fn a_dead_member_is_gone_within_a_minute_also_for_those_that_were_not_connected_to_it() {
-    for is_private in [false, cfg!(feature = "private")] {
+    for is_private in [false, crate::base::features::PRIVATE.is_built] {
         let mut network = row(is_private);
         let first = reader(&network, 0);
         network.kill(3, true);

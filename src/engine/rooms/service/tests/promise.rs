@@ -33,15 +33,10 @@ fn with_kills_during_other_faults_only_the_tail_of_a_run_is_late() {
 
 #[cfg(feature = "private")]
 #[test]
-fn a_private_room_with_a_large_budget_keeps_the_promise() {
+fn a_private_room_with_a_large_or_a_small_budget_keeps_the_promise() {
     // In seed 10, a node that has restarted fetches from a neighbour that has a hole itself. In seed 3, the lines of a hole
     // stay out of reach for longer than a node waits.
     check_seeds(seeds(6..7).chain([10, 3]), Setting { is_private: true, ..Setting::default() });
-}
-
-#[cfg(feature = "private")]
-#[test]
-fn a_private_room_with_a_small_budget_keeps_the_promise() {
     check_seeds(seeds(6..7), Setting { is_tight: true, is_private: true, ..Setting::default() });
 }
 

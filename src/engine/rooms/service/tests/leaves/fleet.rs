@@ -10,7 +10,7 @@ use super::super::{
 };
 use crate::{
     base::{
-        files::tests::TestDir,
+        files::TestDir,
         model::{Content, Data, Invitation, invitation::terms::Terms},
     },
     engine::{

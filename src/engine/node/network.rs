@@ -1,0 +1,71 @@
+//! The swarm as the manager of connections uses it.
+
+use std::time::Instant;
+
+use libp2p::{
+    PeerId, Swarm,
+    swarm::{ConnectionId, DialError, dial_opts::DialOpts},
+};
+
+use super::behaviour::Behaviour;
+use crate::engine::peering::Network;
+
+impl Network for Swarm<Behaviour> {
+    fn dial(&mut self, opts: DialOpts) -> Result<(), DialError> {
+        Swarm::dial(self, opts)
+    }
+
+    fn disconnect(&mut self, peer: PeerId) {
+        // It may have disconnected in the meantime.
+        let _ = self.disconnect_peer_id(peer);
+    }
+
+    fn close(&mut self, connection: ConnectionId) {
+        self.close_connection(connection);
+    }
+
+    fn mesh(&self) -> Vec<PeerId> {
+        self.behaviour().mesh.all_mesh().copied().collect()
+    }
+
+    fn is_heard(&self, peer: &PeerId) -> bool {
+        self.behaviour().mesh.is_heard(peer)
+    }
+
+    fn ask(&mut self, peer: PeerId) -> bool {
+        // Older versions and other programs do not know the question, and keep the whole time for their ping.
+        let is_asked = self.behaviour().mesh.acknowledges(&peer);
+        if is_asked {
+            self.behaviour_mut().mesh.ask(peer);
+        }
+        is_asked
+    }
+
+    fn take_silent(&mut self) -> Vec<PeerId> {
+        self.behaviour_mut().mesh.take_silent()
+    }
+
+    fn is_taking(&self, peer: &PeerId, connection: ConnectionId) -> bool {
+        self.behaviour().mesh.is_taking(peer, connection, Instant::now())
+    }
+
+    fn is_relay_in_use(&self, peer: &PeerId) -> bool {
+        self.behaviour().relay_client.reservations().is_used(peer)
+    }
+
+    fn is_served(&self, peer: &PeerId) -> bool {
+        self.behaviour().is_served(peer)
+    }
+
+    fn has_circuit_over(&self, peer: PeerId, connection: ConnectionId) -> bool {
+        self.behaviour().has_circuit_over(peer, connection)
+    }
+
+    fn served(&self) -> usize {
+        self.behaviour().served()
+    }
+
+    fn excess(&self) -> usize {
+        self.behaviour().admission.excess()
+    }
+}

@@ -1,0 +1,211 @@
+//! A hub and its leaves, as an operator and programs use them.
+
+use std::{fs, net::TcpStream, sync::Arc};
+
+use warren_lab::mqtt::{Client, RETAIN};
+
+use crate::{
+    faults::{Machine, fault},
+    metrics::{endpoint, get},
+    net::{Dir, Node, Program, free_port, until},
+};
+
+struct Hub {
+    machine: Machine,
+    invitation: String,
+    listen: String,
+}
+
+impl Hub {
+    fn start(options: &[&str]) -> Self {
+        let listen = format!("/ip4/127.0.0.1/tcp/{}", free_port());
+        let machine = start(&Arc::new(Dir::new()), "office", &[&["--listen", &listen], options].concat());
+        let invitation = ok(&machine, "invite --leaf --as sensor plant").trim().into();
+        Hub { machine, invitation, listen }
+    }
+
+    fn restart(&mut self) {
+        self.machine = start(&self.machine.dir, "office", &["--listen", &self.listen]);
+    }
+
+    fn board(&self, name: &str, options: &[&str]) -> Machine {
+        start(&Arc::new(Dir::new()), name, &[&["--room", &self.invitation], options].concat())
+    }
+
+    /// A board that has enrolled and sent its name.
+    fn leaf(&self, name: &str, options: &[&str]) -> Machine {
+        let leaf = self.board(name, options);
+        ok(&leaf, &format!("pub plant/{name}/name {name}"));
+        leaf
+    }
+
+    fn until(&self, line: &str, part: &str) {
+        until(part, || run(&self.machine, line).stdout.contains(part).then_some(()));
+    }
+}
+
+fn start(dir: &Arc<Dir>, name: &str, options: &[&str]) -> Machine {
+    let (state, socket) = (dir.path("kept"), dir.path("control"));
+    let listen: &[_] = if options.contains(&"--listen") { &[] } else { &["--listen", crate::net::LOOPBACK] };
+    let words = [
+        "run",
+        "--nick",
+        name,
+        "--no-discovery",
+        "--remember",
+        "--no-public-rooms",
+        "--state-dir",
+        &state,
+        "--control",
+        &socket,
+    ];
+    Machine { node: Node::start_in(dir.clone(), name, &[&words, listen, options].concat()), dir: dir.clone() }
+}
+
+fn run(machine: &Machine, line: &str) -> crate::net::Ended {
+    let words: Vec<_> = line.split(' ').collect();
+    machine.run(words[0], &words[1..])
+}
+
+fn ok(machine: &Machine, line: &str) -> String {
+    let ended = run(machine, line);
+    assert_eq!(ended.code, Some(0), "{line}: {}", ended.stderr);
+    ended.stdout
+}
+
+#[test]
+fn a_leaf_writes_below_its_name_and_gets_retained_values_but_no_old_commands() {
+    let mut hub = Hub::start(&[]);
+    let _attic = hub.leaf("attic", &[]);
+    for line in ["pub plant/all/do old", "pub --retain plant/all/mode eco"] {
+        ok(&hub.machine, line);
+    }
+    let cellar = hub.leaf("cellar", &[]);
+    for subject in ["plant", "plant/attic/t", "plant/all/mode", "plant/cellars/t"] {
+        assert!(run(&cellar, &format!("pub {subject} 1")).stderr.contains("'plant/cellar/"), "{subject}");
+    }
+    for line in ["pub plant/to/attic/do theirs", "pub plant/to/cellar/do mine"] {
+        ok(&hub.machine, line);
+    }
+    let read = ok(&cellar, "sub plant/# --since 1h -n 3");
+    assert!(["cellar\n", "eco\n", "mine\n"].iter().all(|line| read.contains(line)), "{read}");
+    let reading = hub.machine.node.wait("a reading", |event| event.text("device") == "cellar");
+    assert!((0.0..60_000.0).contains(&(reading.number("timeMs") - reading.number("takenMs"))));
+    for machine in [&cellar, &hub.machine] {
+        assert!(ok(machine, "status").contains("nothing to do"));
+    }
+}
+
+#[test]
+fn readings_wait_for_the_first_contact_and_a_large_value_for_a_leaf_that_is_away() {
+    let mut hub = Hub::start(&[]);
+    hub.machine.stop();
+    let mut cellar = hub.board("cellar", &[]);
+    ok(&cellar, "pub --queue plant/cellar/t early");
+    cellar.stop();
+    hub.restart();
+    cellar = start(&cellar.dir, "cellar", &[]);
+    assert_eq!(ok(&hub.machine, "sub plant/cellar/t --since 1h -n 1"), "early\n");
+    cellar.stop();
+    let image = "firmware".repeat(50_000);
+    let file = hub.machine.dir.file("image", &image, 0o600);
+    ok(&hub.machine, &format!("pub --retain --file {file} plant/all/image"));
+    hub.until("rollout plant/all/image", "leaves that lack it: 1");
+    hub.machine.stop();
+    hub.restart();
+    cellar = start(&cellar.dir, "cellar", &[]);
+    hub.until("rollout plant/all/image", "leaves that have it: 1");
+    assert!(ok(&cellar, "sub plant/all/image --last -n 1").trim_end() == image);
+}
+
+#[test]
+fn a_removal_lasts_and_a_later_board_needs_approval() {
+    let mut hub = Hub::start(&[]);
+    let mut stolen = hub.leaf("cellar", &[]);
+    ok(&hub.machine, "remove cellar");
+    hub.machine.stop();
+    hub.restart();
+    ok(&stolen, "pub --queue plant/cellar/t forged");
+    assert!(fault(&mut stolen.node, "unavailable", "hub").contains("was removed"));
+    let mut spare = hub.board("cellar", &[]);
+    ok(&spare, "pub --queue plant/cellar/t true");
+    assert!(fault(&mut spare.node, "unavailable", "hub").contains("warren approve cellar"));
+    ok(&hub.machine, "approve cellar");
+    assert_eq!(ok(&hub.machine, "sub plant/cellar/t --since 1h -n 1"), "true\n");
+}
+
+#[test]
+fn the_hub_asks_all_leaves_and_names_the_absent_but_no_leaf_has_a_right_of_the_room() {
+    let hub = Hub::start(&["--fleet", "room plant", "--operator", "room plant", "--metrics", "127.0.0.1:0"]);
+    let [cellar, mut attic] = ["cellar", "attic"].map(|name| hub.leaf(name, &["--operator", "hub"]));
+    let serve =
+        ["serve", "--control", &cellar.dir.path("control"), "state", "--from", "hub", "--", "echo", "dry"];
+    let _server = Program::start("server", &cellar.dir, &serve);
+    assert_eq!(ok(&hub.machine, "ctl --all status").matches("this node is a leaf").count(), 2);
+    attic.stop();
+    hub.until("ask --all state", "cellar\n    dry");
+    let asked = run(&hub.machine, "ask --all state");
+    assert!(asked.code == Some(1) && asked.stderr.contains("attic"), "{asked:?}");
+    assert_eq!(run(&cellar, "ctl --peer hub status").code, Some(1));
+    let page = |path| get(&endpoint(&hub.machine.node), path).1;
+    assert!(page("/metrics").contains("warren_leaf_backlog_messages{room=\"plant\",leaf=\"attic\"} 0\n"));
+    assert!(page("/fleet").contains("cellar"));
+    let rules = crate::tidy::read("bench/cluster/leaf-alerts.yml");
+    assert!(
+        rules
+            .split(' ')
+            .filter(|word| word.starts_with("warren_"))
+            .all(|name| page("/metrics").contains(name))
+    );
+}
+
+#[test]
+fn a_move_outlasts_the_old_configuration_and_ends_the_rights_of_the_old_hub() {
+    let [old, new] = [(); 2].map(|()| Hub::start(&[]));
+    let mut cellar = old.leaf("cellar", &["--operator", "hub"]);
+    ok(&old.machine, "ctl --peer cellar status");
+    ok(&cellar, &format!("ctl join {}", new.invitation));
+    for _ in 0..2 {
+        ok(&cellar, "pub plant/cellar/t moved");
+        ok(&new.machine, "ctl --peer cellar status");
+        old.machine.run("ctl", &["connect", &cellar.node.addr]);
+        assert_eq!(run(&old.machine, "ctl --peer cellar status").code, Some(1));
+        cellar.stop();
+        cellar = start(&cellar.dir, "cellar", &["--room", &old.invitation, "--operator", "hub"]);
+    }
+    assert_eq!(ok(&new.machine, "sub plant/cellar/t --since 1h -n 2"), "moved\nmoved\n");
+}
+
+#[test]
+fn a_room_of_its_own_does_not_become_that_of_a_leaf_but_a_lost_file_costs_no_line() {
+    let hub = Hub::start(&[]);
+    let mut own = start(&Arc::new(Dir::new()), "attic", &[]);
+    own.node.invitation("plant");
+    for line in ["invite --revoke plant", "pub --queue plant/attic/t secret"] {
+        ok(&own, line);
+    }
+    assert_eq!(run(&own, &format!("ctl join {}", hub.invitation)).code, Some(1));
+    let mut cellar = hub.leaf("cellar", &[]);
+    cellar.stop();
+    fs::remove_file(cellar.dir.path("kept/hub")).expect("a file");
+    ok(&start(&cellar.dir, "cellar", &["--room", &hub.invitation]), "pub plant/cellar/name again");
+    assert_eq!(ok(&hub.machine, "sub plant/cellar/name --since 1h -n 2"), "cellar\nagain\n");
+}
+
+#[test]
+fn mqtt_clients_talk_through_a_link() {
+    let addrs = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+    let hub = Hub::start(&["--mqtt", &addrs[0], "--mqtt-room", "plant"]);
+    let _cellar = hub.leaf("cellar", &["--mqtt", &addrs[1], "--mqtt-room", "plant"]);
+    let client =
+        |at: usize| until("the server", || Client::connect(TcpStream::connect(&addrs[at]).ok()?, None).ok());
+    for (from, topic) in [(1, "cellar/t"), (0, "to/cellar/do")] {
+        let mut subscriber = client(1 - from).subscribe(topic).expect("a subscription");
+        for (flags, value) in [(0, "first"), (RETAIN, "last")] {
+            client(from).publish(flags, topic, value.as_bytes()).expect("a receipt");
+            assert_eq!(subscriber.message(0).expect("a message"), format!("{topic} {value}"));
+        }
+        let mut later = client(1 - from).subscribe(topic).expect("a subscription");
+        assert_eq!(later.message(RETAIN).expect("a message"), format!("{topic} last"));
+    }
+}
