@@ -424,8 +424,10 @@ pub(crate) const QUIC_GRACE_ROUND_TRIPS: u32 = 6;
 pub(crate) const QUIC_KEEP_ALIVE_METERED: Duration = Duration::from_secs(100);
 
 /// An end of such a connection sends a nudge when it has sent nothing for this long. Unit: time. Many NATs forget after
-/// 30 s. The fourth nudge would come just after the ping.
-pub(crate) const QUIC_NUDGE: Duration = Duration::from_secs(26);
+/// 30 s. The fourth nudge would come just after the ping. The further times are for NATs that turn out to forget after 20, 15
+/// and 10 s.
+pub(crate) const QUIC_NUDGES: [Duration; 4] =
+    [Duration::from_secs(26), Duration::from_secs(18), Duration::from_secs(13), Duration::from_secs(8)];
 
 /// Bytes of a nudge. Some firewalls drop an empty datagram.
 pub(crate) const QUIC_NUDGE_BYTES: usize = 1;

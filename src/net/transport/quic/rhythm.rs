@@ -2,6 +2,10 @@
 //!
 //! quinn-proto fixes a keep-alive before the peer is known. Here, both ends derive their [`Rhythm`] from the idle timeouts
 //! that they offer in the handshake. Two offers have a meaning, and any other one leads to the usual rhythm.
+//!
+//! Nobody answers a nudge, so the dialler sends a ping in place of its first one, as a *trial*. If the NAT has forgotten the
+//! connection by then and picks another port, the peer validates the new path (RFC 9000, section 9.3). The dialler then tries a
+//! shorter pause.
 
 use std::time::{Duration, Instant};
 
@@ -47,11 +51,21 @@ pub(super) struct KeepAlive {
     patience: Duration,
     /// The time after which a ping is repeated, beside the repetitions of QUIC, whose pauses double.
     repeat: Duration,
-    nudges: bool,
+    /// The silence before a nudge, followed by the shorter ones that are left to try. Empty if this end sends no nudges.
+    nudges: &'static [Duration],
+    trial: Trial,
     heard: Instant,
     sent: Instant,
     ping: Instant,
     end: Instant,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Trial {
+    /// QUIC lets only the dialler change its address.
+    Impossible,
+    Due,
+    Sent(Instant),
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -77,13 +91,14 @@ impl KeepAlive {
         if !is_dialler {
             interval += const { limits::QUIC_KEEP_ALIVE_ACCEPTED.saturating_sub(limits::QUIC_KEEP_ALIVE) };
         }
-        let (nudges, ping) = (has_nat && rhythm == Rhythm::Metered, now + interval);
+        let ping = now + interval;
         KeepAlive {
             interval,
             grace,
             patience,
             repeat,
-            nudges,
+            nudges: if has_nat && rhythm == Rhythm::Metered { &limits::QUIC_NUDGES } else { &[] },
+            trial: if is_dialler { Trial::Due } else { Trial::Impossible },
             heard: now,
             sent: now,
             ping,
@@ -102,6 +117,15 @@ impl KeepAlive {
         self.end = self.ping + self.grace;
     }
 
+    /// The peer has seen this end at a new address. Unless that answers a trial, the cause may be another, so a trial follows.
+    pub(super) fn on_moved(&mut self, now: Instant) {
+        let Trial::Sent(sent) = self.trial else { return };
+        if now < sent + self.patience && self.nudges.len() > 1 {
+            self.nudges = &self.nudges[1..];
+        }
+        self.trial = Trial::Due;
+    }
+
     /// A packet of QUIC has left.
     pub(super) fn on_sent(&mut self, now: Instant) {
         self.sent = now;
@@ -114,7 +138,7 @@ impl KeepAlive {
 
     pub(super) fn next_timeout(&self, rtt: Duration) -> Instant {
         let due = self.ping.min(self.end(rtt));
-        if self.nudges { due.min(self.sent + limits::QUIC_NUDGE) } else { due }
+        self.nudges.first().map_or(due, |pause| due.min(self.sent + *pause))
     }
 
     pub(super) fn poll(&mut self, now: Instant, rtt: Duration) -> Option<Due> {
@@ -126,6 +150,9 @@ impl KeepAlive {
             Due::Lost
         } else if now >= self.ping {
             self.ping = now + self.repeat;
+            Due::Ping
+        } else if self.trial == Trial::Due {
+            self.trial = Trial::Sent(now);
             Due::Ping
         } else {
             Due::Nudge

@@ -164,6 +164,8 @@ pub(super) struct Pair {
     pub(super) filter: fn(&Datagram) -> bool,
     /// All sent datagrams, if they are recorded.
     pub(super) recorded: Option<Vec<Vec<u8>>>,
+    /// How many datagrams the client has sent.
+    pub(super) client_datagrams: usize,
     /// A core answers each datagram before it sees the next one of the same instant.
     pub(super) is_prompt: bool,
     random: fastrand::Rng,
@@ -183,6 +185,7 @@ impl Pair {
             wire,
             filter: |_| true,
             recorded: None,
+            client_datagrams: 0,
             is_prompt: false,
             random: fastrand::Rng::with_seed(seed),
             flying: BTreeMap::new(),
@@ -282,6 +285,7 @@ impl Pair {
     }
 
     fn fly(&mut self, mut datagram: Datagram) {
+        self.client_datagrams += usize::from(datagram.from == self.client.addr);
         if let Some(recorded) = &mut self.recorded {
             recorded.push(datagram.bytes.clone());
         }

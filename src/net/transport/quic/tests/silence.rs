@@ -61,6 +61,35 @@ fn both_ends_of_a_metered_connection_keep_their_nats_open() {
     assert!(seconds.windows(28).all(|window| window.iter().sum::<usize>() >= 2), "{seconds:?}");
 }
 
+/// Lets time pass behind a NAT that picks another port after so many silent seconds. Returns the client's longest silence.
+fn behind_nat(pair: &mut Pair, memory: u32, seconds: u32) -> u32 {
+    let (mut silence, mut longest) = (0, 0);
+    for _ in 0..seconds {
+        let before = pair.client_datagrams;
+        pair.pass(SECOND);
+        silence = if pair.client_datagrams == before { silence + 1 } else { 1 };
+        longest = longest.max(silence);
+        if silence == memory {
+            pair.client.addr.set_port(pair.client.addr.port() + 1);
+        }
+    }
+    longest
+}
+
+#[test]
+fn a_metered_dialler_nudges_as_seldom_as_its_nat_allows() {
+    let (mut pair, client, _) = connected(metered_client);
+    behind_nat(&mut pair, 30, 60);
+    // One new address says nothing about the NAT's memory.
+    pair.client.addr.set_port(2002);
+    for (memory, pause) in [(30, 26), (20, 18), (10, 8)] {
+        behind_nat(&mut pair, memory, 200);
+        let longest = behind_nat(&mut pair, memory, 200);
+        assert!((pause..=pause + 1).contains(&longest), "{longest} s behind a NAT of {memory} s");
+        assert!(pair.client.is_connected(client));
+    }
+}
+
 #[test]
 fn a_dead_link_is_noticed_in_time_although_old_packets_are_replayed() {
     for (prepare, most) in [punched, metered_client].into_iter().zip([DEAD_LINK, 117 * SECOND]) {

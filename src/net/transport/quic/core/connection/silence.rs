@@ -27,6 +27,8 @@ pub(in crate::net::transport::quic::core) struct Silence {
     keep_alive: Option<KeepAlive>,
     /// The frames that had arrived when the peer was last heard.
     frames: u64,
+    /// The PATH_CHALLENGE frames that had arrived by then.
+    challenges: u64,
     is_nudging: bool,
     /// The peer's offer shows that it is a warren, which answers knocks.
     has_door: bool,
@@ -40,6 +42,7 @@ impl Silence {
             restraint,
             keep_alive: None,
             frames: 0,
+            challenges: 0,
             is_nudging: false,
             has_door: false,
             door: None,
@@ -74,13 +77,16 @@ impl ConnectionState {
 
     /// A datagram was handled. Anybody on the path can forge one, so only its frames show that the peer is there.
     pub(super) fn listen(&mut self, now: Instant) {
-        let Silence { keep_alive, frames, restraint, .. } = &mut self.silence;
+        let Silence { keep_alive, frames, challenges, restraint, .. } = &mut self.silence;
         *restraint = None;
         if let Some(keep_alive) = keep_alive.as_mut().filter(|keep_alive| keep_alive.is_listening(now)) {
             let received = self.quic.stats().frame_rx;
             let count = received.acks + received.ping + received.stream + received.datagram;
             if std::mem::replace(frames, count) != count {
                 keep_alive.on_heard(now);
+            }
+            if std::mem::replace(challenges, received.path_challenge) != received.path_challenge {
+                keep_alive.on_moved(now);
             }
         }
     }
