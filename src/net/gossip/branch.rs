@@ -16,6 +16,10 @@ pub(super) struct Branch {
     pub(super) notes: Vec<(Note, TopicId, u64)>,
     /// Of the messages that they are about.
     pub(super) noted_bytes: usize,
+    /// Until when the notes may wait, if all of them announce periodic messages: see `router/cadence.rs`.
+    pub(super) deferred: Option<Instant>,
+    /// When the peer last asked for an announced message.
+    pub(super) asked: Option<Instant>,
     /// When it was last sent anything.
     pub(super) written: Option<Instant>,
     /// Messages that it has announced and this node lacks, the oldest first.

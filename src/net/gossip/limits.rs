@@ -58,7 +58,7 @@ const _: () = assert!(served(MESH[0]) == ROOM_LINKS && MESH_SOURCES + MESH_DIALL
 /// How long an author pushes to its mesh only, after all peers of it were slow: that is its own uplink.
 pub(crate) const NARROW: Duration = Duration::from_secs(10 * 60);
 
-/// Authors of all rooms for which a node remembers its parent, about 64 bytes each. A peer can choke [`PEER_IDS`] of them. The messages of
+/// Authors of all rooms for which a node remembers its parent, about 88 bytes each. A peer can choke [`PEER_IDS`] of them. The messages of
 /// others go to the whole mesh.
 pub(crate) const ROUTES: usize = 2 * PEER_IDS;
 
@@ -75,6 +75,18 @@ pub(crate) const NOTE_DELAY: Duration = Duration::from_millis(500);
 /// ... and until a peer of a mesh was sent nothing for this long, any other one for a heartbeat. A packet of its own costs as much
 /// as 17 notes, and wakes both ends.
 pub(crate) const NOTE_PACE: Duration = Duration::from_secs(1);
+
+/// How long the announcement of a periodic message waits. Sensors that send every 10 s then need no packet for it.
+pub(crate) const NOTE_DEFERRED: Duration = Duration::from_secs(12);
+
+// The peer still knows that it has had the message.
+const _: () = assert!(2 * NOTE_DEFERRED.as_secs() < SEEN_TIME.as_secs());
+
+/// An author's messages within this time are one burst, and a period may vary as much: a script's start and a mobile line's jitter.
+pub(crate) const BURST: Duration = Duration::from_millis(500);
+
+/// The least pause between periodic bursts. A faster stream would fall many messages behind in [`NOTE_DEFERRED`].
+pub(crate) const LEAST_PERIOD: Duration = Duration::from_secs(4);
 
 /// Notes about so many bytes of messages wait no longer: in a flood, the store soon loses what they announce.
 pub(crate) const NOTED_BYTES: usize = STORE_BYTES / 32;

@@ -4,6 +4,7 @@
 //! report what connections do; [`Router::poll`] returns what to do next, until it returns `None`, and again at
 //! [`Router::next_timeout`] and after each call that changes something.
 
+mod cadence;
 mod connections;
 mod control;
 mod heartbeat;
@@ -295,6 +296,11 @@ impl Router {
             StoredMessage { author: tag, from: source, ..StoredMessage::new(topic, message, now) };
         self.plan_spare(&from, &mut entry, now);
         let is_parent = self.choose_parent(&from, author == Some(&from), &entry, now);
+        // A message that the parent has not brought shows a broken tree, which announcements have to repair.
+        let previous = self.previous_burst(&entry).filter(|_| is_parent);
+        if previous.is_some() {
+            self.wake_at(now + limits::NOTE_DEFERRED);
+        }
         let (mut is_congested, mut is_overfull, mut is_noted, mut is_idle) = (false, false, false, false);
         for (peer_id, peer) in self.peers.iter_mut() {
             if *peer_id == from {
@@ -305,8 +311,13 @@ impl Router {
                 if is_parent && !is_target && !entry.wants_copy && peer.is_in_mesh(topic) {
                     peer.note(Note::Choke, topic, tag, entry.message.size(), &self.topics);
                 }
-                is_idle |= is_target && peer.score.on_silence();
+                // The peer defers its announcement of a periodic message, too, so its silence means nothing.
+                is_idle |= is_target && previous.is_none() && peer.score.on_silence();
                 let is_choked = || peer.branch.is_known && peer.branch.choked.contains(topic.key(tag));
+                if previous.is_some_and(|time| peer.is_supplied_since(time)) && (!is_target || is_choked()) {
+                    peer.defer(&entry, &self.topics);
+                    continue;
+                }
                 let is_pushed = is_target && (!is_choked() || self.rng.u32(..limits::PROBED) == 0);
                 is_noted |= peer.pass(&entry, is_pushed, &self.topics);
                 is_congested |= is_pushed && peer.queue.bytes(source) >= limits::FORWARD_BYTES;

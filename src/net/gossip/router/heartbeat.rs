@@ -70,6 +70,7 @@ impl Router {
         if self.noting.take_if(|due| *due <= now).is_some() {
             self.send_notes(now);
         }
+        self.send_deferred(now);
         self.store.expire(now);
         if self.greeting <= now {
             self.greeting = now + limits::GREETING;

@@ -8,6 +8,7 @@
 //! - A node that loses a parent unchokes its other peers at once.
 //! - A message that is announced and does not come is asked for, which unchokes the peer that is asked. So a parent that is dead,
 //!   slow or hostile delays it by [`limits::NOTE_PACE`], [`limits::NOTE_DELAY`] and [`limits::AWAITED`] at most.
+//!   A periodic message can take longer: see `cadence.rs`.
 //! - Now and then a message is pushed in spite of a choke. If it wins, its sender becomes the parent.
 //!
 //! Where packets get lost, a second peer stays unchoked: see `spares.rs`.
@@ -18,7 +19,7 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::{Router, spares::Spare, tag_of};
+use super::{Router, cadence::Cadence, spares::Spare, tag_of};
 use crate::net::gossip::{
     MessageId,
     branch::Awaited,
@@ -47,6 +48,7 @@ pub(super) struct Route {
     /// Until then it stays the parent: in a burst, each message may come first on another path.
     held: Instant,
     pub(super) spare: Spare,
+    pub(super) cadence: Cadence,
 }
 
 impl Route {
@@ -80,14 +82,17 @@ impl Router {
         if !is_direct && !is_swap && at.is_some() {
             peer.note(Note::Unchoke, topic, author, AT_ONCE, &self.topics);
         }
-        let mut spare = at.map_or(Spare::NONE, |at| self.routes.remove(at).spare);
+        let former = at.map(|at| self.routes.remove(at));
+        let (mut spare, cadence) =
+            former.map_or((Spare::NONE, Cadence::new(now)), |route| (route.spare, route.cadence));
         if is_swap {
             spare.peer = entry.overdue;
         }
         if self.routes.len() >= limits::ROUTES {
             self.routes.remove(0);
         }
-        self.routes.push(Route { topic, author, parent, is_direct, held: now + limits::PARENT_HELD, spare });
+        let held = now + limits::PARENT_HELD;
+        self.routes.push(Route { topic, author, parent, is_direct, held, spare, cadence });
         if is_direct && !is_swap {
             // This node may now be a better parent than those that its peers have.
             for peer in self.peers.values_mut() {
@@ -174,6 +179,7 @@ impl Router {
                     }
                 }
                 Note::Want => {
+                    peer.branch.asked = Some(now);
                     if let Some(entry) = self.store.find(key) {
                         peer.branch.choked.remove(topic.key(entry.author));
                         peer.answer(entry);
@@ -256,7 +262,8 @@ impl Router {
     /// Sends the notes that have found nothing to ride along with.
     pub(super) fn send_notes(&mut self, now: Instant) {
         let mut is_left = false;
-        for peer in self.peers.values_mut().filter(|peer| !peer.branch.notes.is_empty()) {
+        let is_due = |peer: &&mut Peer| !peer.branch.notes.is_empty() && peer.branch.deferred.is_none();
+        for peer in self.peers.values_mut().filter(is_due) {
             let pace = if peer.mesh.is_empty() { limits::GOSSIP_HEARTBEAT } else { limits::NOTE_PACE };
             match peer.branch.written.is_some_and(|written| now < written + pace) {
                 true => is_left = true,
@@ -316,6 +323,7 @@ impl Peer {
         if self.branch.is_known {
             self.branch.notes.push((note, topic, id));
             self.branch.noted_bytes += bytes;
+            self.branch.deferred = None;
             if self.branch.notes.len() >= limits::IDS_PER_RPC {
                 self.write_notes(topics);
             }
@@ -330,7 +338,7 @@ impl Peer {
     }
 
     pub(super) fn write_notes(&mut self, topics: &Topics) {
-        self.branch.noted_bytes = 0;
+        (self.branch.noted_bytes, self.branch.deferred) = (0, None);
         let mut notes = std::mem::take(&mut self.branch.notes);
         notes.retain(|(note, topic, id)| *note != Note::Have || !self.has.contains(topic.key(*id)));
         // Their order counts: a choke may be taken back.

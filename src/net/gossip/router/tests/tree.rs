@@ -146,6 +146,38 @@ fn a_parent_that_withholds_delays_one_message_and_is_replaced() {
     }
 }
 
+/// With the 3 s that [`Network::talk`] adds, the period is 10 s.
+fn send_readings(network: &mut Network, author: usize, count: usize) {
+    (0..count).for_each(|_| _ = network.talk(&[author], 1, Duration::from_secs(7)));
+}
+
+#[test]
+fn a_periodic_message_is_announced_late_or_with_the_next_other_message() {
+    for has_command in [false, true] {
+        let (mut network, parent) = Network::diamond();
+        send_readings(&mut network, 0, 2);
+        network.nodes[parent].withholds = true;
+        network.say(0);
+        network.run(REPAIRED);
+        assert!(!network.has_all(3));
+        if has_command {
+            network.say(0);
+        }
+        network.run(if has_command { REPAIRED } else { limits::NOTE_DEFERRED - limits::NOTE_PACE });
+        assert!(network.has_all(3), "{has_command}");
+    }
+}
+
+#[test]
+fn members_that_depend_on_announcements_get_periodic_messages_as_soon_as_others() {
+    let mut network = Network::of(25, &Vec::from_iter((1..25).map(|leaf| (leaf, 0))));
+    for _ in 0..6 {
+        network.talk(&[1], 1, Duration::ZERO);
+        assert!((2..25).all(|node| network.has_all(node)));
+        network.run(Duration::from_secs(7));
+    }
+}
+
 #[test]
 fn a_peer_that_announces_and_does_not_answer_delays_little() {
     let (mut network, parent) = Network::diamond();
