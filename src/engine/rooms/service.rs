@@ -248,6 +248,7 @@ impl Rooms {
                 self.outbound
                     .with(|outbound| _ = outbound.on_appended(&room, &appended, end, &mut self.shared));
                 self.readers.deliver(&room, appended, end, &self.shared, cx);
+                self.shared.review_commit(&room);
             }
             LogEvent::Replaced { room, post, entry, is_latest } => {
                 self.references.note_replaced(&room, &entry);
@@ -276,6 +277,7 @@ impl Rooms {
                 }
             }
             MemberEvent::Goodbye { room, peer, was_reader } => {
+                self.shared.log.hurry_commit();
                 self.confirmations.on_goodbye(&room, &peer, was_reader, &self.sending, &self.shared, cx)
             }
         }
@@ -372,6 +374,8 @@ impl Rooms {
         if let Need::Wants(runs) = &errand.need {
             self.sending.note_listed(&errand.room, &errand.peer, runs, &self.shared);
         }
+        // The neighbour takes the exchange as a receipt for its outbox and its queue.
+        self.shared.log.hurry_commit();
         recovery::run_errand(errand, &mut self.shared);
         self.route_answers();
     }
@@ -391,6 +395,7 @@ impl Rooms {
     /// Like `on_disconnected`, but the caller says whether the peer was in a gossip mesh of this node.
     pub(crate) fn on_lost(&mut self, peer: &PeerId, was_in_mesh: bool) {
         self.shared.clocks.hybrid_mut().on_disconnected(peer);
+        self.shared.log.hurry_commit();
         for room in self.shared.membership.on_lost(peer, was_in_mesh, &self.shared.clocks) {
             self.shared.exchanges.on_alone(&room);
             self.shared.log.in_order(&room, Order::unsettle, &self.shared.clocks);

@@ -46,6 +46,8 @@ pub(crate) struct Archive<A, W> {
     /// The bound of `unwritten`. On a small flash, more would outgrow the log, and stop the room for so long that peers give up.
     backlog: usize,
     due: Option<Instant>,
+    /// When the commit would be due if no write had been deferred.
+    undeferred: Option<Instant>,
     /// For the next commit.
     waiters: Vec<W>,
     /// The time of the commit that is under way, and who waits for it.
@@ -115,6 +117,7 @@ impl<A, W> Archive<A, W> {
             uncommitted: 0,
             backlog: transaction.min(limits::UNWRITTEN_BYTES),
             due: None,
+            undeferred: None,
             waiters: Vec::new(),
             commit: None,
             latest: now,
@@ -158,6 +161,11 @@ impl<A, W> Archive<A, W> {
     }
 
     pub(crate) fn write(&mut self, room: &Room, write: Write, now: Instant) {
+        self.write_or_defer(room, write, false, now);
+    }
+
+    /// `may_wait`: the commit is deferred for [`limits::COMMIT_DEFERRED`], or until [`Self::hurry`].
+    pub(crate) fn write_or_defer(&mut self, room: &Room, write: Write, may_wait: bool, now: Instant) {
         let is_retained = matches!(write, Write::Retain(_));
         self.has_had_data |= is_retained || matches!(write, Write::Add(_) | Write::Forget);
         let writes = self.rooms.get_or_insert(room.clone(), RoomWrites::default());
@@ -178,14 +186,24 @@ impl<A, W> Archive<A, W> {
             writes.pending.push(write);
             writes.bytes += bytes;
             (self.unwritten, self.uncommitted) = (self.unwritten + bytes, self.uncommitted + size);
-            self.commit_at(match self.keep.is_lazy {
+            let due = match self.keep.is_lazy {
                 _ if self.uncommitted > limits::HISTORY_SAVE_BYTES || self.is_behind() => now,
                 true if is_retained => {
                     (now + limits::RETAINED_SAVE).max(self.latest + limits::RETAINED_SAVE_EVERY)
                 }
+                false if may_wait => {
+                    self.undeferred.get_or_insert(now + limits::COMMIT_DELAY);
+                    now + limits::COMMIT_DEFERRED
+                }
                 _ => now + self.delay(),
-            });
+            };
+            self.commit_at(due);
         }
+    }
+
+    /// Commits the deferred writes as soon as any others.
+    pub(crate) fn hurry(&mut self) {
+        self.undeferred.take().into_iter().for_each(|due| self.commit_at(due));
     }
 
     /// How long a change for which nobody waits stays uncommitted.
@@ -263,7 +281,7 @@ impl<A, W> Archive<A, W> {
             (writes.committing, writes.has_start[1]) = (writes.written, writes.has_start[0])
         });
         self.commit = Some((steady, mem::take(&mut self.waiters)));
-        (self.due, self.uncommitted, self.latest) = (None, 0, now);
+        (self.due, self.undeferred, self.uncommitted, self.latest) = (None, None, 0, now);
         self.thread.send(Job::Commit(steady));
         self.tidy.take().into_iter().for_each(|tidy| self.tidy(tidy));
     }

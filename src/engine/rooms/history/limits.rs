@@ -267,6 +267,10 @@ pub(crate) const UNWRITTEN_BYTES: usize = 1024 * 1024;
 /// How long a message for which nobody waits stays uncommitted, so that the next ones share its commit.
 pub(crate) const COMMIT_DELAY: Duration = Duration::from_secs(1);
 
+/// The same for another member's reading on which nothing depends. It then shares the commit of a sensor's own next reading. If all
+/// members lose power at once, this much of an author without a disk is lost.
+pub(crate) const COMMIT_DEFERRED: Duration = Duration::from_secs(30);
+
 /// Bytes of the stack of the database's thread. SQLite's parser is recursive, and only pages that are used take memory.
 pub(crate) const DATABASE_STACK_BYTES: usize = 512 * 1024;
 

@@ -136,6 +136,7 @@ impl Readers {
             self.pauses.get_or_insert(room.clone(), shared.clocks.now() + HISTORY_FIRST);
         }
         shared.membership.faces().follow(client, feed);
+        shared.log.hurry_commit();
         Ok(Answer::Following(room, cursor))
     }
 

@@ -124,7 +124,7 @@ impl RoomLog {
         if let Some(state) = self.rooms.get_mut(room).filter(|_| post.place.run != 0) {
             state.order.ledger.add(post, &entry);
         }
-        self.insert(room, entry, post.message.is_none(), clocks)
+        self.insert(room, entry, Some(post), clocks)
     }
 
     /// Gives a valid post to [`Order::push`], and [appends](Self::append) the posts which that releases.
@@ -162,7 +162,13 @@ impl RoomLog {
     fn append(&mut self, room: &Room, appended: Appended, clocks: &Clocks) {
         let post = &appended.post;
         if let Some((message, offset)) = post.message.as_ref().zip(appended.offset) {
-            self.set_offset(room, (post.time, message.id), (offset, post.origin), clocks.now());
+            self.set_offset(
+                room,
+                (post.time, message.id),
+                (offset, post.origin),
+                is_reading(post),
+                clocks.now(),
+            );
         }
         if appended.lost_offsets() > 0 || appended.unseen_until.is_some() {
             self.touch(room, clocks.now());
@@ -288,11 +294,11 @@ impl RoomLog {
         let _entered = Account::History.enter();
         let mut entry = Entry::new(key, data.map(Into::into));
         entry.said = clocks.date_by_time(key.time.ms());
-        self.insert(room, entry, true, clocks);
+        self.insert(room, entry, None, clocks);
     }
 
-    /// Stores an entry. `has_no_post`: the ordering stage will not give the entry an offset, so it gets one here.
-    fn insert(&mut self, room: &Room, mut entry: Entry, has_no_post: bool, clocks: &Clocks) -> bool {
+    /// Stores an entry. The ordering stage gives an offset only to a post with a message, so any other entry gets one here.
+    fn insert(&mut self, room: &Room, mut entry: Entry, post: Option<&Post>, clocks: &Clocks) -> bool {
         let (key, now, _entered) = ((entry.time, entry.id), clocks.now(), Account::History.enter());
         if !self.history.is_on() || entry.place.run == 0 && clocks.is_future(entry.time) {
             return false;
@@ -302,12 +308,15 @@ impl RoomLog {
         // The disk write does not depend on `put`, which also refuses entries that the memory has just dropped.
         let is_known = self.history.is_message(room, entry.time, &entry.id);
         let (lines, store) = (entry.lines, self.store_mut().filter(|_| !is_known));
-        let is_written =
-            store.map(|store| store.archive.write(room, Write::Add(entry.clone()), now)).is_some();
+        let (may_wait, has_no_post) =
+            (post.is_some_and(is_reading), post.is_none_or(|post| post.message.is_none()));
+        let is_written = store
+            .map(|store| store.archive.write_or_defer(room, Write::Add(entry.clone()), may_wait, now))
+            .is_some();
         let is_new = self.history.put(room, entry) || is_written;
         if let Some(state) = self.rooms.get_mut(room).filter(|_| is_new && has_no_post) {
             let offset = state.order.ledger.take_offsets(lines);
-            self.set_offset(room, key, (offset, Origin::Earlier), now);
+            self.set_offset(room, key, (offset, Origin::Earlier), false, now);
         }
         is_new || is_last
     }
@@ -318,11 +327,12 @@ impl RoomLog {
         room: &Room,
         (time, id): (Timestamp, MessageId),
         offset: (u64, Origin),
+        may_wait: bool,
         now: Instant,
     ) {
         self.history.set_offset(room, time, &id, offset);
         if let Some(store) = self.store_mut() {
-            store.archive.write(room, Write::Offset(time, id, offset), now);
+            store.archive.write_or_defer(room, Write::Offset(time, id, offset), may_wait, now);
         }
     }
 
@@ -430,4 +440,12 @@ impl RoomLog {
         let disk = self.store().and_then(|store| store.next_timeout(now));
         orders.chain(disk).chain((self.history.evicted > 0).then_some(self.quiet)).min()
     }
+}
+
+/// Whether a post is a *reading*, whose commit may wait: a small, numbered value that gossip has brought, and that is not retained.
+fn is_reading(post: &Post) -> bool {
+    let data = post.message.as_ref().and_then(|message| message.content.data());
+    post.origin == Origin::Gossip
+        && post.place.run != 0
+        && data.is_some_and(|data| !data.is_retained && data.large().is_none())
 }

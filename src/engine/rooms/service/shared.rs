@@ -39,6 +39,19 @@ impl Shared {
         }
     }
 
+    /// Lets the commit of a room's readings wait only if no cursor counts them, and a member besides their author has them too.
+    pub(super) fn review_commit(&mut self, room: &Room) {
+        if self.log.is_synced() {
+            let state = self.membership.joined().get(room);
+            let mut may_wait =
+                state.is_some_and(|state| state.members.neighbours() > 1 + state.senders.len());
+            self.membership.faces().each_feed(room, &mut |feed| may_wait &= !feed.is_follower());
+            if !may_wait {
+                self.log.hurry_commit();
+            }
+        }
+    }
+
     /// Drops the content of a valid message. Its ID and numbers are stored, so that neighbours do not send it again.
     pub(super) fn ignore(&mut self, mut post: Post, room: &Room, cx: &mut Context<'_>) {
         cx.stats.ignored = cx.stats.ignored.wrapping_add(post.lines.max(1));

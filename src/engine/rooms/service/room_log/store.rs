@@ -288,6 +288,11 @@ impl RoomLog {
         }
     }
 
+    /// Something depends on the readings whose commit was deferred, or this node may be unable to fetch them again.
+    pub(crate) fn hurry_commit(&mut self) {
+        self.store_mut().into_iter().for_each(|store| store.archive.hurry());
+    }
+
     /// Waits until the disk has done something, which the next [`Self::poll_store`] takes.
     pub(crate) async fn disk_done(&mut self) {
         let done = self.store.next(async |store| match store {

@@ -1,5 +1,7 @@
 //! A line leaves the outbox only if a member has it, however many holes that member has.
 
+mod commits;
+
 use std::{sync::Arc, time::Duration};
 
 use libp2p::PeerId;
