@@ -171,6 +171,10 @@ pub const MQTT_SESSION_SECONDS: u32 = 7 * 24 * 60 * 60;
 /// How long a server that stops waits for its clients' acknowledgements, and for the room to take the next envelope.
 pub(crate) const MQTT_STOP: Duration = Duration::from_secs(1);
 
+/// A server that lacks its stored sessions uses a series from here on. When the sessions are back, even in a later run, they get
+/// the messages of such a series from the room.
+pub(crate) const MQTT_UNQUEUED_SERIES: u32 = 0xffff_0000;
+
 /// Time between two looks at whether a file of sessions has become readable. They touch no disk.
 pub(crate) const MQTT_UNREADABLE_LOOK: Duration = Duration::from_secs(1);
 

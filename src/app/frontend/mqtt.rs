@@ -138,7 +138,8 @@ impl MqttServer {
 
     /// Serves clients until the node ends. `retained_bytes`: what a room has for retained values.
     pub fn serve(self, config: MqttConfig, retained_bytes: usize, node: Handle) -> impl Future<Output = ()> {
-        let mut broker = Broker::new(config.users, retained_bytes, fastrand::u32(..));
+        let mut broker =
+            Broker::new(config.users, retained_bytes, fastrand::u32(..limits::MQTT_UNQUEUED_SERIES));
         broker.outbox.may_linger = self.stored.as_ref().is_some_and(|stored| !stored.syncs());
         broker.began = boot::BootTime::now();
         broker.bodies.node = Some((node.clone(), config.room.clone()));
@@ -218,6 +219,9 @@ impl Server {
             };
             faults!(self.room.faults, Kind::Unavailable).set(&"MQTT sessions", is_missing.then(why));
         }
+        if is_missing {
+            self.broker.outbox.position.series |= limits::MQTT_UNQUEUED_SERIES;
+        }
         if let Some(files) = late {
             self.load_late(files, cx);
         } else if !is_missing {
@@ -225,16 +229,20 @@ impl Server {
         }
     }
 
-    /// Stored sessions read the room from their own cursor on. If there are any, the server therefore begins anew with them.
+    /// Stored sessions read the room from their own cursor on. If there are any, the server therefore begins anew with them. It also
+    /// does if clients have published meanwhile, since their series has to end.
     fn load_late(&mut self, files: stored::Files, cx: &mut Context<'_>) {
         let (Some(stored), Some((node, room))) = (&mut self.stored, self.broker.bodies.node.clone()) else {
             return;
         };
-        let mut broker = self.broker.successor(self.retained_bytes, fastrand::u32(..));
+        let mut broker =
+            self.broker.successor(self.retained_bytes, fastrand::u32(..limits::MQTT_UNQUEUED_SERIES));
         let mut room = RoomLink::new(node, room, self.room.wants_late);
         stored.restore(files, &mut broker, &mut room);
         self.broker.commits.is_on = broker.commits.is_on;
-        if room.cursor.is_some() {
+        if room.cursor.is_none() && self.broker.outbox.is_empty() && self.broker.outbox.position.number == 0 {
+            self.broker.outbox.position = broker.outbox.position;
+        } else {
             while !self.clients.is_empty() {
                 self.close(0, Reason::Stopping, cx);
             }

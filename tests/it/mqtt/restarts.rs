@@ -347,3 +347,21 @@ fn a_queued_large_payload_outlasts_a_restart_beside_a_history_and_is_a_warning_o
         }
     }
 }
+
+#[test]
+fn a_session_gets_what_was_published_while_its_file_could_not_be_read() {
+    let mut home = Home::start("ada", true, &["--mqtt-public"]);
+    home.leave_session("t");
+    home.stop(Signal::TERM);
+    let (file, away) = (home.dir.path(FILE), home.dir.path("away"));
+    fs::rename(&file, &away).and_then(|()| fs::create_dir(&file)).expect("blocked");
+    home.resume();
+    home.client().publish(0, "t", b"earlier run").expect("a receipt");
+    home.stop(Signal::TERM);
+    home.resume();
+    home.client().publish(0, "t", b"this run").expect("a receipt");
+    fs::remove_dir(&file).and_then(|()| fs::rename(&away, &file)).expect("back");
+    until("no fault stands", || home.node.done("status", &[]).list("faults").is_empty().then_some(()));
+    let mut client = home.connect("away", LASTING, &[]).0;
+    assert_eq!([next(&mut client), next(&mut client)], ["t earlier run", "t this run"]);
+}

@@ -35,7 +35,10 @@ use super::{
 };
 use crate::{
     app::frontend::limits,
-    base::{logs, model::Message},
+    base::{
+        logs,
+        model::{Message, leaf::LeafRoom},
+    },
     engine::{
         api::WholeEnvelope,
         limits::BODY_PIECE_BYTES,
@@ -58,10 +61,10 @@ pub(super) struct Broker {
     known: VecDeque<(Option<PeerId>, Position)>,
     pub(super) losses: Losses,
     pub(super) room: RoomState,
-    /// The stored sessions are on a disk that is missing.
+    /// The stored sessions cannot be read yet.
     pub(super) lacks_sessions: bool,
     /// At a leaf, clients publish only small values below its name.
-    pub(super) leaf: Option<crate::base::model::leaf::LeafRoom>,
+    pub(super) leaf: Option<LeafRoom>,
     /// Damage has cost the end of the journal, so the queues may lack messages of this node's own clients.
     pub(super) lacks_own: bool,
     /// Publishers wait for a subscriber, at most until then.
@@ -329,7 +332,8 @@ impl Broker {
             if self.local.is_some() && message.author == self.local {
                 // What the clients of this node have sent is in the queues already, also from before a restart.
                 self.outbox.on_found(place);
-                if !self.lacks_own || place.series == self.outbox.position.series {
+                let is_queued = !self.lacks_own && place.series < limits::MQTT_UNQUEUED_SERIES;
+                if is_queued || place.series == self.outbox.position.series {
                     return self.on_retained(message, *rank, *age, false);
                 }
             } else if data.values().any(|value| value.qos == 2) && self.is_repeated(message.author, place) {
