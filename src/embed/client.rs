@@ -5,7 +5,7 @@ use std::sync::Arc;
 use smol::future::Boxed;
 
 use crate::{
-    base::model::{Content, Pattern, Room},
+    base::model::{Content, Pattern, Room, leaf::LeafRoom},
     engine::api::{Answer, Command, Earlier, EventReader, Handle, Refusal, Start},
 };
 
@@ -52,7 +52,7 @@ impl RoomClient {
         matches!(self.node.room(Some(&self.room)), Some((_, false)))
     }
 
-    pub(crate) fn leaf(&self) -> Option<crate::base::model::leaf::LeafRoom> {
+    pub(crate) fn leaf(&self) -> Option<LeafRoom> {
         self.node.leaf(&self.room)
     }
 

@@ -5,9 +5,14 @@ use libp2p::PeerId;
 use super::identity_source;
 use crate::{
     app::cli::NodeOptions,
-    base::{model::spelling, store},
+    base::{
+        features,
+        model::{leaf::HUB, spelling},
+        store,
+    },
     engine::{
         directory::limits,
+        leaves::hub_of,
         settings::{
             Config, ConfigError, ForwardRule, Kept, TunnelConfig, access,
             contacts::{self, ContactList},
@@ -28,9 +33,9 @@ pub(super) fn with_stored(mut options: NodeOptions) -> Result<NodeOptions, Confi
         let hub = options
             .room
             .iter()
-            .filter(|_| crate::base::features::LEAVES.is_built)
-            .find_map(|room| crate::engine::leaves::hub_of(&room.parse().ok()?));
-        list.former.extend(crate::base::model::leaf::HUB.parse().ok().zip(hub));
+            .filter(|_| features::LEAVES.is_built)
+            .find_map(|room| hub_of(&room.parse().ok()?));
+        list.former.extend(HUB.parse().ok().zip(hub));
         if let Some(error) = replace(&mut options, &list) {
             return Err(error);
         }

@@ -2,7 +2,7 @@
 
 use super::text;
 use crate::{
-    base::model::Role,
+    base::model::{Role, invitation::terms::InvitationId},
     engine::api::roster::{Device, Issue, OpenInvitation, OtherRoom, RemovalEffects, Roster},
 };
 
@@ -34,7 +34,7 @@ pub(super) fn of_issue(Issue { role, terms, older_owners, .. }: &Issue) -> Vec<S
 }
 
 /// What it means that the removal of a leaf has closed its invitation.
-pub(super) fn of_closed(id: crate::base::model::invitation::terms::InvitationId) -> String {
+pub(super) fn of_closed(id: InvitationId) -> String {
     format!(
         "closed the invitation {id}, which the leaf's card has; further boards with it wait for 'warren approve'"
     )

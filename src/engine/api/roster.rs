@@ -8,7 +8,7 @@ use super::Holder;
 use crate::base::{
     features::{Optional, PRIVATE},
     model::{
-        Nick, PeerName, Role, Room,
+        Nick, PeerName, Role, Room, Subject,
         invitation::terms::{InvitationId, Terms},
         label,
         recovery_code::RecoveryCode,
@@ -177,7 +177,7 @@ pub(crate) enum RosterCommand {
     /// Remove a leaf, and leave its invitation open.
     RemoveLeaf(PeerName),
     /// List which leaves have the retained value of a subject.
-    Rollout(crate::base::model::Subject),
+    Rollout(Subject),
 }
 
 #[derive(Clone, Debug)]

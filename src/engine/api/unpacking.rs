@@ -1,12 +1,14 @@
 //! The lines of a post, and the events by which readers get them. Pure.
 
 use super::Event;
-use crate::base::features;
-use crate::base::model::{
-    Message,
-    cursor::Position,
-    leaf,
-    post::{Origin, Post},
+use crate::base::{
+    features,
+    model::{
+        Message,
+        cursor::Position,
+        leaf,
+        post::{Origin, Post},
+    },
 };
 
 /// The event that shows a message.

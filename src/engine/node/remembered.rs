@@ -23,6 +23,7 @@ use crate::{
         limits::REMEMBERED_FILE_BYTES,
         model::{Nick, Room, limits},
         store::StateFile,
+        text_input,
     },
     engine::settings::{Config, DEFAULT_ROOM, is_lobby},
 };
@@ -70,7 +71,7 @@ impl Remembered {
 
     /// The contents of a file, and whether all of it was understood.
     pub(crate) fn parse(bytes: Option<&[u8]>) -> (Self, bool) {
-        let text = bytes.map_or(HEADER.into(), crate::base::text_input::decode);
+        let text = bytes.map_or(HEADER.into(), text_input::decode);
         let mut this = Remembered { text, ..Remembered::default() };
         let is_whole = this.read();
         (this, is_whole)

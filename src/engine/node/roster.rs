@@ -5,7 +5,9 @@ use libp2p::PeerId;
 
 use super::Node;
 use crate::{
-    base::model::{PeerName, Role, Room, invitation::terms::InvitationId, recovery_code::RecoveryCode},
+    base::model::{
+        PeerName, Role, Room, Subject, invitation::terms::InvitationId, recovery_code::RecoveryCode,
+    },
     engine::{
         api::{
             Answer, Refusal, reply,
@@ -221,7 +223,7 @@ impl Node {
         Ok(RosterAnswer { roster, fleet: self.fleet(room, None), change })
     }
 
-    fn rollout(&self, room: &Room, subject: &crate::base::model::Subject) -> Result<RosterAnswer, Refusal> {
+    fn rollout(&self, room: &Room, subject: &Subject) -> Result<RosterAnswer, Refusal> {
         let fleet = self.fleet(room, Some(subject));
         if fleet.leaves.iter().all(|leaf| leaf.has_value.is_none()) {
             return Err(Refusal::Contact(format!(

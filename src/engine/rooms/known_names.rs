@@ -15,6 +15,7 @@ use crate::base::{
     faults::FaultList,
     model::{Room, limits::ROOMS},
     store::{self, StateFile},
+    text_input,
 };
 
 pub(super) const HEADER: &str = "# warren room names 1\n";
@@ -37,7 +38,7 @@ impl KnownNames {
             file = StateFile::default();
         }
         let bytes = bytes.unwrap_or_default();
-        let (names, is_whole) = parse(&crate::base::text_input::decode(&bytes));
+        let (names, is_whole) = parse(&text_input::decode(&bytes));
         let is_changed = !is_whole && !bytes.is_empty();
         if is_changed {
             file.set_damaged();
@@ -48,7 +49,7 @@ impl KnownNames {
     /// Adds the names of a file that could not be read at the start.
     pub(super) fn take_returned(&mut self) {
         let Some(bytes) = self.file.take_returned() else { return };
-        for (name, is_private) in parse(&crate::base::text_input::decode(&bytes.unwrap_or_default())).0 {
+        for (name, is_private) in parse(&text_input::decode(&bytes.unwrap_or_default())).0 {
             if self.is_private(&name).is_none() {
                 self.note(&name, is_private);
             }

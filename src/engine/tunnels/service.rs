@@ -23,7 +23,7 @@ use super::{
     session::REFUSAL,
 };
 use crate::{
-    base::{faults::FaultList, features, logs, timeout::io_timeout},
+    base::{faults::FaultList, features, logs, model::Nick, timeout::io_timeout},
     engine::{
         api::{Answer, Calls, Failure, OpenChannel, Reason, Refusal, TunnelCommand},
         directory::Directory,
@@ -283,7 +283,7 @@ impl Tunnels {
         &self,
         or_members: bool,
         rooms: &Rooms,
-    ) -> Result<Vec<(PeerId, Option<crate::base::model::Nick>)>, Refusal> {
+    ) -> Result<Vec<(PeerId, Option<Nick>)>, Refusal> {
         let mut nodes = vec![(self.initiator.local, Some(rooms.membership().nick().clone()))];
         let mut add = |peer: &PeerId| {
             if nodes.iter().all(|(known, _)| known != peer) {

@@ -8,7 +8,11 @@ use crate::{
         limits::FILE_NAME_BYTES,
         model::limits::{CURSOR_CHARS, MEMBERS, ROOMS},
     },
-    engine::{api::limits::SEND_LINES_TIME, limits::DELIVERY, tunnels::limits::TUNNEL_SEEK},
+    engine::{
+        api::limits::SEND_LINES_TIME,
+        limits::DELIVERY,
+        tunnels::limits::{FLEET_NODES, TUNNEL_SEEK},
+    },
     net::gossip::limits::PUBLISH_PATIENCE,
 };
 
@@ -96,7 +100,7 @@ pub(super) const RECOVERY_WAIT: Duration = Duration::from_secs(120);
 pub(crate) const EXPORT_MESSAGES: usize = 250;
 
 /// Nodes that `--all` asks at once: half of the tunnels for a fleet, since those to absent nodes end a little later.
-pub(crate) const FLEET_AT_ONCE: usize = crate::engine::tunnels::limits::FLEET_NODES / 2;
+pub(crate) const FLEET_AT_ONCE: usize = FLEET_NODES / 2;
 
 /// The thread that asks a node gives up so long after `--all` has reported the node as absent.
 pub(crate) const FLEET_GRACE: Duration = Duration::from_millis(100);

@@ -42,11 +42,14 @@ use crate::{
         frontend::{
             control::passing,
             json::{Reading, Upgrade, value::string},
+            text::printable,
         },
     },
     base::{
-        model::PeerName,
-        model::limits::{COMMAND_WORD_BYTES, PEER_ID_CHARS},
+        model::{
+            PeerName,
+            limits::{COMMAND_WORD_BYTES, PEER_ID_CHARS},
+        },
         on_thread::on_thread,
         signals::Signals,
         standard_streams::{print_error, waiting, write},
@@ -103,7 +106,7 @@ fn ask_all(
         let words = response
             .as_ref()
             .map_or_else(CtlError::to_string, |bytes| String::from_utf8_lossy(bytes).trim_end().into());
-        format!("{name}\n    {}", crate::app::frontend::text::printable(&words))
+        format!("{name}\n    {}", printable(&words))
     })
 }
 

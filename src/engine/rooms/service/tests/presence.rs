@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use super::network::{Network, room};
-use crate::engine::{
-    api::{Event, event_bus::EventReader, queue::Item},
-    rooms::{envelope::marks, limits},
+use crate::{
+    base::features,
+    engine::{
+        api::{Event, event_bus::EventReader, queue::Item},
+        rooms::{envelope::marks, limits},
+    },
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -40,7 +43,7 @@ fn is_left(event: &Event) -> bool {
 
 #[test]
 fn a_dead_member_is_gone_within_a_minute_also_for_those_that_were_not_connected_to_it() {
-    for is_private in [false, crate::base::features::PRIVATE.is_built] {
+    for is_private in [false, features::PRIVATE.is_built] {
         let mut network = row(is_private);
         let first = reader(&network, 0);
         network.kill(3, true);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::network::{Network, room};
-use crate::engine::rooms::envelope::Body;
+use crate::{base::features, engine::rooms::envelope::Body};
 
 const SECOND: Duration = Duration::from_secs(1);
 const YEAR: u32 = 365 * 24;
@@ -48,7 +48,7 @@ fn is_live(network: &mut Network, at: usize) -> bool {
 #[test]
 fn members_with_wrong_clocks_are_listed_until_they_die_and_the_questions_end() {
     for hours in [[0, 1, 1, 1], [0, 0, 0, YEAR], [0, 8, YEAR, 2 * YEAR], [YEAR, 0, 8, 1]] {
-        for is_private in [false, crate::base::features::PRIVATE.is_built] {
+        for is_private in [false, features::PRIVATE.is_built] {
             let mut network = row(hours, is_private);
             assert_eq!([0, 1, 2, 3].map(|at| members(&network, at)), [3; 4], "{hours:?} {is_private}");
             assert!((0..4).all(|at| is_live(&mut network, at)), "{hours:?}");
