@@ -288,7 +288,7 @@ impl Rooms {
         while let Some((ref room, asker, found)) = self.shared.log.next_answer() {
             match asker {
                 Asker::Exchange(errand, end) => recovery::supply(*errand, Some(found), end, &mut self.shared),
-                Asker::Reader(page) => self.readers.on_page(page, found),
+                Asker::Reader(page) => self.readers.on_page(page, found, &self.shared),
                 Asker::Input(answer) if features::CONTROL.is_built => {
                     self.shared.log.answer_input(!found.entries.is_empty(), &answer)
                 }

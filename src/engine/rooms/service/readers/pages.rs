@@ -98,7 +98,6 @@ impl Readers {
         pages.retain(|page| page.reader.strong_count() > 0);
         shared.membership.faces().catch_up(&mut |feed, queue| {
             let own = pages.iter().position(|page| page.reader.as_ptr() == Arc::as_ptr(&feed.token));
-            feed.is_waiting &= own.is_none();
             let was_paused = feed.is_paused;
             feed.is_paused &= self.pauses.contains_key(&feed.room);
             feed.is_paused |=
@@ -135,7 +134,11 @@ impl Readers {
     }
 
     /// The log has answered the query for a page.
-    pub(crate) fn on_page(&mut self, page: Page, found: Found) {
+    pub(crate) fn on_page(&mut self, page: Page, found: Found, shared: &Shared) {
+        // The reader's queue may be too full for the page now. It has to wake the node when that changes.
+        shared.membership.faces().each_feed(&page.room, &mut |feed| {
+            feed.is_waiting &= page.reader.as_ptr() != Arc::as_ptr(&feed.token)
+        });
         self.pages.push(page.filled(found));
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{
     clients::{Read, Reader},
-    network::{FAST, Network, held, offer, room},
+    network::{FAST, Network, TICK, held, offer, room},
 };
 use crate::{
     base::files::TestDir,
@@ -213,4 +213,27 @@ fn a_stored_hole_is_a_gap_if_no_neighbour_comes() {
         matches!(log[..], [Read::Line { .. }, Read::Gap { count: MISSED, .. }, Read::Line { .. }]),
         "{log:?}"
     );
+}
+
+#[test]
+fn a_slow_reader_of_the_disk_does_not_stall_at_lines_that_came_late() {
+    const LINES: usize = 300;
+    fastrand::seed(1);
+    let mut network = Network::new(&[64 << 20; 3], &[[0, 2]], false);
+    network.kill(1, false);
+    network.machines[1].disk = Some(TestDir::new());
+    network.start(1);
+    network.machines[0].speaker.padding = 2000;
+    network.machines[0].speaker.backlog.extend([1; LINES]);
+    network.run(5 * SECOND);
+    let all = held(&network, 0);
+    for is_late in [false, true] {
+        let part = (0..LINES).filter(|index| (index % 20 == 10) == is_late).map(|index| all[index].clone());
+        offer(&mut network, 1, &Vec::from_iter(part));
+        network.run(2 * limits::ORDER_PATIENCE_MOST);
+    }
+    (network.machines[1].follower, network.machines[1].paces[0]) = (Reader::default(), 1);
+    resume(&mut network);
+    network.run(TICK * (LINES as u32 + 20));
+    assert_eq!(network.machines[1].follower.lines_of(0), Vec::from_iter(0..LINES));
 }
