@@ -201,6 +201,18 @@ impl Leaves {
         Some(())
     }
 
+    /// What to do if a history shows that this node was a hub or a leaf, and the file of that role is gone.
+    pub(crate) fn lost_file(&self, rooms: &Rooms) -> Option<&'static str> {
+        rooms.membership().order().iter().filter_map(|room| rooms.log().crossings(room)).find_map(|crossings| {
+if crossings.has_leaves() {
+let why = "this hub has lost its file 'leaves', and refuses its leaves; restore a backup, or invite them anew";
+return (!self.hub.is_used() && self.hub.check_file().is_ok()).then_some(why);
+}
+let why = "this leaf has lost its file 'hub', so its lines stay queued; join with an invitation of its hub";
+(!crossings.all.is_empty() && self.leaf.hub().is_none() && self.leaf.file().obstacle().is_none()).then_some(why)
+})
+    }
+
     /// Waits until both files are written.
     pub(crate) async fn flush(&mut self) {
         self.hub.save().flush().await;

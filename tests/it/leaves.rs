@@ -2,12 +2,13 @@
 
 use std::{fs, net::TcpStream, sync::Arc};
 
+use rustix::process::Signal;
 use warren_lab::mqtt::{Client, RETAIN};
 
 use crate::{
     faults::{Machine, fault},
     metrics::{endpoint, get},
-    net::{Dir, Node, Program, free_port, until},
+    net::{Dir, Ended, LOOPBACK, Node, PATIENCE, Program, finish, free_port, until},
 };
 
 struct Hub {
@@ -46,7 +47,7 @@ impl Hub {
 
 fn start(dir: &Arc<Dir>, name: &str, options: &[&str]) -> Machine {
     let (state, socket) = (dir.path("kept"), dir.path("control"));
-    let listen: &[_] = if options.contains(&"--listen") { &[] } else { &["--listen", crate::net::LOOPBACK] };
+    let listen: &[_] = if options.contains(&"--listen") { &[] } else { &["--listen", LOOPBACK] };
     let words = [
         "run",
         "--nick",
@@ -62,7 +63,7 @@ fn start(dir: &Arc<Dir>, name: &str, options: &[&str]) -> Machine {
     Machine { node: Node::start_in(dir.clone(), name, &[&words, listen, options].concat()), dir: dir.clone() }
 }
 
-fn run(machine: &Machine, line: &str) -> crate::net::Ended {
+fn run(machine: &Machine, line: &str) -> Ended {
     let words: Vec<_> = line.split(' ').collect();
     machine.run(words[0], &words[1..])
 }
@@ -165,6 +166,7 @@ fn a_move_outlasts_the_old_configuration_and_ends_the_rights_of_the_old_hub() {
     let mut cellar = old.leaf("cellar", &["--operator", "hub"]);
     ok(&old.machine, "ctl --peer cellar status");
     ok(&cellar, &format!("ctl join {}", new.invitation));
+    assert_eq!(cellar.node.event("gap").text("nick"), "hub");
     for _ in 0..2 {
         ok(&cellar, "pub plant/cellar/t moved");
         ok(&new.machine, "ctl --peer cellar status");
@@ -208,4 +210,39 @@ fn mqtt_clients_talk_through_a_link() {
         let mut later = client(1 - from).subscribe(topic).expect("a subscription");
         assert_eq!(later.message(RETAIN).expect("a message"), format!("{topic} last"));
     }
+}
+
+#[test]
+fn a_restored_hub_gets_the_readings_again_and_one_without_its_file_says_so() {
+    let mut hub = Hub::start(&[]);
+    let (state, backup) = (hub.machine.dir.path("kept"), hub.machine.dir.path("backup"));
+    hub.machine.stop();
+    assert_eq!(finish(&hub.machine.dir, &["backup", "--state-dir", &state, &backup]).code, Some(0));
+    hub.restart();
+    let _cellar = hub.leaf("cellar", &[]);
+    hub.machine.stop();
+    assert_eq!(
+        finish(&hub.machine.dir, &["restore", "--replace", "--state-dir", &state, &backup]).code,
+        Some(0)
+    );
+    hub.restart();
+    assert_eq!(ok(&hub.machine, "sub plant/cellar/name --since 1h -n 1"), "cellar\n");
+    hub.machine.stop();
+    fs::remove_file(format!("{state}/leaves")).expect("a file");
+    hub.restart();
+    fault(&mut hub.machine.node, "damaged", "leaves");
+}
+
+#[test]
+fn lines_that_a_crash_or_a_leave_has_cost_are_a_gap_and_the_leaf_goes_on() {
+    let mut hub = Hub::start(&[]);
+    let mut cellar = hub.leaf("cellar", &["--sync", "lazy"]);
+    cellar.node.program.signal(Signal::KILL);
+    cellar.node.program.ends_within(PATIENCE);
+    cellar = start(&cellar.dir, "cellar", &[]);
+    assert_eq!(hub.machine.node.event("gap").text("nick"), "cellar");
+    for line in ["ctl leave plant", &format!("ctl join {}", hub.invitation), "pub plant/cellar/t back"] {
+        ok(&cellar, line);
+    }
+    assert_eq!(hub.machine.node.event("gap").text("nick"), "cellar");
 }

@@ -64,6 +64,9 @@ impl LeafRoom {
 
     pub(crate) fn check_subject(&self, subject: &str) -> Result<(), String> {
         let LeafRoom { room, name, .. } = self;
+        if subject.rsplit('/').next() == Some(GAP) {
+            return Err(format!("'{subject}' stands for lost lines; choose another subject"));
+        }
         if scope(subject) == name.as_str() && !is_downward(subject) {
             return Ok(());
         }

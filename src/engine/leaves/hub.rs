@@ -72,7 +72,7 @@ impl Hub {
         if !rooms.log().has_disk() {
             return Err("the hub runs without its history on disk".into());
         }
-        if let Some(why) = rooms.bridge().and_then(|bridge| bridge.obstacle(&room)) {
+        if let Some(why) = rooms.bridge().and_then(|mut bridge| bridge.obstacle(&room)) {
             return Err(format!("at the hub, {why}"));
         }
         let is_member = |word: &str| rooms.roster(&room).is_ok_and(|roster| roster.has_name(word));

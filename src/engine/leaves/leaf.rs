@@ -164,7 +164,10 @@ impl Leaf {
     fn greeting(&mut self, rooms: &mut Rooms, links: &mut Links) -> Option<Greeting> {
         let ((hub, invitation), far, has_disk) =
             (self.uplink.hub.as_ref()?, self.far.as_ref()?, rooms.log().has_disk());
-        let bridge = &mut rooms.bridge().filter(|bridge| bridge.obstacle(&far.room).is_none())?;
+        let bridge = &mut rooms.bridge()?;
+        if bridge.obstacle(&far.room).is_some() {
+            return None;
+        }
         if self.uplink.has_history && !has_disk {
             self.report(Some("this leaf runs without its history, and stays away from its hub; give --remember or --history again".into()));
             return None;

@@ -32,6 +32,8 @@ struct Sent {
     in_flight: VecDeque<(u64, usize)>,
     /// A client waits until the lines before this offset are acknowledged.
     awaited: Option<u64>,
+    /// See [`Bridge::owed_gap`].
+    cut_run: u64,
 }
 
 #[derive(Default)]
@@ -63,6 +65,11 @@ impl Link {
             sent: Sent { offset, ..Sent::default() },
             received: Received { log, ..Received::default() },
         }
+    }
+
+    pub(super) fn begin_with_gap(&mut self, cut_run: u64) {
+        self.sent.unsent.push_back(BridgedLine::gap(0, self.sent.offset));
+        (self.sent.cut_run, self.sent.awaited) = (cut_run, Some(self.sent.offset));
     }
 
     pub(super) fn offset(&self) -> u64 {
@@ -99,6 +106,7 @@ impl Link {
         crossing.missed.splice(..0, frame.missed.into_iter().take(limits::MISSED));
         crossing.missed.truncate(limits::MISSED);
         if let Some(last) = (frame.stored as usize).checked_sub(1) {
+            crossing.cut_run = crossing.cut_run.max(self.sent.cut_run);
             bridge.pass(&self.far, self.sent.in_flight.get(last)?.0);
             self.sent.in_flight.drain(..=last);
         }

@@ -15,7 +15,10 @@ use crate::{
         faults::{FaultList, Kind, faults},
         flat::{FlatMap, FlatSet},
         logs,
-        model::{Room, Subject},
+        model::{
+            Room, Subject,
+            cursor::{Mark, author_of},
+        },
         rate_limit::{self, Bucket},
     },
     engine::{
@@ -109,12 +112,23 @@ impl Links {
         greeting: &Greeting,
         bridge: &mut Bridge<'_>,
     ) -> Option<LinkOutput> {
+        let crossing = bridge.crossing(&far)?;
+        if far.is_hub() && std::mem::replace(&mut crossing.hub, author_of(&peer)) != crossing.hub {
+            crossing.first = crossing.passed;
+        }
+        if crossing.received().log == 0 {
+            crossing.set_received(Mark { log: greeting.log, offset: 0 });
+        }
         let ((output, frames), offset, room) =
             (async_channel::unbounded(), bridge.resume(&far, greeting.stored())?, far.room.clone());
         bridge.pass(&far, offset);
         self.number = self.number.wrapping_add(1);
         self.ends.get_or_insert(room.clone(), (false, 0)).0 = far.is_hub();
-        self.links.insert(peer, Box::new(Link::new(far, self.number, output, greeting.log, offset)));
+        let mut link = Box::new(Link::new(far, self.number, output, greeting.log, offset));
+        if let Some(cut_run) = bridge.owed_gap(&link.far, greeting.stored()) {
+            link.begin_with_gap(cut_run);
+        }
+        self.links.insert(peer, link);
         self.ready.insert(peer);
         Some(LinkOutput { number: self.number, room, frames })
     }

@@ -177,7 +177,7 @@ impl Registry {
     pub(super) fn fleet_of(&self, peer: &PeerId, greeting: &Greeting) -> Result<&Room, String> {
         match (self.leaves.get(peer), self.invitation(greeting)) {
             (Some(known), _) if known.is_removed => {
-                Err("this leaf was removed; to enrol again, it needs a new key".into())
+                Err("this leaf was removed; to enrol again, it needs an empty state directory".into())
             }
             (_, Some(invitation)) => Ok(&invitation.fleet),
             (Some(known), None) => Ok(&known.fleet),

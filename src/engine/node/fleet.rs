@@ -127,6 +127,8 @@ impl Node {
         let Some(leaves) = self.leaves.get_mut() else { return };
         leaves.hub.take_returned();
         leaves.leaf.take_returned(&mut leaves.links);
+        faults!(self.api.faults, Kind::Damaged)
+            .set(&"leaves", leaves.lost_file(&self.rooms).map(String::from));
         // The relay tells only those whom it refuses.
         let relayed = self
             .swarm
@@ -171,7 +173,15 @@ impl Node {
         if leaf.has_moved_from(&invitation) || leaf.file().obstacle().is_some() {
             return self.in_rooms(|rooms, cx| rooms.found(room, cx));
         }
-        self.become_leaf(invitation)
+        match self.become_leaf(invitation) {
+            // The leaf has lost the file that told of its move. It must not return to the old hub.
+            Err(Refusal::Contact(_))
+                if self.rooms.log().crossings(room).is_some_and(|crossings| !crossings.all.is_empty()) =>
+            {
+                Ok(())
+            }
+            result => result,
+        }
     }
 
     /// Founds the room of a leaf, and makes the hub a contact.
@@ -246,7 +256,7 @@ impl Node {
             Command::Roster(room, _)
                 if room.as_ref().map_or(self.seclusion.is_only_leaf, |room| leaves.leaf.is_in(room)) =>
             {
-                Err(Refusal::Private(
+                Err(Refusal::NotAdmitted(
                     "this node is a leaf, and knows no members; run the command at its hub".into(),
                 ))
             }

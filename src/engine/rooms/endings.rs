@@ -92,6 +92,16 @@ impl Endings {
         }
     }
 
+    /// The latest run in a room whose last lines may be lost, or 0.
+    pub(super) fn latest_cut(&self, room: &Room) -> u64 {
+        self.runs
+            .iter()
+            .filter(|ending| ending.room == key_of(room) && ending.flags & CUT != 0)
+            .map(|ending| ending.run)
+            .max()
+            .unwrap_or(0)
+    }
+
     /// This node joins a room, so a run that is open there has crashed. `stored`: what the disk has of a run.
     pub(super) fn on_joined<'a>(&mut self, room: &Room, stored: &dyn Fn(u64) -> Option<&'a Run>) {
         for ending in self.runs.iter_mut().filter(|ending| ending.room == key_of(room)) {

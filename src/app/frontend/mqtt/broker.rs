@@ -444,7 +444,12 @@ impl Broker {
         if let (Some(author), Some(nick), Some(_)) = (envelope.author, &envelope.nick, data.position()) {
             self.on_home(author, nick, false);
         }
-        for value in data.values() {
+        for (at, value) in data.values().enumerate() {
+            // A line has also aged while it waited at a leaf or at its hub.
+            let taken_ms = envelope.taken_ms.as_deref().and_then(|all| all.get(at));
+            let whole_age = age.saturating_add(Duration::from_millis(
+                taken_ms.map_or(0, |ms| envelope.time_ms.saturating_sub(*ms)),
+            ));
             let has_properties = Properties::new(value.properties, packet::OF_PUBLISH).is_ok();
             if !has_properties || value.qos > 2 || !packet::is_topic(value.subject) {
                 self.report(format_args!("a message of a member is not valid in MQTT"));
@@ -457,7 +462,7 @@ impl Broker {
             if value.subject.starts_with(SYSTEM) {
                 continue;
             }
-            let message = Publication::new(&value, data.is_retained, age, self.now);
+            let message = Publication::new(&value, data.is_retained, whole_age, self.now);
             let version = version(envelope, rank);
             let is_own = self.local.is_some() && envelope.author == self.local;
             let later = match arrival {

@@ -103,7 +103,7 @@ impl Bridge<'_> {
     }
 
     /// Why no line can cross for a room now.
-    pub(crate) fn obstacle(&self, room: &Room) -> Option<&'static str> {
+    pub(crate) fn obstacle(&mut self, room: &Room) -> Option<&'static str> {
         let Shared { membership, log, clocks, .. } = &*self.shared;
         if membership.subscription(room).is_none()
             || !membership.is_founded(room)
@@ -112,11 +112,16 @@ impl Bridge<'_> {
         {
             return Some("the node cannot write in the room");
         }
+        // A leaf can still send the lines that it has in memory.
+        if log.has_failed() && membership.leaf(room).is_none() {
+            return Some("the history cannot be written");
+        }
         // Until a commit has the ID of this start, a crash would leave the far end with a position that means nothing.
-        self.shared
-            .check_queue(room)
-            .err()
-            .or(log.stored_length(room).is_none().then_some("the node waits for its history's disk"))
+        let is_unstored = log.stored_length(room).is_none();
+        if is_unstored && !log.has_failed() {
+            self.shared.log.commit_ledger(room, self.shared.clocks.now());
+        }
+        self.shared.check_queue(room).err().or(is_unstored.then_some("the node waits for its history's disk"))
     }
 
     pub(crate) fn ledger(&self, room: &Room) -> Option<&Ledger> {
@@ -158,9 +163,24 @@ impl Bridge<'_> {
     /// The offset at which to go on for a far end that has stored the lines up to a mark.
     pub(crate) fn resume(&self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
-        // A leaf with a foreign mark needs the retained values, and gets the other lines only from its `due` on.
-        let unknown = if far.is_hub() { ledger.crossings.get(far.peer)?.passed } else { 0 };
-        Some(ledger.counts_of(mark.log).map_or(unknown, |counts| counts.length.min(mark.offset)))
+        let Crossing { first, passed, .. } = *ledger.crossings.get(far.peer)?;
+        let offset = match ledger.counts_of(mark.log) {
+            Some(counts) => counts.length.min(mark.offset),
+            // The leaf needs the retained values, and gets the other lines only from its `due` on.
+            None if !far.is_hub() => 0,
+            None if is_foreign(mark, ledger) => passed,
+            // A restored hub lacks lines that it has acknowledged.
+            None => passed.min(mark.offset),
+        };
+        Some(offset.max(first))
+    }
+
+    /// Whether lines for a far end may have been lost with another history or hub, or with a run of a leaf. Returns the value
+    /// that [`Crossing::cut_run`] gets when the far end has stored the gap.
+    pub(crate) fn owed_gap(&self, far: &FarEnd, mark: Mark) -> Option<u64> {
+        let (ledger, cut) =
+            (self.ledger(&far.room)?, if far.is_hub() { self.sending.latest_cut(&far.room) } else { 0 });
+        (is_foreign(mark, ledger) || cut > ledger.crossings.get(far.peer)?.cut_run).then_some(cut)
     }
 
     /// The offset up to which lines may be sent. A line that a crash takes from the log can come back at another offset, and
@@ -230,4 +250,9 @@ impl Bridge<'_> {
     fn store_soon(&mut self, room: &Room) {
         self.shared.log.commit_ledger(room, self.shared.clocks.now() + limits::CROSSINGS_SAVE);
     }
+}
+
+/// Whether a mark belongs to another history than that of a ledger.
+fn is_foreign(mark: Mark, ledger: &Ledger) -> bool {
+    mark.log != 0 && mark.log >> 32 != ledger.id >> 32
 }

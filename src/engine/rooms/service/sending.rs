@@ -530,7 +530,7 @@ fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> boo
 }
 
 fn is_for_leaves(room: &Room, body: &Body, shared: &Shared) -> bool {
-    let crossings = shared.log.crossings(room).filter(|all| features::LEAVES.is_built && !all.all.is_empty());
+    let crossings = shared.log.crossings(room).filter(|all| features::LEAVES.is_built && all.has_leaves());
     let (Some(crossings), Body::Said(Content::Data(data))) = (crossings, body) else { return false };
     data.values().all(|value| crossings.has_leaf_for(value.subject))
 }

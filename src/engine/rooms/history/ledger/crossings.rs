@@ -46,6 +46,14 @@ pub(crate) struct Crossing {
     /// The offsets just after the latest large values that the leaf got a gap for.
     #[prost(uint64, repeated, tag = "9")]
     pub(crate) missed: Vec<u64>,
+    /// At a leaf: the present hub, and the offset of the first line that is for this hub.
+    #[prost(fixed64, tag = "10")]
+    pub(crate) hub: Author,
+    #[prost(uint64, tag = "11")]
+    pub(crate) first: u64,
+    /// At a leaf: the latest run that a crash has cut short, and for which the hub has a gap.
+    #[prost(uint64, tag = "12")]
+    pub(crate) cut_run: u64,
 }
 
 impl Crossings {
@@ -73,6 +81,10 @@ impl Crossings {
         {
             crossing.due.get_or_insert(offset);
         }
+    }
+
+    pub(crate) fn has_leaves(&self) -> bool {
+        self.all.iter().any(|one| one.peer != Crossing::HUB)
     }
 
     /// Whether this node is a hub, and a subject goes down to some leaf.

@@ -87,6 +87,11 @@ impl Sending {
         });
     }
 
+    /// The latest run whose last lines may be lost, or 0.
+    pub(crate) fn latest_cut(&self, room: &Room) -> u64 {
+        self.endings.latest_cut(room)
+    }
+
     pub(crate) fn take_outcome(&mut self) -> Option<Outcome> {
         self.staging.get_mut()?.outcome.take()
     }
