@@ -165,6 +165,7 @@ fn a_move_outlasts_the_old_configuration_and_ends_the_rights_of_the_old_hub() {
     let [old, new] = [(); 2].map(|()| Hub::start(&[]));
     let mut cellar = old.leaf("cellar", &["--operator", "hub"]);
     ok(&old.machine, "ctl --peer cellar status");
+    assert_eq!(run(&old.machine, &format!("ctl --peer cellar join {}", new.invitation)).code, Some(1));
     ok(&cellar, &format!("ctl join {}", new.invitation));
     assert_eq!(cellar.node.event("gap").text("nick"), "hub");
     for _ in 0..2 {

@@ -4,8 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use super::Unverified;
 use crate::{
-    base::model::{Timestamp, cursor::Place},
-    base::{features, protobuf::varint},
+    base::{
+        features,
+        model::{Timestamp, cursor::Place},
+        protobuf::varint,
+    },
     engine::rooms::history::version::Version,
 };
 
