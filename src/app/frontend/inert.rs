@@ -66,11 +66,16 @@ impl Guarded {
 pub(crate) struct SessionFile;
 
 impl SessionFile {
-    pub(crate) fn awaiting(
-        self,
-        _: Option<async_channel::Receiver<()>>,
-        _: &crate::base::faults::FaultList,
-    ) -> Self {
+    /// This build cannot read sessions, and so finds no damage.
+    pub(crate) fn is_whole(_: &Keypair, _: &[u8]) -> bool {
+        true
+    }
+
+    pub(crate) fn is_journal_whole(_: &Keypair, _: &[u8]) -> bool {
+        true
+    }
+
+    pub(crate) fn awaiting(self, _: Option<async_channel::Receiver<()>>, _: &FaultList) -> Self {
         self
     }
 

@@ -59,10 +59,8 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
             ("hub", |_, bytes| !features::LEAVES.is_built || Uplink::default().read(bytes)),
             ("remembered", |_, bytes| Remembered::parse(Some(bytes)).1),
             ("paired-rooms", |_, bytes| paired_rooms::parse(bytes, &mut Vec::new())),
-            ("mqtt-sessions", |key, bytes| !features::MQTT.is_built || SessionFile::is_whole(key, bytes)),
-            ("mqtt-journal", |key, bytes| {
-                !features::MQTT.is_built || SessionFile::is_journal_whole(key, bytes)
-            }),
+            ("mqtt-sessions", SessionFile::is_whole),
+            ("mqtt-journal", SessionFile::is_journal_whole),
         ],
     };
     let file = named(args.file.filter(|file| file != "/dev/stdout"));
