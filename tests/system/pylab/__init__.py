@@ -8,6 +8,7 @@ internet    an Internet that delays and records packets
 homes       NATs
 machines    home directories, and the programs that run there
 nodes       the driver of nodes, by their JSON lines
+leaves      a hub and its leaves, their readings, and the count of lost and doubled lines
 servers     sshd, mosquitto and echoes
 mqtt        packets of MQTT
 mainline    a DHT of libtorrent and bittorrent-dht, and a model of one with millions of nodes

@@ -178,7 +178,7 @@ class Router(Space):
     def __init__(self) -> None:
         super().__init__(has_ipv6=False)
         # go-libp2p does not take the networks for documentation as public, so these are ordinary ones.
-        self.octets = iter(range(20, 100))
+        self.octets = itertools.chain(range(20, 100), range(128, 169))
         self.forward()
 
     def separate(self, one: Network, other: Network) -> None:
