@@ -30,7 +30,7 @@ class Device:
 
     def __init__(self, machine: Machine[Network], *options: str) -> None:
         self.machine, self.name, self.options, self.follows = machine, machine.name, options, ""
-        # What `sub` has printed. A gap has the subject "gap".
+        # What `sub` has printed. A gap has the subject "$gap", and its number of lines, or 0 if that is unknown.
         self.received: list[Line] = []
         self.start()
 
@@ -62,7 +62,8 @@ class Device:
     def read(self, output: IO[bytes]) -> None:
         with output:
             for event in map(json.loads, output):
-                self.received.append((event.get("subject", event["event"]), event.get("text", str(event))))
+                is_gap = event["event"] == "gap"
+                self.received.append(("$gap", str(event["count"])) if is_gap else (event["subject"], event.get("text")))
 
 
 class Hub(Device):
