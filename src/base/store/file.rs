@@ -17,6 +17,8 @@ use crate::base::{
     on_thread,
 };
 
+const IS_LATER: &str = "is of a later warren, and is left alone; upgrade this one";
+
 /// Receives why a file lacks the latest write, if it does. It must not block.
 type Waiter = Box<dyn FnOnce(Option<&str>) + Send>;
 
@@ -157,6 +159,11 @@ impl StateFile {
         self.blockage.lock().obstacle.clone()
     }
 
+    /// Whether the obstacle is one that can pass, unlike a later version.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        self.obstacle().is_some_and(|why| !why.ends_with(IS_LATER))
+    }
+
     /// Whether writes go to a disk.
     pub(crate) fn is_on_disk(&self) -> bool {
         self.writer.is_some() && self.blockage.lock().obstacle.is_none()
@@ -249,9 +256,7 @@ impl StateFile {
 fn read(path: &Path, most: u64) -> Result<Option<Vec<u8>>, String> {
     let name = path.display();
     match super::read(path, most + 1) {
-        Ok(bytes) if super::is_later(&bytes) => {
-            Err(format!("'{name}' is of a later warren, and is left alone; upgrade this one"))
-        }
+        Ok(bytes) if super::is_later(&bytes) => Err(format!("'{name}' {IS_LATER}")),
         Ok(bytes) => Ok(Some(bytes)),
         Err(e) if is_missing(path, &e) => Ok(None),
         Err(e) => Err(format!("'{name}' cannot be read, and is left alone until it can: {e}")),

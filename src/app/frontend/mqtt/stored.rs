@@ -61,7 +61,7 @@ impl Files {
     /// A file that may have sessions, and could not be read.
     fn unreadable(&self, has_journal: bool) -> Option<&StateFile> {
         let journal = self.journal.iter().filter(|_| has_journal).map(|(journal, _)| &journal.file);
-        journal.chain([&self.sessions.0]).find(|file| file.obstacle().is_some())
+        journal.chain([&self.sessions.0]).find(|file| file.is_unreadable())
     }
 }
 

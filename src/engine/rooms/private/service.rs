@@ -302,7 +302,7 @@ impl PrivateRooms {
             return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
         }
         if let Some(why) = self.file.state_file().obstacle() {
-            return Err(Refusal::Private(format!("no room '{name}' was made: {why}")));
+            return Err(Refusal::NotStored(format!("{why}; no room '{name}' was made")));
         }
         if !self.file.state_file().is_on_disk() {
             logs::warn!("'{name}' is private only until this node ends; --state-dir keeps its keys");
