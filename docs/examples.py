@@ -18,8 +18,8 @@ runs `warren relay` unless the page has commands for the server. The Pi runs ssh
 A command that keeps running, such as `warren run`, gets a terminal of its own. It must print its TEXT before the block
 ends, and must still run when the page ends, unless `warren ctl quit` has stopped it. A `conf` block is saved under the
 name in its first line, as `# FILE` or `# FILE, on the Pi`. $ADA, $BOB and $PI are peer IDs, $INVITATION is the latest
-invitation that a command printed, and $CODE the code of the latest `warren pair --allow`. $STICK and $IMAGE are a folder
-that all machines share. `hostname` prints `cellar`.
+invitation that a command printed, and $CODE the code of the latest `warren pair --allow`. $STICK and $IMAGE are a
+folder that all machines share. `hostname` prints `cellar`.
 
 `cargo run --release --` starts the program of --warren instead of building one. The lab has no
 systemd, so `systemctl --user enable --now warren` only runs the command line of that unit.
