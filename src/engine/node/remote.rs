@@ -20,12 +20,6 @@ impl Node {
                 ));
             }
             _ if !command.is_open() => return Some(Refusal::LocalOnly),
-            // The inviter would get the rights of the contact `hub`.
-            Command::Accept(invitation)
-                if invitation.secret.as_ref().is_some_and(|secret| secret.is_leaf) =>
-            {
-                return Some(Refusal::LocalOnly);
-            }
             _ if !features::HAS_LEASES => return None,
             Command::Invite { room, .. } => room.as_ref().or(self.rooms.membership().order().first())?,
             Command::Accept(invitation) => &invitation.room,
