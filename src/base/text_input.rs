@@ -42,6 +42,16 @@ pub(crate) fn decode(bytes: &[u8]) -> String {
     tidy(bytes).0
 }
 
+/// Gives each line of a state file to `read`, except its header and empty ones. Returns whether all of the file was understood.
+pub(crate) fn read_lines(bytes: &[u8], header: &str, read: &mut dyn FnMut(&str) -> Option<()>) -> bool {
+    let text = decode(bytes);
+    let mut is_whole = text.starts_with(header);
+    for line in text.lines().filter(|line| *line != header && !line.is_empty()) {
+        is_whole &= read(line).is_some();
+    }
+    is_whole
+}
+
 /// The lines of a decoded text that are neither empty nor comments, each with its number from 1.
 pub(crate) fn entries(text: &str) -> impl Iterator<Item = (usize, &str)> {
     (1..).zip(text.split('\n')).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))

@@ -78,12 +78,7 @@ impl Registry {
 
     /// Adds the lines of a file. Returns whether all of it was understood.
     pub(crate) fn read(&mut self, bytes: &[u8]) -> bool {
-        let text = text_input::decode(bytes);
-        let unread = text
-            .lines()
-            .filter(|line| *line != HEADER && !line.is_empty() && self.read_line(line).is_none())
-            .count();
-        unread == 0 && text.starts_with(HEADER)
+        text_input::read_lines(bytes, HEADER, &mut |line| self.read_line(line))
     }
 
     fn read_line(&mut self, line: &str) -> Option<()> {

@@ -125,16 +125,13 @@ impl PairedRooms {
 
 /// Adds the rooms of a file to a list. Returns whether all of the file was understood.
 pub(crate) fn parse(bytes: &[u8], rooms: &mut Vec<Room>) -> bool {
-    let text = text_input::decode(bytes);
-    let mut is_whole = text.starts_with(HEADER);
-    for line in text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
-        match line.parse() {
-            Ok(room) if rooms.contains(&room) => {}
-            Ok(room) if rooms.len() < limits::ROOMS => rooms.push(room),
-            _ => is_whole = false,
+    text_input::read_lines(bytes, HEADER, &mut |line| {
+        let room = line.parse().ok()?;
+        if rooms.contains(&room) {
+            return Some(());
         }
-    }
-    is_whole
+        (rooms.len() < limits::ROOMS).then(|| rooms.push(room))
+    })
 }
 
 #[cfg(test)]
