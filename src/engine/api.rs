@@ -78,6 +78,7 @@ use crate::{
         faults::FaultList,
         features,
         model::{Nick, Room, leaf::LeafRoom},
+        store::StateFile,
     },
     engine::limits::CONTROL_EVENT_BYTES,
 };
@@ -299,4 +300,11 @@ impl Handle {
 /// Answers a command. Its client may be gone, and that is fine.
 pub(crate) fn reply(to: &Sender<Result<Answer, Refusal>>, result: Result<Answer, Refusal>) {
     let _ = to.try_send(result);
+}
+
+/// Sends an answer when the writes to a file so far are on the disk, or else why they are not.
+pub(crate) fn reply_when_stored(to: Sender<Result<Answer, Refusal>>, answer: Answer, file: &StateFile) {
+    file.when_written(Box::new(move |failure| {
+        reply(&to, failure.map_or(Ok(answer), |why| Err(Refusal::NotStored(why.into()))));
+    }));
 }

@@ -265,7 +265,7 @@ fn read(path: &Path, most: u64) -> Result<Option<Vec<u8>>, String> {
 
 /// Whether an error means that there is no file. A directory that cannot be searched may have one. If even the directory
 /// cannot be seen, as in another user's home, it is not this user's.
-fn is_missing(path: &Path, error: &io::Error) -> bool {
+pub(super) fn is_missing(path: &Path, error: &io::Error) -> bool {
     let is_absent = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);
     !super::exists(path) && (is_absent || !path.parent().is_some_and(super::exists))
 }

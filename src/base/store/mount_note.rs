@@ -7,13 +7,15 @@
 
 use std::{
     collections::BTreeMap,
+    io,
     path::{self, Path, PathBuf},
 };
 
+use super::file::is_missing;
 use crate::base::{
     faults::{FaultList, Kind, faults},
     files::{self, mounts::Mount},
-    limits,
+    limits, logs,
 };
 
 const FIRST_LINE: &str = "warren disks 1\n";
@@ -23,25 +25,53 @@ pub(crate) struct MountNote {
     /// `None`: the note is in memory only.
     path: Option<PathBuf>,
     points: BTreeMap<String, String>,
+    /// The file could be read, or there is none. Until then it is not written.
+    is_read: bool,
 }
 
 impl MountNote {
     pub(crate) fn read(path: Option<PathBuf>) -> Self {
-        let bytes = path.as_ref().and_then(|path| super::read(path, limits::MOUNT_NOTE_BYTES).ok());
-        let text = String::from_utf8_lossy(bytes.as_deref().unwrap_or_default());
-        let (mut words, mut points) =
-            (text.strip_prefix(FIRST_LINE).unwrap_or_default().split('\0'), BTreeMap::new());
+        let mut note = MountNote { path, points: BTreeMap::new(), is_read: false };
+        // `check_readable` is called again where a failure matters.
+        let _ = note.check_readable();
+        note
+    }
+
+    /// Fails while the file cannot be read. Nothing tells a missing disk from a new directory then.
+    fn check_readable(&mut self) -> io::Result<()> {
+        let (Some(path), false) = (&self.path, self.is_read) else { return Ok(()) };
+        let name = path.display();
+        let bytes = match super::read(path, limits::MOUNT_NOTE_BYTES) {
+            Err(e) if is_missing(path, &e) => FIRST_LINE.into(),
+            Err(e) => {
+                let why = format!(
+                    "'{name}' says whether a disk is missing, and cannot be read: {e}; make it readable, or remove it"
+                );
+                return Err(io::Error::new(io::ErrorKind::NotFound, why));
+            }
+            Ok(bytes) => bytes,
+        };
+        let text = String::from_utf8_lossy(&bytes);
+        let entries = text.strip_prefix(FIRST_LINE).unwrap_or_else(|| {
+            logs::warn!("'{name}' is damaged, so a disk that is missing now is taken for a new one");
+            ""
+        });
+        let mut words = entries.split('\0');
         while let Some((dir, point)) = words.next().zip(words.next()) {
-            points.insert(dir.into(), point.into());
+            self.points.insert(dir.into(), point.into());
         }
-        MountNote { path, points }
+        self.is_read = true;
+        Ok(())
     }
 
     /// The mount point that a directory has had, if nothing is mounted there now.
-    pub(crate) fn missing_disk(&self, dir: &Path) -> Option<&str> {
+    pub(crate) fn missing_disk(&mut self, dir: &Path) -> io::Result<Option<&String>> {
+        self.check_readable()?;
         let by_link = || self.points.get(&name_of(&resolved(dir)?));
-        let point = self.points.get(&name_of(dir)).or_else(by_link).filter(|point| !point.is_empty())?;
-        (mount_point(Path::new(point))? != *point).then_some(point)
+        let is_bare = |point: &&String| {
+            !point.is_empty() && mount_point(Path::new(point)).is_some_and(|now| now != **point)
+        };
+        Ok(self.points.get(&name_of(dir)).or_else(by_link).filter(is_bare))
     }
 
     pub(crate) fn has(&self, dir: &Path) -> bool {
@@ -64,6 +94,9 @@ impl MountNote {
     }
 
     fn set(&mut self, dir: &Path, point: Option<String>, faults: &FaultList) {
+        if self.check_readable().is_err() {
+            return;
+        }
         let bytes: usize = self.points.iter().map(|(dir, point)| dir.len() + point.len() + 2).sum();
         // Scripts may use a new directory each time.
         if bytes as u64 > limits::MOUNT_NOTE_BYTES / 2 {

@@ -132,3 +132,17 @@ fn a_write_waits_for_a_directory_that_has_gone() {
     fs::rename(&away, &usb).expect("moved");
     assert_eq!((result(&file), fs::read(&path).expect("a file")), (Ok(()), b"kept".to_vec()));
 }
+
+#[test]
+fn an_unreadable_note_of_disks_is_not_taken_for_an_empty_one() {
+    let TestDir(dir) = &TestDir::new();
+    fs::write(dir.join("good"), b"warren disks 1\n/stick/a\0/stick\0").expect("a file");
+    let (path, place) = (dir.join("note"), Path::new("/stick/a"));
+    std::os::unix::fs::symlink("note", &path).expect("a link to itself");
+    let mut note = MountNote::read(Some(path.clone()));
+    assert!(note.missing_disk(place).is_err());
+    note.enter(dir, &FaultList::default());
+    assert!(path.is_symlink());
+    fs::rename(dir.join("good"), &path).expect("a file");
+    assert_eq!(note.missing_disk(place).expect("a note").expect("a disk"), "/stick");
+}

@@ -8,6 +8,8 @@
 //! |---|---|---|---|---|
 //! | a [`MailState`] | sender | recipient | ID | envelope |
 //! | 0, for a seen peer | peer ID | nickname | 1 if it is addressed | card |
+//!
+//! A file without anything else has a record that names the node itself, so an empty file is a damaged one.
 
 use std::{io, path::Path};
 
@@ -39,14 +41,17 @@ impl Journal {
     /// Reads what earlier runs have left.
     pub(super) fn open(path: Option<&Path>, store: &mut Store, seen: &mut Seen, faults: &FaultList) -> Self {
         let (file, bytes) = StateFile::open(path, limits::MAIL_JOURNAL_BYTES, faults);
-        let bytes = bytes.unwrap_or_default();
         let mut slack = 0;
-        if decode(&bytes, store, seen) > 0 {
-            file.set_damaged();
-            file.write_now(encode(store, seen, true));
-        } else if !bytes.is_empty() {
-            slack = (encode(store, seen, true).len() + limits::MAIL_JOURNAL_SLACK_BYTES)
-                .saturating_sub(bytes.len());
+        match bytes {
+            Some(bytes) if load(&bytes, store, seen) => {
+                slack = (encode(store, seen, true).len() + limits::MAIL_JOURNAL_SLACK_BYTES)
+                    .saturating_sub(bytes.len());
+            }
+            Some(_) => {
+                file.set_damaged();
+                file.write_now(encode(store, seen, true));
+            }
+            None => {}
         }
         Journal { has_failed: file.obstacle().is_some(), file, slack, writing: None }
     }
@@ -56,7 +61,7 @@ impl Journal {
         let Some(bytes) = self.file.take_returned() else { return false };
         let recent = encode(store, seen, true);
         store.letters.clear();
-        if decode(&bytes.unwrap_or_default(), store, seen) > 0 {
+        if bytes.is_some_and(|bytes| !load(&bytes, store, seen)) {
             self.file.set_damaged();
         }
         decode(&recent, store, seen);
@@ -125,6 +130,9 @@ pub(super) fn encode(store: &mut Store, seen: &mut Seen, is_whole: bool) -> Vec<
             put_record(&mut bytes, &[&[*state as u8], &from.to_bytes(), &to.to_bytes(), id, data]);
         }
     }
+    if is_whole && bytes.is_empty() {
+        put_record(&mut bytes, &[&[0], &store.local.to_bytes(), &[], &[0], &[]]);
+    }
     bytes
 }
 
@@ -159,7 +167,12 @@ pub(super) fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> us
 
 /// Whether a node could not read all of a file.
 pub(crate) fn is_damaged(bytes: &[u8]) -> bool {
-    decode(bytes, &mut Store { local: PeerId::random(), letters: Vec::new() }, &mut Seen::default()) > 0
+    !load(bytes, &mut Store { local: PeerId::random(), letters: Vec::new() }, &mut Seen::default())
+}
+
+/// Reads a file. Returns whether it is whole.
+fn load(bytes: &[u8], store: &mut Store, seen: &mut Seen) -> bool {
+    decode(bytes, store, seen) == 0 && !bytes.is_empty()
 }
 
 /// Applies the first record, and returns what follows it.
@@ -168,6 +181,9 @@ fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> O
     let rest = bytes.strip_prefix(&sha256(record)[..CHECK_BYTES])?;
     let mut field = || take_field(&mut record);
     let (kind, peer) = (*field()?.first()?, PeerId::from_bytes(field()?).ok()?);
+    if kind == 0 && peer == store.local {
+        return Some(rest);
+    }
     if kind == 0 {
         let known = seen.see(peer, str::from_utf8(field()?).ok()?.parse().ok());
         (known.is_addressed, known.card) = (field()? == [1], field()?.to_vec());

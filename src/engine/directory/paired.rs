@@ -3,7 +3,6 @@
 
 use std::time::Instant;
 
-use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId};
 
 use super::limits;
@@ -19,7 +18,7 @@ use crate::{
         store::StateFile,
     },
     engine::{
-        api::{Answer, Refusal},
+        api::Refusal,
         limits::{CONTACT_ADDRESSES, CONTACTS, GRANTS},
         settings::{
             Grantee, Kept,
@@ -212,15 +211,7 @@ impl Paired {
         self.change();
     }
 
-    /// Sends an answer when the changes so far are on the disk, or else why they are not.
-    pub(crate) fn answer_when_stored(&self, answer: Answer, asker: Sender<Result<Answer, Refusal>>) {
-        self.file.when_written(Box::new(move |failure| {
-            // The client may be gone.
-            let _ = asker.try_send(failure.map_or(Ok(answer), |why| Err(Refusal::NotStored(why.into()))));
-        }));
-    }
-
-    /// For whoever else has to wait until a change is stored.
+    /// For whoever has to wait until a change is stored.
     pub(crate) fn file(&self) -> &StateFile {
         &self.file
     }

@@ -6,7 +6,7 @@ use libp2p::{Multiaddr, PeerId};
 use super::Node;
 use crate::{
     base::{features, logs, model::Room},
-    engine::api::{Answer, Refusal, reply},
+    engine::api::{Answer, Refusal, reply, reply_when_stored},
     net::{nat::report::Reachability, scope},
 };
 
@@ -45,10 +45,7 @@ impl Node {
         }
         self.meeting.set_on(is_on);
         self.remembered.set_mainline(is_on);
-        let state = self.mainline_answer();
-        self.remembered.file.when_written(Box::new(move |failure| {
-            reply(&answer, failure.map_or(Ok(state), |why| Err(Refusal::NotStored(why.into()))));
-        }));
+        reply_when_stored(answer, self.mainline_answer(), &self.remembered.file);
     }
 
     pub(super) fn mainline_answer(&mut self) -> Answer {

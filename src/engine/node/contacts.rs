@@ -9,7 +9,7 @@ use super::Node;
 use crate::{
     base::{features, logs},
     engine::{
-        api::{Answer, ContactCommand, Holder, Refusal, reply},
+        api::{Answer, ContactCommand, Holder, Refusal, reply, reply_when_stored},
         limits,
         settings::{
             FileRule, Grantee, Service,
@@ -110,7 +110,7 @@ impl Node {
     ) {
         let is_change = !matches!(command, ContactCommand::List | ContactCommand::Rights(_));
         match self.run_contact_command(command).map(Answer::Holders) {
-            Ok(answer) if is_change => self.paired.answer_when_stored(answer, asker),
+            Ok(answer) if is_change => reply_when_stored(asker, answer, self.paired.file()),
             result => reply(&asker, result),
         }
     }

@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId};
 
 use super::{Node, others};
@@ -15,13 +14,12 @@ use crate::{
             roster_name::RosterName,
         },
         random,
-        store::StateFile,
     },
     engine::{
         api::{
             Answer, Command, Refusal, Request, TunnelCommand,
             advice::NOTHING_TO_DO,
-            reply,
+            reply, reply_when_stored,
             roster::{Fleet, Issue, LeafState, RosterAnswer, RosterChange, RosterCommand, if_private},
         },
         leaves::{self, Leaves, hub_of},
@@ -273,7 +271,7 @@ impl Node {
             Command::Tunnel(TunnelCommand::Fleet { or_members }) => self.whole_fleet(*or_members),
             command => match self.change_fleet(command) {
                 Ok(Some(answer)) => {
-                    answer_when_stored(self.leaves.get_mut()?.hub.save(), answer, request.answer);
+                    reply_when_stored(request.answer, answer, self.leaves.get_mut()?.hub.save());
                     return None;
                 }
                 other => other,
@@ -452,10 +450,4 @@ impl Node {
     fn leaves_and_rooms(&mut self) -> Result<(&mut Leaves, &mut Rooms), Refusal> {
         Ok((self.leaves.get_mut().ok_or(NOT_BUILT)?, &mut self.rooms))
     }
-}
-
-fn answer_when_stored(file: &StateFile, answer: Answer, asker: Sender<Result<Answer, Refusal>>) {
-    file.when_written(Box::new(move |failure| {
-        reply(&asker, failure.map_or(Ok(answer), |why| Err(Refusal::NotStored(why.into()))))
-    }));
 }

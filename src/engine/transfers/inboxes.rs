@@ -29,7 +29,7 @@ impl Inboxes {
     pub(super) fn check_disk(&self, dir: &Path) -> io::Result<()> {
         let has_files = fs::read_dir(dir).is_ok_and(|mut files| files.next().is_some());
         let mut note = self.note.lock();
-        if !has_files && let Some(point) = note.missing_disk(dir) {
+        if !has_files && let Some(point) = note.missing_disk(dir)? {
             return Err(io::Error::other(format!(
                 "its disk is missing; mount that at '{point}', or put any file into the directory to do without"
             )));

@@ -63,6 +63,10 @@ fn each_sign_of_a_loss_keeps_the_earlier_backup() {
         "ada/muted.damaged",
         "usb/history.db.damaged-2",
     ] {
+        if name == "ada/mail" {
+            dir.file(name, "", 0o600);
+            refused(&dir, NIGHTLY, "mail");
+        }
         let path = dir.file(name, "torn\n", 0o600);
         refused(&dir, NIGHTLY, &name[4..]);
         fs::remove_file(path).expect("removed");

@@ -139,7 +139,7 @@ fn check_disk(path: &Path) -> io::Result<()> {
     let (mut note, dir) =
         (MountNote::read(home_state_dir().map(|dir| dir.join("cursor-disks"))), durable::dir_of(path));
     if !store::exists(path)
-        && let Some(point) = note.missing_disk(dir)
+        && let Some(point) = note.missing_disk(dir)?
     {
         return Err(io::Error::other(format!(
             "its disk is missing; mount that at '{point}', or make an empty file of that name to begin anew"

@@ -60,7 +60,7 @@ impl Opener {
             let _ = files::write_atomically(&path, &[]);
         }
         // Below an empty mount point, the user asks for a new history in this way.
-        if is_empty(&path) && !self.has_opened && self.note.missing_disk(&self.dir).is_none() {
+        if is_empty(&path) && !self.has_opened && matches!(self.note.missing_disk(&self.dir), Ok(None)) {
             // If this fails, so does opening.
             let _ = store::set_aside(&path);
         }
@@ -93,10 +93,12 @@ impl Opener {
     }
 
     /// Fails with `NotFound` if no new database may be begun, since the old one may come back.
-    fn check_place(&self) -> io::Result<()> {
+    fn check_place(&mut self) -> io::Result<()> {
         let path = self.dir.join("history.db");
-        let remedy = match self.note.missing_disk(&self.dir) {
-            _ if store::exists(&path) => return Ok(()),
+        if store::exists(&path) {
+            return Ok(());
+        }
+        let remedy = match self.note.missing_disk(&self.dir)? {
             Some(point) => {
                 format!("mount its disk at '{point}'")
             }
