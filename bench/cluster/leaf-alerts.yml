@@ -1,20 +1,20 @@
-# Alert rules for the leaves of a hub. docs/monitoring.md explains the metrics.
+# Alert rules for the devices of a fleet. docs/monitoring.md explains the metrics.
 groups:
   - name: warren-leaves
     rules:
-      - alert: WarrenLeafSilent
-        expr: time() - warren_leaf_last_contact_seconds > 900
+      - alert: WarrenDeviceSilent
+        expr: time() - warren_device_last_contact_seconds > 900
         labels:
           severity: warning
         annotations:
-          summary: The leaf {{ $labels.leaf }} in {{ $labels.room }} has not been connected for 15 minutes.
-      - alert: WarrenLeafBacklog
-        expr: warren_leaf_backlog_messages > 0
+          summary: The device {{ $labels.device }} in {{ $labels.room }} has not been online for 15 minutes.
+      - alert: WarrenDeviceBacklog
+        expr: warren_device_backlog_messages > 0
         for: 30m
         labels:
           severity: warning
         annotations:
-          summary: Lines have waited at the leaf {{ $labels.leaf }} in {{ $labels.room }} for 30 minutes.
+          summary: Lines have waited at the device {{ $labels.device }} in {{ $labels.room }} for 30 minutes.
       - alert: WarrenLeafWaiting
         expr: warren_leaves_waiting > 0
         for: 5m

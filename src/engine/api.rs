@@ -15,6 +15,7 @@ mod large;
 pub(crate) mod limits;
 mod mail;
 mod mainline;
+pub(crate) mod monitoring;
 mod outbox;
 mod paging;
 mod pairing;

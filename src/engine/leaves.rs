@@ -19,7 +19,7 @@ use std::{io, sync::Arc, time::Instant};
 
 use async_channel::Receiver;
 use futures::AsyncReadExt;
-use libp2p::{PeerId, Stream};
+use libp2p::{PeerId, Stream, identity::Keypair};
 use smol::future;
 
 pub(crate) use self::{
@@ -67,13 +67,19 @@ pub(crate) enum Greeted {
 }
 
 impl Leaves {
-    pub(crate) fn new(kept: Option<&Kept>, node: &Handle, streams: &Streams, now: Instant) -> Self {
+    pub(crate) fn new(
+        kept: Option<&Kept>,
+        key: &Keypair,
+        node: &Handle,
+        streams: &Streams,
+        now: Instant,
+    ) -> Self {
         let ((sender, inputs), faults): (_, &FaultList) =
             (async_channel::bounded(limits::INPUTS), &node.faults);
         let [leaves, hub] = ["leaves", "hub"]
             .map(|name| kept.map(|kept| kept.named(name)).inspect(|path| files::remove_leftovers(path)));
         Leaves {
-            hub: Hub::new(Registry::open(leaves.as_deref(), faults)),
+            hub: Hub::new(Registry::open(leaves.as_deref(), faults), key),
             leaf: Leaf::new(Uplink::open(hub.as_deref(), faults), faults, now),
             links: Links::new(faults, now),
             protocol: Protocol::new(streams, wire::PROTOCOL, limits::GREETINGS, false),
@@ -178,7 +184,8 @@ impl Leaves {
         is_connected: &dyn Fn(&PeerId) -> bool,
         now: Instant,
     ) -> Option<()> {
-        self.protocol.offer(self.hub.is_used());
+        // A restored node may not know that it has leaves.
+        self.protocol.offer(self.hub.is_used() || rooms.log().has_disk());
         if self.save_due.take_if(|due| *due <= now).is_some() {
             self.hub.save();
         } else if self.hub.registry.is_unsaved() {
@@ -205,8 +212,8 @@ impl Leaves {
     pub(crate) fn lost_file(&self, rooms: &Rooms) -> Option<&'static str> {
         rooms.membership().order().iter().filter_map(|room| rooms.log().crossings(room)).find_map(|crossings| {
 if crossings.has_leaves() {
-let why = "this hub has lost its file 'leaves', and refuses its leaves; restore a backup, or invite them anew";
-return (!self.hub.is_used() && self.hub.check_file().is_ok()).then_some(why);
+let why = "this hub has lost its file 'leaves', and refuses its leaves; restore a backup, or admit each with 'warren approve'";
+return (self.hub.registry.leaves.is_empty() && self.hub.check_file().is_ok()).then_some(why);
 }
 let why = "this leaf has lost its file 'hub', so its lines stay queued; join with an invitation of its hub";
 (!crossings.all.is_empty() && self.leaf.hub().is_none() && self.leaf.file().obstacle().is_none()).then_some(why)

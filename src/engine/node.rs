@@ -21,6 +21,7 @@ mod listening;
 #[cfg_attr(not(feature = "mainline"), path = "node/inert/meeting.rs")]
 mod meeting;
 mod membership;
+mod monitoring;
 mod network;
 pub(crate) mod paired_rooms;
 mod pairing;
@@ -226,7 +227,7 @@ impl Node {
             paths,
             rooms,
             large,
-            leaves: Optional::new(|| Leaves::new(kept, &handle, &streams, now)),
+            leaves: Optional::new(|| Leaves::new(kept, &key, &handle, &streams, now)),
             seclusion: fleet::Seclusion::default(),
             traffic,
             seen,

@@ -30,7 +30,7 @@ pub(crate) use self::service::large::{Claim, Reference, Referrer};
 pub use self::service::{Context, RoomEvent, Rooms, StreamResult};
 pub(crate) use self::{
     service::{
-        Arrival, Outcome, Stored,
+        Arrival, Outcome, Progress, Stored,
         bridge::{Bridge, BridgedLine, FarEnd, Read},
     },
     settings::Settings,

@@ -149,7 +149,17 @@ fn the_hub_asks_all_leaves_and_names_the_absent_but_no_leaf_has_a_right_of_the_r
     assert!(asked.code == Some(1) && asked.stderr.contains("attic"), "{asked:?}");
     assert_eq!(run(&cellar, "ctl --peer hub status").code, Some(1));
     let page = |path| get(&endpoint(&hub.machine.node), path).1;
-    assert!(page("/metrics").contains("warren_leaf_backlog_messages{room=\"plant\",leaf=\"attic\"} 0\n"));
+    let invitation = ok(&hub.machine, "invite plant");
+    let mut member = start(&Arc::new(Dir::new()), "desk", &["--room", invitation.trim()]);
+    for (name, peer) in [("attic", &attic.node.peer), ("desk", &member.node.peer)] {
+        let sample =
+            format!("warren_device_backlog_messages{{room=\"plant\",device=\"{name}\",peer=\"{peer}\"}} 0\n");
+        until(&sample, || page("/metrics").contains(&sample).then_some(()));
+    }
+    member.stop();
+    assert!(
+        ok(&hub.machine, "members").lines().any(|line| line.contains("desk") && line.contains(", warren 0."))
+    );
     assert!(page("/fleet").contains("cellar"));
     let rules = crate::tidy::read("bench/cluster/leaf-alerts.yml");
     assert!(
@@ -220,7 +230,7 @@ fn a_restored_hub_gets_the_readings_again_and_one_without_its_file_says_so() {
     hub.machine.stop();
     assert_eq!(finish(&hub.machine.dir, &["backup", "--state-dir", &state, &backup]).code, Some(0));
     hub.restart();
-    let _cellar = hub.leaf("cellar", &[]);
+    let cellar = hub.leaf("cellar", &[]);
     hub.machine.stop();
     assert_eq!(
         finish(&hub.machine.dir, &["restore", "--replace", "--state-dir", &state, &backup]).code,
@@ -232,6 +242,9 @@ fn a_restored_hub_gets_the_readings_again_and_one_without_its_file_says_so() {
     fs::remove_file(format!("{state}/leaves")).expect("a file");
     hub.restart();
     fault(&mut hub.machine.node, "damaged", "leaves");
+    until("a waiting board", || (run(&hub.machine, "approve cellar").code == Some(0)).then_some(()));
+    ok(&cellar, "pub --queue plant/cellar/name again");
+    assert_eq!(ok(&hub.machine, "sub plant/cellar/name --since 1h -n 2"), "cellar\nagain\n");
 }
 
 #[test]
@@ -246,4 +259,24 @@ fn lines_that_a_crash_or_a_leave_has_cost_are_a_gap_and_the_leaf_goes_on() {
         ok(&cellar, line);
     }
     assert_eq!(hub.machine.node.event("gap").text("nick"), "cellar");
+}
+
+#[test]
+fn a_large_value_that_did_not_fit_comes_once_when_the_leaf_has_room() {
+    let hub = Hub::start(&[]);
+    let mut cellar = hub.leaf("cellar", &["--keep-bytes", "256K"]);
+    let image = "firmware".repeat(50_000);
+    ok(
+        &hub.machine,
+        &format!("pub --retain --file {} plant/all/image", hub.machine.dir.file("image", &image, 0o600)),
+    );
+    cellar.node.event("gap");
+    for _ in 0..2 {
+        cellar.stop();
+        cellar = start(&cellar.dir, "cellar", &[]);
+        ok(&cellar, "pub plant/cellar/t back");
+        hub.until("rollout plant/all/image", "leaves that have it: 1");
+    }
+    ok(&hub.machine, "pub plant/all/image end");
+    assert!(run(&cellar, "sub plant/all/image --since 1h -n 2").stdout == format!("{image}\nend\n"));
 }

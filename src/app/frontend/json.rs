@@ -159,7 +159,9 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
     };
     let ok = Object::event("ok").text("cmd", name).id(id);
     match answer {
-        Answer::Done | Answer::Body(_) | Answer::Found(_) | Answer::IsFounded(_) => ok,
+        Answer::Done | Answer::Body(_) | Answer::Monitoring(_) | Answer::Found(_) | Answer::IsFounded(_) => {
+            ok
+        }
         Answer::Retained(..) | Answer::Subjects(_) | Answer::Payloads(_) | Answer::IsNewcomer(_) => ok,
         Answer::Holders(_) | Answer::Pairing { .. } if !features::PAIRING.is_built => ok,
         Answer::Saved(_) | Answer::Bytes(_) if !features::HAS_LARGE => ok,

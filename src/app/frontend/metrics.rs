@@ -20,10 +20,7 @@ use super::{
 };
 use crate::{
     base::{features, logs, timeout::timeout},
-    engine::api::{
-        Answer, Command, Handle, Snapshot,
-        roster::{RosterCommand, if_private},
-    },
+    engine::api::{Answer, Command, Handle, Snapshot},
 };
 
 /// The listening server.
@@ -92,15 +89,18 @@ async fn own_metrics(handle: &Handle) -> Option<String> {
     let answer = timeout(limits::SNAPSHOT_TIMEOUT, handle.request(Command::Stats)).await?;
     let Ok(Answer::Stats { lost, reaches, mainline, .. }) = answer else { return None };
     let faults = handle.faults.standing(Instant::now());
-    let mut fleets = Vec::new();
-    for (room, _) in reaches.iter().filter(|(room, _)| handle.is_private(room)) {
-        let roster = handle.request(Command::Roster(Some(room.clone()), if_private(RosterCommand::List)));
-        if let Ok(Answer::Roster(answer)) = timeout(limits::SNAPSHOT_TIMEOUT, roster).await? {
-            fleets.extend(answer.get().cloned());
-        }
-    }
-    encode::encode(snapshot(handle).await?, lost, reaches, fleets, mainline, faults, process::Usage::now())
-        .ok()
+    let answer = timeout(limits::SNAPSHOT_TIMEOUT, handle.request(Command::Monitoring)).await?;
+    let Ok(Answer::Monitoring(monitoring)) = answer else { return None };
+    encode::encode(
+        snapshot(handle).await?,
+        lost,
+        reaches,
+        monitoring,
+        mainline,
+        faults,
+        process::Usage::now(),
+    )
+    .ok()
 }
 
 /// Metrics in the format that the client accepts.

@@ -28,3 +28,13 @@ pub(crate) fn name(nick: &str) -> String {
         name => name.into(),
     }
 }
+
+/// The version that a peer has told, as one word that is safe in a file, at a terminal and in a metric.
+pub(crate) fn version(told: &str) -> Option<String> {
+    let word: String = told
+        .chars()
+        .take_while(|c| c.is_ascii_alphanumeric() || ".-+".contains(*c))
+        .take(super::limits::VERSION_CHARS)
+        .collect();
+    (!word.is_empty()).then_some(word)
+}

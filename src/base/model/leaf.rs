@@ -14,6 +14,9 @@ pub(crate) const GAP: &str = "$gap";
 /// The name under which a leaf has its hub as a contact.
 pub(crate) const HUB: &str = "hub";
 
+/// The group of leaves whose invitation names none.
+pub(crate) const GROUP: &str = "leaf";
+
 /// The levels of a subject that say which leaves it concerns: `all`, `to/NAME`, or `NAME`.
 pub(crate) fn scope(subject: &str) -> &str {
     let mut ends = subject.match_indices('/').map(|(at, _)| at);

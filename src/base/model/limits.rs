@@ -100,3 +100,6 @@ pub(crate) const CLOCKS_AGREE: Duration = Duration::from_secs(60);
 
 /// A timestamp that is this far before an earlier one of its author is taken for a clock that was set back.
 pub(crate) const SET_BACK: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Characters of a version that are kept.
+pub(super) const VERSION_CHARS: usize = 24;

@@ -1,6 +1,6 @@
 //! The answers to commands that have succeeded.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use libp2p::PeerId;
 
@@ -10,6 +10,7 @@ use super::{
     contacts::Holder,
     mail::Direct,
     mainline::MainlineStatus,
+    monitoring::Monitoring,
     revising::FoundLine,
     roster::{IfPrivate, Issue, RosterAnswer},
     search::Search,
@@ -71,6 +72,8 @@ pub(crate) enum Answer {
     WhoAmI(WhoAmI),
     /// To `Command::File`: the transfer that was meant, or all, the oldest first.
     Transfers(Vec<Transfer>),
+    /// To `Command::Monitoring`.
+    Monitoring(Arc<Monitoring>),
     /// To `Command::Stats`.
     Stats {
         stats: Box<Stats>,

@@ -176,6 +176,8 @@ pub(crate) enum Command {
     WhoAmI,
     /// Return the counters.
     Stats,
+    /// Return what only the metrics show.
+    Monitoring,
     /// [`Command::WhoAmI`] and [`Command::Stats`] in one, and what works and what does not.
     Status,
     /// Return the type of the node's NAT, and whether peers can dial the node.

@@ -44,8 +44,10 @@ pub(crate) struct Device {
     pub(crate) last_seen: Option<u32>,
     /// It ran 0.2 or 0.3 when it was last connected to this node, and so cannot follow a succession.
     pub(crate) is_old: bool,
-    /// Known only while it is connected to this node.
+    /// That of a release before 0.5 is known only while it is connected to this node.
     pub(crate) version: Option<String>,
+    /// Its lines that no other member had at its latest announcement.
+    pub(crate) backlog: Option<u64>,
 }
 
 /// The leaves that this node has in a room, by their names, and their open invitations.

@@ -1,8 +1,9 @@
 //! This node as a hub: which callers become its leaves, and the operator's commands about them.
 
-use libp2p::PeerId;
+use libp2p::{PeerId, identity::Keypair};
 
 use super::{
+    limits,
     links::{LinkOutput, Links},
     registry::{self, Enrolment, LeafInvitation, Registry},
     wire::Greeting,
@@ -12,7 +13,11 @@ use crate::{
         model::{
             Nick, PeerName, Role, Room, Secret, Subject,
             cursor::author_of,
-            invitation::terms::{InvitationId, Terms},
+            invitation::{
+                secret::Seed,
+                terms::{InvitationId, Terms},
+            },
+            leaf,
             roster_name::RosterName,
         },
         random,
@@ -29,11 +34,13 @@ use crate::{
 
 pub(crate) struct Hub {
     pub(super) registry: Registry,
+    /// The seeds of invitations are derived from it.
+    key: Keypair,
 }
 
 impl Hub {
-    pub(crate) fn new(registry: Registry) -> Self {
-        Hub { registry }
+    pub(crate) fn new(registry: Registry, key: &Keypair) -> Self {
+        Hub { registry, key: key.clone() }
     }
 
     /// Whether this node has ever invited a leaf.
@@ -67,6 +74,9 @@ impl Hub {
         rooms: &mut Rooms,
         links: &mut Links,
     ) -> Result<Option<(Greeting, LinkOutput)>, String> {
+        if self.registry.invitation(greeting).is_none() && self.check_file().is_ok() {
+            self.recall_invitation(&greeting.seed, rooms);
+        }
         let room =
             room_of(self.registry.fleet_of(&peer, greeting)?, rooms).ok_or("the hub is not in the room")?;
         if !rooms.log().has_disk() {
@@ -92,8 +102,42 @@ impl Hub {
         rooms: &Rooms,
     ) -> Result<Secret, Refusal> {
         self.check_file()?;
-        let (seed, local) =
-            (random::bytes().map_err(|e| Refusal::Private(e.to_string()))?, rooms.membership().local());
+        let seed = random::bytes().ok().and_then(|nonce| self.seed(room, &nonce, rooms));
+        let seed = seed
+            .ok_or_else(|| Refusal::Private("this node cannot derive the secret of an invitation".into()))?;
+        self.add_invitation(room, group, seed, Some(terms), rooms)
+    }
+
+    /// The seed of an invitation is a random nonce, followed by bytes that only this hub can derive from that nonce.
+    fn seed(&self, room: &Room, nonce: &[u8; limits::NONCE_BYTES], rooms: &Rooms) -> Option<Seed> {
+        let fleet = rooms.membership().meeting_point(room);
+        let derived = self
+            .key
+            .derive_secret(&[b"warren leaf invitation", &nonce[..], fleet.as_str().as_bytes()].concat())?;
+        [&nonce[..], &derived].concat().first_chunk().copied()
+    }
+
+    /// Lists an invitation again that this hub has made and forgotten, as after a restore. It counts as closed, since the hub
+    /// may have forgotten a theft, too.
+    fn recall_invitation(&mut self, told: &[u8], rooms: &Rooms) -> Option<Secret> {
+        let (nonce, hash) = (told.first_chunk()?, registry::hash_of(told));
+        let mut seeds =
+            rooms.membership().order().iter().filter_map(|room| Some((room, self.seed(room, nonce, rooms)?)));
+        let (room, seed) = seeds.find(|(_, seed)| registry::hash_of(seed) == hash)?;
+        self.add_invitation(room, leaf::GROUP.parse().ok()?, seed, None, rooms).ok()
+    }
+
+    /// Without `terms`, the invitation is closed.
+    fn add_invitation(
+        &mut self,
+        room: &Room,
+        group: Nick,
+        seed: Seed,
+        terms: Option<Terms>,
+        rooms: &Rooms,
+    ) -> Result<Secret, Refusal> {
+        let (is_open, terms, local) =
+            (terms.is_some(), terms.unwrap_or_default(), rooms.membership().local());
         // A leaf has no use for the ID of the room.
         let mut secret =
             Secret::new(Role::Member, seconds(rooms), Default::default(), seed, &local.to_bytes());
@@ -102,7 +146,7 @@ impl Hub {
             fleet: rooms.membership().meeting_point(room),
             id: invitation_id(&secret).map_err(|e| Refusal::Private(e.to_string()))?,
             group,
-            is_open: true,
+            is_open,
             is_once: terms.is_once,
             hash: registry::hash_of(&seed),
             expires: secret.expires(),

@@ -25,9 +25,6 @@ pub(super) const UPLINK_BYTES: u64 = 8 * 1024;
 /// Boards that wait for approval. The one that has asked longest ago makes way, and is back with its next attempt.
 pub(super) const WAITING: usize = 64;
 
-/// Characters of a version that are kept.
-pub(super) const VERSION_CHARS: usize = 24;
-
 /// Greetings that a hub reads at once. Each takes one round trip.
 pub(super) const GREETINGS: usize = 64;
 
@@ -86,3 +83,6 @@ pub(super) const BODIES: usize = 8;
 
 /// Large values of which a hub remembers that a leaf could not take them.
 pub(super) const MISSED: usize = 4;
+
+/// Random bytes in the seed of an invitation. They only tell a hub's invitations apart; the other 12 prove who has made it.
+pub(super) const NONCE_BYTES: usize = 4;

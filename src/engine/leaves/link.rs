@@ -9,7 +9,7 @@ use crate::{
     base::model::{Subject, cursor::Mark, limits::TEXT_BYTES},
     engine::{
         api::Body,
-        rooms::{Arrival, Bridge, BridgedLine, FarEnd, Read},
+        rooms::{Arrival, Bridge, BridgedLine, FarEnd, Progress, Read},
     },
 };
 
@@ -52,6 +52,7 @@ struct Received {
     due: Option<Instant>,
     /// The far end waits for the acknowledgement of all its lines.
     is_urgent: bool,
+    /// See [`Progress::missed`].
     missed: Vec<u64>,
 }
 
@@ -70,6 +71,18 @@ impl Link {
     pub(super) fn begin_with_gap(&mut self, cut_run: u64) {
         self.sent.unsent.push_back(BridgedLine::gap(0, self.sent.offset));
         (self.sent.cut_run, self.sent.awaited) = (cut_run, Some(self.sent.offset));
+    }
+
+    /// Begins with the large values that the leaf lacks. A hub sends the `values` again.
+    pub(super) fn begin_with_missed(&mut self, missed: Vec<u64>, values: Vec<BridgedLine>) {
+        self.received.missed = missed;
+        for line in values.into_iter().filter(|line| line.end <= self.sent.offset) {
+            self.sent.unsent.push_back(BridgedLine {
+                first_end: Some(line.end),
+                end: self.sent.offset,
+                ..line
+            });
+        }
     }
 
     pub(super) fn offset(&self) -> u64 {
@@ -103,9 +116,12 @@ impl Link {
     ) -> Option<()> {
         let (time_ms, crossing) = (bridge.time_ms(), bridge.crossing(&self.far)?);
         crossing.backlog = frame.backlog;
-        crossing.missed.splice(..0, frame.missed.into_iter().take(limits::MISSED));
-        crossing.missed.truncate(limits::MISSED);
         if let Some(last) = (frame.stored as usize).checked_sub(1) {
+            if !self.far.is_hub() {
+                crossing.missed = frame.missed;
+                crossing.missed.truncate(limits::MISSED);
+                self.received.missed.clone_from(&crossing.missed);
+            }
             crossing.cut_run = crossing.cut_run.max(self.sent.cut_run);
             bridge.pass(&self.far, self.sent.in_flight.get(last)?.0);
             self.sent.in_flight.drain(..=last);
@@ -123,6 +139,14 @@ impl Link {
 
     /// A received line as the room gets it. One that the room cannot take becomes a gap, since it would come again for ever.
     pub(super) fn for_room(&mut self, mut line: BridgedLine) -> Option<BridgedLine> {
+        if !line.large.is_empty() && self.far.is_hub() {
+            let (missed, end) = (&mut self.received.missed, line.first_end.unwrap_or(line.end));
+            missed.retain(|other| *other != end);
+            if line.lost.is_some() {
+                missed.insert(0, end);
+                missed.truncate(limits::MISSED);
+            }
+        }
         if line.lost.is_none() {
             line.subject = self.far.subject_in_room(&line.subject)?;
             let fits = line.subject.len() + line.bytes.len() <= TEXT_BYTES
@@ -130,8 +154,6 @@ impl Link {
             if fits && line.subject.parse::<Subject>().is_ok() {
                 return Some(line);
             }
-        } else if !line.large.is_empty() && self.far.is_hub() {
-            self.received.missed.push(line.end);
         }
         let lost = line.lost.unwrap_or(1);
         Some(BridgedLine {
@@ -142,10 +164,13 @@ impl Link {
     }
 
     /// The lines for a round, and the mark behind them.
-    pub(super) fn take_lines(&mut self) -> Option<(Vec<Arrival>, Mark)> {
+    pub(super) fn take_lines(&mut self) -> Option<(Vec<Arrival>, Progress)> {
         let mark = Mark { log: self.received.log, offset: self.received.lines.last()?.0.end };
         (self.received.staged, self.received.cost) = (self.received.lines.len() as u32, 0);
-        Some((mem::take(&mut self.received.lines), mark))
+        Some((
+            mem::take(&mut self.received.lines),
+            Progress { peer: self.far.peer, mark, missed: self.received.missed.clone() },
+        ))
     }
 
     /// The lines of the round are stored.
@@ -169,7 +194,12 @@ impl Link {
         frame.is_urgent |=
             sent.awaited.take_if(|end| *end <= sent.offset && sent.unsent.is_empty()).is_some();
         if received.due.take_if(|due| *due <= now || received.is_urgent).is_some() {
-            (frame.stored, frame.missed) = (mem::take(&mut received.stored), mem::take(&mut received.missed));
+            frame.stored = mem::take(&mut received.stored);
+            if far.is_hub()
+                && let Some(crossing) = bridge.crossing(far)
+            {
+                frame.missed.clone_from(&crossing.missed);
+            }
         }
         received.is_urgent &= received.staged > 0 || !received.lines.is_empty();
         if frame != Frame::default() {

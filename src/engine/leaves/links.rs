@@ -99,6 +99,7 @@ impl Links {
             stored_log: mark.log,
             stored_offset: mark.offset,
             name: far.name.clone(),
+            missed: bridge.crossing(far)?.missed.clone(),
             ..Greeting::default()
         };
         (!self.round.contains(peer)).then_some(greeting)
@@ -119,6 +120,11 @@ impl Links {
         if crossing.received().log == 0 {
             crossing.set_received(Mark { log: greeting.log, offset: 0 });
         }
+        if !far.is_hub() {
+            crossing.missed = greeting.missed.iter().take(limits::MISSED).copied().collect();
+        }
+        let missed = crossing.missed.clone();
+        let values = bridge.missed_values(&far, &missed, greeting.largest);
         let ((output, frames), offset, room) =
             (async_channel::unbounded(), bridge.resume(&far, greeting.stored())?, far.room.clone());
         bridge.pass(&far, offset);
@@ -128,6 +134,7 @@ impl Links {
         if let Some(cut_run) = bridge.owed_gap(&link.far, greeting.stored()) {
             link.begin_with_gap(cut_run);
         }
+        link.begin_with_missed(missed, values);
         self.links.insert(peer, link);
         self.ready.insert(peer);
         Some(LinkOutput { number: self.number, room, frames })
@@ -238,7 +245,7 @@ impl Links {
                 limit_retained(&mut own, &link.far, bridge, &self.faults);
             }
             lines.append(&mut own);
-            marks.push((link.far.peer, mark));
+            marks.push(mark);
             self.round.push(peer);
         }
         self.round_due = (!self.senders.is_empty()).then_some(now + pause);
@@ -267,13 +274,13 @@ fn limit_retained(lines: &mut [Arrival], far: &FarEnd, bridge: &mut Bridge<'_>, 
     for (line, _) in lines.iter_mut().filter(|(line, _)| line.is_retained) {
         let values = values.get_or_insert_with(|| bridge.retained_of(far));
         let subject = line.subject.parse().map_or(0, |subject: Subject| subject.hash());
+        let size = if line.bytes.is_empty() { 0 } else { line.bytes.len() + line.properties.len() };
         let others = values.iter().filter(|(other, bytes)| *other != subject && *bytes > 0);
         line.is_retained = line.bytes.is_empty()
-            || others.map(|(_, bytes)| least.max(*bytes)).sum::<usize>() + least.max(line.bytes.len())
-                <= most;
+            || others.map(|(_, bytes)| least.max(*bytes)).sum::<usize>() + least.max(size) <= most;
         if line.is_retained {
             values.retain(|(other, _)| *other != subject);
-            values.push((subject, line.bytes.len()));
+            values.push((subject, size));
         } else {
             let why = format!(
                 "the leaf '{}' has {most} bytes of retained values, so further ones are not retained; delete some",

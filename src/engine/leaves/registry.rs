@@ -19,7 +19,7 @@ use crate::base::{
     flat::FlatMap,
     hash::sha256,
     memory,
-    model::{Nick, Room, invitation::terms::InvitationId, leaf, limits::PEER_ID_CHARS},
+    model::{Nick, Room, invitation::terms::InvitationId, label, leaf, limits::PEER_ID_CHARS},
     store::StateFile,
     text_input,
 };
@@ -244,7 +244,7 @@ impl Registry {
             .for_each(|one| (one.is_removed, self.is_unsaved) = (true, true));
     }
 
-    fn invitation(&self, greeting: &Greeting) -> Option<&LeafInvitation> {
+    pub(super) fn invitation(&self, greeting: &Greeting) -> Option<&LeafInvitation> {
         let hash = hash_of(&greeting.seed);
         self.invitations.iter().find(|one| one.hash == hash)
     }
@@ -260,12 +260,6 @@ pub(super) fn hash_of(seed: &[u8]) -> String {
     base64::encode_url(&sha256(seed))
 }
 
-/// A version as one word that is safe in the file, at a terminal and in a label.
-pub(super) fn version(told: &str) -> String {
-    let word: String = told
-        .chars()
-        .take_while(|c| c.is_ascii_alphanumeric() || ".-+".contains(*c))
-        .take(limits::VERSION_CHARS)
-        .collect();
-    if word.is_empty() { "unknown".into() } else { word }
+fn version(told: &str) -> String {
+    label::version(told).unwrap_or_else(|| "unknown".into())
 }

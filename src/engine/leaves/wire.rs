@@ -37,6 +37,9 @@ pub(crate) struct Greeting {
     /// Why the hub refuses the leaf. The stream ends then.
     #[prost(string, tag = "10")]
     pub(super) refusal: String,
+    /// See [`Frame::missed`].
+    #[prost(uint64, repeated, tag = "11")]
+    pub(super) missed: Vec<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -52,7 +55,7 @@ pub(crate) struct Frame {
     /// About so many more lines wait at the leaf.
     #[prost(uint64, tag = "4")]
     pub(super) backlog: u64,
-    /// The `end` of large values for which the leaf has stored a gap.
+    /// With a leaf's acknowledgement: the `end` of each large value for which it has only a gap.
     #[prost(uint64, repeated, tag = "5")]
     pub(super) missed: Vec<u64>,
 }

@@ -7,7 +7,7 @@ use std::{
 
 use libp2p::Multiaddr;
 
-use super::{Node, bodies::Publication};
+use super::{Node, bodies::Publication, monitoring};
 use crate::{
     base::{accounts::Account, features},
     engine::{
@@ -89,6 +89,10 @@ impl Node {
             Command::Peers => Ok(self.peers()),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => Ok(self.counters()),
+            Command::Monitoring if !features::METRICS.is_built => {
+                Err(Refusal::NotBuilt(features::METRICS.noun))
+            }
+            Command::Monitoring => Ok(Answer::Monitoring(monitoring::collect(self).into())),
             Command::Status => Ok(self.status()),
             Command::Nat => Ok(Answer::Nat(self.nat_info())),
             Command::Reload => return self.reload(request.answer),

@@ -361,7 +361,7 @@ impl Node {
         self.remembered.on_joined(&room, self.rooms.membership().order());
         self.rooms.membership_mut().introduce_self(&room);
         let group: Nick =
-            group.map_or("leaf", |name| name.whole().as_str()).parse().map_err(|_| NOT_BUILT)?;
+            group.map_or(leaf::GROUP, |name| name.whole().as_str()).parse().map_err(|_| NOT_BUILT)?;
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let secret = leaves.hub.invite(&room, group, terms, rooms)?;
         let issue = invitation_id(&secret)

@@ -213,12 +213,12 @@ impl Node {
     pub(super) fn roster_after(&self, room: &Room, change: RosterChange) -> Result<RosterAnswer, Refusal> {
         let mut roster = self.rooms.roster(room)?;
         for device in &mut roster.devices {
-            device.version = if device.is_local {
-                Some(env!("CARGO_PKG_VERSION"))
-            } else {
-                self.connections.table.version(&device.peer)
+            if device.is_local {
+                (device.version, device.backlog) =
+                    (Some(env!("CARGO_PKG_VERSION").into()), Some(self.rooms.log().reach(room).queued));
+            } else if let Some(version) = self.connections.table.version(&device.peer) {
+                device.version = Some(version.into());
             }
-            .map(String::from);
         }
         Ok(RosterAnswer { roster, fleet: self.fleet(room, None), change })
     }

@@ -32,6 +32,8 @@
 //!   bytes   links   = 22; // for kinds 1 and 2: see `links.rs`
 //!   uint64  pause   = 23; // for kinds 3 and 4: milliseconds since the run's latest line, at least 1; 0.4 has none
 //!   bytes   taken   = 24; // for kind 5 from a hub or a leaf: when each line was first published, as varints of ms since 1970
+//!   string  release = 25; // for kind 3 in a private room: the author's version of warren
+//!   uint64  backlog = 26; // likewise: the author's lines that no other member is known to have
 //! }
 //! ```
 //!
@@ -282,6 +284,10 @@ struct Content {
     pause: u64,
     #[prost(bytes = "vec", tag = "24")]
     taken: Vec<u8>,
+    #[prost(string, tag = "25")]
+    release: String,
+    #[prost(uint64, tag = "26")]
+    backlog: u64,
 }
 
 const VERSION: u32 = 1;
@@ -344,6 +350,8 @@ pub(crate) fn seal_at(
         links: header.links.clone(),
         pause: header.pause,
         taken: header.taken.clone(),
+        release: header.release.clone(),
+        backlog: header.backlog,
     }
     .pack_large()
     .sign(key)

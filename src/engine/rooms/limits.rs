@@ -220,6 +220,9 @@ pub const PRESENCE_INTERVAL: Duration = Duration::from_secs(10);
 /// How often a member repeats its announcement: 30 quiet members cost a node about 5 kB a minute.
 pub const PRESENCE_REPEAT: Duration = Duration::from_secs(10 * 60);
 
+/// How soon a member that has announced a backlog announces itself again. Most backlogs are gone by then.
+pub(crate) const BACKLOG_REPEAT: Duration = Duration::from_secs(60);
+
 /// How long a member that is not a neighbour may be silent: two announcements may get lost.
 pub const MEMBER_SILENCE: Duration = Duration::from_secs(32 * 60);
 

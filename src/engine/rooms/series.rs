@@ -19,6 +19,10 @@ pub const BATCH: &str = "$batch";
 /// Bytes of [`Data::series`] without properties.
 pub const HEADER_BYTES: usize = 9;
 
+/// From here on, the two numbers of a position stand for none. Such a header only carries the properties of a single value.
+/// Nodes before 0.5 take it for a position, and drop repeated ones, so its lower bits are random.
+const UNNUMBERED: u64 = u64::MAX << 31;
+
 /// The place of an envelope in its series.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Position {
@@ -50,6 +54,11 @@ impl<'a> Value<'a> {
     /// Bytes of its record.
     pub fn size(&self) -> usize {
         7 + self.subject.len() + self.properties.len() + self.bytes.len()
+    }
+
+    /// The [`Data::series`] that gives a single value its quality of service and its properties, but no position.
+    pub(crate) fn unnumbered_series(&self) -> Vec<u8> {
+        [&fastrand::u64(UNNUMBERED..).to_be_bytes()[..], &[self.qos], self.properties].concat()
     }
 
     /// Appends its record. It must fit into an envelope.
@@ -144,7 +153,7 @@ impl Data {
     /// `None`: it is not of a series.
     pub fn position(&self) -> Option<Position> {
         let both = u64::from_be_bytes(*self.series.first_chunk()?);
-        Some(Position { series: (both >> 32) as u32, number: both as u32 })
+        (both < UNNUMBERED).then_some(Position { series: (both >> 32) as u32, number: both as u32 })
     }
 
     /// Whether its bytes are records.

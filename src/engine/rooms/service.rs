@@ -50,7 +50,7 @@ use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 use smol::future;
 
-pub(crate) use self::sending::{Arrival, Outcome};
+pub(crate) use self::sending::{Arrival, Outcome, Progress};
 use self::{
     bridge::{BridgePage, Outbound},
     clocks::Clocks,

@@ -215,8 +215,11 @@ pub(super) fn entry(one: &JsonValue) -> String {
     let id =
         if one.has("invitationId") { format!(", ID {}", one.text("invitationId")) } else { String::new() };
     let mut state = String::new();
-    if let Some(backlog) = one.number("backlog") {
-        state = format!(", warren {}, backlog {backlog}", text::name(one.text("version")));
+    if one.has("version") && !one.has("local") {
+        state = format!(", warren {}", text::name(one.text("version")));
+    }
+    if let Some(backlog) = one.number("backlog").filter(|lines| *lines > 0.0 || one.text("role") == "leaf") {
+        state += &format!(", backlog {backlog}");
         state += if one.has("awaitsCommands") { ", commands wait" } else { "" };
     }
     format!("  {who:<30} {:<7} {when}{old}{once}{id}{state}", one.text("role"))

@@ -106,6 +106,7 @@ fn device(device: &Device) -> String {
         .flag_if("online", device.is_online)
         .flag_if("old", device.is_old)
         .maybe("version", device.version.as_ref())
+        .maybe_number("backlog", device.backlog.map(|lines| lines as f64))
         .line()
 }
 

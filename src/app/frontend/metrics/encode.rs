@@ -1,6 +1,9 @@
 //! Encodes a snapshot as OpenMetrics, with names and units that follow the conventions of Prometheus.
 
-use std::fmt::{Error, Result};
+use std::{
+    fmt::{Error, Result},
+    sync::Arc,
+};
 
 use prometheus_client::{
     collector::Collector,
@@ -19,7 +22,7 @@ use crate::{
     },
     engine::api::{
         MainlineStatus, RoomSnapshot, Snapshot,
-        roster::{LeafDevice, LeafState, RosterAnswer},
+        monitoring::{MonitoredDevice, Monitoring},
     },
     net::named_hosts::{HostState, NamedHost},
 };
@@ -29,7 +32,7 @@ pub(super) fn encode(
     snapshot: Box<Snapshot>,
     lost: Vec<(Room, u64)>,
     reaches: Vec<(Room, Reach)>,
-    fleets: Vec<std::sync::Arc<RosterAnswer>>,
+    monitoring: Arc<Monitoring>,
     mainline: Option<Box<MainlineStatus>>,
     faults: Vec<StandingFault>,
     usage: Usage,
@@ -38,7 +41,7 @@ pub(super) fn encode(
     let mut warren = Registry::with_prefix("warren");
     warren.register_collector(Box::new(MetricSource((*snapshot, lost, mainline))));
     warren.register_collector(Box::new(MetricSource(reaches)));
-    warren.register_collector(Box::new(MetricSource(fleets)));
+    warren.register_collector(Box::new(MetricSource(monitoring)));
     warren.register_collector(Box::new(MetricSource(faults)));
     text::encode_registry(&mut text, &warren)?;
     let mut process = Registry::with_prefix("process");
@@ -125,35 +128,32 @@ impl Collector for MetricSource<Vec<(Room, Reach)>> {
     }
 }
 
-impl Collector for MetricSource<Vec<std::sync::Arc<RosterAnswer>>> {
+impl Collector for MetricSource<Arc<Monitoring>> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let (mut to, mut leaves, mut waiting) = (Encoder(encoder), Vec::new(), 0);
-        for RosterAnswer { roster, fleet, .. } in self.0.iter().map(AsRef::as_ref) {
-            leaves.extend(
-                fleet
-                    .leaves
-                    .iter()
-                    .filter(|leaf| leaf.state == LeafState::Enrolled)
-                    .map(|leaf| (roster.room.as_str(), leaf)),
-            );
-            waiting += fleet.leaves.iter().filter(|leaf| leaf.state == LeafState::Waiting).count();
-        }
-        let infos = leaves.iter().map(|(room, leaf)| ([*room, leaf.name.as_str(), &leaf.version], 1));
-        to.gauges("leaf_version", "The warren of each leaf", ["room", "leaf", "version"], infos)?;
-        let mut each = |name, help, value: fn(&LeafDevice) -> u64| {
-            to.gauges(
-                name,
-                help,
-                ["room", "leaf"],
-                leaves.iter().map(|(room, leaf)| ([*room, leaf.name.as_str()], value(leaf))),
-            )
+        let (mut to, Monitoring { devices, waiting }) = (Encoder(encoder), &*self.0);
+        let versions = devices
+            .iter()
+            .filter_map(|one| Some(([one.room.as_str(), &one.name, &one.peer, one.version.as_ref()?], 1)));
+        to.gauges(
+            "device_version",
+            "The warren of each device",
+            ["room", "device", "peer", "version"],
+            versions,
+        )?;
+        let mut each = |name, help, value: fn(&MonitoredDevice) -> Option<u64>| {
+            let samples = devices.iter().filter_map(|one| {
+                Some(([one.room.as_str(), &one.name, &one.peer], value(one)?.min(u32::MAX.into())))
+            });
+            to.gauges(name, help, ["room", "device", "peer"], samples)
         };
-        each("leaf_last_contact_seconds", "When a leaf was last connected", |leaf| leaf.last_seen.into())?;
-        each("leaf_backlog_messages", "Messages that waited at a leaf then", |leaf| {
-            leaf.backlog.min(u32::MAX.into())
+        each("device_last_contact_seconds", "When a device was last online", |one| {
+            Some(one.last_seen.into())
         })?;
-        each("leaf_awaits_commands", "Whether messages wait for a leaf", |leaf| leaf.awaits_commands.into())?;
-        to.gauge("leaves_waiting", "Boards that wait for approval", waiting as u64)
+        each("device_backlog_messages", "Messages that waited at a device then", |one| one.backlog)?;
+        each("device_awaits_commands", "Whether messages wait for a leaf", |one| {
+            one.awaits_commands.map(u64::from)
+        })?;
+        to.gauge("leaves_waiting", "Boards that wait for approval", *waiting as u64)
     }
 }
 

@@ -36,6 +36,10 @@ pub(crate) struct Header {
     pub(crate) links: Vec<u8>,
     /// When its lines were first published, if they have crossed between a hub and a leaf.
     pub(crate) taken: Vec<u8>,
+    /// The author's version of warren. Only announcements in private rooms have this field and the next.
+    pub(crate) release: String,
+    /// The author's lines that no other member is known to have.
+    pub(crate) backlog: u64,
 }
 
 impl Header {
@@ -76,6 +80,8 @@ impl Unverified {
             run_age: content.run_age,
             pause: content.pause,
             taken: content.taken.clone(),
+            release: content.release.clone(),
+            backlog: content.backlog,
             lead: content.lead,
             is_borrowed: content.borrowed,
             echoes: content.echoes.clone(),

@@ -20,7 +20,7 @@ use crate::{
         base64,
         model::{Room, Timestamp},
     },
-    engine::rooms::{limits, weak_key},
+    engine::rooms::{envelope::OpenError, limits, weak_key},
 };
 
 pub(super) const SALT_BYTES: usize = 16;
@@ -94,6 +94,17 @@ pub enum FrameError {
 impl From<SigningError> for FrameError {
     fn from(_: SigningError) -> Self {
         FrameError::Key
+    }
+}
+
+impl From<FrameError> for OpenError {
+    fn from(error: FrameError) -> Self {
+        match error {
+            FrameError::Forged => OpenError::Forged,
+            FrameError::Malformed => OpenError::Malformed("no frame of a private room"),
+            // The forwarding peer may be unable to detect the other errors, so they do not count against it.
+            _ => OpenError::Unreadable,
+        }
     }
 }
 

@@ -30,7 +30,7 @@ use self::{
     questions::{Outcome, Questions},
 };
 use super::{
-    Access, Admission, Change, Frame, FrameError, Hold, Identity, Opened, OwnershipChange, Source,
+    Access, Admission, Change, Frame, Hold, Identity, Opened, OwnershipChange, Source,
     access::seconds,
     known::{Entrance, Known, Lock},
     known_rooms::KnownRooms,
@@ -242,6 +242,15 @@ impl PrivateRooms {
                 true => self.file.on_change(),
                 false => self.file.on_activity(),
             }
+        }
+    }
+
+    /// Notes what an admitted device announces of itself.
+    pub(crate) fn on_announced(&mut self, name: &Room, peer: &PeerId, header: &envelope::Header) {
+        if features::PRIVATE.is_built
+            && let Some(known) = self.rooms.get_mut(name)
+        {
+            known.sightings.on_announced(peer, &header.release, header.backlog);
         }
     }
 
@@ -576,17 +585,6 @@ impl PrivateRooms {
     /// Writes all unsaved changes, and waits for the disk.
     pub async fn save(&mut self) {
         self.file.flush(&self.rooms).await;
-    }
-}
-
-impl From<FrameError> for OpenError {
-    fn from(error: FrameError) -> Self {
-        match error {
-            FrameError::Forged => OpenError::Forged,
-            FrameError::Malformed => OpenError::Malformed("no frame of a private room"),
-            // The forwarding peer may be unable to detect the other errors, so they do not count against it.
-            _ => OpenError::Unreadable,
-        }
     }
 }
 

@@ -7,7 +7,7 @@ use super::limits;
 use crate::{
     base::{
         flat::FlatMap,
-        model::{Nick, Role},
+        model::{Nick, Role, label},
     },
     engine::api::roster::Device,
 };
@@ -33,6 +33,12 @@ pub(super) struct Sighting {
     /// The device ran 0.5 or later when it was last connected, and so honours the terms of invitations.
     #[prost(bool, tag = "6")]
     knows_terms: bool,
+    /// The version of warren that the device has announced last. It is empty for releases before 0.5.
+    #[prost(string, tag = "7")]
+    version: String,
+    /// See [`Device::backlog`].
+    #[prost(uint64, tag = "8")]
+    backlog: u64,
 }
 
 /// What an exchange of notices reveals of the release that a peer runs.
@@ -79,6 +85,11 @@ impl Sightings {
         is_first
     }
 
+    pub(super) fn on_announced(&mut self, peer: &PeerId, version: &str, backlog: u64) {
+        let entry = self.of(peer);
+        (entry.version, entry.backlog) = (label::version(version).unwrap_or_default(), backlog);
+    }
+
     /// Notes an exchange of notices with a device. `keeper` is the number of a keeper's invitation, and 0 for a member.
     pub(super) fn on_exchange(&mut self, peer: &PeerId, keeper: u32, release: Release, seconds: u32) {
         let entry = self.of(peer);
@@ -102,9 +113,11 @@ impl Sightings {
     /// Builds a peer's entry for the roster. The caller adds the name and the status.
     pub(super) fn device(&self, peer: PeerId, role: Role) -> Device {
         let sighting = self.0.get(&peer);
+        let announced = sighting.filter(|sighting| !sighting.version.is_empty());
         Device {
             peer,
-            version: None,
+            version: announced.map(|sighting| sighting.version.clone()),
+            backlog: announced.map(|sighting| sighting.backlog),
             name: None,
             nick: self.nick(&peer),
             role,

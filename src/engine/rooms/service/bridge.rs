@@ -10,13 +10,14 @@ pub(crate) use self::outbound::Read;
 pub(super) use self::outbound::{BridgePage, Outbound};
 pub(crate) use super::bridged_line::BridgedLine;
 use super::{
-    sending::{Arrival, Outcome, Sending},
+    sending::{Arrival, Outcome, Progress, Sending},
     shared::Shared,
 };
 use crate::{
     base::model::{
         Room,
         cursor::{Author, Mark},
+        large::Large,
         leaf,
     },
     engine::rooms::{
@@ -199,6 +200,14 @@ impl Bridge<'_> {
         if offset < end { self.outbound.read(far, offset..end, lines, self.shared) } else { Read::End }
     }
 
+    /// The retained large values that a leaf lacks, and that it has room for now.
+    pub(crate) fn missed_values(&self, far: &FarEnd, missed: &[u64], largest: u64) -> Vec<BridgedLine> {
+        let lines = missed.iter().filter_map(|end| self.outbound.retained_line(far, *end, self.shared));
+        lines
+            .filter(|line| Large::decode(&line.large).is_some_and(|large| large.size as u64 <= largest))
+            .collect()
+    }
+
     /// Asks for the page that [`Self::read`] needs. Returns `false` if another page is on its way.
     pub(crate) fn ask(&mut self, room: &Room, offset: u64) -> bool {
         self.outbound.ask(room, offset, self.shared)
@@ -239,7 +248,7 @@ impl Bridge<'_> {
     }
 
     /// Stores received lines together with their senders' marks, and then publishes them. [`Self::take_outcome`] follows.
-    pub(crate) fn stage(&mut self, room: &Room, lines: &[Arrival], marks: Vec<(Author, Mark)>) {
+    pub(crate) fn stage(&mut self, room: &Room, lines: &[Arrival], marks: Vec<Progress>) {
         self.sending.stage(room, lines, marks, self.shared);
     }
 

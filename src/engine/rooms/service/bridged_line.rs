@@ -37,6 +37,9 @@ pub(crate) struct BridgedLine {
     /// The reference to a large value, in place of the bytes.
     #[prost(bytes = "vec", tag = "9")]
     pub(crate) large: Vec<u8>,
+    /// The `end` that a large value had when the leaf got a gap for it.
+    #[prost(uint64, optional, tag = "10")]
+    pub(crate) first_end: Option<u64>,
 }
 
 impl BridgedLine {

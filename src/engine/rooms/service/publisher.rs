@@ -84,6 +84,8 @@ pub(super) struct Target<'a> {
     pub(super) seen: Version,
     /// When the lines were first published, if they have crossed between a hub and a leaf.
     pub(super) taken_ms: Vec<u64>,
+    /// This node's lines that no other member is known to have.
+    pub(super) backlog: u64,
     pub(super) clock: &'a mut PersistentClock,
     pub(super) endings: &'a mut Endings,
     pub(super) steady: Steady,
@@ -301,7 +303,8 @@ impl Publisher {
         body: &Body,
         draft: Option<&Draft>,
     ) -> Result<Option<SealedMessage>, SendError> {
-        let Target { room, membership, run, seen, taken_ms, clock, endings, steady, now, .. } = target;
+        let Target { room, membership, run, seen, taken_ms, backlog, clock, endings, steady, now, .. } =
+            target;
         let Some(topic) = membership.privacy().topic(room) else { return Ok(None) };
         let time = clock.tick();
         // The first line begins a new run, so that a reader that was there earlier knows that it should get the whole run.
@@ -318,6 +321,9 @@ impl Publisher {
         write_varints(&mut header.taken, taken_ms);
         if matches!(body, Body::Here(..)) {
             header.echoes = membership.echoes().encode(room, *now);
+            if membership.is_private(room) {
+                (header.release, header.backlog) = (env!("CARGO_PKG_VERSION").into(), *backlog);
+            }
         } else if body.retained() != 0 {
             header.version = seen.next(header.shown(time));
         }

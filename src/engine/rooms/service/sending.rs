@@ -15,7 +15,7 @@ use smol::future;
 
 pub(super) use self::dispatch::NO_CLIENT;
 use self::staging::Staging;
-pub(crate) use self::staging::{Arrival, Outcome};
+pub(crate) use self::staging::{Arrival, Outcome, Progress};
 use super::{
     Context,
     publisher::{Batch, Outgoing, OwnRun, Publisher, SealedMessage, SendError, Target},
@@ -395,7 +395,7 @@ impl Sending {
         room: &'a Room,
         shared: &'a mut Shared,
     ) -> Option<(&'a mut Publisher, Target<'a>)> {
-        let Shared { clocks, membership, .. } = shared;
+        let Shared { clocks, membership, log, .. } = shared;
         let target = Target {
             room,
             state: membership.joined().get(room)?,
@@ -404,6 +404,7 @@ impl Sending {
             endings: &mut self.endings,
             seen: self.writers.seen(room),
             taken_ms: Vec::new(),
+            backlog: log.logged(room).map_or(0, |state| state.order.ledger.queued),
             steady: clocks.steady(),
             now: clocks.now(),
             clock: clocks.hybrid_mut(),

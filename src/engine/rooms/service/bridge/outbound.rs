@@ -153,6 +153,12 @@ impl Outbound {
         Read::Until(end)
     }
 
+    /// The line of a retained value that ends at an offset, unless another value has replaced it.
+    pub(super) fn retained_line(&self, far: &FarEnd, end: u64, shared: &Shared) -> Option<BridgedLine> {
+        let entries = self.retained(far, end.checked_sub(1)?..end, shared);
+        lines_of(far, entries.last()?, shared).pop()
+    }
+
     fn read_retained(
         &self,
         far: &FarEnd,
@@ -220,7 +226,7 @@ fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
         index.add_value(
             scope_hash(data.subject.as_str()),
             data.subject.hash(),
-            data.bytes.len(),
+            if data.bytes.is_empty() { 0 } else { data.bytes.len() + data.series.len() },
             &is_retained,
         );
     }

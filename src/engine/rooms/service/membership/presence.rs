@@ -208,6 +208,7 @@ impl Membership {
             }
         }
         if let Body::Here(addrs, card) = body {
+            self.privacy.keys.on_announced(room, author, header);
             if features::HAS_LEASES {
                 self.outlet.push(RoomEvent::Card(*author, card.clone()));
             }

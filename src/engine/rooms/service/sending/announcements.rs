@@ -17,6 +17,7 @@ use crate::{
         api::{Answer, Event, Refusal},
         rooms::{
             envelope::{Body, marks},
+            limits,
             members::Announcer,
             service::{
                 Context,
@@ -62,9 +63,12 @@ impl Sending {
             *shared.membership.announcer(room)? = Announcer::new(until);
         } else {
             match self.publish(room, &self.publisher.announcement(addrs), shared, cx) {
-                Ok((_, id)) => {
+                Ok((sealed, id)) => {
                     if shared.membership.on_announced(room, &id, now) {
                         self.publish_mark(room, marks::MISSING, &[], shared, cx);
+                    }
+                    if sealed.header.backlog > 0 {
+                        shared.membership.announcer(room)?.answer(now, limits::BACKLOG_REPEAT);
                     }
                 }
                 // Gossip cannot take the announcement now, for example because all queues are full.

@@ -12,6 +12,7 @@ use crate::{
         Content, Data, Room, Timestamp,
         cursor::{Author, Mark, Place},
         large::Large,
+        limits::TEXT_BYTES,
         post::Origin,
     },
     engine::{
@@ -29,6 +30,14 @@ use crate::{
 
 /// A received line under its subject in the room, and when it was said, in milliseconds since 1970.
 pub(crate) type Arrival = (BridgedLine, u64);
+
+/// What this node has of a sender's lines. It is stored together with them.
+pub(crate) struct Progress {
+    pub(crate) peer: Author,
+    pub(crate) mark: Mark,
+    /// The offsets just after the large values that the leaf lacks.
+    pub(crate) missed: Vec<u64>,
+}
 
 /// What has become of staged lines.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,7 +60,7 @@ struct Staged {
     /// The room's name on the wire, which changes with the key.
     topic: Option<Room>,
     /// The senders' marks from before.
-    marks: Vec<(Author, Mark)>,
+    marks: Vec<Progress>,
     stored: Receiver<Result<Answer, Refusal>>,
 }
 
@@ -70,7 +79,7 @@ impl Sending {
         &mut self,
         room: &Room,
         lines: &[Arrival],
-        mut marks: Vec<(Author, Mark)>,
+        mut marks: Vec<Progress>,
         shared: &mut Shared,
     ) {
         let (Some(envelopes), Some(ledger)) =
@@ -182,11 +191,12 @@ impl Sending {
 }
 
 /// Puts marks into the ledger, and leaves the earlier ones in their place.
-fn swap_marks(room: &Room, marks: &mut [(Author, Mark)], shared: &mut Shared) {
-    for (peer, mark) in marks {
+fn swap_marks(room: &Room, marks: &mut [Progress], shared: &mut Shared) {
+    for Progress { peer, mark, missed } in marks {
         if let Some(crossing) = shared.log.ledger_mut(room).and_then(|ledger| ledger.crossings.get_mut(*peer))
         {
             crossing.set_received(std::mem::replace(mark, crossing.received()));
+            std::mem::swap(missed, &mut crossing.missed);
         }
     }
 }
@@ -203,10 +213,34 @@ fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
         line.value().write(&mut records);
         count += 1;
     }
-    // Only a record has a place for MQTT's properties.
-    if count > 1 || count == 1 && (first.qos.is_some() || !first.properties.is_empty()) {
+    let is_of_mqtt = first.qos.is_some() || !first.properties.is_empty();
+    if count > 1 || count == 1 && is_of_mqtt {
         return Some((Data { series: vec![0], ..Data::new(BATCH.parse().ok()?, records, false) }, count));
     }
     let bytes = Large::decode(&first.large).map_or_else(|| first.bytes.clone(), |large| large.to_bytes());
-    Some((Data::new(first.subject.parse().ok()?, bytes, first.is_retained), 1))
+    let mut data = Data::new(first.subject.parse().ok()?, bytes, first.is_retained);
+    if is_of_mqtt && first.value().size() + first.large.len() <= TEXT_BYTES {
+        data.series = first.value().unnumbered_series();
+    }
+    Some((data, 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retained_value_keeps_what_mqtt_has_given_it() {
+        let line = BridgedLine {
+            subject: "attic/t".into(),
+            bytes: b"7".into(),
+            is_retained: true,
+            qos: Some(2),
+            properties: vec![1, 1],
+            ..BridgedLine::default()
+        };
+        let (data, _) = pack(&[(line.clone(), 0)]).expect("an envelope");
+        assert_eq!(BridgedLine::of(data.values().next().expect("a value"), &data), line);
+        assert!(data.position().is_none());
+    }
 }

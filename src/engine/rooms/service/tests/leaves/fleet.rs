@@ -66,7 +66,12 @@ impl Fleet {
         };
         let ends = network.machines.iter().map(end).collect();
         let sources = subjects.map(|(at, subject)| Source { at, subject, answers: Vec::new() }).collect();
-        let mut fleet = Fleet { network, hub: Hub::new(Registry::default()), ends, sources };
+        let mut fleet = Fleet {
+            network,
+            hub: Hub::new(Registry::default(), &crate::net::fuzzing::key(1)),
+            ends,
+            sources,
+        };
         for at in 0..LEAVES.end {
             fleet.network.kill(at, false);
             let machine = &mut fleet.network.machines[at];

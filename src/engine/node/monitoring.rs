@@ -1,0 +1,55 @@
+//! The node's answers to the port of `--metrics`.
+
+use super::Node;
+use crate::engine::{
+    api::{
+        monitoring::{MonitoredDevice, Monitoring},
+        roster::{LeafState, RosterAnswer, RosterChange},
+    },
+    settings::Grantee,
+};
+
+pub(super) fn collect(node: &Node) -> Monitoring {
+    let mut all = Monitoring::default();
+    let (is_hub, now) = (
+        node.leaves.get().is_some_and(|leaves| leaves.hub.is_used()),
+        (node.rooms.clocks().time().ms() / 1000) as u32,
+    );
+    for room in node.rooms.membership().order() {
+        // Anybody who reaches the port reads the names, so members appear only where the operator has asked for that.
+        let is_named = node.reloads.now.tunnels.fleet.contains(&Grantee::Room(room.clone()));
+        let Some(Ok(RosterAnswer { roster, fleet, .. })) =
+            (is_hub || is_named).then(|| node.roster_after(room, RosterChange::None))
+        else {
+            continue;
+        };
+        for member in roster.devices.iter().filter(|one| is_named && !one.is_removed && !one.is_local) {
+            let name = member.nick.as_ref().or(member.name.as_ref().map(|name| name.whole()));
+            all.devices.push(MonitoredDevice {
+                room: room.clone(),
+                peer: member.peer.to_base58(),
+                name: name.map(ToString::to_string).unwrap_or_default(),
+                version: member.version.clone(),
+                last_seen: if member.is_online { now } else { member.last_seen.unwrap_or(0) },
+                backlog: member.backlog,
+                awaits_commands: None,
+            });
+        }
+        for leaf in &fleet.leaves {
+            match leaf.state {
+                LeafState::Enrolled => all.devices.push(MonitoredDevice {
+                    room: room.clone(),
+                    peer: leaf.peer.to_base58(),
+                    name: leaf.name.to_string(),
+                    version: Some(leaf.version.clone()),
+                    last_seen: leaf.last_seen,
+                    backlog: Some(leaf.backlog),
+                    awaits_commands: Some(leaf.awaits_commands),
+                }),
+                LeafState::Waiting => all.waiting += 1,
+                LeafState::Removed => {}
+            }
+        }
+    }
+    all
+}
