@@ -101,6 +101,10 @@ pub(crate) fn write_bytes(into: &mut Vec<u8>, tag: u64, bytes: &[u8]) {
     into.extend_from_slice(bytes);
 }
 
+pub(crate) fn write_number(into: &mut Vec<u8>, tag: u64, number: u64) {
+    write_varints(into, &[tag << 3, number]);
+}
+
 /// So many varints in a row.
 pub(crate) fn varints<const N: usize>(bytes: &mut &[u8]) -> Option<[u64; N]> {
     let mut numbers = [0; N];

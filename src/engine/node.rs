@@ -72,6 +72,7 @@ use crate::{
         pairing::Pairing,
         paths::{self, Paths},
         peering::Connections,
+        relay_services::RelayServices,
         rooms::{Context, Rooms},
         settings::Config,
         transfers::Transfers,
@@ -108,6 +109,7 @@ pub struct Node {
     transfers: Optional<Transfers, { features::TRANSFERS.is_built as usize }>,
     dht: Dht,
     attestor: Optional<Attestor, { features::RELAY_SERVER.is_built as usize }>,
+    services: Optional<RelayServices, { features::RELAY_SERVER.is_built as usize }>,
     tunnels: Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
     reloads: Reloads,
     remembered: Remembered,
@@ -242,6 +244,7 @@ impl Node {
             }),
             dht: Dht::new(config, local, &streams),
             attestor: Optional::new(|| Attestor::new(&streams, config.is_relay)),
+            services: Optional::new(|| RelayServices::new(&streams, config.is_relay)),
             tunnels,
             reloads: Reloads::new(config),
             remembered,
@@ -340,6 +343,7 @@ impl Node {
                 Some(Task::Tunnel(caller, stream)) => {
                     self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &self.rooms))
                 }
+                Some(Task::Service(request)) => self.on_service(request),
                 Some(Task::Leaves(event)) => _ = self.on_leaves(event),
                 Some(Task::Pairing(event)) => self.on_pairing(event),
                 Some(Task::Meeting(event)) => self.meeting.on_event(event, Instant::now()),

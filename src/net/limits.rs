@@ -83,3 +83,15 @@ pub const DNS_RESOLVED: usize = 32;
 
 /// Addresses given with `--bootstrap`, `--listen` or `--external`, each.
 pub const ADDRESSES: usize = 64;
+
+/// Requests of one protocol that a `Responder` reads or answers at once. Unit: streams. A dial that a NAT drops keeps one for seconds.
+pub(crate) const RESPONSES: usize = 128;
+
+/// Those of one peer. A program registers in all its namespaces at once, and must get the refusal for one too many.
+pub(crate) const RESPONSES_PER_PEER: usize = 48;
+
+/// Bytes of such a request: enough for the addresses of a host with many containers.
+pub(crate) const RESPONDER_BYTES: usize = 16 * 1024;
+
+/// How long a request may take, and its response with a dial.
+pub(crate) const RESPONSE_STEP: Duration = Duration::from_secs(15);

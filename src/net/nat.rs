@@ -277,7 +277,8 @@ impl View<'_> {
         // Peers receive only the first ones, and a host of containers has many.
         local.sort_by_key(|addr| self.networks.rank(addr));
         // The swarm has them in no order.
-        let mut external: Vec<&Multiaddr> = self.external.iter().collect();
+        let mut external: Vec<&Multiaddr> =
+            self.external.iter().filter(|addr| !scope::is_for_browsers(addr)).collect();
         external.sort_by_key(|addr| own_addresses::rank(addr));
         let mut addrs: Vec<Multiaddr> = Vec::new();
         for addr in external.into_iter().chain(public).chain(local) {

@@ -10,6 +10,7 @@ pub(crate) mod frame;
 mod lease;
 mod place;
 pub(crate) mod preferred;
+pub(crate) mod responder;
 mod slots;
 pub(crate) mod streams;
 

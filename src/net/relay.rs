@@ -4,8 +4,12 @@
 
 pub(crate) mod attestation;
 pub(crate) mod client;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 pub(crate) mod limits;
 mod proto;
+pub(crate) mod rendezvous;
+
 pub(crate) mod reservations;
 pub(crate) mod server;
 pub(crate) mod settings;

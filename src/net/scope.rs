@@ -377,5 +377,5 @@ pub fn is_for_browsers(addr: &Multiaddr) -> bool {
 
 /// Whether a part of an address turns TCP into WebSocket, or QUIC into WebTransport.
 pub(crate) fn is_browser_suffix(part: &Protocol<'_>) -> bool {
-    matches!(part, Protocol::Ws(_) | Protocol::WebTransport)
+    matches!(part, Protocol::Tls | Protocol::Wss(_) | Protocol::Ws(_) | Protocol::WebTransport)
 }

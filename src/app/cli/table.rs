@@ -51,10 +51,10 @@ options! {
 
     ["Limits of the relay"]
 
-    /// reservations at once, one per peer (default: 256)
+    /// reservations at once, one per peer (default: 256 to 4096, by the memory)
     max_reservations: Option<String> = value("n").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
 
-    /// circuits through this relay at once (default: 64)
+    /// circuits through this relay at once (default: 64 to 1024, by the memory)
     max_circuits: Option<String> = value("n").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
 
     /// circuits from one peer at once, and as many to one peer (default: 16)

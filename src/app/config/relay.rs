@@ -5,15 +5,16 @@ use std::time::Duration;
 use super::{check_node, number};
 use crate::{
     app::cli,
-    base::{features, model::spelling},
-    engine::settings::{Config, ConfigError},
+    base::{features, memory::machine::Machine, model::spelling},
+    engine::settings::{Config, ConfigError, addresses},
     net::relay::{RelayLimits, limits},
 };
+use libp2p::{Multiaddr, multiaddr::Protocol};
 
 /// The default port of `warren relay`, as of most libp2p programs.
 pub const RELAY_PORT: u16 = spelling::PEER_PORT;
 
-pub(super) fn check_relay(options: cli::NodeOptions) -> Result<Config, ConfigError> {
+pub(super) fn check_relay(mut options: cli::NodeOptions) -> Result<Config, ConfigError> {
     if options.port.is_some() && !options.listen.is_empty() {
         return Err(ConfigError::Conflict("port", "listen"));
     }
@@ -27,8 +28,25 @@ pub(super) fn check_relay(options: cli::NodeOptions) -> Result<Config, ConfigErr
     };
     let relay_limits =
         if features::RELAY_SERVER.is_built { relay_limits(&options)? } else { RelayLimits::default() };
-    let config = check_node(options, &[], Some(port))?;
+    let mut proxied = Vec::new();
+    options.external.retain(|value| behind_proxy(value).map(|addr| proxied.push(addr)).is_none());
+    let mut config = check_node(options, &[], Some(port))?;
+    config.external.append(&mut proxied);
     Ok(Config { relay_limits, ..config })
+}
+
+/// The address of a proxy that adds TLS to the relay's WebSocket, if a value of `--external` is one.
+fn behind_proxy(value: &str) -> Option<Multiaddr> {
+    if !features::WEBSOCKET.is_built {
+        return None;
+    }
+    let value = value.split("/p2p/").next()?.trim();
+    let below: Multiaddr = value.strip_suffix("/wss").or(value.strip_suffix("/tls/ws"))?.parse().ok()?;
+    if addresses::external(&below).is_ok() && matches!(below.iter().last()?, Protocol::Tcp(_)) {
+        value.parse().ok()
+    } else {
+        None
+    }
 }
 
 fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> {
@@ -43,14 +61,15 @@ fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> 
         let whole = amount.filter(|amount| amount % unit == 0).map(|amount| amount / unit);
         whole.filter(|whole| (1..=most).contains(whole)).map_or_else(|| number(option, value, 1, most), Ok)
     };
+    let usual = RelayLimits::within(Machine::this().budget(0));
     let reservations = given(
         "max-reservations",
         &options.max_reservations,
-        limits::RELAY_RESERVATIONS,
+        usual.reservations as u64,
         limits::RELAY_RESERVATIONS_MOST,
     )?;
     let circuits =
-        given("max-circuits", &options.max_circuits, limits::RELAY_CIRCUITS, limits::RELAY_CIRCUITS_MOST)?;
+        given("max-circuits", &options.max_circuits, usual.circuits as u64, limits::RELAY_CIRCUITS_MOST)?;
     let per_peer = given(
         "max-circuits-per-peer",
         &options.max_circuits_per_peer,

@@ -12,7 +12,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn this() -> Self {
+    pub(crate) fn this() -> Self {
         Self::read(&files::system_text)
     }
 
@@ -39,7 +39,7 @@ impl Machine {
         Machine { total: bytes_of(&read("/proc/meminfo"), "MemTotal:"), limit }
     }
 
-    pub(super) fn budget(&self, keep_bytes: usize) -> usize {
+    pub(crate) fn budget(&self, keep_bytes: usize) -> usize {
         let share = (self.total / limits::MACHINE_PART).min(self.limit / limits::LIMIT_PART);
         let least = keep_bytes.saturating_mul(limits::KEEP_TIMES).max(limits::LEAST_BYTES);
         usize::try_from(share).unwrap_or(usize::MAX).max(least)

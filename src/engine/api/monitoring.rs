@@ -1,6 +1,6 @@
 //! What the metrics need beside a snapshot, whose types are those of 0.2 and cannot grow.
 
-use crate::base::model::Room;
+use crate::{base::model::Room, engine::relay_services::Refusals};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Monitoring {
@@ -8,6 +8,9 @@ pub(crate) struct Monitoring {
     pub(crate) devices: Vec<MonitoredDevice>,
     /// The boards that wait for approval.
     pub(crate) waiting: usize,
+    /// The registrations at this relay's rendezvous point.
+    pub(crate) registrations: usize,
+    pub(crate) refusals: Refusals,
 }
 
 #[derive(Clone, Debug)]

@@ -116,6 +116,11 @@ impl Behaviour {
         self.relay_server().map_or([0; 2], relay::server::Behaviour::given)
     }
 
+    /// How many of each were past a limit.
+    pub(super) fn refused(&self) -> [u32; 2] {
+        self.relay_server().map_or([0; 2], relay::server::Behaviour::refused)
+    }
+
     /// Whether there is a circuit between two peers.
     pub(super) fn joins(&self, one: PeerId, other: PeerId) -> bool {
         self.relay_server().is_some_and(|relay| relay.joins(one, other))

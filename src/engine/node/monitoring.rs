@@ -1,5 +1,7 @@
 //! The node's answers to the port of `--metrics`.
 
+use std::time::Instant;
+
 use super::Node;
 use crate::engine::{
     api::{
@@ -11,6 +13,10 @@ use crate::engine::{
 
 pub(super) fn collect(node: &Node) -> Monitoring {
     let mut all = Monitoring::default();
+    if let Some(services) = node.services.get() {
+        all.registrations = services.registrations(Instant::now());
+        all.refusals = services.refusals(node.swarm.behaviour().refused());
+    }
     let (is_hub, now) = (
         node.leaves.get().is_some_and(|leaves| leaves.hub.is_used()),
         (node.rooms.clocks().time().ms() / 1000) as u32,

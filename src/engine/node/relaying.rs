@@ -1,10 +1,13 @@
-//! Relays among the peers, and this node as one for the members of its private rooms.
+//! Relays among the peers, and this node as one.
+
+use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
 
 use super::Node;
 use crate::{
     base::features,
+    engine::relay_services::ServiceRequest,
     net::{connections::table::AGENT, introduction::Introduction, relay::attestation, scope},
 };
 
@@ -36,6 +39,22 @@ impl Node {
                 behaviour.relay_client.set_for_members(&peer, is_member);
             }
         }
+    }
+
+    pub(super) fn on_service(&mut self, request: ServiceRequest) {
+        let (peers, now) = (&self.connections, Instant::now());
+        self.services.with(|services| match request {
+            ServiceRequest::Rendezvous(request) => {
+                services.on_rendezvous(request, &self.reloads.now.relay_limits, now)
+            }
+            ServiceRequest::DialBack(request) => services.on_dial_back(
+                request,
+                &mut self.traversal.autonat,
+                &peers.table,
+                peers.book.networks(),
+                now,
+            ),
+        });
     }
 
     /// Serves a connected peer if a private room lists it, and otherwise ceases to.

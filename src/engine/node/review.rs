@@ -52,6 +52,10 @@ impl Node {
         faults!(self.api.faults, Kind::Unavailable)
             .set(&"log", error_stream::are_errors_blocked().then(blocked));
         self.warn_of_hidden_relay();
+        if self.exposure.is_relay {
+            self.services
+                .with(|services| services.review(self.swarm.behaviour().refused(), &self.api.faults));
+        }
         self.review_leaves();
         let is_down =
             |host: &NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;

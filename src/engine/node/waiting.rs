@@ -19,7 +19,9 @@ use crate::{
         leaves::{self, Leaves},
         pairing::Pairing,
         paths::{self, Paths},
-        peering, rooms, transfers,
+        peering,
+        relay_services::{RelayServices, ServiceRequest},
+        rooms, transfers,
         tunnels::Tunnels,
     },
     net::{nat, protocols::Caller, relay::Attestor},
@@ -39,6 +41,7 @@ pub(super) enum Task {
     Mail(direct::Input),
     Leaves(leaves::Event),
     Attestation(Caller, Stream),
+    Service(ServiceRequest),
     Tunnel(Caller, Box<Stream>),
     Pairing(crate::engine::pairing::Event),
     Meeting(crate::engine::meeting::Event),
@@ -58,7 +61,7 @@ impl Task {
             Task::Blobs(_) => Account::Bodies,
             Task::Mail(_) => Account::Mail,
             Task::Tunnel(..) => Account::Tunnels,
-            Task::Meeting(_) | Task::Dht(_) => Account::Discovery,
+            Task::Meeting(_) | Task::Service(_) | Task::Dht(_) => Account::Discovery,
             _ => Account::Node,
         }
     }
@@ -102,7 +105,8 @@ impl Node {
             (Account::Discovery, pin!(self.meeting.next().map(Task::Meeting))),
             (Account::Node, pin!(api.event_bus.hungry().map(|()| Task::Timer))),
             (Account::Rooms, pin!(self.leaves.next(Leaves::next).map(Task::Leaves))),
-            // Late, since strangers can keep it busy.
+            // Late, since strangers can keep them busy.
+            (Account::Discovery, pin!(self.services.next(RelayServices::next).map(Task::Service))),
             (Account::Discovery, pin!(self.dht.next().map(Task::Dht))),
             // Last: any event is followed by a poll, and work that is overdue may wait for one.
             (Account::Node, pin!(timer.fired().map(|()| Task::Timer))),

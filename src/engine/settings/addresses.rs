@@ -64,7 +64,7 @@ pub(super) fn listenable(addr: &Multiaddr, transports: TransportSet) -> Result<(
     }
 }
 
-const SAME_PORT: &str = "leave out /ws or /webtransport: each port serves browsers, too";
+const SAME_PORT: &str = "leave out /ws or /webtransport: each port serves browsers, too; only the --external of a relay can end with /tcp/PORT/wss";
 
 /// A link-local address alone means another machine on each link.
 const NO_ZONE: &str = "its interface is missing: /ip6zone/eth0/ip6/fe80::1/... names it";

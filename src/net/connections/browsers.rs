@@ -60,6 +60,9 @@ impl BrowserAddresses {
         if scope::is_circuit(addr) || matches!(addr.iter().next()?, Protocol::Ip6zone(_)) {
             return None;
         }
+        if is_for_browsers(addr) {
+            return Some(addr.clone());
+        }
         let addr = native(addr);
         match addr.iter().last()? {
             Protocol::Tcp(_) if features::WEBSOCKET.is_built => Some(addr.with(Protocol::Ws("/".into()))),

@@ -136,7 +136,11 @@ impl Behaviour {
             self.browsers.update(&self.own, &mut |_| has_moved = true);
         }
         let mut message = self.name.clone();
-        self.own.iter().chain(&self.browsers.own).for_each(|addr| info::add_address(&mut message, addr));
+        self.own
+            .iter()
+            .filter(|addr| !self.browsers.own.contains(addr))
+            .chain(&self.browsers.own)
+            .for_each(|addr| info::add_address(&mut message, addr));
         let mut facts = self.shared.lock();
         facts.edition = facts.edition.wrapping_add((facts.message != message).into());
         facts.message = message;

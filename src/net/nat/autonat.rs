@@ -26,6 +26,7 @@ pub(crate) mod exchange;
 pub(crate) mod limits;
 pub(crate) mod server;
 mod service;
+pub(crate) mod v1;
 mod wire;
 
 use libp2p::StreamProtocol;

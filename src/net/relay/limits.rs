@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use crate::net::limits::{ADDRESS_BYTES, ADDRESSES, YAMUX_STREAMS};
+use crate::{
+    base::rate_limit::Rate,
+    net::limits::{ADDRESS_BYTES, ADDRESSES, YAMUX_STREAMS},
+};
 
 /// Established connections, in both directions. At about 80 kB each: 8 MB. For one more, the youngest of the network with
 /// most makes way.
@@ -67,8 +70,11 @@ pub const RELAY_RETRY_FIRST: Duration = Duration::from_secs(1);
 /// ... up to this. Unit: time. Dialling a dead QUIC port costs 6 kB.
 pub const RELAY_RETRY_MOST: Duration = Duration::from_secs(15 * 60);
 
-// The defaults of `warren relay` suit a machine with 64 MB of RAM. `warren-bench relay-load` measures what each of
-// these costs: docs/performance.md has the figures.
+// These limits of `warren relay` suit a machine with 64 MB of RAM. `warren-bench relay-load` measures what each of
+// them costs: docs/performance.md has the figures.
+
+/// A relay has [`RELAY_RESERVATIONS`] and [`RELAY_CIRCUITS`] for each so many bytes of its memory budget, as that machine has.
+pub(crate) const RELAY_BUDGET_BYTES: usize = 12 * 1024 * 1024;
 
 /// Peers that can be reached through `warren relay`. Unit: reservations, each a connection.
 pub const RELAY_RESERVATIONS: u64 = 256;
@@ -168,6 +174,35 @@ pub const RELAY_READS: usize = 4;
 
 /// A circuit with data for an end that does not read is closed after this. Unit: time.
 pub const RELAY_STALL: Duration = Duration::from_secs(30);
+
+/// Registrations at the rendezvous point for each reservation that the relay may give. A usual one has 500 bytes.
+pub(crate) const REGISTRATIONS_PER_RESERVATION: usize = 4;
+
+/// Namespaces in which one peer is registered. A program has one for each of its topics.
+pub(crate) const REGISTRATIONS_PER_PEER: usize = 32;
+
+/// How long a registration lasts unless its peer chooses, as the specification recommends. Unit: seconds.
+pub(crate) const REGISTRATION_SECONDS: u64 = 2 * 60 * 60;
+
+/// The longest time that a peer can choose, likewise.
+pub(crate) const REGISTRATION_SECONDS_MOST: u64 = 72 * 60 * 60;
+
+/// Bytes of a namespace, as the specification recommends.
+pub(crate) const NAMESPACE_BYTES: usize = 255;
+
+/// Bytes of a signed peer record: an RSA key, and two dozen addresses through relays.
+pub(crate) const PEER_RECORD_BYTES: usize = 4096;
+
+/// Bytes after which a response has no further record: about a hundred. Its cookie leads to the rest.
+pub(crate) const DISCOVERY_BYTES: usize = 32 * 1024;
+
+/// Requests of one peer to the rendezvous point: all of its registrations and a discovery for each, and then one a second.
+pub(crate) const RENDEZVOUS_PEER: Rate =
+    Rate { burst: 2 * REGISTRATIONS_PER_PEER as u32, interval: Duration::from_secs(1) };
+
+/// The same for an IPv4 /24 or IPv6 /48. Full responses at this rate are 2.6 Mbit/s.
+pub(crate) const RENDEZVOUS_OWNER: Rate =
+    Rate { burst: 2 * RELAY_BURST_PER_OWNER, interval: Duration::from_millis(100) };
 
 const _: () =
     assert!(RELAY_CIRCUITS_PER_PEER < RELAY_CIRCUITS && RELAY_BURST_PER_PEER < RELAY_BURST_PER_OWNER);

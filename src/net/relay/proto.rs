@@ -88,7 +88,7 @@ impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.0 {
             200 => "it makes no reservations",
-            201 => "it has no free slot",
+            201 => "it is full",
             202 => "this node has no permission for that",
             203 => "it cannot reach the peer",
             204 => "the peer has no reservation there",

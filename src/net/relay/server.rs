@@ -61,6 +61,8 @@ pub struct Behaviour {
     /// It serves only the peers that [`Self::set_member`] names.
     is_for_members: bool,
     quota: Quota,
+    /// The reservations and the circuits that were past a limit. They wrap around.
+    refused: [u32; 2],
     budgets: SharedBudgets,
     /// Connected peers.
     peers: HashMap<PeerId, PeerState>,
@@ -108,6 +110,7 @@ impl Behaviour {
             limits,
             is_for_members: false,
             quota: Quota::new(limits),
+            refused: [0; 2],
             budgets: SharedBudgets::new(&limits),
             peers: HashMap::new(),
             pending: HashMap::new(),
@@ -211,6 +214,10 @@ impl Behaviour {
         [self.quota.reservations() as u32, self.quota.circuits() as u32]
     }
 
+    pub(crate) fn refused(&self) -> [u32; 2] {
+        self.refused
+    }
+
     /// How many peers have a reservation or a circuit.
     pub fn holders(&self) -> usize {
         self.active.len()
@@ -251,6 +258,8 @@ impl Behaviour {
                 self.quota.reservations(),
                 self.quota.circuits()
             );
+            let refused = &mut self.refused[usize::from(matches!(request, HopRequest::Connect(_)))];
+            *refused = refused.wrapping_add((status(refusal) == Status::RESOURCE_LIMIT_EXCEEDED).into());
             message::refused(status(refusal))
         });
         self.notify_handler(peer, connection, HandlerCommand::Respond(stream, bytes));

@@ -46,6 +46,14 @@ impl RelayLimits {
         network_bytes: (limits::MEMBER_NETWORK_MIB << 20) / limits::RELAY_MEMBER_PART as u64,
     };
 
+    /// The defaults for a memory budget in bytes.
+    pub(crate) fn within(budget: usize) -> Self {
+        let least = Self::default();
+        let times = (budget / limits::RELAY_BUDGET_BYTES)
+            .clamp(1, limits::RELAY_RESERVATIONS_MOST as usize / least.reservations);
+        Self { reservations: times * least.reservations, circuits: times * least.circuits, ..least }
+    }
+
     /// The duration after which a circuit is cut, if any.
     pub(crate) fn time_limit(&self) -> Option<Duration> {
         Some(self.circuit_time).filter(|time| time.as_secs() < limits::RELAY_CIRCUIT_MINUTES_MOST * 60)
@@ -59,5 +67,21 @@ impl RelayLimits {
     /// Connections that a relay may have at once: those of any node, one per reservation, and one per circuit.
     pub fn connections(&self) -> u32 {
         limits::CONNECTIONS.saturating_add((self.reservations + self.circuits) as u32)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::memory::machine::Machine;
+
+    #[test]
+    fn the_defaults_follow_the_memory_of_the_machine() {
+        let limits = [58, 430, 8000]
+            .map(|mib: u64| RelayLimits::within(Machine { total: mib << 20, limit: u64::MAX }.budget(0)));
+        assert_eq!(
+            limits.map(|one| (one.reservations, one.circuits)),
+            [(256, 64), (1280, 320), (4096, 1024)]
+        );
     }
 }

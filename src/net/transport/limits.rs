@@ -153,8 +153,9 @@ pub const TCP_ACCEPT_SKIPS: usize = 64;
 /// It wakes no task. It costs both ends about 100 bytes, and each end sends its own.
 pub const TCP_KEEP_IDLE: Duration = Duration::from_secs(9);
 
-/// Bytes in a full segment of TCP on Ethernet, from which the meter estimates the headers.
-pub(crate) const TCP_SEGMENT_BYTES: usize = 1448;
+/// Bytes in a segment of TCP across the Internet. With its headers it fits IPv6's least MTU of 1280, so it passes a line that drops
+/// larger packets in silence. That costs 1 % more bytes than Ethernet's segments. The meter estimates the headers from it, too.
+pub(crate) const TCP_SEGMENT_BYTES: usize = 1220;
 
 /// It repeats an unanswered keep-alive after this: three times before [`TCP_UNACKED`] ends the connection. Unit: time.
 pub const TCP_KEEP_INTERVAL: Duration = Duration::from_secs(2);

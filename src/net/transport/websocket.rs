@@ -3,7 +3,7 @@
 //! - The first byte of an accepted connection tells HTTP from multistream-select. Admission, the pace of handshakes and
 //!   their time limit come before that, so they are those of TCP.
 //! - Listeners report their TCP addresses only; `connections/browsers.rs` derives those with `/ws`.
-//! - `/tls/ws` is not supported. A proxy can add TLS to the port of `--web`: see `handover.rs`.
+//! - `/tls/ws` is not supported. A proxy can add TLS to a relay's port, and to that of `--web`: see `handover.rs`.
 //!
 //! [libp2p]: https://github.com/libp2p/specs/blob/master/websockets/README.md
 

@@ -20,9 +20,12 @@ use crate::{
         features, memory,
         model::{Reach, Room},
     },
-    engine::api::{
-        MainlineStatus, RoomSnapshot, Snapshot,
-        monitoring::{MonitoredDevice, Monitoring},
+    engine::{
+        api::{
+            MainlineStatus, RoomSnapshot, Snapshot,
+            monitoring::{MonitoredDevice, Monitoring},
+        },
+        relay_services,
     },
     net::named_hosts::{HostState, NamedHost},
 };
@@ -130,7 +133,18 @@ impl Collector for MetricSource<Vec<(Room, Reach)>> {
 
 impl Collector for MetricSource<Arc<Monitoring>> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let (mut to, Monitoring { devices, waiting }) = (Encoder(encoder), &*self.0);
+        let (mut to, Monitoring { devices, waiting, registrations, refusals }) = (Encoder(encoder), &*self.0);
+        to.gauge("relay_registrations", "Registrations at this rendezvous point", *registrations as u64)?;
+        let refusals = relay_services::REQUESTS
+            .iter()
+            .zip(refusals)
+            .map(|(request, count)| ([*request], (*count).into()));
+        to.counters(
+            "relay_refusals",
+            "Requests that were past a limit of this relay",
+            ["request"],
+            refusals,
+        )?;
         let versions = devices
             .iter()
             .filter_map(|one| Some(([one.room.as_str(), &one.name, &one.peer, one.version.as_ref()?], 1)));

@@ -26,6 +26,7 @@ use super::{
     client::TestOutcome,
     limits,
     server::{DialPolicy, DialTarget},
+    v1::DialBackError,
     wire::{
         DialBack, DialBackResponse, DialDataRequest, DialDataResponse, DialRequest, DialResponse, Message,
         Part, dial_status, invalid, read, status,
@@ -180,6 +181,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PendingRequest<S> {
         respond(self.stream, response).await?;
         Ok(dial_status == dial_status::OK)
     }
+}
+
+/// Returns the address if its dial reaches the client of AutoNAT v1.
+pub(super) async fn reach<E>(
+    client: PeerId,
+    addr: Multiaddr,
+    dial: impl Future<Output = Result<(PeerId, StreamMuxerBox), E>>,
+) -> Result<Multiaddr, DialBackError> {
+    let (peer, muxer) = dial.await.map_err(|_| DialBackError::Unreached)?;
+    // An orderly close, so that the client sees no error. It does not matter if this fails.
+    let _ = muxer.close().await;
+    if peer == client { Ok(addr) } else { Err(DialBackError::Unreached) }
 }
 
 /// Rejects a request: too many are being served.

@@ -6,6 +6,10 @@
 
 use std::{net::IpAddr, time::Instant};
 
+use futures::{
+    FutureExt,
+    future::{BoxFuture, select_ok},
+};
 use heapless::HistoryBuf;
 use libp2p::{
     Multiaddr, PeerId, Stream, Transport as _,
@@ -23,9 +27,15 @@ use super::{
     exchange::{self, PendingRequest},
     limits,
     server::{DialPolicy, Server},
+    v1::{self, DialBackError},
 };
 use crate::{
-    base::{features, flat::FlatSet, logs, timeout::timeout},
+    base::{
+        features,
+        flat::FlatSet,
+        logs,
+        timeout::{timeout, timeout_or},
+    },
     net::{
         introduction::Introduction,
         nat::{
@@ -37,6 +47,8 @@ use crate::{
         transport::{self, Authenticated, Outbound, TransportSet},
     },
 };
+
+const FROM_NEW_PORT: DialOpts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
 
 /// Client and server.
 pub struct AutoNat {
@@ -498,9 +510,9 @@ impl AutoNat {
     /// sent to.
     fn serve(&mut self, caller: Caller, request: PendingRequest<Stream>) {
         let peer = caller.peer;
-        let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
+
         let addr = request.addr().clone();
-        let dial = self.dialler().map(|dialler| dialler.dial(addr.clone(), opts));
+        let dial = self.dialler().map(|dialler| dialler.dial(addr.clone(), FROM_NEW_PORT));
         let Some(Ok(dial)) = dial else {
             return logs::debug!("{peer} requests a dial of {addr}, for which there is no transport");
         };
@@ -512,6 +524,29 @@ impl AutoNat {
             RequestResult::Served
         };
         self.requests.serve_for(limits::AUTONAT_RECEIVE, caller, serve, RequestResult::Served);
+    }
+
+    /// Counts a request of AutoNAT v1 against the rates of the server. `false`: refuse it.
+    pub(crate) fn admit(&mut self, policy: &DialPolicy, now: Instant) -> bool {
+        policy.observed.first().is_some_and(|ip| self.server.admit(policy.client, *ip, now))
+    }
+
+    /// Begins the dials for such a request. The result is the response.
+    pub(crate) fn dial_for_v1(
+        &mut self,
+        client: PeerId,
+        targets: Vec<Multiaddr>,
+    ) -> Result<BoxFuture<'static, Vec<u8>>, DialBackError> {
+        let (dialler, mut dials) = (self.dialler().ok_or(DialBackError::Refused)?, Vec::new());
+        for addr in targets {
+            let Ok(dial) = dialler.dial(addr.clone(), FROM_NEW_PORT) else { continue };
+            dials.push(Box::pin(exchange::reach(client, addr, dial)));
+        }
+        if dials.is_empty() {
+            return Err(DialBackError::Refused);
+        }
+        let first = timeout_or(limits::AUTONAT_DIAL, select_ok(dials), || Err(DialBackError::Unreached));
+        Ok(Box::pin(first.map(|result| v1::response(result.map(|(addr, _)| addr)))))
     }
 
     fn dialler(&mut self) -> Option<&mut Authenticated> {

@@ -219,7 +219,7 @@ fn a_refusal_closes_the_listener_with_its_reason() {
             SwarmEvent::ListenerClosed { reason, .. } => Some(reason.expect_err("refused").to_string()),
             _ => None,
         });
-        assert!(why.await.contains("it has no free slot"));
+        assert!(why.await.contains("it is full"));
     });
 }
 

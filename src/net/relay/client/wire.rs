@@ -172,7 +172,7 @@ mod tests {
     fn a_refusal_has_a_reason() {
         let refused = |status| Hop { kind: HOP_STATUS, status: Some(status), ..Hop::default() };
         let text = reserved(refused(201), NOW).expect_err("refused").to_string();
-        assert_eq!(text, "the relay refuses: it has no free slot");
+        assert_eq!(text, "the relay refuses: it is full");
         let text = reserved(refused(777), NOW).expect_err("refused").to_string();
         assert_eq!(text, "the relay refuses: status 777");
         let no_status = Hop { kind: HOP_STATUS, ..Hop::default() };

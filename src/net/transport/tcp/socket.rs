@@ -9,6 +9,7 @@ use rustix::io::Errno;
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
 use crate::net::{
+    scope,
     transport::{
         egress::{Egress, UplinkTable},
         limits,
@@ -42,11 +43,15 @@ pub(super) fn connect(
     local_port: Option<u16>,
     uplinks: &UplinkTable,
 ) -> io::Result<TcpStream> {
-    let egress = uplinks.lookup(addr.ip(), None);
+    let (egress, is_far) = (uplinks.lookup(addr.ip(), None), scope::is_public(addr.ip()));
     if let (Egress::Nat64(prefix), SocketAddr::V4(peer)) = (egress, addr) {
         addr.set_ip(prefix.embed(*peer.ip()).into());
     }
     let socket = new(addr)?;
+    if is_far {
+        // The handshake tells the peer, so this holds in both directions. A kernel without the option works on most lines.
+        let _ = socket.set_tcp_mss(limits::TCP_SEGMENT_BYTES as u32);
+    }
     if let Egress::Uplink(exit) = egress {
         socket.bind_device_by_index_v4(Some(exit.interface))?;
     }

@@ -1,0 +1,122 @@
+//! What a relay offers to other libp2p programs beside circuits: a rendezvous point, and AutoNAT v1.
+
+use std::time::Instant;
+
+use futures::FutureExt;
+use smol::future;
+
+use crate::{
+    base::faults::{FaultList, Kind, faults},
+    net::{
+        connections::table::ConnectionTable,
+        nat::autonat::{
+            AutoNat,
+            server::DialPolicy,
+            v1::{self, DialBackError},
+        },
+        protocols::{
+            Streams,
+            responder::{Request, Responder},
+        },
+        relay::{
+            RelayLimits, limits,
+            rendezvous::{self, RendezvousPoint},
+        },
+        scope::Networks,
+    },
+};
+
+/// The kinds of requests that a relay can refuse, as the metrics name them.
+pub(crate) const REQUESTS: [&str; 5] = ["reservation", "circuit", "registration", "discovery", "dial_back"];
+
+/// How often each of the [`REQUESTS`] was refused. The numbers wrap around.
+pub(crate) type Refusals = [u32; REQUESTS.len()];
+
+pub(crate) struct RelayServices {
+    point: RendezvousPoint,
+    rendezvous: Responder,
+    dial_backs: Responder,
+    refused_dials: u32,
+    /// The refusals at the latest review.
+    reviewed: Refusals,
+}
+
+pub(crate) enum ServiceRequest {
+    Rendezvous(Request),
+    DialBack(Request),
+}
+
+impl RelayServices {
+    pub(crate) fn new(streams: &Streams, is_relay: bool) -> Self {
+        RelayServices {
+            point: RendezvousPoint::new(fastrand::u32(..)),
+            rendezvous: Responder::new(streams, rendezvous::PROTOCOL, is_relay),
+            dial_backs: Responder::new(streams, v1::PROTOCOL, is_relay),
+            refused_dials: 0,
+            reviewed: Refusals::default(),
+        }
+    }
+
+    pub(crate) async fn next(&mut self) -> ServiceRequest {
+        future::or(
+            self.dial_backs.next().map(ServiceRequest::DialBack),
+            self.rendezvous.next().map(ServiceRequest::Rendezvous),
+        )
+        .await
+    }
+
+    pub(crate) fn on_rendezvous(&mut self, request: Request, relay: &RelayLimits, now: Instant) {
+        let most = relay.reservations * limits::REGISTRATIONS_PER_RESERVATION;
+        let response = self.point.on_request(request.caller, &request.bytes, most, now);
+        self.rendezvous.respond(request, future::ready(response).boxed());
+    }
+
+    pub(crate) fn on_dial_back(
+        &mut self,
+        request: Request,
+        autonat: &mut AutoNat,
+        table: &ConnectionTable,
+        networks: &Networks,
+        now: Instant,
+    ) {
+        let client = request.caller.peer;
+        let observed = table.ips(|peer| *peer == client).map(|(_, ip)| ip).collect();
+        let policy = DialPolicy { client, observed, networks: networks.clone() };
+        let dials = v1::targets(&request.bytes, &policy).and_then(|targets| {
+            if autonat.admit(&policy, now) {
+                return autonat.dial_for_v1(client, targets);
+            }
+            self.refused_dials = self.refused_dials.wrapping_add(1);
+            Err(DialBackError::Refused)
+        });
+        self.dial_backs
+            .respond(request, dials.unwrap_or_else(|error| future::ready(v1::response(Err(error))).boxed()));
+    }
+
+    pub(crate) fn registrations(&self, now: Instant) -> usize {
+        self.point.registrations(now)
+    }
+
+    /// Adds the refusals of these services to those of the relay itself.
+    pub(crate) fn refusals(&self, [reservations, circuits]: [u32; 2]) -> Refusals {
+        let [registrations, discoveries] = self.point.refused();
+        [reservations, circuits, registrations, discoveries, self.refused_dials]
+    }
+
+    /// Reports the refusals since the last call as a fault.
+    pub(crate) fn review(&mut self, of_relay: [u32; 2], faults: &FaultList) {
+        let refusals = self.refusals(of_relay);
+        let before = std::mem::replace(&mut self.reviewed, refusals);
+        let Some(request) =
+            (0..REQUESTS.len()).find(|at| before[*at] != refusals[*at]).map(|at| REQUESTS[at])
+        else {
+            return;
+        };
+        let remedy = match request {
+            "reservation" | "registration" => "raise --max-reservations",
+            "circuit" => "raise --max-circuits and --max-circuits-per-peer",
+            _ => "have peers ask less often",
+        };
+        faults!(faults, Kind::OverBudget).occur(&"relay", format!("this relay was full for a peer, and has refused its {request}; {remedy}, or serve fewer peers with --allow"));
+    }
+}
