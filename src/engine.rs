@@ -17,6 +17,7 @@ pub(crate) mod pairing;
 pub(crate) mod paths;
 pub(crate) mod peering;
 pub(crate) mod ports;
+pub(crate) mod pulse;
 pub(crate) mod relay_services;
 pub(crate) mod rendezvous;
 pub(crate) mod rooms;

@@ -20,7 +20,7 @@ use crate::{
     base::{
         features,
         logs::LogConfig,
-        model::{DiskKeep, Invitation, Keep, limits::TEXT_BYTES, spelling},
+        model::{DiskKeep, Invitation, Keep, OfflineAfter, limits::TEXT_BYTES, spelling},
         standard_streams::print_error,
     },
     engine::{
@@ -177,6 +177,7 @@ fn check_node(
         tunnels,
         forwards: ForwardRule::all(&options.forward)?,
         author_rate: author_rate(options.author_rate.as_deref())?,
+        offline_after: options.offline_after.as_deref().map(offline_after).transpose()?,
         mesh_sizes: mesh_sizes(options.mesh_degree.as_deref())?,
         file_rules: file_rule::rules(&options.accept_files, &options.allow_files)?,
         is_relay: relay_port.is_some(),
@@ -192,6 +193,7 @@ fn check_node(
         identity_out: path("identity-out", options.identity_out.take())?,
         publish: std::mem::take(&mut options.publish),
         stdin: !options.no_stdin,
+        has_output: !options.no_stdout,
         json: options.json,
         live: options.live,
         plain: options.plain,
@@ -299,6 +301,15 @@ fn check_publish(texts: &[String]) -> Result<(), ConfigError> {
 fn mesh_sizes(degree: Option<&str>) -> Result<[usize; 3], ConfigError> {
     let ([least, most], Some(degree)) = (MESH_DEGREES, degree) else { return Ok(MESH) };
     Ok(gossip::limits::mesh_sizes(number("mesh-degree", degree, least as u64, most as u64)? as usize))
+}
+
+fn offline_after(value: &str) -> Result<OfflineAfter, ConfigError> {
+    let time = spelling::time(value, 1000).filter(|time| time.subsec_nanos() == 0);
+    time.and_then(|time| OfflineAfter::new(time.as_secs())).ok_or_else(|| ConfigError::Unusable {
+        option: "offline-after",
+        value: value.into(),
+        why: "give whole seconds from 1s to 60s, as 5s",
+    })
 }
 
 fn author_rate(value: Option<&str>) -> Result<Option<u32>, ConfigError> {

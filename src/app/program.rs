@@ -31,7 +31,7 @@ use crate::{
             json_lines::{self, Carrier},
             metrics::MetricsServer,
             mqtt::MqttServer,
-            stdio::{Lines, Output},
+            stdio::{self, Lines, Output},
             terminal,
             web::WebServer,
         },
@@ -249,6 +249,9 @@ type Prelude = Box<dyn FnOnce(Handle) -> future::BoxedLocal<bool>>;
 
 fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Result<(), Fault> {
     memory::begin(config.keep.bytes, std::time::Instant::now());
+    if !config.has_output {
+        stdio::discard_output().map_err(Fault::Stdio)?;
+    }
     logs::set(config.log);
     on_thread::start_reactor().map_err(Fault::Threads)?;
     if features::HAS_TUNNELS {

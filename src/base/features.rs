@@ -77,6 +77,10 @@ pub(crate) const HAS_EDITING: bool = HISTORY.is_built;
 pub(crate) const OUTBOX: Feature =
     Feature { name: "terminal", is_built: HAS_TERMINAL || WEB.is_built, noun: "the outbox" };
 
+/// `--offline-after`, for which the smallest build has no room.
+pub(crate) const PULSE: Feature =
+    Feature { name: "control", is_built: CONTROL.is_built, noun: "the quick detection of failures" };
+
 /// Whether a terminal can attach to a running node.
 pub(crate) const HAS_ATTACHING: bool = HAS_TERMINAL && CONTROL.is_built;
 

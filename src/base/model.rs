@@ -12,6 +12,7 @@ pub(crate) mod leaf;
 pub(crate) mod limits;
 mod message;
 pub(crate) mod names;
+mod offline_after;
 pub(crate) mod post;
 pub(crate) mod recovery_code;
 pub(crate) mod relation;
@@ -24,6 +25,7 @@ pub(crate) mod words;
 
 use std::{fmt, str::FromStr, sync::Arc};
 
+pub(crate) use self::offline_after::OfflineAfter;
 pub use self::{
     content::{Content, Data, Pattern, Subject},
     invitation::{Invitation, InvitationError, secret::Secret},

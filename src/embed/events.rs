@@ -142,7 +142,7 @@ fn convert(event: &api::Event) -> Option<Event> {
         api::Event::MemberRenamed { room, peer, nick } => {
             Event::MemberRenamed { room: room.to_string(), member: Peer::new(*peer, Some(nick.clone())) }
         }
-        api::Event::MemberLeft { room, peer, nick } => {
+        api::Event::MemberLeft { room, peer, nick, .. } => {
             Event::MemberLeft { room: room.to_string(), member: Peer::new(*peer, nick.clone()) }
         }
         api::Event::OwnersChanged(changed) => {

@@ -51,7 +51,7 @@ pub use self::{
 pub(crate) use self::{
     answer::{Answer, Storage},
     command::{Command, SendMode, Start},
-    event::Event,
+    event::{Departure, Event},
     refusal::Refusal,
 };
 pub(crate) use self::{

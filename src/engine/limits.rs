@@ -180,3 +180,12 @@ pub(crate) const PORT_SENDERS: usize = 1024;
 
 /// What the kernel is asked to queue at a forwarded UDP port. Unit: bytes. A thousand queries in one burst.
 pub(crate) const PORT_QUEUE_BYTES: usize = 512 * 1024;
+
+/// The neighbours in each room that get this node's beats. The second one covers the seconds in which the first is replaced.
+pub(crate) const WATCHERS: usize = 2;
+
+/// The peers whose beats a node watches. The centre of a star has those of all its connections.
+pub(crate) const WATCHED: usize = 128;
+
+/// How long a node that meets nobody looks for members before it is ready. A cluster's DNS caches a missing name for 5 s.
+pub(crate) const READY_ALONE: Duration = Duration::from_secs(10);

@@ -72,6 +72,7 @@ use crate::{
         pairing::Pairing,
         paths::{self, Paths},
         peering::Connections,
+        pulse::Pulse,
         relay_services::RelayServices,
         rooms::{Context, Rooms},
         settings::Config,
@@ -99,6 +100,7 @@ pub struct Node {
     large: LargeValues,
     leaves: Optional<Leaves, { features::LEAVES.is_built as usize }>,
     seclusion: fleet::Seclusion,
+    pulse: Optional<Pulse, { features::PULSE.is_built as usize }>,
     traffic: transport::traffic::Traffic,
     seen: Seen,
     paired: Paired,
@@ -146,6 +148,8 @@ struct Api {
     faults: FaultList,
     /// When the faults were last brought up to date.
     reviewed: Instant,
+    /// The node has been ready, and does not take that back when the other members go.
+    has_met: bool,
     /// Set when the node, at its end, has written its files or has failed to.
     saved: Arc<OnceLock<()>>,
 }
@@ -163,6 +167,7 @@ impl Api {
             started,
             faults,
             reviewed: started,
+            has_met: false,
             saved,
         }
     }
@@ -231,6 +236,7 @@ impl Node {
             large,
             leaves: Optional::new(|| Leaves::new(kept, &key, &handle, &streams, now)),
             seclusion: fleet::Seclusion::default(),
+            pulse: Optional::new(|| Pulse::new(config.offline_after, &streams, now)),
             traffic,
             seen,
             paired: Paired::open(kept, faults),
@@ -344,6 +350,9 @@ impl Node {
                     self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &self.rooms))
                 }
                 Some(Task::Service(request)) => self.on_service(request),
+                Some(Task::Pulse(event)) => {
+                    self.pulse.with(|pulse| pulse.on_event(event, &mut self.rooms, Instant::now()))
+                }
                 Some(Task::Leaves(event)) => _ = self.on_leaves(event),
                 Some(Task::Pairing(event)) => self.on_pairing(event),
                 Some(Task::Meeting(event)) => self.meeting.on_event(event, Instant::now()),
@@ -407,6 +416,7 @@ impl Node {
         self.large.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
         Account::Node.switch();
         self.poll_leaves(now);
+        self.pulse.with(|pulse| pulse.poll(&self.rooms, now));
         self.poll_faults(now);
     }
 

@@ -50,7 +50,7 @@ use crate::{
     base::{
         faults::FaultList,
         logs::LogConfig,
-        model::{DiskKeep, Keep, Nick, Room, Secret},
+        model::{DiskKeep, Keep, Nick, OfflineAfter, Room, Secret},
     },
     net::{
         discovery::dht_query::DhtNetwork,
@@ -143,6 +143,7 @@ pub(crate) struct Config {
     pub(crate) deny: Vec<PeerId>,
     /// Messages a second that are accepted from each author.
     pub(crate) author_rate: Option<u32>,
+    pub(crate) offline_after: Option<OfflineAfter>,
     /// The rooms in which texts share envelopes.
     pub(crate) batch_texts: Vec<Room>,
     /// gossipsub's D, D_low and D_high.
@@ -177,6 +178,8 @@ pub(crate) struct Config {
     pub(crate) publish: Vec<String>,
     /// Whether to read commands from standard input.
     pub(crate) stdin: bool,
+    /// Otherwise standard output is discarded.
+    pub(crate) has_output: bool,
     /// Use JSON lines instead of the chat.
     pub(crate) json: bool,
     /// Programs receive no messages from before, unless they ask for them.

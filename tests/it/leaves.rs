@@ -45,7 +45,7 @@ impl Hub {
     }
 }
 
-fn start(dir: &Arc<Dir>, name: &str, options: &[&str]) -> Machine {
+pub(crate) fn start(dir: &Arc<Dir>, name: &str, options: &[&str]) -> Machine {
     let (state, socket) = (dir.path("kept"), dir.path("control"));
     let listen: &[_] = if options.contains(&"--listen") { &[] } else { &["--listen", LOOPBACK] };
     let words = [
@@ -63,12 +63,12 @@ fn start(dir: &Arc<Dir>, name: &str, options: &[&str]) -> Machine {
     Machine { node: Node::start_in(dir.clone(), name, &[&words, listen, options].concat()), dir: dir.clone() }
 }
 
-fn run(machine: &Machine, line: &str) -> Ended {
+pub(crate) fn run(machine: &Machine, line: &str) -> Ended {
     let words: Vec<_> = line.split(' ').collect();
     machine.run(words[0], &words[1..])
 }
 
-fn ok(machine: &Machine, line: &str) -> String {
+pub(crate) fn ok(machine: &Machine, line: &str) -> String {
     let ended = run(machine, line);
     assert_eq!(ended.code, Some(0), "{line}: {}", ended.stderr);
     ended.stdout

@@ -27,6 +27,8 @@ mod checking;
 mod choosing;
 #[cfg(feature = "default")]
 mod clocks;
+#[cfg(feature = "default")]
+mod cluster;
 #[cfg(feature = "control")]
 mod commands;
 #[cfg(feature = "default")]

@@ -33,6 +33,9 @@ options! {
     /// run as a service, until a signal stops the node; standard input is not read
     no_stdin: bool = switch().everyday();
 
+    /// print no messages, as where standard output goes to a shared log
+    no_stdout: bool = switch();
+
     /// keep nickname, rooms and conversation over restarts (default: only at a terminal)
     remember: bool = switch().only(Mode::Run).needs(features::HISTORY).everyday();
 
@@ -129,6 +132,9 @@ options! {
     /// messages a second that are accepted from each author on average; more are not shown, remembered or forwarded
     /// (default: no limit)
     author_rate: Option<String> = value("n").reloads().needs(features::MODERATION);
+
+    /// notice within this time, as 5s, that another member with this option has failed; it costs idle traffic
+    offline_after: Option<String> = value("time").needs(features::PULSE);
 
     /// peer that may offer files, which wait for acceptance, as `[SIZE] from PEER [to DIR]`; PEER is a peer ID or 'room
     /// NAME'; may be repeated (default: contacts and members of private rooms; of any size; to `files` in the state

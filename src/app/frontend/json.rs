@@ -92,10 +92,12 @@ pub(crate) fn event_line(event: &Event) -> String {
         Event::RetainedEnd(room) => Object::event("retained_end").show("room", room).line(),
         Event::RoomOpened(room) => Object::event("room_opened").show("room", room).line(),
         Event::OwnersChanged(changed) => roster::owners_changed(changed),
-        Event::MemberJoined { room, peer, nick } => member("member_joined", room, peer, nick.as_ref()),
-        Event::MemberRenamed { room, peer, nick } => member("member_renamed", room, peer, Some(nick)),
-        Event::MemberLeft { room, peer, nick } => member("member_left", room, peer, nick.as_ref()),
-        Event::RoomTyping { room, peer, nick } => member("room_typing", room, peer, nick.as_ref()),
+        Event::MemberJoined { room, peer, nick } => member("member_joined", room, peer, nick.as_ref()).line(),
+        Event::MemberRenamed { room, peer, nick } => member("member_renamed", room, peer, Some(nick)).line(),
+        Event::MemberLeft { room, peer, nick, reason } => {
+            member("member_left", room, peer, nick.as_ref()).text("reason", reason.word()).line()
+        }
+        Event::RoomTyping { room, peer, nick } => member("room_typing", room, peer, nick.as_ref()).line(),
         Event::Transfer { .. } if !features::TRANSFERS.is_built => String::new(),
         Event::Transfer { transfer, is_progress } => {
             transfers::transfer(Object::event(if *is_progress { "file_progress" } else { "file" }), transfer)
@@ -324,8 +326,8 @@ pub(crate) fn payload(object: Object, bytes: &[u8]) -> Object {
     }
 }
 
-fn member(name: &str, room: &Room, peer: &PeerId, nick: Option<&Nick>) -> String {
-    nicknamed(Object::event(name).show("room", room).show("peerId", peer), nick).line()
+fn member(name: &str, room: &Room, peer: &PeerId, nick: Option<&Nick>) -> Object {
+    nicknamed(Object::event(name).show("room", room).show("peerId", peer), nick)
 }
 
 fn who_am_i(object: Object, me: &WhoAmI) -> Object {

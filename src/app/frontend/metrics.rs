@@ -1,4 +1,4 @@
-//! Serves metrics for Prometheus at `/metrics`, and a health check at `/healthz`.
+//! Serves metrics for Prometheus at `/metrics`, a health check at `/healthz`, and a check of readiness at `/readyz`.
 //!
 //! The numbers are the counters of the node ([`Snapshot`]). They are collected and encoded only on a request.
 
@@ -73,8 +73,13 @@ async fn respond(request: &Request, is_loopback: bool, handle: &Handle) -> Respo
         ("/metrics", _) => in_format(request, own_metrics(handle).await),
         ("/healthz", _) if snapshot(handle).await.is_some() => Response::text(200, "ok\n"),
         ("/healthz", _) => in_format(request, None),
+        ("/readyz", _) => match timeout(limits::SNAPSHOT_TIMEOUT, handle.request(Command::Ready)).await {
+            Some(Ok(_)) => Response::text(200, "ok\n"),
+            Some(Err(why)) => Response::new(503, "text/plain; charset=utf-8", format!("{why}\n")),
+            None => in_format(request, None),
+        },
         (_, Some(path)) if features::FLEET.is_built => fleet::respond(request, path, handle).await,
-        _ => Response::text(404, "only /metrics, /healthz and /fleet are served\n"),
+        _ => Response::text(404, "only /metrics, /healthz, /readyz and /fleet are served\n"),
     }
 }
 

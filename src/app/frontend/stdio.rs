@@ -208,6 +208,11 @@ impl Output {
     }
 }
 
+/// Sends standard output to `/dev/null` from now on, for a service manager that cannot.
+pub(crate) fn discard_output() -> io::Result<()> {
+    Ok(rustix::stdio::dup2_stdout(rustix::fs::open(c"/dev/null", OFlags::WRONLY, Mode::empty())?)?)
+}
+
 impl File {
     fn new(fd: OwnedFd) -> Self {
         // epoll refuses regular files. It also fails if the system is out of memory, and then blocking I/O still works.

@@ -322,7 +322,7 @@ twins! {
         Started(a), Listening(a), ListeningStopped(a), PeerConnected { peer, addr, inbound, is_relayed },
         PathChanged { peer, addr, is_relayed }, PeerDisconnected { peer, cause }, RoomFounded(a),
         RoomOpened(a), MemberJoined { room, peer, nick }, MemberRenamed { room, peer, nick },
-        MemberLeft { room, peer, nick }, Message(a), Data(a), Said(a), Mail(a),
+        MemberLeft { room, peer, nick; reason: live::Departure::Goodbye }, Message(a), Data(a), Said(a), Mail(a),
         Transfer { transfer, is_progress }, Nat(a), Reachability { verdict, addrs }, Problem(a), Stopped,
     }
     lists History()

@@ -157,6 +157,7 @@ twins! {
         relay_limits, kept, private_rooms, identity, needs_key_file, identity_out, publish, stdin, json,
         plain, keep, history, mdns, log, control, source, metrics, web, web_origins, mqtt;
         live: false, mainline: Default::default(), relays_for_members: true, is_metered: false,
+        offline_after: None, has_output: true,
         name_notes: Default::default(), disk: Default::default(), is_sync_named: false,
         mdns_interfaces: Vec::new(), web_hosts: Vec::new(),
         inviters: Vec::new(), remembers: false, is_interactive: false, mqtt_files: Default::default(),

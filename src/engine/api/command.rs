@@ -178,6 +178,8 @@ pub(crate) enum Command {
     Stats,
     /// Return what only the metrics show.
     Monitoring,
+    /// Succeed if the node has met its rooms.
+    Ready,
     /// [`Command::WhoAmI`] and [`Command::Stats`] in one, and what works and what does not.
     Status,
     /// Return the type of the node's NAT, and whether peers can dial the node.

@@ -42,7 +42,7 @@ pub(crate) enum Event {
     /// A member of a room has a new nickname, or its first known one.
     MemberRenamed { room: Room, peer: PeerId, nick: Nick },
     /// A member left a room.
-    MemberLeft { room: Room, peer: PeerId, nick: Option<Nick> },
+    MemberLeft { room: Room, peer: PeerId, nick: Option<Nick>, reason: Departure },
     /// A member of a room is typing.
     RoomTyping { room: Room, peer: PeerId, nick: Option<Nick> },
     /// A chat message was received.
@@ -102,4 +102,28 @@ pub(crate) struct WholeEnvelope {
     pub(crate) is_earlier: bool,
     /// It is a retained value, and the one that has replaced it has been appended.
     pub(crate) is_outdated: bool,
+}
+
+/// Why a member has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Departure {
+    Goodbye,
+    /// It has gone silent, or this node cannot reach it.
+    Failure,
+    /// The member or this node may no longer be in the room.
+    Removed,
+    /// The list of members was full.
+    Displaced,
+}
+
+impl Departure {
+    /// The word for programs.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Departure::Goodbye => "goodbye",
+            Departure::Failure => "failure",
+            Departure::Removed => "removed",
+            Departure::Displaced => "displaced",
+        }
+    }
 }

@@ -89,10 +89,11 @@ impl Node {
             Command::Peers => Ok(self.peers()),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => Ok(self.counters()),
-            Command::Monitoring if !features::METRICS.is_built => {
+            Command::Monitoring | Command::Ready if !features::METRICS.is_built => {
                 Err(Refusal::NotBuilt(features::METRICS.noun))
             }
             Command::Monitoring => Ok(Answer::Monitoring(monitoring::collect(self).into())),
+            Command::Ready => monitoring::check_ready(self, Instant::now()),
             Command::Status => Ok(self.status()),
             Command::Nat => Ok(Answer::Nat(self.nat_info())),
             Command::Reload => return self.reload(request.answer),

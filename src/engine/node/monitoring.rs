@@ -3,12 +3,18 @@
 use std::time::Instant;
 
 use super::Node;
-use crate::engine::{
-    api::{
-        monitoring::{MonitoredDevice, Monitoring},
-        roster::{LeafState, RosterAnswer, RosterChange},
+use crate::{
+    base::metrics::DialOutcome,
+    engine::{
+        api::{
+            Answer, Refusal,
+            monitoring::{MonitoredDevice, Monitoring},
+            roster::{LeafState, RosterAnswer, RosterChange},
+        },
+        limits,
+        settings::Grantee,
     },
-    settings::Grantee,
+    net::named_hosts::{HostState, NamedHost},
 };
 
 pub(super) fn collect(node: &Node) -> Monitoring {
@@ -58,4 +64,35 @@ pub(super) fn collect(node: &Node) -> Monitoring {
         }
     }
     all
+}
+
+/// A node is ready when it may write in its rooms, and has what their members remember. The first node has nobody to meet: each
+/// of its bootstrap addresses has answered, leads to itself, or is a name that does not exist yet.
+pub(super) fn check_ready(node: &mut Node, now: Instant) -> Result<Answer, Refusal> {
+    let is_settled = |host: NamedHost| {
+        let is_nobody = host.state == HostState::Unused
+            || host.cause.is_some_and(|cause| cause.outcome == DialOutcome::UnknownName);
+        (is_nobody || host.state == HostState::Up) && now >= node.api.started + limits::READY_ALONE
+    };
+    let (is_first, membership) =
+        (node.connections.bootstraps.named(now).all(is_settled), node.rooms.membership());
+    for room in membership.order() {
+        let is_alone = membership.receiving_neighbours(room) == 0;
+        let why = if membership.subscription(room).is_none()
+            || membership.exclusion(room, node.rooms.clocks()).is_some()
+        {
+            "is not admitted to"
+        } else if node.api.has_met || is_alone && is_first {
+            continue;
+        } else if is_alone {
+            "has met no member of"
+        } else if node.rooms.is_catching_up(room) {
+            "still fetches the history of"
+        } else {
+            continue;
+        };
+        return Err(Refusal::NotAdmitted(format!("this node {why} '{room}'")));
+    }
+    node.api.has_met = true;
+    Ok(Answer::Done)
 }

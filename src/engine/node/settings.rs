@@ -85,6 +85,7 @@ pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
         },
         deny: &config.deny,
         author_rate: config.author_rate,
+        offline_after: config.offline_after,
         has_typing: config.mail.has_typing,
         logs_problems: config.json || !config.stdin,
         forbids_public: config.source.forbids_public_rooms,

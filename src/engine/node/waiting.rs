@@ -20,11 +20,16 @@ use crate::{
         pairing::Pairing,
         paths::{self, Paths},
         peering,
+        pulse::{Pulse, PulseResult},
         relay_services::{RelayServices, ServiceRequest},
         rooms, transfers,
         tunnels::Tunnels,
     },
-    net::{nat, protocols::Caller, relay::Attestor},
+    net::{
+        nat,
+        protocols::{Caller, StreamEvent},
+        relay::Attestor,
+    },
 };
 
 /// One thing to handle.
@@ -40,6 +45,7 @@ pub(super) enum Task {
     Blobs(crate::engine::blobs::Event),
     Mail(direct::Input),
     Leaves(leaves::Event),
+    Pulse(StreamEvent<PulseResult>),
     Attestation(Caller, Stream),
     Service(ServiceRequest),
     Tunnel(Caller, Box<Stream>),
@@ -80,6 +86,7 @@ impl Node {
         };
         let request = async { inbox.requests.recv(is_blocked).await.map(Task::Request) };
         let mut others: [(Account, Pin<&mut dyn Future<Output = Task>>); _] = [
+            (Account::Node, pin!(self.pulse.next(Pulse::next).map(Task::Pulse))),
             (Account::Connections, pin!(self.connections.next().map(Task::Connection))),
             (Account::Connections, pin!(self.paths.next(Paths::next).map(Task::Path))),
             (Account::Node, pin!(self.reloads.read().map(Task::Reread))),
@@ -139,6 +146,7 @@ impl Node {
             self.meeting.next_timeout(),
             self.paired.next_timeout(),
             self.next_review(),
+            self.pulse.get().and_then(Pulse::next_timeout),
             self.pairing.get().and_then(Pairing::next_timeout),
         ];
         all.into_iter().flatten().min()

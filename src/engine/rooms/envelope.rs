@@ -34,6 +34,7 @@
 //!   bytes   taken   = 24; // for kind 5 from a hub or a leaf: when each line was first published, as varints of ms since 1970
 //!   string  release = 25; // for kind 3 in a private room: the author's version of warren
 //!   uint64  backlog = 26; // likewise: the author's lines that no other member is known to have
+//!   uint32  offline_after = 27; // for kind 3: the author's `--offline-after` in seconds, see `engine/pulse.rs`
 //! }
 //! ```
 //!
@@ -288,6 +289,8 @@ struct Content {
     release: String,
     #[prost(uint64, tag = "26")]
     backlog: u64,
+    #[prost(uint32, tag = "27")]
+    offline_after: u32,
 }
 
 const VERSION: u32 = 1;
@@ -352,6 +355,7 @@ pub(crate) fn seal_at(
         taken: header.taken.clone(),
         release: header.release.clone(),
         backlog: header.backlog,
+        offline_after: header.offline_after.map_or(0, |time| time.seconds().into()),
     }
     .pack_large()
     .sign(key)

@@ -23,7 +23,7 @@ use crate::{
         features,
         flat::FlatMap,
         model::{
-            Nick, Timestamp,
+            Nick, OfflineAfter, Timestamp,
             limits::MEMBERS,
             names::{Look, UsedNames},
         },
@@ -67,6 +67,8 @@ pub struct Member {
     neighbour: bool,
     /// It numbers no lines, as 0.1 and 0.2 do not.
     is_older: bool,
+    /// The longer `--offline-after` of the member and of this node, if both have one.
+    pulse: Option<OfflineAfter>,
 }
 
 /// What a message shows of its author.
@@ -251,6 +253,7 @@ impl Members {
             from: None,
             neighbour: false,
             is_older: false,
+            pulse: None,
         };
         update(&mut member);
         self.neighbours += usize::from(member.neighbour);
@@ -304,9 +307,9 @@ impl Announcer {
         self.due = self.due.min((now + delay).max(earliest));
     }
 
-    /// A member asks whether this node is still there.
-    pub(crate) fn hurry(&mut self, now: Instant) {
-        self.due = self.due.min(self.last.map_or(now, |last| last + limits::MISSING_ANSWER));
+    /// A member asks whether this node is still there. `pause`: the least time since the last announcement.
+    pub(crate) fn hurry(&mut self, now: Instant, pause: Duration) {
+        self.due = self.due.min(self.last.map_or(now, |last| last + pause));
     }
 
     /// Whether an announcement is due.

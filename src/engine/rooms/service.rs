@@ -90,7 +90,7 @@ use crate::{
         metrics::Metrics,
         model::{Nick, Room, dating::Steady},
     },
-    engine::api::{Answer, EventBus, Refusal, Stats, reply, search::Search},
+    engine::api::{Answer, Departure, EventBus, Refusal, Stats, reply, search::Search},
     net::{
         gossip::{self, Router},
         protocols::{StreamEvent, Streams},
@@ -200,7 +200,7 @@ impl Rooms {
             }
             gossip::Event::Unsubscribed { peer, topic } => {
                 if let Some(room) = self.shared.membership.joined().room_of(topic) {
-                    self.shared.membership.on_left(room, peer, &self.shared.clocks);
+                    self.shared.membership.on_left(room, peer, Departure::Goodbye, &self.shared.clocks);
                 }
             }
             gossip::Event::Writable => self.sending.retry(&mut self.shared, cx),

@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use crate::{
     base::{
         faults::FaultList,
-        model::{Keep, Room},
+        model::{Keep, OfflineAfter, Room},
     },
     engine::settings::name_notes::NameNotes,
 };
@@ -39,6 +39,7 @@ pub(crate) struct Settings<'a> {
     pub(crate) deny: &'a [PeerId],
     /// Messages a second that are accepted from each author.
     pub(crate) author_rate: Option<u32>,
+    pub(crate) offline_after: Option<OfflineAfter>,
     /// Typing marks are sent and shown.
     pub(crate) has_typing: bool,
     /// No person reads the events, so warnings go to the log, too.
@@ -76,6 +77,7 @@ impl Settings<'_> {
             state_key: None,
             deny: &[],
             author_rate: None,
+            offline_after: None,
             has_typing: true,
             logs_problems: false,
             forbids_public: false,

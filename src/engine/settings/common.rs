@@ -96,6 +96,8 @@ impl CommonSettings {
             allow: Vec::new(),
             deny: Vec::new(),
             author_rate: None,
+            offline_after: None,
+            has_output: true,
             file_rules: Vec::new(),
             tunnels: Default::default(),
             forwards: Vec::new(),

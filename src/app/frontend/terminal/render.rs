@@ -56,7 +56,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         Event::MemberRenamed { room, peer, nick } => {
             format!("* {} in {} is {}", short(peer), style.room(room), label(peer, Some(nick), style))
         }
-        Event::MemberLeft { room, peer, nick } => {
+        Event::MemberLeft { room, peer, nick, .. } => {
             format!("* {} left {}", label(peer, nick.as_ref(), style), style.room(room))
         }
         Event::Message(message) => {

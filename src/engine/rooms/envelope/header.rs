@@ -6,7 +6,7 @@ use super::Unverified;
 use crate::{
     base::{
         features,
-        model::{Timestamp, cursor::Place},
+        model::{OfflineAfter, Timestamp, cursor::Place},
         protobuf::varint,
     },
     engine::rooms::history::version::Version,
@@ -40,6 +40,8 @@ pub(crate) struct Header {
     pub(crate) release: String,
     /// The author's lines that no other member is known to have.
     pub(crate) backlog: u64,
+    /// The author of an announcement has a pulse.
+    pub(crate) offline_after: Option<OfflineAfter>,
 }
 
 impl Header {
@@ -82,6 +84,7 @@ impl Unverified {
             taken: content.taken.clone(),
             release: content.release.clone(),
             backlog: content.backlog,
+            offline_after: OfflineAfter::new(content.offline_after.into()),
             lead: content.lead,
             is_borrowed: content.borrowed,
             echoes: content.echoes.clone(),

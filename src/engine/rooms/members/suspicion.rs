@@ -3,14 +3,16 @@
 //! Who loses a neighbour (in a large room: of its mesh) asks the room for it, and it is gone unless it answers with an announcement.
 //! So a quiet room has no traffic for this, and a member that asks for a live one achieves nothing. Members of 0.1 and 0.2 do not
 //! answer: only their own neighbours doubt them, and only in a small room.
+//!
+//! A member with a [pulse](crate::engine::pulse) has less time, and is doubted even while it is connected.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
 use super::{Member, Members};
 use crate::{
-    base::model::Timestamp,
+    base::model::{OfflineAfter, Timestamp},
     engine::{limits::PRESENCE_ADDRESSES, rooms::limits},
     net::gossip::limits::DEAD_LINK,
 };
@@ -39,13 +41,23 @@ impl Member {
     fn answers(&self) -> bool {
         self.announced != Timestamp::default()
     }
+
+    /// The connection of a neighbour without a pulse shows when it is gone.
+    fn may_be_doubted(&self) -> bool {
+        !self.neighbour || self.pulse.is_some()
+    }
+
+    /// How long it has to answer.
+    fn wait(&self) -> Duration {
+        self.pulse.map_or(limits::MISSING_WAIT, OfflineAfter::answer)
+    }
 }
 
 impl Suspicion {
     /// Whether the member has shown no sign since. This is looked at late, so that a message costs nothing more.
     fn holds(&self, member: &Member) -> bool {
         let is_silent = member.answers() || member.last_message + limits::MISSING_WAIT <= self.end;
-        !member.neighbour && member.announced == self.announced && is_silent
+        member.may_be_doubted() && member.announced == self.announced && is_silent
     }
 }
 
@@ -63,8 +75,34 @@ impl Members {
     }
 
     /// A member has announced itself. `time`: none for one that does not answer.
-    pub(crate) fn announced(&mut self, peer: &PeerId, time: Option<Timestamp>) {
-        self.all.get_mut(peer).into_iter().for_each(|member| member.announced = time.unwrap_or_default());
+    pub(crate) fn announced(&mut self, peer: &PeerId, time: Option<Timestamp>, pulse: Option<OfflineAfter>) {
+        if let Some(member) = self.all.get_mut(peer) {
+            (member.announced, member.pulse) = (time.unwrap_or_default(), pulse);
+        }
+    }
+
+    pub(crate) fn has_pulse(&self, peer: &PeerId) -> bool {
+        self.all.get(peer).is_some_and(|member| member.pulse.is_some())
+    }
+
+    /// A beat of a member has not come, or the answer to a ping. If all neighbours are in doubt, so are the members behind them.
+    pub(crate) fn on_silent(&mut self, silent: &PeerId, now: Instant) {
+        if !self.has_pulse(silent) {
+            return;
+        }
+        let is_cut_off = self
+            .iter_neighbours()
+            .all(|peer| peer == silent || self.doubts.all.iter().any(|doubt| doubt.peer == *peer));
+        for (peer, member) in self.all.iter().filter(|(peer, _)| is_cut_off || *peer == silent) {
+            self.doubts.add(peer, member, now, true);
+        }
+    }
+
+    /// Whether the room was asked for a member that has not answered yet.
+    pub(crate) fn has_asked(&self) -> bool {
+        self.doubts.all.iter().any(|doubt| {
+            doubt.is_asked && self.all.get(&doubt.peer).is_some_and(|member| doubt.holds(member))
+        })
     }
 
     /// A neighbour has [disconnected](Self::disconnected). Those that are no neighbours may have hung on it.
@@ -75,9 +113,10 @@ impl Members {
         doubts.was_cut_off |=
             self.neighbours == 0 && doubts.dropped.is_some_and(|time| now < time + DEAD_LINK);
         doubts.all.retain(|doubt| doubt.peer != *lost);
-        let ask = now + limits::MISSING_DELAY + limits::MISSING_DELAY / 50 * fastrand::u32(..100);
+        let fiftieths = fastrand::u32(50..150);
         let most = if was_in_mesh { limits::WATCHED_MEMBERS } else { limits::FEW_MEMBERS };
-        for (peer, member) in self.all.iter().filter(|_| count <= most) {
+        for (peer, member) in self.all.iter().filter(|(_, member)| count <= most && !member.neighbour) {
+            let ask = now + member.pulse.map_or(limits::MISSING_DELAY, OfflineAfter::ping) / 50 * fiftieths;
             let (is_lost, is_few) = (peer == lost, count <= limits::FEW_MEMBERS);
             if is_lost && is_few || member.answers() && (is_lost || is_few) {
                 doubts.add(peer, member, if member.answers() { ask } else { now }, member.answers());
@@ -91,8 +130,8 @@ impl Members {
         let Some(member) = self.all.get(peer).filter(is_open) else { return };
         let Some(doubt) = self.doubts.add(peer, member, now, false) else { return };
         if !std::mem::replace(&mut doubt.is_asked, true) {
-            doubt.end = now + limits::MISSING_WAIT;
-            doubt.ask = time.is_none().then_some(now + limits::MISSING_WAIT / 2);
+            doubt.end = now + member.wait();
+            doubt.ask = time.is_none().then_some(now + member.wait() / 2);
         } else if time.is_none() {
             doubt.ask = None;
         }
@@ -107,6 +146,12 @@ impl Members {
         let (all, doubts, mut peers) = (&self.all, &mut self.doubts.all, Vec::new());
         doubts.retain(|doubt| all.get(&doubt.peer).is_some_and(|member| doubt.holds(member)));
         for doubt in doubts {
+            // A node that has stood still must read the answers first.
+            if let Some(pulse) = all.get(&doubt.peer).and_then(|member| member.pulse)
+                && now > doubt.end + pulse.slack()
+            {
+                doubt.end = now + pulse.answer();
+            }
             if doubt.ask.is_some_and(|ask| ask <= now) && peers.len() < PRESENCE_ADDRESSES {
                 peers.push(doubt.peer);
                 doubt.ask = Some(now + limits::MISSING_DELAY);
@@ -131,11 +176,11 @@ impl Members {
 }
 
 impl Suspicions {
-    /// Begins a doubt at `since`, unless one is running. A neighbour gets none: its connection shows when it is gone.
+    /// Begins a doubt at `since`, unless one is running.
     fn add(&mut self, peer: &PeerId, member: &Member, since: Instant, asks: bool) -> Option<&mut Suspicion> {
         self.all.retain(|doubt| doubt.peer != *peer || doubt.holds(member));
-        if !member.neighbour && self.all.iter().all(|doubt| doubt.peer != *peer) {
-            let (end, ask) = (since + limits::MISSING_WAIT, asks.then_some(since));
+        if member.may_be_doubted() && self.all.iter().all(|doubt| doubt.peer != *peer) {
+            let (end, ask) = (since + member.wait(), asks.then_some(since));
             self.all.push(Suspicion { peer: *peer, announced: member.announced, end, ask, is_asked: false });
         }
         self.all.iter_mut().find(|doubt| doubt.peer == *peer)

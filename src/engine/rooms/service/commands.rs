@@ -284,6 +284,13 @@ impl Rooms {
             .collect()
     }
 
+    /// Whether this node has yet to fetch what its neighbours have of a room.
+    pub(crate) fn is_catching_up(&self, room: &Room) -> bool {
+        let has_all =
+            self.log().logged(room).is_none_or(|state| state.has_caught_up && state.order.is_settled());
+        !has_all && self.log().history().is_on() || !self.membership().private().is_confirmed(room)
+    }
+
     pub(crate) fn on_memory(&mut self, usage: &Usage) {
         self.shared.log.on_memory(usage);
     }

@@ -199,7 +199,7 @@ impl Intake {
         if shared.membership.echoes_mut().on_tokens(room, &local, &header.echoes, id, shared.clocks.now())
             && let Some(announcer) = shared.membership.announcer(room)
         {
-            announcer.hurry(shared.clocks.now());
+            announcer.hurry(shared.clocks.now(), limits::MISSING_ANSWER);
         }
         match freshness {
             Freshness::Fresh => {

@@ -6,7 +6,7 @@ use heapless::LinearMap;
 use libp2p::PeerId;
 
 use crate::{
-    base::model::{Room, limits::ROOMS, spans::Span},
+    base::model::{OfflineAfter, Room, limits::ROOMS, spans::Span},
     engine::rooms::{
         limits,
         members::{self, Announcer, Members},
@@ -24,6 +24,8 @@ pub(super) struct JoinedRooms {
     visits: Vec<Visit>,
     /// When to look for members that have been silent for long.
     expire_due: Instant,
+    /// This node's own option.
+    pub(super) offline_after: Option<OfflineAfter>,
 }
 
 /// A client for whose sake this node is in a room.
@@ -52,9 +54,15 @@ pub(super) struct JoinedRoom {
 }
 
 impl JoinedRooms {
-    pub(super) fn new(now: Instant) -> Self {
+    pub(super) fn new(offline_after: Option<OfflineAfter>, now: Instant) -> Self {
         let expire_due = now + limits::PRESENCE_REPEAT;
-        JoinedRooms { rooms: Box::default(), order: Vec::new(), visits: Vec::new(), expire_due }
+        JoinedRooms {
+            rooms: Box::default(),
+            order: Vec::new(),
+            visits: Vec::new(),
+            expire_due,
+            offline_after,
+        }
     }
 
     pub(super) fn order(&self) -> &[Room] {
@@ -126,10 +134,12 @@ impl JoinedRooms {
         Some((room.clone(), Source::FormerTopic))
     }
 
-    /// In a small room every member answers a newcomer, in a large one a few do.
+    /// In a small room every member answers a newcomer, in a large one a few do. Members with a pulse have to know each other.
     pub(super) fn answer_newcomer(&mut self, room: &Room, now: Instant) {
+        let has_pulse = self.offline_after.is_some();
         if let Some(state) = self.get_mut(room)
-            && fastrand::f64() < members::answer_chance(state.members.len())
+            && (fastrand::f64() < members::answer_chance(state.members.len())
+                || has_pulse && state.members.len() <= limits::WATCHED_MEMBERS)
         {
             state.announcer.answer(now, limits::PRESENCE_DELAY.mul_f64(fastrand::f64()));
         }

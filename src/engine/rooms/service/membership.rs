@@ -86,7 +86,7 @@ impl Membership {
         let local = key.public().to_peer_id();
         Membership {
             local,
-            joined: JoinedRooms::new(now),
+            joined: JoinedRooms::new(settings.offline_after, now),
             privacy: Privacy::new(settings, key, streams),
             expiry: Expiry::default(),
             moderation: Moderation::new(settings, local, &nick),

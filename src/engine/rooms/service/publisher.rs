@@ -321,6 +321,7 @@ impl Publisher {
         write_varints(&mut header.taken, taken_ms);
         if matches!(body, Body::Here(..)) {
             header.echoes = membership.echoes().encode(room, *now);
+            header.offline_after = membership.joined().offline_after;
             if membership.is_private(room) {
                 (header.release, header.backlog) = (env!("CARGO_PKG_VERSION").into(), *backlog);
             }

@@ -14,7 +14,7 @@ use crate::{
         },
     },
     engine::{
-        api::{Answer, Refusal},
+        api::{Answer, Departure, Refusal},
         rooms::{Settings, members::Members, service::clocks::Clocks},
         settings::contacts::Contact,
     },
@@ -186,7 +186,7 @@ impl Membership {
             settings.deny.iter().filter(|peer| is_member(members, peer)).map(|peer| (room.clone(), *peer))
         });
         for (room, peer) in members.collect::<Vec<_>>() {
-            self.on_left(room, peer, clocks);
+            self.on_left(room, peer, Departure::Removed, clocks);
         }
     }
 }

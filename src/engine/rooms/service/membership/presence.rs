@@ -16,7 +16,7 @@ use crate::{
         model::{MessageId, Nick, Room, cursor::Place},
     },
     engine::{
-        api::{Event, EventBus, Refusal, RoomInfo},
+        api::{Departure, Event, EventBus, Refusal, RoomInfo},
         rooms::{
             envelope::{
                 Body, Envelope, Header,
@@ -137,9 +137,14 @@ impl Membership {
         self.events.push_back(MemberEvent::MayPublish(room));
     }
 
-    /// A peer has proven that it is a member of a private room. If it subscribes to the topic, it is a neighbour from now on.
+    /// A peer has proven that it is a member of a private room, or is back from a silence.
+    /// If it subscribes to the topic, it is a neighbour from now on.
     pub(crate) fn meet(&mut self, room: &Room, peer: PeerId, clocks: &Clocks, cx: &mut Context<'_>) {
-        let Some(state) = self.joined.get(room).filter(|_| self.privacy.is_confidential(room)) else {
+        let Some(state) = self
+            .joined
+            .get(room)
+            .filter(|state| self.privacy.is_confidential(room) || state.members.has_pulse(&peer))
+        else {
             return;
         };
         if !state.members.is_neighbour(&peer)
@@ -168,7 +173,7 @@ impl Membership {
             }
         }
         for room in left {
-            self.remove_member(room, *peer, clocks);
+            self.remove_member(room, *peer, Departure::Failure, clocks);
         }
         alone
     }
@@ -187,6 +192,7 @@ impl Membership {
             Body::Said(_) | Body::Here(..) => {
                 self.on_member(room, *author, Sign { nick, is_chat: body.is_said(), from }, clocks);
                 self.privacy.keys.on_heard(room, author, nick);
+                self.note_version(envelope, header, clocks);
                 self.meet(room, *author, clocks, cx);
             }
             Body::Gone => {
@@ -199,7 +205,7 @@ impl Membership {
                     });
                     state.topic.into_iter().for_each(|topic| cx.mesh.on_goodbye(author, topic));
                 }
-                self.on_left(room.clone(), *author, clocks);
+                self.on_left(room.clone(), *author, Departure::Goodbye, clocks);
             }
             Body::Unknown(_) | Body::Letter(_) => {
                 cx.stats.unknown = cx.stats.unknown.wrapping_add(1);
@@ -214,7 +220,6 @@ impl Membership {
             }
             self.outlet.push(RoomEvent::Addresses(room.clone(), *author, addrs.clone()));
         }
-        self.note_version(envelope, header, clocks);
         self.note_broker(envelope, header.place, header.is_broker);
         true
     }
@@ -247,12 +252,13 @@ impl Membership {
         header: &Header,
         clocks: &Clocks,
     ) {
+        let pulse = self.joined.offline_after.zip(header.offline_after).map(|(own, other)| own.max(other));
         let Some(state) = self.joined.get_mut(room) else { return };
         state.members.set_older(author, header.place.run == 0);
         if matches!(body, Body::Here(..)) {
             state.members.compare_clock(author, header.shown(*time), clocks.time());
             let time = state.members.own_time(author, header.shown(*time));
-            state.members.announced(author, (header.place.run != 0).then_some(time));
+            state.members.announced(author, (header.place.run != 0).then_some(time), pulse);
         }
     }
 
@@ -293,6 +299,10 @@ impl Membership {
     ) -> Result<(), Validation> {
         let (Envelope { author, room, nick, time, .. }, now) = (mark, clocks.now());
         let is_muted = self.moderation.is_muted(author);
+        let pause = self
+            .joined
+            .offline_after
+            .map_or(limits::MISSING_ANSWER, |own| own.ping().min(limits::MISSING_ANSWER));
         let Some(state) = self.joined.get_mut(room) else { return Ok(()) };
         // Typing marks have their own rate limit, and do not count against the member's lines.
         if features::MAIL.is_built
@@ -312,7 +322,7 @@ impl Membership {
         let is_believed = !is_muted && time.is_near(clocks.time(), limits::MISSING_AGE);
         for peer in missing {
             if *peer == self.local {
-                state.announcer.hurry(now);
+                state.announcer.hurry(now, pause);
             } else if is_believed {
                 state.members.on_asked(peer, Some(time), now);
             }
@@ -322,6 +332,11 @@ impl Membership {
             self.joined.answer_newcomer(room, now);
         }
         Ok(())
+    }
+
+    /// See [`Members::on_silent`].
+    pub(crate) fn on_silent(&mut self, peer: &PeerId, now: Instant) {
+        self.joined.values_mut().for_each(|state| state.members.on_silent(peer, now));
     }
 
     /// The members that seem to be gone, and for which this node has to ask the room. Returns `None` if no check is due.
@@ -337,29 +352,30 @@ impl Membership {
             peers.iter().for_each(|peer| state.members.on_asked(peer, None, now));
         }
         while let Some(peer) = self.joined.get_mut(room).and_then(|state| state.members.next_gone(now)) {
-            self.remove_member(room.clone(), peer, clocks);
+            self.remove_member(room.clone(), peer, Departure::Failure, clocks);
         }
     }
 
     /// Removes the members that have been silent for long, if that is due.
     pub(crate) fn expire(&mut self, now: Instant, clocks: &Clocks) {
         let faces = self.outlet.faces();
-        let mut on_left =
-            |room: &Room, peer| faces.emit(Event::MemberLeft { room: room.clone(), peer, nick: None });
+        let mut on_left = |room: &Room, peer| {
+            faces.emit(Event::MemberLeft { room: room.clone(), peer, nick: None, reason: Departure::Failure })
+        };
         if self.joined.expire(now, &mut on_left) {
             self.tidy_private(clocks);
         }
     }
 
-    /// A member unsubscribed or said goodbye.
-    pub(crate) fn on_left(&mut self, room: Room, peer: PeerId, clocks: &Clocks) {
+    /// A member has unsubscribed or said goodbye, or is denied.
+    pub(crate) fn on_left(&mut self, room: Room, peer: PeerId, reason: Departure, clocks: &Clocks) {
         if self.members(&room).is_some_and(|members| members.member(&peer).is_some()) {
             self.outlet.push(RoomEvent::Gone(room.clone(), peer));
-            self.remove_member(room, peer, clocks);
+            self.remove_member(room, peer, reason, clocks);
         }
     }
 
-    pub(super) fn remove_member(&mut self, room: Room, peer: PeerId, clocks: &Clocks) {
+    pub(super) fn remove_member(&mut self, room: Room, peer: PeerId, reason: Departure, clocks: &Clocks) {
         let Some(state) = self.joined.get_mut(&room) else { return };
         let nick = state.members.member(&peer).and_then(|member| member.nick.clone());
         let had_neighbour = state.members.has_neighbour();
@@ -370,7 +386,7 @@ impl Membership {
             if had_neighbour && !state.members.has_neighbour() {
                 self.privacy.keys.on_alone(&room, clocks.now());
             }
-            self.faces().emit(Event::MemberLeft { room, peer, nick });
+            self.faces().emit(Event::MemberLeft { room, peer, nick, reason });
         }
     }
 }
@@ -378,6 +394,6 @@ impl Membership {
 /// Tells the frontends that a member has left, if the full list has dropped one for a newcomer.
 fn on_evicted(event_bus: &EventBus, room: &Room, evicted: Option<(PeerId, Option<Nick>)>) {
     if let Some((peer, nick)) = evicted {
-        event_bus.emit(Event::MemberLeft { room: room.clone(), peer, nick });
+        event_bus.emit(Event::MemberLeft { room: room.clone(), peer, nick, reason: Departure::Displaced });
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     base::{features, logs, model::Room, store::StateFile},
     engine::{
         api::{
-            Answer, Event, Refusal,
+            Answer, Departure, Event, Refusal,
             roster::{OwnersChanged, RosterChange, if_private},
         },
         rooms::{
@@ -120,7 +120,9 @@ impl Membership {
         self.leave_topics(room, now, cx.mesh);
         let Some(state) = self.joined.get(room) else { return };
         let members: Vec<PeerId> = state.members.iter().map(|(peer, _)| *peer).collect();
-        members.into_iter().for_each(|peer| self.remove_member(room.clone(), peer, clocks));
+        members
+            .into_iter()
+            .for_each(|peer| self.remove_member(room.clone(), peer, Departure::Removed, clocks));
     }
 
     pub(super) fn leave_topics(&mut self, room: &Room, now: Instant, mesh: &mut Router) {
@@ -171,7 +173,7 @@ impl Membership {
             members.flat_map(|members| members.iter()).map(|(peer, _)| *peer).collect();
         for peer in members {
             if !self.admits(room, &peer, None, clocks) {
-                self.remove_member(room.clone(), peer, clocks);
+                self.remove_member(room.clone(), peer, Departure::Removed, clocks);
             }
         }
     }

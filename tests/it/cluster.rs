@@ -1,0 +1,66 @@
+//! Nodes of a cluster: quick news of failures, readiness, and members without a lasting key.
+
+use std::sync::Arc;
+
+use rustix::process::Signal;
+
+use crate::{
+    leaves::{ok, run, start},
+    metrics::{endpoint, get},
+    net::{Dir, Node, finish, free_port, until},
+};
+
+const METRICS: [&str; 2] = ["--metrics", "127.0.0.1:0"];
+
+#[test]
+fn a_member_that_hangs_has_failed_while_it_is_still_connected_and_comes_back() {
+    let quick = ["--offline-after", "5s"];
+    let mut ada = Node::start("ada", &quick);
+    let [mut bob, mut eve] = ["bob", "eve"].map(|name| Node::beside(&ada, name, &quick));
+    eve.learn_nick_of(&ada.peer);
+    for node in [&mut ada, &mut bob] {
+        node.learn_nick_of(&eve.peer);
+    }
+    eve.program.signal(Signal::STOP);
+    for node in [&mut ada, &mut bob] {
+        assert_eq!(node.event_of("member_left", &eve.peer).text("reason"), "failure");
+    }
+    assert!(ada.peers().contains(&eve.peer));
+    eve.program.signal(Signal::CONT);
+    until("eve's return", || {
+        (ada.done("rooms", &[]).list("rooms")[0].list("members").len() == 2).then_some(())
+    });
+    eve.program.signal(Signal::TERM);
+    assert_eq!(ada.event_of("member_left", &eve.peer).text("reason"), "goodbye");
+}
+
+#[test]
+fn a_time_that_is_no_whole_seconds_up_to_a_minute_is_quoted() {
+    for time in ["0", "1.5s", "2h", "soon"] {
+        let ended = finish(&Dir::new(), &["run", "--check", "--offline-after", time]);
+        assert!(ended.code == Some(2) && ended.stderr.contains(&format!("'{time}'")), "{ended:?}");
+    }
+}
+
+#[test]
+fn a_first_node_is_ready_and_a_later_one_when_it_has_met_the_room() {
+    let first = Node::start("first", &METRICS);
+    assert_eq!(get(&endpoint(&first), "/readyz").0, 200);
+    let nobody = format!("/ip4/127.0.0.1/tcp/{}", free_port());
+    let mut later = Node::start("later", &[&METRICS[..], &["--bootstrap", &nobody]].concat());
+    assert!(get(&endpoint(&later), "/readyz").1.contains("has met no member"));
+    later.done("connect", &[("addr", &first.addr)]);
+    until("readiness", || (get(&endpoint(&later), "/readyz").0 == 200).then_some(()));
+    first.program.signal(Signal::TERM);
+    later.event("member_left");
+    assert_eq!(get(&endpoint(&later), "/readyz").0, 200);
+}
+
+#[test]
+fn a_node_without_standard_output_prints_not_even_its_start() {
+    let ended = finish(
+        &Dir::new(),
+        &["run", "--json", "--no-discovery", "--listen", crate::net::LOOPBACK, "--no-stdout"],
+    );
+    assert_eq!((ended.code, ended.stdout.as_str()), (Some(0), ""));
+}
