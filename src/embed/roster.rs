@@ -112,7 +112,7 @@ impl Room {
         let lifetime = Some(format!("{}s", valid_for.as_secs()).parse().map_err(Error::invalid)?);
         let (name, terms) = (
             Some(group.as_ref().parse().map_err(Error::invalid)?),
-            Terms { is_leaf: true, is_once: false, lifetime },
+            Terms { is_leaf: true, lifetime, ..Terms::default() },
         );
         match self.ask(Command::Invite { room: Some(self.id()), role: None, name, terms }).await? {
             Answer::Invitation { invitation, .. } => Ok(Invitation::new(invitation)),

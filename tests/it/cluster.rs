@@ -64,3 +64,30 @@ fn a_node_without_standard_output_prints_not_even_its_start() {
     );
     assert_eq!((ended.code, ended.stdout.as_str()), (Some(0), ""));
 }
+
+#[test]
+fn ephemeral_members_need_no_owner_leave_no_entry_and_end_with_their_invitation() {
+    let mut owner = start(&Arc::new(Dir::new()), "office", &[]);
+    let invitation = ok(&owner, "invite --ephemeral --as pod plant");
+    let pod = |name, peer: &str| {
+        start(&Arc::new(Dir::new()), name, &["--room", invitation.trim(), "--bootstrap", peer])
+    };
+    let mut one = pod("one", &owner.node.addr);
+    ok(&one, "pub plant/t 1");
+    // This notice would list an ordinary newcomer.
+    ok(&owner, "invite plant");
+    assert!(ok(&owner, "members").contains("online, ephemeral"));
+    owner.stop();
+    let mut two = pod("two", &one.node.addr);
+    ok(&two, "pub plant/t 2");
+    assert_eq!(ok(&two, "sub plant/t --since 1h -n 2").lines().count(), 2);
+    one.stop();
+    two.node.event_of("member_left", &one.node.peer);
+    let roster = two.node.done("members", &[]);
+    assert_eq!(["devices", "removed", "invitations"].map(|list| roster.list(list).len()), [2, 0, 2]);
+    owner = start(&owner.dir, "office", &["--bootstrap", &two.node.addr]);
+    assert_eq!(ok(&owner, "sub plant/t --since 1h -n 2"), "1\n2\n");
+    until("a removal", || (run(&owner, &format!("remove {}", two.node.peer)).code == Some(0)).then_some(()));
+    assert_eq!(owner.node.event_of("member_left", &two.node.peer).text("reason"), "removed");
+    crate::faults::fault(&mut two.node, "room_closed", "plant");
+}

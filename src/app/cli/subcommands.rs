@@ -281,6 +281,9 @@ arguments! {
 
     /// the holders are leaves of this node, which write only below their nicknames; --as names their group
     leaf: bool = switch();
+
+    /// the holders have a new key at each start, as pods without volumes; they are members while they run and the invitation is open
+    ephemeral: bool = switch();
     /// end all earlier invitations to the room instead; with --keeper, have no node keep it any more. 'warren revoke' ends a single one
     revoke: bool = switch();
 

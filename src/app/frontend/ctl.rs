@@ -222,15 +222,24 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
     if args.leaf && (args.owner || args.keeper || args.revoke) {
         return Err(CtlError::Usage("--leaf goes with none of --owner, --keeper and --revoke".into()));
     }
-    let terms = Terms { is_leaf: args.leaf, ..terms };
+    if args.ephemeral && (args.owner || args.keeper || args.revoke || args.leaf || args.once) {
+        return Err(CtlError::Usage(
+            "--ephemeral goes with none of --owner, --keeper, --leaf, --once and --revoke".into(),
+        ));
+    }
+    let is_private = args.private || args.leaf || args.ephemeral;
+    let terms = Terms { is_leaf: args.leaf, is_ephemeral: args.ephemeral, ..terms };
     if args.revoke && terms.are_chosen() {
         return Err(CtlError::Usage("--revoke makes no invitation; leave --once and --for out".into()));
     }
     let mut client = connect(args.control)?;
     if terms.are_chosen() {
-        check_terms(&mut client, if args.leaf { "have leaves" } else { "honour --once or --for" })?;
+        check_terms(
+            &mut client,
+            if args.leaf { "have leaves" } else { "honour --ephemeral, --once or --for" },
+        )?;
     }
-    let given = [args.owner, args.keeper, args.revoke, args.private || args.leaf];
+    let given = [args.owner, args.keeper, args.revoke, is_private];
     let role = match given {
         [false, false, false, is_private] => is_private.then_some(Role::Member),
         [true, false, false, _] => Some(Role::Owner),
@@ -257,7 +266,7 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
     }
     print(line)?;
     print_notes(&answer);
-    if args.private || args.leaf {
+    if is_private {
         client.warn_of_restart(answer.text("room"));
     }
     if features::MAINLINE.is_built && answer.has("localOnly") {
@@ -314,9 +323,10 @@ fn invitation(
     terms: Terms,
 ) -> Result<ReceivedLine, CtlError> {
     check_names(client, name)?;
+    let special = terms.is_leaf.then_some("leaf").or(terms.is_ephemeral.then_some("ephemeral"));
     let call = Object::command("invite")
         .maybe("room", room.as_ref())
-        .maybe("role", if terms.is_leaf { Some("leaf") } else { role.map(Role::word) }.as_ref());
+        .maybe("role", special.or(role.map(Role::word)).as_ref());
     let time = terms.lifetime.map(|lifetime| format!("{}s", lifetime.seconds()));
     let answer = client
         .ask(&call.maybe("as", name).flag_if("once", terms.is_once).maybe("validFor", time.as_ref()))?;

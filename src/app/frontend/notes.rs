@@ -11,6 +11,7 @@ pub(super) fn of_issue(Issue { role, terms, older_owners, .. }: &Issue) -> Vec<S
     let mut notes = Vec::new();
     for (applies, effect) in [
         (terms.is_once, "may admit more than one device by this invitation"),
+        (terms.is_ephemeral, "makes lasting members of the holders of this invitation"),
         (terms.are_long(), "shortens this invitation to 7 days"),
     ] {
         if applies && !older_owners.is_empty() {
@@ -23,6 +24,12 @@ pub(super) fn of_issue(Issue { role, terms, older_owners, .. }: &Issue) -> Vec<S
     if terms.are_long() && !terms.is_leaf {
         notes
             .push("a guest with warren 0.4 or older can use this invitation only in its first 7 days".into());
+    }
+    if terms.is_ephemeral {
+        notes.push(
+            "running holders are shut out when this invitation ends, after 7 days or the time of --for"
+                .into(),
+        );
     }
     if terms.is_once && *role == Role::Owner {
         notes.push(

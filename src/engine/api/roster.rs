@@ -38,6 +38,7 @@ pub(crate) struct Device {
     /// A keeper is listed once it has shown its invitation to this node.
     pub(crate) role: Role,
     pub(crate) is_removed: bool,
+    pub(crate) is_ephemeral: bool,
     pub(crate) is_local: bool,
     pub(crate) is_online: bool,
     /// When this node last heard it, in seconds since 1970.
@@ -97,6 +98,7 @@ impl Roster {
 pub(crate) struct OpenInvitation {
     pub(crate) id: InvitationId,
     pub(crate) is_once: bool,
+    pub(crate) is_ephemeral: bool,
     pub(crate) role: Role,
     pub(crate) name: Option<RosterName>,
     /// In seconds since 1970.

@@ -112,6 +112,7 @@ mod tests {
     fn roster(words: &str) -> Roster {
         let device = |word: &str| Device {
             version: None,
+            is_ephemeral: false,
             backlog: None,
             peer: PeerId::random(),
             name: word.trim_start_matches('-').parse().ok().filter(|_| word.contains('/')),

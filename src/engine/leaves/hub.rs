@@ -268,6 +268,7 @@ impl Hub {
         let invitation = |one: &LeafInvitation| OpenInvitation {
             id: one.id,
             is_once: one.is_once,
+            is_ephemeral: false,
             role: Role::Member,
             name: one.group.as_str().parse::<RosterName>().ok(),
             expires: Some(one.expires),

@@ -42,12 +42,20 @@ pub(super) const REVOKE_IN_CHAT: Row = variant_of("revoke", revoke_typed)
     .chat("revoke", "end one open invitation, or all")
     .tells("revoked the invitation {invitationId} to {room}|nobody can join by an earlier invitation now");
 
-/// The role `leaf` is no [`Role`], since a leaf is no member.
+/// The role `leaf` is no [`Role`], since a leaf is no member. Neither is `ephemeral`, which is a kind of member.
 pub(super) fn invite_in_role(fields: &Fields) -> Result<Command, BadLine> {
     let is_leaf = features::LEAVES.is_built && fields.optional("role")? == Some("leaf");
-    let mut command = invite(fields, if is_leaf { None } else { fields.role()? })?;
-    if let Command::Invite { terms, .. } = &mut command {
-        terms.is_leaf = is_leaf;
+    let is_ephemeral = features::PRIVATE.is_built && fields.optional("role")? == Some("ephemeral");
+    let role = if is_leaf || is_ephemeral { Some(Role::Member) } else { fields.role()? };
+    let mut command = invite(fields, role)?;
+    if let Command::Invite { terms, name, .. } = &mut command {
+        (terms.is_leaf, terms.is_ephemeral) = (is_leaf, is_ephemeral);
+        if is_ephemeral && (terms.is_once || name.as_ref().is_some_and(|name| name.device().is_some())) {
+            return Err(BadLine::new(
+                "bad_value",
+                "an ephemeral invitation is for many devices; leave out --once, and the slash of --as".into(),
+            ));
+        }
     }
     Ok(command)
 }
@@ -68,7 +76,7 @@ pub(in crate::app::frontend) fn terms(
     time: Option<&str>,
     is_keeper: bool,
 ) -> Result<Terms, String> {
-    let terms = Terms { is_once, is_leaf: false, lifetime: time.map(str::parse).transpose()? };
+    let terms = Terms { is_once, lifetime: time.map(str::parse).transpose()?, ..Terms::default() };
     if is_keeper && terms.are_chosen() {
         return Err(
             "a keeper needs its invitation for as long as it keeps the room; leave --once and --for out"

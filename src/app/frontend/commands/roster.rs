@@ -211,7 +211,11 @@ pub(super) fn entry(one: &JsonValue) -> String {
     };
     let (when, old) =
         (when.unwrap_or("until revoked".into()), if one.has("old") { ", before 0.4" } else { "" });
-    let once = if one.has("once") { ", once" } else { "" };
+    let kind = ["once", "ephemeral"]
+        .into_iter()
+        .find(|kind| one.has(kind))
+        .map(|kind| format!(", {kind}"))
+        .unwrap_or_default();
     let id =
         if one.has("invitationId") { format!(", ID {}", one.text("invitationId")) } else { String::new() };
     let mut state = String::new();
@@ -222,7 +226,7 @@ pub(super) fn entry(one: &JsonValue) -> String {
         state += &format!(", backlog {backlog}");
         state += if one.has("awaitsCommands") { ", commands wait" } else { "" };
     }
-    format!("  {who:<30} {:<7} {when}{old}{once}{id}{state}", one.text("role"))
+    format!("  {who:<30} {:<7} {when}{old}{kind}{id}{state}", one.text("role"))
 }
 
 fn label(device: &JsonValue) -> String {

@@ -105,6 +105,7 @@ fn device(device: &Device) -> String {
         .flag_if("local", device.is_local)
         .flag_if("online", device.is_online)
         .flag_if("old", device.is_old)
+        .flag_if("ephemeral", device.is_ephemeral)
         .maybe("version", device.version.as_ref())
         .maybe_number("backlog", device.backlog.map(|lines| lines as f64))
         .line()
@@ -132,6 +133,7 @@ fn invitation_as(role: &str, invitation: &OpenInvitation) -> String {
     entry(invitation.name.as_ref(), role, "expiresMs", invitation.expires)
         .show("invitationId", &invitation.id)
         .flag_if("once", invitation.is_once)
+        .flag_if("ephemeral", invitation.is_ephemeral)
         .line()
 }
 

@@ -11,6 +11,8 @@ pub(crate) struct Terms {
     pub(crate) is_once: bool,
     /// Its holders become leaves of this node, and no members.
     pub(crate) is_leaf: bool,
+    /// No owner lists its holders. They are members while they run and the invitation is open.
+    pub(crate) is_ephemeral: bool,
     pub(crate) lifetime: Option<Lifetime>,
 }
 
@@ -23,7 +25,8 @@ pub(crate) struct Lifetime(u32);
 pub(crate) struct InvitationId(pub(crate) u32);
 
 impl Terms {
-    pub(crate) const ONCE: Terms = Terms { is_once: true, is_leaf: false, lifetime: None };
+    pub(crate) const ONCE: Terms =
+        Terms { is_once: true, is_leaf: false, is_ephemeral: false, lifetime: None };
 
     pub(crate) fn are_chosen(self) -> bool {
         self != Terms::default()

@@ -161,7 +161,7 @@ twins! {
 }
 
 twins! {
-    struct Invite, live::Invite { private, owner, keeper, revoke, control, room; r#as: None, leaf: false, once: false, r#for: None }
+    struct Invite, live::Invite { private, owner, keeper, revoke, control, room; r#as: None, leaf: false, ephemeral: false, once: false, r#for: None }
 }
 
 twins! {

@@ -10,7 +10,10 @@ use super::{
     notice::Revision,
     sightings::{Sighting, Sightings},
 };
-use crate::base::model::{Role, Room, Secret, invitation::secret::RoomId};
+use crate::{
+    base::model::{Role, Room, Secret, invitation::secret::RoomId},
+    engine::api::roster::{Device, Roster},
+};
 
 /// In place of the date of an invitation: the secret is that of a recovery code.
 const BY_CODE: u32 = 1;
@@ -195,6 +198,16 @@ impl Known {
     /// Whether this node knows that a peer is a member.
     pub(super) fn lists(&self, peer: &PeerId) -> bool {
         self.access().is_some_and(|access| access.lists(peer))
+    }
+
+    /// The last roster that this node could read. No notice lists an ephemeral node, so such a node adds itself.
+    pub(super) fn roster(&self, name: &Room, own: PeerId) -> Option<Roster> {
+        let access = self.last_access()?;
+        let mut roster = access.roster(name, &self.sightings)?;
+        if access.is_ephemeral() {
+            roster.devices.push(Device { is_ephemeral: true, ..self.sightings.device(own, Role::Member) });
+        }
+        Some(roster)
     }
 
     pub(super) fn id(&self) -> &RoomId {

@@ -109,3 +109,7 @@ const _: () = assert!(
     NOTICE_BYTES
         > PRIVATE_MEMBERS * 240 + PRIVATE_REMOVED * 100 + PRIVATE_INVITATIONS * 160 + PRIVATE_EPOCHS * 50
 );
+
+/// Newcomers up to which a member remembers further ephemeral ones, at some 300 bytes each. One that is forgotten shows its
+/// invitation again with its next message.
+pub(crate) const NEWCOMERS: usize = 2 * PRIVATE_MEMBERS;

@@ -146,12 +146,15 @@ pub(super) struct Invited {
     /// The person or the one device that it is for, or empty.
     #[prost(string, tag = "7")]
     pub(super) name: String,
-    /// It admits one device. An owner before 0.5 drops this field and the next.
+    /// It admits one device. An owner before 0.5 drops this field and the next two.
     #[prost(bool, tag = "8")]
     pub(super) is_once: bool,
     /// The seconds for which it was made. 0: the default.
     #[prost(uint32, tag = "9")]
     pub(super) lifetime: u32,
+    /// Its holders stay newcomers, so they cost no entry, no removal and no new key.
+    #[prost(bool, tag = "10")]
+    pub(super) is_ephemeral: bool,
 }
 
 /// Which notice is the newest.
@@ -296,6 +299,11 @@ impl State {
         self.invitations.iter().filter(|invited| !invited.is_closed)
     }
 
+    /// Whether the invitation with this number is open and ephemeral.
+    pub(super) fn is_ephemeral(&self, number: u32) -> bool {
+        self.open_invitations().any(|invited| invited.is_ephemeral && invited.number() == number)
+    }
+
     /// The keys of all that may read.
     pub(super) fn readers(&self) -> impl Iterator<Item = &Vec<u8>> {
         let members = self.all_present().map(|member| &member.seal);
@@ -327,7 +335,13 @@ impl State {
             (&entry.peer, &entry.seal, &entry.name, entry.is_owner, entry.is_removed)
         }
         fn invited(entry: &Invited) -> impl PartialEq {
-            (&entry.sign, &entry.name, entry.is_closed, entry.is_once && !entry.is_closed)
+            (
+                &entry.sign,
+                &entry.name,
+                entry.is_closed,
+                entry.is_once && !entry.is_closed,
+                entry.is_ephemeral && !entry.is_closed,
+            )
         }
         self.members.iter().map(member).eq(other.members.iter().map(member))
             && self.invitations.iter().map(invited).eq(other.invitations.iter().map(invited))

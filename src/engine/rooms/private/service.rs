@@ -204,14 +204,13 @@ impl PrivateRooms {
             return false;
         };
         let is_admitted = access.admits(peer, admission, time);
-        self.is_untidy |= is_admitted && !access.lists(peer) && access.is_owner();
+        self.is_untidy |= is_admitted && !access.includes(peer) && access.is_owner();
         is_admitted
     }
 
     /// The last roster that this node could read. Only this node and connected keepers are marked as online.
     pub(crate) fn roster(&self, name: &Room) -> Option<Roster> {
-        let known = self.known(name)?;
-        Some(self.with_presence(known.last_access()?.roster(name, &known.sightings)?))
+        Some(self.with_presence(self.known(name)?.roster(name, self.own.peer)?))
     }
 
     /// The rosters of all rooms that this node can read, also of those that it is not in now.

@@ -97,6 +97,10 @@ impl Sightings {
         (entry.is_old, entry.knows_terms) = (release.is_old, release.knows_terms);
     }
 
+    pub(super) fn forget(&mut self, peer: &PeerId) {
+        self.0.remove(peer);
+    }
+
     pub(super) fn nick(&self, peer: &PeerId) -> Option<Nick> {
         self.0.get(peer)?.nick.parse().ok()
     }
@@ -122,6 +126,7 @@ impl Sightings {
             nick: self.nick(&peer),
             role,
             is_removed: false,
+            is_ephemeral: false,
             is_local: false,
             is_online: false,
             last_seen: sighting.map(|sighting| sighting.seen).filter(|seen| *seen != 0),

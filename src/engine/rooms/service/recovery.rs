@@ -366,7 +366,12 @@ pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
         .into_iter()
         .flat_map(|topic| mesh.subscribers(topic).copied())
         .collect();
-    let mut holders = if shared.membership.has_keeper(room) { None } else { shared.membership.listed(room) };
+    let mut holders = shared
+        .membership
+        .private()
+        .get(room)
+        .filter(|access| !access.has_unlisted())
+        .map(|access| access.listed());
     holders.iter_mut().for_each(|holders| holders.retain(|peer| *peer != shared.membership.local()));
     let neighbours = Neighbours { peers, is_exchanging: shared.exchanges.schedule.is_running(room), holders };
     if let Some(Some(question)) =

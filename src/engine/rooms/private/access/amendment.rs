@@ -91,7 +91,7 @@ impl Access {
             }
         }
         amendment.close_used();
-        for (peer, newcomer) in keys.newcomers.iter() {
+        for (peer, newcomer) in keys.to_list() {
             amendment.list(peer, Member { changed: listed.bits(), ..newcomer.clone() }, nick_of(peer));
         }
         // A guest that is no owner is not among its own newcomers. It makes a notice only when it recovers the room.
@@ -159,6 +159,7 @@ impl Amendment<'_> {
                     is_closed: false,
                     name: name.map(RosterName::to_string).unwrap_or_default(),
                     is_once: false,
+                    is_ephemeral: false,
                     lifetime: secret.lifetime.map_or(0, Lifetime::seconds),
                 });
             }
@@ -176,12 +177,21 @@ impl Amendment<'_> {
         }
     }
 
+    pub(crate) fn make_ephemeral(&mut self, id: InvitationId) {
+        for invited in self.state.invitations.iter_mut().filter(|invited| invited.number() == id.0) {
+            invited.is_ephemeral = true;
+        }
+    }
+
     pub(crate) fn revoke(&mut self, id: InvitationId) {
         self.close(&|invited| invited.number() == id.0);
     }
 
     /// Closes the invitation that the device came by, too, and those for its person, which it may have seen.
     pub(crate) fn remove(&mut self, peer: &PeerId) {
+        if let Some(holder) = self.keys.ephemeral(peer) {
+            self.revoke(InvitationId(holder.via));
+        }
         let Some(member) = self.state.entry_mut(&peer.to_bytes()).filter(|_| *peer != self.own.peer) else {
             return;
         };

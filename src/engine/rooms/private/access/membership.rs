@@ -23,12 +23,18 @@ impl Access {
         let is_full = listed.is_none() && keys.is_full();
         let is_open = |invited: &&Invited| !invited.is_closed && !invited.has_expired(seconds(now));
         let invited = admission.invitation(&self.id, peer, keys.roster()).filter(is_open);
-        if let Some(invited) = invited.filter(|invited| !is_full && !keys.is_promised(invited)) {
+        if let Some(invited) =
+            invited.filter(|invited| invited.is_ephemeral || !is_full && !keys.is_promised(invited))
+        {
             // A listed member needs an invitation only to become an owner.
             if listed.is_none() || invited.is(Role::Owner) {
                 // Later than all that this notice says of the peer, and no later than what the next one will.
                 let changed = self.revision.time.saturating_add(1);
                 let newcomer = admission.member(peer, invited.is(Role::Owner), changed);
+                if keys.newcomers.len() >= limits::NEWCOMERS {
+                    let other = keys.newcomers.keys().copied().find(|other| keys.ephemeral(other).is_some());
+                    keys.newcomers.retain(|peer, _| Some(*peer) != other);
+                }
                 keys.newcomers.insert(*peer, newcomer);
                 keys.index_names();
             }
@@ -71,7 +77,11 @@ impl Access {
     /// Whether this node owns a room that has open invitations, and no place for their holders.
     pub(crate) fn invites_in_vain(&self) -> bool {
         self.member().filter(|keys| keys.owner.is_some()).is_some_and(|keys| {
-            keys.is_full() && keys.roster().open_invitations().any(|invited| !invited.is(Role::Keeper))
+            keys.is_full()
+                && keys
+                    .roster()
+                    .open_invitations()
+                    .any(|invited| !invited.is(Role::Keeper) && !invited.is_ephemeral)
         })
     }
 
@@ -91,7 +101,7 @@ impl Access {
     /// Whether an owner has something to tidy up. `time`: in seconds since 1970.
     pub fn is_untidy(&self, time: u32) -> bool {
         self.member().filter(|keys| keys.owner.is_some()).is_some_and(|keys| {
-            !keys.newcomers.is_empty()
+            keys.to_list().next().is_some()
                 || keys.roster().open_invitations().any(|invited| invited.has_expired(time))
                 || !keys.forks.is_empty()
                 || keys.roster().unnamed().next().is_some()
@@ -101,7 +111,7 @@ impl Access {
 
     /// Whether others than this node wait to be listed.
     pub(crate) fn has_guests(&self, own: &PeerId) -> bool {
-        self.member().is_some_and(|keys| keys.newcomers.keys().any(|peer| peer != own))
+        self.member().is_some_and(|keys| keys.to_list().any(|(peer, _)| peer != own))
     }
 
     /// All members that owners have listed.
@@ -115,17 +125,56 @@ impl Access {
         self.member().is_some_and(|keys| keys.roster().present(peer).is_some())
     }
 
+    /// Whether a peer is listed, or needs no listing since it is ephemeral.
+    pub(crate) fn includes(&self, peer: &PeerId) -> bool {
+        self.lists(peer) || self.member().is_some_and(|keys| keys.ephemeral(peer).is_some())
+    }
+
+    /// Whether this node is an ephemeral member.
+    pub(crate) fn is_ephemeral(&self) -> bool {
+        self.member().is_some_and(|keys| {
+            keys.admission.as_ref().is_some_and(|own| keys.roster().is_ephemeral(own.invitation))
+        })
+    }
+
+    /// Whether nodes that are not listed may have the room's lines: keepers, or ephemeral members.
+    pub(crate) fn has_unlisted(&self) -> bool {
+        self.has_keeper()
+            || self
+                .member()
+                .is_some_and(|keys| keys.state.open_invitations().any(|invited| invited.is_ephemeral))
+    }
+
+    /// Forgets the ephemeral members that are not online, and returns them.
+    pub(crate) fn release(&mut self, is_online: &dyn Fn(&PeerId) -> bool) -> Vec<PeerId> {
+        let Keys::Member(keys) = &mut self.keys else { return Vec::new() };
+        let gone: Vec<PeerId> = keys
+            .newcomers
+            .keys()
+            .filter(|peer| !is_online(peer) && keys.ephemeral(peer).is_some())
+            .copied()
+            .collect();
+        for peer in &gone {
+            keys.newcomers.remove(peer);
+            keys.names.remove(peer);
+        }
+        gone
+    }
+
     /// Whether a peer has the rights of a member. An owner gives them to a newcomer at once, since it is about to list it.
     /// Other members wait for that: only an owner's node decides that an invitation has expired.
     pub(crate) fn grants(&self, peer: &PeerId) -> bool {
-        self.member()
-            .filter(|keys| keys.is_undisputed())
-            .is_some_and(|keys| self.lists(peer) || keys.owner.is_some() && keys.newcomers.contains_key(peer))
+        self.member().filter(|keys| keys.is_undisputed()).is_some_and(|keys| {
+            self.includes(peer) || keys.owner.is_some() && keys.newcomers.contains_key(peer)
+        })
     }
 
-    /// The listed peers that have the rights of a member.
+    /// The listed and the ephemeral peers that have the rights of a member.
     pub(crate) fn grantees(&self) -> Vec<PeerId> {
-        if self.member().is_some_and(MemberKeys::is_undisputed) { self.listed() } else { Vec::new() }
+        let Some(keys) = self.member().filter(|keys| keys.is_undisputed()) else { return Vec::new() };
+        let mut all = self.listed();
+        all.extend(keys.newcomers.keys().filter(|peer| keys.ephemeral(peer).is_some()));
+        all
     }
 
     /// The peers that may speak and came by the same invitation as another one. `None`: that one may not.
@@ -140,6 +189,16 @@ impl Access {
 }
 
 impl MemberKeys {
+    /// The newcomers that wait for an owner to list them.
+    pub(super) fn to_list(&self) -> impl Iterator<Item = (&PeerId, &Member)> {
+        self.newcomers.iter().filter(|(_, new)| !self.roster().is_ephemeral(new.via))
+    }
+
+    /// The entry of a newcomer that is never listed.
+    pub(super) fn ephemeral(&self, peer: &PeerId) -> Option<&Member> {
+        self.newcomers.get(peer).filter(|new| self.roster().is_ephemeral(new.via))
+    }
+
     /// Whether this node, as an owner, has given an invitation's one use to a newcomer. Other members cannot know whom an
     /// owner will choose, and have to pass on the messages of all.
     fn is_promised(&self, invited: &Invited) -> bool {
@@ -150,7 +209,7 @@ impl MemberKeys {
 
     /// A removed member takes no place. Its entry stays all the same, so that no merge brings it back.
     fn is_full(&self) -> bool {
-        let unlisted = self.newcomers.keys().filter(|peer| self.state.present(peer).is_none());
+        let unlisted = self.to_list().filter(|(peer, _)| self.state.present(peer).is_none());
         self.state.all_present().count() + unlisted.count() >= limits::PRIVATE_MEMBERS
     }
 }

@@ -65,6 +65,7 @@ impl Access {
                 devices.push(Device {
                     name: member.name.parse().ok(),
                     is_removed: member.is_removed,
+                    is_ephemeral: newcomers.contains_key(&peer) && state.is_ephemeral(member.via),
                     ..seen.device(peer, role)
                 });
             }
@@ -74,6 +75,7 @@ impl Access {
         let invitations = state.open_invitations().map(|invited| OpenInvitation {
             id: InvitationId(invited.number()),
             is_once: invited.is_once,
+            is_ephemeral: invited.is_ephemeral,
             role: Role::ALL.into_iter().find(|role| invited.is(*role)).unwrap_or(Role::Member),
             name: invited.name.parse().ok(),
             expires: Some(invited.expires).filter(|expires| *expires != 0),

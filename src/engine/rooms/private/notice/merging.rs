@@ -85,6 +85,7 @@ impl State {
                 continue;
             };
             invited.is_once |= other.is_once && !invited.is_closed;
+            invited.is_ephemeral |= other.is_ephemeral && !invited.is_closed;
             if other.is_closed && !invited.is_closed {
                 invited.close(other.changed);
             }

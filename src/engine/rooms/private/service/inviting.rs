@@ -13,10 +13,11 @@ use crate::{
             Change,
             access::{News, seconds},
             invitation_id,
-            known::Known,
+            known::{Entrance, Known},
         },
     },
 };
+use libp2p::PeerId;
 
 impl PrivateRooms {
     /// Makes an invitation for anybody, on the usual terms.
@@ -51,12 +52,24 @@ impl PrivateRooms {
             }
             own_name.iter().for_each(|name| amendment.name(&own, name, None));
             amendment.apply(&Change::Invite(secret.clone()), guest)?;
+            if terms.is_ephemeral {
+                amendment.make_ephemeral(invitation_id(&secret)?);
+            }
             if terms.is_once {
                 amendment.admit_once(invitation_id(&secret)?);
             }
             Ok(())
         })?;
         Ok(secret)
+    }
+
+    /// Frees the places of a room's ephemeral members that are not online.
+    pub(crate) fn release(&mut self, name: &Room, is_online: &dyn Fn(&PeerId) -> bool) {
+        if features::PRIVATE.is_built
+            && let Some(Known { entrance: Entrance::Open(access), sightings, .. }) = self.rooms.get_mut(name)
+        {
+            access.release(is_online).iter().for_each(|peer| sightings.forget(peer));
+        }
     }
 
     /// The other owners that this node has not seen with a release that honours the terms of invitations.

@@ -88,7 +88,7 @@ impl Membership {
     pub(crate) fn is_newcomer(&self) -> bool {
         self.order().iter().filter(|room| self.privacy.is_confidential(room)).any(|room| {
             match self.privacy.keys.get(room) {
-                Some(access) => !access.lists(&self.local),
+                Some(access) => !access.lists(&self.local) && !access.is_ephemeral(),
                 None => self.privacy.keys.why_refused(room).is_none(),
             }
         })
@@ -112,6 +112,8 @@ impl Membership {
         let (present, removed) = access.entries();
         if access.has_invitation_expired(self.time_as_guest(access.id(), clocks)) {
             Some(Exclusion::Expired)
+        } else if access.is_ephemeral() {
+            None
         } else if present >= limits::PRIVATE_MEMBERS {
             Some(Exclusion::Full)
         } else {

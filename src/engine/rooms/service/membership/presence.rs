@@ -363,6 +363,9 @@ impl Membership {
             faces.emit(Event::MemberLeft { room: room.clone(), peer, nick: None, reason: Departure::Failure })
         };
         if self.joined.expire(now, &mut on_left) {
+            for (room, state) in self.joined.iter() {
+                self.privacy.keys.release(room, &|peer| state.members.member(peer).is_some());
+            }
             self.tidy_private(clocks);
         }
     }
@@ -386,6 +389,7 @@ impl Membership {
             if had_neighbour && !state.members.has_neighbour() {
                 self.privacy.keys.on_alone(&room, clocks.now());
             }
+            self.privacy.keys.release(&room, &|other| *other != peer);
             self.faces().emit(Event::MemberLeft { room, peer, nick, reason });
         }
     }

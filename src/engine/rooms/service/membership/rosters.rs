@@ -67,9 +67,11 @@ impl Membership {
         self.privacy.keys.get(room).map(|access| access.listed())
     }
 
-    /// Whether a private room that this node is in lists a peer.
+    /// Whether a private room that this node is in lists a peer, or has it as an ephemeral member.
     pub(crate) fn lists(&self, peer: &PeerId) -> bool {
-        self.order().iter().any(|room| self.privacy.keys.get(room).is_some_and(|access| access.lists(peer)))
+        self.order()
+            .iter()
+            .any(|room| self.privacy.keys.get(room).is_some_and(|access| access.includes(peer)))
     }
 
     /// Whether a peer has the rights of a grantee.

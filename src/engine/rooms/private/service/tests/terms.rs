@@ -35,7 +35,7 @@ fn owners_that_were_apart_keep_the_first_guest_of_an_invitation_for_one_use() {
 #[test]
 fn an_invitation_for_a_year_is_not_taken_for_one_of_a_fast_clock() {
     let mut family = Family::new(&[Role::Owner]);
-    let secret = invite(&mut family, Terms { is_once: false, is_leaf: false, lifetime: "1y".parse().ok() });
+    let secret = invite(&mut family, Terms { lifetime: "1y".parse().ok(), ..Terms::default() });
     let time = family.time(PI);
     family.nodes[PI].shorten_invitations(time);
     family.clocks.iter_mut().for_each(|clock| *clock = clock.ahead(50 * INVITATION_AGE));
