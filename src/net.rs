@@ -16,6 +16,7 @@ pub(crate) mod introduction;
 pub(crate) mod limits;
 pub(crate) mod named_hosts;
 pub(crate) mod nat;
+pub(crate) mod outward;
 pub(crate) mod own_addresses;
 pub(crate) mod protocols;
 pub(crate) mod relay;

@@ -129,11 +129,18 @@ struct Exposure {
     is_external: bool,
     /// A peer at a public IPv4 address has dialled it.
     was_dialled: bool,
+    /// The listen addresses that peers are not told.
+    of_containers: Vec<Multiaddr>,
 }
 
 impl Exposure {
     fn new(config: &Config) -> Self {
-        Exposure { is_relay: config.is_relay, is_external: !config.external.is_empty(), was_dialled: false }
+        Exposure {
+            is_relay: config.is_relay,
+            is_external: !config.external.is_empty(),
+            was_dialled: false,
+            of_containers: Vec::new(),
+        }
     }
 }
 
@@ -329,9 +336,7 @@ impl Node {
                     self.large.on_quit(request, &self.rooms, &self.swarm.behaviour().mesh)
                 }
                 Some(Task::Request(request)) => self.on_request(request),
-                Some(Task::Connection(event)) => {
-                    self.connections.on_event(event, &mut self.swarm, Instant::now());
-                }
+                Some(Task::Connection(event)) => self.on_connection_event(event, Instant::now()),
                 Some(Task::Path(event)) => self.on_path(event),
                 Some(Task::Reread(read)) => self.on_reread(read),
                 Some(Task::Traversal(event)) => self.on_traversal(event),

@@ -142,7 +142,7 @@ fn interface_index(zone: &str) -> io::Result<u32> {
 }
 
 /// The number replaces a name that cannot be resolved: the interface may just have been removed.
-fn interface_name(index: u32) -> String {
+pub(super) fn interface_name(index: u32) -> String {
     any_socket()
         .and_then(|socket| Ok(netdevice::index_to_name(socket, index)?))
         .unwrap_or_else(|_| index.to_string())

@@ -29,6 +29,7 @@ use crate::{
     net::{
         connections::table::ConnectionTable,
         nat::report::{NatSummary, Reachability},
+        outward::OuterAddresses,
         own_addresses,
         protocols::Streams,
         scope::{self, Networks},
@@ -94,6 +95,7 @@ pub struct Traversal {
     pub stun: StunService,
     pub port_mapping: PortMapping,
     pub autonat: AutoNat,
+    outer: OuterAddresses,
     pub hole_punch: HolePunch,
     uplinks: Option<Uplinks>,
     pub(crate) approaches: hole_punch::Approaches,
@@ -122,6 +124,7 @@ impl Traversal {
         Traversal {
             stun: StunService::from_settings(settings, stun, streams),
             port_mapping: PortMapping::from_settings(settings, Some(key), streams),
+            outer: OuterAddresses::default(),
             autonat: AutoNat::from_settings(settings, key, streams, outbound),
             hole_punch: HolePunch::new(streams, punch),
             uplinks: Uplinks::from_settings(settings, &outbound.uplinks),
@@ -249,10 +252,12 @@ impl Traversal {
         self.hole_punch.on_other_uplink();
     }
 
-    /// The swarm listens at other addresses than before.
+    /// The swarm listens at other addresses than before, or another one may lead to the Internet.
     pub fn on_listeners_changed(&mut self, listeners: &[Multiaddr], now: Instant) {
-        self.autonat.on_listeners_changed(listeners, now);
-        self.stun.on_listeners_changed();
+        if self.outer.update(&mut listeners.iter()) {
+            self.autonat.on_listeners_changed(self.outer.all(), now);
+            self.stun.on_listeners_changed();
+        }
         self.port_mapping.on_listeners_changed(listeners);
     }
 

@@ -1,8 +1,6 @@
 //! Which of its own addresses a node tells others. A container host has hundreds, most of which no other machine can
 //! reach, and a message has space for a few.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-
 use libp2p::{
     Multiaddr,
     core::transport::ListenerId,
@@ -12,7 +10,10 @@ use libp2p::{
     },
 };
 
-use super::scope;
+use super::{
+    outward::{Outward, is_of_containers},
+    scope,
+};
 
 /// The addresses of a node, as a protocol of the swarm learns them.
 pub struct OwnAddresses {
@@ -90,6 +91,7 @@ impl OwnAddresses {
     /// the protocol gets in its place.
     pub fn on_swarm_event(&mut self, event: FromSwarm<'_>, mut tell: impl FnMut(FromSwarm<'_>)) {
         let (addr, is_listener, is_new) = match &event {
+            FromSwarm::NewListenAddr(new) if is_of_containers(new.addr) => return,
             FromSwarm::NewListenAddr(new) => (new.addr, true, true),
             FromSwarm::ExpiredListenAddr(old) => (old.addr, true, false),
             FromSwarm::ExternalAddrConfirmed(new) => (new.addr, false, true),
@@ -98,7 +100,7 @@ impl OwnAddresses {
         };
         let at = self.known.iter().position(|own| own.addr == *addr).unwrap_or_else(|| {
             // Of the addresses in local networks, that in the direction of the Internet is in the network with the most peers.
-            let rank = (rank(addr), !scope::ip_of(addr).is_some_and(is_outward));
+            let rank = (rank(addr), !scope::ip_of(addr).is_some_and(|ip| Outward::now().has(ip)));
             let at = self.known.partition_point(|own| own.rank <= rank);
             let (addr, is_told) = (addr.clone(), false);
             self.known.insert(at, OwnAddress { addr, rank, is_listener: false, is_external: false, is_told });
@@ -125,17 +127,6 @@ impl OwnAddresses {
             own.tell(tell);
         }
     }
-}
-
-/// Whether packets to the Internet come from this address. Asks the kernel, and sends nothing.
-fn is_outward(ip: IpAddr) -> bool {
-    // Documentation networks (RFC 5737, RFC 3849).
-    let far: IpAddr = match ip {
-        IpAddr::V4(_) => Ipv4Addr::new(192, 0, 2, 1).into(),
-        IpAddr::V6(_) => Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into(),
-    };
-    let source = super::connect_udp(SocketAddr::new(far, 9)).and_then(|socket| socket.local_addr());
-    source.is_ok_and(|source| source.ip() == ip)
 }
 
 impl OwnAddress {

@@ -19,7 +19,7 @@ use crate::{
         api::Event,
         directory::Directory,
         limits,
-        peering::{Change, Established},
+        peering::{self, Change, Established},
         rooms,
         settings::Grantee,
     },
@@ -35,6 +35,7 @@ use crate::{
             report::{NatInfo, Reachability},
             uplinks::Uplinks,
         },
+        outward::is_of_containers,
         protocols::Caller,
         relay::{self, limits::RESERVATIONS},
         scope::{self, Prefix},
@@ -51,13 +52,18 @@ impl Node {
         match event {
             SwarmEvent::Behaviour(event) => self.on_behaviour(event, now),
             SwarmEvent::NewListenAddr { address, .. } => {
-                self.publish_as_relay(&address);
+                if is_of_containers(&address) {
+                    self.exposure.of_containers.push(address.clone());
+                } else {
+                    self.publish_as_relay(&address);
+                }
                 let addr = self.with_peer_id(address);
                 logs::info!("listening on {addr}");
                 self.api.event_bus.emit(Event::Listening(addr));
                 self.on_listeners_changed(now);
             }
             SwarmEvent::ExpiredListenAddr { address, listener_id } => {
+                self.exposure.of_containers.retain(|other| *other != address);
                 if self.exposure.is_relay {
                     self.swarm.remove_external_address(&address);
                 }
@@ -348,6 +354,13 @@ impl Node {
         }
     }
 
+    pub(super) fn on_connection_event(&mut self, event: peering::Event, now: Instant) {
+        if matches!(event, peering::Event::Network) {
+            self.traversal.on_listeners_changed(&Vec::from_iter(self.swarm.listeners().cloned()), now);
+        }
+        self.connections.on_event(event, &mut self.swarm, now);
+    }
+
     pub(super) fn poll_connections(&mut self, now: Instant) {
         let messages = (self.api.stats.sent, self.api.stats.delivered);
         let is_findable = self.swarm.behaviour().relay_client.reservations().held().next().is_some();
@@ -403,14 +416,18 @@ impl Node {
 
     /// Has NAT traversal do something with a view of the rest of the node, and does what it wants.
     fn traverse(&mut self, run: &mut TraversalCall<'_>) {
-        let Self { swarm, connections, traversal, api, .. } = self;
+        let Self { swarm, connections, traversal, api, exposure, .. } = self;
         let reservations = swarm.behaviour().relay_client.reservations();
         let view = View {
             now: Instant::now(),
             local: *swarm.local_peer_id(),
             connections: &connections.table,
             networks: connections.book.networks(),
-            listeners: swarm.listeners().cloned().collect(),
+            listeners: swarm
+                .listeners()
+                .filter(|addr| !exposure.of_containers.contains(addr))
+                .cloned()
+                .collect(),
             external: swarm.external_addresses().cloned().collect(),
             is_named: &|peer| connections.bootstraps.has(peer) || reservations.is_named(peer),
         };

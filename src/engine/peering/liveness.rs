@@ -115,7 +115,8 @@ impl Connections {
         self.check_due.get_or_insert(earliest.max(now + limits::CHECK_SETTLE));
     }
 
-    /// Checks all connections if this machine has slept, or has other addresses or gateways than before.
+    /// Checks all connections if this machine has slept, or has other addresses or gateways than before. A change of inner
+    /// addresses concerns only the peers nearby.
     pub(super) fn check_all(&mut self, now: Instant) {
         if self.check_due.take_if(|due| *due <= now).is_none() {
             return;
@@ -125,7 +126,11 @@ impl Connections {
             return;
         }
         self.checked = Some(now);
-        for (peer, entry) in &mut self.table.peers {
+        let has_moved = self.network.has_moved() || has_slept;
+        let is_nearby = |addr: &Multiaddr| scope::next_hop(addr).is_some_and(scope::is_local);
+        for (peer, entry) in
+            self.table.peers.iter_mut().filter(|(_, entry)| has_moved || entry.addresses().any(is_nearby))
+        {
             entry.connections.values_mut().for_each(|connection| connection.is_alive = false);
             self.checks.request_all(*peer, entry);
         }

@@ -20,6 +20,7 @@ use super::{
 use crate::{
     base::{logs, timeout::timeout},
     net::{
+        outward::Outward,
         protocols::{Protocol, StreamEvent, Streams},
         transport::{
             local_networks,
@@ -36,6 +37,8 @@ pub struct NetworkWatch {
     /// `None`: the kernel does not report changes.
     changes: Option<Changes>,
     known: NetworkState,
+    /// The gateways, and the addresses that are not [inner](crate::net::outward) ones.
+    outer: NetworkState,
 }
 
 /// The gateways and addresses of this machine, as far as they are known.
@@ -46,7 +49,9 @@ impl NetworkWatch {
         let changes = Changes::new();
         let changes =
             changes.inspect_err(|e| logs::debug!("changes of the network are not noticed: {e}")).ok();
-        NetworkWatch { changes, known: network_state() }
+        let mut watch = NetworkWatch { changes, known: network_state(), outer: NetworkState::default() };
+        watch.has_moved();
+        watch
     }
 
     /// Waits until something has changed, perhaps without consequences: see [`Self::is_different`].
@@ -65,6 +70,13 @@ impl NetworkWatch {
     pub fn is_different(&mut self) -> bool {
         let before = std::mem::replace(&mut self.known, network_state());
         before != self.known
+    }
+
+    /// Whether that difference concerns peers in other networks.
+    pub(crate) fn has_moved(&mut self) -> bool {
+        let (mut outer, outward) = (self.known.clone(), Outward::now());
+        outer.1.iter_mut().for_each(|all| all.retain(|(ip, _)| !outward.is_inner(*ip)));
+        std::mem::replace(&mut self.outer, outer) != self.outer
     }
 }
 

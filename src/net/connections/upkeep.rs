@@ -1,7 +1,7 @@
 //! What each connection does by itself: libp2p's [identify] and [ping].
 //!
 //! - A peer is asked who it is at once, and then every [`limits::IDENTIFY_INTERVAL`]. It is told of a change in this
-//!   node's protocols or in the addresses at which it listens.
+//!   node's protocols or in the [outer addresses](crate::net::outward) at which it listens.
 //! - Two warrens of 0.4 or later do not ask again. At that interval, each pushes its message if it has changed.
 //! - Peers learn only the best addresses of this node: rust-libp2p does not read a message that is longer than
 //!   [`limits::IDENTIFY_BYTES`], and then knows neither its protocols nor its addresses.
@@ -40,6 +40,7 @@ use crate::{
     base::{features, logs, mutex::Mutex},
     net::{
         introduction::Introduction,
+        outward::OuterAddresses,
         own_addresses::OwnAddresses,
         protocols::preferred::Preferred,
         scope::{Networks, is_circuit, is_for_browsers, is_quic},
@@ -49,6 +50,7 @@ use crate::{
 
 pub(crate) struct Behaviour {
     own: OwnAddresses,
+    outer: OuterAddresses,
     pub(crate) browsers: BrowserAddresses,
     /// The fields of this node's message that never change.
     name: Vec<u8>,
@@ -100,6 +102,7 @@ impl Behaviour {
         let mut behaviour = Behaviour {
             own: OwnAddresses::new(usize::MAX, limits::IDENTIFY_ADDRESS_BYTES),
             browsers: BrowserAddresses::default(),
+            outer: OuterAddresses::default(),
             name,
             shared: Arc::new(Mutex::new(Facts { handshakes: handshakes.clone(), ..Facts::default() })),
             connections: Preferred::default(),
@@ -108,7 +111,7 @@ impl Behaviour {
             candidates: Vec::new(),
             uninformed: Vec::new(),
         };
-        behaviour.on_addresses(false);
+        behaviour.on_addresses();
         behaviour
     }
 
@@ -121,7 +124,7 @@ impl Behaviour {
     pub(crate) fn set_webtransport(&mut self, suffix: Option<Multiaddr>) {
         if self.browsers.webtransport != suffix {
             self.browsers.webtransport = suffix;
-            self.on_addresses(false);
+            self.on_addresses();
         }
     }
 
@@ -130,10 +133,10 @@ impl Behaviour {
         if is_rare { limits::RARE_PING_INTERVAL } else { limits::PING_INTERVAL }
     }
 
-    /// This node's addresses may have changed. `has_moved`: so have those at which it listens.
-    fn on_addresses(&mut self, mut has_moved: bool) {
+    /// This node's addresses may have changed.
+    fn on_addresses(&mut self) {
         if features::HAS_BROWSERS {
-            self.browsers.update(&self.own, &mut |_| has_moved = true);
+            self.browsers.update(&self.own, &mut |_| ());
         }
         let mut message = self.name.clone();
         self.own
@@ -144,7 +147,7 @@ impl Behaviour {
         let mut facts = self.shared.lock();
         facts.edition = facts.edition.wrapping_add((facts.message != message).into());
         facts.message = message;
-        if has_moved {
+        if self.outer.update(&mut self.own.listeners().chain(&self.browsers.own)) {
             self.uninformed = self.connections.peers().copied().collect();
         }
     }
@@ -236,12 +239,9 @@ impl NetworkBehaviour for Behaviour {
             | FromSwarm::ExpiredListenAddr(_)
             | FromSwarm::ExternalAddrConfirmed(_)
             | FromSwarm::ExternalAddrExpired(_) => {
-                let (was_complete, mut has_moved) = (self.own.is_complete(), false);
-                self.own.on_swarm_event(event, |told| {
-                    has_moved |=
-                        matches!(told, FromSwarm::NewListenAddr(_) | FromSwarm::ExpiredListenAddr(_));
-                });
-                self.on_addresses(has_moved);
+                let was_complete = self.own.is_complete();
+                self.own.on_swarm_event(event, |_| ());
+                self.on_addresses();
                 if was_complete && !self.own.is_complete() {
                     let count = self.own.iter().count();
                     logs::info!("this node has many addresses: peers learn the {count} best of them");

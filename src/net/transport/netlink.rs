@@ -20,6 +20,6 @@ pub(crate) mod without;
 pub use self::addresses::local_networks;
 pub(crate) use self::links::{LinkUse, link_uses};
 pub(crate) use self::{
-    addresses::{Event, Watch},
+    addresses::{Event, Watch, interface_of},
     values::{Assignment, Gateway},
 };

@@ -84,6 +84,11 @@ pub fn local_networks() -> io::Result<Vec<(IpAddr, u8)>> {
     Ok(listed.iter().map(|assigned| (assigned.ip, assigned.prefix)).collect())
 }
 
+/// The number of an interface that has an address.
+pub(crate) fn interface_of(ip: IpAddr) -> Option<u32> {
+    listed(&dump_addresses().ok()?).iter().find(|assigned| assigned.ip == ip).map(|assigned| assigned.index)
+}
+
 /// All addresses, as messages of the kernel; where it sends none, what else is known in the same form.
 fn dump_addresses() -> io::Result<Vec<u8>> {
     dump(RTM_GETADDR).or_else(|error| {
