@@ -184,6 +184,9 @@ pub(crate) const PORT_QUEUE_BYTES: usize = 512 * 1024;
 /// The neighbours in each room that get this node's beats. The second one covers the seconds in which the first is replaced.
 pub(crate) const WATCHERS: usize = 2;
 
+/// How often `--offline-after` doubles while nodes are late. Then 5 s are about as slow as the default.
+pub(crate) const PATIENCE_DOUBLINGS: u32 = 3;
+
 /// The peers whose beats a node watches. The centre of a star has those of all its connections.
 pub(crate) const WATCHED: usize = 128;
 

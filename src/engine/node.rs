@@ -380,6 +380,7 @@ impl Node {
     fn poll(&mut self) {
         let (now, _entered) = (Instant::now(), Account::Node.enter());
         self.poll_memory(now);
+        self.pulse.with(|pulse| pulse.poll(&mut self.rooms, now));
         self.poll_listening(now);
         self.poll_contacts(now);
         self.poll_pairing(now);
@@ -421,7 +422,7 @@ impl Node {
         self.large.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
         Account::Node.switch();
         self.poll_leaves(now);
-        self.pulse.with(|pulse| pulse.poll(&self.rooms, now));
+
         self.poll_faults(now);
     }
 

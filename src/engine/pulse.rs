@@ -1,16 +1,19 @@
 //! `/warren/pulse/1.0.0`: how the nodes with `--offline-after` notice a silent one within seconds.
 //!
 //! Each sends *beats* to a few neighbours, its *watchers*, so the cost does not grow with the room. A beat is one byte: the sender's
-//! `--offline-after` in seconds. A watcher that misses one tells the rooms, which ask for the member and give it time to answer.
+//! [patience] in seconds. A watcher that misses one tells the rooms, which ask for the member and give it time to answer.
 //! A member may have failed together with its watchers, so during such a doubt each node also pings its neighbours once.
 //!
 //! No connection is closed here. A node that was only slow comes back without a handshake.
+
+mod patience;
 
 use std::time::{Duration, Instant};
 
 use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, future::BoxFuture};
 use libp2p::{PeerId, Stream, StreamProtocol};
 
+use self::patience::Patience;
 use crate::{
     base::{delay::Delay, flat::FlatSet, model::OfflineAfter, timeout::timeout},
     engine::{limits, rooms::Rooms},
@@ -23,11 +26,14 @@ use crate::{
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/pulse/1.0.0");
 
 pub(crate) struct Pulse {
-    own: Option<OfflineAfter>,
+    /// `None` without the option.
+    patience: Option<Patience>,
     protocol: Protocol<PulseResult>,
     streams: Streams,
     /// The watchers for which a task runs.
     watchers: FlatSet<PeerId>,
+    /// The neighbours with a pulse at the latest look.
+    known: FlatSet<PeerId>,
     /// When to look for further watchers.
     due: Instant,
     /// The earliest time for the next round of pings.
@@ -39,7 +45,10 @@ pub(crate) enum PulseResult {
     Beaten(PeerId, Option<Box<Stream>>),
     /// A peer's beat has not come.
     Missed(Caller, Box<Stream>, OfflineAfter),
-    Unanswered(PeerId),
+    /// The beat has come after all.
+    Recovered(Caller, Box<Stream>, OfflineAfter),
+    /// How long a ping has taken. `None`: too long.
+    Pinged(PeerId, Option<Duration>),
     Nothing,
 }
 
@@ -47,7 +56,8 @@ impl Pulse {
     pub(crate) fn new(own: Option<OfflineAfter>, streams: &Streams, now: Instant) -> Self {
         let protocol = Protocol::new(streams, PROTOCOL, limits::WATCHED, own.is_some());
         Pulse {
-            own,
+            patience: own.map(|own| Patience::new(own, now)),
+            known: FlatSet::default(),
             protocol,
             streams: streams.clone(),
             watchers: FlatSet::default(),
@@ -60,26 +70,35 @@ impl Pulse {
         self.protocol.next()
     }
 
-    /// A member has announced itself, and may be this node's first watcher. If the member is new, it may hang before it
-    /// has a watcher of its own, so its neighbours ping it once.
-    pub(crate) fn on_announcement(&mut self, peer: PeerId, rooms: &Rooms, now: Instant) {
-        if let Some(own) = self.own
-            && self.protocol.has_room()
-            && successors(rooms, usize::MAX).contains(&peer)
-        {
-            self.due = now;
-            self.ping(peer, own.beat(), own);
-        }
+    /// A member has announced itself, and may be this node's first watcher.
+    pub(crate) fn on_announcement(&mut self, now: Instant) {
+        self.due = self.due.min(now);
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        self.own.and(Some(self.due))
+        self.patience.as_ref().and(Some(self.due))
     }
 
-    pub(crate) fn poll(&mut self, rooms: &Rooms, now: Instant) {
-        let Some(own) = self.own else { return };
+    pub(crate) fn poll(&mut self, rooms: &mut Rooms, now: Instant) {
+        let Some(patience) = &mut self.patience else { return };
+        if now > self.due + patience.time().ping() {
+            patience.on_late(now);
+        } else if patience.relax(now) {
+            // Others may have given this node up meanwhile.
+            rooms.membership_mut().announce_soon(now);
+        }
+        let own = patience.time();
+        rooms.membership_mut().set_patience(own);
         if now >= self.due {
             self.due = now + own.beat();
+            let neighbours = successors(rooms, usize::MAX);
+            for peer in neighbours.iter() {
+                // A new member may hang before it has a watcher.
+                if !self.known.contains(peer) {
+                    self.ping(*peer, own.beat(), own);
+                }
+            }
+            self.known = neighbours;
             for peer in successors(rooms, limits::WATCHERS).iter().copied() {
                 if self.watchers.insert(peer) {
                     let stream = self.protocol.open(peer);
@@ -88,7 +107,7 @@ impl Pulse {
             }
         }
         if now >= self.next_pings && rooms.membership().iter().any(|(_, members)| members.has_asked()) {
-            self.next_pings = now + own.silence();
+            self.next_pings = now + 2 * own.silence();
             for peer in successors(rooms, usize::MAX).iter().copied() {
                 self.ping(peer, Duration::ZERO, own);
             }
@@ -96,14 +115,28 @@ impl Pulse {
     }
 
     pub(crate) fn on_event(&mut self, event: StreamEvent<PulseResult>, rooms: &mut Rooms, now: Instant) {
-        let Some(own) = self.own else { return };
+        let Some(patience) = &mut self.patience else { return };
+        let own = patience.time();
         match event {
-            StreamEvent::Inbound(caller, stream) => self.watch(caller, stream, own),
+            StreamEvent::Inbound(caller, stream) => self.watch(caller, stream, own, false),
             StreamEvent::Done(PulseResult::Missed(caller, stream, time)) => {
                 rooms.membership_mut().on_silent(&caller.peer, now);
-                self.watch(caller, stream, time);
+                self.watch(caller, stream, time, true);
             }
-            StreamEvent::Done(PulseResult::Unanswered(peer)) => rooms.membership_mut().on_silent(&peer, now),
+            StreamEvent::Done(PulseResult::Recovered(caller, stream, time)) => {
+                patience.on_late(now);
+                rooms.membership_mut().on_alive(&caller.peer);
+                self.watch(caller, stream, time, false);
+            }
+            StreamEvent::Done(PulseResult::Pinged(peer, Some(took))) => {
+                if took > own.ping() {
+                    patience.on_late(now);
+                }
+                rooms.membership_mut().on_alive(&peer);
+            }
+            StreamEvent::Done(PulseResult::Pinged(peer, None)) => {
+                rooms.membership_mut().on_silent(&peer, now)
+            }
             StreamEvent::Done(PulseResult::Beaten(peer, stream)) => match stream {
                 Some(_) if successors(rooms, limits::WATCHERS).contains(&peer) => {
                     self.spawn(beat(peer, stream, own).boxed())
@@ -127,9 +160,12 @@ impl Pulse {
         };
         self.spawn(Box::pin(async move {
             Delay::new(delay).await;
-            timeout(own.ping(), exchange)
-                .await
-                .map_or(PulseResult::Unanswered(peer), |_| PulseResult::Nothing)
+            let began = Instant::now();
+            // The time is random, so that the first neighbour asks the room for all.
+            match timeout(own.ping() / 100 * fastrand::u32(150..250), exchange).await {
+                Some(Err(_)) => PulseResult::Nothing,
+                answer => PulseResult::Pinged(peer, answer.map(|_| began.elapsed())),
+            }
         }));
     }
 
@@ -137,7 +173,7 @@ impl Pulse {
         self.protocol.spawn(task);
     }
 
-    fn watch(&mut self, caller: Caller, mut stream: Box<Stream>, mut time: OfflineAfter) {
+    fn watch(&mut self, caller: Caller, mut stream: Box<Stream>, mut time: OfflineAfter, has_missed: bool) {
         let watch = async move {
             let (mut byte, mut is_late) = ([0], false);
             loop {
@@ -147,6 +183,13 @@ impl Pulse {
                 )
                 .await
                 {
+                    Some(Ok(())) if has_missed => {
+                        return PulseResult::Recovered(
+                            caller,
+                            stream,
+                            OfflineAfter::new(byte[0].into()).unwrap_or(time),
+                        );
+                    }
                     Some(Ok(())) => {
                         (time, is_late) = (OfflineAfter::new(byte[0].into()).unwrap_or(time), false)
                     }

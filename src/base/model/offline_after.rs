@@ -33,7 +33,7 @@ impl OfflineAfter {
         self.percent(5)
     }
 
-    /// How long a ping may take, and the least time between two answers to the room.
+    /// How long a ping may take without being late, and the least time between two answers to the room.
     pub(crate) fn ping(self) -> Duration {
         self.percent(15)
     }

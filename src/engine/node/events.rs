@@ -335,9 +335,7 @@ impl Node {
                     self.dht.on_left(room);
                 }
                 rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
-                rooms::RoomEvent::Addresses(_, peer, _) => {
-                    self.pulse.with(|pulse| pulse.on_announcement(*peer, &self.rooms, now))
-                }
+                rooms::RoomEvent::Addresses(..) => self.pulse.with(|pulse| pulse.on_announcement(now)),
                 rooms::RoomEvent::Card(peer, card) if features::HAS_LEASES => {
                     let mut directory = Directory::new(&self.rooms, &mut self.seen);
                     let seen = directory.see(*peer);

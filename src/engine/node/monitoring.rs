@@ -77,12 +77,14 @@ pub(super) fn check_ready(node: &mut Node, now: Instant) -> Result<Answer, Refus
     let (is_first, membership) =
         (node.connections.bootstraps.named(now).all(is_settled), node.rooms.membership());
     for room in membership.order() {
+        // A guest has got its key from a member, and so is not the first.
+        let is_guest = membership.private().get(room).is_some_and(|access| access.awaits_listing());
         let is_alone = membership.receiving_neighbours(room) == 0;
         let why = if membership.subscription(room).is_none()
             || membership.exclusion(room, node.rooms.clocks()).is_some()
         {
             "is not admitted to"
-        } else if node.api.has_met || is_alone && is_first {
+        } else if node.api.has_met || is_alone && is_first && !is_guest {
             continue;
         } else if is_alone {
             "has met no member of"

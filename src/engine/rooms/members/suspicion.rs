@@ -24,6 +24,8 @@ pub(super) struct Suspicions {
     dropped: Option<Instant>,
     /// That may have been because this node itself was cut off.
     was_cut_off: bool,
+    /// The least time that members with a pulse get at present.
+    patience: Option<OfflineAfter>,
 }
 
 struct Suspicion {
@@ -48,8 +50,8 @@ impl Member {
     }
 
     /// How long it has to answer.
-    fn wait(&self) -> Duration {
-        self.pulse.map_or(limits::MISSING_WAIT, OfflineAfter::answer)
+    fn wait(&self, patience: Option<OfflineAfter>) -> Duration {
+        self.pulse.map_or(limits::MISSING_WAIT, |pulse| patience.unwrap_or(pulse).max(pulse).answer())
     }
 }
 
@@ -98,6 +100,20 @@ impl Members {
         }
     }
 
+    /// A neighbour has answered this node itself.
+    pub(crate) fn on_alive(&mut self, peer: &PeerId) {
+        self.doubts.all.retain(|doubt| doubt.peer != *peer);
+    }
+
+    /// More patience also extends the doubts that are running.
+    pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
+        let before = self.doubts.patience.replace(patience).unwrap_or(patience);
+        self.doubts
+            .all
+            .iter_mut()
+            .for_each(|doubt| doubt.end += patience.answer().saturating_sub(before.answer()));
+    }
+
     /// Whether the room was asked for a member that has not answered yet.
     pub(crate) fn has_asked(&self) -> bool {
         self.doubts.all.iter().any(|doubt| {
@@ -128,10 +144,11 @@ impl Members {
     pub(crate) fn on_asked(&mut self, peer: &PeerId, time: Option<Timestamp>, now: Instant) {
         let is_open = |member: &&Member| member.answers() && time.is_none_or(|time| member.announced < time);
         let Some(member) = self.all.get(peer).filter(is_open) else { return };
+        let wait = member.wait(self.doubts.patience);
         let Some(doubt) = self.doubts.add(peer, member, now, false) else { return };
         if !std::mem::replace(&mut doubt.is_asked, true) {
-            doubt.end = now + member.wait();
-            doubt.ask = time.is_none().then_some(now + member.wait() / 2);
+            doubt.end = now + wait;
+            doubt.ask = time.is_none().then_some(now + wait / 2);
         } else if time.is_none() {
             doubt.ask = None;
         }
@@ -180,7 +197,7 @@ impl Suspicions {
     fn add(&mut self, peer: &PeerId, member: &Member, since: Instant, asks: bool) -> Option<&mut Suspicion> {
         self.all.retain(|doubt| doubt.peer != *peer || doubt.holds(member));
         if member.may_be_doubted() && self.all.iter().all(|doubt| doubt.peer != *peer) {
-            let (end, ask) = (since + member.wait(), asks.then_some(since));
+            let (end, ask) = (since + member.wait(self.patience), asks.then_some(since));
             self.all.push(Suspicion { peer: *peer, announced: member.announced, end, ask, is_asked: false });
         }
         self.all.iter_mut().find(|doubt| doubt.peer == *peer)

@@ -13,7 +13,7 @@ use crate::{
     base::{
         features, logs,
         metrics::Validation,
-        model::{MessageId, Nick, Room, cursor::Place},
+        model::{MessageId, Nick, OfflineAfter, Room, cursor::Place},
     },
     engine::{
         api::{Departure, Event, EventBus, Refusal, RoomInfo},
@@ -337,6 +337,14 @@ impl Membership {
     /// See [`Members::on_silent`].
     pub(crate) fn on_silent(&mut self, peer: &PeerId, now: Instant) {
         self.joined.values_mut().for_each(|state| state.members.on_silent(peer, now));
+    }
+
+    pub(crate) fn on_alive(&mut self, peer: &PeerId) {
+        self.joined.values_mut().for_each(|state| state.members.on_alive(peer));
+    }
+
+    pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
+        self.joined.values_mut().for_each(|state| state.members.set_patience(patience));
     }
 
     /// The members that seem to be gone, and for which this node has to ask the room. Returns `None` if no check is due.

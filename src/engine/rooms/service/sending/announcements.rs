@@ -71,7 +71,10 @@ impl Sending {
                         shared.membership.announcer(room)?.answer(now, limits::BACKLOG_REPEAT);
                     }
                 }
-                // Gossip cannot take the announcement now, for example because all queues are full.
+                // The room may have asked for this node, and would give it up for a long time.
+                Err(SendError::Busy) => {
+                    *shared.membership.announcer(room)? = Announcer::new(now + limits::MISSING_ANSWER)
+                }
                 Err(_) => shared.membership.announcer(room)?.postpone(now),
             }
             self.publish_first(room, shared, cx);

@@ -1,0 +1,61 @@
+//! How long a node lets others take. A question to the room is work for all, so nodes that are short of CPU would otherwise make
+//! each other later and later. Pure.
+
+use std::time::{Duration, Instant};
+
+use crate::{base::model::OfflineAfter, engine::limits};
+
+pub(super) struct Patience {
+    least: OfflineAfter,
+    doublings: u32,
+    /// When the patience has last changed, or had reason to grow.
+    changed: Instant,
+}
+
+impl Patience {
+    pub(super) fn new(least: OfflineAfter, now: Instant) -> Self {
+        Patience { least, doublings: 0, changed: now }
+    }
+
+    pub(super) fn time(&self) -> OfflineAfter {
+        OfflineAfter::new((u64::from(self.least.seconds()) << self.doublings).min(OfflineAfter::MOST))
+            .unwrap_or(self.least)
+    }
+
+    /// This node or a live neighbour was late. One pause has many such signs, which count once.
+    pub(super) fn on_late(&mut self, now: Instant) {
+        if self.doublings == 0 || now >= self.changed + self.least.beat() {
+            (self.doublings, self.changed) = ((self.doublings + 1).min(limits::PATIENCE_DOUBLINGS), now);
+        }
+    }
+
+    /// Halves the patience after a calm time. Returns whether it has.
+    pub(super) fn relax(&mut self, now: Instant) -> bool {
+        let is_calm =
+            self.doublings > 0 && now >= self.changed + Duration::from_secs(self.time().seconds().into());
+        if is_calm {
+            (self.doublings, self.changed) = (self.doublings - 1, now);
+        }
+        is_calm
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patience_grows_with_each_pause_and_comes_back_step_by_step() {
+        let start = Instant::now();
+        let (mut patience, at) = (Patience::new(OfflineAfter::new(5).expect("valid"), start), |seconds| {
+            start + Duration::from_secs(seconds)
+        });
+        let grown = [0, 1, 2, 4, 6].map(|seconds| {
+            patience.on_late(at(seconds));
+            patience.time().seconds()
+        });
+        assert_eq!(grown, [10, 10, 20, 40, 40]);
+        assert_eq!(Vec::from_iter((0..200).filter(|seconds| patience.relax(at(*seconds)))), [46, 66, 76]);
+        assert_eq!(patience.time().seconds(), 5);
+    }
+}
