@@ -22,7 +22,7 @@ use crate::{
             RelayLimits, limits,
             rendezvous::{self, RendezvousPoint},
         },
-        scope::Networks,
+        scope::{self, Networks},
     },
 };
 
@@ -82,13 +82,21 @@ impl RelayServices {
         let client = request.caller.peer;
         let observed = table.ips(|peer| *peer == client).map(|(_, ip)| ip).collect();
         let policy = DialPolicy { client, observed, networks: networks.clone() };
-        let dials = v1::targets(&request.bytes, &policy).and_then(|targets| {
-            if autonat.admit(&policy, now) {
-                return autonat.dial_for_v1(client, targets);
-            }
-            self.refused_dials = self.refused_dials.wrapping_add(1);
-            Err(DialBackError::Refused)
-        });
+        // A circuit does not show where its peer is.
+        let seen = table
+            .addresses(|peer| *peer == client)
+            .map(|(_, addr)| addr)
+            .find(|addr| !scope::is_circuit(addr));
+        let dials = seen
+            .ok_or(DialBackError::Refused)
+            .and_then(|seen| v1::targets(&request.bytes, seen, &policy))
+            .and_then(|targets| {
+                if autonat.admit(&policy, now) {
+                    return autonat.dial_for_v1(client, targets);
+                }
+                self.refused_dials = self.refused_dials.wrapping_add(1);
+                Err(DialBackError::Refused)
+            });
         self.dial_backs
             .respond(request, dials.unwrap_or_else(|error| future::ready(v1::response(Err(error))).boxed()));
     }
@@ -113,7 +121,8 @@ impl RelayServices {
             return;
         };
         let remedy = match request {
-            "reservation" | "registration" => "raise --max-reservations",
+            "reservation" => "raise --max-reservations",
+            "registration" => "have peers use fewer namespaces, raise --max-reservations",
             "circuit" => "raise --max-circuits and --max-circuits-per-peer",
             _ => "have peers ask less often",
         };

@@ -226,7 +226,7 @@ options! {
     /// relays and bootstrap peers)
     stun_server: Vec<String> = value("host:port").only(Mode::Run).reloads().needs(features::STUN);
 
-    /// external address at which peers can dial this node; may be repeated
+    /// external address at which peers can dial this node, for a relay also with /wss behind a proxy; may be repeated
     external: Vec<String> = value("multiaddr");
 
     /// local network in addition to those of the interfaces, as 10.42.0.0/16: private addresses in it are dialled, too;

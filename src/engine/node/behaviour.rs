@@ -18,7 +18,7 @@ use crate::{
         gossip,
         protocols::streams,
         relay::{self, limits},
-        scope::Networks,
+        scope::{self, Networks},
         transport::handshakes::Handshakes,
         unread::Budget,
     },
@@ -60,6 +60,7 @@ impl Behaviour {
         let agent = format!("{AGENT}{} {:08x}", env!("CARGO_PKG_VERSION"), fastrand::u32(..));
         if features::WEBSOCKET.is_built {
             handshakes.set_web_origins(&config.web_origins);
+            handshakes.set_proxy(config.external.iter().any(scope::is_for_browsers));
         }
         let mut admission = Admission::new(handshakes.clone(), most_connections(config));
         admission.set_access(super::settings::access(config));

@@ -26,7 +26,7 @@ pub(crate) fn request(input: &[u8]) -> bool {
         observed: Vec::from_iter(caller.origin),
         networks: Default::default(),
     };
-    let targets = v1::targets(input, &policy).unwrap_or_default();
+    let targets = v1::targets(input, &Multiaddr::empty(), &policy).unwrap_or_default();
     assert!(targets.iter().all(|addr| scope::ip_of(addr) == caller.origin));
     point.registrations(now) > 0
         || !targets.is_empty()

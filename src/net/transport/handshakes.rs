@@ -51,6 +51,8 @@ struct State {
     latest: Option<AbortHandle>,
     /// The sites that the operator named, whose pages may open a WebSocket.
     web_origins: Vec<String>,
+    /// A proxy on this machine passes strangers on to the port of TCP.
+    has_proxy: bool,
     /// The addresses of the latest handshakes that turned out to be of browsers, with `/ws` or `/webtransport`.
     browsers: Vec<Multiaddr>,
     handover: Handover,
@@ -102,6 +104,14 @@ impl Handshakes {
 
     pub fn set_web_origins(&self, origins: &[String]) {
         self.0.lock().web_origins = origins.to_vec();
+    }
+
+    pub(crate) fn set_proxy(&self, has_proxy: bool) {
+        self.0.lock().has_proxy = has_proxy;
+    }
+
+    pub(super) fn has_proxy(&self) -> bool {
+        self.0.lock().has_proxy
     }
 
     pub(super) fn web_origins(&self) -> Vec<String> {

@@ -15,7 +15,7 @@ mod handshake;
 use std::{
     future::poll_fn,
     io,
-    net::{SocketAddr, TcpStream},
+    net::{IpAddr, SocketAddr, TcpStream},
     pin::Pin,
     task::{Context, Poll},
 };
@@ -31,12 +31,16 @@ use rustix::net::sockopt;
 use self::frames::Framed;
 use super::{
     Unsecured,
+    handover::BEHIND_PROXY,
     handshakes::Handshakes,
     limits,
     stack::{Making, Stack},
     tcp,
 };
-use crate::{base::base64, net::address::tcp_multiaddr};
+use crate::{
+    base::base64,
+    net::{address::tcp_multiaddr, scope},
+};
 
 type Upgrade = BoxFuture<'static, io::Result<Unsecured>>;
 
@@ -93,12 +97,23 @@ impl libp2p::Transport for Transport {
                 send_back_addr: tcp_multiaddr(remote),
             });
         }
-        Pin::new(&mut self.tcp).poll(cx).map(|event| {
+        Pin::new(&mut self.tcp).poll(cx).map(|mut event| {
+            if let TransportEvent::Incoming { send_back_addr: from, .. } = &mut event
+                && let Some(ip) = scope::ip_of(from).filter(IpAddr::is_loopback)
+                && let Some(counted) = from.replace(0, |_| Some(origin(ip, &self.handshakes).into()))
+            {
+                *from = counted;
+            }
             let event =
                 event.map_upgrade(|stream| accept(stream.into_inner(), self.handshakes.clone()).boxed());
             event.map_err(io::Error::other)
         })
     }
+}
+
+/// Where an inbound connection counts as coming from. Strangers behind a proxy must not get the exemptions of loopback.
+fn origin(ip: IpAddr, handshakes: &Handshakes) -> IpAddr {
+    if ip.is_loopback() && handshakes.has_proxy() { BEHIND_PROXY.into() } else { ip }
 }
 
 async fn open(mut stream: tcp::Stream) -> io::Result<Unsecured> {
@@ -122,7 +137,9 @@ async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes)
     io.get_mut().write_all(response.as_bytes()).await?;
     if answer.map_err(|refusal| io::Error::other(refusal.why))?.is_browser {
         let socket = io.get_ref().get_ref();
-        note_browser(socket, socket.peer_addr()?, &handshakes)?;
+        let mut remote = socket.peer_addr()?;
+        remote.set_ip(origin(remote.ip(), &handshakes));
+        note_browser(socket, remote, &handshakes)?;
     }
     Ok(Unsecured::new(Framed::new(Unsecured::new(io), false, limits::WEBSOCKET_FRAME_BYTES)))
 }

@@ -76,7 +76,7 @@ pub const AUTONAT_MESSAGE_BYTES: usize = 8192;
 /// Addresses of a request that a server reads.
 pub const AUTONAT_ADDRESSES: usize = 64;
 
-/// Addresses that are dialled for a request of AutoNAT v1, all at once: two transports in two IP families.
+/// Addresses of a request of AutoNAT v1 that are dialled, all at once: two transports in two IP families.
 pub(crate) const AUTONAT_V1_DIALS: usize = 4;
 
 /// Inbound dial-back streams. Unit: streams, each for [`AUTONAT_HANDOVER`].

@@ -27,8 +27,13 @@ pub(crate) enum DialBackError {
 }
 
 /// The addresses to dial for a request. All of them have an IP address of the client's connections. Of any other address only
-/// the port counts, which a router may forward.
-pub(crate) fn targets(request: &[u8], policy: &DialPolicy) -> Result<Vec<Multiaddr>, DialBackError> {
+/// the port counts, which a router may forward. `seen`: the address of a connection. go-libp2p relies on its being
+/// dialled, since it names none until several peers have observed one.
+pub(crate) fn targets(
+    request: &[u8],
+    seen: &Multiaddr,
+    policy: &DialPolicy,
+) -> Result<Vec<Multiaddr>, DialBackError> {
     let info = Fields(Fields(Fields(request).bytes(2)).bytes(1));
     if Fields(request).number(1).unwrap_or(0) != 0 || info.bytes(1) != policy.client.to_bytes() {
         return Err(DialBackError::BadRequest);
@@ -45,7 +50,8 @@ pub(crate) fn targets(request: &[u8], policy: &DialPolicy) -> Result<Vec<Multiad
         }
     }
     targets.truncate(limits::AUTONAT_V1_DIALS);
-    if targets.is_empty() { Err(DialBackError::Refused) } else { Ok(targets) }
+    targets.extend(target(seen.as_ref(), true, policy).filter(|seen| !targets.contains(seen)));
+    if targets.is_empty() { Err(DialBackError::Unreached) } else { Ok(targets) }
 }
 
 /// `is_own`: the address must name the client's IP address itself.
