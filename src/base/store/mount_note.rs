@@ -6,7 +6,6 @@
 //! ```
 
 use std::{
-    collections::BTreeMap,
     io,
     path::{self, Path, PathBuf},
 };
@@ -15,6 +14,7 @@ use super::file::is_missing;
 use crate::base::{
     faults::{FaultList, Kind, faults},
     files::{self, mounts::Mount},
+    flat::FlatMap,
     limits, logs,
 };
 
@@ -24,14 +24,14 @@ const FIRST_LINE: &str = "warren disks 1\n";
 pub(crate) struct MountNote {
     /// `None`: the note is in memory only.
     path: Option<PathBuf>,
-    points: BTreeMap<String, String>,
+    points: FlatMap<String, String>,
     /// The file could be read, or there is none. Until then it is not written.
     is_read: bool,
 }
 
 impl MountNote {
     pub(crate) fn read(path: Option<PathBuf>) -> Self {
-        let mut note = MountNote { path, points: BTreeMap::new(), is_read: false };
+        let mut note = MountNote { path, points: FlatMap::default(), is_read: false };
         // `check_readable` is called again where a failure matters.
         let _ = note.check_readable();
         note
@@ -102,10 +102,10 @@ impl MountNote {
         if bytes as u64 > limits::MOUNT_NOTE_BYTES / 2 {
             self.points.retain(|dir, _| Path::new(dir).exists());
         }
-        let earlier = match &point {
-            Some(point) => self.points.insert(name_of(dir), point.clone()),
-            None => self.points.remove(&name_of(dir)),
-        };
+        let earlier = self.points.remove(&name_of(dir));
+        if let Some(point) = &point {
+            self.points.insert(name_of(dir), point.clone());
+        }
         let Some(path) = self.path.as_ref().filter(|_| earlier != point) else { return };
         let entries: String = self.points.iter().flat_map(|(dir, point)| [dir, "\0", point, "\0"]).collect();
         if let Err(e) = files::write_atomically(path, [FIRST_LINE, &entries].concat().as_bytes()) {

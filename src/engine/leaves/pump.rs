@@ -123,7 +123,7 @@ impl Pumps {
             None | Some(Err(Refusal::NoBody(_) | Refusal::TooLarge { .. })) => {
                 return io_timeout(limits::PATIENCE, frame::write(writer, &Piece::default())).await;
             }
-            Some(Err(refusal)) => return Err(io::Error::other(refusal)),
+            Some(Err(refusal)) => return Err(io::Error::other(refusal.to_string())),
         };
         let is_resumed =
             std::mem::take(&mut leaf.partial) == large.hash && leaf.partial_bytes < large.size as u64;
@@ -174,7 +174,7 @@ impl Pumps {
                 Ok(Some(body))
             }
             Ok(_) | Err(Refusal::TooLarge { .. }) => Ok(None),
-            Err(refusal) => Err(io::Error::other(refusal)),
+            Err(refusal) => Err(io::Error::other(refusal.to_string())),
         }
     }
 }

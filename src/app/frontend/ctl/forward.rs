@@ -3,7 +3,7 @@
 use std::{
     env,
     fs::File,
-    io::{self, BufRead, BufReader, Write},
+    io::{self, BufRead, BufReader, Read, Write},
     net::Shutdown,
     os::{
         fd::{AsFd, OwnedFd},
@@ -203,9 +203,10 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
         let mut input = BufReader::with_capacity(TUNNEL_READ_BYTES, io::stdin());
         copy(&mut input, &mut |bytes| socket.write_all(bytes)).and(socket.shutdown(Shutdown::Write))
     };
-    let (done, uploaded) = std::sync::mpsc::channel();
+    // One byte says that all input was sent.
+    let (mut done, mut uploaded) = UnixStream::pair().map_err(CtlError::Stdio)?;
     // Nobody waits for the result after a failure of the other direction.
-    on_thread::detach(move || drop(done.send(upload()))).map_err(CtlError::Stdio)?;
+    on_thread::detach(move || drop(upload().and_then(|()| done.write_all(&[0])))).map_err(CtlError::Stdio)?;
     match copy(&mut channel, &mut |bytes| write(bytes)) {
         // The node says why.
         Err(e) if e.kind() == io::ErrorKind::ConnectionReset && is_taken => {}
@@ -222,10 +223,10 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
         client.patience = TUNNEL_PATIENCE * 2;
         client.upgrade_again().map_err(|e| CtlError::Failed(e.to_string()))?;
     }
-    match uploaded.recv_timeout(GOODBYE) {
-        Ok(Ok(())) => Ok(()),
-        _ => Err(CtlError::Failed("the connection has ended before standard input did".into())),
-    }
+    uploaded
+        .set_read_timeout(Some(GOODBYE))
+        .and_then(|()| uploaded.read_exact(&mut [0]))
+        .map_err(|_| CtlError::Failed("the connection has ended before standard input did".into()))
 }
 
 /// `io::copy` would bring `splice` and `sendfile` into the binary, and leave lines without an end in a buffer.

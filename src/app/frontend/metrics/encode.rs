@@ -86,11 +86,9 @@ impl Encoder<'_> {
         samples: impl IntoIterator<Item = Sample<'s, N>>,
     ) -> Result {
         let mut family = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (values, value) in samples {
-            let labels: Vec<(&str, &str)> = labels.into_iter().zip(values).collect();
-            family.encode_family(&labels)?.encode_gauge(&value)?;
-        }
-        Ok(())
+        samples
+            .into_iter()
+            .try_for_each(|(values, value)| sample(&mut family, &labels, &values, value, level))
     }
 
     fn counters<'s, const N: usize>(
@@ -112,12 +110,25 @@ impl Encoder<'_> {
         samples: impl IntoIterator<Item = Sample<'s, N>>,
     ) -> Result {
         let mut family = self.0.encode_descriptor(name, help, unit, MetricType::Counter)?;
-        for (values, value) in samples {
-            let labels: Vec<(&str, &str)> = labels.into_iter().zip(values).collect();
-            count(&mut family.encode_family(&labels)?, value)?;
-        }
-        Ok(())
+        samples
+            .into_iter()
+            .try_for_each(|(values, value)| sample(&mut family, &labels, &values, value, count))
     }
+}
+
+fn sample(
+    family: &mut MetricEncoder<'_>,
+    labels: &[&str],
+    values: &[&str],
+    value: u64,
+    write: fn(&mut MetricEncoder<'_>, u64) -> Result,
+) -> Result {
+    let labels: Vec<(&str, &str)> = labels.iter().copied().zip(values.iter().copied()).collect();
+    write(&mut family.encode_family(&labels)?, value)
+}
+
+fn level(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
+    metric.encode_gauge(&value)
 }
 
 fn count(metric: &mut MetricEncoder<'_>, value: u64) -> Result {

@@ -1,6 +1,6 @@
 //! The options and counters of the history. They are in memory, and a commit writes those that have changed to one table.
 
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use super::{
     failure::{Failure, Result},
@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     base::{
+        flat::FlatMap,
         limits::HISTORY_AGE,
         logs,
         model::{DiskKeep, Reach, Room, dating::Steady},
@@ -24,7 +25,7 @@ pub(super) struct Books {
     committed: Head,
     /// The start and the time in the head as it was loaded, last committed, and last written.
     stamps: [(i64, Steady); 3],
-    rooms: BTreeMap<RoomId, Tally>,
+    rooms: FlatMap<RoomId, Tally>,
     /// The tallies that the open transaction has touched, as they were before.
     before: Vec<(RoomId, Option<Tally>)>,
     /// The open transaction has changed a row of any table.
@@ -138,7 +139,7 @@ impl Books {
         sql.each("SELECT room, record FROM books", &[], &mut |row| {
             match row.get(0)? {
                 0 => books.head = unseal(row, 1).ok_or(Failure::Damaged)?,
-                room => _ = books.rooms.insert(room, unseal(row, 1).ok_or(Failure::Damaged)?),
+                room => books.rooms.insert(room, unseal(row, 1).ok_or(Failure::Damaged)?),
             }
             Ok(true)
         })?;
@@ -242,14 +243,14 @@ impl Books {
 
     /// The number has to come from these books.
     pub(super) fn tally(&self, room: RoomId) -> &Tally {
-        &self.rooms[&room]
+        self.rooms.get(&room).unwrap_or_else(|| unreachable!("the ID is from these books"))
     }
 
     pub(super) fn edit(&mut self, room: RoomId) -> &mut Tally {
         if !self.before.iter().any(|(touched, _)| *touched == room) {
             self.before.push((room, self.rooms.get(&room).cloned()));
         }
-        self.rooms.entry(room).or_default()
+        self.rooms.get_or_insert(room, Tally::default())
     }
 
     pub(super) fn remove(&mut self, room: RoomId) {
@@ -328,8 +329,8 @@ impl Books {
         for (room, before) in std::mem::take(&mut self.before) {
             match before {
                 Some(tally) => self.rooms.insert(room, tally),
-                None => self.rooms.remove(&room),
-            };
+                None => _ = self.rooms.remove(&room),
+            }
         }
         (self.head, self.is_changed) = (self.committed.clone(), false);
     }
