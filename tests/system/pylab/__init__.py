@@ -10,6 +10,7 @@ machines    home directories, and the programs that run there
 nodes       the driver of nodes, by their JSON lines
 leaves      a hub and its leaves, their readings, and the count of lost and doubled lines
 servers     sshd, mosquitto and echoes
+stock       clients and servers on stock rust-libp2p
 mqtt        packets of MQTT
 mainline    a DHT of libtorrent and bittorrent-dht, and a model of one with millions of nodes
 house       Home Assistant and zigbee2mqtt
