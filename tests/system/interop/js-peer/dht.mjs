@@ -31,6 +31,7 @@ const peers = await Promise.all(ips.map((ip) => createLibp2p({
   transports: [tcp()],
   connectionEncrypters: [noise()],
   streamMuxers: [yamux()],
+  // The monitor closes a connection whose ping is late, which would relieve the node that these peers load.
   connectionMonitor: { enabled: false },
   services: { identify: identify() }
 })))

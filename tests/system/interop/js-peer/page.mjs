@@ -17,6 +17,7 @@ function emit (event) {
   request.send(JSON.stringify(event))
 }
 
+// The IDs of warren's rooms. js-libp2p's own consist of author and number.
 const msgIdFn = async ({ data }) => new Uint8Array(await crypto.subtle.digest('SHA-256', data))
 
 try {
@@ -24,7 +25,9 @@ try {
     transports: [webSockets(), webTransport()],
     connectionEncrypters: [noise()],
     streamMuxers: [yamux()],
+    // In a browser, js-libp2p would refuse loopback addresses and WebSockets without TLS.
     connectionGater: { denyDialMultiaddr: () => false },
+    // The monitor's pings would compete with those below, and time out while the page is frozen.
     connectionMonitor: { enabled: false },
     services: { identify: identify(), ping: ping(), pubsub: gossipsub({ msgIdFn }) }
   })

@@ -122,9 +122,10 @@ const node = await createLibp2p({
       globalSignaturePolicy: options.unsigned ? 'StrictNoSign' : 'StrictSign',
       emitSelf: false,
       ...mesh(options['fan-out']),
-      // Those through a relay, which cuts them at some time.
+      // By default gossipsub avoids circuits with limits, over which the checks of relays send their lines.
       runOnLimitedConnection: options.relay.length > 0,
       // By default author and number of a signed message, and SHA-256 of the data of an unsigned one.
+      // warren's rooms always use the hash. The checks with --own-ids cover the default.
       ...options['own-ids'] ? {} : { msgIdFn: (message) => sha256(message.data) }
     })
   },

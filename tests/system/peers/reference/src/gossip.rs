@@ -74,6 +74,7 @@ pub(crate) fn config(fan_out: usize, validation: Validation, own_ids: bool) -> R
         .mesh_n_low(fan_out.saturating_sub(1))
         .mesh_n_high(2 * fan_out)
         .mesh_outbound_min((fan_out / 2).min(2));
+    // warren's rooms name a message by its hash.
     if !own_ids {
         config.message_id_fn(|message| Sha256::digest(&message.data).to_vec().into());
     }
