@@ -212,7 +212,7 @@ impl Leaves {
     pub(crate) fn lost_file(&self, rooms: &Rooms) -> Option<&'static str> {
         rooms.membership().order().iter().filter_map(|room| rooms.log().crossings(room)).find_map(|crossings| {
 if crossings.has_leaves() {
-let why = "this hub has lost its file 'leaves', and refuses its leaves; restore a backup, or admit each with 'warren approve'";
+let why = "this hub has lost its file 'leaves', and refuses its leaves; restore a backup, or 'warren approve' those that you trust";
 return (self.hub.registry.leaves.is_empty() && self.hub.check_file().is_ok()).then_some(why);
 }
 let why = "this leaf has lost its file 'hub', so its lines stay queued; join with an invitation of its hub";

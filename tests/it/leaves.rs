@@ -280,3 +280,30 @@ fn a_large_value_that_did_not_fit_comes_once_when_the_leaf_has_room() {
     ok(&hub.machine, "pub plant/all/image end");
     assert!(run(&cellar, "sub plant/all/image --since 1h -n 2").stdout == format!("{image}\nend\n"));
 }
+
+#[test]
+fn a_restored_hub_gives_its_leaves_a_gap_and_its_own_values_and_can_repeat_a_removal() {
+    let mut hub = Hub::start(&[]);
+    let (state, backup) = (hub.machine.dir.path("kept"), hub.machine.dir.path("backup"));
+    let mut cellar = hub.leaf("cellar", &[]);
+    ok(&hub.machine, "pub --retain plant/all/mode old");
+    ok(&hub.machine, "invite --leaf plant");
+    assert_eq!(finish(&hub.machine.dir, &["backup", "--state-dir", &state, &backup]).code, Some(0));
+    ok(&hub.machine, "pub --retain plant/all/mode new");
+    cellar.node.wait("the new value", |event| event.text("text") == "new");
+    hub.invitation = ok(&hub.machine, "invite --leaf plant").trim().into();
+    let _stolen = hub.leaf("attic", &[]);
+    hub.machine.stop();
+    assert_eq!(
+        finish(&hub.machine.dir, &["restore", "--replace", "--state-dir", &state, &backup]).code,
+        Some(0)
+    );
+    hub.restart();
+    assert_eq!(cellar.node.event("gap").text("nick"), "hub");
+    until("the old value", || {
+        (run(&cellar, "sub plant/all/mode --last -n 1").stdout == "old\n").then_some(())
+    });
+    until("a removal", || (run(&hub.machine, "remove attic").code == Some(0)).then_some(()));
+    let roster = hub.machine.node.done("members", &[]);
+    assert_eq!(["waiting", "removed"].map(|list| roster.list(list).len()), [0, 1]);
+}

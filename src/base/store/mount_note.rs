@@ -27,11 +27,13 @@ pub(crate) struct MountNote {
     points: FlatMap<String, String>,
     /// The file could be read, or there is none. Until then it is not written.
     is_read: bool,
+    /// The file had no valid beginning. The next change replaces it.
+    pub(crate) is_damaged: bool,
 }
 
 impl MountNote {
     pub(crate) fn read(path: Option<PathBuf>) -> Self {
-        let mut note = MountNote { path, points: FlatMap::default(), is_read: false };
+        let mut note = MountNote { path, points: FlatMap::default(), is_read: false, is_damaged: false };
         // `check_readable` is called again where a failure matters.
         let _ = note.check_readable();
         note
@@ -53,6 +55,7 @@ impl MountNote {
         };
         let text = String::from_utf8_lossy(&bytes);
         let entries = text.strip_prefix(FIRST_LINE).unwrap_or_else(|| {
+            self.is_damaged = true;
             logs::warn!("'{name}' is damaged, so a disk that is missing now is taken for a new one");
             ""
         });

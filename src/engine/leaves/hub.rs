@@ -180,6 +180,16 @@ impl Hub {
         find(&mut present.map(|(peer, one)| (peer, &**one)), name, room, rooms)
     }
 
+    /// The same among the boards that wait.
+    pub(crate) fn find_waiting(
+        &self,
+        name: &PeerName,
+        room: Option<&Room>,
+        rooms: &Rooms,
+    ) -> Result<Option<(PeerId, Room)>, Refusal> {
+        find(&mut self.registry.waiting.iter().map(|(peer, one)| (peer, one)), name, room, rooms)
+    }
+
     /// Removes a leaf. Returns its invitation if that was closed now.
     pub(crate) fn remove(
         &mut self,
@@ -188,8 +198,7 @@ impl Hub {
         rooms: &mut Rooms,
         links: &mut Links,
     ) -> Option<InvitationId> {
-        let Enrolment { fleet, invitation, .. } = self.registry.present(&peer)?.clone();
-        self.registry.remove(&peer);
+        let Enrolment { fleet, invitation, .. } = self.registry.remove(&peer)?.clone();
         links.close(&peer);
         room_of(&fleet, rooms)
             .zip(rooms.bridge())
@@ -206,9 +215,8 @@ impl Hub {
         rooms: &mut Rooms,
         links: &mut Links,
     ) -> Result<(Room, PeerId, Vec<PeerId>), Refusal> {
-        let waiting = || self.registry.waiting.iter().map(|(peer, one)| (peer, one));
-        let found = find(&mut waiting(), name, room, rooms)?.and_then(|(peer, room)| {
-            Some((waiting().find(|(other, _)| **other == peer)?.1.clone(), peer, room))
+        let found = self.find_waiting(name, room, rooms)?.and_then(|(peer, room)| {
+            Some((self.registry.waiting.iter().find(|(other, _)| *other == peer)?.1.clone(), peer, room))
         });
         let (new, peer, room) = found.ok_or_else(|| {
             Refusal::Private(format!("no board '{name}' waits; 'warren members' lists those that do"))

@@ -211,9 +211,13 @@ impl Link {
                 self.output.close();
             }
         }
-        let seconds = (bridge.time_ms() / 1000) as u32;
-        bridge.crossing(far).into_iter().for_each(|crossing| crossing.seen = seconds);
+        self.note_contact(bridge);
         read
+    }
+
+    pub(super) fn note_contact(&self, bridge: &mut Bridge<'_>) {
+        let seconds = (bridge.time_ms() / 1000) as u32;
+        bridge.crossing(&self.far).into_iter().for_each(|crossing| crossing.seen = seconds);
     }
 
     fn fill(&mut self, frame: &mut Frame, bridge: &mut Bridge<'_>) -> Read {

@@ -125,13 +125,19 @@ impl Links {
         }
         let missed = crossing.missed.clone();
         let values = bridge.missed_values(&far, &missed, greeting.largest);
-        let ((output, frames), offset, room) =
+        let gap = bridge.owed_gap(&far, greeting.stored());
+        let ((output, frames), mut offset, room) =
             (async_channel::unbounded(), bridge.resume(&far, greeting.stored())?, far.room.clone());
         bridge.pass(&far, offset);
+        // The leaf may have later retained values than the hub now, so it gets them all again.
+        if gap.is_some() && !far.is_hub() {
+            offset = 0;
+            bridge.pass(&far, offset);
+        }
         self.number = self.number.wrapping_add(1);
         self.ends.get_or_insert(room.clone(), (false, 0)).0 = far.is_hub();
         let mut link = Box::new(Link::new(far, self.number, output, greeting.log, offset));
-        if let Some(cut_run) = bridge.owed_gap(&link.far, greeting.stored()) {
+        if let Some(cut_run) = gap {
             link.begin_with_gap(cut_run);
         }
         link.begin_with_missed(missed, values);
@@ -153,6 +159,7 @@ impl Links {
         bridge: &mut Bridge<'_>,
     ) {
         let Some(link) = self.links.get_mut(&peer).filter(|link| link.number == number) else { return };
+        link.note_contact(bridge);
         if frame.and_then(|(frame, bodies)| link.on_frame(frame, bodies, bridge)).is_none() {
             logs::debug!("the link with {peer} has ended");
             return self.close(&peer);

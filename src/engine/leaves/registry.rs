@@ -150,8 +150,9 @@ impl Registry {
         if self.invitations.len() >= limits::INVITATIONS {
             self.invitations.remove(self.invitations.iter().position(|old| !old.admits(seconds))?);
         }
+        // A recalled invitation is closed. It must not replace a lost file, whose absence protects the backup.
+        self.is_unsaved |= new.is_open;
         self.invitations.push(new);
-        self.is_unsaved = true;
         Some(())
     }
 
@@ -237,11 +238,17 @@ impl Registry {
         Ok(())
     }
 
-    pub(super) fn remove(&mut self, peer: &PeerId) {
-        self.leaves
-            .get_mut(peer)
-            .into_iter()
-            .for_each(|one| (one.is_removed, self.is_unsaved) = (true, true));
+    /// Removes a leaf, or a board that waits.
+    pub(super) fn remove(&mut self, peer: &PeerId) -> Option<&Enrolment> {
+        if let Some(at) = self.waiting.iter().position(|(other, _)| other == peer)
+            && self.leaves.len() < limits::RECORDS
+        {
+            let (_, board) = self.waiting.remove(at)?;
+            self.leaves.insert(*peer, Box::new(board));
+        }
+        let removed = self.leaves.get_mut(peer)?;
+        (removed.is_removed, self.is_unsaved) = (true, true);
+        Some(removed)
     }
 
     pub(super) fn invitation(&self, greeting: &Greeting) -> Option<&LeafInvitation> {

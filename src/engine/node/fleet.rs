@@ -376,9 +376,17 @@ impl Node {
     }
 
     /// The leaf that a name means. Contacts and the names in rosters come first, since a board chooses its own name.
-    fn find_leaf(&mut self, name: &PeerName, room: Option<&Room>) -> Result<Option<(PeerId, Room)>, Refusal> {
+    fn find_leaf(
+        &mut self,
+        name: &PeerName,
+        room: Option<&Room>,
+        may_wait: bool,
+    ) -> Result<Option<(PeerId, Room)>, Refusal> {
         let (leaves, rooms) = self.leaves_and_rooms()?;
-        let found = leaves.hub.find(name, room, rooms)?;
+        let found = match leaves.hub.find(name, room, rooms)? {
+            None if may_wait => leaves.hub.find_waiting(name, room, rooms)?,
+            found => found,
+        };
         let is_contact =
             matches!(name, PeerName::Word(word) if rooms.membership().contact_called(word).is_some());
         Ok(found.filter(|_| !is_contact && self.directory().device(name) == Ok(None)))
@@ -386,7 +394,7 @@ impl Node {
 
     fn resolve_leaf(&mut self, name: &PeerName) -> Result<Option<Answer>, Refusal> {
         let nick = if let PeerName::Word(word) = name { Some(word.clone()) } else { None };
-        Ok(self.find_leaf(name, None)?.map(|(peer, _)| Answer::Peer(peer, nick)))
+        Ok(self.find_leaf(name, None, false)?.map(|(peer, _)| Answer::Peer(peer, nick)))
     }
 
     fn remove_leaf(
@@ -395,7 +403,7 @@ impl Node {
         room: Option<&Room>,
         keeps_invitation: bool,
     ) -> Result<Option<Answer>, Refusal> {
-        let Some((peer, room)) = self.find_leaf(name, room)? else { return Ok(None) };
+        let Some((peer, room)) = self.find_leaf(name, room, true)? else { return Ok(None) };
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let closed = leaves.hub.remove(peer, keeps_invitation, rooms, &mut leaves.links);
         self.drop_leaf(peer);

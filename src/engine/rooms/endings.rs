@@ -102,6 +102,15 @@ impl Endings {
             .unwrap_or(0)
     }
 
+    /// The run that stands for this node's restore in a room, or 0.
+    pub(super) fn restore_run(&self, room: &Room) -> u64 {
+        let first = self.runs.iter().find(|ending| ending.room == key_of(room));
+        match (self.runs.first(), first) {
+            (Some(Ending { room: RESTORED, .. }), Some(Ending { run, lines: 0, flags: CUT, .. })) => *run,
+            _ => 0,
+        }
+    }
+
     /// This node joins a room, so a run that is open there has crashed. `stored`: what the disk has of a run.
     pub(super) fn on_joined<'a>(&mut self, room: &Room, stored: &dyn Fn(u64) -> Option<&'a Run>) {
         for ending in self.runs.iter_mut().filter(|ending| ending.room == key_of(room)) {

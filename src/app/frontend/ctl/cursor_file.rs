@@ -145,6 +145,11 @@ fn check_disk(path: &Path) -> io::Result<()> {
             "its disk is missing; mount that at '{point}', or make an empty file of that name to begin anew"
         )));
     }
+    if note.is_damaged && !store::exists(path) {
+        return Err(io::Error::other(
+            "its disk may be missing, since 'cursor-disks' in the state directory is damaged; check the disk, and remove that file",
+        ));
+    }
     note.update(dir, &FaultList::default());
     Ok(())
 }

@@ -99,10 +99,16 @@ fn ask_all(
     time: Duration,
 ) -> Result<(), CtlError> {
     let fleet = connect(control.clone())?.upgrade(&Upgrade::Fleet { or_members: false })?.value;
+    let others = fleet.list("nodes").get(1..).unwrap_or_default();
+    if others.is_empty() {
+        return Err(CtlError::Failed(
+            "the fleet has no other device; check --fleet and 'warren members'".into(),
+        ));
+    }
     let ask = move |peer: String| {
         exchange(connect(control)?, peer.parse()?, service, &request, time + limits::FLEET_GRACE)
     };
-    ask_each(fleet.list("nodes").get(1..).unwrap_or_default(), time, ask, &|_, name, response| {
+    ask_each(others, time, ask, &|_, name, response| {
         let words = response
             .as_ref()
             .map_or_else(CtlError::to_string, |bytes| String::from_utf8_lossy(bytes).trim_end().into());

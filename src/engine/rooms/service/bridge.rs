@@ -176,12 +176,17 @@ impl Bridge<'_> {
         Some(offset.max(first))
     }
 
-    /// Whether lines for a far end may have been lost with another history or hub, or with a run of a leaf. Returns the value
-    /// that [`Crossing::cut_run`] gets when the far end has stored the gap.
-    pub(crate) fn owed_gap(&self, far: &FarEnd, mark: Mark) -> Option<u64> {
-        let (ledger, cut) =
-            (self.ledger(&far.room)?, if far.is_hub() { self.sending.latest_cut(&far.room) } else { 0 });
-        (is_foreign(mark, ledger) || cut > ledger.crossings.get(far.peer)?.cut_run).then_some(cut)
+    /// Whether lines for a far end may have been lost with another history or hub, with a run of a leaf, or by a restore.
+    /// Returns the value that [`Crossing::cut_run`] gets when the far end has stored the gap.
+    pub(crate) fn owed_gap(&mut self, far: &FarEnd, mark: Mark) -> Option<u64> {
+        let (is_foreign, cut) =
+            (is_foreign(mark, self.ledger(&far.room)?), self.sending.latest_cut(&far.room, far.is_hub()));
+        let crossing = self.crossing(far)?;
+        // A new leaf has missed nothing.
+        if mark.log == 0 && !far.is_hub() {
+            crossing.cut_run = cut;
+        }
+        (is_foreign || cut > crossing.cut_run).then_some(cut)
     }
 
     /// The offset up to which lines may be sent. A line that a crash takes from the log can come back at another offset, and

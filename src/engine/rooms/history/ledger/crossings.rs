@@ -51,7 +51,7 @@ pub(crate) struct Crossing {
     pub(crate) hub: Author,
     #[prost(uint64, tag = "11")]
     pub(crate) first: u64,
-    /// At a leaf: the latest run that a crash has cut short, and for which the hub has a gap.
+    /// The latest run that a crash or a restore has cut short, and for which the other end has a gap.
     #[prost(uint64, tag = "12")]
     pub(crate) cut_run: u64,
 }

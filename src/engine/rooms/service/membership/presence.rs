@@ -390,6 +390,8 @@ impl Membership {
         let Some(state) = self.joined.get_mut(&room) else { return };
         let nick = state.members.member(&peer).and_then(|member| member.nick.clone());
         let had_neighbour = state.members.has_neighbour();
+        // A quiet member was online until now.
+        nick.iter().for_each(|nick| self.privacy.keys.on_heard(&room, &peer, nick));
         // The name is looked up before the removal, while the member still owns it.
         let nick = self.shown_name(&room, &peer, nick);
         let Some(state) = self.joined.get_mut(&room) else { return };

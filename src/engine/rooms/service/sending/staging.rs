@@ -96,9 +96,9 @@ impl Sending {
         });
     }
 
-    /// The latest run whose last lines may be lost, or 0.
-    pub(crate) fn latest_cut(&self, room: &Room) -> u64 {
-        self.endings.latest_cut(room)
+    /// The latest run whose last lines may be lost, or 0. A hub stores commands before it sends them, so only its restore counts.
+    pub(crate) fn latest_cut(&self, room: &Room, is_leaf: bool) -> u64 {
+        if is_leaf { self.endings.latest_cut(room) } else { self.endings.restore_run(room) }
     }
 
     pub(crate) fn take_outcome(&mut self) -> Option<Outcome> {
