@@ -58,6 +58,7 @@ pub const MQTT: Target = Target(&[
 /// The small protocols between peers.
 pub const PEERS: Target = Target(&[
     (upkeep::fuzzing::stream, upkeep::fuzzing::samples),
+    (net::nat::autonat::fuzzing::request, net::nat::autonat::fuzzing::requests),
     (net::relay::fuzzing::request, net::relay::fuzzing::requests),
     (net::discovery::kademlia::fuzzing::message, net::discovery::kademlia::fuzzing::samples),
     #[cfg(feature = "mainline")]

@@ -8,6 +8,7 @@ pub(crate) mod admission;
 pub(crate) mod bootstrap;
 pub(crate) mod browsers;
 pub(crate) mod checks;
+pub(crate) mod containers;
 pub(crate) mod dial_error;
 pub(crate) mod limits;
 pub(crate) mod pruning;

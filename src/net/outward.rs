@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use libp2p::Multiaddr;
 
-use super::{address::interface_name, scope, transport::netlink};
+use super::scope;
 
 /// The addresses from which packets go to the Internet, by IPv4 and by IPv6.
 pub(crate) struct Outward([Option<IpAddr>; 2]);
@@ -47,22 +47,4 @@ impl OuterAddresses {
     pub(crate) fn all(&self) -> &[Multiaddr] {
         &self.0
     }
-}
-
-/// Whether an address is an inner one on an interface of a container engine. Peers are not told of it: even a container reaches
-/// its host at the host's other addresses.
-pub(crate) fn is_of_containers(addr: &Multiaddr) -> bool {
-    scope::ip_of(addr).is_some_and(|ip| {
-        Outward::now().is_inner(ip)
-            && netlink::interface_of(ip).is_some_and(|index| is_for_containers(&interface_name(index)))
-    })
-}
-
-fn is_for_containers(interface: &str) -> bool {
-    const PREFIXES: [&str; 9] =
-        ["cali", "cilium", "cni", "docker", "flannel", "kube-", "lxc", "podman", "veth"];
-    // Docker names a bridge by the ID of its network, and OpenWrt has `br-lan`.
-    let is_id = |id: &str| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    PREFIXES.iter().any(|prefix| interface.starts_with(prefix))
-        || interface.strip_prefix("br-").is_some_and(is_id)
 }

@@ -10,10 +10,7 @@ use libp2p::{
     },
 };
 
-use super::{
-    outward::{Outward, is_of_containers},
-    scope,
-};
+use super::{outward::Outward, scope};
 
 /// The addresses of a node, as a protocol of the swarm learns them.
 pub struct OwnAddresses {
@@ -91,7 +88,6 @@ impl OwnAddresses {
     /// the protocol gets in its place.
     pub fn on_swarm_event(&mut self, event: FromSwarm<'_>, mut tell: impl FnMut(FromSwarm<'_>)) {
         let (addr, is_listener, is_new) = match &event {
-            FromSwarm::NewListenAddr(new) if is_of_containers(new.addr) => return,
             FromSwarm::NewListenAddr(new) => (new.addr, true, true),
             FromSwarm::ExpiredListenAddr(old) => (old.addr, true, false),
             FromSwarm::ExternalAddrConfirmed(new) => (new.addr, false, true),

@@ -89,10 +89,7 @@ impl Node {
             Command::Peers => Ok(self.peers()),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => Ok(self.counters()),
-            Command::Monitoring | Command::Ready if !features::METRICS.is_built => {
-                Err(Refusal::NotBuilt(features::METRICS.noun))
-            }
-            Command::Monitoring => Ok(Answer::Monitoring(monitoring::collect(self).into())),
+            Command::Monitoring => monitoring::collect(self),
             Command::Ready => monitoring::check_ready(self, Instant::now()),
             Command::Status => Ok(self.status()),
             Command::Nat => Ok(Answer::Nat(self.nat_info())),

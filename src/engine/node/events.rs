@@ -25,6 +25,7 @@ use crate::{
     },
     net::{
         connections::{
+            containers::is_of_containers,
             dial_error,
             table::AGENT,
             upkeep::{self, News},
@@ -35,7 +36,6 @@ use crate::{
             report::{NatInfo, Reachability},
             uplinks::Uplinks,
         },
-        outward::is_of_containers,
         protocols::Caller,
         relay::{self, limits::RESERVATIONS},
         scope::{self, Prefix},

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::Node;
 use crate::{
-    base::metrics::DialOutcome,
+    base::{features::METRICS, metrics::DialOutcome},
     engine::{
         api::{
             Answer, Refusal,
@@ -17,7 +17,11 @@ use crate::{
     net::named_hosts::{HostState, NamedHost},
 };
 
-pub(super) fn collect(node: &Node) -> Monitoring {
+const BUILT: Result<(), Refusal> =
+    if METRICS.is_built { Ok(()) } else { Err(Refusal::NotBuilt(METRICS.noun)) };
+
+pub(super) fn collect(node: &Node) -> Result<Answer, Refusal> {
+    BUILT?;
     let mut all = Monitoring::default();
     if let Some(services) = node.services.get() {
         all.registrations = services.registrations(Instant::now());
@@ -63,12 +67,13 @@ pub(super) fn collect(node: &Node) -> Monitoring {
             }
         }
     }
-    all
+    Ok(Answer::Monitoring(all.into()))
 }
 
 /// A node is ready when it may write in its rooms, and has what their members remember. The first node has nobody to meet: each
 /// of its bootstrap addresses has answered, leads to itself, or is a name that does not exist yet.
 pub(super) fn check_ready(node: &mut Node, now: Instant) -> Result<Answer, Refusal> {
+    BUILT?;
     let is_settled = |host: NamedHost| {
         let is_nobody = host.state == HostState::Unused
             || host.cause.is_some_and(|cause| cause.outcome == DialOutcome::UnknownName);

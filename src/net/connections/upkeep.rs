@@ -39,6 +39,7 @@ use super::{browsers::BrowserAddresses, limits};
 use crate::{
     base::{features, logs, mutex::Mutex},
     net::{
+        connections::containers::is_of_containers,
         introduction::Introduction,
         outward::OuterAddresses,
         own_addresses::OwnAddresses,
@@ -235,6 +236,7 @@ impl NetworkBehaviour for Behaviour {
             {
                 self.browsers.forget(&closed.peer_id);
             }
+            FromSwarm::NewListenAddr(new) if is_of_containers(new.addr) => {}
             FromSwarm::NewListenAddr(_)
             | FromSwarm::ExpiredListenAddr(_)
             | FromSwarm::ExternalAddrConfirmed(_)

@@ -1,0 +1,35 @@
+//! What `tests/fuzz` asks of AutoNAT v1.
+
+use libp2p::Multiaddr;
+
+use super::{server::DialPolicy, v1};
+use crate::{
+    base::protobuf::write_bytes,
+    net::{
+        fuzzing::{parsed, peer},
+        scope,
+    },
+};
+
+/// # Panics
+/// If the relay would dial a third party.
+pub(crate) fn request(input: &[u8]) -> bool {
+    let seen: Multiaddr = parsed("/ip4/198.51.100.1/tcp/1");
+    let policy = DialPolicy {
+        client: peer(1),
+        observed: Vec::from_iter(scope::ip_of(&seen)),
+        networks: Default::default(),
+    };
+    let Ok(targets) = v1::targets(input, &seen, &policy) else { return false };
+    assert!(targets.contains(&seen) && targets.iter().all(|addr| scope::ip_of(addr) == scope::ip_of(&seen)));
+    true
+}
+
+pub(crate) fn requests() -> Vec<Vec<u8>> {
+    let [mut info, mut dial, mut message] = Default::default();
+    write_bytes(&mut info, 1, &peer(1).to_bytes());
+    write_bytes(&mut info, 2, parsed::<Multiaddr>("/ip4/192.0.2.9/udp/7/quic-v1").as_ref());
+    write_bytes(&mut dial, 1, &info);
+    write_bytes(&mut message, 2, &dial);
+    vec![message]
+}
