@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use crate::net::{
-    connections::limits::{DELIVERY_PING, SAVED_ADDRESSES},
-    discovery::kademlia::limits::DHT_RECORD_TTL,
-    transport::limits::STREAM_INTERVAL,
+use crate::{
+    base::rate_limit::Rate,
+    net::{
+        connections::limits::{DELIVERY_PING, SAVED_ADDRESSES},
+        discovery::kademlia::limits::DHT_RECORD_TTL,
+        transport::limits::STREAM_INTERVAL,
+    },
 };
 
 /// What the operator named and what does not work yet, such as an address that DHCP assigns later, is tried again after
@@ -186,6 +189,9 @@ pub(crate) const WATCHERS: usize = 2;
 
 /// How often `--offline-after` doubles while nodes are late. Then 5 s are about as slow as the default.
 pub(crate) const PATIENCE_DOUBLINGS: u32 = 3;
+
+/// The questions for living members that a calm room has. A newcomer causes a few, when it closes surplus connections.
+pub(crate) const NEEDLESS_DOUBTS: Rate = Rate { burst: 3, interval: Duration::from_secs(5) };
 
 /// The peers whose beats a node watches. The centre of a star has those of all its connections.
 pub(crate) const WATCHED: usize = 128;

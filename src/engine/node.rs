@@ -389,6 +389,8 @@ impl Node {
             self.rooms.on_wake(now);
             self.traversal.port_mapping.on_wake();
         }
+        self.connections.is_strained =
+            self.timer.is_starved(now) || self.pulse.get().is_some_and(Pulse::is_strained);
         self.browsers.renew_webtransport(self.swarm.behaviour_mut(), self.timer.wall_clock());
         self.api.today.update(self.timer.wall_clock());
         Account::Mail.switch();

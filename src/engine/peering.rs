@@ -11,14 +11,11 @@ mod peer_records;
 mod pruner;
 mod settings;
 
-use std::{
-    io,
-    time::{Duration, Instant},
-};
+use std::{io, time::Instant};
 
 use heapless::LinearMap;
 use libp2p::{
-    Multiaddr, PeerId, ping,
+    Multiaddr, PeerId,
     swarm::{ConnectionId, DialError, dial_opts::DialOpts},
 };
 use smol::future;
@@ -98,6 +95,8 @@ pub struct Connections {
     lan: Vec<Prefix>,
     /// Only peers that the operator named are dialled.
     pub(crate) is_static: bool,
+    /// This node or its neighbours are short of CPU. A late ping closes no connection then, since a new one costs even more.
+    pub(crate) is_strained: bool,
     /// Dials of candidates that are under way.
     dialing: Dialing,
     /// When there may be a candidate to dial.
@@ -251,6 +250,7 @@ impl Connections {
             hearsay: Hearsay::default(),
             lan: settings.lan.to_vec(),
             is_static: settings.is_static,
+            is_strained: false,
             dialing: Dialing::new(),
             due: (!settings.is_static).then_some(now),
             prune_due: now + limits::UNUSED_PEER,
@@ -494,7 +494,7 @@ impl Connections {
         let is_alive = is_alive || entry.may_sleep();
         let Some(connection) = entry.connections.get_mut(&id).filter(|open| !open.is_closing) else { return };
         // A ping waits behind what fills a slow link. While that moves, the link is not dead.
-        if !is_alive && network.is_taking(&peer, id) {
+        if !is_alive && (self.is_strained || network.is_taking(&peer, id)) {
             return self.checks.request(peer, id, entry.rtt);
         }
         connection.is_alive = is_alive;
@@ -539,28 +539,6 @@ impl Connections {
         entry.recalls = info.protocols.contains(&history::service::PROTOCOL);
         self.book.learn(peer, info.listen_addrs.iter().cloned(), Source::Identify, now);
         self.find_same_key(peer);
-    }
-
-    /// Returns the round-trip time.
-    pub fn on_ping(&mut self, event: ping::Event, network: &mut dyn Network) -> Option<Duration> {
-        let ping::Event { peer, connection, result } = event;
-        match result {
-            Ok(rtt) => {
-                if let Some(entry) = self.table.peers.get_mut(&peer) {
-                    entry.rtt = Some(rtt);
-                }
-                return Some(rtt);
-            }
-            // Then only QUIC detects a peer that hangs. The transport detects a dead link.
-            Err(ping::Failure::Unsupported) => logs::debug!("{peer} does not answer pings"),
-            // It waited behind what fills a slow link.
-            Err(_) if network.is_taking(&peer, connection) => {}
-            Err(e) => {
-                logs::info!("{peer} does not answer, closing the connection: {e}");
-                network.close(connection);
-            }
-        }
-        None
     }
 
     fn add_candidate(

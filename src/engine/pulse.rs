@@ -75,15 +75,20 @@ impl Pulse {
         self.due = self.due.min(now);
     }
 
+    pub(crate) fn is_strained(&self) -> bool {
+        self.patience.as_ref().is_some_and(Patience::has_grown)
+    }
+
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         self.patience.as_ref().and(Some(self.due))
     }
 
     pub(crate) fn poll(&mut self, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
+        (0..rooms.membership_mut().take_needless_doubts()).for_each(|_| patience.on_needless_doubt(now));
         if now > self.due + patience.time().ping() {
             patience.on_late(now);
-        } else if patience.relax(now) {
+        } else if patience.relax(now) && !patience.has_grown() {
             // Others may have given this node up meanwhile.
             rooms.membership_mut().announce_soon(now);
         }
@@ -94,7 +99,7 @@ impl Pulse {
             let neighbours = successors(rooms, usize::MAX);
             for peer in neighbours.iter() {
                 // A new member may hang before it has a watcher.
-                if !self.known.contains(peer) {
+                if !self.known.contains(peer) && !self.is_strained() {
                     self.ping(*peer, own.beat(), own);
                 }
             }
@@ -107,7 +112,7 @@ impl Pulse {
             }
         }
         if now >= self.next_pings && rooms.membership().iter().any(|(_, members)| members.has_asked()) {
-            self.next_pings = now + 2 * own.silence();
+            self.next_pings = now + 4 * own.silence();
             for peer in successors(rooms, usize::MAX).iter().copied() {
                 self.ping(peer, Duration::ZERO, own);
             }

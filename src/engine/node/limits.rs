@@ -29,3 +29,12 @@ pub(crate) const MQTT_DELIVERY: Duration = Duration::from_millis(2500);
 
 /// Rights that one pairing grants.
 pub(crate) const PAIRING_RIGHTS: usize = 16;
+
+/// A timer that fires so much too late shows that the node had to wait for the CPU. A quarter of a check's time is gone then.
+pub(crate) const LATE: Duration = Duration::from_millis(500);
+
+/// A node is starved if it was late so many times, which a single pause does not cause ...
+pub(crate) const STARVED_TIMES: usize = 3;
+
+/// ... within this time. Sleep that lasts longer costs the connections, and so always counts as sleep.
+pub(crate) const STARVED_SPAN: Duration = Duration::from_secs(30);

@@ -1,6 +1,6 @@
 //! The one timer of the node's loop, which also notices that the machine has slept.
 
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use super::limits;
 use crate::base::delay::Delay;
@@ -12,11 +12,13 @@ pub(super) struct Timer {
     expected: Option<Instant>,
     /// The wall clock at a time of the monotonic one, which stands still while the machine sleeps.
     clocks: (Instant, SystemTime),
+    /// The last times at which the loop was late, the earliest first.
+    late: [Option<Instant>; limits::STARVED_TIMES],
 }
 
 impl Timer {
     pub(super) fn new(now: Instant, wall: SystemTime) -> Self {
-        Timer { delay: Delay::never(), expected: None, clocks: (now, wall) }
+        Timer { delay: Delay::never(), expected: None, clocks: (now, wall), late: Default::default() }
     }
 
     /// Sets the deadline. With `None` the timer never fires.
@@ -35,12 +37,21 @@ impl Timer {
         self.clocks.1
     }
 
+    /// Whether the loop is late again and again. Then this node is short of CPU, and has not slept.
+    pub(super) fn is_starved(&self, now: Instant) -> bool {
+        self.late[0].is_some_and(|first| now < first + limits::STARVED_SPAN)
+    }
+
     /// Whether this machine slept, or the program was stopped, since the last call.
     pub(super) fn has_slept(&mut self, now: Instant, wall: SystemTime) -> bool {
         let (before, wall_before) = std::mem::replace(&mut self.clocks, (now, wall));
         let elapsed = wall.duration_since(wall_before).unwrap_or_default();
-        let is_late = self.expected.is_some_and(|due| now > due + limits::SLEPT);
-        is_late || elapsed > now.duration_since(before) + limits::SLEPT
+        let delay = self.expected.map_or(Duration::ZERO, |due| now.saturating_duration_since(due));
+        if delay > limits::LATE {
+            self.late[0] = Some(now);
+            self.late.rotate_left(1);
+        }
+        delay > limits::SLEPT && !self.is_starved(now) || elapsed > now.duration_since(before) + limits::SLEPT
     }
 }
 
@@ -62,5 +73,17 @@ mod tests {
         let mut timer = Timer::new(now, wall);
         timer.set(Some(now));
         assert!(timer.has_slept(now + long, wall + long));
+    }
+
+    #[test]
+    fn a_loop_that_is_late_again_and_again_is_starved_and_has_not_slept() {
+        let (mut now, mut wall) = (Instant::now(), SystemTime::now());
+        let mut timer = Timer::new(now, wall);
+        let verdicts = [5, 5, 5, 100].map(Duration::from_secs).map(|pause| {
+            timer.set(Some(now));
+            (now, wall) = (now + pause, wall + pause);
+            (timer.has_slept(now, wall), timer.is_starved(now))
+        });
+        assert_eq!(verdicts, [(true, false), (true, false), (false, true), (true, false)]);
     }
 }

@@ -1,9 +1,9 @@
 //! Decides when connections are checked: after sleep, after a change of the network, and while they carry messages.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::{
-    Multiaddr, PeerId,
+    Multiaddr, PeerId, ping,
     swarm::{
         ConnectionId,
         dial_opts::{DialOpts, PeerCondition},
@@ -11,7 +11,10 @@ use libp2p::{
 };
 
 use super::{Connections, Network, dialer::one_circuit_each, limits};
-use crate::net::{connections::limits::DIAL_ADDRESSES, gossip::link, scope};
+use crate::{
+    base::logs,
+    net::{connections::limits::DIAL_ADDRESSES, gossip::link, scope},
+};
 
 /// A connection to a relay has moved to another uplink. A relay attests only the address at which a connection began, which
 /// the handshake has validated, so a new connection replaces it.
@@ -107,6 +110,28 @@ impl Connections {
                 redial(*peer, addrs, network);
             }
         }
+    }
+
+    /// Returns the round-trip time.
+    pub fn on_ping(&mut self, event: ping::Event, network: &mut dyn Network) -> Option<Duration> {
+        let ping::Event { peer, connection, result } = event;
+        match result {
+            Ok(rtt) => {
+                if let Some(entry) = self.table.peers.get_mut(&peer) {
+                    entry.rtt = Some(rtt);
+                }
+                return Some(rtt);
+            }
+            // Then only QUIC detects a peer that hangs. The transport detects a dead link.
+            Err(ping::Failure::Unsupported) => logs::debug!("{peer} does not answer pings"),
+            // It waited for the CPU, or behind what fills a slow link.
+            Err(_) if self.is_strained || network.is_taking(&peer, connection) => {}
+            Err(e) => {
+                logs::info!("{peer} does not answer, closing the connection: {e}");
+                network.close(connection);
+            }
+        }
+        None
     }
 
     /// Addresses and routes change one after the other.

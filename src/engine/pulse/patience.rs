@@ -3,18 +3,23 @@
 
 use std::time::{Duration, Instant};
 
-use crate::{base::model::OfflineAfter, engine::limits};
+use crate::{
+    base::{model::OfflineAfter, rate_limit::Bucket},
+    engine::limits,
+};
 
 pub(super) struct Patience {
     least: OfflineAfter,
     doublings: u32,
     /// When the patience has last changed, or had reason to grow.
     changed: Instant,
+    /// For [`limits::NEEDLESS_DOUBTS`].
+    needless: Option<Bucket>,
 }
 
 impl Patience {
     pub(super) fn new(least: OfflineAfter, now: Instant) -> Self {
-        Patience { least, doublings: 0, changed: now }
+        Patience { least, doublings: 0, changed: now, needless: None }
     }
 
     pub(super) fn time(&self) -> OfflineAfter {
@@ -26,6 +31,17 @@ impl Patience {
     pub(super) fn on_late(&mut self, now: Instant) {
         if self.doublings == 0 || now >= self.changed + self.least.beat() {
             (self.doublings, self.changed) = ((self.doublings + 1).min(limits::PATIENCE_DOUBLINGS), now);
+        }
+    }
+
+    pub(super) fn has_grown(&self) -> bool {
+        self.doublings > 0
+    }
+
+    /// The room was asked for a member that lives. Many such questions show that gossip lags, even if this node does not.
+    pub(super) fn on_needless_doubt(&mut self, now: Instant) {
+        if !limits::NEEDLESS_DOUBTS.admit(&mut self.needless, now) {
+            self.on_late(now);
         }
     }
 

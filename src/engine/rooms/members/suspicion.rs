@@ -26,6 +26,8 @@ pub(super) struct Suspicions {
     was_cut_off: bool,
     /// The least time that members with a pulse get at present.
     patience: Option<OfflineAfter>,
+    /// Questions that have turned out to be needless, since [`Members::take_needless_doubts`].
+    needless: u8,
 }
 
 struct Suspicion {
@@ -79,6 +81,15 @@ impl Members {
     /// A member has announced itself. `time`: none for one that does not answer.
     pub(crate) fn announced(&mut self, peer: &PeerId, time: Option<Timestamp>, pulse: Option<OfflineAfter>) {
         if let Some(member) = self.all.get_mut(peer) {
+            let is_asked = self
+                .doubts
+                .all
+                .iter()
+                .any(|doubt| doubt.peer == *peer && doubt.is_asked && doubt.holds(member));
+            // A newcomer just after a failure is most likely the member that was given up.
+            let is_back =
+                !member.answers() && self.doubts.dropped.is_some_and(|time| member.joined < time + DEAD_LINK);
+            self.doubts.needless = self.doubts.needless.saturating_add((is_asked || is_back).into());
             (member.announced, member.pulse) = (time.unwrap_or_default(), pulse);
         }
     }
@@ -103,6 +114,15 @@ impl Members {
     /// A neighbour has answered this node itself.
     pub(crate) fn on_alive(&mut self, peer: &PeerId) {
         self.doubts.all.retain(|doubt| doubt.peer != *peer);
+    }
+
+    pub(crate) fn take_needless_doubts(&mut self) -> u8 {
+        std::mem::take(&mut self.doubts.needless)
+    }
+
+    /// The least time between two answers of this node to the room.
+    pub(crate) fn answer_pause(&self) -> Duration {
+        self.doubts.patience.map_or(limits::MISSING_ANSWER, |own| own.ping().min(limits::MISSING_ANSWER))
     }
 
     /// More patience also extends the doubts that are running.

@@ -134,14 +134,15 @@ impl JoinedRooms {
         Some((room.clone(), Source::FormerTopic))
     }
 
-    /// In a small room every member answers a newcomer, in a large one a few do. Members with a pulse have to know each other.
+    /// In a small room every member answers a newcomer, in a large one a few do. Members with a pulse have to know each other,
+    /// so the rest of them answer later.
     pub(super) fn answer_newcomer(&mut self, room: &Room, now: Instant) {
         let has_pulse = self.offline_after.is_some();
-        if let Some(state) = self.get_mut(room)
-            && (fastrand::f64() < members::answer_chance(state.members.len())
-                || has_pulse && state.members.len() <= limits::WATCHED_MEMBERS)
-        {
-            state.announcer.answer(now, limits::PRESENCE_DELAY.mul_f64(fastrand::f64()));
+        let Some(JoinedRoom { members, announcer, .. }) = self.get_mut(room) else { return };
+        if fastrand::f64() < members::answer_chance(members.len()) {
+            announcer.answer(now, limits::PRESENCE_DELAY.mul_f64(fastrand::f64()));
+        } else if has_pulse && members.len() <= limits::WATCHED_MEMBERS {
+            announcer.answer(now, limits::LATER_ANSWERS * fastrand::u32(..members.len() as u32));
         }
     }
 

@@ -299,10 +299,6 @@ impl Membership {
     ) -> Result<(), Validation> {
         let (Envelope { author, room, nick, time, .. }, now) = (mark, clocks.now());
         let is_muted = self.moderation.is_muted(author);
-        let pause = self
-            .joined
-            .offline_after
-            .map_or(limits::MISSING_ANSWER, |own| own.ping().min(limits::MISSING_ANSWER));
         let Some(state) = self.joined.get_mut(room) else { return Ok(()) };
         // Typing marks have their own rate limit, and do not count against the member's lines.
         if features::MAIL.is_built
@@ -322,7 +318,7 @@ impl Membership {
         let is_believed = !is_muted && time.is_near(clocks.time(), limits::MISSING_AGE);
         for peer in missing {
             if *peer == self.local {
-                state.announcer.hurry(now, pause);
+                state.announcer.hurry(now, state.members.answer_pause());
             } else if is_believed {
                 state.members.on_asked(peer, Some(time), now);
             }
@@ -341,6 +337,10 @@ impl Membership {
 
     pub(crate) fn on_alive(&mut self, peer: &PeerId) {
         self.joined.values_mut().for_each(|state| state.members.on_alive(peer));
+    }
+
+    pub(crate) fn take_needless_doubts(&mut self) -> u8 {
+        self.joined.values_mut().map(|state| state.members.take_needless_doubts()).max().unwrap_or(0)
     }
 
     pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
