@@ -24,6 +24,8 @@ def main():
     nodes, service = resources["StatefulSet", "warren"], resources["Service", "warren"]
     pod = nodes["spec"]["template"]
     container, = pod["spec"]["containers"]
+    worker = resources["Deployment", "warren-worker"]["spec"]["template"]
+    added, = worker["spec"]["containers"]
     domain = f"warren.{nodes['metadata']['namespace']}.svc.cluster.local"
     bootstraps = {word.replace("$(NAMESPACE)", nodes["metadata"]["namespace"]).split("/")[2]
                   for word in container["args"] if word.startswith("--bootstrap=")}
@@ -39,8 +41,11 @@ def main():
     dashboard = json.loads((HERE / "grafana/warren.json").read_text(encoding="utf-8"))
     claims = {
         "the study has 67 nodes on 7 agents": (nodes["spec"]["replicas"], cluster["agents"]) == (67, 7),
-        "nodes meet at pods of the StatefulSet":
-            bool(bootstraps) and bootstraps <= {f"warren-{n}.{domain}" for n in range(nodes["spec"]["replicas"])},
+        "nodes meet at the first pod and at the service": bootstraps == {f"warren-0.{domain}", domain},
+        "workers have the nodes' labels": pod["metadata"]["labels"].items() < worker["metadata"]["labels"].items(),
+        "workers only add to the arguments and mounts of the nodes":
+            all(all(one in added[key] for one in value) if key in ("args", "volumeMounts") else added[key] == value
+                for key, value in container.items()),
         "Prometheus looks for the headless service": found == [f"_metrics._tcp.{domain}"],
         "the service, the policy and the PodMonitor select the nodes":
             service["spec"]["selector"] == policy["podSelector"]["matchLabels"]

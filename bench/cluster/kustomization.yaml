@@ -10,6 +10,8 @@ resources:
 replicas:
   - name: warren
     count: 67
+  - name: warren-worker
+    count: 0
 configMapGenerator:
   - name: warren
     behavior: merge

@@ -1,5 +1,4 @@
-# Nodes that keep their keys. They meet at the first two, which have names by this service; which keys those have shows
-# when they are reached.
+# The service names all pods, including those of workers.yaml, so a new pod finds the room while any member runs.
 apiVersion: v1
 kind: Service
 metadata:
@@ -15,6 +14,7 @@ spec:
     - {name: tcp, port: 4001, protocol: TCP}
     - {name: metrics, port: 9464, protocol: TCP}
 ---
+# The member with a volume. It keeps the room's key and history while no other pod runs.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -22,10 +22,8 @@ metadata:
   labels: {app.kubernetes.io/name: warren}
 spec:
   serviceName: warren
-  replicas: 3
+  replicas: 1
   podManagementPolicy: Parallel
-  # When all are replaced, a node has found the others again before the next one goes.
-  minReadySeconds: 10
   selector:
     matchLabels: {app.kubernetes.io/name: warren}
   template:
@@ -66,14 +64,14 @@ spec:
             - --listen=/ip4/0.0.0.0/udp/4001/quic-v1
             - --listen=/ip4/0.0.0.0/tcp/4001
             - --bootstrap=/dns4/warren-0.warren.$(NAMESPACE).svc.cluster.local/udp/4001/quic-v1
-            - --bootstrap=/dns4/warren-1.warren.$(NAMESPACE).svc.cluster.local/udp/4001/quic-v1
+            - --bootstrap=/dns4/warren.$(NAMESPACE).svc.cluster.local/udp/4001/quic-v1
             - --metrics=0.0.0.0:9464
           ports:
             - {name: quic, containerPort: 4001, protocol: UDP}
             - {name: tcp, containerPort: 4001, protocol: TCP}
             - {name: metrics, containerPort: 9464, protocol: TCP}
           # /healthz says that the node's loop answers, and nothing of its peers: so it tells when a node has started,
-          # and when it has to start again. No readiness probe: a node without peers still has to be found.
+          # and when it has to start again. /readyz says that the node has met its rooms, or is the first pod.
           startupProbe:
             httpGet: {path: /healthz, port: metrics}
             periodSeconds: 1
@@ -82,6 +80,10 @@ spec:
           livenessProbe:
             httpGet: {path: /healthz, port: metrics}
             periodSeconds: 20
+            timeoutSeconds: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 2
             timeoutSeconds: 6
           resources:
             requests: {cpu: 10m, memory: 16Mi}
@@ -97,7 +99,7 @@ spec:
         - name: config
           configMap: {name: warren}
   volumeClaimTemplates:
-    # The key, the address book and the clock.
+    # The keys and the history. Kubernetes refuses a change of this template in a StatefulSet that exists.
     - metadata:
         name: state
       spec:
@@ -105,7 +107,7 @@ spec:
         resources:
           requests: {storage: 16Mi}
 ---
-# One node at a time is moved when machines are drained, so that one of those that others meet at stays.
+# One node at a time is moved when machines are drained, so that others have the room's key and history.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
