@@ -2,7 +2,8 @@
 //!
 //! Each sends *beats* to a few neighbours, its *watchers*, so the cost does not grow with the room. A beat is one byte: the sender's
 //! [patience] in seconds. A watcher that misses one tells the rooms, which ask for the member and give it time to answer.
-//! A member may have failed together with its watchers, so during such a doubt each node also pings its neighbours once.
+//! A member may have failed together with its watchers, so a watcher that misses a beat also pings its other neighbours.
+//! If all nodes did that, the pings of a large room would make its beats late.
 //!
 //! No connection is closed here. A node that was only slow comes back without a handshake.
 
@@ -90,7 +91,7 @@ impl Pulse {
             patience.on_late(now);
         } else if patience.relax(now) && !patience.has_grown() {
             // Others may have given this node up meanwhile.
-            rooms.membership_mut().announce_soon(now);
+            rooms.membership_mut().announce_in_turn(now);
         }
         let own = patience.time();
         rooms.membership_mut().set_patience(own);
@@ -111,21 +112,24 @@ impl Pulse {
                 }
             }
         }
-        if now >= self.next_pings && rooms.membership().iter().any(|(_, members)| members.has_asked()) {
-            self.next_pings = now + 4 * own.silence();
-            for peer in successors(rooms, usize::MAX).iter().copied() {
-                self.ping(peer, Duration::ZERO, own);
-            }
+        for peer in rooms.membership_mut().take_doubted_neighbours() {
+            self.ping(peer, Duration::ZERO, own);
         }
     }
 
     pub(crate) fn on_event(&mut self, event: StreamEvent<PulseResult>, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
-        let own = patience.time();
+        let (own, has_grown) = (patience.time(), patience.has_grown());
         match event {
             StreamEvent::Inbound(caller, stream) => self.watch(caller, stream, own, false),
             StreamEvent::Done(PulseResult::Missed(caller, stream, time)) => {
                 rooms.membership_mut().on_silent(&caller.peer, now);
+                if now >= self.next_pings && !has_grown && self.known.contains(&caller.peer) {
+                    self.next_pings = now + 2 * own.silence();
+                    successors(rooms, usize::MAX)
+                        .iter()
+                        .for_each(|peer| self.ping(*peer, Duration::ZERO, own));
+                }
                 self.watch(caller, stream, time, true);
             }
             StreamEvent::Done(PulseResult::Recovered(caller, stream, time)) => {

@@ -329,7 +329,7 @@ pub(crate) const BATCH_UNSURE: Duration = Duration::from_secs(3);
 /// others several messages.
 pub(crate) const WATCHED_MEMBERS: usize = 128;
 
-/// The mean time between the further answers to a newcomer, in a room whose members have a pulse. A burst would delay their beats.
+/// The mean time between the answers to a newcomer, in a large room whose members have a pulse. A burst would delay their beats.
 pub(crate) const LATER_ANSWERS: Duration = Duration::from_millis(400);
 
 /// Members up to which a room counts as small: its members stay connected, and all may be asked at once.

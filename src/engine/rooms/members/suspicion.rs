@@ -28,6 +28,8 @@ pub(super) struct Suspicions {
     patience: Option<OfflineAfter>,
     /// Questions that have turned out to be needless, since [`Members::take_needless_doubts`].
     needless: u8,
+    /// Only neighbours with a pulse are ever in doubt.
+    to_ping: Vec<PeerId>,
 }
 
 struct Suspicion {
@@ -90,6 +92,11 @@ impl Members {
             let is_back =
                 !member.answers() && self.doubts.dropped.is_some_and(|time| member.joined < time + DEAD_LINK);
             self.doubts.needless = self.doubts.needless.saturating_add((is_asked || is_back).into());
+            // While late answers keep coming in a strained room, the other members' answers may be behind them.
+            if is_asked && member.pulse.is_some() && self.doubts.patience > member.pulse {
+                let end = member.last_message + member.wait(self.doubts.patience);
+                self.doubts.all.iter_mut().for_each(|doubt| doubt.end = doubt.end.max(end));
+            }
             (member.announced, member.pulse) = (time.unwrap_or_default(), pulse);
         }
     }
@@ -134,11 +141,9 @@ impl Members {
             .for_each(|doubt| doubt.end += patience.answer().saturating_sub(before.answer()));
     }
 
-    /// Whether the room was asked for a member that has not answered yet.
-    pub(crate) fn has_asked(&self) -> bool {
-        self.doubts.all.iter().any(|doubt| {
-            doubt.is_asked && self.all.get(&doubt.peer).is_some_and(|member| doubt.holds(member))
-        })
+    /// The neighbours for which the room was asked since the last call. A ping may end the doubt sooner than gossip.
+    pub(crate) fn take_doubted_neighbours(&mut self) -> Vec<PeerId> {
+        std::mem::take(&mut self.doubts.to_ping)
     }
 
     /// A neighbour has [disconnected](Self::disconnected). Those that are no neighbours may have hung on it.
@@ -169,6 +174,7 @@ impl Members {
         if !std::mem::replace(&mut doubt.is_asked, true) {
             doubt.end = now + wait;
             doubt.ask = time.is_none().then_some(now + wait / 2);
+            self.doubts.to_ping.extend(member.neighbour.then_some(*peer));
         } else if time.is_none() {
             doubt.ask = None;
         }

@@ -135,14 +135,18 @@ impl JoinedRooms {
     }
 
     /// In a small room every member answers a newcomer, in a large one a few do. Members with a pulse have to know each other,
-    /// so the rest of them answer later.
+    /// so all of them answer, one after the other.
     pub(super) fn answer_newcomer(&mut self, room: &Room, now: Instant) {
         let has_pulse = self.offline_after.is_some();
-        let Some(JoinedRoom { members, announcer, .. }) = self.get_mut(room) else { return };
-        if fastrand::f64() < members::answer_chance(members.len()) {
-            announcer.answer(now, limits::PRESENCE_DELAY.mul_f64(fastrand::f64()));
-        } else if has_pulse && members.len() <= limits::WATCHED_MEMBERS {
-            announcer.answer(now, limits::LATER_ANSWERS * fastrand::u32(..members.len() as u32));
+        let Some(state) = self.get_mut(room) else { return };
+        let count = state.members.len();
+        if has_pulse && count <= limits::FEW_MEMBERS {
+            // The newcomer has no watcher until it knows a member.
+            state.announcer.hurry(now, state.members.answer_pause());
+        } else if has_pulse && count <= limits::WATCHED_MEMBERS {
+            state.announce_in_turn(now);
+        } else if fastrand::f64() < members::answer_chance(count) {
+            state.announcer.answer(now, limits::PRESENCE_DELAY.mul_f64(fastrand::f64()));
         }
     }
 
@@ -210,6 +214,15 @@ impl JoinedRoom {
             typed: None,
             held: None,
             senders: Vec::new(),
+        }
+    }
+
+    /// Schedules an announcement that all other members make, too. One that is due within that time already stays as it is: after many
+    /// calls, the earliest of their random times would be the same for all.
+    pub(super) fn announce_in_turn(&mut self, now: Instant) {
+        let count = self.members.len() as u32 + 1;
+        if self.announcer.due() > now + limits::LATER_ANSWERS * count {
+            self.announcer.answer(now, limits::LATER_ANSWERS * fastrand::u32(..count));
         }
     }
 

@@ -237,6 +237,10 @@ impl Membership {
                 on_evicted(self.faces(), room, evicted);
             }
             MemberChange::Renamed => {
+                // This may be the first message of a neighbour, which has missed the earlier announcements.
+                if self.joined.offline_after.is_some() {
+                    self.joined.answer_newcomer(room, now);
+                }
                 if let Some(nick) = self.shown_name(room, &peer, Some(nick)) {
                     self.faces().emit(Event::MemberRenamed { room: room.clone(), peer, nick });
                 }
@@ -341,6 +345,16 @@ impl Membership {
 
     pub(crate) fn take_needless_doubts(&mut self) -> u8 {
         self.joined.values_mut().map(|state| state.members.take_needless_doubts()).max().unwrap_or(0)
+    }
+
+    pub(crate) fn take_doubted_neighbours(&mut self) -> Vec<PeerId> {
+        let mut all = Vec::new();
+        self.joined.values_mut().for_each(|state| all.append(&mut state.members.take_doubted_neighbours()));
+        all
+    }
+
+    pub(crate) fn announce_in_turn(&mut self, now: Instant) {
+        self.joined.values_mut().for_each(|state| state.announce_in_turn(now));
     }
 
     pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
