@@ -305,10 +305,9 @@ fn mesh_sizes(degree: Option<&str>) -> Result<[usize; 3], ConfigError> {
 
 fn offline_after(value: &str) -> Result<OfflineAfter, ConfigError> {
     let time = spelling::time(value, 1000).filter(|time| time.subsec_nanos() == 0);
-    time.and_then(|time| OfflineAfter::new(time.as_secs())).ok_or_else(|| ConfigError::Unusable {
+    time.and_then(|time| OfflineAfter::new(time.as_secs())).ok_or_else(|| ConfigError::Grant {
         option: "offline-after",
-        value: value.into(),
-        why: "give whole seconds from 1s to 60s, as 5s",
+        why: format!("'{value}' is not a time in whole seconds from 1s to 60s, as 5s"),
     })
 }
 

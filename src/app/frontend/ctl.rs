@@ -330,7 +330,7 @@ fn invitation(
     let time = terms.lifetime.map(|lifetime| format!("{}s", lifetime.seconds()));
     let answer = client
         .ask(&call.maybe("as", name).flag_if("once", terms.is_once).maybe("validFor", time.as_ref()))?;
-    if answer.value.has("existing") && role != Some(Role::Keeper) && !terms.is_leaf {
+    if answer.value.has("existing") && role != Some(Role::Keeper) && special.is_none() {
         print_error(&display::not_new(answer.value.text("room")));
     }
     Ok(answer)

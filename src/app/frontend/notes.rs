@@ -6,6 +6,8 @@ use crate::{
     engine::api::roster::{Device, Issue, OpenInvitation, OtherRoom, RemovalEffects, Roster},
 };
 
+const EPHEMERAL: &str = "all holders of an ephemeral invitation are shut out when it expires or is closed";
+
 /// Who cannot honour the terms of a new invitation.
 pub(super) fn of_issue(Issue { role, terms, older_owners, .. }: &Issue) -> Vec<String> {
     let mut notes = Vec::new();
@@ -26,10 +28,7 @@ pub(super) fn of_issue(Issue { role, terms, older_owners, .. }: &Issue) -> Vec<S
             .push("a guest with warren 0.4 or older can use this invitation only in its first 7 days".into());
     }
     if terms.is_ephemeral {
-        notes.push(
-            "running holders are shut out when this invitation ends, after 7 days or the time of --for"
-                .into(),
-        );
+        notes.push(EPHEMERAL.into());
     }
     if terms.is_once && *role == Role::Owner {
         notes.push(
@@ -50,6 +49,9 @@ pub(super) fn of_closed(id: InvitationId) -> String {
 /// What a removal has ended, and what remains. `roster`: the one after the removal.
 pub(super) fn of_removal(roster: &Roster, effects: &RemovalEffects) -> Vec<String> {
     let (room, mut notes) = (&roster.room, Vec::new());
+    if effects.closed_invitations.iter().any(|closed| closed.is_ephemeral) {
+        notes.push(EPHEMERAL.into());
+    }
     for (words, list) in [
         (format!("closed these invitations to {room}"), invitations(&effects.closed_invitations)),
         (

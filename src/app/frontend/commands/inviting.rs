@@ -34,7 +34,10 @@ pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
         option("room", "name", "name of the room (default: the one that has the invitation)").fills("room"),
         operand("invitation", "its ID, as 'warren members' shows it, or its text").fills("invitation"),
     ])
-    .everyday("revoke", "End one invitation to a private room. Those who came by it stay members.")
+    .everyday(
+        "revoke",
+        "End one invitation to a private room. Those who came by it stay members, unless it is ephemeral.",
+    )
     .says("revoked the invitation {invitationId} to {room}");
 
 pub(super) const REVOKE_IN_CHAT: Row = variant_of("revoke", revoke_typed)

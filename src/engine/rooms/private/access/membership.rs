@@ -183,7 +183,9 @@ impl Access {
         let all: Vec<&Member> = keys.roster().all_present().chain(keys.newcomers.values()).collect();
         let bytes = peer.to_bytes();
         let via = all.iter().find(|member| member.peer == bytes)?.via;
-        let came = all.iter().filter(|member| member.via == via && via != 0 && member.peer != bytes);
+        let came = all.iter().filter(|member| {
+            member.via == via && via != 0 && keys.ephemeral(peer).is_none() && member.peer != bytes
+        });
         Some(came.filter_map(|member| PeerId::from_bytes(&member.peer).ok()).collect())
     }
 }

@@ -52,7 +52,7 @@ impl Exclusion {
                  owner whom you trust, while that owner is online"
             ),
             Exclusion::Expired => format!(
-                "the invitation to '{room}' expired before an owner admitted this node; ask for a new one, or set \
+                "the invitation to '{room}' expired, and no owner has listed this node; ask for a new one, or set \
                  the clock if it is wrong"
             ),
             Exclusion::Full => format!(
