@@ -218,7 +218,8 @@ impl Ledger {
         let changed = || self.runs().filter(|run| run.changed > after && run.said >= since);
         let mut counts: Vec<u64> = changed().map(|run| run.changed).collect();
         let is_cut = counts.len() > limits::QUERY_RUNS;
-        let end = if is_cut { *counts.select_nth_unstable(limits::QUERY_RUNS).1 } else { u64::MAX };
+        counts.sort_unstable();
+        let end = if is_cut { counts[limits::QUERY_RUNS] } else { u64::MAX };
         let runs = changed().filter(|run| run.changed < end).cloned().collect();
         Found { runs, next: is_cut.then(Timestamp::default), ..Found::default() }
     }
@@ -235,7 +236,8 @@ impl Ledger {
         needed.filter_map(|id| ids.binary_search(&id).ok()).for_each(|at| is_needed[at] = true);
         let mut ends: Vec<u64> = self.runs().map(|run| run.end_offset).collect();
         let Some(surplus) = ends.len().checked_sub(limits::RUNS) else { return Steady::MIN };
-        let (last, mut is_needed) = (*ends.select_nth_unstable(surplus).1, is_needed.into_iter());
+        ends.sort_unstable();
+        let (last, mut is_needed) = (ends[surplus], is_needed.into_iter());
         let mut said = Steady::MIN;
         self.runs.retain(|_, run| {
             let stays = is_needed.next() == Some(true) || run.end_offset > last;

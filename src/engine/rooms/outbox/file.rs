@@ -10,7 +10,7 @@
 //! ```
 //! Changes are appended. A record replaces an earlier one with the same ID, and takes its position.
 
-use std::{collections::BTreeSet, str::FromStr};
+use std::str::FromStr;
 
 use libp2p::identity::Keypair;
 
@@ -18,6 +18,7 @@ use super::{Destination, Line, Tray};
 use crate::{
     base::{
         features,
+        flat::FlatSet,
         model::{Content, Room, links::LineRef},
         protobuf::{Fields, take, varint, varints, write_bytes, write_varint, write_varints},
     },
@@ -31,7 +32,7 @@ const GONE: u64 = 10;
 /// What the file has once all writes have ended.
 #[derive(Default)]
 pub(super) struct Contents {
-    ids: BTreeSet<u64>,
+    ids: FlatSet<u64>,
     /// The file's length. 0: the length is unknown, so nothing can be appended.
     bytes: usize,
     /// The file has earlier versions of lines, or lines that are gone.
@@ -42,7 +43,7 @@ impl Contents {
     /// The whole file.
     pub(super) fn encode(&mut self, trays: &mut [Tray], key: &Keypair) -> Vec<u8> {
         seal_changed(trays, key);
-        let (mut bytes, mut ids) = (FIRST_LINE.to_vec(), BTreeSet::new());
+        let (mut bytes, mut ids) = (FIRST_LINE.to_vec(), FlatSet::default());
         for line in trays.iter().flat_map(|tray| &tray.lines) {
             push(&mut bytes, &line.record);
             ids.insert(line.id);
@@ -63,7 +64,7 @@ impl Contents {
         self.has_outdated |= changed > new || !gone.is_empty();
         if !gone.is_empty() {
             let (mut ids, mut record) = (Vec::new(), Vec::new());
-            gone.into_iter().for_each(|id| write_varint(&mut ids, id));
+            gone.iter().for_each(|id| write_varint(&mut ids, *id));
             write_bytes(&mut record, GONE, &ids);
             push(&mut bytes, &seal(record, key)?);
         }

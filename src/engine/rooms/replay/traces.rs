@@ -110,5 +110,6 @@ impl Traces {
 
 /// The number that would be at `index` if all were sorted; 0 if there are too few.
 pub(super) fn nth_lowest(mut numbers: Vec<u64>, index: usize) -> u64 {
-    if index < numbers.len() { *numbers.select_nth_unstable(index).1 } else { 0 }
+    numbers.sort_unstable();
+    numbers.get(index).copied().unwrap_or(0)
 }

@@ -107,7 +107,6 @@ impl PortMapping {
                 Some(Action::RemoveExternalAddress(addr))
             }
             Event::Report(report) => {
-                logs::debug!("{report:?}");
                 if report.is_ipv6 {
                     return None;
                 }

@@ -2,11 +2,12 @@
 //!
 //! A log drops them. Members with different budgets both leave them out for the smaller one, and so compare the same messages.
 
-use std::collections::BTreeMap;
-
 use super::{Class, Log, Share, size};
 use crate::{
-    base::model::{Timestamp, cursor::Author},
+    base::{
+        flat::FlatMap,
+        model::{Timestamp, cursor::Author},
+    },
     engine::rooms::history::{Entry, limits},
 };
 
@@ -25,7 +26,7 @@ pub(super) enum Measure {
 
 /// For each author, what it has and up to which time its messages do not fit.
 pub(super) struct Cutoffs {
-    authors: BTreeMap<Author, (usize, Timestamp)>,
+    authors: FlatMap<Author, (usize, Timestamp)>,
     measure: Measure,
 }
 
@@ -52,10 +53,10 @@ impl Log {
     }
 
     pub(super) fn cutoffs(&self, measure: Measure, most: usize) -> Cutoffs {
-        let mut authors = BTreeMap::new();
+        let mut authors = FlatMap::default();
         let mut total = measure.of(self.entries.len(), self.bytes);
         for (author, share) in self.authors.iter().filter(|_| total > most) {
-            let (has, _) = authors.entry(measure.share_of(*author)).or_insert((0, Timestamp::default()));
+            let (has, _) = authors.get_or_insert(measure.share_of(*author), (0, Timestamp::default()));
             *has += measure.of(share.entries, share.bytes);
         }
         // The largest share with which all would fit.
