@@ -96,7 +96,8 @@ pub struct Node {
     browsers: Browsers,
     connections: Connections,
     paths: Optional<Paths, { paths::IS_BUILT as usize }>,
-    rooms: Rooms,
+    /// Large parts are boxed: a development build has many copies of a node on its stack.
+    rooms: Box<Rooms>,
     large: LargeValues,
     leaves: Optional<Leaves, { features::LEAVES.is_built as usize }>,
     seclusion: fleet::Seclusion,
@@ -107,7 +108,7 @@ pub struct Node {
     pairing: Optional<Pairing, { features::PAIRING.is_built as usize }>,
     meeting: Meeting,
     mail: Optional<Mail, { features::MAIL.is_built as usize }>,
-    traversal: Traversal,
+    traversal: Box<Traversal>,
     transfers: Optional<Transfers, { features::TRANSFERS.is_built as usize }>,
     dht: Dht,
     attestor: Optional<Attestor, { features::RELAY_SERVER.is_built as usize }>,
@@ -233,13 +234,15 @@ impl Node {
         let handle = handle.with_largest_body(large.largest());
         let (of_peers, given_up) = (settings::connections(config), outbound.given_up.clone());
         let bootstrap = others(&config.bootstrap, local);
+        let meeting = meeting::new(config, &key, side.as_ref());
+        let traversal = Traversal::from_settings(&settings::nat(config), &key, side, &streams, &outbound);
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
             browsers,
             connections: Connections::from_settings(of_peers, local, bootstrap, &streams, now, given_up),
             paths,
-            rooms,
+            rooms: Box::new(rooms),
             large,
             leaves: Optional::new(|| Leaves::new(kept, &key, &handle, &streams, now)),
             seclusion: fleet::Seclusion::default(),
@@ -248,9 +251,9 @@ impl Node {
             seen,
             paired: Paired::open(kept, faults),
             pairing: Optional::new(|| Pairing::new(local, &streams)),
-            meeting: meeting::new(config, &key, side.as_ref()),
+            meeting,
             mail,
-            traversal: Traversal::from_settings(&settings::nat(config), &key, side, &streams, &outbound),
+            traversal: Box::new(traversal),
             transfers: Optional::new(|| {
                 let dirs = kept.map(|kept| [&*kept.transfers, &*kept.files]);
                 Transfers::new(dirs, &streams, &event_bus, faults)
