@@ -133,7 +133,10 @@ impl Pulse {
                 self.watch(caller, stream, time, true);
             }
             StreamEvent::Done(PulseResult::Recovered(caller, stream, time)) => {
-                patience.on_late(now);
+                // Any peer can send beats, and a stranger must not slow the room down.
+                if self.known.contains(&caller.peer) {
+                    patience.on_late(now);
+                }
                 rooms.membership_mut().on_alive(&caller.peer);
                 self.watch(caller, stream, time, false);
             }
