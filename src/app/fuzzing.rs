@@ -1,5 +1,6 @@
 //! What `tests/fuzz` calls: the parsers of network input, of stored files, and of what users write.
 
+mod autonat;
 mod settings;
 mod system;
 
@@ -58,7 +59,7 @@ pub const MQTT: Target = Target(&[
 /// The small protocols between peers.
 pub const PEERS: Target = Target(&[
     (upkeep::fuzzing::stream, upkeep::fuzzing::samples),
-    (net::nat::autonat::fuzzing::request, net::nat::autonat::fuzzing::requests),
+    (autonat::request, autonat::requests),
     (net::relay::fuzzing::request, net::relay::fuzzing::requests),
     (net::discovery::kademlia::fuzzing::message, net::discovery::kademlia::fuzzing::samples),
     #[cfg(feature = "mainline")]

@@ -279,10 +279,10 @@ arguments! {
     /// the holder's node keeps what is said for those that are away, and cannot read it
     keeper: bool = switch();
 
-    /// the holders are leaves of this node, which write only below their nicknames; --as names their group
+    /// the holders are leaves of this node; they write only below their nicknames, and --as names their group
     leaf: bool = switch();
 
-    /// the holders have a new key at each start, as pods without volumes; they are members while they run and the invitation is open
+    /// for holders with a new key at each start; they are members while they run and the invitation is open
     ephemeral: bool = switch();
     /// end all earlier invitations to the room instead; with --keeper, have no node keep it any more. 'warren revoke' ends a single one
     revoke: bool = switch();

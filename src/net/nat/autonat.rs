@@ -23,8 +23,6 @@
 
 pub(crate) mod client;
 pub(crate) mod exchange;
-#[cfg(any(test, feature = "fuzzing"))]
-pub(crate) mod fuzzing;
 pub(crate) mod limits;
 pub(crate) mod server;
 mod service;

@@ -2,11 +2,11 @@
 
 use libp2p::Multiaddr;
 
-use super::{server::DialPolicy, v1};
 use crate::{
     base::protobuf::write_bytes,
     net::{
         fuzzing::{parsed, peer},
+        nat::autonat::{server::DialPolicy, v1},
         scope,
     },
 };
