@@ -127,12 +127,18 @@ impl RendezvousPoint {
         if signer != caller.peer {
             return Err(Rejection::NotAuthorized);
         }
-        let is_renewal = self.remove(&caller.peer, namespace);
-        let own = self.registrations.iter().filter(|one| one.caller.peer == caller.peer).count();
-        let origins = self.registrations.iter().map(|one| one.caller.origin);
-        if !is_renewal && (own >= limits::REGISTRATIONS_PER_PEER || !has_slot(caller.origin, most, origins)) {
+        let others = || self.registrations.iter().filter(|one| !one.is_of(&caller.peer, namespace));
+        let own = others().filter(|one| one.caller.peer == caller.peer).count();
+        // A renewal from another address needs a place in that network's share.
+        let has_place = self
+            .registrations
+            .iter()
+            .any(|one| one.is_of(&caller.peer, namespace) && one.caller.origin == caller.origin)
+            || has_slot(caller.origin, most, others().map(|one| one.caller.origin));
+        if own >= limits::REGISTRATIONS_PER_PEER || !has_place {
             return Err(Rejection::Unavailable);
         }
+        self.remove(&caller.peer, namespace);
         self.registrations.push(Registration {
             number: self.next,
             caller,
@@ -199,13 +205,14 @@ impl RendezvousPoint {
         if is_admitted { Ok(()) } else { Err(Rejection::Unavailable) }
     }
 
-    /// Returns whether the peer had that registration.
-    fn remove(&mut self, peer: &PeerId, namespace: &[u8]) -> bool {
-        let at = self
-            .registrations
-            .iter()
-            .position(|one| one.caller.peer == *peer && *one.namespace == *namespace);
-        at.map(|at| self.registrations.remove(at)).is_some()
+    fn remove(&mut self, peer: &PeerId, namespace: &[u8]) {
+        self.registrations.retain(|one| !one.is_of(peer, namespace));
+    }
+}
+
+impl Registration {
+    fn is_of(&self, peer: &PeerId, namespace: &[u8]) -> bool {
+        self.caller.peer == *peer && *self.namespace == *namespace
     }
 }
 

@@ -85,6 +85,9 @@ fn peers_and_networks_have_shares_and_rates() {
         Some(limits::RENDEZVOUS_PEER.burst as usize)
     );
     assert_eq!(point.0.refused(), [4, 1]);
+    let moved = Caller { origin: caller(1).origin, ..caller(3) };
+    assert_eq!(point.register(moved, "0", &record(3), 0), 400, "that network has its share");
+    assert_eq!(point.0.registrations(point.1), 32 + 8 + 27);
 }
 
 #[test]
