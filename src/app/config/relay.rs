@@ -29,23 +29,35 @@ pub(super) fn check_relay(mut options: cli::NodeOptions) -> Result<Config, Confi
     let relay_limits =
         if features::RELAY_SERVER.is_built { relay_limits(&options)? } else { RelayLimits::default() };
     let mut proxied = Vec::new();
-    options.external.retain(|value| behind_proxy(value).map(|addr| proxied.push(addr)).is_none());
+    for value in std::mem::take(&mut options.external) {
+        match behind_proxy(&value) {
+            Ok(Some(addr)) => proxied.push(addr),
+            Ok(None) => options.external.push(value),
+            Err(why) => return Err(ConfigError::Unusable { option: "external", value, why }),
+        }
+    }
     let mut config = check_node(options, &[], Some(port))?;
     config.external.append(&mut proxied);
     Ok(Config { relay_limits, ..config })
 }
 
 /// The address of a proxy that adds TLS to the relay's WebSocket, if a value of `--external` is one.
-fn behind_proxy(value: &str) -> Option<Multiaddr> {
-    if !features::WEBSOCKET.is_built {
-        return None;
+fn behind_proxy(value: &str) -> Result<Option<Multiaddr>, &'static str> {
+    let (true, Ok(mut addr)) = (features::WEBSOCKET.is_built, spelling::multiaddr(value)) else {
+        return Ok(None);
+    };
+    if let Some(Protocol::P2p(_)) = addr.iter().last() {
+        addr.pop();
     }
-    let value = value.split("/p2p/").next()?.trim();
-    let below: Multiaddr = value.strip_suffix("/wss").or(value.strip_suffix("/tls/ws"))?.parse().ok()?;
-    if addresses::external(&below).is_ok() && matches!(below.iter().last()?, Protocol::Tcp(_)) {
-        value.parse().ok()
-    } else {
-        None
+    let mut below = addr.clone();
+    match below.pop() {
+        Some(Protocol::Wss(_)) => {}
+        Some(Protocol::Ws(_)) if below.pop() == Some(Protocol::Tls) => {}
+        _ => return Ok(None),
+    }
+    match below.iter().last() {
+        Some(Protocol::Tcp(_)) => addresses::external(&below).map(|()| Some(addr)),
+        _ => Err("/wss has to follow /tcp/PORT"),
     }
 }
 
@@ -102,4 +114,22 @@ fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> 
         circuit_bytes: mib << 20,
         network_bytes: network_mib << 20,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_address_of_a_proxy_gets_its_own_reason() {
+        let is_built = features::WEBSOCKET.is_built;
+        for good in ["/dns4/pi.example/tcp/443/wss", "/ip4/192.0.2.1/tcp/443/tls/ws"] {
+            assert_eq!(behind_proxy(good), Ok(is_built.then(|| good.parse().expect("valid"))));
+        }
+        assert_eq!(behind_proxy("/ip4/192.0.2.1/tcp/443/ws"), Ok(None));
+        assert_eq!(
+            behind_proxy("/ip4/192.0.2.1/udp/443/wss").err(),
+            is_built.then_some("/wss has to follow /tcp/PORT")
+        );
+    }
 }
