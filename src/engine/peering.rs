@@ -23,7 +23,7 @@ use smol::future;
 use self::candidates::{Candidates, ConnectionView};
 pub(crate) use self::settings::Settings;
 use crate::{
-    base::{features, logs, model::Room},
+    base::{features, logs, model::Room, rate_limit::Bucket},
     engine::rooms::{RoomEvent, Rooms, history},
     net::{
         connections::{
@@ -97,6 +97,8 @@ pub struct Connections {
     pub(crate) is_static: bool,
     /// This node or its neighbours are short of CPU. A late ping closes no connection then, since a new one costs even more.
     pub(crate) is_strained: bool,
+    /// For [`limits::STRAINED_DIALS`].
+    strained_dials: Option<Bucket>,
     /// Dials of candidates that are under way.
     dialing: Dialing,
     /// When there may be a candidate to dial.
@@ -251,6 +253,7 @@ impl Connections {
             lan: settings.lan.to_vec(),
             is_static: settings.is_static,
             is_strained: false,
+            strained_dials: None,
             dialing: Dialing::new(),
             due: (!settings.is_static).then_some(now),
             prune_due: now + limits::UNUSED_PEER,

@@ -19,7 +19,7 @@ use crate::{
     base::{delay::Delay, flat::FlatSet, model::OfflineAfter, timeout::timeout},
     engine::{limits, rooms::Rooms},
     net::{
-        connections::upkeep::{PING, ping},
+        connections::upkeep::{PING, ping_once},
         protocols::{Caller, Protocol, StreamEvent, Streams},
     },
 };
@@ -35,6 +35,8 @@ pub(crate) struct Pulse {
     watchers: FlatSet<PeerId>,
     /// The neighbours with a pulse at the latest look.
     known: FlatSet<PeerId>,
+    /// The peers for which a ping is under way. A second one would displace the stream of their regular pings.
+    pinged: FlatSet<PeerId>,
     /// When to look for further watchers.
     due: Instant,
     /// The earliest time for the next round of pings.
@@ -50,6 +52,8 @@ pub(crate) enum PulseResult {
     Recovered(Caller, Box<Stream>, OfflineAfter),
     /// How long a ping has taken. `None`: too long.
     Pinged(PeerId, Option<Duration>),
+    /// The stream of a ping has failed, which says nothing about the member.
+    NotPinged(PeerId),
     Nothing,
 }
 
@@ -59,6 +63,7 @@ impl Pulse {
         Pulse {
             patience: own.map(|own| Patience::new(own, now)),
             known: FlatSet::default(),
+            pinged: FlatSet::default(),
             protocol,
             streams: streams.clone(),
             watchers: FlatSet::default(),
@@ -120,6 +125,9 @@ impl Pulse {
     pub(crate) fn on_event(&mut self, event: StreamEvent<PulseResult>, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
         let (own, has_grown) = (patience.time(), patience.has_grown());
+        if let StreamEvent::Done(PulseResult::Pinged(peer, _) | PulseResult::NotPinged(peer)) = &event {
+            self.pinged.remove(peer);
+        }
         match event {
             StreamEvent::Inbound(caller, stream) => self.watch(caller, stream, own, false),
             StreamEvent::Done(PulseResult::Missed(caller, stream, time)) => {
@@ -159,23 +167,22 @@ impl Pulse {
                     self.due = now;
                 }
             },
-            StreamEvent::Done(PulseResult::Nothing) => {}
+            StreamEvent::Done(PulseResult::NotPinged(_) | PulseResult::Nothing) => {}
         }
     }
 
     fn ping(&mut self, peer: PeerId, delay: Duration, own: OfflineAfter) {
+        if !self.pinged.insert(peer) {
+            return;
+        }
         let streams = self.streams.clone();
-        let exchange = async move {
-            let mut stream = streams.open(peer, PING).await?;
-            ping(&mut stream).await?;
-            stream.close().await
-        };
+        let exchange = async move { ping_once(streams.open(peer, PING).await?).await };
         self.spawn(Box::pin(async move {
             Delay::new(delay).await;
             let began = Instant::now();
             // The time is random, so that the first neighbour asks the room for all.
             match timeout(own.ping() / 100 * fastrand::u32(150..250), exchange).await {
-                Some(Err(_)) => PulseResult::Nothing,
+                Some(Err(_)) => PulseResult::NotPinged(peer),
                 answer => PulseResult::Pinged(peer, answer.map(|_| began.elapsed())),
             }
         }));

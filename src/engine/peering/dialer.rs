@@ -10,7 +10,7 @@ use libp2p::{
     },
 };
 
-use super::{Connections, Dial, Network, View, target};
+use super::{Connections, Dial, Network, View, limits::STRAINED_DIALS, target};
 use crate::{
     base::{features, flat::FlatSet, logs, model::Room},
     engine::rooms::Rooms,
@@ -108,6 +108,13 @@ impl Connections {
         while !self.dialing.is_full() {
             let next = self.candidates.next(&self.view(rooms, now), now, fastrand::usize(..));
             let Some(peer) = next else { break };
+            if self.is_strained
+                && !self.candidates.is_seeking(&self.view(rooms, now))
+                && !STRAINED_DIALS.admit(&mut self.strained_dials, now)
+            {
+                self.due = Some(STRAINED_DIALS.next_token(self.strained_dials, now));
+                return;
+            }
             let Some(mut addrs) = self.book.due(peer, now) else { break };
             one_circuit_each(&mut addrs, &self.table);
             self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(peer, addr), now);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::{
+    base::rate_limit::Rate,
     engine::rooms::limits::{PRESENCE_DELAY, PRESENCE_INTERVAL},
     net::{
         connections::limits::{CHECK_TIMEOUT, CONNECTIONS_LOW, ROOM_LINKS},
@@ -103,6 +104,10 @@ pub const SILENT_CANDIDATE: Duration = Duration::from_secs(30);
 
 /// Dials of candidates in progress. Unit: dials.
 pub const CANDIDATE_DIALS: usize = 8;
+
+/// Dials of candidates while nodes are short of CPU, unless a room is empty. Handshakes and members are late then, and each would
+/// look like a reason for one more dial.
+pub(crate) const STRAINED_DIALS: Rate = Rate { burst: 2, interval: SILENT_CANDIDATE };
 
 /// Connections wanted while a room has no known members: any peer may lead to them. Unit: peers.
 pub const UNDER_CONNECTED: usize = 8;

@@ -99,6 +99,8 @@ pub struct Announcer {
     due: Instant,
     /// When the last one was made.
     last: Option<Instant>,
+    /// The least time from the last announcement to an answer.
+    interval: Duration,
 }
 
 impl Members {
@@ -298,13 +300,18 @@ impl Members {
 impl Announcer {
     /// An announcer for a room joined at `now`: the first announcement is due at once.
     pub fn new(now: Instant) -> Self {
-        Self { due: now, last: None }
+        Self { due: now, last: None, interval: limits::PRESENCE_INTERVAL }
     }
 
     /// A new member joined: announce within `delay`, but never more often than [`limits::PRESENCE_INTERVAL`].
     pub fn answer(&mut self, now: Instant, delay: Duration) {
-        let earliest = self.last.map_or(now, |last| last + limits::PRESENCE_INTERVAL);
+        let earliest = self.last.map_or(now, |last| last + self.interval);
         self.due = self.due.min((now + delay).max(earliest));
+    }
+
+    /// Makes answers so many times rarer than usual. Each is work for all members, which are late already.
+    pub(crate) fn slow_down(&mut self, times: u32) {
+        self.interval = limits::PRESENCE_INTERVAL * times;
     }
 
     /// A member asks whether this node is still there. `pause`: the least time since the last announcement.
@@ -468,6 +475,18 @@ mod tests {
         assert!(announcer.is_due(now + limits::PRESENCE_INTERVAL));
         announcer.done(now + limits::PRESENCE_INTERVAL);
         assert!(announcer.is_due(now + limits::PRESENCE_INTERVAL + limits::PRESENCE_REPEAT));
+    }
+
+    #[test]
+    fn a_strained_node_answers_newcomers_later_and_questions_as_soon_as_ever() {
+        let now = Instant::now();
+        let mut announcer = Announcer::new(now);
+        announcer.done(now);
+        announcer.slow_down(4);
+        announcer.answer(now, Duration::ZERO);
+        assert_eq!(announcer.due(), now + 4 * limits::PRESENCE_INTERVAL);
+        announcer.hurry(now, limits::MISSING_ANSWER);
+        assert_eq!(announcer.due(), now + limits::MISSING_ANSWER);
     }
 
     #[test]

@@ -8,14 +8,13 @@
 
 use std::{collections::VecDeque, future::poll_fn, net::IpAddr, time::Duration};
 
-use futures::AsyncWriteExt;
 use libp2p::{PeerId, swarm::ConnectionId};
 use smol::future;
 
 use super::{
     limits,
     table::ConnectedPeer,
-    upkeep::{PING, ping},
+    upkeep::{PING, ping_once},
 };
 use crate::{
     base::{logs, timeout::timeout},
@@ -144,11 +143,7 @@ impl Checks {
             let stream = self.protocol.open_on(peer, connection);
             self.protocol.spawn(async move {
                 // Any answer will do, also that the peer does not support pings.
-                let exchange = async {
-                    let mut stream = stream.await?;
-                    ping(&mut stream).await?;
-                    stream.close().await
-                };
+                let exchange = async { ping_once(stream.await?).await };
                 let answer = timeout(time, exchange).await;
                 Checked {
                     peer,

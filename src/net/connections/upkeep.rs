@@ -34,7 +34,7 @@ use libp2p::{
 };
 
 use self::handler::{Handler, Push};
-pub(crate) use self::handler::{PING, ping};
+pub(crate) use self::handler::{PING, ping_once};
 use super::{browsers::BrowserAddresses, limits};
 use crate::{
     base::{features, logs, mutex::Mutex},

@@ -211,10 +211,7 @@ impl Intake {
                 }
             }
             // Either clock may be wrong. An announcement asks the author for an echo, and gives it the time if it has none.
-            Freshness::Stale => {
-                shared.membership.echoes_mut().ask(room, author, shared.clocks.now());
-                shared.membership.answer_newcomer(room, shared.clocks.now());
-            }
+            Freshness::Stale => shared.membership.ask_for_echo(room, author, shared.clocks.now()),
             Freshness::Duplicate => {}
         }
         freshness

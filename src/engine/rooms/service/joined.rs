@@ -145,8 +145,8 @@ impl JoinedRooms {
             state.announcer.hurry(now, state.members.answer_pause());
         } else if has_pulse && count <= limits::WATCHED_MEMBERS {
             state.announce_in_turn(now);
-        } else if fastrand::f64() < members::answer_chance(count) {
-            state.announcer.answer(now, limits::PRESENCE_DELAY.mul_f64(fastrand::f64()));
+        } else {
+            state.answer_by_chance(now);
         }
     }
 
@@ -214,6 +214,13 @@ impl JoinedRoom {
             typed: None,
             held: None,
             senders: Vec::new(),
+        }
+    }
+
+    /// Schedules an announcement, in a large room only at a few members.
+    pub(super) fn answer_by_chance(&mut self, now: Instant) {
+        if fastrand::f64() < members::answer_chance(self.members.len()) {
+            self.announcer.answer(now, limits::PRESENCE_DELAY.mul_f64(fastrand::f64()));
         }
     }
 

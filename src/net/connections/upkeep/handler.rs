@@ -394,8 +394,14 @@ impl ConnectionHandler for Handler {
     }
 }
 
+/// Sends one ping on a stream of its own.
+pub(crate) async fn ping_once(mut stream: Stream) -> io::Result<()> {
+    ping(&mut stream).await?;
+    stream.close().await
+}
+
 /// Sends a ping, and returns the time until it is back.
-pub(crate) async fn ping(stream: &mut Stream) -> io::Result<Duration> {
+async fn ping(stream: &mut Stream) -> io::Result<Duration> {
     let (mut sent, mut returned) = ([0; PING_BYTES], [0; PING_BYTES]);
     sent.fill_with(|| fastrand::u8(..));
     stream.write_all(&sent).await?;

@@ -69,6 +69,14 @@ impl Membership {
         self.joined.answer_newcomer(room, now);
     }
 
+    /// A message of an author was stale. The question is not hurried, since two members may each find the other stale for long.
+    pub(crate) fn ask_for_echo(&mut self, room: &Room, author: &PeerId, now: Instant) {
+        self.echoes.ask(room, author, now);
+        if let Some(state) = self.joined.get_mut(room) {
+            state.answer_by_chance(now);
+        }
+    }
+
     /// Whether a peer is in a room of this node.
     pub(crate) fn has_member(&self, peer: &PeerId) -> bool {
         self.joined.values().any(|state| state.members.member(peer).is_some())
@@ -358,7 +366,11 @@ impl Membership {
     }
 
     pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
-        self.joined.values_mut().for_each(|state| state.members.set_patience(patience));
+        let times = patience.seconds() / self.joined.offline_after.unwrap_or(patience).seconds();
+        for state in self.joined.values_mut() {
+            state.members.set_patience(patience);
+            state.announcer.slow_down(times.into());
+        }
     }
 
     /// The members that seem to be gone, and for which this node has to ask the room. Returns `None` if no check is due.
