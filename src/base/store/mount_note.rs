@@ -27,7 +27,7 @@ pub(crate) struct MountNote {
     points: FlatMap<String, String>,
     /// The file could be read, or there is none. Until then it is not written.
     is_read: bool,
-    /// The file had no valid beginning. The next change replaces it.
+    /// The file had no valid beginning. The next update reports that, and the next change replaces it.
     pub(crate) is_damaged: bool,
 }
 
@@ -100,6 +100,17 @@ impl MountNote {
         if self.check_readable().is_err() {
             return;
         }
+        if let Some(path) = &self.path
+            && std::mem::take(&mut self.is_damaged)
+        {
+            let name = path.display();
+            let message = format!(
+                "'{name}' is damaged; check that the disk of '{}' is mounted, and remove that file",
+                dir.display()
+            );
+            faults!(faults, Kind::Damaged).occur(&name, message);
+        }
+
         let bytes: usize = self.points.iter().map(|(dir, point)| dir.len() + point.len() + 2).sum();
         // Scripts may use a new directory each time.
         if bytes as u64 > limits::MOUNT_NOTE_BYTES / 2 {
