@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// The least budget. Unit: bytes. A router with 64 MB has some 27 MB for all its programs and their code.
-pub(super) const LEAST_BYTES: usize = 12 * 1024 * 1024;
+pub(crate) const LEAST_BYTES: usize = 12 * 1024 * 1024;
 
 /// The budget is this part of the machine's memory, which has other programs to run ...
 pub(super) const MACHINE_PART: u64 = 6;

@@ -74,7 +74,7 @@ pub const RELAY_RETRY_MOST: Duration = Duration::from_secs(15 * 60);
 // them costs: docs/performance.md has the figures.
 
 /// A relay has [`RELAY_RESERVATIONS`] and [`RELAY_CIRCUITS`] for each so many bytes of its memory budget, as that machine has.
-pub(crate) const RELAY_BUDGET_BYTES: usize = 12 * 1024 * 1024;
+pub(crate) const RELAY_BUDGET_BYTES: usize = crate::base::memory::limits::LEAST_BYTES;
 
 /// Peers that can be reached through `warren relay`. Unit: reservations, each a connection.
 pub const RELAY_RESERVATIONS: u64 = 256;

@@ -2,8 +2,7 @@
 
 use std::{
     env,
-    fs::File,
-    io::{self, BufRead, BufReader, Read, Write},
+    io::{self, BufRead, BufReader, Write},
     net::Shutdown,
     os::{
         fd::{AsFd, OwnedFd},
@@ -28,12 +27,16 @@ use super::{
 use crate::{
     app::{
         cli::{Forward, Ssh, ssh_option_words},
-        frontend::json::{Object, Reading, Upgrade},
+        frontend::{
+            json::{Object, Reading, Upgrade},
+            stdio,
+        },
     },
     base::{
         model::PeerName,
         on_thread,
         standard_streams::{print_error, write},
+        timeout::timeout,
     },
     engine::{
         limits::{GOODBYE, TUNNEL_READ_BYTES},
@@ -199,22 +202,19 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
         false => (client.into_stream()?, None),
     };
     let mut socket = channel.get_ref().try_clone().map_err(CtlError::Broken)?;
-    let mut upload = move || {
+    let upload = move || {
         let mut input = BufReader::with_capacity(TUNNEL_READ_BYTES, io::stdin());
         copy(&mut input, &mut |bytes| socket.write_all(bytes)).and(socket.shutdown(Shutdown::Write))
     };
-    // One byte says that all input was sent.
-    let (mut done, mut uploaded) = UnixStream::pair().map_err(CtlError::Stdio)?;
     // Nobody waits for the result after a failure of the other direction.
-    on_thread::detach(move || drop(upload().and_then(|()| done.write_all(&[0])))).map_err(CtlError::Stdio)?;
+    let uploaded = on_thread::on_thread(upload).map_err(CtlError::Stdio)?;
     match copy(&mut channel, &mut |bytes| write(bytes)) {
         // The node says why.
         Err(e) if e.kind() == io::ErrorKind::ConnectionReset && is_taken => {}
         copied => copied.map_err(CtlError::Stdio)?,
     }
     // The reader has its end now, and the peer may still read. poll(2) reports when both directions have ended.
-    let null = File::open("/dev/null").map_err(CtlError::Stdio)?;
-    rustix::stdio::dup2_stdout(null).map_err(|e| CtlError::Stdio(e.into()))?;
+    stdio::discard_output().map_err(CtlError::Stdio)?;
     while rustix::event::poll(&mut [PollFd::new(channel.get_ref(), PollFlags::empty())], None)
         == Err(Errno::INTR)
     {}
@@ -223,10 +223,10 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
         client.patience = TUNNEL_PATIENCE * 2;
         client.upgrade_again().map_err(|e| CtlError::Failed(e.to_string()))?;
     }
-    uploaded
-        .set_read_timeout(Some(GOODBYE))
-        .and_then(|()| uploaded.read_exact(&mut [0]))
-        .map_err(|_| CtlError::Failed("the connection has ended before standard input did".into()))
+    match smol::future::block_on(timeout(GOODBYE, uploaded.recv())) {
+        Some(Ok(Ok(()))) => Ok(()),
+        _ => Err(CtlError::Failed("the connection has ended before standard input did".into())),
+    }
 }
 
 /// `io::copy` would bring `splice` and `sendfile` into the binary, and leave lines without an end in a buffer.

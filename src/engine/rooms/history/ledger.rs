@@ -218,8 +218,12 @@ impl Ledger {
         let changed = || self.runs().filter(|run| run.changed > after && run.said >= since);
         let mut counts: Vec<u64> = changed().map(|run| run.changed).collect();
         let is_cut = counts.len() > limits::QUERY_RUNS;
-        counts.sort_unstable();
-        let end = if is_cut { counts[limits::QUERY_RUNS] } else { u64::MAX };
+        let end = if is_cut {
+            counts.sort_unstable();
+            counts[limits::QUERY_RUNS]
+        } else {
+            u64::MAX
+        };
         let runs = changed().filter(|run| run.changed < end).cloned().collect();
         Found { runs, next: is_cut.then(Timestamp::default), ..Found::default() }
     }

@@ -486,9 +486,8 @@ impl AutoNat {
     fn on_request(&mut self, caller: Caller, stream: Stream, view: &View<'_>) {
         let peer = caller.peer;
         let observed: Vec<IpAddr> = view.connections.ips(|other| *other == peer).map(|(_, ip)| ip).collect();
-        let is_allowed = |ip: &IpAddr| self.server.admit(peer, *ip, view.now);
-        if self.requests.has_slot(caller) && observed.first().is_some_and(is_allowed) {
-            let policy = DialPolicy { client: peer, observed, networks: view.networks.clone() };
+        let policy = DialPolicy { client: peer, observed, networks: view.networks.clone() };
+        if self.requests.has_slot(caller) && self.admit(&policy, view.now) {
             let data_size = fastrand::u32(limits::AUTONAT_DATA_LEAST..=limits::AUTONAT_DATA_MOST);
             let receive = async move {
                 let received = async { PendingRequest::receive(stream, &policy, data_size).await.ok()? };

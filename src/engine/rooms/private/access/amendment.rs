@@ -10,7 +10,7 @@ use crate::{
         Nick, Role, Room, Timestamp,
         invitation::{
             secret::Seed,
-            terms::{InvitationId, Lifetime},
+            terms::{InvitationId, Lifetime, Terms},
         },
         limits::PEER_ID_END,
         roster_name::RosterName,
@@ -171,15 +171,10 @@ impl Amendment<'_> {
     }
 
     /// Has an invitation admit only one device.
-    pub(crate) fn admit_once(&mut self, id: InvitationId) {
+    pub(crate) fn set_terms(&mut self, id: InvitationId, terms: Terms) {
         for invited in self.state.invitations.iter_mut().filter(|invited| invited.number() == id.0) {
-            invited.is_once = true;
-        }
-    }
-
-    pub(crate) fn make_ephemeral(&mut self, id: InvitationId) {
-        for invited in self.state.invitations.iter_mut().filter(|invited| invited.number() == id.0) {
-            invited.is_ephemeral = true;
+            invited.is_once |= terms.is_once;
+            invited.is_ephemeral |= terms.is_ephemeral;
         }
     }
 

@@ -52,12 +52,7 @@ impl PrivateRooms {
             }
             own_name.iter().for_each(|name| amendment.name(&own, name, None));
             amendment.apply(&Change::Invite(secret.clone()), guest)?;
-            if terms.is_ephemeral {
-                amendment.make_ephemeral(invitation_id(&secret)?);
-            }
-            if terms.is_once {
-                amendment.admit_once(invitation_id(&secret)?);
-            }
+            amendment.set_terms(invitation_id(&secret)?, terms);
             Ok(())
         })?;
         Ok(secret)
