@@ -16,7 +16,7 @@ runs `warren relay` unless the page has commands for the server. The Pi runs ssh
     <!-- not run: WHY -->   on the line above a block that this lab cannot run
 
 A command that keeps running, such as `warren run`, gets a terminal of its own. It must print its TEXT before the block
-ends, and must still run when the page ends, unless `warren ctl quit` has stopped it. A `conf` block is saved under the
+ends, and must still run when the page ends, unless `warren quit` has stopped it. A `conf` block is saved under the
 name in its first line, as `# FILE` or `# FILE, on the Pi`. $ADA, $BOB and $PI are peer IDs, $INVITATION is the latest
 invitation that a command printed, and $CODE the code of the latest `warren pair --allow`. $STICK and $IMAGE are a
 folder that all machines share. `hostname` prints `cellar`.
@@ -184,14 +184,14 @@ class Lab(machines.Lab):
     def run(self, command: Command) -> None:
         if NODE.match(command.text):
             self.terminals.append(Terminal(self, command))
-            self.terminals[-1].expect("start a node", lambda: self.call(command.machine, "warren ctl status")[0])
+            self.terminals[-1].expect("start a node", lambda: self.call(command.machine, "warren status")[0])
         elif PAIRING.match(command.text):
             self.pair(command)
         elif CLIENT_THAT_STAYS.match(command.text):
             self.terminals.append(Terminal(self, command))
         elif command.text == "systemctl --user enable --now warren":
             self.run(replace(command, text=f"{user_service()} </dev/null 2>&1 | cat"))
-        elif command.text == "warren ctl quit":
+        elif command.text == "warren quit":
             self.stop_node(command)
         else:
             self.finish(command)
