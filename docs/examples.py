@@ -16,13 +16,14 @@ runs `warren relay` unless the page has commands for the server. The Pi runs ssh
     <!-- not run: WHY -->   on the line above a block that this lab cannot run
 
 A command that keeps running, such as `warren run`, gets a terminal of its own. It must print its TEXT before the block
-ends, and must still run when the page ends, unless `warren quit` has stopped it. A `conf` block is saved under the
+ends, and must still run when the page ends, unless `quit` or `down` has stopped it. A `conf` block is saved under the
 name in its first line, as `# FILE` or `# FILE, on the Pi`. $ADA, $BOB and $PI are peer IDs, $INVITATION is the latest
 invitation that a command printed, and $CODE the code of the latest `warren pair --allow`. $STICK and $IMAGE are a
 folder that all machines share. `hostname` prints `cellar`.
 
-`cargo run --release --` starts the program of --warren instead of building one. The lab has no
-systemd, so `systemctl --user enable --now warren` only runs the command line of that unit.
+`cargo run --release --` starts the program of --warren instead of building one. The lab hides the host's systemd and
+procd, so `warren up` finds no service manager. The lab stands in for the service: after `up`, it runs the command line
+of the user unit. `up` sees the host name `laptop` on ada's PC, `pi` on the Pi, and `pc` elsewhere.
 
 Needs root, ip, nft, curl, OpenSSH and mosquitto's tools. Without namespaces it prints "skipped: ...". Exit code 0 or 1.
 """
@@ -50,6 +51,7 @@ MACHINES = {"ada's PC": "ada", "bob's PC": "bob", "the Pi": "pi", "the server": 
 # The guides call the same machines by their roles.
 MACHINES |= {"the laptop": "ada", "the router": "pi", "the new PC": "new"}
 MACHINES |= {"the sensor": "pi", "the collector": "server"}
+HOST_NAMES = {"ada": "laptop", "pi": "pi"}
 PATIENCE_SECONDS = 45
 NODE = re.compile(r"(warren|cargo run --release --) (run|relay)\b(?!.* --check)")
 PAIRING = re.compile(r"warren pair .*--allow\b")
@@ -63,6 +65,8 @@ UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--
 SETUP = r"""
 printf '127.0.0.1 localhost\n%s relay.example.net collector.example.net\n' "$RELAY" >hosts
 mount --bind hosts /etc/hosts
+# Hides the init script through which `warren up` would reach procd.
+[ ! -d /etc/init.d ] || mount -t tmpfs tmpfs /etc/init.d
 mkdir bin stick
 ln -s "$WARREN" bin/warren
 printf '#!/bin/sh\n[ "$1 $2 $3" = "run --release --" ] && shift 3 && exec warren "$@"\n' >bin/cargo
@@ -159,6 +163,7 @@ class Lab(machines.Lab):
         self.variables = {"PATH": f"{folder}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "TERM": "xterm", "LANG": "C.UTF-8"}
         self.variables["WARREN_PAGE"] = str(ROOT / "browser/peer.html")
         self.variables["STICK"] = self.variables["IMAGE"] = str(folder / "stick")
+        # This also hides the host's systemd from `warren up` and `warren down`.
         subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
         ssh = shlex.join(sshd(self.machines["pi"]))
         given = {"WARREN": self.warren, "RELAY": spaces["server"].address, "SSH_OPTIONS": ssh}
@@ -181,20 +186,29 @@ class Lab(machines.Lab):
             return False, (late.output or b"").decode(errors="replace") + "(it did not end)"
         return process.returncode == 0, output.decode(errors="replace")
 
+    def has_node(self, machine: str) -> bool:
+        return self.call(machine, "warren status")[0]
+
     def run(self, command: Command) -> None:
         if NODE.match(command.text):
             self.terminals.append(Terminal(self, command))
-            self.terminals[-1].expect("start a node", lambda: self.call(command.machine, "warren status")[0])
+            self.terminals[-1].expect("start a node", lambda: self.has_node(command.machine))
         elif PAIRING.match(command.text):
             self.pair(command)
         elif CLIENT_THAT_STAYS.match(command.text):
             self.terminals.append(Terminal(self, command))
-        elif command.text == "systemctl --user enable --now warren":
-            self.run(replace(command, text=f"{user_service()} </dev/null 2>&1 | cat"))
-        elif command.text == "warren quit":
+        elif command.text.split()[:2] == ["warren", "up"]:
+            self.up(command)
+        elif command.text in ("warren quit", "warren ctl quit", "warren down"):
             self.stop_node(command)
         else:
             self.finish(command)
+
+    def up(self, command: Command) -> None:
+        named = f"/bin/hostname {HOST_NAMES.get(command.machine, 'pc')} && {command.text}"
+        self.finish(replace(command, text=f"unshare --uts bash -uc {shlex.quote(named)}"))
+        if not self.has_node(command.machine):
+            self.run(replace(command, text=f"{user_service()} </dev/null 2>&1 | cat", prints=""))
 
     def stop_node(self, command: Command) -> None:
         here = [one for one in self.terminals if one.command.machine == command.machine]
@@ -208,8 +222,10 @@ class Lab(machines.Lab):
 
     def pair(self, command: Command) -> None:
         """Nobody types, so it does not ask whether it may use the DHT."""
+        stays_as_node = not self.has_node(command.machine)
         terminal = Terminal(self, replace(command, text=f"{command.text} </dev/null"))
-        self.terminals.append(terminal)
+        if stays_as_node:
+            self.terminals.append(terminal)
         terminal.expect("print a code", lambda: CODE.search(terminal.shown) is not None)
         if code := CODE.search(terminal.shown):
             self.variables["CODE"] = code[0]
