@@ -403,7 +403,7 @@ impl Node {
         self.poll_paths(now);
         Account::Discovery.switch();
         if !self.seclusion.is_only_leaf() {
-            self.dht.poll(&self.rooms, &mut self.swarm, &mut self.connections.book, now);
+            self.dht.poll(&self.rooms, &mut self.swarm, &mut self.connections, now);
         }
         self.poll_meeting(now);
         Account::Nat.switch();

@@ -189,6 +189,23 @@ impl Rendezvous {
         }
     }
 
+    /// Nodes are short of CPU, and a query dials a dozen of them. So a room with enough neighbours repeats its queries later, though
+    /// no more rarely than a settled room does.
+    pub(crate) fn on_strain(&mut self, now: Instant) {
+        for state in self.rooms.values_mut().filter(|state| state.satisfied) {
+            for (task, most) in [
+                (&mut state.provide, limits::DHT_PROVIDE_MOST),
+                (&mut state.lookup, limits::DHT_LOOKUP_SATISFIED),
+            ] {
+                if let Some(started) = task.started
+                    && task.due <= now
+                {
+                    task.due = (now + self.steady_interval).min(started + most);
+                }
+            }
+        }
+    }
+
     /// An address that other peers can dial may come before this time.
     pub fn hold(&mut self, until: Instant) {
         self.held_until = Some(until);
@@ -466,5 +483,23 @@ mod tests {
         assert_eq!(first.len(), DHT_QUERIES);
         rendezvous.done(first[0], false, now, 0.5);
         assert!(rendezvous.next(now).is_some_and(|query| !first.contains(&query)));
+    }
+
+    #[test]
+    fn strain_delays_the_renewals_of_a_satisfied_room_but_not_for_ever() {
+        let (start, den, mut rendezvous) = (Instant::now(), room("den"), Rendezvous::new(0.5));
+        rendezvous.joined(&den, RoomKey::new(&den), start);
+        rendezvous.routes(1, start);
+        rendezvous.satisfied(&den, true, start);
+        let mut announced = Vec::new();
+        for seconds in 0..=limits::DHT_PROVIDE_MOST.as_secs() {
+            let now = start + Duration::from_secs(seconds);
+            rendezvous.on_strain(now);
+            while let Some(query) = rendezvous.next(now) {
+                announced.extend(matches!(query, DhtQuery::Provide(_)).then_some(seconds));
+                rendezvous.done(query, true, now, 0.0);
+            }
+        }
+        assert_eq!(announced, [0, limits::DHT_PROVIDE_MOST.as_secs()]);
     }
 }

@@ -166,7 +166,7 @@ impl Dht {
         &mut self,
         rooms: &Rooms,
         swarm: &mut Swarm<Behaviour>,
-        book: &mut Book,
+        Connections { book, is_strained, .. }: &mut Connections,
         now: Instant,
     ) {
         let Dht { kademlia, rendezvous, routes, .. } = self;
@@ -181,6 +181,9 @@ impl Dht {
         rendezvous.set_findable(book.is_findable(), now);
         for room in rooms.membership().order() {
             rendezvous.satisfied(room, rooms.membership().receiving_neighbours(room) >= ROOM_NEIGHBOURS, now);
+        }
+        if *is_strained {
+            rendezvous.on_strain(now);
         }
         while let Some(query) = rendezvous.next(now) {
             kademlia.start(query, now);

@@ -50,7 +50,7 @@ impl Dht {
 
     pub(super) fn begin(&mut self, _: bool, _: &Swarm<Behaviour>, _: &Connections) {}
 
-    pub(super) fn poll(&mut self, _: &Rooms, _: &mut Swarm<Behaviour>, _: &mut Book, _: Instant) {}
+    pub(super) fn poll(&mut self, _: &Rooms, _: &mut Swarm<Behaviour>, _: &mut Connections, _: Instant) {}
 
     pub(super) fn on_identified(
         &mut self,

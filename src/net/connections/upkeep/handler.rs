@@ -401,7 +401,7 @@ pub(crate) async fn ping_once(mut stream: Stream) -> io::Result<()> {
 }
 
 /// Sends a ping, and returns the time until it is back.
-async fn ping(stream: &mut Stream) -> io::Result<Duration> {
+pub(super) async fn ping(stream: &mut Stream) -> io::Result<Duration> {
     let (mut sent, mut returned) = ([0; PING_BYTES], [0; PING_BYTES]);
     sent.fill_with(|| fastrand::u8(..));
     stream.write_all(&sent).await?;

@@ -265,10 +265,10 @@ fn answers_after_a_check<B: NetworkBehaviour>(answerer: Swarm<B>) -> bool {
         let mut streams = Vec::new();
         for _ in 0..2 {
             let mut stream = control.open_stream(peer, PING).await.expect("a stream");
-            ping(&mut stream).await.expect("a pong");
+            handler::ping(&mut stream).await.expect("a pong");
             streams.push(stream);
         }
-        ping(&mut streams[0]).await.is_ok()
+        handler::ping(&mut streams[0]).await.is_ok()
     };
     let ask = async {
         while !matches!(asker.select_next_some().await, SwarmEvent::ConnectionEstablished { .. }) {}
