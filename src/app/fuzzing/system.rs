@@ -15,7 +15,7 @@ use crate::{
 pub(super) fn http_proxy(input: &[u8]) -> bool {
     let text = String::from_utf8_lossy(input);
     let (host, exempt) = text.split_once(',').unwrap_or((&text, ""));
-    assert!(!proxy::is_proxied(host, exempt) || !host.contains([' ', '\r', '\n']));
+    assert!(!proxy::is_proxied(host, 443, exempt) || !host.contains([' ', '\r', '\n']));
     let is_url = proxy::parse(&text).map(|(_, headers)| assert!(headers.lines().count() <= 1)).is_ok();
     smol::future::block_on(proxy::read_answer(&mut Unsecured::new(script(input)))).is_ok() || is_url
 }

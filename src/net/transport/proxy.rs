@@ -62,7 +62,7 @@ impl Proxy {
     /// The way through the proxy to a TCP address, if there is a proxy for its host.
     pub(crate) fn address(&self, tcp: &Multiaddr) -> Option<Multiaddr> {
         let (Setting { exempt, .. }, ServerName { host, port }) = (self.0.as_deref()?, ServerName::at(tcp)?);
-        if !is_proxied(&host, exempt) {
+        if !is_proxied(&host, port, exempt) {
             return None;
         }
         let host = scope::ip_of(tcp).map_or(Protocol::Sni(host.into()), Protocol::from);
@@ -80,7 +80,9 @@ impl Proxy {
             (.., Protocol::Http) => ServerName::at(addr),
             _ => None,
         }
-        .filter(|target| self.0.as_deref().is_some_and(|setting| is_proxied(&target.host, &setting.exempt)))
+        .filter(|target| {
+            self.0.as_deref().is_some_and(|setting| is_proxied(&target.host, target.port, &setting.exempt))
+        })
     }
 
     pub(super) async fn connect(self, target: ServerName, uplinks: UplinkTable) -> io::Result<Unsecured> {
@@ -132,12 +134,18 @@ pub(crate) async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
 pub(crate) fn parse(url: &str) -> Result<(ServerName, String), String> {
     let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
     let (user, place) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let is_host_first = user.split(':').nth(1).is_some_and(|port| port.parse::<u16>().is_ok());
     let proxy = spelling::host_and_port(place)
-        .filter(|(host, _)| !host.is_empty() && scheme.eq_ignore_ascii_case("http"))
+        // In HOST:PORT:USER:PASS@WORD, the end of the password would pass for a host.
+.filter(|(_, port)| port.is_some() || !is_host_first || user.matches(':').count() < 3).filter(|(host, _)| !host.is_empty() && scheme.eq_ignore_ascii_case("http"))
         .and_then(|(host, port)| {
             Some(ServerName { host, port: port.map_or(Ok(80), |port| port.parse()).ok()? })
         })
-        .ok_or_else(|| format!("'{scheme}://{place}' is no HTTP proxy; write http://HOST:PORT"))?;
+        .ok_or_else(|| {
+            // Lists of proxies have the password behind the port, so nothing behind the host is quoted.
+            let host = if is_host_first { rest } else { place }.split([':', ' ', ',', ';', '|']).next().unwrap_or_default();
+            format!("'{scheme}://{host}…' is no HTTP proxy; write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT")
+        })?;
     if user.is_empty() {
         return Ok((proxy, String::new()));
     }
@@ -145,18 +153,21 @@ pub(crate) fn parse(url: &str) -> Result<(ServerName, String), String> {
     Ok((proxy, format!("Proxy-Authorization: Basic {credentials}\r\n")))
 }
 
-/// `exempt`: `*`, or domains, addresses and networks with commas between them.
-pub(crate) fn is_proxied(host: &str, exempt: &str) -> bool {
+/// `exempt`: `*`, or domains, addresses and networks with commas or blanks between them. An entry with a port covers only that one.
+pub(crate) fn is_proxied(host: &str, port: u16, exempt: &str) -> bool {
     let (ip, dotted) = (host.parse::<IpAddr>().ok(), format!(".{host}").to_ascii_lowercase());
     let covers = |entry: &str| match ip {
         _ if entry == "*" => true,
         Some(ip) => entry.parse::<Prefix>().is_ok_and(|network| network.contains(ip)),
         None => dotted.ends_with(&format!(".{}", entry.trim_start_matches(['*', '.'])).to_ascii_lowercase()),
     };
+    let own_port = format!(":{port}");
+    let covers_port =
+        |entry: &str| covers(entry.strip_suffix(&own_port).unwrap_or(entry).trim_matches(['[', ']']));
     // A name from an invitation must not add to the request.
     host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte) || ip.is_some())
         && ip.is_none_or(scope::is_public)
-        && !exempt.split(',').map(str::trim).any(|entry| !entry.is_empty() && covers(entry))
+        && !exempt.split([',', ' ', '\t', '\n']).any(|entry| !entry.is_empty() && covers_port(entry))
 }
 
 #[cfg(test)]
@@ -181,19 +192,35 @@ mod tests {
         for url in ["http://a:b%40@[fd00::1]", "a:b@@[fd00::1]:80"] {
             assert_eq!(read(url).as_deref(), Ok("[fd00::1]:80 Proxy-Authorization: Basic YTpiQA==\r\n"));
         }
-        for url in ["socks5://a:secret@gate:1080", "https://gate", "a:secret@gate:x"] {
+        for url in [
+            "socks5://a:secret@gate:1080",
+            "https://gate",
+            "a:secret@gate:x",
+            "gate:3128:a:secret",
+            "gate:3128:a:b@secret",
+            "gate:3128@a:secret",
+        ] {
             assert!(read(url).is_err_and(|why| why.contains("gate") && !why.contains("secret")), "{url}");
         }
     }
 
     #[test]
     fn private_exempt_and_malformed_hosts_are_not_proxied() {
-        let exempt = "example.org, *.Example.net,192.0.2.0/24,";
-        for host in ["notexample.org", "relay.example.", "198.51.100.1", "2001:db8::1"] {
-            assert!(is_proxied(host, exempt) && !is_proxied(host, "*"), "{host}");
+        let exempt = "example.org, *.Example.net,192.0.2.0/24, a.test:443 b.test:80 [2001:db8::2]:443";
+        for host in ["notexample.org", "relay.example.", "198.51.100.1", "2001:db8::1", "b.test"] {
+            assert!(is_proxied(host, 443, exempt) && !is_proxied(host, 443, "*"), "{host}");
         }
-        for host in ["example.org", "a.example.NET", "192.0.2.7", "10.0.0.1", "::1", "a\r\nb"] {
-            assert!(!is_proxied(host, exempt), "{host}");
+        for host in [
+            "example.org",
+            "a.example.NET",
+            "192.0.2.7",
+            "10.0.0.1",
+            "::1",
+            "a.test",
+            "2001:db8::2",
+            "a\r\nb",
+        ] {
+            assert!(!is_proxied(host, 443, exempt), "{host}");
         }
     }
 
