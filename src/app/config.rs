@@ -92,6 +92,7 @@ impl Config {
                 "'{room}' has no key, and means a room by its name alone; if it was cut short, copy all of it"
             ));
         }
+        warn_of_thousands(&all);
         let has_no_room = all.room_file.is_some() && options.room.is_empty();
         let options = match features::PAIRING.is_built {
             true => names::with_stored(options).map_err(|e| file.blame(e, &given))?,
@@ -117,6 +118,19 @@ impl Config {
         let mut options = ReadOptions::of(&self.source).into_owned();
         (self.forwards, options.all.forward) = Default::default();
         self.source = options.into_source(self.source.empty_file.take());
+    }
+}
+
+fn warn_of_thousands(options: &NodeOptions) {
+    let NodeOptions { keep, keep_bytes, keep_disk, circuit_mib, circuit_minutes, network_mib, .. } = options;
+    let amounts =
+        [keep, keep_bytes, keep_disk, circuit_mib, circuit_minutes, network_mib].into_iter().flatten();
+    for value in amounts.chain(&options.allow_files).chain(&options.accept_files) {
+        if spelling::may_be_thousands(value) {
+            print_error(&format!(
+                "the dot in '{value}' is read as a decimal point; for thousands, leave it out"
+            ));
+        }
     }
 }
 

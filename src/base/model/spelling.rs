@@ -85,7 +85,15 @@ pub(crate) fn ambiguity(text: &str) -> &'static str {
     }
 }
 
-/// The same for a time.
+/// Whether a size or time begins as `1.000` does, which is a thousand to many people. Here it is one.
+pub(crate) fn may_be_thousands(text: &str) -> bool {
+    let text = bare(text);
+    let (whole, fraction) =
+        take(&text, |c| c.is_ascii_digit() || c == '.').0.split_once('.').unwrap_or_default();
+    fraction.len() == 3 && (1..=3).contains(&whole.len()) && whole != "0"
+}
+
+/// The [`ambiguity`] of a time.
 pub(crate) fn ambiguity_of_time(text: &str) -> &'static str {
     if may_be_months(text) { "; M may be minutes or months, so write min or d" } else { ambiguity(text) }
 }
