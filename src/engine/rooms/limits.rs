@@ -332,6 +332,9 @@ pub(crate) const WATCHED_MEMBERS: usize = 128;
 /// The mean time between the answers to a newcomer, in a large room whose members have a pulse. A burst would delay their beats.
 pub(crate) const LATER_ANSWERS: Duration = Duration::from_millis(400);
 
+/// Members that have left and still get their names back: enough for a small room that restarts at once.
+pub(crate) const DEPARTED_NAMES: usize = FEW_MEMBERS;
+
 /// Members up to which a room counts as small: its members stay connected, and all may be asked at once.
 pub(crate) const FEW_MEMBERS: usize = 16;
 

@@ -42,6 +42,8 @@ pub struct Members {
     /// A member that had to make room, with its nickname.
     evicted: Option<(PeerId, Option<Nick>)>,
     doubts: suspicion::Suspicions,
+    /// The names of the members that have left last, which they get back when they return.
+    departed: Vec<(PeerId, UsedNames)>,
 }
 
 /// What is known of a member.
@@ -243,9 +245,10 @@ impl Members {
             return MemberChange::None;
         }
         let (joined, last_message) = (now, now);
+        let earlier = self.departed.iter().position(|(other, _)| *other == peer);
         let mut member = Member {
             nick: None,
-            names: UsedNames::default(),
+            names: earlier.map(|at| self.departed.remove(at).1).unwrap_or_default(),
             joined,
             last_message,
             last_chat: None,
@@ -272,9 +275,13 @@ impl Members {
 
     /// Returns whether it was a member.
     fn forget(&mut self, peer: &PeerId) -> bool {
-        let member = self.all.remove(peer);
-        self.neighbours -= usize::from(member.as_ref().is_some_and(|member| member.neighbour));
-        member.is_some()
+        let Some(member) = self.all.remove(peer) else { return false };
+        self.neighbours -= usize::from(member.neighbour);
+        if self.departed.len() >= limits::DEPARTED_NAMES {
+            self.departed.remove(0);
+        }
+        self.departed.push((*peer, member.names));
+        true
     }
 
     /// Evicts one member, perhaps the latest; a neighbour only if all members are neighbours.

@@ -244,6 +244,12 @@ impl PrivateRooms {
         }
     }
 
+    /// See [`Sightings::is_namesake`](super::sightings::Sightings::is_namesake).
+    pub(crate) fn is_namesake(&self, name: &Room, peer: &PeerId, nick: &Nick, by_presence: bool) -> bool {
+        let Some(known) = self.known(name) else { return by_presence };
+        known.sightings.is_namesake(peer, nick, by_presence, &|other| known.lists(other))
+    }
+
     /// Notes what an admitted device announces of itself.
     pub(crate) fn on_announced(&mut self, name: &Room, peer: &PeerId, header: &envelope::Header) {
         if features::PRIVATE.is_built

@@ -7,7 +7,7 @@ use super::limits;
 use crate::{
     base::{
         flat::FlatMap,
-        model::{Nick, Role, label},
+        model::{Nick, Role, label, names::look},
     },
     engine::api::roster::Device,
 };
@@ -39,6 +39,9 @@ pub(super) struct Sighting {
     /// See [`Device::backlog`].
     #[prost(uint64, tag = "8")]
     backlog: u64,
+    /// Another device had a nickname like this one first.
+    #[prost(bool, tag = "9")]
+    is_namesake: bool,
 }
 
 /// What an exchange of notices reveals of the release that a peer runs.
@@ -76,13 +79,43 @@ impl Sightings {
         self.0.get_or_insert(*peer, Sighting::default())
     }
 
-    /// Notes a message of a device, at a time in seconds since 1970. Returns whether the device had no nickname before.
+    /// Notes a message of a device, at a time in seconds since 1970. Returns whether that is to be stored soon: the device had no
+    /// nickname before, or has taken another one's.
     pub(super) fn on_heard(&mut self, peer: &PeerId, nick: &Nick, seconds: u32) -> bool {
         let entry = self.of(peer);
-        let is_first = entry.nick.is_empty();
-        nick.as_str().clone_into(&mut entry.nick);
         entry.seen = seconds;
-        is_first
+        if entry.nick == nick.as_str() {
+            return false;
+        }
+        let before = std::mem::replace(&mut entry.nick, nick.as_str().into());
+        if look(&before) != look(nick.as_str()) {
+            let is_namesake = self.called(nick).any(|(other, _)| other != peer);
+            self.of(peer).is_namesake = is_namesake;
+        }
+        before.is_empty() || self.of(peer).is_namesake
+    }
+
+    /// Whether a device has its nickname after another one that `is_listed`. `by_presence` is the verdict from the order in which
+    /// members came online, which every restart changes. It stands unless the stored order contradicts it.
+    pub(super) fn is_namesake(
+        &self,
+        peer: &PeerId,
+        nick: &Nick,
+        by_presence: bool,
+        is_listed: &dyn Fn(&PeerId) -> bool,
+    ) -> bool {
+        let is_contradicted =
+            self.0.get(peer).is_some_and(|own| own.is_namesake != by_presence && own.nick == nick.as_str())
+                && self
+                    .called(nick)
+                    .any(|(other, sighting)| sighting.is_namesake == by_presence && is_listed(other));
+        by_presence != is_contradicted
+    }
+
+    /// The devices whose nicknames look like this one.
+    fn called(&self, nick: &Nick) -> impl Iterator<Item = (&PeerId, &Sighting)> {
+        let wanted = look(nick.as_str());
+        self.0.iter().filter(move |(_, sighting)| look(&sighting.nick) == wanted)
     }
 
     pub(super) fn on_announced(&mut self, peer: &PeerId, version: &str, backlog: u64) {

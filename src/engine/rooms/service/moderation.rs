@@ -17,7 +17,6 @@ use crate::{
     engine::rooms::{
         Settings,
         authors::{AuthorRates, Authors},
-        members::Members,
         muted::Muted,
     },
 };
@@ -127,16 +126,21 @@ impl Moderation {
 
     /// A nickname of a peer for frontends: they show whether it was another member's before, or is that of this node or of
     /// a contact.
-    pub(super) fn mark_taken(&self, members: Option<&Members>, peer: &PeerId, nick: Nick) -> Nick {
+    pub(super) fn mark_taken(
+        &self,
+        peer: &PeerId,
+        nick: Nick,
+        is_namesake: &dyn Fn(&Nick, Look) -> bool,
+    ) -> Nick {
         if !features::MODERATION.is_built {
             return nick;
         }
         let look = look_of(&nick);
-        let is_others = || members.is_some_and(|members| members.is_taken(look, peer));
+
         let is_taken = *peer != self.local
             && self
                 .contact(look)
-                .map_or_else(|| look == self.own_look || is_others(), |other| other != *peer);
+                .map_or_else(|| look == self.own_look || is_namesake(&nick, look), |other| other != *peer);
         nick.marked(is_taken)
     }
 }

@@ -89,7 +89,15 @@ impl Membership {
                 return nick.marked(true);
             }
         }
-        self.moderation.mark_taken(self.members(room), peer, nick)
+        self.nick_in(room, peer, nick)
+    }
+
+    /// The same without the names of the roster.
+    pub(super) fn nick_in(&self, room: &Room, peer: &PeerId, nick: Nick) -> Nick {
+        self.moderation.mark_taken(peer, nick, &|nick, look| {
+            let by_presence = self.members(room).is_some_and(|members| members.is_taken(look, peer));
+            self.privacy.keys.is_namesake(room, peer, nick, by_presence)
+        })
     }
 
     /// The person of a device, for use outside any room. The name is marked if it belongs to somebody else in any private room,

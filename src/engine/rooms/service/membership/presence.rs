@@ -286,7 +286,7 @@ impl Membership {
         };
         // A broker goes by its nickname, since one person may have several.
         let name = (is_broker && !self.moderation.is_muted(author))
-            .then(|| self.moderation.mark_taken(self.members(room), author, nick.clone()));
+            .then(|| self.nick_in(room, author, nick.clone()));
         self.faces().emit(Event::Broker(*author, name));
     }
 
