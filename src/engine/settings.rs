@@ -119,6 +119,8 @@ pub(crate) struct Config {
     pub(crate) secrets: Vec<(Room, Secret)>,
     /// The peers whose invitations to them say that they can be found in the mainline DHT.
     pub(crate) inviters: Vec<(Room, PeerId)>,
+    /// The addresses among `bootstrap` that only invitations name.
+    pub(crate) invited: Vec<Multiaddr>,
     /// Nickname and rooms outlast a restart.
     pub(crate) remembers: bool,
     /// A person reads the chat at a terminal, and types there.

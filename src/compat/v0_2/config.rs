@@ -159,7 +159,7 @@ twins! {
         live: false, mainline: Default::default(), relays_for_members: true, is_metered: false,
         offline_after: None, has_output: true,
         name_notes: Default::default(), disk: Default::default(), is_sync_named: false,
-        mdns_interfaces: Vec::new(), web_hosts: Vec::new(),
+        mdns_interfaces: Vec::new(), invited: Vec::new(), web_hosts: Vec::new(),
         inviters: Vec::new(), remembers: false, is_interactive: false, mqtt_files: Default::default(),
         mqtt_late: false, proxy: Default::default(), faults: Default::default(),
         forwards: Vec::new(), batch_texts: Vec::new(), mesh_sizes: MESH,

@@ -28,16 +28,25 @@ impl Node {
         self.connections.bootstraps.named(now).chain(relays.named(now)).chain(stun).collect()
     }
 
+    /// The same without those that are members, and may be offline.
+    pub(super) fn needed_hosts(&self, now: Instant) -> Vec<NamedHost> {
+        let mut hosts = self.named(now);
+        hosts.retain(|host| {
+            !host.addr.parse().is_ok_and(|addr| self.connections.bootstraps.friends.contains(&addr))
+        });
+        hosts
+    }
+
     /// `gravest`: the first of the standing faults.
     pub(super) fn diagnosis(&mut self, gravest: Option<&StandingFault>) -> Diagnosis {
         let addrs = self.advertised();
         let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
         let own = addrs.iter().find(is_public).or(addrs.first()).cloned();
-        let named = self.named(Instant::now());
+        let (named, needed) = (self.named(Instant::now()), self.needed_hosts(Instant::now()));
         let verdict = self.traversal.autonat.verdict();
         let members = self.rooms.membership().iter().map(|(_, members)| Members::iter(members).count()).sum();
         let picture = Picture {
-            named: &named,
+            named: &needed,
             room: self.rooms.membership().order().first(),
             members,
             peers: self.connections.table.len(),
@@ -47,14 +56,21 @@ impl Node {
             forwarding: self.forwarding(),
             own: own.map(|addr| self.with_peer_id(addr)),
         };
-        let is_down = named.iter().any(|host| host.state == HostState::Down);
-        let of_proxy = self.paths.get().filter(|_| is_down).and_then(Paths::advice);
+        let is_down = needed.iter().any(|host| host.state == HostState::Down);
+        let of_proxy = self
+            .paths
+            .get()
+            .filter(|_| named.iter().any(|host| host.state == HostState::Down))
+            .and_then(Paths::advice);
         let advice = match of_proxy.or_else(|| self.fleet_advice(is_down)).or_else(|| self.meeting_advice()) {
             Some(advice) => advice,
             None if self.has_only_contacts() && !is_down => {
                 format!("{NOTHING_TO_DO}: this node is in no room, and waits for its contacts")
             }
-            None => picture.advice(),
+            None if members == 0 && !is_down && needed.len() < named.len() => {
+"whoever invited you is offline or out of reach, and this node keeps trying; from another network, both need a relay or the DHT".into()
+}
+None => picture.advice(),
         };
         let gravest = gravest.filter(|fault| fault.kind.is_urgent() || advice.starts_with(NOTHING_TO_DO));
         let advice = gravest.map_or(advice, |fault| fault.message.clone());

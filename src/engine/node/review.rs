@@ -61,6 +61,6 @@ impl Node {
             |host: &NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;
         let fault = |host: NamedHost| (format!("{} {}", host.kind.option(), host.addr), remedy(&host));
         faults!(self.api.faults, Kind::HostDown)
-            .set_all(self.named(now).into_iter().filter(is_down).map(fault).collect());
+            .set_all(self.needed_hosts(now).into_iter().filter(is_down).map(fault).collect());
     }
 }

@@ -70,6 +70,7 @@ impl CommonSettings {
             listen,
             is_listen_named: !named.is_empty(),
             transports,
+            invited: invited.iter().filter(|addr| !bootstrap.contains(addr)).cloned().collect(),
             bootstrap: [bootstrap, invited, mail.mailbox.as_slice().to_vec()].concat(),
             relays: relays(&self.relay)?,
             external: addresses("external", &self.external, &external)?,

@@ -20,6 +20,8 @@ pub struct BootstrapPeers {
     targets: Vec<BootstrapPeer>,
     /// The node has found members of its rooms: dials are rarer.
     calm: bool,
+    /// The addresses of members that have invited this node. It is no fault when those are offline.
+    pub(crate) friends: Vec<Multiaddr>,
 }
 
 /// A peer, or an address of an unknown one, and the state of its dials.
@@ -65,7 +67,7 @@ impl BootstrapPeers {
                 }),
             }
         }
-        Self { targets, calm: false }
+        Self { targets, calm: false, friends: Vec::new() }
     }
 
     /// The operator names other peers. Those that `is_connected` need not be dialled. Targets that are named again keep
@@ -164,7 +166,10 @@ impl BootstrapPeers {
     /// since a chat shows those. Call it before [`Self::failed`] or [`Self::failed_at_once`].
     pub(crate) fn report_failure(&mut self, id: ConnectionId) -> log::Level {
         let target = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id));
-        let is_reported = target.is_some_and(|target| std::mem::replace(&mut target.is_reported, true));
+        let is_reported = target.is_some_and(|target| {
+            std::mem::replace(&mut target.is_reported, true)
+                || target.addrs.iter().all(|addr| self.friends.contains(addr))
+        });
         if is_reported { log::Level::Info } else { log::Level::Warn }
     }
 
