@@ -199,7 +199,7 @@ class Lab(machines.Lab):
             self.terminals.append(Terminal(self, command))
         elif command.text.split()[:2] == ["warren", "up"]:
             self.up(command)
-        elif command.text in ("warren quit", "warren ctl quit", "warren down"):
+        elif command.text in ("warren quit", "warren down"):
             self.stop_node(command)
         else:
             self.finish(command)

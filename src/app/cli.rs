@@ -13,7 +13,7 @@ mod spec;
 mod subcommands;
 mod table;
 
-pub(crate) use self::subcommands::{Backup, Pair, Restore};
+pub(crate) use self::subcommands::{Backup, Down, Pair, Restore, Up};
 pub use self::{
     completions::NoCompletions,
     spec::{Mode, Needs},

@@ -21,7 +21,10 @@ use crate::{
             self, Ask, Completions, Ctl, Exit, Forward, Given, Grammar, Id, Invite, Mode, Nat, NodeOptions,
             Page, Publish, Serve, Ssh, Subscribe, node_grammar,
         },
-        frontend::{commands, ctl::Spawn},
+        frontend::{
+            commands,
+            ctl::{self, Spawn},
+        },
         program::{self, Fault, clients},
     },
     base::{
@@ -40,7 +43,7 @@ struct Process {
 }
 
 impl Process {
-    /// Only the commands for tunnels start other programs.
+    /// Only the commands for tunnels and for the service start other programs.
     fn new(trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn) -> Self {
         match features::HAS_TUNNELS {
             true => Process { trim, ssh, spawn },
@@ -71,20 +74,22 @@ const WARREN: Grammar = Grammar {
 };
 
 /// Its commands share its options.
-const CTL: Grammar = Grammar {
-    specs: &[],
-    shared: Ctl::GRAMMAR.specs,
-    commands: || commands::grammars(false),
-    ..Ctl::GRAMMAR
-};
+const CTL: Grammar =
+    Grammar { specs: &[], shared: Ctl::GRAMMAR.specs, commands: commands::grammars, ..Ctl::GRAMMAR };
 
 /// What the man page and each group of the help have first. The others follow in the order of their tables.
-const EVERYDAY: [&str; 10] =
-    ["run", "invite", "join", "pair", "allow", "ssh", "send-file", "files", "msg", "status"];
+const EVERYDAY: [&str; 12] =
+    ["up", "down", "run", "invite", "join", "pair", "allow", "ssh", "send-file", "files", "msg", "status"];
 
 static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (node_grammar(Mode::Run), |given, process| node(Mode::Run, given, process)),
     (node_grammar(Mode::Relay), |given, process| node(Mode::Relay, given, process)),
+    (cli::Up::GRAMMAR, |given, process| {
+        clients::client(features::PAIRING, || ctl::up(cli::Up::new(&given.own), process.spawn))
+    }),
+    (cli::Down::GRAMMAR, |given, process| {
+        clients::client(features::PAIRING, || ctl::down(cli::Down::new(&given.own), process.spawn))
+    }),
     (Publish::GRAMMAR, |given, _| clients::publish(Publish::new(&given.own))),
     (Subscribe::GRAMMAR, |given, _| clients::subscribe(Subscribe::new(&given.own))),
     (Invite::GRAMMAR, |given, _| clients::invite(Invite::new(&given.own))),
@@ -161,7 +166,9 @@ pub fn args_info() -> CommandInfoWithArgs {
 }
 
 fn subcommands() -> Vec<Grammar> {
-    let mut all = commands::grammars(true);
+    let mut all = commands::grammars();
+    // `warren nat` examines the machine, and `warren ctl nat` asks the node.
+    all.retain(|grammar| grammar.name != Nat::GRAMMAR.name);
     SUBCOMMANDS.iter().for_each(|(grammar, _)| all.push(*grammar));
     for name in EVERYDAY.iter().rev() {
         if let Some(at) = all.iter().position(|grammar| grammar.name == *name) {
@@ -173,6 +180,11 @@ fn subcommands() -> Vec<Grammar> {
 }
 
 fn run(given: &Given, process: &Process) -> Result<(), Fault> {
+    if features::CONTROL.is_built
+        && let Some(dir) = &given.state_dir
+    {
+        ctl::sockets::choose_state_dir(dir);
+    }
     match SUBCOMMANDS.iter().find(|(grammar, _)| given.path.first() == Some(&grammar.name)) {
         Some((_, run)) => run(given, process),
         None => clients::ctl(process.sharing(given)),

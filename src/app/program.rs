@@ -289,7 +289,7 @@ fn run_node(
     let is_reloadable = config.source.is_reloadable;
     let signals = Signals::stop(!is_reloadable && io::stdin().is_terminal()).map_err(Fault::Signals)?;
     let hangups = is_reloadable.then(Signals::hangup).transpose().map_err(Fault::Signals)?;
-    let control = open_control(&config.control, &config.faults)?;
+    let control = open_control(&config.control, &config.faults)?.or_else(|| open_in_state_dir(&config));
     let input = config.stdin.then(Lines::stdin).transpose().map_err(Fault::Stdio)?;
     let output = Output::stdout().map_err(Fault::Stdio)?;
     let metrics = bind(features::METRICS, config.metrics, &config.faults, MetricsServer::bind)?;
@@ -480,6 +480,25 @@ fn open_control(
         }
         settings::ControlSocket::Off => Ok(None),
     }
+}
+
+/// Opens a socket for the commands with `--state-dir`, for a node that has no other. A node that a program steers through its
+/// standard input needs none.
+fn open_in_state_dir(config: &Config) -> Option<Named<Control>> {
+    let options = &ReadOptions::of(&config.source).all;
+    if !features::CONTROL.is_built
+        || options.state_dir.is_none()
+        || options.control.is_some()
+        || config.json && config.stdin
+    {
+        return None;
+    }
+    // Some file systems have no sockets. The commands then say that they need --control.
+    let control = Control::new(&config.kept.as_ref()?.named("control")).ok()?;
+    if let settings::ControlSocket::Usual(taken) = &config.control {
+        control::report_lack(taken, None, &config.faults);
+    }
+    Some(Named::new(Some(control.without_renewal()), || None))
 }
 
 /// Runs the node and its frontend. After the node has ended, the frontend may take a little longer to write the last events. If

@@ -80,7 +80,22 @@ pub(crate) fn system_text(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }
 
-/// The word behind a name in such a file.
+/// The path of this program, as a word of a command line.
+pub(crate) fn own_program() -> String {
+    env::current_exe().map_or("warren".into(), os_text::encode)
+}
+
+/// The name of this machine, without its domain.
+pub(crate) fn host_name() -> Option<String> {
+    system_text("/proc/sys/kernel/hostname")
+        .trim()
+        .split('.')
+        .next()
+        .filter(|name| !name.is_empty())
+        .map(Into::into)
+}
+
+/// The word behind a name in a file of `/proc` or `/sys`.
 pub(crate) fn system_field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     text.split_once(name)?.1.split_whitespace().next()
 }

@@ -10,7 +10,7 @@ mod stream;
 use std::{borrow::Cow, path::Path};
 
 pub(crate) use self::{
-    encoding::{is_utf16, to_utf8},
+    encoding::{continuation, is_utf16, to_utf8},
     stream::Splitter,
 };
 use crate::base::files;

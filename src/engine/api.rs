@@ -37,6 +37,11 @@ mod unpacking;
 mod values;
 pub(crate) mod walk;
 
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+};
+
 use async_channel::{Receiver, Sender};
 
 pub use self::{
@@ -105,6 +110,8 @@ pub struct Handle {
     may_edit: bool,
     /// Bytes of the largest body that the node holds.
     largest_body: usize,
+    /// The address at which the node serves its pages, and the origin of the first `--web-host`.
+    pub(crate) pages: Arc<OnceLock<(SocketAddr, Option<String>)>>,
 }
 
 /// The node's side of all handles.
@@ -134,6 +141,7 @@ impl Handle {
                 is_limited: false,
                 may_edit: true,
                 largest_body: 0,
+                pages: Arc::default(),
             },
             inbox,
         )
@@ -261,7 +269,7 @@ impl Handle {
         }
         let command = match features::HAS_LARGE && command.is_large() {
             false => command,
-            true => match self.prepare(command, is_remote).await {
+            true => match self.prepare(command, mode, is_remote).await {
                 Ok(command) => command,
                 Err(refusal) => {
                     // The channel is new, so it has room.

@@ -127,8 +127,11 @@ fn is_on_absent_disk(key: &Path, config: &Config) -> bool {
     store::has_broken_link(key) || has_run && is_bare
 }
 
+/// The subject of the fault of a node that runs without its own key.
+pub(crate) const TEMPORARY_KEY: &str = "temporary key";
+
 fn report_temporary(faults: &FaultList, why: String) {
-    faults!(faults, Kind::Identity).begin(&"temporary key", why);
+    faults!(faults, Kind::Identity).begin(&TEMPORARY_KEY, why);
 }
 
 fn remove_leftovers(kept: &Kept) {

@@ -22,7 +22,7 @@ fn a_chat_shows_addresses_and_connections_only_when_asked() {
     ada.press(&format!("/connect {}\r", eve.addr));
     ada.shows("connected to");
     ada.press("/status\r");
-    ada.shows("* advice ");
+    ada.shows("* verdict ");
     let other = Dir::new();
     let mut verbose = chat(&other, &["-v", "--bootstrap", &bob.addr]);
     verbose.shows("* listening on /ip4/");
@@ -63,7 +63,7 @@ fn the_help_begins_with_the_everyday_commands() {
     let help = finish(&Dir::new(), &["--help"]).stdout;
     let (_, commands) = help.split_once("\nCommands:\n").expect("a list");
     let words: Vec<&str> = commands.split_whitespace().collect();
-    assert_eq!(words[..4], ["Rooms", "run,", "invite,", "join,"]);
+    assert_eq!(words[..4], ["Rooms", "invite,", "join,", "rooms,"]);
 }
 
 #[test]

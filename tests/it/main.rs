@@ -5,6 +5,8 @@ mod access;
 #[cfg(feature = "control")]
 mod acknowledged;
 #[cfg(feature = "default")]
+mod answers;
+#[cfg(feature = "default")]
 mod attaching;
 #[cfg(feature = "default")]
 mod attachments;
@@ -124,6 +126,8 @@ mod transfers;
 mod tunnels;
 #[cfg(feature = "autonat")]
 mod unread;
+#[cfg(feature = "default")]
+mod up;
 #[cfg(feature = "default")]
 mod urls;
 mod usage;

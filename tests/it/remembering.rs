@@ -4,7 +4,7 @@ use std::{fs, sync::Arc};
 
 use crate::{
     home::RUN,
-    net::{Dir, Node, finish, warren},
+    net::{Dir, Node, finish},
     pty::Pty,
 };
 
@@ -103,16 +103,13 @@ fn the_users_file_is_read_unless_another_is_named() {
 }
 
 #[test]
-fn a_shell_is_told_that_a_service_forgets_its_rooms() {
+fn a_shell_is_told_that_a_service_forgets_a_public_room() {
     let dir = Dir::new();
     fs::create_dir_all(dir.path("run/warren")).expect("creates");
     let control = dir.path("run/warren/control");
     let mut service = Node::start("service", &["--control", &control]);
     service.done("mainline", &[("state", "off")]);
-    for (words, room) in [(&["join"][..], "attic"), (&["invite", "--private"], "family")] {
-        let mut command = warren(&dir);
-        command.env("WARREN_CONTROL", &control).args(words).arg(room);
-        Pty::start(command).shows(&format!("the service needs room '{room}' in its configuration"));
-    }
+    crate::pty::terminal(&dir, &["join", "--control", &control, "attic"])
+        .shows("the service needs room 'attic' in its configuration");
     assert_eq!(finish(&dir, &["join", "--control", &control, "hall"]).stderr, "", "a script gets no note");
 }

@@ -60,7 +60,9 @@ fn the_readme_names_all_of_the_json_schema() {
     let readme = ["docs/json.md", "docs/json-commands.md", "docs/json-errors.md", "docs/monitoring.md"]
         .map(read)
         .concat();
-    let source = read("src/app/frontend/json/mail.rs") + &read("src/app/frontend/json.rs");
+    let source = read("src/app/frontend/json/mail.rs")
+        + &read("src/app/frontend/json/status.rs")
+        + &read("src/app/frontend/json.rs");
     let source = source.split("#[cfg(test)]").next().expect("what comes before the tests");
     let mut names = Vec::new();
     for call in [

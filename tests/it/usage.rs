@@ -318,7 +318,7 @@ fn bash_completes_commands_options_and_values() {
     let complete =
         r#"source "$0"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _warren; echo "${COMPREPLY[*]}""#;
     for (words, proposed) in [
-        (&["se"][..], "send-file search serve"),
+        (&["se"][..], "send-file send search serve"),
         (&["ctl", "--control", "status", "re"], "reply revoke rename recovery-code recover remove reload"),
         (&["run", "--web", "127.0.0.1", ":", "80", "--dh"], "--dht"),
         (&["run", "--dht", "=", "p"], "private public"),
@@ -363,7 +363,7 @@ fn a_word_in_the_wrong_place_is_shown_its_place() {
     let broker =
         ["run", "--listen", LOOPBACK, "--room", "den", "--mqtt", "127.0.0.1:0", "--mqtt-room", "den"];
     for (words, code, part) in [
-        (&["rooms"][..], 2, "did you mean 'ctl rooms'"),
+        (&["room"][..], 2, "did you mean 'rooms'"),
         (&["--room", "den"], 2, "did you mean 'run --room'"),
         (&["ctl", "--count", "3", "history"], 2, "did you mean 'history --count'"),
         (&["pub", "den/temp", "-3.5"], 2, "put -- before"),

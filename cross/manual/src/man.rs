@@ -11,7 +11,7 @@ pub(crate) fn page() -> String {
     let is_order = |command: &&Command| {
         orders.iter().any(|order| (order.name, order.description) == (command.name, command.description))
     };
-    let (everyday, others): (Vec<_>, Vec<_>) = below(&warren).into_iter().partition(is_order);
+    let others: Vec<_> = below(&warren).into_iter().filter(|command| !is_order(command)).collect();
     let (run, relay) = (find(&warren, "run"), find(&warren, "relay"));
     let shared: Vec<&FlagInfo> = flags(run).filter(|flag| relay.flags.contains(flag)).collect();
     let mut page = String::new();
@@ -25,11 +25,7 @@ pub(crate) fn page() -> String {
                     page += &section(command, if is_node { &shared } else { &[] });
                 }
             }
-            "@everyday@" => {
-                let names: Vec<String> =
-                    everyday.iter().map(|order| format!("\\fB{}\\fR", escaped(order.name))).collect();
-                page += &format!("{}.\n", names.join(", "));
-            }
+
             "@orders@" => page.extend(orders.iter().map(|one| order(one, find(&warren, "ctl")))),
             line => page.extend([line, "\n"]),
         }

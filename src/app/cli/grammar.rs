@@ -40,6 +40,8 @@ pub(crate) struct Given {
     pub(crate) own: Values,
     /// By [`Grammar::shared`].
     pub(crate) shared: Values,
+    /// The value of `--state-dir`, which every command takes.
+    pub(crate) state_dir: Option<String>,
 }
 
 /// A subcommand that takes nothing.

@@ -10,6 +10,9 @@ use super::{
 /// The column at which descriptions begin.
 const INDENT: usize = 26;
 
+/// The same for the commands of a group.
+const GROUP_INDENT: usize = 12;
+
 /// Columns of the help.
 const WIDTH: usize = 80;
 
@@ -17,23 +20,24 @@ const WIDTH: usize = 80;
 const HEIGHT: usize = 23;
 
 /// The headings of the commands of `warren` and `warren ctl`. The last group has all that no other group names.
-const GROUPS: [(&str, &str); 6] = [
-    ("Rooms", "run invite join leave rooms nick page"),
+const GROUPS: [(&str, &str); 5] = [
+    ("Rooms", "invite join leave rooms members rename remove revoke approve recovery-code recover page"),
     ("Messages", "send reply edit delete outbox attach save history search export msg inbox mute"),
-    ("Private rooms", "members rename remove recovery-code recover"),
-    ("Other machines", "pair allow contacts ssh forward send-file files whois"),
-    ("Scripts", "pub sub listen serve ask ctl completions"),
-    ("Node and network", ""),
+    ("Machines", "pair allow contacts ssh forward send-file files whois"),
+    ("Scripts", "pub sub listen serve ask rollout ctl completions"),
+    ("Node", ""),
 ];
 
 /// What the program's own help ends with.
 const EXAMPLES: &str = "
 Examples:
-  warren run --nick ada   chat; /private family makes a room, and invites to it
-  warren run --room 'warren:family?p&...'
-                          join by that invitation, on another machine
-  warren status           show what works, and what to do
-  warren ssh --help       more about a command
+  warren up                       make this machine a lasting node
+  warren pair --allow 22          print a code that gives ssh to another machine
+  warren invite --private family  print an invitation to a room
+  warren up CODE|'INVITATION'     use either on the other machine
+  warren run                      chat
+  warren status                   show what works, and what to do
+  warren ssh --help               more about a command; --help-all has all
 ";
 
 /// The whole help if it fits a screen or `wants_all`, and otherwise its everyday part.
@@ -59,9 +63,12 @@ fn page(name: &str, grammar: &Grammar, is_whole: bool) -> String {
     wrap(&mut text, "", grammar.about, 0);
     let mut heading = "Arguments";
     for operand in grammar.operands() {
-        row(&mut text, &mut heading, operand.field, operand.help);
+        let term = if operand.field == "room" { "room, --room <name>" } else { operand.field };
+        row(&mut text, &mut heading, term, operand.help);
     }
-    list_options(&mut text, grammar, is_whole);
+    if is_whole || commands.is_empty() || !grammar.name.is_empty() {
+        list_options(&mut text, grammar, is_whole);
+    }
     list_commands(&mut text, &commands, is_whole);
     if grammar.name.is_empty() { text + EXAMPLES } else { text }
 }
@@ -92,7 +99,9 @@ fn list_commands(text: &mut String, commands: &[Grammar], is_whole: bool) {
         let named = GROUPS.iter().position(|(_, names)| names.split(' ').any(|name| name == command.name));
         named.unwrap_or(GROUPS.len() - 1)
     };
-    let mut heading = "Commands";
+    if !is_whole && !commands.is_empty() {
+        *text += "\nCommands:\n";
+    }
     for (at, &(mut title, _)) in GROUPS.iter().enumerate() {
         let mut names = Vec::new();
         for command in commands.iter().filter(|command| group(command) == at) {
@@ -103,7 +112,7 @@ fn list_commands(text: &mut String, commands: &[Grammar], is_whole: bool) {
             }
         }
         if !names.is_empty() {
-            row(text, &mut heading, title, &names.join(", "));
+            wrap(text, &format!("  {title}"), &names.join(", "), GROUP_INDENT);
         }
     }
 }

@@ -35,6 +35,10 @@ macro_rules! parser {
     (@[$($done:tt)*] $greedy:tt [$field:tt $type:tt switch $($more:tt)*] $($rows:tt)*) => {
         parser!(@[$($done)* [$field $type switch]] $greedy $($rows)*)
     };
+    // A room may also be given as `--room`.
+    (@[$($done:tt)*] $greedy:tt [room $type:tt operand()]) => {
+        parser!(@[$($done)* [room $type option]] [])
+    };
     (@$done:tt $greedy:tt [$field:tt $type:tt operand() greedy()]) => {
         parser!(@$done [greedy])
     };
@@ -87,6 +91,7 @@ pub(crate) const COMMAND_OPTIONS: Parser = parser! {
     peer: Option<String> = value();
     remove: Vec<String> = value();
     room: Vec<String> = value();
+    state_dir: Option<String> = value();
     timeout: Option<String> = value();
     undo: bool = switch();
     wait: Option<String> = value();

@@ -133,6 +133,11 @@ impl CommandLine {
         let (spec, at, values) = match (row(specs), row(shared)) {
             (Some(at), _) => (&specs[at], at, &mut self.given.own),
             (_, Some(at)) => (&shared[at], at, &mut self.given.shared),
+            // A room is the only operand of the commands that have one.
+            _ if field == "room" && specs.last().is_some_and(|spec| spec.field == field) => {
+                self.operands = 1;
+                (&specs[specs.len() - 1], specs.len() - 1, &mut self.given.own)
+            }
             _ => return Err(self.unknown(&option)),
         };
         if value.len() > limits::OPTION_BYTES && spec.value != Some("text") {
@@ -163,6 +168,9 @@ impl CommandLine {
             for (at, value) in values {
                 if let Some(spec) = specs.get(*at) {
                     *value = spec.read(value);
+                    if spec.field == "state_dir" {
+                        given.state_dir = Some(value.clone());
+                    }
                 }
             }
         }
@@ -191,16 +199,13 @@ impl CommandLine {
         format!("Unrecognized argument: {word}{hint}")
     }
 
-    /// A word that lacks only the subcommand before it, with that: `ctl rooms`, `run --room`.
+    /// A word that lacks only the subcommand before it, with that, as `run --room`.
     fn misplaced(&self, word: &str) -> Option<String> {
         if !features::CONTROL.is_built {
             return None;
         }
-        let takes = |command: &Grammar| {
-            command.options().any(|option| option.matches(word))
-                || (command.commands)().iter().any(|inner| inner.name == word)
-        };
-        let command = (self.grammar.commands)().into_iter().find(takes)?;
+        let takes = |command: &Grammar| command.options().any(|option| option.matches(word));
+        let command = self.grammar.command("run").into_iter().chain((self.grammar.commands)()).find(takes)?;
         Some(format!("{} {word}", command.name))
     }
 }

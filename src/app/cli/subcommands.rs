@@ -35,6 +35,44 @@ macro_rules! arguments_with_peers {
 }
 
 arguments! {
+    /// Make this machine a lasting node. It remembers its rooms, joins no public one, and runs as a service: the machine's with sudo, and
+    /// otherwise your own. Two homes meet through a relay or the DHT. The command can be repeated.
+    struct Up = subcommand("up").with_help_word().needs(features::PAIRING);
+
+    /// the name that others see (default: the host's name)
+    nick: Option<String> = value("name");
+
+    /// address of a relay that both homes use; may be repeated
+    bootstrap: Vec<String> = value("multiaddr");
+
+    /// meet in BitTorrent's DHT, without being asked
+    mainline: bool = switch().needs(features::MAINLINE);
+
+    /// the same, by this node of the DHT; may be repeated
+    mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
+
+    /// directory for persistent state, if not the usual one
+    state_dir: Option<String> = value("dir");
+
+    /// print JSON
+    json: bool = switch();
+
+    /// what 'warren invite' has printed on the other machine, in quotes, or the code of 'warren pair'
+    invitation: Vec<String> = operand();
+}
+
+arguments! {
+    /// Stop the service of 'warren up', also for the next boot. Nothing is deleted.
+    struct Down = subcommand("down").with_help_word().needs(features::PAIRING);
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
+
+    /// print JSON
+    json: bool = switch();
+}
+
+arguments! {
     /// Examine the network of this machine: its addresses, its NAT and its router, and which peers it can reach directly.
     struct Nat = subcommand("nat").with_help_word();
 
@@ -49,6 +87,9 @@ arguments! {
 
     /// do not request a port mapping from the home router (PCP, NAT-PMP, UPnP)
     no_portmap: bool = switch();
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
 
     /// print JSON
     json: bool = switch();
@@ -106,6 +147,9 @@ arguments! {
     /// replace an earlier backup even if that may have what the node has lost
     replace: bool = switch();
 
+    /// print JSON
+    json: bool = switch();
+
     /// where to write it (default: standard output)
     file: Option<String> = operand();
 }
@@ -137,12 +181,15 @@ arguments! {
 }
 
 arguments! {
-    /// Query or control a running node. Its control socket takes the commands.
+    /// Another spelling of the commands for a running node. Only 'warren ctl nat' needs it.
     struct Ctl = subcommand("ctl").with_help_word().needs(features::CONTROL);
 
     /// the node's socket (default: $WARREN_CONTROL, or the first existing file `control` in $RUNTIME_DIRECTORY,
     /// $XDG_RUNTIME_DIR/warren, ~/.local/state/warren, /run/warren and /var/run/warren)
     control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
 
     /// print the node's JSON lines
     json: bool = switch();
@@ -195,8 +242,11 @@ arguments_with_peers! {
     /// run a node with the key in this file, created if it is missing, even if another one runs
     identity: Option<String> = value("path");
 
-    /// socket of the node to use (default: as for `warren ctl`)
+    /// socket of the node to use (default: as for `warren status`)
     control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
 
     /// name of the room, with a subject after a slash or without, and the message
     words: Vec<String> = operand();
@@ -249,46 +299,55 @@ arguments_with_peers! {
     /// be a node with the key in this file, created if it is missing, although another one runs
     identity: Option<String> = value("path");
 
-    /// socket of the node to use (default: as for `warren ctl`)
+    /// socket of the node to use (default: as for `warren status`)
     control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
 
     /// name of the room, with subjects after a slash or without
     words: Vec<String> = operand();
 }
 
 arguments! {
-    /// Print a line that lets others into a room. The node that runs on this machine makes it, and they paste it into `warren run --room`,
-    /// a terminal or the web page.
+    /// Print a line that lets others into a room. They give it to 'warren up', or paste it into a chat.
     struct Invite = subcommand("invite").needs(features::CONTROL);
 
     /// to a room that only invited peers read; it is made if there is none of that name
-    private: bool = switch();
+    private: bool = switch().everyday();
 
     /// the holder's name in the private room: a person, as ada, or for one use a device, as ada/phone
-    r#as: Option<String> = value("name");
+    r#as: Option<String> = value("name").everyday();
 
     /// admit only one device
-    once: bool = switch();
+    once: bool = switch().everyday();
 
     /// how long it admits, as 10min or 1y (default: 7d)
-    r#for: Option<String> = value("time");
+    r#for: Option<String> = value("time").everyday();
 
     /// the holder may invite and remove others, too
-    owner: bool = switch();
+    owner: bool = switch().everyday();
 
     /// the holder's node keeps what is said for those that are away, and cannot read it
-    keeper: bool = switch();
+    keeper: bool = switch().everyday();
 
     /// the holders are leaves of this node; they write only below their nicknames, and --as names their group
-    leaf: bool = switch();
+    leaf: bool = switch().everyday();
 
     /// for holders with a new key at each start; they are members while they run and the invitation is open
-    ephemeral: bool = switch();
-    /// end all earlier invitations to the room instead; with --keeper, have no node keep it any more. 'warren revoke' ends a single one
-    revoke: bool = switch();
+    ephemeral: bool = switch().everyday();
 
-    /// socket of the node (default: as for `warren ctl`)
+    /// print JSON
+    json: bool = switch().everyday();
+
+    /// end all earlier invitations to the room instead; with --keeper, have no node keep it any more. 'warren revoke' ends a single one
+    revoke: bool = switch().everyday();
+
+    /// socket of the node (default: as for `warren status`)
     control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
 
     /// name of the room (default: the node's first one)
     room: Option<String> = operand();
@@ -296,7 +355,7 @@ arguments! {
 
 arguments! {
     /// Pair with another machine by a short code. Each knows the other by a name from then on. Without a code, this prints one
-    /// and waits; the other machine gives it to its 'warren pair'. If no node runs on this machine, this command runs one, and
+    /// and waits; the other machine gives it to 'warren up' or 'warren pair'. If no node runs on this machine, this command runs one, and
     /// stays on as the node if it grants anything.
     struct Pair = subcommand("pair").needs(features::PAIRING).with_help_word();
 
@@ -312,6 +371,9 @@ arguments! {
     /// its name in that room, as ada or ada/phone
     r#as: Option<String> = value("name").everyday();
 
+    /// print JSON
+    json: bool = switch();
+
     /// how long to wait for it, at most 600 (default: 600; with a code 60)
     wait: Option<String> = value("seconds");
 
@@ -324,8 +386,11 @@ arguments! {
     /// if this command runs a node, enter that DHT by this node instead of the built-in ones; may be repeated
     mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
 
-    /// the node's socket (default: as for `warren ctl`)
+    /// the node's socket (default: as for `warren status`)
     control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
 
     /// the code that the other machine has printed
     code: Vec<String> = operand();
@@ -338,8 +403,11 @@ arguments! {
     /// to a room that only invited peers read; it is made if there is none of that name
     private: bool = switch();
 
-    /// socket of the node (default: as for `warren ctl`)
+    /// socket of the node (default: as for `warren status`)
     control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
 
     /// name of the room (default: the node's first one)
     room: Option<String> = operand();
@@ -350,13 +418,19 @@ arguments_with_peers! {
     /// to allow it, as by 'warren allow NAME 22'. If no node runs on this machine, this command runs one.
     struct Forward = subcommand("forward").needs(features::CONTROL);
 
+    /// print JSON
+    json: bool = switch();
+
     /// forward standard input and output instead of a local port, as the ProxyCommand of ssh, scp, rsync or git
     stdio: bool = switch();
 
     ..PEER_OPTIONS;
 
-    /// the node's socket (default: as for `warren ctl`)
+    /// the node's socket (default: as for `warren status`)
     control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
 
     /// the local port, then PEER:PORT; a port is like 22, 53/udp or 192.168.1.9:80, and on loopback unless it has an address
     ports: Vec<String> = operand();
@@ -369,8 +443,11 @@ arguments_with_peers! {
 
     ..PEER_OPTIONS;
 
-    /// the node's socket (default: as for `warren ctl`)
+    /// the node's socket (default: as for `warren status`)
     control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
 
     /// as for ssh: its options, PEER or USER@PEER, and a command
     peer: Vec<String> = operand().greedy();
@@ -390,8 +467,11 @@ arguments! {
     /// time after which a command is killed (default: 30 s)
     timeout: Option<String> = value("seconds");
 
-    /// the node's socket (default: as for `warren ctl`)
+    /// the node's socket (default: as for `warren status`)
     control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
 
     /// name of the service
     name: String = operand();
@@ -407,13 +487,20 @@ arguments_with_peers! {
 
     /// ask every device of the fleet; give only the name of the service then
     all: bool = switch();
+
+    /// print JSON
+    json: bool = switch();
+
     /// how long to wait for the response (default: 60 s)
     timeout: Option<String> = value("seconds");
 
     ..PEER_OPTIONS;
 
-    /// the node's socket (default: as for `warren ctl`)
+    /// the node's socket (default: as for `warren status`)
     control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
 
     /// contact, nickname or peer ID
     peer: String = operand();

@@ -95,6 +95,11 @@ pub(in crate::app) fn forbids_public_rooms(text: &str) -> bool {
     is_misspelt || NodeOptions::given(Mode::Run, &values).no_public_rooms
 }
 
+/// The names of the options in a file, as the user has written them.
+pub(in crate::app) fn option_names(bytes: &[u8]) -> Vec<String> {
+    option_lines(&text_input::decode(bytes)).map(|(_, line)| line.name).collect()
+}
+
 /// The rooms and invitations in a file.
 pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
     let error = |why: String| ConfigError::RoomFile { file: path.into(), why };

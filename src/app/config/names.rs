@@ -50,9 +50,12 @@ pub(super) fn without(mut options: NodeOptions) -> NodeOptions {
 }
 
 /// The contacts of the node that a command would start for this user, as they are on the disk.
-pub(crate) fn users_contacts() -> ContactList {
-    let options =
-        NodeOptions { config: crate::engine::settings::state::user_file(), ..NodeOptions::default() };
+pub(crate) fn users_contacts(state_dir: Option<String>) -> ContactList {
+    let options = NodeOptions {
+        config: crate::engine::settings::state::user_file(),
+        state_dir,
+        ..NodeOptions::default()
+    };
     read(Config::new(options).ok().and_then(|config| config.kept).as_ref())
 }
 

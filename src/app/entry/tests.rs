@@ -79,6 +79,32 @@ fn argh_takes_each_option_that_a_table_has() {
 }
 
 #[test]
+fn all_commands_share_one_grammar() {
+    // These print a file or another program's output, and no answer.
+    let without_answer = ["completions", "page", "serve", "ssh"];
+    for command in subcommands().iter().filter(|command| command.missing.is_none() && command.name != "ctl") {
+        let (name, info) = (command.name, command.info());
+        let operands = " x".repeat(info.positionals.len());
+        if name != "completions" {
+            assert_eq!(given(&format!("{name} --state-dir d{operands}")).state_dir.as_deref(), Some("d"));
+        }
+        if !without_answer.contains(&name) {
+            given(&format!("{name} --json{operands}"));
+        }
+        if info.positionals.iter().any(|operand| operand.name == "room") {
+            assert_eq!(given(&format!("{name} --room x")).own, given(&format!("{name} x")).own);
+            usage(&format!("{name} --room x y"));
+        } else if info.positionals.iter().any(|operand| operand.description.contains("the room")) {
+            given(&format!("{name} --room x{operands}"));
+        }
+    }
+    for command in commands::grammars().iter().filter(|command| command.missing.is_none()) {
+        let line = command.name.to_owned() + &" x".repeat(command.info().positionals.len());
+        assert_eq!(given(&line).own, given(&format!("ctl {line}")).own);
+    }
+}
+
+#[test]
 fn a_dash_is_a_file_among_options() {
     let words: Vec<String> =
         given("send-file bob - --name n").own.into_iter().map(|(_, word)| word).collect();
@@ -168,7 +194,7 @@ fn a_shell_is_told_what_may_follow() {
         lines.lines().map(|line| line.split('\t').next().unwrap_or_default().into()).collect()
     };
     for (line, there, absent) in [
-        ("", "send-file", "overview"),
+        ("", "overview", "--room"),
         ("ctl --control status", "overview", "run"),
         ("ctl nat", "--peer", "--udp-port"),
         ("relay --nonsense", "--port", "--publish"),

@@ -124,9 +124,9 @@ pub(crate) fn of_shell(name: &str) -> Option<&'static Row> {
     TABLE.iter().find(|row| row.shell == name)
 }
 
-/// The commands of `warren ctl`. `is_top`: only those that also work without that word.
-pub(crate) fn grammars(is_top: bool) -> Vec<Grammar> {
-    TABLE.iter().filter_map(|row| row.grammar(is_top)).collect()
+/// The commands of `warren ctl`.
+pub(crate) fn grammars() -> Vec<Grammar> {
+    TABLE.iter().filter_map(Row::grammar).collect()
 }
 
 impl Row {

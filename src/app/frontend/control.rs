@@ -57,6 +57,8 @@ pub struct Control {
     path: PathBuf,
     /// Device and inode of the file: another node may have replaced it since.
     file: (u64, u64),
+    /// The socket is made again if its file is removed.
+    is_renewed: bool,
 }
 
 /// Why there is no control socket.
@@ -108,7 +110,13 @@ impl Control {
         let file = fs::symlink_metadata(path).map(|file| (file.dev(), file.ino())).map_err(error)?;
         socket.listen(limits::CONTROL_BACKLOG).map_err(error)?;
         let listener = Async::new(UnixListener::from(OwnedFd::from(socket))).map_err(error)?;
-        Ok(Self { listener, path: path.into(), file })
+        Ok(Self { listener, path: path.into(), file, is_renewed: true })
+    }
+
+    /// For a socket in a state directory. If its disk is gone, a new directory must not take that one's place.
+    pub(crate) fn without_renewal(mut self) -> Self {
+        self.is_renewed = false;
+        self
     }
 
     /// Serves clients until the node has ended and they have received the last events.
@@ -117,7 +125,9 @@ impl Control {
         let mut renewal = Box::pin(renew(self.path.clone(), self.file, &handle.faults));
         loop {
             let accepted = async { Turn::Accepted(self.listener.read_with(accept).await) };
-            let renewed = async { Turn::Renewed((&mut renewal).await) };
+            let renewed = async {
+                if self.is_renewed { Turn::Renewed((&mut renewal).await) } else { future::pending().await }
+            };
             let ended = async {
                 handle.ended().await;
                 Turn::Ended

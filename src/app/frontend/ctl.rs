@@ -23,8 +23,11 @@ mod pubsub;
 mod recovery;
 mod requests;
 mod room_guard;
+mod service;
+pub(crate) mod sockets;
 mod subscriber;
 mod transfers;
+mod up;
 
 pub(crate) use self::pairing::{pair_own_node, pair_running_node};
 pub(crate) use self::{
@@ -34,11 +37,12 @@ pub(crate) use self::{
     pubsub::send_to_room,
     requests::{answer_requests, ask_peer},
     subscriber::print_room,
+    up::{down, up},
 };
 pub use self::{own_node::OwnNode, requests::Spawn};
 
 use std::{
-    env, fs, io,
+    fs, io,
     os::{fd::AsFd, unix::fs::MetadataExt},
     path::{Path, PathBuf},
     time::Duration,
@@ -50,6 +54,7 @@ use tinyjson::JsonValue;
 use self::{
     client::{ControlClient, ReceivedLine},
     input::InputLines,
+    sockets::{connect, existing_sockets, is_nobody_there},
 };
 use super::{
     commands::inviting,
@@ -69,7 +74,7 @@ use crate::{
         },
         standard_streams::{print_error, write},
     },
-    engine::settings::{self, AddressError},
+    engine::settings::AddressError,
 };
 
 /// Why `warren ctl` ends without success.
@@ -87,16 +92,16 @@ pub enum CtlError {
     Invitation(#[from] InvitationError),
     #[error("{0}")]
     Address(AddressError),
-    #[error("'{word}' is not a peer ID ({why}); 'warren ctl peers' lists those connected")]
+    #[error("'{word}' is not a peer ID ({why}); 'warren peers' lists those connected")]
     Peer { word: String, why: String },
     #[error("{0}")]
     PeerName(#[from] PeerNameError),
-    #[error("--undo needs the peer that is to be heard again; 'warren ctl mute' lists the muted ones")]
+    #[error("--undo needs the peer that is to be heard again; 'warren mute' lists the muted ones")]
     NobodyToUnmute,
     #[error("no node listens at '{}' ({why}); start one with 'warren run', or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)", .path.display())]
     NoNode { path: PathBuf, why: io::Error },
     #[error(
-        "no control socket is in the usual places; wait if a service is just starting, start a node, as by 'warren run --no-stdin &', or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)"
+        "no control socket is in the usual places; wait if a service is just starting, start a node, as by 'warren up' or 'warren run --no-stdin &', or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)"
     )]
     Nowhere,
     #[error("a node of {owner} runs here, whose control socket '{}' is not for other users; use sudo", .path.display())]
@@ -105,7 +110,7 @@ pub enum CtlError {
     Broken(io::Error),
     #[error("give one of --owner, --keeper and --revoke, or --revoke --keeper")]
     Invite,
-    #[error("'{0}' is private: join it with a node that stays, by 'warren ctl join' or 'warren run --room'")]
+    #[error("'{0}' is private: join it with a node that stays, by 'warren join' or 'warren run --room'")]
     Private(Room),
     #[error("give one of --accept and --cancel")]
     AcceptAndCancel,
@@ -245,35 +250,66 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
         [true, false, false, _] => Some(Role::Owner),
         [false, true, false, _] => Some(Role::Keeper),
         [false, keepers, true, false] => {
-            client.ask(&Object::command("revoke").maybe("room", room.as_ref()).flag("keepers", keepers))?;
-            return print(if keepers {
-                "no node keeps the room any more"
-            } else {
-                "no earlier invitation admits any more"
-            });
+            return revoke_all(&mut client, room, keepers, args.json);
         }
         _ => return Err(CtlError::Invite),
     };
-    if !args.leaf {
+    if !args.leaf && !args.json {
         mainline::offer(&mut client, TO_INVITE, "localOnly")?;
     }
-    let answer = invitation(&mut client, room, role, args.r#as.as_ref(), terms)?.value;
-    let line = answer.text("invitation");
-    if is_terminal()
-        && let Some(code) = qr::code(line)
-    {
-        print(&code)?;
+    let answer = invitation(&mut client, room, role, args.r#as.as_ref(), terms);
+    if args.json {
+        return print_json(answer);
     }
-    print(line)?;
-    print_notes(&answer);
-    if is_private {
-        client.warn_of_restart(answer.text("room"));
-    }
+    let answer = answer?.value;
+    show_invitation(&answer, !args.leaf && !args.ephemeral)?;
     if features::MAINLINE.is_built && answer.has("localOnly") {
-        let other = if args.leaf { "--external" } else { "'warren ctl mainline on'" };
+        let other = if args.leaf { "--external" } else { "'warren mainline on'" };
         print_error(&format!("{LOCAL_ONLY}; --relay or {other} lets other homes in"));
     }
     show_code_if_new(&mut client, role, &answer)
+}
+
+fn revoke_all(
+    client: &mut ControlClient,
+    room: Option<Room>,
+    keepers: bool,
+    is_json: bool,
+) -> Result<(), CtlError> {
+    let answer = client.ask(&Object::command("revoke").maybe("room", room.as_ref()).flag("keepers", keepers));
+    if is_json {
+        return print_json(answer);
+    }
+    answer?;
+    let words =
+        if keepers { "no node keeps the room any more" } else { "no earlier invitation admits any more" };
+    if !is_terminal() {
+        return print(words);
+    }
+    let me = client.ask(&Object::command("whoami"))?.value;
+    let room = room.as_ref().map(Room::as_str).or(me.texts("rooms").first().copied()).unwrap_or_default();
+    print(&format!("{room}: {words}"))
+}
+
+/// A script gets the line alone. `is_for_people`: it is not meant for an image or a manifest.
+fn show_invitation(answer: &JsonValue, is_for_people: bool) -> Result<(), CtlError> {
+    let line = answer.text("invitation");
+    if is_terminal() {
+        qr::code(if answer.has("link") { answer.text("link") } else { line })
+            .iter()
+            .try_for_each(|code| print(code))?;
+        let verb = if line.contains('#') { "up" } else { "run --room" };
+        print(&if is_for_people {
+            format!("on the other machine, type:\nwarren {verb} '{line}'")
+        } else {
+            line.into()
+        })?;
+        display::terms(answer).iter().try_for_each(|note| print(note))?;
+    } else {
+        print(line)?;
+    }
+    print_notes(answer);
+    Ok(())
 }
 
 /// `answer`: that to `invite`. For a keeper, it does not have the room's name.
@@ -349,45 +385,6 @@ pub(crate) fn of_running_node(field: &str) -> Option<String> {
 
 fn address(word: String) -> Result<Multiaddr, CtlError> {
     spelling::multiaddr(&word).map_err(|e| CtlError::Address(AddressError::new(&word, &e)))
-}
-
-/// Connects with the node at the given path, or else with the first one that runs.
-fn connect(word: Option<String>) -> Result<ControlClient, CtlError> {
-    let mut error = None;
-    for path in existing_sockets(word)? {
-        match ControlClient::connect(path) {
-            Ok(client) => return Ok(client),
-            // A node that was killed leaves its socket behind.
-            Err(e) => error = error.or(Some(e)),
-        }
-    }
-    Err(error.unwrap_or(CtlError::Nowhere))
-}
-
-/// Whether [`connect`] has failed because no node runs. A socket that the user has named means one node, and no other.
-fn is_nobody_there(error: &CtlError, word: &Option<String>) -> bool {
-    let is_named = word.is_some() || env::var_os("WARREN_CONTROL").is_some_and(|path| !path.is_empty());
-    features::PAIRING.is_built && !is_named && matches!(error, CtlError::Nowhere | CtlError::NoNode { .. })
-}
-
-/// The given path, or else all default paths that exist.
-fn existing_sockets(word: Option<String>) -> Result<Vec<PathBuf>, CtlError> {
-    let of = |name: &str| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    if let Some(path) = word.map(crate::base::files::os_text::decode).or_else(|| of("WARREN_CONTROL")) {
-        return Ok(vec![path]);
-    }
-    let mut found = Vec::new();
-    for dir in settings::control_dirs() {
-        let path = dir.join("control");
-        match fs::symlink_metadata(&path) {
-            Ok(_) => found.push(path),
-            Err(e) if e.kind() == io::ErrorKind::PermissionDenied && found.is_empty() => {
-                return Err(CtlError::not_allowed(&path));
-            }
-            Err(_) => {}
-        }
-    }
-    Ok(found)
 }
 
 /// The user that a socket belongs to, or the first directory above it that can be seen, by name if it has one.

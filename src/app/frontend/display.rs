@@ -1,15 +1,13 @@
 //! The one renderer: answers and events of a node, from their JSON, as text for people. Pure.
 
-use std::fmt::Write as _;
+mod status;
 
 use tinyjson::JsonValue;
 
+pub(super) use self::status::status;
 use super::{json::Reading, local_time, mainline, qr, text};
 use crate::{
-    base::{
-        features::{self, Feature},
-        memory,
-    },
+    base::features::{self, Feature},
     net::nat::report::{Reachability, quic_addr},
 };
 
@@ -107,155 +105,6 @@ pub(super) fn words(message: &JsonValue) -> &str {
     if message.has("bytes") { message.text("bytes") } else { message.text("text") }
 }
 
-pub(super) fn status(view: &View<'_>) -> Vec<String> {
-    let status = view.answer;
-    let count = |name| status.number(name).unwrap_or_default();
-    let up = count("uptimeMs") as u64 / 1000;
-    let peer = status.text("peerId");
-    let mut lines = vec![format!("{} ({peer})", status.text("nick"))];
-    let is_brief = features::EDITOR.is_built && view.is_terminal;
-    let mut row = |name: &str, value: String| {
-        // Rows that say nothing new, and addresses on loopback, would push the advice off the screen.
-        let is_idle = name == "not shown" && value == "none"
-            || value.ends_with(": 0 messages")
-            || matches!(&*value, "0 reservations, 0 circuits" | "0 succeeded, 0 failed");
-        if !(is_brief && (is_idle || name == "rooms" && status.has("privateRooms"))) {
-            lines.push(format!("{name:<12}{value}"));
-        }
-    };
-    row("up", format!("{} d {:02}:{:02}:{:02}", up / 86_400, up / 3600 % 24, up / 60 % 60, up % 60));
-    let is_loopback = |addr: &&str| addr.starts_with("/ip4/127.") || addr.starts_with("/ip6/::1/");
-    for name in ["listening", "external", "browsers"] {
-        let mut addrs = status.texts(name);
-        if is_brief && !addrs.iter().all(is_loopback) {
-            addrs.retain(|addr| !is_loopback(addr));
-        }
-        for addr in addrs {
-            row(name, if name == "browsers" { addr.into() } else { text::with_peer(&addr, &peer) });
-        }
-    }
-    if may_show(features::WEBTRANSPORT) && status.has("noWebTransport") {
-        row("browsers", status.text("noWebTransport").into());
-    }
-    for uplink in if may_show(features::STUN) { status.list("uplinks") } else { &[] } {
-        row("uplink", format!("{} {} {}", uplink.text("name"), uplink.text("addr"), uplink.text("state")));
-    }
-    row("dialled", verdict(status).sentence().into());
-    status.list("named").iter().for_each(|host| row(host.text("kind"), named_host(host)));
-    if features::MAINLINE.is_built && status.has("mainline") {
-        row("mainline", dht(status));
-    }
-    row("rooms", or_none(status.texts("rooms").join(", ")));
-    // A node of 0.2 does not say it.
-    if status.has("privateRooms") {
-        let (private, mut public) = (status.texts("privateRooms"), status.texts("rooms"));
-        public.retain(|room| !private.contains(room));
-        row("private", or_none(private.join(", ")));
-        row("public", or_none(public.join(", ")));
-    }
-    row("connected", format!("{}; in the address book: {}", count("connections"), count("knownPeers")));
-    row("messages", format!("{} sent, {} received", count("sent"), count("delivered")));
-    if count("todayBytesOut") > 0.0 {
-        let (from, to) = (count("todayBytesIn"), count("todayBytesOut"));
-        row("today", format!("{from} bytes from the Internet, {to} to it"));
-    }
-    row("not shown", or_none(not_shown(status)));
-    if memory::IS_BUILT && status.has("memoryBytes") {
-        row("memory", memory_usage(status));
-    }
-    if status.has("keepBytes") {
-        row("history", format!("{} of {} bytes (--keep-bytes)", count("historyBytes"), count("keepBytes")));
-        for room in status.list("histories") {
-            row("history", reach(room));
-            if let Some(lines @ 1.0..) = room.number("queued") {
-                let plural = if lines > 1.0 { "s" } else { "" };
-                row(
-                    "queued",
-                    format!("{}: {lines} message{plural} that no other member has yet", room.text("room")),
-                );
-            }
-        }
-    }
-    row("dials", format!("{} succeeded, {} failed", count("dials"), count("dialFailures")));
-    row("as a relay", format!("{} reservations, {} circuits", count("reservations"), count("circuits")));
-    status.list("faults").iter().for_each(|fault| row("fault", text::one_line(fault.text("message"))));
-    row("advice", status.text("advice").into());
-    // Scripts expect it last.
-    if is_brief && let Some(advice) = lines.pop() {
-        lines.insert(0, advice);
-    }
-    lines
-}
-
-/// The mainline DHT: `on, 31 nodes answer; they see this node at 203.0.113.7:4001`.
-fn dht(status: &JsonValue) -> String {
-    match status.text("mainline") {
-        "on" => {}
-        "silent" => return "on, but no node answers".into(),
-        other => return other.into(),
-    }
-    let mut text = format!("on, {} nodes answer", status.number("mainlineNodes").unwrap_or_default());
-    let external = status.texts("mainlineExternal");
-    if !external.is_empty() {
-        text = text + "; they see this node at " + &external.join(", ");
-    }
-    if status.has("mainlineRandomPorts") { text + ", each at another port" } else { text }
-}
-
-fn not_shown(status: &JsonValue) -> String {
-    let bad = ["duplicate", "stale", "forged", "malformed", "oversized", "unknown", "ignored", "dropped"];
-    let bad: Vec<String> = bad
-        .iter()
-        .map(|name| (name, status.number(name).unwrap_or(0.0)))
-        .filter(|(_, count)| *count > 0.0)
-        .map(|(name, count)| format!("{count} {name}"))
-        .collect();
-    bad.join(", ")
-}
-
-fn memory_usage(status: &JsonValue) -> String {
-    let [used, budget, sockets] = ["memoryBytes", "memoryBudgetBytes", "socketBytes"]
-        .map(|name| status.number(name).unwrap_or(0.0) as u64 >> 10);
-    format!(
-        "{used} of {budget} KiB, with {sockets} KiB in sockets; pressure: {}",
-        status.text("memoryPressure")
-    )
-}
-
-/// How far back a room reaches: `den: 12 messages since 12-23 21:57; some up to 09:30 did not fit`.
-fn reach(room: &JsonValue) -> String {
-    let mut text = format!("{}: {} messages", room.text("room"), room.number("messages").unwrap_or_default());
-    for (name, before, after) in
-        [("oldestMs", " since ", ""), ("wholeSinceMs", "; some up to ", " did not fit")]
-    {
-        if let Some(time) = room.number(name) {
-            // Writing to a string cannot fail.
-            let _ = write!(text, "{before}{}{after}", local_time::date(time as u64).trim_end());
-        }
-    }
-    if may_show(features::HISTORY)
-        && let Some(bytes) = room.number("bytes").filter(|_| room.has("onDisk"))
-    {
-        text += &format!("; {bytes} bytes on disk (--keep-disk)");
-    }
-    text
-}
-
-/// A host that the operator named: `/ip4/192.0.2.1/tcp/4001 down for 12 s, next try in 3 s: Connection refused`.
-fn named_host(host: &JsonValue) -> String {
-    let seconds = |name| host.number(name).map(|ms| (ms / 1000.0).round());
-    let mut text = format!("{} {}", host.text("addr"), host.text("state"));
-    // Writing to a string cannot fail.
-    let _ = write!(text, " for {} s", seconds("forMs").unwrap_or_default());
-    if let Some(next) = seconds("nextTryMs") {
-        let _ = write!(text, ", next try in {next} s");
-    }
-    match host.text("error") {
-        "" => text,
-        error => format!("{text}: {}", text::one_line(error)),
-    }
-}
-
 /// Whether an answer can have the fields of a feature. The control socket brings the answers of other builds, too.
 #[inline(always)]
 fn may_show(feature: Feature) -> bool {
@@ -294,7 +143,13 @@ pub(super) fn addresses(view: &View<'_>) -> Vec<String> {
 /// An invitation below its QR code, if that fits, and above a warning, if it needs one.
 pub(super) fn invitation(view: &View<'_>) -> Vec<String> {
     let line = view.answer.text("invitation");
-    let mut text = qr::code(line).map(|code| code + "\n").unwrap_or_default() + line;
+    let link = view.answer.text("link");
+    let mut text =
+        qr::code(if link.is_empty() { line } else { link }).map(|code| code + "\n").unwrap_or_default()
+            + line;
+    if view.is_terminal {
+        terms(view.answer).iter().for_each(|note| text.extend(["\n* ", note]));
+    }
     if features::MAINLINE.is_built && view.answer.has("localOnly") {
         text = text + "\n! " + mainline::LOCAL_ONLY;
     }
@@ -302,6 +157,20 @@ pub(super) fn invitation(view: &View<'_>) -> Vec<String> {
         text = text + "\n* " + &not_new(view.answer.text("room"));
     }
     vec![text]
+}
+
+/// What a person should know about an invitation.
+pub(super) fn terms(answer: &JsonValue) -> Vec<String> {
+    let mut notes = Vec::new();
+    if answer.has("link") {
+        notes.push(format!("a phone opens this link, or its QR code: {}", answer.text("link")));
+    }
+    if answer.text("invitation").contains('#') {
+        let who = if answer.has("once") { "the first device that uses" } else { "whoever has" };
+        let end = answer.number("expiresMs").map_or("it is revoked".into(), |ms| local_time::date(ms as u64));
+        notes.push(format!("this is a secret: {who} it can join until {}", end.trim_end()));
+    }
+    notes
 }
 
 /// For a user who may have meant to found a room.
@@ -502,6 +371,7 @@ mod tests {
                 reaches: Vec::new(),
                 mainline: Some(Box::new(dht)),
                 faults: Vec::new(),
+                unjoined: Vec::new(),
             },
         );
         let parts = [

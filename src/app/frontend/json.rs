@@ -13,6 +13,7 @@ mod object;
 mod outbox;
 mod reading;
 mod roster;
+mod status;
 mod transfers;
 mod upgrade;
 pub(super) mod value;
@@ -31,20 +32,13 @@ pub use self::{
 use crate::{
     app::nat_report::NatReport,
     base::{
-        accounts, base64,
-        faults::StandingFault,
-        features, memory,
-        model::{Content, Invitation, Message, Nick, Reach, Role, Room, cursor::Cursor},
+        base64, features,
+        model::{Content, Invitation, Message, Nick, Role, Room, cursor::Cursor},
     },
-    engine::api::{
-        Answer, Diagnosis, Event, MainlineStatus, PeerInfo, Refusal, RoomInfo, Stats, Storage, WhoAmI,
-    },
-    net::{
-        named_hosts::NamedHost,
-        nat::{
-            report::{NatInfo, NatSummary, RouterReport, Support},
-            uplink_report::UplinkInfo,
-        },
+    engine::api::{Answer, Event, PeerInfo, Refusal, RoomInfo, Stats, Storage, WhoAmI},
+    net::nat::{
+        report::{NatInfo, NatSummary, RouterReport, Support},
+        uplink_report::UplinkInfo,
     },
 };
 
@@ -171,6 +165,9 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Fleet(_) if !features::FLEET.is_built => ok,
         Answer::Muted(_) if !features::MODERATION.is_built => ok,
         Answer::Removed { .. } | Answer::Roster(_) if !features::PRIVATE.is_built => ok,
+        Answer::Revised { answer, original } => {
+            Object::continued(answer_line(name, id, &Ok(Answer::clone(answer)))).text("original", original)
+        }
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
         Answer::SentLines { room, ids, refusal, is_brief } => {
             let head = refusal.as_deref().map_or(ok, refused);
@@ -193,14 +190,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),
         Answer::Stats { stats, traffic: bytes, .. } => traffic(self::stats(ok, stats), Some(bytes)),
-        Answer::Status { me, stats, diagnosis, traffic, today, keep_bytes, reaches, mainline, faults } => {
-            let ok = if features::MAINLINE.is_built { self::mainline(ok, mainline.as_deref()) } else { ok };
-            let ok = self::stats(who_am_i(memory_usage(bytes_today(ok, today)), me), stats);
-            self::diagnosis(self::traffic(ok, Some(traffic)), diagnosis)
-                .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))
-                .array("histories", reaches.iter().map(reach))
-                .array("faults", faults.iter().map(fault))
-        }
+        Answer::Status { .. } => status::answer(ok, answer),
         Answer::Nat(info) => nat_info(ok, info),
         Answer::Peer(peer, nick) => ok.show("peerId", peer).maybe("nick", nick.as_ref()),
         Answer::Direct(..) | Answer::Inbox(_) if !features::MAIL.is_built => ok,
@@ -381,10 +371,6 @@ fn invitation(object: Object, invitation: &Invitation, is_local: bool) -> Object
     object
 }
 
-fn bytes_today(object: Object, [from, to]: &[u64; 2]) -> Object {
-    object.number("todayBytesIn", *from).number("todayBytesOut", *to)
-}
-
 fn traffic(object: Object, bytes: Option<&[u64; 2]>) -> Object {
     match bytes.filter(|_| features::WEB.is_built) {
         Some([from, to]) => object.number("bytesIn", *from).number("bytesOut", *to),
@@ -418,18 +404,6 @@ fn room_info(info: &RoomInfo, role: Option<Role>) -> String {
     object.array("members", info.members.iter().map(named_peer)).number("mesh", info.mesh).line()
 }
 
-fn reach((room, reach): &(Room, Reach)) -> String {
-    Object::new()
-        .show("room", room)
-        .number("messages", reach.messages)
-        .number("bytes", reach.bytes)
-        .flag_if("onDisk", reach.is_on_disk)
-        .number("queued", reach.queued)
-        .maybe_number("oldestMs", reach.oldest_ms.map(|time| time as f64))
-        .maybe_number("wholeSinceMs", reach.whole_since_ms.map(|time| time as f64))
-        .line()
-}
-
 fn nat_info(object: Object, info: &NatInfo) -> Object {
     let nats = if features::STUN.is_built { &info.nats[..] } else { &[] };
     object
@@ -438,42 +412,8 @@ fn nat_info(object: Object, info: &NatInfo) -> Object {
         .array("relays", info.relays.iter().map(|relay| string(&relay.to_base58())))
 }
 
-fn mainline(object: Object, status: Option<&MainlineStatus>) -> Object {
-    let Some(status) = status else { return object.text("mainline", "off") };
-    object
-        .text("mainline", if status.is_silent { "silent" } else { "on" })
-        .number("mainlineNodes", status.nodes)
-        .array("mainlineExternal", status.external.iter().flatten().map(|addr| string(&addr.to_string())))
-        .flag_if("mainlineRandomPorts", status.has_random_ports)
-        .number("mainlineQueries", status.queries)
-        .number("mainlineAnswers", status.answers)
-        .number("mainlineBytes", status.bytes)
-}
-
-fn memory_usage(object: Object) -> Object {
-    let Some(usage) = memory::measure() else { return object };
-    object
-        .number("memoryBytes", usage.used())
-        .number("socketBytes", usage.sockets)
-        .number("memoryBudgetBytes", usage.budget)
-        .text("memoryPressure", usage.pressure().word())
-}
-
-/// The bytes of the heap, in all and by subsystem.
-fn heap(object: Object) -> Object {
-    let (mut parts, mut all) = (Object::new(), 0);
-    for (name, bytes) in accounts::totals() {
-        (parts, all) = (parts.number(name, bytes), all + bytes);
-    }
-    if features::METRICS.is_built && all > 0 {
-        object.number("heapBytes", all).raw("heap", &parts.line())
-    } else {
-        object
-    }
-}
-
 fn stats(object: Object, stats: &Stats) -> Object {
-    heap(object)
+    status::heap(object)
         .number("sent", stats.sent)
         .number("delivered", stats.delivered)
         .number("duplicate", stats.duplicate)
@@ -496,41 +436,11 @@ fn stats(object: Object, stats: &Stats) -> Object {
         .number("uptimeMs", stats.uptime.as_millis())
 }
 
-fn diagnosis(object: Object, diagnosis: &Diagnosis) -> Object {
-    uplinks(object, &diagnosis.uplinks)
-        .array("named", diagnosis.named.iter().map(named_host))
-        .text("verdict", diagnosis.verdict.word())
-        .number("members", diagnosis.members)
-        .text("advice", &diagnosis.advice)
-}
-
-fn fault(fault: &StandingFault) -> String {
-    Object::new()
-        .text("kind", fault.kind.word())
-        .text("subject", &fault.subject)
-        .text("message", &fault.message)
-        .number("forMs", fault.lasted.as_millis())
-        .line()
-}
-
 fn uplinks(object: Object, all: &[UplinkInfo]) -> Object {
     let line = |one: &UplinkInfo| {
         Object::new().text("name", &one.name).text("addr", &one.addr).text("state", one.state.word()).line()
     };
     if features::STUN.is_built { object.array("uplinks", all.iter().map(line)) } else { object }
-}
-
-fn named_host(host: &NamedHost) -> String {
-    let cause = host.cause.as_ref();
-    Object::new()
-        .text("kind", host.kind.word())
-        .text("addr", &host.addr)
-        .text("state", host.state.word())
-        .number("forMs", host.lasted.as_millis())
-        .maybe("cause", cause.map(|cause| cause.outcome.word()).as_ref())
-        .maybe("error", cause.map(|cause| &cause.text))
-        .maybe_number("nextTryMs", host.next_try.map(|time| time.as_millis() as f64))
-        .line()
 }
 
 fn path(is_relayed: bool) -> &'static str {

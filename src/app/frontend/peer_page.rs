@@ -4,11 +4,19 @@
 use std::{
     env,
     io::{self, Read},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::{Path, PathBuf},
 };
 
 use super::{json, limits};
-use crate::base::files;
+use crate::{
+    base::{
+        files,
+        model::{Invitation, Role},
+    },
+    engine::api::Handle,
+    net::transport,
+};
 
 /// What the configuration replaces.
 const MARK: &str = "<!--config-->";
@@ -71,4 +79,31 @@ impl PeerPage {
         let (before, after) = (&self.html[..self.mark], &self.html[self.mark + MARK.len()..]);
         [before, r#"<script type="application/json" id="config">"#, &config, "</script>", after].concat()
     }
+}
+
+/// The link by which a phone follows an invitation, if the node serves the member page to other machines.
+pub(super) fn link(invitation: &Invitation, node: &Handle) -> Option<String> {
+    let (addr, origin) = node.pages.get()?;
+    if invitation.secret.as_ref().is_some_and(|secret| secret.is_leaf || secret.role == Role::Keeper) {
+        return None;
+    }
+    PeerPage::load().ok()?;
+    // A browser keeps its key for one origin, and a name outlasts an IP address.
+    let by_ip =
+        || Some(format!("http://{}", external_addrs(*addr).first().filter(|addr| !addr.ip().is_loopback())?));
+    Some(format!("{}/peer#{invitation}", origin.clone().or_else(by_ip)?))
+}
+
+/// The addresses at which other machines can open the page that listens at `addr`: those of this machine if it listens
+/// at all interfaces. A machine without any gets its loopback address, since browsers may refuse to open 0.0.0.0.
+pub(super) fn external_addrs(addr: SocketAddr) -> Vec<SocketAddr> {
+    if !addr.ip().is_unspecified() {
+        return vec![addr];
+    }
+    let is_fit = |ip: &IpAddr| !ip.is_loopback() && (ip.is_ipv4() || addr.is_ipv6());
+    // If the kernel does not list them, the operator knows the address.
+    let own = transport::local_networks().unwrap_or_default().into_iter().map(|(ip, _)| ip).filter(is_fit);
+    let own: Vec<_> = own.take(limits::WEB_URLS).map(|ip| SocketAddr::new(ip, addr.port())).collect();
+    let loopback = if addr.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+    if own.is_empty() { vec![SocketAddr::new(loopback, addr.port())] } else { own }
 }

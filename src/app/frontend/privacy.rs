@@ -1,9 +1,11 @@
-//! Adds to JSON lines which rooms are private. Events and answers name a room without that, so [`json`](super::json) cannot.
+//! Adds to JSON lines what [`json`](super::json) cannot tell from an event or an answer alone: which rooms are private, and the link
+//! of an invitation.
 
 use tinyjson::JsonValue;
 
+use super::{json::Object, peer_page};
 use crate::{
-    base::model::Room,
+    base::{features, model::Room},
     engine::api::{Answer, Event, Handle, Refusal},
 };
 
@@ -34,6 +36,10 @@ pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &H
             | Answer::Sent { room, .. }
             | Answer::SentLines { room, .. },
         ) => with_flag(line, room, node),
+        Ok(Answer::Revised { answer, .. }) => of_answer(line, &Ok(Answer::clone(answer)), node),
+        Ok(Answer::Invitation { invitation, .. }) if features::HAS_BROWSERS => {
+            Object::continued(line).maybe("link", peer_page::link(invitation, node).as_ref()).line()
+        }
         Ok(Answer::Search(search)) => match &search.room {
             Some(room) => with_flag(line, room, node),
             None => line,

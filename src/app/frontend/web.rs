@@ -18,7 +18,7 @@ mod wording;
 use std::{
     convert::Infallible,
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,
     sync::Arc,
 };
@@ -34,7 +34,7 @@ use self::{compact::include_compact, sites::Sites, token::Token};
 use super::{
     http::{HttpServer, Outcome, Request, Response, Upgrade},
     limits,
-    peer_page::PeerPage,
+    peer_page::{PeerPage, external_addrs},
 };
 use crate::{
     base::{base64, faults::FaultList, features, logs, task},
@@ -42,7 +42,7 @@ use crate::{
         api::{Answer, Command, Handle},
         settings::sites::WebHost,
     },
-    net::transport::{self, handover::BEHIND_PROXY, handshakes::Handshakes},
+    net::transport::{handover::BEHIND_PROXY, handshakes::Handshakes},
 };
 
 /// What a phone needs to put a page on its home screen.
@@ -163,6 +163,7 @@ impl WebServer {
     ) {
         let Self { server, site, .. } = self;
         let site = Site { sites: Sites::new(&hosts, site.addr), peers, ..site };
+        handle.pages.get_or_init(|| (site.addr, site.sites.origins().next().map(Into::into)));
         for origin in site.sites.origins() {
             logs::warn!(
                 "whoever has this URL controls the node; the page is also at {origin}/#token={}",
@@ -406,20 +407,6 @@ fn cacheable_with_policy(response: Response, policy: String) -> Response {
 fn accept_key(key: &[u8]) -> String {
     const GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
     base64::encode(&Sha1::new().chain_update(base64::encode(key)).chain_update(GUID).finalize())
-}
-
-/// The addresses at which other machines can open the page that listens at `addr`: those of this machine if it listens
-/// at all interfaces. A machine without any gets its loopback address, since browsers may refuse to open 0.0.0.0.
-fn external_addrs(addr: SocketAddr) -> Vec<SocketAddr> {
-    if !addr.ip().is_unspecified() {
-        return vec![addr];
-    }
-    let is_fit = |ip: &IpAddr| !ip.is_loopback() && (ip.is_ipv4() || addr.is_ipv6());
-    // If the kernel does not list them, the operator knows the address.
-    let own = transport::local_networks().unwrap_or_default().into_iter().map(|(ip, _)| ip).filter(is_fit);
-    let own: Vec<_> = own.take(limits::WEB_URLS).map(|ip| SocketAddr::new(ip, addr.port())).collect();
-    let loopback = if addr.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
-    if own.is_empty() { vec![SocketAddr::new(loopback, addr.port())] } else { own }
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ pub(super) fn command_line(input: &[u8]) -> bool {
     let given: Vec<String> = String::from_utf8_lossy(input).split(' ').map(String::from).collect();
     let split = cli::split(&given);
     let words: Vec<&str> = split.iter().map(String::as_str).collect();
-    let mut grammars = commands::grammars(false);
+    let mut grammars = commands::grammars();
     grammars.extend([cli::node_grammar(Mode::Run), Publish::GRAMMAR, Ssh::GRAMMAR]);
     grammars.iter().any(|grammar| words[0] == grammar.name && grammar.parse(&words[1..]).is_ok())
 }

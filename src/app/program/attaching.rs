@@ -71,6 +71,7 @@ fn sockets(config: &Config) -> Vec<PathBuf> {
         ControlSocket::Usual(path) => vec![path.clone()],
         ControlSocket::Off => Vec::new(),
     };
+    sockets.extend(config.kept.as_ref().map(|kept| kept.named("control")));
     let named = env::var_os("WARREN_CONTROL").map(PathBuf::from);
     for path in named.into_iter().chain(control_dirs().map(|dir| dir.join("control"))) {
         if !sockets.contains(&path) {

@@ -81,7 +81,8 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
             "the node that runs here, {running}, is not the one in this backup; give its --state-dir"
         ));
     }
-    file.map_or(Ok(()), |_| print(&text(&contents, None, &[])).map_err(Fault::Stdio))
+    let summary = if args.json { json } else { text };
+    file.map_or(Ok(()), |_| print(&summary(&contents, None, &[])).map_err(Fault::Stdio))
 }
 
 pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {

@@ -162,6 +162,7 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     for (option, values) in [("bootstrap", &args.bootstrap), ("mainline-node", &args.mainline_node)] {
         values.iter().for_each(|value| words.push(format!("--{option}={value}")));
     }
+    words.extend(ctl::sockets::state_dir().map(|dir| format!("--state-dir={dir}")));
     let mut config = configure(args, is_user)?;
     if features::HAS_TUNNELS
         && is_user
@@ -202,7 +203,11 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
 /// The configuration of a command's node.
 fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
     // With the user's identity go the user's options, but not the rooms and what is said there.
-    let args = cli::NodeOptions { config: user_file().filter(|_| is_user), ..args };
+    let args = cli::NodeOptions {
+        config: user_file().filter(|_| is_user),
+        state_dir: ctl::sockets::state_dir(),
+        ..args
+    };
     let mut config = Config::new(args).map_err(|e| e.to_string())?;
     (config.rooms, config.publish, config.inviters) = Default::default();
     config.drop_forwards();

@@ -31,6 +31,8 @@ pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
     let mut config = configure(NodeOptions {
         bootstrap: args.bootstrap.clone(),
         mainline: args.mainline,
+        state_dir: args.state_dir.clone(),
+        json: args.json,
         mainline_node: args.mainline_node.clone(),
         // The node must not end with an input that nobody meant for it.
         no_stdin: !io::stdin().is_terminal(),

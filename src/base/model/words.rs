@@ -28,6 +28,17 @@ impl Words {
         let text = folded(text);
         self.0.iter().all(|word| text.contains(word.as_str()))
     }
+
+    /// The same, but with no letter or digit next to a word.
+    pub(crate) fn are_whole_in(&self, text: &[u8]) -> bool {
+        let text = folded(text);
+        self.0.iter().all(|word| {
+            text.match_indices(word.as_str()).any(|(at, _)| {
+                !text[..at].ends_with(char::is_alphanumeric)
+                    && !text[at + word.len()..].starts_with(char::is_alphanumeric)
+            })
+        })
+    }
 }
 
 /// Lower case, with one form for the letters that have several.

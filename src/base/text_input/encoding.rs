@@ -21,6 +21,16 @@ pub(crate) fn to_utf8(bytes: &[u8]) -> Vec<u8> {
     text
 }
 
+/// The bytes that add lines to a file, in its own encoding.
+pub(crate) fn continuation(file: &[u8], lines: &str) -> Vec<u8> {
+    let is_open = to_utf8(file).last().is_some_and(|last| *last != b'\n');
+    let text = [if is_open { "\n" } else { "" }, lines].concat();
+    match order(file, true) {
+        Some(order) => text.encode_utf16().flat_map(|unit| order(unit.to_le_bytes()).to_le_bytes()).collect(),
+        None => text.into(),
+    }
+}
+
 /// The byte order of a text that begins so, if it is UTF-16. `may_guess`: it needs no mark, if it has digits, blanks or Latin
 /// letters, each with a zero byte, and no line end of UTF-8.
 pub(super) fn order(start: &[u8], may_guess: bool) -> Option<Order> {

@@ -291,7 +291,7 @@ twins! {
         Status(
             me, stats, diagnosis;
             traffic: [0; 2], today: [0; 2], keep_bytes: None, reaches: Vec::new(), mainline: None,
-            faults: Vec::new()
+            faults: Vec::new(), unjoined: Vec::new()
         ),
     ]
     lists History(room)

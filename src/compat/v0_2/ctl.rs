@@ -26,13 +26,14 @@ pub fn run(args: Ctl) -> Result<(), CtlError> {
     check(&command)?;
     let (name, words) = words(command);
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let grammar = commands::grammars(false).into_iter().find(|grammar| grammar.name == name);
+    let grammar = commands::grammars().into_iter().find(|grammar| grammar.name == name);
     match grammar.unwrap_or(live::subcommand(name)).parse(&words) {
-        Ok(given) => {
-            ctl::run_command(&live::Ctl { control, json, peer, all, timeout }, name, &given.own, |_| {
-                Err("none runs; start one with 'warren run'".into())
-            })
-        }
+        Ok(given) => ctl::run_command(
+            &live::Ctl { control, json, peer, all, timeout, state_dir: None },
+            name,
+            &given.own,
+            |_| Err("none runs; start one with 'warren run'".into()),
+        ),
         Err(Exit::Usage(why) | Exit::Help(why)) => Err(CtlError::Usage(why)),
     }
 }

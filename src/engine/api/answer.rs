@@ -40,6 +40,8 @@ pub(crate) enum Answer {
     SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>>, is_brief: bool },
     /// To `Command::Revise`, before its line is known.
     Found(Box<FoundLine>),
+    /// To `Command::Revise`: the answer to its message, and the text that the line had.
+    Revised { answer: Arc<Answer>, original: String },
     /// To a message for the outbox, and to `Command::Unsend`.
     Line(Box<OutboxLine>),
     /// To `Command::Outbox`.
@@ -99,6 +101,8 @@ pub(crate) enum Answer {
         /// `None`: the mainline DHT is off.
         mainline: Option<Box<MainlineStatus>>,
         faults: Vec<StandingFault>,
+        /// The private rooms whose keys the node has, and that it is not in.
+        unjoined: Vec<Room>,
     },
     /// To `Command::Nat`.
     Nat(NatInfo),

@@ -9,7 +9,7 @@ use super::{
     Answer, Command, Handle, Refusal, SendMode,
     body::{Body, BodyCommand, Pieces, cipher},
     limits,
-    revising::LineWish,
+    revising::{LineName, LineWish},
 };
 use crate::{
     base::{
@@ -69,24 +69,32 @@ impl Handle {
     pub(super) fn prepare(
         &self,
         command: Command,
+        mode: SendMode,
         is_remote: bool,
     ) -> BoxFuture<'_, Result<Command, Refusal>> {
         match command {
             Command::Chore(chore) => self.do_chore(chore, is_remote),
-            Command::Revise(wish) => self.find_line(wish),
+            Command::Revise(wish) => self.revise(wish, mode),
             command => self.hold(command),
         }
     }
 
-    /// Has the node find the line of a wish, and returns the command that fulfils the wish.
-    fn find_line(&self, mut wish: Box<LineWish>) -> BoxFuture<'_, Result<Command, Refusal>> {
+    /// Has the node find the line of a wish, and then fulfil the wish. Only the answer is left.
+    fn revise(&self, mut wish: Box<LineWish>, mode: SendMode) -> BoxFuture<'_, Result<Command, Refusal>> {
         Box::pin(async move {
-            match self.ask_node(Command::Revise(wish.clone())).await? {
-                Answer::Found(found) => wish.found = Some(found),
-                // The line had not left the outbox, and is changed there.
-                answer => return Ok(Command::Echo(answer.into())),
-            }
-            Ok(Command::Revise(wish))
+            let found = loop {
+                match (self.ask_node(Command::Revise(wish.clone())).await, &wish.name) {
+                    (Ok(Answer::Found(found)), _) => break found,
+                    (Err(Refusal::NoSuchMessage(..)), LineName::Word(word, phrase)) => {
+                        wish.name = LineName::Part(word.clone(), phrase.clone());
+                    }
+                    // The line had not left the outbox, and is changed there.
+                    (answer, _) => return Ok(Command::Echo(answer?.into())),
+                }
+            };
+            let original = wish.found.insert(found).message.words();
+            let answer = self.ask_node(mode.apply(Command::Revise(wish))).await?.into();
+            Ok(Command::Echo(Answer::Revised { answer, original }.into()))
         })
     }
 
@@ -167,7 +175,8 @@ impl Handle {
 
     pub(super) async fn ask_node(&self, command: Command) -> Result<Answer, Refusal> {
         let (answer, receiver) = async_channel::bounded(1);
-        self.requests.send(command, SendMode::default(), answer, false).await?;
+        let (command, mode) = command.take_mode();
+        self.requests.send(command, mode, answer, false).await?;
         receiver.recv().await.unwrap_or(Err(Refusal::Ended))
     }
 }

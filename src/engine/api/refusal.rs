@@ -98,7 +98,7 @@ pub(crate) enum Refusal {
     #[error("only an owner of '{0}' can do that")]
     NotOwner(Room),
     #[error(
-        "members of '{0}' have rights on the node's machine; do this there, with 'warren invite' or 'warren ctl join'"
+        "members of '{0}' have rights on the node's machine; do this there, with 'warren invite' or 'warren join'"
     )]
     GrantsRights(Room),
     #[error("the invitation to '{0}' has expired; ask for a new one, or check the clocks at both ends")]

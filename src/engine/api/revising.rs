@@ -29,8 +29,10 @@ pub(crate) enum LineName {
     /// For a reply the latest line of another member, and otherwise the latest own line.
     Latest,
     Id(MessageId),
-    /// Its [handle](Message::handle), or a part of its text: as it was typed, and for the search.
+    /// Its [handle](Message::handle), or a whole word of its text: as it was typed, and for the search.
     Word(String, Words),
+    /// Any part of its text. This is sought only if no line has the whole word.
+    Part(String, Words),
 }
 
 #[derive(Clone, Debug)]
@@ -62,12 +64,18 @@ impl LineName {
 
     pub(crate) fn fits(&self, line: &Message) -> bool {
         match self {
-            LineName::Latest => !line.is_deleted(),
             LineName::Id(id) => line.id == *id,
-            LineName::Word(word, phrase) => {
-                line.handle().eq_ignore_ascii_case(word)
-                    || !line.is_deleted() && phrase.are_in(line.words().as_bytes())
-            }
+            LineName::Word(word, _) if line.handle().eq_ignore_ascii_case(word) => true,
+            _ => !line.is_deleted() && self.fits_text(&line.words()),
+        }
+    }
+
+    pub(crate) fn fits_text(&self, text: &str) -> bool {
+        match self {
+            LineName::Latest => true,
+            LineName::Id(_) => false,
+            LineName::Word(_, phrase) => phrase.are_whole_in(text.as_bytes()),
+            LineName::Part(_, phrase) => phrase.are_in(text.as_bytes()),
         }
     }
 }
@@ -77,7 +85,9 @@ impl fmt::Display for LineName {
         match self {
             LineName::Latest => Ok(()),
             LineName::Id(id) => f.write_str(&HEXLOWER_PERMISSIVE.encode(id)),
-            LineName::Word(word, _) => write!(f, "{:.NICK_BYTES$}", word.replace(char::is_control, " ")),
+            LineName::Word(word, _) | LineName::Part(word, _) => {
+                write!(f, "{:.NICK_BYTES$}", word.replace(char::is_control, " "))
+            }
         }
     }
 }

@@ -32,7 +32,7 @@ impl Node {
             self.meeting.on_needed();
         }
         if self.remembered.mainline == Some(true) {
-            logs::info!("the mainline DHT is on, as was chosen earlier; 'warren ctl mainline off' ends that");
+            logs::info!("the mainline DHT is on, as was chosen earlier; 'warren mainline off' ends that");
             self.meeting.set_on(true);
         }
     }

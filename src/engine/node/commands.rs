@@ -171,7 +171,12 @@ impl Node {
             Command::Mute(_) | Command::Unmute(_) | Command::Muted if !features::MODERATION.is_built => {
                 Err(Refusal::NotBuilt(features::MODERATION.noun))
             }
-            Command::Join(room) => self.join_named(room),
+            Command::Join(room) => match self.join_named(room) {
+                joined @ Ok(Answer::Joined { is_private: true, .. }) => {
+                    return reply(&self.after_paired_rooms(answer), joined);
+                }
+                result => result,
+            },
             Command::Accept(_)
             | Command::Invite { .. }
             | Command::Revoke { .. }
@@ -342,6 +347,7 @@ impl Node {
             reaches: self.rooms.reaches(),
             mainline: self.mainline_status(),
             faults,
+            unjoined: self.rooms.membership().unjoined(),
         }
     }
 }

@@ -253,7 +253,7 @@ impl Node {
 
 fn no_contact(word: &str) -> Refusal {
     Refusal::Contact(format!(
-        "no contact is called '{word}'; 'warren contacts' lists them, 'warren pair' makes one, and 'warren ctl whois' \
+        "no contact is called '{word}'; 'warren contacts' lists them, 'warren pair' makes one, and 'warren whois' \
          has the peer ID of a nickname"
     ))
 }

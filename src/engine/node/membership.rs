@@ -1,9 +1,8 @@
 //! Joining, leaving and inviting: what concerns the rooms, and the connections that they need.
 
-use async_channel::Sender;
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
-use super::{Node, StartFault};
+use super::{Node, StartFault, paired_rooms::Reply};
 use crate::{
     base::{
         features, logs,
@@ -128,6 +127,10 @@ impl Node {
 
     /// Joins a room of the configuration. One that stays closed is no reason not to run.
     fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
+        // A leaf depends on its hub.
+        if config.secrets.iter().all(|(_, secret)| !secret.is_leaf) {
+            self.connections.bootstraps.friends.clone_from(&config.invited);
+        }
         let result = match config.secrets.iter().find(|(other, _)| other == room) {
             Some((_, secret)) if features::LEAVES.is_built && secret.is_leaf => {
                 self.accept_configured(room, secret, config)
@@ -161,7 +164,7 @@ impl Node {
     }
 
     /// See [`Command::Found`].
-    pub(super) fn found(&mut self, room: Room, answer: Sender<Result<Answer, Refusal>>) {
+    pub(super) fn found(&mut self, room: Room, answer: Reply) {
         match self.in_rooms(|rooms, cx| rooms.found(&room, cx)) {
             Ok(()) => {
                 let joined = self.joined(room);
@@ -172,12 +175,7 @@ impl Node {
     }
 
     /// Carries out a command that may change a file of the store, and answers when that is written.
-    pub(super) fn change_stored(
-        &mut self,
-        command: Command,
-        client: u32,
-        answer: Sender<Result<Answer, Refusal>>,
-    ) {
+    pub(super) fn change_stored(&mut self, command: Command, client: u32, answer: Reply) {
         let is_accepted = matches!(&command, Command::Accept(invitation) if invitation.secret.is_some());
         let result = match command {
             Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined(room)),
@@ -214,9 +212,18 @@ impl Node {
             Ok(Answer::Peer(..)) => Stored::Muted,
             Ok(_) => Stored::PrivateRooms,
         };
+        let answer = self.after_paired_rooms(answer);
         self.rooms.membership_mut().answer_when_stored(stored, result, answer);
         if is_accepted {
             self.rooms.membership_mut().open_when_stored();
+        }
+    }
+
+    /// See [`PairedRooms::after_writes`](super::PairedRooms::after_writes).
+    pub(super) fn after_paired_rooms(&self, answer: Reply) -> Reply {
+        match self.paired_rooms.get() {
+            Some(paired) => paired.after_writes(Default::default(), answer),
+            None => answer,
         }
     }
 
@@ -229,6 +236,10 @@ impl Node {
 
     /// The user has joined a room by a command.
     fn on_chosen(&mut self, room: &Room) {
+        // A room that the options name is left to them, so that deleting its line still takes the node out of it.
+        if self.rooms.membership().is_private(room) && !self.reloads.now.rooms.contains(room) {
+            self.paired_rooms.with(|paired| paired.add(room, self.rooms.membership().order()));
+        }
         self.remembered.on_joined(room, self.rooms.membership().order());
         if is_lobby(room) {
             self.set_lobby_named(true);
@@ -300,7 +311,7 @@ impl Node {
             self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
         }
         if role.is_some() {
-            self.remembered.on_joined(&room, self.rooms.membership().order());
+            self.on_chosen(&room);
         }
         // A keeper does not even learn its name.
         let room = if role == Some(Role::Keeper) { self.rooms.membership().kept_name(&room) } else { room };
@@ -344,7 +355,7 @@ impl Node {
     }
 
     /// Leaves a room. For a paired one, the answer waits until no restart leads back there.
-    pub(super) fn leave_for_good(&mut self, room: &Room, answer: Sender<Result<Answer, Refusal>>) {
+    pub(super) fn leave_for_good(&mut self, room: &Room, answer: Reply) {
         let dropped = self.rooms.only_copies(room);
         let result =
             self.leave(room).map(|()| if dropped > 0 { Answer::Left(dropped) } else { Answer::Done });
@@ -353,7 +364,7 @@ impl Node {
             return reply(&answer, result);
         }
         let others = [Some(self.remembered.file.written()), self.rooms.membership_mut().keys_written()];
-        paired.answer_when_stored(others, result, answer);
+        reply(&paired.after_writes(others, answer), result);
     }
 
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {

@@ -1,5 +1,5 @@
-//! The private rooms into which a pairing has taken this node. A service returns to them after a restart, since nobody is
-//! there to join them again.
+//! The private rooms into which a pairing or a command has taken this node. A service returns to them after a restart, since
+//! nobody is there to join them again.
 //!
 //! ```text
 //! warren paired rooms 1
@@ -27,6 +27,8 @@ use crate::{
 };
 
 const HEADER: &str = "warren paired rooms 1";
+
+pub(super) type Reply = Sender<Result<Answer, Refusal>>;
 
 pub(super) struct PairedRooms {
     file: StateFile,
@@ -100,20 +102,16 @@ impl PairedRooms {
         was_there
     }
 
-    /// Answers a client when this file is written, and the writes of `others` have ended.
-    pub(super) fn answer_when_stored(
-        &self,
-        others: [Option<Receiver<io::Result<()>>>; 2],
-        result: Result<Answer, Refusal>,
-        answer: Sender<Result<Answer, Refusal>>,
-    ) {
-        let (own, early) = (self.file.written(), (answer.clone(), result.clone()));
-        // A write that fails is a standing fault, and the room is left all the same.
+    /// Returns a sender whose answer reaches the client when this file is written, and the writes of `others` have ended.
+    pub(super) fn after_writes(&self, others: [Option<Receiver<io::Result<()>>>; 2], client: Reply) -> Reply {
+        let (own, direct, (sender, receiver)) =
+            (self.file.written(), client.clone(), async_channel::bounded(1));
+        // A write that fails is a standing fault, and the command has had its effect all the same.
         let wait = move || {
             others.iter().flatten().chain([&own]).for_each(|written| drop(written.recv_blocking()));
-            reply(&answer, result);
+            reply(&client, receiver.recv_blocking().unwrap_or(Err(Refusal::Ended)));
         };
-        on_thread::detach(wait).unwrap_or_else(|_| reply(&early.0, early.1));
+        on_thread::detach(wait).map_or(direct, |()| sender)
     }
 
     fn save(&self) {

@@ -9,7 +9,7 @@ use super::{Node, limits, nick_of, paired_rooms::PairedRooms};
 use crate::{
     base::{
         features, files, logs,
-        model::{Invitation, Nick, Role, Room, invitation::terms::Terms, limits::NICK_BYTES},
+        model::{Invitation, Nick, Role, Room, invitation::terms::Terms},
     },
     engine::{
         api::{Answer, Command, Event, PairOutcome, PairWish, Refusal, reply},
@@ -200,20 +200,11 @@ impl Node {
         Ok(Answer::Pairing { number: open.number, code: made, wait, founded })
     }
 
-    /// A room that the options name is left to them, so that deleting its line still takes the node out of it.
-    fn note_paired_room(&mut self, room: &Room) {
-        if !self.reloads.now.rooms.contains(room) {
-            self.paired_rooms.with(|paired| paired.add(room, self.rooms.membership().order()));
-        }
-    }
-
     /// The nickname if the user has chosen one, and otherwise the name of this machine.
     fn own_name(&self) -> String {
         let nick = self.rooms.membership().nick();
-        let file = files::read_any("/proc/sys/kernel/hostname".as_ref(), NICK_BYTES as u64);
-        let host = String::from_utf8(file.unwrap_or_default()).unwrap_or_default();
-        match host.trim().split('.').next().filter(|host| !host.is_empty()) {
-            Some(host) if *nick == nick_of(self.swarm.local_peer_id()) => host.into(),
+        match files::host_name() {
+            Some(host) if *nick == nick_of(self.swarm.local_peer_id()) => host,
             _ => nick.to_string(),
         }
     }
@@ -256,7 +247,7 @@ impl Node {
             if !self.rooms.membership().private().get(room).is_some_and(|access| access.lists(peer)) {
                 self.pairing.with(|pairing| pairing.on_invited(outcome.number));
             }
-            self.note_paired_room(room);
+
             outcome.message += &format!("\n{name} is admitted to the private room {room}");
             outcome.room = Some(room.clone());
         }
@@ -274,7 +265,7 @@ impl Node {
             }
             let room = self.accept(invitation)?;
             self.rooms.membership_mut().open_when_stored();
-            self.note_paired_room(&room);
+
             outcome.message += &format!("you are admitted to the private room {room}");
             outcome.room = Some(room);
         }

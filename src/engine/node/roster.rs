@@ -153,7 +153,12 @@ impl Node {
             }
             RosterCommand::Rename(peer, name) => {
                 let roster = self.rooms.roster(&room)?;
-                if let Some(peer) = only(peer, &self.directory().in_roster(&roster, peer, &[false])?)? {
+                let is_own = matches!(peer, PeerName::Word(nick) if nick == self.rooms.membership().nick());
+                let devices = match self.directory().in_roster(&roster, peer, &[false]) {
+                    Err(_) if is_own => vec![*self.swarm.local_peer_id()],
+                    devices => devices?,
+                };
+                if let Some(peer) = only(peer, &devices)? {
                     self.rooms.edit_rosters().rename(&room, &peer, name)?;
                 }
                 RosterChange::None

@@ -230,13 +230,13 @@ impl Outbox {
     /// Answers a command when its change is stored. `needs_disk`: the command fails if the write does.
     pub(super) fn answer_when_written(
         &self,
-        line: Box<OutboxLine>,
+        done: Answer,
         needs_disk: bool,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
         self.file.when_written(Box::new(move |failure| {
             let failure = failure.filter(|_| needs_disk);
-            reply(&answer, failure.map_or(Ok(Answer::Line(line)), |why| Err(Refusal::NotStored(why.into()))));
+            reply(&answer, failure.map_or(Ok(done), |why| Err(Refusal::NotStored(why.into()))));
         }));
     }
 

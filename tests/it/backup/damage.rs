@@ -51,7 +51,8 @@ fn each_sign_of_a_loss_keeps_the_earlier_backup() {
         refused(&dir, NIGHTLY, "the earlier backup has");
         fs::rename(dir.path("away"), dir.path(name)).expect("moved");
     }
-    let keys = fs::read(dir.path("ada/private-rooms")).expect("there");
+    let [keys, rooms] =
+        ["ada/private-rooms", "ada/paired-rooms"].map(|name| fs::read(dir.path(name)).expect("there"));
     for name in [
         "ada/private-rooms",
         "ada/contacts",
@@ -72,6 +73,7 @@ fn each_sign_of_a_loss_keeps_the_earlier_backup() {
         fs::remove_file(path).expect("removed");
     }
     dir.file("ada/private-rooms", keys, 0o600);
+    dir.file("ada/paired-rooms", rooms, 0o600);
     dir.file("ada/peers.damaged", "only a cache", 0o600);
     fs::create_dir(dir.path("ada/files")).expect("made");
     dir.file("ada/files/letter", "dear ada", 0o600);

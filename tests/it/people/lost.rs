@@ -236,7 +236,7 @@ fn a_new_machine_takes_the_place_of_the_dead_only_owner() {
         terminal(&new.dir, &["recover", "family", "--remove", &dead[dead.len() - 6..], "--new-code"]);
     screen.shows("The recovery code:");
     screen.press(&format!("{code}\n"));
-    screen.shows("warren ctl connect");
+    screen.shows("warren connect");
     new.done("connect", &[("addr", &bob.addr)]);
     assert!(screen.shows("yes or no").contains("bob/pc"));
     screen.press("yes\n");

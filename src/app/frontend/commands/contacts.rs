@@ -36,10 +36,7 @@ pub(super) const CONTACTS: Row = command("contacts", contacts)
         operand("new", "its new name").fills("name").times(Times::Optional),
     ])
     .lists(holders)
-    .everyday(
-        "contacts",
-        "List, rename or remove contacts. These are the peers that 'warren pair' has named.",
-    )
+    .shell("contacts", "List, rename or remove contacts. These are the peers that 'warren pair' has named.")
     .says("{action}d {peer}\n{@lines}|{action}d {peer}|{@lines}|no contacts yet; 'warren pair' makes one")
     .chat("contacts", "list, rename or remove them");
 
@@ -50,7 +47,7 @@ pub(super) const ALLOW: Row = command("allow", allow)
         RIGHTS.times(Times::Many),
     ])
     .lists(holders)
-    .everyday(
+    .shell(
         "allow",
         "Give rights to a peer, or list them. 'warren allow laptop 22' opens a port at once, and after restarts.",
     )

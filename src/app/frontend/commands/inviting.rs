@@ -34,7 +34,7 @@ pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
         option("room", "name", "name of the room (default: the one that has the invitation)").fills("room"),
         operand("invitation", "its ID, as 'warren members' shows it, or its text").fills("invitation"),
     ])
-    .everyday(
+    .shell(
         "revoke",
         "End one invitation to a private room. Those who came by it stay members, unless it is ephemeral.",
     )

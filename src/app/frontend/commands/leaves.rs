@@ -29,12 +29,15 @@ pub(super) const APPROVE: Row = command("approve", |f| in_room(f, RosterCommand:
         operand("peer", "name or peer ID of the board").fills("nick"),
     ])
     .lists(change_of_leaves)
-    .everyday("approve", "Admit a board that waits at this hub. A leaf of the same name is removed.");
+    .shell("approve", "Admit a board that waits at this hub. A leaf of the same name is removed.");
 
 pub(super) const ROLLOUT: Row = command("rollout", rollout)
-    .takes(&[operand("value", "room and subject, as plant/all/config").fills("value")])
+    .takes(&[
+        option("room", "name", "name of the room; the value is then the subject alone").fills("room"),
+        operand("value", "room and subject, as plant/all/config").fills("value"),
+    ])
     .lists(holders)
-    .everyday("rollout", "List which leaves have a retained value. Ask their hub.");
+    .shell("rollout", "List which leaves have a retained value. Ask their hub.");
 
 pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
     in_room(fields, RosterCommand::RemoveLeaf(fields.peer()?))
@@ -42,7 +45,8 @@ pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
 
 fn rollout(fields: &Fields) -> Result<Command, BadLine> {
     let value = fields.text("value")?;
-    let (room, subject) = value.split_once('/').unwrap_or((value, ""));
+    let (room, subject) =
+        fields.optional("room")?.map(|room| (room, value)).or(value.split_once('/')).unwrap_or((value, ""));
     Ok(Command::Roster(
         Some(json::value("room", room)?),
         if_private(RosterCommand::Rollout(json::value("subject", subject)?)),

@@ -8,7 +8,11 @@ use super::{
 use crate::{
     app::{
         cli::{Spec, Times},
-        frontend::json::{BadLine, Fields, Reading, quote},
+        frontend::{
+            display::View,
+            json::{BadLine, Fields, Reading, quote},
+            text::one_line,
+        },
     },
     base::{
         features::{self, HISTORY},
@@ -21,27 +25,33 @@ use crate::{
 };
 
 const IN_ROOM: Spec = option("room", "name", "room (default: the node's first one)").fills("room");
-const LINE: Spec =
-    operand("message", "a word of the message, or its ID; the latest one that fits").fills("match");
+const LINE: Spec = operand(
+    "message",
+    "a word of the message, or its ID; the latest one with the whole word, or else with that part",
+)
+.fills("match");
 const TEXT: Spec = operand("text", "the new text").fills("text").times(Times::Many);
 const TYPED: Spec = operand("[^word] text", "").fills("text").times(Times::Many);
 
 pub(super) const REPLY: Row = command("reply", |f| wish(f, named(f)?, Deed::Reply(f.text("text")?.into())))
     .takes(&[IN_ROOM, LINE, TEXT])
     .shell("reply", "Answer a message of a room.")
-    .says("replied in {@room}")
+    .lists(original)
+    .says("replied in {@room} to {@lines}|replied in {@room}")
     .only_with(HISTORY);
 
 pub(super) const EDIT: Row = command("edit", |f| wish(f, named(f)?, Deed::Edit(f.text("text")?.into())))
     .takes(&[IN_ROOM, LINE, TEXT])
     .shell("edit", "Change the text of one of this node's messages.")
-    .says("edited in {@room}")
+    .lists(original)
+    .says("edited in {@room}; it was {@lines}|edited in {@room}")
     .only_with(HISTORY);
 
 pub(super) const DELETE: Row = command("delete", |f| wish(f, named(f)?, Deed::Delete))
     .takes(&[IN_ROOM, LINE])
     .shell("delete", "Delete one of this node's messages or attachments, also at the other members.")
-    .says("deleted in {@room}")
+    .lists(original)
+    .says("deleted in {@room}: {@lines}|deleted in {@room}")
     .only_with(HISTORY);
 
 pub(super) const TYPED_REPLY: Row = variant_of("reply", |f| typed(f, Deed::Reply))
@@ -52,7 +62,8 @@ pub(super) const TYPED_REPLY: Row = variant_of("reply", |f| typed(f, Deed::Reply
 pub(super) const TYPED_EDIT: Row = variant_of("edit", |f| typed(f, Deed::Edit))
     .takes(&[TYPED])
     .chat("edit", "change your last line [with WORD]")
-    .tells("edited")
+    .lists(original)
+    .tells("edited in {@room}; it was {@lines}; /edit ^WORD TEXT chooses a line|edited")
     .only_with(HISTORY);
 
 pub(super) const TYPED_DELETE: Row = variant_of("delete", |f| {
@@ -60,7 +71,8 @@ pub(super) const TYPED_DELETE: Row = variant_of("delete", |f| {
 })
 .takes(&[operand("^word", "").fills("match").times(Times::Optional)])
 .chat("delete", "delete your last line [with WORD]")
-.tells("deleted")
+.lists(original)
+.tells("deleted in {@room}: {@lines}|deleted")
 .only_with(HISTORY);
 
 /// The mode of `send`. To a program of 0.3, a field `replyTo` is its own, so only a message ID counts.
@@ -68,6 +80,12 @@ pub(super) fn send_mode(fields: &Fields) -> SendMode {
     let id = if features::HAS_EDITING { parse_id(fields.value.text("replyTo")) } else { None };
     let reply = id.map(|id| LineRef { id, time_ms: fields.whole("replyTimeMs").unwrap_or(0) });
     SendMode { reply, ..fields.mode() }
+}
+
+/// At a terminal, the text of the line that was chosen.
+fn original(view: &View<'_>) -> Vec<String> {
+    let text = view.answer.text(if view.answer.text("state") == "dropped" { "text" } else { "original" });
+    Vec::from_iter((view.is_terminal && !text.is_empty()).then(|| format!("'{}'", one_line(text))))
 }
 
 fn wish(fields: &Fields, name: LineName, deed: Deed) -> Result<Command, BadLine> {

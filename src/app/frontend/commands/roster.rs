@@ -34,7 +34,7 @@ const ANY_ROOM: Spec = operand("room", WHICH_ROOM).fills("room").times(Times::Op
 pub(super) const MEMBERS: Row = command("members", |f| in_room(f, RosterCommand::List))
     .takes(&[ANY_ROOM])
     .lists(members)
-    .everyday(
+    .shell(
         "members",
         "List who may read a private room. It has people, devices, keepers and open invitations.",
     )
@@ -54,7 +54,7 @@ pub(super) const RENAME: Row =
 pub(super) const RECOVERY_CODE: Row = command("recovery_code", |f| in_room(f, RosterCommand::MakeCode))
     .takes(&[ANY_ROOM])
     .lists(|view| vec![if view.is_terminal { code(view.answer) } else { view.answer.text("code").into() }])
-    .everyday("recovery-code", "Make the recovery code of a private room. It is shown only once.")
+    .shell("recovery-code", "Make the recovery code of a private room. It is shown only once.")
     .chat("recovery-code", "make the code that regains it");
 
 pub(super) const RECOVER: Row = command("recover", recover)
@@ -68,7 +68,7 @@ pub(super) const RECOVER: Row = command("recover", recover)
         operand("room", "name of the room").fills("room"),
     ])
     .lists(members)
-    .everyday(
+    .shell(
         "recover",
         "Regain a private room by its recovery code. It reads the code from standard input, shows who will be in the room, \
         and makes this node an owner.",
@@ -103,13 +103,13 @@ pub(super) fn removal(view: &View<'_>) -> Vec<String> {
         return change_of_leaves(view);
     }
     let (owners, has_rights) = (labels(answer.list("owners"), &|_| true), answer.has("hasRights"));
-    if owners.is_empty()
-        && !removed.iter().any(|device| device.has("name"))
-        && !(has_rights && view.is_terminal)
+    if removed.is_empty()
+        || owners.is_empty() && !removed.iter().any(|device| device.has("name")) && !view.is_terminal
     {
         return Vec::new();
     }
-    let mut lines = vec![format!("removed {}; the room has a new key", labels(removed, &|_| true))];
+    let place = if view.is_terminal { [" from ", answer.text("room")].concat() } else { String::new() };
+    let mut lines = vec![format!("removed {}{place}; the room has a new key", labels(removed, &|_| true))];
     for (words, list) in [
         ("still members by the same invitation", labels(answer.list("companions"), &|_| true)),
         ("the owners now", owners),

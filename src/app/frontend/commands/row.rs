@@ -24,11 +24,10 @@ pub(crate) struct Row {
     pub(super) build: Build,
     /// What people give. A shell has all of them, a chat only the operands and an option with [`Spec::in_chat`].
     pub(in crate::app::frontend) arguments: &'static [Spec],
-    /// Its name behind `warren ctl`.
+    /// Its name in a shell.
     pub(in crate::app::frontend) shell: &'static str,
     about: &'static str,
-    /// It also works without `ctl`.
-    is_everyday: bool,
+
     /// Its names behind a slash, with spaces between them. The help shows the first.
     pub(super) chat: &'static str,
     pub(super) brief: &'static str,
@@ -52,7 +51,7 @@ pub(super) const fn command(name: &'static str, build: Build) -> Row {
         arguments: &[],
         shell: "",
         about: "",
-        is_everyday: false,
+
         chat: "",
         brief: "",
         is_room_implied: false,
@@ -95,14 +94,9 @@ impl Row {
         Row { is_room_implied: true, ..self }
     }
 
-    /// `warren ctl` has it under this name.
+    /// `warren` and `warren ctl` have it under this name.
     pub(super) const fn shell(self, shell: &'static str, about: &'static str) -> Self {
         Row { shell, about: if CONTROL.is_built { about } else { "" }, ..self }
-    }
-
-    /// `warren` itself has it, too.
-    pub(super) const fn everyday(self, shell: &'static str, about: &'static str) -> Self {
-        Row { is_everyday: true, ..self.shell(shell, about) }
     }
 
     /// The terminal and the node's page have it.
@@ -130,9 +124,9 @@ impl Row {
         if feature.is_built {
             return self;
         }
-        let Row { shell, about, is_everyday, chat, arguments, .. } = self;
+        let Row { shell, about, chat, arguments, .. } = self;
         let bare = command(self.name, |_| Ok(Command::WhoAmI));
-        Row { shell, about, is_everyday, chat, arguments, missing: Some(feature.noun), ..bare }
+        Row { shell, about, chat, arguments, missing: Some(feature.noun), ..bare }
     }
 
     /// A build without the feature does not know the command at all. By that, clients tell what a node cannot do.
@@ -140,14 +134,13 @@ impl Row {
         if feature.is_built { self } else { variant_of("", |_| Ok(Command::WhoAmI)) }
     }
 
-    /// Its grammar behind `warren ctl`, or else at the top, if it is there.
-    pub(super) fn grammar(&self, is_top: bool) -> Option<Grammar> {
+    /// Its grammar in a shell, if it has one.
+    pub(super) fn grammar(&self) -> Option<Grammar> {
         let grammar = cli::subcommand(self.shell).needs(CONTROL).described(
             self.about,
             self.arguments,
             cli::COMMAND_OPTIONS,
         );
-        let is_there = if is_top { self.is_everyday } else { !self.shell.is_empty() };
-        is_there.then_some(Grammar { shared: cli::Ctl::GRAMMAR.specs, ..grammar })
+        (!self.shell.is_empty()).then_some(Grammar { shared: cli::Ctl::GRAMMAR.specs, ..grammar })
     }
 }

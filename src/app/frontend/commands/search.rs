@@ -28,7 +28,7 @@ pub(super) const SEARCH: Row = command("search", build)
             .times(Times::Many),
     ])
     .lists(hits)
-    .everyday("search", "Find messages in the history of a room. They contain all the words, in any case.")
+    .shell("search", "Find messages in the history of a room. They contain all the words, in any case.")
     .chat("search", "find messages in this room")
     .tells("found in {@room}:\n{@lines}|nothing was found in {@room}")
     .only_with(features::HISTORY);
@@ -36,7 +36,7 @@ pub(super) const SEARCH: Row = command("search", build)
 /// `ctl/export.rs` runs it as a series of searches.
 pub(super) const EXPORT: Row = variant_of("search", build)
     .takes(&[IN_ROOM, operand("folder", "where to write; it must be new or empty")])
-    .everyday(
+    .shell(
         "export",
         "Write the chat of a room into a folder. It gets JSON lines and the attachments, not encrypted.",
     )

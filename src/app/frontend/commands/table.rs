@@ -35,12 +35,14 @@ pub(super) const SEND: Row = command("send", |f| {
     Ok(revising::send_mode(f).apply(Command::Send { room: f.room()?, content: f.content()? }))
 })
 .takes(&[IN_ROOM, TEXT])
-.shell("send", "Send a message: the given words, or else each line of standard input that is not empty.");
+.shell("send", "Send a message: the given words, or else each line of standard input that is not empty.")
+.says("sent to {@room}")
+.tells("");
 
 /// A pasted invitation is this command, too.
 pub(super) const JOIN: Row = command("join", |f| f.join())
     .takes(&[operand("room", "name of the room, or an invitation").fills("room")])
-    .everyday("join", "Join a room, by its name or by an invitation.")
+    .shell("join", "Join a room, by its name or by an invitation.")
     .says("in {@room} now")
     .chat("join", "join a room and send to it")
     .tells(
@@ -72,7 +74,7 @@ pub(super) static TABLE: &[Row] = &[
         .shell("overview", "Show all that status, rooms, peers and nat show, in this order."),
     command("status", |_| Ok(Command::Status))
         .lists(display::status)
-        .everyday("status", "Show what works, and what to do. It has the node's peer ID, addresses, rooms and counters.")
+        .shell("status", "Show what works, and what to do. It has the node's peer ID, addresses, rooms and counters.")
         .chat("status", "what works, and what to do"),
     command("whoami", |_| Ok(Command::WhoAmI))
         .lists(display::addresses)
@@ -86,7 +88,7 @@ pub(super) static TABLE: &[Row] = &[
     command("stats", |_| Ok(Command::Stats)),
     command("peers", |_| Ok(Command::Peers))
         .lists(display::peers)
-        .everyday("peers", "List the connected peers.")
+        .shell("peers", "List the connected peers.")
         .says("{@lines}|nobody is connected")
         .chat("peers", "list connected peers")
         .tells("{@count} connected:\n  {@lines}|nobody is connected; /connect ADDR dials a peer"),
@@ -104,7 +106,7 @@ pub(super) static TABLE: &[Row] = &[
     command("leave", |f| Ok(Command::Leave(f.parsed("room")?)))
         .takes(&[ROOM])
         .or_current_room()
-        .everyday("leave", "Leave a room.")
+        .shell("leave", "Leave a room.")
         .lists(|view| view.answer.number("dropped").map(|count| only_copies(count as u64)).into_iter().collect())
         .says("left {room}, and deleted {@lines}|left {room}")
         .chat("leave", "leave a room")
@@ -221,7 +223,7 @@ pub(super) static TABLE: &[Row] = &[
     })
         .takes(const { if PRIVATE.is_built { &[IN_ROOM, roster::FORCE, leaves::KEEP_INVITATION, roster::MEMBER] } else { &[IN_ROOM, PEER] } })
         .lists(|view| if PRIVATE.is_built { roster::removal(view) } else { Vec::new() })
-        .everyday("remove", "Remove a device or a person from a private room. This node has to be an owner. The room gets a new key. A hub also removes its leaves.")
+        .shell("remove", "Remove a device or a person from a private room. This node has to be an owner. The room gets a new key. A hub also removes its leaves.")
         .says(
             "{@lines}|removed {peerId}; the room has a new key; still members by the same invitation: {others}|\
             removed {peerId}; the room has a new key",
@@ -237,7 +239,7 @@ pub(super) static TABLE: &[Row] = &[
             PEER,
             TEXT,
         ])
-        .everyday("msg", "Send a message to one peer. The node keeps it until that peer has it.")
+        .shell("msg", "Send a message to one peer. The node keeps it until that peer has it.")
         .chat("msg", "write to one peer")
         .needs(MAIL),
     command("typing", |f| match f.value.has("room") && f.peer_if_any()?.is_none() {
@@ -264,7 +266,7 @@ pub(super) static TABLE: &[Row] = &[
             PEER,
             operand("file", "path of a file, folder or pipe, or - for standard input").times(Times::Many),
         ])
-        .everyday(
+        .shell(
             "send-file",
             "Send files or folders to one peer. This command waits until they have arrived; if it is interrupted, the \
              node goes on with those that it has offered.",
@@ -286,7 +288,7 @@ pub(super) static TABLE: &[Row] = &[
             option("cancel", "n", "decline the file with this number, or end its transfer").counts("transfer"),
         ])
         .lists(display::transfers)
-        .everyday("files", "List or accept files. The list has those that are offered, sent and received.")
+        .shell("files", "List or accept files. The list has those that are offered, sent and received.")
         .says("{@lines}|no file was sent or offered lately")
         .chat("files", "list files with their numbers")
         .needs(TRANSFERS),

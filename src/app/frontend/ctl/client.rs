@@ -113,7 +113,7 @@ impl ControlClient {
         }
     }
 
-    /// A command has taken the node into this room. The services of the packages do not remember that.
+    /// A command has taken the node into this public room. The services of the packages do not remember that.
     pub(super) fn warn_of_restart(&self, room: &str) {
         if self.is_service && super::is_terminal() {
             print_error(&format!(

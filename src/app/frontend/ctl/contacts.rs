@@ -15,7 +15,7 @@ pub(super) fn stored(name: &PeerName) -> Option<PeerId> {
     if !features::PAIRING.is_built {
         return None;
     }
-    let list = crate::app::config::names::users_contacts();
+    let list = crate::app::config::names::users_contacts(super::sockets::state_dir());
     match name {
         PeerName::Id(peer) => list.get(peer),
         PeerName::Word(name) => list.called(name),

@@ -1,7 +1,6 @@
 //! `warren forward` and `warren ssh`.
 
 use std::{
-    env,
     io::{self, BufRead, BufReader, Write},
     net::Shutdown,
     os::{
@@ -75,10 +74,9 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
             client.upgrade(&upgrade)
         }
         answer => answer,
-    }?
-    .value;
-    let (id, listen) = (answer.text("peerId"), answer.text("listen"));
-    print_progress(&format!("forwarding {listen} to {port} at {id}"))?;
+    }?;
+    let (id, listen) = (answer.value.text("peerId"), answer.value.text("listen"));
+    print_progress(&if args.json { answer.line } else { format!("forwarding {listen} to {port} at {id}") })?;
     // A nickname may mean another peer after a restart.
     let upgrade =
         Upgrade::Forward(id.parse()?, Service::Port(port), listen.parse().map_err(CtlError::Usage)?);
@@ -159,14 +157,18 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     // ssh and its proxy name the host in their errors. Any peer can take a nickname, and ssh refuses some characters.
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     let host = if is_contact && is_plain && !name.starts_with('-') { name } else { &peer };
-    let program = env::current_exe().map_or("warren".into(), crate::base::files::os_text::encode);
+    let program = crate::base::files::own_program();
     let mut proxy = format!("-oProxyCommand={} forward --stdio {host}:%p", quote(&program));
     if args.mainline {
         proxy += " --mainline";
     }
     let control = ("control", args.control.as_slice());
-    for (option, values) in [control, ("bootstrap", &args.bootstrap), ("mainline-node", &args.mainline_node)]
-    {
+    for (option, values) in [
+        control,
+        ("state-dir", args.state_dir.as_slice()),
+        ("bootstrap", &args.bootstrap),
+        ("mainline-node", &args.mainline_node),
+    ] {
         values.iter().for_each(|value| proxy += &format!(" --{option} {}", quote(value)));
     }
     *destination = [user, host, port].concat();

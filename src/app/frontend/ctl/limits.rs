@@ -104,3 +104,12 @@ pub(crate) const FLEET_AT_ONCE: usize = FLEET_NODES / 2;
 
 /// The thread that asks a node gives up so long after `--all` has reported the node as absent.
 pub(crate) const FLEET_GRACE: Duration = Duration::from_millis(100);
+
+/// How long `warren up` waits for the node's socket. A router takes seconds to start one.
+pub(super) const UP_START: Duration = Duration::from_secs(60);
+
+/// How long `warren up` waits for a reservation at a relay, without which the next invitation would not lead there.
+pub(super) const UP_RELAY: Duration = Duration::from_secs(5);
+
+/// How long `warren up` waits for a member of the room. A meeting in the mainline DHT may take that long.
+pub(super) const UP_MEETING: Duration = Duration::from_secs(45);

@@ -22,7 +22,7 @@ use crate::{
     app::{
         cli::{Ctl, Values},
         frontend::{
-            commands::{self, Order},
+            commands::{self, Asked, Order},
             display,
             json::{self, Object, Reading},
             mainline::{TO_JOIN, answer},
@@ -108,6 +108,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
     };
     if let (Command::Join(_) | Command::Accept(_), Ok(joined), true) =
         (&command, &answer, job.node.is_local())
+        && !joined.value.has("private")
     {
         client.warn_of_restart(joined.value.text("room"));
     }
@@ -171,7 +172,7 @@ fn offer_mainline(client: &mut ControlClient, is_json: bool) -> Result<(), CtlEr
     if !mainline::offer(client, TO_JOIN, if is_json { "" } else { "unasked" })? {
         print_error(
             "from another network, the invitation needs BitTorrent's DHT, which is off here; \
-             --mainline or 'warren ctl mainline on' turns it on",
+             --mainline or 'warren mainline on' turns it on",
         );
     }
     Ok(())
@@ -221,7 +222,11 @@ fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let mut client = job.node.connect()?;
     let mut send = |text: &str| {
         let answer = client.ask(&Object::command("send").maybe("room", room.as_ref()).text("text", text));
-        if job.is_json { unless_closed(print_json(answer)) } else { answer.map(drop) }
+        match answer {
+            answer if job.is_json => unless_closed(print_json(answer)),
+            Ok(_) if is_terminal() => job.show(&Asked::bare(job.row), answer),
+            answer => answer.map(drop),
+        }
     };
     if job.has("text") {
         return send(&job.words("text").join(" "));
@@ -263,7 +268,7 @@ fn listen(job: &Job<'_>) -> Result<(), CtlError> {
         let is_wanted = rooms.is_empty() || rooms.iter().any(|room| room.as_str() == value.text("room"));
         match value.text("event") {
             "said" if !has_own => {}
-            // `warren ctl history` lists it.
+            // `warren history` lists it.
             "message" if value.has("history") => {}
             "message" | "said" if is_wanted => match (json, has_names || is_terminal) {
                 (true, _) => print(&line)?,

@@ -27,12 +27,12 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
     let addrs = status.texts("browsers");
     if addrs.is_empty() {
         return Err(CtlError::Failed(
-            "the node has no address that a browser can dial; see 'warren ctl status'".into(),
+            "the node has no address that a browser can dial; see 'warren status'".into(),
         ));
     }
     if !addrs.iter().any(|addr| addr.contains("/webtransport")) {
         print_error(
-            "the node offers no WebTransport, so this page cannot connect from a saved file; see 'warren ctl status'",
+            "the node offers no WebTransport, so this page cannot connect from a saved file; see 'warren status'",
         );
     }
     let nat = client.ask(&Object::command("nat"))?.value;

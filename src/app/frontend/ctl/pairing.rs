@@ -6,7 +6,11 @@ use std::{
     time::Instant,
 };
 
-use super::{CtlError, address, client::ControlClient, existing_sockets, mainline, print};
+use super::{
+    CtlError, address,
+    client::{ControlClient, ReceivedLine},
+    existing_sockets, mainline, print,
+};
 use crate::{
     app::{
         cli::Pair,
@@ -17,12 +21,17 @@ use crate::{
             text::one_line,
         },
     },
-    base::{limits, standard_streams::print_error},
+    base::{files::os_text, limits, standard_streams::print_error},
+    net::scope,
 };
 
 /// Pairs the node that runs on this machine. Returns `false` if there is none, and the arguments are valid.
 pub(crate) fn pair_running_node(args: &Pair) -> Result<bool, CtlError> {
     call(args)?;
+    // The node of this command makes a new state directory.
+    if args.state_dir.as_ref().is_some_and(|dir| !os_text::decode(dir).exists()) {
+        return Ok(false);
+    }
     for path in existing_sockets(args.control.clone())? {
         let mut client = match ControlClient::connect(path) {
             // A dead node left it.
@@ -54,7 +63,8 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     {
         print_error(&format!("{older}, or run 'warren invite --revoke ROOM' afterwards"));
     }
-    let opened = client.ask(&call(args)?)?.value;
+    let way = way_to_meet(&mut client, has_mainline)?;
+    let ReceivedLine { line, value: opened } = client.ask(&call(args)?)?;
     let founded = args.room.as_ref().filter(|_| opened.has("founded") && io::stderr().is_terminal());
     if let Some(room) = founded {
         print_error(&format!(
@@ -64,16 +74,13 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     }
     let mut notice = None;
     match opened.text("code") {
+        _ if args.json => print(&line)?,
         "" => notice = Some(Instant::now() + limits::SILENT_WAIT),
-        code => print(&format!(
-            "{code}\non the other machine, type: warren pair {code}\n\
-            waiting for that; the code works once, for {} s, or until Ctrl-C",
-            opened.number("wait").unwrap_or_default()
-        ))?,
+        code => show_code(code, &way, opened.number("wait").unwrap_or_default())?,
     }
-    let outcome = loop {
+    let ReceivedLine { line, value: outcome } = loop {
         match client.next_event(io::stdout().as_fd(), notice)? {
-            Some(event) if event.value.number("pairing") == opened.number("pairing") => break event.value,
+            Some(event) if event.value.number("pairing") == opened.number("pairing") => break event,
             Some(_) => {}
             None if notice.take().is_some() => print_error(&format!(
                 "looking for the other end in this network{}, for up to {} s",
@@ -87,6 +94,9 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     if let Some(room) = founded {
         super::recovery::show_first_code(&mut client, room)?;
     }
+    if args.json {
+        print(&line)?;
+    }
     let message = outcome.text("message");
     if !outcome.has("peerId") {
         return Err(CtlError::Failed(message.into()));
@@ -96,6 +106,9 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     }
     let has_chat = outcome.has("room") && super::is_terminal();
     let stays = is_own && (has_chat || !args.allow.is_empty() || args.room.is_some());
+    if args.json {
+        return Ok(stays);
+    }
     if !stays {
         return message.split('\n').try_for_each(|line| print(&one_line(line))).map(|()| false);
     }
@@ -105,6 +118,38 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
         values.iter().for_each(|value| note += &format!(" --{option} {value}"));
     }
     print(&note).map(|()| true)
+}
+
+fn show_code(code: &str, way: &str, seconds: f64) -> Result<(), CtlError> {
+    let mut command = format!("warren pair {code}");
+    if super::is_terminal() {
+        command += &format!("{way}\nwith 'up' in place of 'pair', that machine also becomes a lasting node");
+    } else if !way.is_empty() {
+        // Scripts know the output without it.
+        print_error(&format!("from another network: {command}{way}"));
+    }
+    print(&format!(
+        "{code}\non the other machine, type: {command}\nwaiting for that; the code works once, for {seconds} s, or until Ctrl-C"
+    ))
+}
+
+/// The option with which a machine in another home finds this node, behind a blank.
+fn way_to_meet(client: &mut ControlClient, has_mainline: bool) -> Result<String, CtlError> {
+    let relay = relays(client)?.pop().map(|addr| format!(" --bootstrap {addr}"));
+    Ok(relay.unwrap_or_else(|| if has_mainline { " --mainline" } else { "" }.into()))
+}
+
+/// The named hosts at which other homes can meet this node. A shell takes their addresses as they are.
+fn relays(client: &mut ControlClient) -> Result<Vec<String>, CtlError> {
+    let status = client.ask(&Object::command("status"))?.value;
+    let is_usable = |text: &&str| {
+        text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/.:-_".contains(&byte))
+            && text.parse().is_ok_and(|addr| {
+                !scope::is_circuit(&addr) && scope::ip_of(&addr).is_none_or(|ip| !ip.is_loopback())
+            })
+    };
+    let hosts = status.list("named").iter().filter(|host| host.text("state") != "down");
+    Ok(hosts.map(|host| host.text("addr")).filter(is_usable).map(Into::into).collect())
 }
 
 /// Returns whether the DHT is on. The answer to the question is remembered, and so is `--mainline`, since later commands
@@ -121,5 +166,6 @@ fn choose_mainline(client: &mut ControlClient, args: &Pair) -> Result<bool, CtlE
     if args.mainline {
         client.ask(&command.text("state", "on"))?;
     }
-    mainline::offer(client, TO_PAIR, "unasked")
+    let is_due = if args.json || !relays(client)?.is_empty() { "" } else { "unasked" };
+    mainline::offer(client, TO_PAIR, is_due)
 }

@@ -123,7 +123,7 @@ fn ask_when_open(
         return answer;
     }
     print_error(
-        "waiting for a member of the room; if none is in this network, give its address to 'warren ctl connect'",
+        "waiting for a member of the room; if none is in this network, give its address to 'warren connect'",
     );
     while is_closed(&client.ask(&Object::command("members").text("room", room))) {
         if began.elapsed() >= wait {

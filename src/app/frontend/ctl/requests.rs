@@ -41,7 +41,7 @@ use crate::{
         cli::{Ask, Serve},
         frontend::{
             control::passing,
-            json::{Reading, Upgrade, value::string},
+            json::{self, Object, Reading, Upgrade, value::string},
             text::printable,
         },
     },
@@ -85,10 +85,21 @@ pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
             .and_then(check_length)
             .map_err(|e| CtlError::Failed(format!("cannot send standard input: {e}")))?;
     }
-    let Some(peer) = peer else { return ask_all(args.control, service, request.into(), time) };
+    let Some(peer) = peer else { return ask_all(args.control, service, request.into(), time, args.json) };
     let client = node(args.control, &args.bootstrap, start)?.0;
     let _waiting = waiting(&format_args!("the response of {}", args.peer));
-    write(exchange(client, peer, service, &request, time)?).map_err(CtlError::Stdio)
+    let response = exchange(client, peer, service, &request, time);
+    if args.json {
+        return print_progress(&in_json(&response)).and(response.map(drop));
+    }
+    write(response?).map_err(CtlError::Stdio)
+}
+
+fn in_json(response: &Result<Vec<u8>, CtlError>) -> String {
+    match response {
+        Ok(bytes) => json::payload(Object::event("ok"), bytes).line(),
+        Err(e) => json::error(None, None, "tunnel", &e.to_string()),
+    }
 }
 
 /// Sends a request to each other node of the fleet, and prints each response below the node's name.
@@ -97,6 +108,7 @@ fn ask_all(
     service: Service,
     request: Arc<[u8]>,
     time: Duration,
+    is_json: bool,
 ) -> Result<(), CtlError> {
     let fleet = connect(control.clone())?.upgrade(&Upgrade::Fleet { or_members: false })?.value;
     let others = fleet.list("nodes").get(1..).unwrap_or_default();
@@ -108,7 +120,10 @@ fn ask_all(
     let ask = move |peer: String| {
         exchange(connect(control)?, peer.parse()?, service, &request, time + limits::FLEET_GRACE)
     };
-    ask_each(others, time, ask, &|_, name, response| {
+    ask_each(others, time, ask, &|node, name, response| {
+        if is_json {
+            return json::fleet_answer(node.text("peerId"), &in_json(response));
+        }
         let words = response
             .as_ref()
             .map_or_else(CtlError::to_string, |bytes| String::from_utf8_lossy(bytes).trim_end().into());

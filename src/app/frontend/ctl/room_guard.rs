@@ -6,7 +6,7 @@
 //! With `--no-public-rooms`, the commands stay out of all public rooms.
 
 use std::{
-    env, fs,
+    fs,
     io::{self, ErrorKind},
     path::{Path, PathBuf},
 };
@@ -18,6 +18,7 @@ use super::{
     client::ControlClient,
     existing_sockets,
     own_node::{self, OwnNode, Start},
+    sockets,
 };
 use crate::{
     app::{
@@ -143,8 +144,7 @@ fn open_by_name(
 ) -> Result<(ControlClient, bool), CtlError> {
     let mut findings = Findings { room, private: None, doubt: None };
     // A socket that the user has named means that node, and no other.
-    let control =
-        control.or(env::var_os("WARREN_CONTROL").filter(|path| !path.is_empty()).map(os_text::encode));
+    let control = control.or_else(sockets::of_environment);
     match own.identity.as_deref().map(os_text::decode).as_deref() {
         Some(key)
             if key.ends_with("identity.key")
@@ -184,7 +184,14 @@ fn is_private_at(client: &mut ControlClient, room: &Room) -> Result<Option<bool>
 
 impl Findings<'_> {
     fn search(&mut self) -> Result<(), CtlError> {
-        for dir in [settings::usual_state_dir(), settings::home_state_dir()].into_iter().flatten() {
+        for dir in [
+            sockets::state_dir().map(os_text::decode),
+            settings::usual_state_dir(),
+            settings::home_state_dir(),
+        ]
+        .into_iter()
+        .flatten()
+        {
             self.read_state(&dir.join("private-rooms"));
         }
         // The node of this command reads the user's keys itself, and judges their damage better.

@@ -178,7 +178,7 @@ fn mail(event: &MailEvent, style: Style<'_>) -> Option<String> {
     match event {
         MailEvent::Direct(message) if style.is_log => message.state.is_received().then(|| {
             format!(
-                "* a direct message from {}; 'warren ctl inbox' shows it",
+                "* a direct message from {}; 'warren inbox' shows it",
                 label(&message.peer, message.nick.as_ref(), style)
             )
         }),

@@ -82,7 +82,7 @@ impl Completions {
 }
 
 twins! {
-    struct Nat, live::Nat { stun_server, relay, udp_port, no_portmap, json }
+    struct Nat, live::Nat { stun_server, relay, udp_port, no_portmap, json; state_dir: None }
 }
 
 twins! {

@@ -156,21 +156,21 @@ pub struct Page {
 twins! {
     struct Publish, live::Publish {
         room, retain, file, wait, keep_going, json, bootstrap, identity, control, words;
-        escape: false, queue: false, no_public_rooms: false, mainline: false, mainline_node: Vec::new()
+        escape: false, queue: false, no_public_rooms: false, mainline: false, mainline_node: Vec::new(), state_dir: None
     }
 }
 
 twins! {
-    struct Invite, live::Invite { private, owner, keeper, revoke, control, room; r#as: None, leaf: false, ephemeral: false, once: false, r#for: None }
+    struct Invite, live::Invite { private, owner, keeper, revoke, control, room; ..Default::default() }
 }
 
 twins! {
-    struct Page, live::Page { private, control, room }
+    struct Page, live::Page { private, control, room; state_dir: None }
 }
 
 twins! {
     struct Subscribe, live::Subscribe {
         room, count, timeout, since, last, names, raw, json, bootstrap, identity, control, words;
-        cursor: None, late: false, no_public_rooms: false, escape: false, mainline: false, mainline_node: Vec::new()
+        cursor: None, late: false, no_public_rooms: false, escape: false, mainline: false, mainline_node: Vec::new(), state_dir: None
     }
 }

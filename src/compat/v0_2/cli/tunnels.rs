@@ -101,21 +101,23 @@ pub struct Ask {
 }
 
 twins! {
-    struct Forward, live::Forward { stdio, bootstrap, control, ports; mainline: false, mainline_node: Vec::new() }
+    struct Forward, live::Forward { stdio, bootstrap, control, ports; ..Default::default() }
 }
 
 twins! {
-    struct Ssh, live::Ssh { bootstrap, control, peer; mainline: false, mainline_node: Vec::new() }
+    struct Ssh, live::Ssh { bootstrap, control, peer; ..Default::default() }
 }
 
 twins! {
-    struct Serve, live::Serve { from, jobs, timeout, control, name, command }
+    struct Serve, live::Serve { from, jobs, timeout, control, name, command; state_dir: None }
 }
 
 impl From<Ask> for live::Ask {
     fn from(Ask { timeout, bootstrap, control, peer, name }: Ask) -> Self {
         live::Ask {
             timeout,
+            json: false,
+            state_dir: None,
             bootstrap,
             control,
             peer,

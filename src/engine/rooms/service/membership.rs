@@ -307,6 +307,11 @@ impl Membership {
         self.privacy.is_private(room)
     }
 
+    /// The private rooms whose keys this node has, and that it is not in.
+    pub(crate) fn unjoined(&self) -> Vec<Room> {
+        self.privacy.keys.names().filter(|room| !self.joined.contains_key(room)).cloned().collect()
+    }
+
     /// Whether this node has a private room, or may have had one.
     pub(crate) fn has_private(&self) -> bool {
         self.privacy.has_any()

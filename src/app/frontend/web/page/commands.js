@@ -108,7 +108,7 @@ const commands = {
 function typed(slash, word) {
   if (!can("slash")) return `'${slash}' is none of /join ROOM, /nick NAME, /me TEXT, /connect ADDRESS, /invite, /leave`;
   if (/^(q|quit|exit)$/.test(word)) {
-    return "/quit would end the node for everybody who uses it: close this page instead, or run 'warren ctl quit'";
+    return "/quit would end the node for everybody who uses it: close this page instead, or run 'warren quit'";
   }
   return want(undefined, { slash, outbox: true, room: app.room?.peer ? undefined : app.room?.name }, ({ shown }) => {
     if (shown) tell(shown);

@@ -68,7 +68,7 @@ impl Sending {
             outbox.note_when_stored(id);
         }
         // A line that leaves now does not depend on the disk.
-        outbox.answer_when_written(view, obstacle.is_some(), answer);
+        outbox.answer_when_written(Answer::Line(view), obstacle.is_some(), answer);
     }
 
     /// Whether the outbox takes a text for a room.
@@ -141,7 +141,7 @@ impl Sending {
         let view = finish(tray, at, LineState::Dropped, shared.membership.faces());
         outbox.rewrite();
         shared.membership.faces().emit(Event::Withdrawn(view.content.text().0.into()));
-        outbox.answer_when_written(view, true, answer);
+        outbox.answer_when_written(Answer::Line(view), true, answer);
     }
 
     /// The user has left a room, and its lines go with its history. Returns whether there were any.

@@ -13,7 +13,7 @@ use crate::{
     engine::{
         api::{
             Answer, Event, LineState, Refusal, SendMode, reply,
-            revising::{Deed, FoundLine, LineName, LineWish},
+            revising::{Deed, FoundLine, LineWish},
         },
         rooms::{
             envelope::{
@@ -138,11 +138,7 @@ impl Sending {
         shared: &mut Shared,
     ) -> Option<()> {
         let (room, outbox) = (shared.membership.named(wish.room.clone()).ok()?, self.outbox.get()?);
-        let fits = |line: &Line| match &wish.name {
-            LineName::Latest => true,
-            LineName::Word(_, phrase) => phrase.are_in(line.content.text().0.as_bytes()),
-            LineName::Id(_) => false,
-        };
+        let fits = |line: &Line| wish.name.fits_text(line.content.text().0);
         let mut lines = outbox.trays.iter().filter(|tray| tray.to.room == room).flat_map(|tray| &tray.lines);
         let line = lines.rfind(|line| line.envelope().is_none() && line.corrects.is_none() && fits(line))?;
         let (id, before) = (line.id, line.content.text().0.to_owned());
@@ -164,9 +160,13 @@ impl Sending {
         tray.lines[at].replace(content, &[]);
         let view = Box::new(tray.view(at));
         shared.membership.faces().emit(Event::Line(view.clone()));
-        shared.membership.faces().emit(Event::Withdrawn(before));
+        shared.membership.faces().emit(Event::Withdrawn(before.clone()));
         outbox.rewrite();
-        outbox.answer_when_written(view, true, answer.clone());
+        outbox.answer_when_written(
+            Answer::Revised { answer: Answer::Line(view).into(), original: before },
+            true,
+            answer.clone(),
+        );
         Some(())
     }
 

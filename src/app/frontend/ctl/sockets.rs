@@ -1,0 +1,92 @@
+//! Finds the control socket of the node that a command means.
+
+use std::{env, fs, io, path::PathBuf, sync::OnceLock};
+
+use super::{CtlError, client::ControlClient};
+use crate::{
+    app::frontend::json::{Object, Reading},
+    base::{features, files::os_text, identity},
+    engine::settings,
+};
+
+/// The value of `--state-dir`. A process runs one command, so it holds for the process, as `$WARREN_CONTROL` does.
+static STATE_DIR: OnceLock<String> = OnceLock::new();
+
+pub(crate) fn choose_state_dir(dir: &str) {
+    STATE_DIR.get_or_init(|| dir.into());
+}
+
+pub(crate) fn state_dir() -> Option<String> {
+    STATE_DIR.get().cloned()
+}
+
+/// `$WARREN_CONTROL`, unless the command line names a state directory.
+pub(super) fn of_environment() -> Option<String> {
+    env::var_os("WARREN_CONTROL")
+        .filter(|path| !path.is_empty() && STATE_DIR.get().is_none())
+        .map(os_text::encode)
+}
+
+/// Connects with the node at the given path, or else with the first one that runs.
+pub(super) fn connect(word: Option<String>) -> Result<ControlClient, CtlError> {
+    let mut error = None;
+    for path in existing_sockets(word)? {
+        match ControlClient::connect(path) {
+            Ok(client) => return Ok(client),
+            // A node that was killed leaves its socket behind.
+            Err(e) => error = error.or(Some(e)),
+        }
+    }
+    Err(error.unwrap_or(CtlError::Nowhere))
+}
+
+/// Whether [`connect`] has failed because no node runs. A socket that the user has named means one node, and no other.
+pub(super) fn is_nobody_there(error: &CtlError, word: &Option<String>) -> bool {
+    let is_named = word.is_some() || of_environment().is_some();
+    features::PAIRING.is_built && !is_named && matches!(error, CtlError::Nowhere | CtlError::NoNode { .. })
+}
+
+/// The given path, or else all default paths that exist.
+pub(super) fn existing_sockets(word: Option<String>) -> Result<Vec<PathBuf>, CtlError> {
+    if let Some(path) = word.or_else(of_environment) {
+        return Ok(vec![os_text::decode(path)]);
+    }
+    if let Some(dir) = STATE_DIR.get() {
+        return Ok(vec![of_state(os_text::decode(dir))?]);
+    }
+    let mut found = Vec::new();
+    for dir in settings::control_dirs() {
+        let path = dir.join("control");
+        match fs::symlink_metadata(&path) {
+            Ok(_) => found.push(path),
+            Err(e) if e.kind() == io::ErrorKind::PermissionDenied && found.is_empty() => {
+                return Err(CtlError::not_allowed(&path));
+            }
+            Err(_) => {}
+        }
+    }
+    Ok(found)
+}
+
+/// The usual socket whose node has the key of a state directory, or else the socket in that directory.
+pub(super) fn of_state(dir: PathBuf) -> Result<PathBuf, CtlError> {
+    if let Err(why) = fs::read_dir(&dir) {
+        return Err(CtlError::Failed(format!(
+            "--state-dir '{}' cannot be read: {why}; correct it, or use sudo",
+            dir.display()
+        )));
+    }
+    let peer = identity::load(&dir.join("identity.key")).map(|key| key.public().to_peer_id().to_base58());
+    let has_key = |path: &PathBuf| {
+        let me = ControlClient::connect(path.clone())
+            .and_then(|mut client| client.ask(&Object::command("whoami")));
+        matches!((me, &peer), (Ok(me), Ok(peer)) if me.value.text("peerId") == peer)
+    };
+    let usual = settings::control_dirs().chain(["/run/warren-relay".into()]).map(|dir| dir.join("control"));
+    Ok(env::var_os("WARREN_CONTROL")
+        .map(PathBuf::from)
+        .into_iter()
+        .chain(usual)
+        .find(has_key)
+        .unwrap_or(dir.join("control")))
+}

@@ -1,0 +1,451 @@
+//! `warren up` and `warren down`. The options of a lasting node go into its configuration. Its name, rooms and contacts go to the
+//! running node, which remembers them, so that no secret is in a file that others may read.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write},
+    os::{fd::AsFd, unix::net::UnixStream},
+    path::{self, Path, PathBuf},
+};
+
+use libp2p::{Multiaddr, multiaddr::Protocol};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use tinyjson::JsonValue;
+
+use super::{
+    CtlError, Spawn, address,
+    client::ControlClient,
+    limits, mainline, orders, pair_running_node, print_json, print_progress,
+    service::{INIT_SCRIPT, Kind, Service, cannot_write, until},
+    sockets::of_state,
+};
+use crate::{
+    app::{
+        cli::{Ctl, Down, NodeOptions, Pair, Up},
+        config::{file::option_names, reload::ReadOptions},
+        frontend::{
+            json::{Object, Reading},
+            mainline::TO_INVITE,
+            text::one_line,
+        },
+    },
+    base::{
+        files::{self, durable, os_text},
+        model::{Invitation, Role, code::Code, limits::NICK_BYTES},
+        standard_streams::{print_error, waiting},
+        text_input,
+    },
+    engine::{
+        settings::{Config, ControlSocket},
+        state_dir::TEMPORARY_KEY,
+    },
+    net::scope,
+};
+
+/// A run of `warren up` or `warren down`.
+struct Setup {
+    args: Up,
+    service: Service,
+}
+
+/// A node that runs only for this command, where no manager starts one. It also ends if this process does, with its input.
+struct BriefNode {
+    child: Pid,
+    _input: UnixStream,
+}
+
+pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
+    let invitation = read_invitation(&args.invitation.join(" "))?;
+    invitation.iter().for_each(|invitation| args.bootstrap.extend(relays(invitation)));
+    let setup = Setup::new(args, spawn)?;
+    let socket = if setup.service.kind == Kind::Procd {
+        setup.start_under_procd()?
+    } else {
+        setup.configure_and_start()?
+    };
+    let is_listening = &mut || UnixStream::connect(&socket).is_ok();
+    let brief = (setup.service.kind == Kind::None && !is_listening())
+        .then(|| BriefNode::start(spawn, &socket))
+        .transpose()?;
+    let wait = waiting(&"the node to start");
+    until(limits::UP_START, &mut || is_listening() || brief.as_ref().is_some_and(BriefNode::has_ended));
+    drop(wait);
+    let mut client = ControlClient::connect(socket.clone())?;
+    let status = client.ask(&Object::command("status"))?.value;
+    check_identity(&status)?;
+    setup.name_node(&mut client, &status)?;
+    setup.choose_way(&mut client, &status, invitation.is_some())?;
+    setup.meet(&mut client, invitation, os_text::encode(&socket))?;
+    setup.say(match (setup.service.kind, &brief) {
+        (Kind::None, None) => "no service manager runs here; after a change of the file, restart the node: warren run --no-stdin",
+        (Kind::None, _) => "no service manager runs here; run this now and at each boot: warren run --no-stdin &",
+        (Kind::System, _) => "the machine's service runs, also after a reboot; its commands need sudo, as 'sudo warren status'",
+        _ => "the service runs, also after a reboot; 'warren status' shows how it does",
+    })?;
+    if setup.args.json {
+        return print_json(client.ask(&Object::command("whoami")));
+    }
+    if setup.args.invitation.is_empty() {
+        let sudo = if setup.service.kind == Kind::System { "sudo " } else { "" };
+        setup.say(&format!("to give another machine ssh: {sudo}warren pair --allow 22"))?;
+        setup.say(&format!("to invite somebody to a room: {sudo}warren invite --private family"))?;
+    }
+    Ok(())
+}
+
+pub(crate) fn down(Down { state_dir, json }: Down, spawn: Spawn) -> Result<(), CtlError> {
+    let setup = Setup::new(Up { state_dir, json, ..Up::default() }, spawn)?;
+    let service = &setup.service;
+    if setup.args.state_dir.is_some()
+        && service.kind == Kind::User
+        && setup.with_file(NodeOptions::default())?.kept != setup.with_file(setup.options())?.kept
+    {
+        return Err(CtlError::Failed(
+            "the service has another --state-dir; 'warren quit' stops any node".into(),
+        ));
+    }
+    match service.kind {
+        Kind::Procd => service.run(&[INIT_SCRIPT, "down"], io::stderr().as_fd())?,
+        Kind::System | Kind::User => service.systemctl("disable").and_then(|()| service.systemctl("stop"))?,
+        Kind::None => {
+            if let Ok(mut client) = ControlClient::connect(setup.socket(&setup.with_file(setup.options())?)?)
+            {
+                client.ask(&Object::command("quit"))?;
+                // The connection ends when the node has saved all.
+                while client.next_answer().is_ok() {}
+            }
+        }
+    }
+    if service.kind == Kind::User && Path::new("/run/warren").exists() {
+        print_error("the machine's service still runs; 'sudo warren down' stops that one");
+    }
+    print_progress(&if json {
+        Object::event("ok").line()
+    } else {
+        "the node is stopped, and nothing was deleted; 'warren up' starts it again".into()
+    })
+}
+
+/// `None`: the text is empty, or a valid pairing code.
+fn read_invitation(text: &str) -> Result<Option<Invitation>, CtlError> {
+    if !Invitation::is_meant(text) {
+        return match text.parse::<Code>() {
+            Err(why) if !text.is_empty() => {
+                Err(CtlError::Usage(format!("an invitation begins with 'warren:', and {why}")))
+            }
+            _ => Ok(None),
+        };
+    }
+    match text.parse()? {
+        Invitation { room, secret: None, .. } => Err(CtlError::Usage(format!(
+            "the invitation to '{room}' has no key, and 'warren up' joins no public room; copy all of it, or ask for one from 'warren invite --private'"
+        ))),
+        invitation => Ok(Some(invitation)),
+    }
+}
+
+/// The addresses of an invitation's relays. If one has a name, its IP addresses are left out, since those may change.
+fn relays(invitation: &Invitation) -> impl Iterator<Item = String> {
+    let circuits = || invitation.addrs.iter().filter(|addr| scope::is_circuit(addr));
+    let has_name = |addr: &Multiaddr| scope::next_hop(addr).is_none();
+    circuits()
+        .filter(move |addr| {
+            has_name(addr)
+                || !circuits().any(|other| has_name(other) && scope::relay_of(other) == scope::relay_of(addr))
+        })
+        .map(|addr| {
+            Multiaddr::from_iter(addr.iter().take_while(|part| *part != Protocol::P2pCircuit)).to_string()
+        })
+}
+
+/// A node with a temporary identity would use an invitation up, and forget it.
+fn check_identity(status: &JsonValue) -> Result<(), CtlError> {
+    let fault = status.list("faults").iter().find(|fault| fault.text("subject") == TEMPORARY_KEY);
+    fault.map_or(Ok(()), |fault| Err(CtlError::Failed(fault.text("message").into())))
+}
+
+impl Setup {
+    fn new(mut args: Up, spawn: Spawn) -> Result<Self, CtlError> {
+        let service = Service::find(spawn);
+        for word in &mut args.bootstrap {
+            *word = address(word.clone())?.to_string();
+        }
+        if let Some(dir) = &mut args.state_dir {
+            *dir = os_text::encode(path::absolute(os_text::decode(&*dir)).unwrap_or_default());
+            if matches!(service.kind, Kind::Procd | Kind::System) {
+                return Err(CtlError::Usage(format!(
+                    "the package's service has its own state directory; leave out --state-dir '{dir}'"
+                )));
+            }
+        }
+        let setup = Setup { args, service };
+        // An invitation is somebody else's text, and must not add a line.
+        if let Some((name, value)) =
+            setup.given().iter().find(|(_, value)| value.contains(|c: char| c.is_control() || c == '"'))
+        {
+            return Err(CtlError::Usage(format!(
+                "{name} '{value}' cannot stand in a file; leave out quotes and line ends"
+            )));
+        }
+        read(setup.options()).map(|_| setup)
+    }
+
+    /// The arguments that are options of the node.
+    fn options(&self) -> NodeOptions {
+        let Up { nick, bootstrap, mainline_node, state_dir, .. } = &self.args;
+        NodeOptions {
+            nick: nick.clone(),
+            bootstrap: bootstrap.clone(),
+            mainline_node: mainline_node.clone(),
+            state_dir: state_dir.clone(),
+            ..NodeOptions::default()
+        }
+    }
+
+    /// The same by their names.
+    fn given(&self) -> Vec<(&str, &str)> {
+        let Up { nick, bootstrap, mainline_node, state_dir, .. } = &self.args;
+        let lists = [
+            ("nick", nick.as_slice()),
+            ("bootstrap", bootstrap),
+            ("mainline-node", mainline_node),
+            ("state-dir", state_dir.as_slice()),
+        ];
+        lists
+            .into_iter()
+            .flat_map(|(name, values)| values.iter().map(move |value| (name, value.as_str())))
+            .collect()
+    }
+
+    /// The configuration of the service's file, with these further options.
+    fn with_file(&self, options: NodeOptions) -> Result<Config, CtlError> {
+        let file = self.service.file()?;
+        read(NodeOptions { config: file.exists().then(|| os_text::encode(file)), ..options })
+    }
+
+    fn socket(&self, config: &Config) -> Result<PathBuf, CtlError> {
+        let options = &ReadOptions::of(&config.source).all;
+        let socket = match &config.control {
+            ControlSocket::At(path) => Some(path.clone()),
+            _ if options.control.is_some() => None,
+            _ if self.service.kind != Kind::None => self.service.socket(),
+            ControlSocket::Usual(path) if options.state_dir.is_none() => Some(path.clone()),
+            _ => config.kept.as_ref().map(|kept| {
+                options
+                    .state_dir
+                    .as_ref()
+                    .and_then(|dir| of_state(os_text::decode(dir)).ok())
+                    .unwrap_or(kept.named("control"))
+            }),
+        };
+        socket.ok_or_else(|| {
+            CtlError::Failed(
+                "this command needs the node's socket; remove 'control off' from its file".into(),
+            )
+        })
+    }
+
+    /// Returns the node's socket.
+    fn start_under_procd(&self) -> Result<PathBuf, CtlError> {
+        let mut words = vec![INIT_SCRIPT, "up"];
+        self.given().into_iter().for_each(|(name, value)| words.extend([name, value]));
+        let (output, errors) = (io::stdout(), io::stderr());
+        self.service.run(&words, if self.args.json { errors.as_fd() } else { output.as_fd() })?;
+        Ok(self.service.socket().unwrap_or_default())
+    }
+
+    /// Returns the node's socket.
+    fn configure_and_start(&self) -> Result<PathBuf, CtlError> {
+        let (service, file) = (&self.service, self.service.file()?);
+        let socket = self.socket(&self.with_file(self.options())?)?;
+        // It was read above, unless it is missing.
+        let before = fs::read(&file).unwrap_or_default();
+        let lines = self.missing_lines(&option_names(&before), &self.with_file(NodeOptions::default())?)?;
+        if lines.is_empty() {
+            self.say(&format!("{} stays as it is", file.display()))?;
+        } else {
+            append(&file, &text_input::continuation(&before, &(lines.join("\n") + "\n")))
+                .map_err(|e| cannot_write(&file, e))?;
+            self.say(&format!("added to {}: {}", file.display(), lines.join(", ")))?;
+        }
+        if let Some(unit) = service.install()? {
+            self.say(&format!("wrote {}", unit.display()))?;
+        }
+        if service.kind == Kind::User {
+            service.linger();
+        }
+        if service.kind != Kind::None {
+            service.systemctl("enable")?;
+            service.systemctl(if lines.is_empty() { "start" } else { "restart" })?;
+        }
+        Ok(socket)
+    }
+
+    /// `names`: those of the options in the file. What the user has chosen there stays.
+    fn missing_lines(&self, names: &[String], stored: &Config) -> Result<Vec<String>, CtlError> {
+        let (options, mut lines) = (&ReadOptions::of(&stored.source).all, Vec::new());
+        let has = |any: &[&str]| names.iter().any(|name| any.contains(&name.trim_start_matches("no-")));
+        if !has(&["remember"]) {
+            lines.push("remember".into());
+        }
+        // With any of these the node joins no room by default, and the user may have named a public one.
+        if !has(&["public-rooms", "room", "room-file", "mqtt", "plain"]) {
+            lines.push("no-public-rooms".into());
+        }
+        for (name, value) in self.given() {
+            let is_there = match (name, &options.state_dir) {
+                // Without a line the node remembers its name, and `warren nick` can change it.
+                ("nick", _) => options.nick.as_ref().is_none_or(|nick| nick == value),
+                ("bootstrap", _) => stored.bootstrap.iter().any(|addr| addr.to_string() == value),
+                ("mainline-node", _) => options.mainline_node.iter().any(|node| node == value),
+                (_, Some(dir)) if Path::new(dir) != Path::new(value) => {
+                    return Err(CtlError::Usage(format!(
+                        "the node has its state in '{dir}'; leave out --state-dir '{value}'"
+                    )));
+                }
+                (_, dir) => dir.is_some(),
+            };
+            let quote = if value.contains([' ', '#', ',', ';', '\'']) { "\"" } else { "" };
+            let line = format!("{name} {quote}{value}{quote}");
+            if !is_there && !lines.contains(&line) {
+                lines.push(line);
+            }
+        }
+        Ok(lines)
+    }
+
+    fn name_node(&self, client: &mut ControlClient, me: &JsonValue) -> Result<(), CtlError> {
+        // A node without a name goes by the end of its peer ID.
+        let is_nameless = me.text("peerId").ends_with(me.text("nick"));
+        let host = files::host_name().map(|host| host[..host.floor_char_boundary(NICK_BYTES)].to_owned());
+        let nick = self.args.nick.clone().or(if is_nameless { host } else { None });
+        if let Some(nick) = &nick {
+            client.ask(&Object::command("nick").text("nick", nick))?;
+        }
+        self.say(&format!("this node is called {}", nick.as_deref().unwrap_or(me.text("nick"))))
+    }
+
+    /// Settles how other homes meet this node. `is_invited`: the invitation says whether it needs the DHT.
+    fn choose_way(
+        &self,
+        client: &mut ControlClient,
+        status: &JsonValue,
+        is_invited: bool,
+    ) -> Result<(), CtlError> {
+        if self.args.mainline {
+            client.ask(&Object::command("mainline").text("state", "on"))?;
+        }
+        if status.list("named").iter().any(|host| host.text("kind") != "stun") {
+            let has_place = &mut || {
+                client.ask(&Object::command("nat")).is_ok_and(|nat| !nat.value.list("relays").is_empty())
+            };
+            if !until(limits::UP_RELAY, has_place) {
+                print_error(
+                    "no relay has given this node a place yet; 'warren status' says whether it needs one",
+                );
+            }
+        } else if mainline::offer(
+            client,
+            TO_INVITE,
+            if is_invited || self.args.json { "" } else { "unasked" },
+        )? {
+            self.say("other homes meet it in BitTorrent's DHT")?;
+        } else if !is_invited {
+            self.say("it is found in this network only; for other homes, repeat this with --mainline or --bootstrap RELAY")?;
+        }
+        Ok(())
+    }
+
+    /// Follows the invitation or the code, if there is one.
+    fn meet(
+        &self,
+        client: &mut ControlClient,
+        invitation: Option<Invitation>,
+        socket: String,
+    ) -> Result<(), CtlError> {
+        let (control, json, code) = (Some(socket), self.args.json, self.args.invitation.clone());
+        let Some(invitation) = invitation else {
+            return if code.is_empty() {
+                Ok(())
+            } else {
+                pair_running_node(&Pair { control, json, code, ..Pair::default() }).map(drop)
+            };
+        };
+        orders::run(
+            &Ctl { control, json, ..Ctl::default() },
+            "join",
+            &vec![(0, invitation.to_string())],
+            |_| Err(String::new()),
+        )?;
+        let _waiting = waiting(&"a member of the room");
+        let is_open = &mut || {
+            let roster = client.ask(&Object::command("members").show("room", &invitation.room));
+            roster.is_ok_and(|roster| {
+                roster.value.list("devices").iter().any(|device| device.has("online") && !device.has("local"))
+            })
+        };
+        if invitation.secret.as_ref().is_some_and(|secret| !secret.is_leaf && secret.role != Role::Keeper)
+            && !until(limits::UP_MEETING, is_open)
+        {
+            return Err(CtlError::Failed("this node is set up, but has reached no member of the room; see 'warren status', and repeat this command while one is online".into()));
+        }
+        Ok(())
+    }
+
+    /// With `--json`, standard output has only JSON.
+    fn say(&self, text: &str) -> Result<(), CtlError> {
+        if self.args.json {
+            print_error(text);
+            return Ok(());
+        }
+        print_progress(&one_line(text))
+    }
+}
+
+impl BriefNode {
+    fn start(spawn: Spawn, socket: &Path) -> Result<Self, CtlError> {
+        let words = [
+            files::own_program(),
+            "run".into(),
+            "--no-stdout".into(),
+            "--json".into(),
+            "--control".into(),
+            os_text::encode(socket),
+        ];
+        let start = || {
+            let (_input, theirs) = UnixStream::pair()?;
+            Ok(BriefNode { child: spawn(&words, "RUST_LOG=error", [theirs.as_fd(); 2])?, _input })
+        };
+        start().map_err(|e: io::Error| CtlError::Start(e.to_string()))
+    }
+
+    fn has_ended(&self) -> bool {
+        !matches!(waitpid(Some(self.child), WaitOptions::NOHANG), Ok(None))
+    }
+}
+
+impl Drop for BriefNode {
+    /// Waits until the node has saved its state. It reports a failure itself.
+    fn drop(&mut self) {
+        if !self.has_ended() {
+            let _ = kill_process(self.child, Signal::TERM)
+                .and_then(|()| waitpid(Some(self.child), WaitOptions::empty()));
+        }
+    }
+}
+
+fn read(options: NodeOptions) -> Result<Config, CtlError> {
+    Config::new(options).map_err(|e| CtlError::Usage(e.to_string()))
+}
+
+/// The file keeps its owner, its mode and its links.
+fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    if path.symlink_metadata().is_err() {
+        return files::write_atomically(path, bytes);
+    }
+    let mut file = File::options().append(true).open(path)?;
+    let length = file.metadata()?.len();
+    // Half a line would keep the node from starting.
+    file.write_all(bytes).inspect_err(|_| drop(file.set_len(length)))?;
+    durable::sync(&file)
+}

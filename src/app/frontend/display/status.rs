@@ -1,0 +1,197 @@
+//! The answer to `status`. A script gets all rows. A terminal gets a verdict, and then as many as fit a screen.
+
+use std::fmt::Write as _;
+
+use tinyjson::JsonValue;
+
+use super::{View, may_show, or_none, verdict};
+use crate::{
+    app::frontend::{json::Reading, local_time, text},
+    base::{features, memory},
+    engine::api::advice::NOTHING_TO_DO,
+};
+
+/// The columns and the lines that a terminal has for the rows. Two more lines are for the last hint and the next prompt.
+const SCREEN: [usize; 2] = [80, 22];
+
+/// Rows of one name at a terminal. So many faults leave room for the advice.
+const ROWS_OF_KIND: usize = 3;
+
+/// The rows of a terminal, the most important first.
+const BRIEF: &str = "verdict,fault,advice,node,private,public,not joined,queued,connected,dialled,mainline,relay,\
+bootstrap,up,messages,external,listening";
+
+pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
+    let (status, line) = (view.answer, |(name, value): (&str, String)| format!("{name:<12}{value}"));
+    let (node, mut rows) = (format!("{} ({})", status.text("nick"), status.text("peerId")), rows(status));
+    if !features::CONTROL.is_built || !view.is_terminal {
+        return [node].into_iter().chain(rows.into_iter().map(line)).collect();
+    }
+    let is_repeated =
+        status.list("faults").iter().any(|fault| fault.text("message") == status.text("advice"));
+    let is_loopback = |value: &str| value.starts_with("/ip4/127.") || value.starts_with("/ip6/::1/");
+    let has_other = !status.texts("listening").into_iter().all(is_loopback);
+    rows.retain(|(name, value)| {
+        !(*name == "advice" && is_repeated || *name == "listening" && has_other && is_loopback(value))
+    });
+    rows.extend([("verdict", summary(status)), ("node", node)]);
+    let (mut lines, mut height) = (Vec::new(), 0);
+    for wanted in BRIEF.split(',') {
+        for (name, value) in rows.iter().filter(|(name, _)| *name == wanted).take(ROWS_OF_KIND) {
+            let text = line((name, value.clone()));
+            height += text.len().div_ceil(SCREEN[0]);
+            if height <= SCREEN[1] {
+                lines.push(text);
+            }
+        }
+    }
+    lines.push(line(("more", "'warren status | less' has all rows".into())));
+    lines
+}
+
+fn summary(status: &JsonValue) -> String {
+    match status.list("faults").len() {
+        0 if status.text("advice").starts_with(NOTHING_TO_DO) => "all is well".into(),
+        0 => "the node runs without a fault".into(),
+        1 => "the node has a fault".into(),
+        count => format!("the node has {count} faults"),
+    }
+}
+
+/// The names and values of all rows. Scripts expect the advice last.
+fn rows(status: &JsonValue) -> Vec<(&str, String)> {
+    let count = |name| status.number(name).unwrap_or_default();
+    let up = count("uptimeMs") as u64 / 1000;
+    let peer = status.text("peerId");
+    let mut rows = Vec::new();
+    let mut row = |name, value: String| rows.push((name, value));
+    row("up", format!("{} d {:02}:{:02}:{:02}", up / 86_400, up / 3600 % 24, up / 60 % 60, up % 60));
+
+    for name in ["listening", "external", "browsers"] {
+        for addr in status.texts(name) {
+            row(name, if name == "browsers" { addr.into() } else { text::with_peer(&addr, &peer) });
+        }
+    }
+    if may_show(features::WEBTRANSPORT) && status.has("noWebTransport") {
+        row("browsers", status.text("noWebTransport").into());
+    }
+    for uplink in if may_show(features::STUN) { status.list("uplinks") } else { &[] } {
+        row("uplink", format!("{} {} {}", uplink.text("name"), uplink.text("addr"), uplink.text("state")));
+    }
+    row("dialled", verdict(status).sentence().into());
+    status.list("named").iter().for_each(|host| row(host.text("kind"), named_host(host)));
+    if features::MAINLINE.is_built && status.has("mainline") {
+        row("mainline", dht(status));
+    }
+    row("rooms", or_none(status.texts("rooms").join(", ")));
+    // A node of 0.2 does not say it.
+    if status.has("privateRooms") {
+        let (private, mut public) = (status.texts("privateRooms"), status.texts("rooms"));
+        public.retain(|room| !private.contains(room));
+        row("private", or_none(private.join(", ")));
+        row("public", or_none(public.join(", ")));
+    }
+    if let [first, ..] = status.texts("unjoinedRooms")[..] {
+        row(
+            "not joined",
+            format!("{}; 'warren join {first}' returns there", status.texts("unjoinedRooms").join(", ")),
+        );
+    }
+    row("connected", format!("{}; in the address book: {}", count("connections"), count("knownPeers")));
+    row("messages", format!("{} sent, {} received", count("sent"), count("delivered")));
+    if count("todayBytesOut") > 0.0 {
+        let (from, to) = (count("todayBytesIn"), count("todayBytesOut"));
+        row("today", format!("{from} bytes from the Internet, {to} to it"));
+    }
+    row("not shown", or_none(not_shown(status)));
+    if memory::IS_BUILT && status.has("memoryBytes") {
+        row("memory", memory_usage(status));
+    }
+    if status.has("keepBytes") {
+        row("history", format!("{} of {} bytes (--keep-bytes)", count("historyBytes"), count("keepBytes")));
+        for room in status.list("histories") {
+            row("history", reach(room));
+            if let Some(lines @ 1.0..) = room.number("queued") {
+                let plural = if lines > 1.0 { "s" } else { "" };
+                row(
+                    "queued",
+                    format!("{}: {lines} message{plural} that no other member has yet", room.text("room")),
+                );
+            }
+        }
+    }
+    row("dials", format!("{} succeeded, {} failed", count("dials"), count("dialFailures")));
+    row("as a relay", format!("{} reservations, {} circuits", count("reservations"), count("circuits")));
+    status.list("faults").iter().for_each(|fault| row("fault", text::one_line(fault.text("message"))));
+    row("advice", status.text("advice").into());
+    rows
+}
+
+/// The mainline DHT: `on, 31 nodes answer; they see this node at 203.0.113.7:4001`.
+fn dht(status: &JsonValue) -> String {
+    match status.text("mainline") {
+        "on" => {}
+        "silent" => return "on, but no node answers".into(),
+        other => return other.into(),
+    }
+    let mut text = format!("on, {} nodes answer", status.number("mainlineNodes").unwrap_or_default());
+    let external = status.texts("mainlineExternal");
+    if !external.is_empty() {
+        text = text + "; they see this node at " + &external.join(", ");
+    }
+    if status.has("mainlineRandomPorts") { text + ", each at another port" } else { text }
+}
+
+fn not_shown(status: &JsonValue) -> String {
+    let bad = ["duplicate", "stale", "forged", "malformed", "oversized", "unknown", "ignored", "dropped"];
+    let bad: Vec<String> = bad
+        .iter()
+        .map(|name| (name, status.number(name).unwrap_or(0.0)))
+        .filter(|(_, count)| *count > 0.0)
+        .map(|(name, count)| format!("{count} {name}"))
+        .collect();
+    bad.join(", ")
+}
+
+fn memory_usage(status: &JsonValue) -> String {
+    let [used, budget, sockets] = ["memoryBytes", "memoryBudgetBytes", "socketBytes"]
+        .map(|name| status.number(name).unwrap_or(0.0) as u64 >> 10);
+    format!(
+        "{used} of {budget} KiB, with {sockets} KiB in sockets; pressure: {}",
+        status.text("memoryPressure")
+    )
+}
+
+/// How far back a room reaches: `den: 12 messages since 12-23 21:57; some up to 09:30 did not fit`.
+fn reach(room: &JsonValue) -> String {
+    let mut text = format!("{}: {} messages", room.text("room"), room.number("messages").unwrap_or_default());
+    for (name, before, after) in
+        [("oldestMs", " since ", ""), ("wholeSinceMs", "; some up to ", " did not fit")]
+    {
+        if let Some(time) = room.number(name) {
+            // Writing to a string cannot fail.
+            let _ = write!(text, "{before}{}{after}", local_time::date(time as u64).trim_end());
+        }
+    }
+    if may_show(features::HISTORY)
+        && let Some(bytes) = room.number("bytes").filter(|_| room.has("onDisk"))
+    {
+        text += &format!("; {bytes} bytes on disk (--keep-disk)");
+    }
+    text
+}
+
+/// A host that the operator named: `/ip4/192.0.2.1/tcp/4001 down for 12 s, next try in 3 s: Connection refused`.
+fn named_host(host: &JsonValue) -> String {
+    let seconds = |name| host.number(name).map(|ms| (ms / 1000.0).round());
+    let mut text = format!("{} {}", host.text("addr"), host.text("state"));
+    // Writing to a string cannot fail.
+    let _ = write!(text, " for {} s", seconds("forMs").unwrap_or_default());
+    if let Some(next) = seconds("nextTryMs") {
+        let _ = write!(text, ", next try in {next} s");
+    }
+    match host.text("error") {
+        "" => text,
+        error => format!("{text}: {}", text::one_line(error)),
+    }
+}

@@ -1,0 +1,118 @@
+//! The answer to `status` in JSON.
+
+use super::{Object, string, uplinks, who_am_i};
+use crate::{
+    base::{
+        accounts,
+        faults::StandingFault,
+        features, memory,
+        model::{Reach, Room},
+    },
+    engine::api::{Answer, Diagnosis, MainlineStatus},
+    net::named_hosts::NamedHost,
+};
+
+pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
+    let Answer::Status {
+        me,
+        stats,
+        diagnosis,
+        traffic,
+        today,
+        keep_bytes,
+        reaches,
+        mainline,
+        faults,
+        unjoined,
+    } = answer
+    else {
+        return ok;
+    };
+    let ok = if features::MAINLINE.is_built { self::mainline(ok, mainline.as_deref()) } else { ok };
+    let ok = super::stats(who_am_i(memory_usage(bytes_today(ok, today)), me), stats);
+    self::diagnosis(super::traffic(ok, Some(traffic)), diagnosis)
+        .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))
+        .array("histories", reaches.iter().map(reach))
+        .array("faults", faults.iter().map(fault))
+        .array("unjoinedRooms", unjoined.iter().map(|room| string(room.as_str())))
+}
+
+fn bytes_today(object: Object, [from, to]: &[u64; 2]) -> Object {
+    object.number("todayBytesIn", *from).number("todayBytesOut", *to)
+}
+
+fn reach((room, reach): &(Room, Reach)) -> String {
+    Object::new()
+        .show("room", room)
+        .number("messages", reach.messages)
+        .number("bytes", reach.bytes)
+        .flag_if("onDisk", reach.is_on_disk)
+        .number("queued", reach.queued)
+        .maybe_number("oldestMs", reach.oldest_ms.map(|time| time as f64))
+        .maybe_number("wholeSinceMs", reach.whole_since_ms.map(|time| time as f64))
+        .line()
+}
+
+fn mainline(object: Object, status: Option<&MainlineStatus>) -> Object {
+    let Some(status) = status else { return object.text("mainline", "off") };
+    object
+        .text("mainline", if status.is_silent { "silent" } else { "on" })
+        .number("mainlineNodes", status.nodes)
+        .array("mainlineExternal", status.external.iter().flatten().map(|addr| string(&addr.to_string())))
+        .flag_if("mainlineRandomPorts", status.has_random_ports)
+        .number("mainlineQueries", status.queries)
+        .number("mainlineAnswers", status.answers)
+        .number("mainlineBytes", status.bytes)
+}
+
+fn memory_usage(object: Object) -> Object {
+    let Some(usage) = memory::measure() else { return object };
+    object
+        .number("memoryBytes", usage.used())
+        .number("socketBytes", usage.sockets)
+        .number("memoryBudgetBytes", usage.budget)
+        .text("memoryPressure", usage.pressure().word())
+}
+
+/// The bytes of the heap, in all and by subsystem.
+pub(super) fn heap(object: Object) -> Object {
+    let (mut parts, mut all) = (Object::new(), 0);
+    for (name, bytes) in accounts::totals() {
+        (parts, all) = (parts.number(name, bytes), all + bytes);
+    }
+    if features::METRICS.is_built && all > 0 {
+        object.number("heapBytes", all).raw("heap", &parts.line())
+    } else {
+        object
+    }
+}
+
+fn diagnosis(object: Object, diagnosis: &Diagnosis) -> Object {
+    uplinks(object, &diagnosis.uplinks)
+        .array("named", diagnosis.named.iter().map(named_host))
+        .text("verdict", diagnosis.verdict.word())
+        .number("members", diagnosis.members)
+        .text("advice", &diagnosis.advice)
+}
+
+fn fault(fault: &StandingFault) -> String {
+    Object::new()
+        .text("kind", fault.kind.word())
+        .text("subject", &fault.subject)
+        .text("message", &fault.message)
+        .number("forMs", fault.lasted.as_millis())
+        .line()
+}
+
+fn named_host(host: &NamedHost) -> String {
+    let cause = host.cause.as_ref();
+    Object::new()
+        .text("kind", host.kind.word())
+        .text("addr", &host.addr)
+        .text("state", host.state.word())
+        .number("forMs", host.lasted.as_millis())
+        .maybe("cause", cause.map(|cause| cause.outcome.word()).as_ref())
+        .maybe("error", cause.map(|cause| &cause.text))
+        .maybe_number("nextTryMs", host.next_try.map(|time| time.as_millis() as f64))
+        .line()
+}
