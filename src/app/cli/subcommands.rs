@@ -419,10 +419,10 @@ arguments_with_peers! {
     struct Forward = subcommand("forward").needs(features::CONTROL);
 
     /// print JSON
-    json: bool = switch();
+    json: bool = switch().everyday();
 
     /// forward standard input and output instead of a local port, as the ProxyCommand of ssh, scp, rsync or git
-    stdio: bool = switch();
+    stdio: bool = switch().everyday();
 
     ..PEER_OPTIONS;
 
@@ -486,13 +486,13 @@ arguments_with_peers! {
     struct Ask = subcommand("ask").needs(features::CONTROL);
 
     /// ask every device of the fleet; give only the name of the service then
-    all: bool = switch();
+    all: bool = switch().everyday();
 
     /// print JSON
-    json: bool = switch();
+    json: bool = switch().everyday();
 
     /// how long to wait for the response (default: 60 s)
-    timeout: Option<String> = value("seconds");
+    timeout: Option<String> = value("seconds").everyday();
 
     ..PEER_OPTIONS;
 

@@ -101,7 +101,7 @@ pub enum CtlError {
     #[error("no node listens at '{}' ({why}); start one with 'warren run', or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)", .path.display())]
     NoNode { path: PathBuf, why: io::Error },
     #[error(
-        "no control socket is in the usual places; wait if a service is just starting, start a node, as by 'warren up' or 'warren run --no-stdin &', or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)"
+        "no control socket is in the usual places; wait if a service is just starting, leave out sudo for a node of your own, start a node, as by 'warren up' or 'warren run --no-stdin &', or name its socket with --control or $WARREN_CONTROL (the service warren-relay has /run/warren-relay/control)"
     )]
     Nowhere,
     #[error("a node of {owner} runs here, whose control socket '{}' is not for other users; use sudo", .path.display())]

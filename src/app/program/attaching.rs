@@ -1,6 +1,10 @@
 //! `warren run` at a terminal, while a node with the same key runs: the terminal attaches to that node.
 
-use std::{env, io, path::PathBuf, time::Duration};
+use std::{
+    env, io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use smol::future;
 
@@ -16,7 +20,11 @@ use crate::{
         standard_streams::{print_error, waiting},
         store,
     },
-    engine::settings::{Config, ControlSocket, IdentitySource, service::control_dirs},
+    engine::settings::{
+        Config, ControlSocket, IdentitySource,
+        name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
+        service::control_dirs,
+    },
 };
 
 /// The options that find the node, or that an attached terminal carries out.
@@ -27,13 +35,22 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
     let (IdentitySource::File(key) | IdentitySource::State(key)) = &config.identity else { return Ok(false) };
     let given = &ReadOptions::of(&config.source).given;
     let is_chat = config.is_interactive && !config.is_relay && !given.plain && given.publish.is_empty();
-    if !is_chat
-        || given.control.as_deref() == Some("off")
-        || !key.is_file()
-        || store::lock(key, Duration::ZERO).is_ok()
-    {
+    if !is_chat || given.control.as_deref() == Some("off") {
         return Ok(false);
     }
+    let is_in_use = |key: &PathBuf| key.is_file() && store::lock(key, Duration::ZERO).is_err();
+    // After `sudo warren up`, root has no node but the machine's service.
+    let is_usual = given.state_dir.is_none() && given.identity.is_none() && given.config.is_none();
+    let services = if is_usual && !key.exists() { &SERVICE_STATE_DIRS[..] } else { &[] };
+    let of_services = services.iter().map(|dir| Path::new(dir).join("identity.key"));
+    let Some(key) = &[key.clone()].into_iter().chain(of_services).find(is_in_use) else {
+        if is_usual && Path::new(SERVICE_SOCKETS[0]).exists() {
+            print_error(
+                "this is not the node of the machine's service; for that one: sudo warren run --state-dir /var/lib/warren",
+            );
+        }
+        return Ok(false);
+    };
     // Unlike the other options, this one must not be ignored: the running node may be in public rooms.
     if given.no_public_rooms {
         let why = "your node runs already, so --no-public-rooms cannot apply; leave it out to chat through that node, \

@@ -77,12 +77,12 @@ impl Node {
         let advice = match self.trouble(Instant::now()) {
             Some(trouble) => return Some(self.advice_on(trouble)),
             None if self.meeting.is_on() => {
-                "this node waits for other members in the mainline DHT; one that cannot get through is told why, \
+                "nobody else seems to be online; this node waits for other members in the mainline DHT; one that cannot get through is told why, \
                 and may need a relay"
             }
             None if self.meeting.is_needed() => {
                 "from another network, this room needs BitTorrent's DHT, which is off here: --mainline or \
-                /mainline on turns it on"
+                /mainline on turns it on, as 'warren mainline on' does in a shell"
             }
             None => return None,
         };

@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_belongs_to_its_first_user_until_that_one_leaves() {
+    fn a_name_belongs_to_its_first_user_whenever_that_one_is_here() {
         let (mut members, now) = (Members::default(), Instant::now());
         let [ada, eve, bob] = [(); 3].map(|()| PeerId::random());
         let is_taken = |members: &Members, nick, peer| members.is_taken(look_of(nick), peer);
@@ -399,7 +399,7 @@ mod tests {
         members.left(&ada);
         assert!(!is_taken(&members, &twin, &eve));
         members.heard(ada, sign(&name), now);
-        assert!(is_taken(&members, &name, &ada), "now it is Eve's");
+        assert!(!is_taken(&members, &name, &ada) && is_taken(&members, &twin, &eve), "she has it back");
     }
 
     #[test]

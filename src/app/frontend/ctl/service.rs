@@ -1,7 +1,7 @@
 //! The service that keeps a node running, and the commands of its manager.
 
 use std::{
-    fs, io,
+    env, fs, io,
     os::fd::{AsFd, BorrowedFd},
     path::{Path, PathBuf},
     thread,
@@ -13,7 +13,10 @@ use rustix::process::{WaitOptions, geteuid, waitpid};
 use super::{CtlError, Spawn, limits};
 use crate::{
     base::{files, standard_streams::print_error},
-    engine::settings::{name_notes::SERVICE_SOCKETS, user_file_path},
+    engine::settings::{
+        name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
+        user_file_path, usual_state_dir,
+    },
 };
 
 pub(super) const INIT_SCRIPT: &str = "/etc/init.d/warren";
@@ -53,6 +56,39 @@ impl Service {
             Kind::User
         };
         Service { kind, spawn }
+    }
+
+    /// What a command for this service begins with.
+    pub(super) fn command(&self) -> &'static str {
+        if self.kind == Kind::System { "sudo warren" } else { "warren" }
+    }
+
+    /// Fails if sudo, or the lack of it, would make a second node beside the one that the user has.
+    pub(super) fn check_owner(&self) -> Result<(), CtlError> {
+        let own = match self.kind {
+            Kind::System => Some(SERVICE_STATE_DIRS[0].into()),
+            Kind::User => usual_state_dir(),
+            _ => return Ok(()),
+        };
+        let is_used = |dir: PathBuf| ["contacts", "remembered"].iter().any(|name| dir.join(name).exists());
+        let why = if own.is_some_and(|dir| dir.join("identity.key").exists()) {
+            return Ok(());
+        } else if geteuid().is_root()
+            && env::var("SUDO_USER")
+                .is_ok_and(|user| is_used(format!("/home/{user}/.local/state/warren").into()))
+        {
+            "you have a node of your own, so leave out sudo; for a second one, run this in root's own login, as by 'sudo su -'"
+        } else if self.is_beside_system() {
+            "the machine's service runs here, so use sudo; for a second node of your own, run 'warren id' first"
+        } else {
+            return Ok(());
+        };
+        Err(CtlError::Failed(why.into()))
+    }
+
+    /// Whether this is a user's service, and the machine's runs too.
+    pub(super) fn is_beside_system(&self) -> bool {
+        self.kind == Kind::User && Path::new(SERVICE_SOCKETS[0]).exists()
     }
 
     /// The configuration file, except under procd.

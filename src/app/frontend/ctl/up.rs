@@ -36,7 +36,7 @@ use crate::{
         text_input,
     },
     engine::{
-        settings::{Config, ControlSocket},
+        settings::{Config, ControlSocket, IdentitySource, Kept},
         state_dir::TEMPORARY_KEY,
     },
     net::scope,
@@ -86,9 +86,9 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
         return print_json(client.ask(&Object::command("whoami")));
     }
     if setup.args.invitation.is_empty() {
-        let sudo = if setup.service.kind == Kind::System { "sudo " } else { "" };
-        setup.say(&format!("to give another machine ssh: {sudo}warren pair --allow 22"))?;
-        setup.say(&format!("to invite somebody to a room: {sudo}warren invite --private family"))?;
+        let warren = setup.service.command();
+        setup.say(&format!("to give another machine ssh: {warren} pair --allow 22"))?;
+        setup.say(&format!("to invite somebody to a room: {warren} invite --private family"))?;
     }
     Ok(())
 }
@@ -96,13 +96,13 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
 pub(crate) fn down(Down { state_dir, json }: Down, spawn: Spawn) -> Result<(), CtlError> {
     let setup = Setup::new(Up { state_dir, json, ..Up::default() }, spawn)?;
     let service = &setup.service;
-    if setup.args.state_dir.is_some()
+    if let Some(dir) = &setup.args.state_dir
         && service.kind == Kind::User
         && setup.with_file(NodeOptions::default())?.kept != setup.with_file(setup.options())?.kept
     {
-        return Err(CtlError::Failed(
-            "the service has another --state-dir; 'warren quit' stops any node".into(),
-        ));
+        return Err(CtlError::Failed(format!(
+            "the service is another node; to stop this one: warren quit --state-dir '{dir}'"
+        )));
     }
     match service.kind {
         Kind::Procd => service.run(&[INIT_SCRIPT, "down"], io::stderr().as_fd())?,
@@ -116,13 +116,11 @@ pub(crate) fn down(Down { state_dir, json }: Down, spawn: Spawn) -> Result<(), C
             }
         }
     }
-    if service.kind == Kind::User && Path::new("/run/warren").exists() {
-        print_error("the machine's service still runs; 'sudo warren down' stops that one");
-    }
+
     print_progress(&if json {
         Object::event("ok").line()
     } else {
-        "the node is stopped, and nothing was deleted; 'warren up' starts it again".into()
+        format!("the node is stopped, and nothing was deleted; '{} up' starts it again", service.command())
     })
 }
 
@@ -167,6 +165,10 @@ fn check_identity(status: &JsonValue) -> Result<(), CtlError> {
 impl Setup {
     fn new(mut args: Up, spawn: Spawn) -> Result<Self, CtlError> {
         let service = Service::find(spawn);
+        service.check_owner()?;
+        if service.is_beside_system() {
+            print_error("this concerns your own node; the machine's service is another one, and needs sudo");
+        }
         for word in &mut args.bootstrap {
             *word = address(word.clone())?.to_string();
         }
@@ -293,17 +295,22 @@ impl Setup {
             lines.push("no-public-rooms".into());
         }
         for (name, value) in self.given() {
-            let is_there = match (name, &options.state_dir) {
+            let is_there = match name {
                 // Without a line the node remembers its name, and `warren nick` can change it.
-                ("nick", _) => options.nick.as_ref().is_none_or(|nick| nick == value),
-                ("bootstrap", _) => stored.bootstrap.iter().any(|addr| addr.to_string() == value),
-                ("mainline-node", _) => options.mainline_node.iter().any(|node| node == value),
-                (_, Some(dir)) if Path::new(dir) != Path::new(value) => {
+                "nick" => options.nick.as_ref().is_none_or(|nick| nick == value),
+                "bootstrap" => stored.bootstrap.iter().any(|addr| addr.to_string() == value),
+                "mainline-node" => options.mainline_node.iter().any(|node| node == value),
+                _ if stored.kept == Some(Kept::in_dir(value.as_ref())) => true,
+                _ if options.state_dir.is_none()
+                    && matches!(&stored.identity, IdentitySource::State(key) if !key.exists()) =>
+                {
+                    false
+                }
+                _ => {
                     return Err(CtlError::Usage(format!(
-                        "the node has its state in '{dir}'; leave out --state-dir '{value}'"
+                        "you have a node already; for a second one: warren run --remember --no-public-rooms --state-dir '{value}'"
                     )));
                 }
-                (_, dir) => dir.is_some(),
             };
             let quote = if value.contains([' ', '#', ',', ';', '\'']) { "\"" } else { "" };
             let line = format!("{name} {quote}{value}{quote}");
@@ -387,7 +394,11 @@ impl Setup {
         if invitation.secret.as_ref().is_some_and(|secret| !secret.is_leaf && secret.role != Role::Keeper)
             && !until(limits::UP_MEETING, is_open)
         {
-            return Err(CtlError::Failed("this node is set up, but has reached no member of the room; see 'warren status', and repeat this command while one is online".into()));
+            let status = client.ask(&Object::command("status"))?.value;
+            return Err(CtlError::Failed(format!(
+                "this node is set up, but has reached no member yet: {}",
+                status.text("advice")
+            )));
         }
         Ok(())
     }

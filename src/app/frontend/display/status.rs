@@ -45,7 +45,7 @@ pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
             }
         }
     }
-    lines.push(line(("more", "'warren status | less' has all rows".into())));
+    lines.push(line(("more", "'warren status | cat' has all rows".into())));
     lines
 }
 
