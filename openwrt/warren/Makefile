@@ -124,11 +124,12 @@ define Build/Compile
 endef
 
 define Package/warren-minimal/install
-	$(INSTALL_DIR) $(1)/usr/bin $(1)/etc/init.d $(1)/etc/config $(1)/etc/hotplug.d/ntp $(1)/usr/share/warren
+	$(INSTALL_DIR) $(1)/usr/bin $(1)/etc/init.d $(1)/etc/config $(1)/etc/hotplug.d/ntp $(1)/etc/hotplug.d/block $(1)/usr/share/warren
 	$(INSTALL_BIN) $(PKG_INSTALL_DIR)/bin/warren $(1)/usr/bin/warren
 	$(INSTALL_BIN) ./files/warren.init $(1)/etc/init.d/warren
 	$(INSTALL_CONF) ./files/warren.config $(1)/etc/config/warren
 	$(INSTALL_BIN) ./files/warren.ntp $(1)/etc/hotplug.d/ntp/80-warren
+	$(INSTALL_BIN) ./files/warren.block $(1)/etc/hotplug.d/block/80-warren
 	$(INSTALL_DATA) $(PKG_BUILD_DIR)/licences.txt $(1)/usr/share/warren/licences.txt
 endef
 
