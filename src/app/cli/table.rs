@@ -52,6 +52,9 @@ options! {
     /// check the options, the configuration file and the paths in them, report what is wrong, and exit
     check: bool = switch();
 
+    /// sentence about a setting that the script of a service has left out, to show as a fault; may be repeated
+    skipped: Vec<String> = value("text").reloads().needs(features::CONTROL).hidden();
+
     ["Limits of the relay"]
 
     /// reservations at once, one per peer (default: 256 to 4096, by the memory)

@@ -40,6 +40,7 @@ impl ReadOptions {
             names_rooms: !all.room.is_empty() || all.room_file.is_some(),
             forbids_public_rooms: all.no_public_rooms,
             empty_file,
+            skipped: all.skipped.clone(),
             has_web_grants: all.web_grants,
             ipv4_grants: if features::FORWARD.is_built {
                 ipv4_grants(&all.allow_forward)

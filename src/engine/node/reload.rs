@@ -37,6 +37,7 @@ pub(super) struct Reloads {
 
 impl Reloads {
     pub(super) fn new(config: &Config) -> Self {
+        report_skipped(&[], config);
         Reloads { now: config.clone(), start: config.source.clone(), reading: None, asker: None }
     }
 
@@ -50,6 +51,17 @@ impl Reloads {
             },
             None => future::pending().await,
         }
+    }
+}
+
+/// Each skipped setting is a fault until a reload no longer names it. The script that skipped it has told the log.
+fn report_skipped(before: &[String], config: &Config) {
+    if !features::CONTROL.is_built {
+        return;
+    }
+    let (faults, skipped) = (faults!(config.faults, Kind::Configuration).shown(true), &config.source.skipped);
+    for sentence in before.iter().chain(skipped) {
+        faults.set(sentence, skipped.contains(sentence).then(|| sentence.clone()));
     }
 }
 
@@ -165,6 +177,7 @@ impl Node {
             }
             std::mem::swap(files, &mut new.mqtt_files);
         }
+        report_skipped(&self.reloads.now.source.skipped, &new);
         self.reloads.now = new;
         if features::MODERATION.is_built {
             self.change_access();

@@ -17,6 +17,8 @@ pub struct ConfigSource {
     pub(crate) forbids_public_rooms: bool,
     /// The file that should name the node's rooms, if it is empty and no option names a room.
     pub(crate) empty_file: Option<String>,
+    /// A sentence about each setting that the script of a service has left out of the file.
+    pub(crate) skipped: Vec<String>,
     /// The page may pair and grant rights from anywhere.
     pub(crate) has_web_grants: bool,
     /// The grants of ports that are written with the address 127.0.0.1, and so do not include ::1.
