@@ -17,6 +17,11 @@ CONFIG = (FEED / "warren/files/warren.config").read_text()
 PAGE = (FEED / "luci-app-warren/htdocs/luci-static/resources/view/warren/settings.js").read_text()
 OPTIONS = (FEED.parent / "src/app/cli/table.rs").read_text()
 WARREN = None
+# The script for a machine that is no router, and has no user warren.
+SCRIPT = "extra_command() { :; }\n" + INIT + """
+    logger() { :; }; as_node() { "$@"; }
+    OURS=$PWD CONF=$PWD/conf SKIPPED=$PWD/skipped STATE=$PWD mode=run
+"""
 
 # Options of warren that a router's owner does not get, and why.
 LEFT_OUT = {
@@ -68,9 +73,9 @@ class Tables(unittest.TestCase):
 
 class Rooms(unittest.TestCase):
     def test_rooms_that_are_empty_or_damaged_do_not_become_the_lobby(self) -> None:
-        script = INIT + """
-            config_get() { value=; }; logger() { :; }
-            PROG=$1 OURS=$PWD CONF=$PWD/conf mode=run
+        script = SCRIPT + """
+            config_get() { value=; }
+            PROG=$1
             settle; avoid_lobby uci
         """
         for uci, lines, wanted in [("#list room 'home'", "", []), ("list room 'den'", "room den\n", ["room"]),
@@ -79,7 +84,7 @@ class Rooms(unittest.TestCase):
             with self.subTest(uci), tempfile.TemporaryDirectory() as folder:
                 pathlib.Path(folder, "uci").write_text(f"\t{uci}\n")
                 (new := pathlib.Path(folder, "conf.new")).write_text(lines)
-                subprocess.run(["sh", "-c", "extra_command() { :; }\n" + script, "-", WARREN], cwd=folder, check=True)
+                subprocess.run(["sh", "-c", script, "-", WARREN], cwd=folder, check=True)
                 self.assertEqual([line.split()[0] for line in new.read_text().splitlines()], wanted)
 
 
@@ -100,18 +105,27 @@ class Installation(unittest.TestCase):
 
 class Paths(unittest.TestCase):
     def test_a_disk_or_a_certificate_that_is_missing_costs_no_line(self) -> None:
-        script = INIT + "\nlogger() { :; }; PROG=$1 CONF=$PWD/conf mode=run; settle"
+        script = SCRIPT + "PROG=$1; settle"
         lines = "history /dev/null/disk\nmqtt-room den\nmqtt-cert missing\nmqtt-key missing\nmqtt 8883\n"
         with tempfile.TemporaryDirectory() as folder:
             (new := pathlib.Path(folder, "conf.new")).write_text(f"{lines}udp-port 70000\n")
-            subprocess.run(["sh", "-c", "extra_command() { :; }\n" + script, "-", str(WARREN)], cwd=folder, check=True)
+            subprocess.run(["sh", "-c", script, "-", str(WARREN)], cwd=folder, check=True)
             self.assertEqual(new.read_text(), lines)
+
+
+class Ports(unittest.TestCase):
+    def test_one_that_needs_root_is_found_in_each_spelling(self) -> None:
+        script = SCRIPT + 'cat() { echo 1024; }; echo "$1" | has_allowed_ports -'
+        for form in ("web 192.168.1.1:{}", "web http://[::1]:{}/", "metrics {}", "mqtt localhost:{}", "udp-port {}", "port {}",
+                     "listen :{}", "listen /ip6/::1/UDP/{}/quic-v1", "listen /ip4/0.0.0.0/tcp/{}/ws"):
+            codes = [subprocess.run(["sh", "-c", script, "-", form.format(port)]).returncode for port in (0, 80, 1023, 1024)]
+            self.assertEqual(codes, [0, 1, 1, 0], form)
 
 
 class Mdns(unittest.TestCase):
     def test_the_build_router_keeps_to_the_lan_unless_devices_are_named(self) -> None:
-        script = INIT + """
-            warren=$1 lacks=$2 lan=$3 PROG=build CONF=$PWD/conf
+        script = SCRIPT + """
+            warren=$1 lacks=$2 lan=$3 PROG=build
             build() { if echo "$*" | grep -qE -e "--($lacks) "; then return 2; else "$warren" "$@"; fi; }
             uci() { [ -n "$lan" ] && echo "$lan"; }
             keep_mdns_at_home
@@ -124,7 +138,7 @@ class Mdns(unittest.TestCase):
                                          (full, "eth0", "", ""), (minimal, "eth0", "", "")]:
             with self.subTest(lacks=lacks, lan=lan), tempfile.TemporaryDirectory() as folder:
                 (new := pathlib.Path(folder, "conf.new")).write_text(lines)
-                subprocess.run(["sh", "-c", "extra_command() { :; }\n" + script, "-", str(WARREN), lacks, lan],
+                subprocess.run(["sh", "-c", script, "-", str(WARREN), lacks, lan],
                                cwd=folder, check=True)
                 self.assertEqual(new.read_text(), lines + added)
 
