@@ -14,6 +14,7 @@ import unittest
 FEED = pathlib.Path(__file__).resolve().parent.parent
 INIT = (FEED / "warren/files/warren.init").read_text()
 CONFIG = (FEED / "warren/files/warren.config").read_text()
+MANUAL = (FEED.parent / "docs/openwrt-options.md").read_text()
 PAGE = (FEED / "luci-app-warren/htdocs/luci-static/resources/view/warren/settings.js").read_text()
 OPTIONS = (FEED.parent / "src/app/cli/table.rs").read_text()
 WARREN = None
@@ -45,13 +46,13 @@ def table():
 
 
 class Tables(unittest.TestCase):
-    def test_the_script_the_file_and_the_page_have_the_same_options(self):
-        self.assertEqual(set(re.findall(r"^\s*#?(?:option|list) (\w+) ", CONFIG, re.M)), set(table()))
+    def test_the_script_the_manual_and_the_page_have_the_same_options(self):
+        self.assertEqual(set(re.findall(r"^\| `(\w+)`", MANUAL, re.M)), set(table()))
         self.assertEqual(set(re.findall(r"\[ form\.\w+, '(\w+)'", PAGE)), set(table()))
 
     def test_lists_are_lists_in_all_three(self):
         lists = {uci for uci in table() if re.search(rf"^{uci} \w+ list ", INIT, re.M)} | {"interface"}
-        self.assertEqual(set(re.findall(r"^\s*#?list (\w+) ", CONFIG, re.M)), lists)
+        self.assertEqual(set(re.findall(r"^\| `(\w+)` \(list\)", MANUAL, re.M)), lists)
         self.assertEqual(set(re.findall(r"\[ form\.DynamicList, '(\w+)'", PAGE)), lists)
 
     def test_each_mode_has_its_options_and_each_option_of_warren_is_there_or_left_out_by_name(self):
@@ -89,7 +90,7 @@ class Rooms(unittest.TestCase):
 
 
 class Installation(unittest.TestCase):
-    def test_only_a_first_one_forbids_public_rooms(self) -> None:
+    def test_only_a_first_one_gets_the_safe_defaults(self) -> None:
         recipe = (FEED / "warren/Makefile").read_text()
         script = recipe.partition("define Package/warren/postinst")[2].partition("endef")[0].replace("$$", "$")
         for upgrade, has_key, is_first in [("", False, True), ("0", False, True), ("1", False, False), ("0", True, False)]:
@@ -100,7 +101,8 @@ class Installation(unittest.TestCase):
                 if has_key:
                     pathlib.Path(root, "etc/warren/identity.key").touch()
                 subprocess.run(["sh", "-c", script], env={"IPKG_INSTROOT": root, "PKG_UPGRADE": upgrade}, check=True)
-                self.assertEqual("\toption public_rooms '0'\n" in config.read_text(), is_first)
+                for name in "public_rooms", "files_in_flash", "mdns_everywhere":
+                    self.assertEqual(f"\toption {name} '0'\n" in config.read_text(), is_first)
 
 
 class Paths(unittest.TestCase):
@@ -127,6 +129,7 @@ class Mdns(unittest.TestCase):
         script = SCRIPT + """
             warren=$1 lacks=$2 lan=$3 PROG=build
             build() { if echo "$*" | grep -qE -e "--($lacks) "; then return 2; else "$warren" "$@"; fi; }
+            read_switch() { value=$2; }
             uci() { [ -n "$lan" ] && echo "$lan"; }
             keep_mdns_at_home
         """

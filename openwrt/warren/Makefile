@@ -91,11 +91,11 @@ endef
 Package/warren-minimal/conffiles = $(Package/warren/conffiles)
 Package/warren-router/conffiles = $(Package/warren/conffiles)
 
-# Only a first installation forbids public rooms: in the packed file, an upgrade would bring that to every unedited one. After a
+# Only a first installation gets safe defaults: in the packed file, an upgrade would bring them to every unedited one. After a
 # sysupgrade or a removal, the key shows that the node is not new. warren-minimal has public rooms only.
 define Package/warren/postinst
 if [ "$${PKG_UPGRADE}" != 1 ] && [ ! -e "$${IPKG_INSTROOT}/etc/warren/identity.key" ]; then
-	sed -i "s/#option public_rooms '1'/option public_rooms '0'/" "$${IPKG_INSTROOT}/etc/config/warren"
+	sed -Ei "s/#(option (public_rooms|files_in_flash|mdns_everywhere)) '1'/\1 '0'/" "$${IPKG_INSTROOT}/etc/config/warren"
 fi
 endef
 

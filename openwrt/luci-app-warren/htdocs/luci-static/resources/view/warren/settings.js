@@ -34,7 +34,7 @@ const GENERAL = [
 		_('Names, or invitations. Who knows the name of a room can read it, unless it is private. Without one, the room lobby.'),
 		{ validate: isRoom } ],
 	[ form.Flag, 'public_rooms', _('Public rooms'),
-		_('If this is off, the node joins private rooms only, and any other name keeps it from starting.'), { 'default': '1' } ]
+		_('If this is off, the node joins private rooms only.'), { 'default': '1' } ]
 ];
 
 const PEERS = [
@@ -53,7 +53,9 @@ const PEERS = [
 		{ validate: isAddress } ],
 	[ form.Flag, 'mdns', _('Local network'), _('Find peers on the local network by mDNS, and be found.'), { 'default': '1' } ],
 	[ form.DynamicList, 'mdns_interface', _('Devices for mDNS'),
-		_('Without one, warren-router uses that of the LAN, and the full build uses all.'), { placeholder: 'br-lan' } ],
+		_('Without one, the next setting decides.'), { placeholder: 'br-lan' } ],
+	[ form.ListValue, 'mdns_everywhere', _('Reach of mDNS'), '',
+		{ values: { '': _('as usual for this build'), 0: _('LAN only'), 1: _('all interfaces') } } ],
 	[ form.DynamicList, 'lan', _('Own networks'), _('Besides those of the interfaces.'), { validate: needs(/[.:]/, '10.42.0.0/16') } ],
 	[ form.DynamicList, 'allow_origin', _('Allowed sites'), _('Their pages may connect by WebSocket.'), { placeholder: 'https://example.org' } ],
 	[ form.DynamicList, 'allow', _('Allowed peers'),
@@ -130,6 +132,7 @@ const SERVICE = [
 		{ depends: { mode: 'run' } } ],
 	[ form.DynamicList, 'accept_files', _('Accepted files'), _('The same for files that are accepted at once.'),
 		{ depends: { mode: 'run' } } ],
+	[ form.Flag, 'files_in_flash', _('Files in the flash'), _('Receive files even if their rule names no directory.'), { 'default': '1' } ],
 	[ form.ListValue, 'verbose', _('Log'), '',
 		{ values: { 0: _('warnings'), 1: _('changes'), 2: _('debug'), 3: _('trace') } } ],
 	[ form.Value, 'memory', _('Memory'),
