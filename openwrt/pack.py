@@ -60,7 +60,7 @@ class Recipe:
         return " ".join((self.section("description") or self.variables["LUCI_DESCRIPTION"]).split())
 
     def depends(self):
-        return re.findall(r"\+([\w-]+)", self.variables.get("LUCI_DEPENDS", ""))
+        return re.findall(r"[\w-]+", self.variables.get("LUCI_DEPENDS", ""))
 
     def conffiles(self, entries):
         """Those that are files of the package."""
@@ -100,7 +100,8 @@ def entries_of(recipe, binary, rust_target):
     for source, target in (("htdocs", "www/"), ("root", "")):
         for path in (recipe.dir / source).rglob("*"):
             if path.is_file():
-                entries.append((target + path.relative_to(recipe.dir / source).as_posix(), 0o644, path.read_bytes()))
+                mode = 0o755 if path.stat().st_mode & 0o100 else 0o644
+                entries.append((target + path.relative_to(recipe.dir / source).as_posix(), mode, path.read_bytes()))
     # luci.mk puts each translation into a package of its own, which users would have to know of.
     for po in (recipe.dir / "po").glob("*/*.po"):
         language = LANGUAGES.get(po.parent.name, po.parent.name)

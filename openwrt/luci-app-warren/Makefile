@@ -11,8 +11,9 @@ PKG_LICENSE:=MIT OR Apache-2.0
 LUCI_MAINTAINER:=$(PKG_MAINTAINER)
 LUCI_URL:=
 LUCI_TITLE:=LuCI page for warren
-LUCI_DESCRIPTION:=Shows the node with its peers, NAT and relays, and edits its settings.
-LUCI_DEPENDS:=+luci-base +warren
+LUCI_DESCRIPTION:=Switches the node on, pairs and invites devices, shows who has access, and edits the settings.
+# With a plus, this would select one of the builds that exclude each other, which is a cycle for Kconfig.
+LUCI_DEPENDS:=+luci-base warren
 LUCI_PKGARCH:=all
 
 # LuCI keeps its menu, and rpcd what it read of rights when it started.

@@ -4,8 +4,10 @@ Quick, and without OpenWrt: make runs the recipe's own steps in a stand-in for t
 `recipe` has the real one make the packages.
 """
 
+import hashlib
 import pathlib
 import runpy
+import signal
 import subprocess
 import tempfile
 import tomllib
@@ -24,6 +26,11 @@ INSTALL_CONF := install
 INSTALL_DATA := install
 Build/Compile/Cargo = install -D /dev/null $(PKG_INSTALL_DIR)/bin/warren
 export PATH := $(TOPDIR)/bin:$(PATH)
+Build/Prepare/Default = tar -xzf $(TOPDIR)/$(PKG_SOURCE) --strip-components=1 -C $(PKG_BUILD_DIR)
+source: ; @echo $(PKG_SOURCE) $(PKG_SOURCE_URL) $(PKG_HASH)
+flags: ; @echo $(WARREN_RUST_NEEDED) $(LIBSQLITE3_FLAGS)
+panic: ; echo 'fn main() { _ = std::thread::spawn(|| panic!()).join() }' | \
+    rustc -Cpanic=unwind $(CARGO_RUSTFLAGS) -o $(TOPDIR)/panic -
 depends: ; @echo $(PKG_BUILD_DEPENDS)
 prepare: ; $(Build/Prepare)
 compile: ; $(Build/Compile)
@@ -34,6 +41,7 @@ install: ; $(call Package/warren/install,$(TOPDIR)/root)
 class Sdk(unittest.TestCase):
     def setUp(self) -> None:
         self.top = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.recipe = ROOT / "openwrt/warren"
         files = {"rules.mk": RULES, "package.mk": "", "feeds/packages/lang/rust/rust-package.mk": "",
                  "bin/npm": f"#!/bin/sh\ntouch '{self.top}/npm-ran'; exit 1\n"}
         for name, text in files.items():
@@ -43,7 +51,7 @@ class Sdk(unittest.TestCase):
 
     def make(self, rust: str, *steps: str) -> subprocess.CompletedProcess[str]:
         (self.top / "feeds/packages/lang/rust/Makefile").write_text(f"PKG_VERSION:={rust}\n")
-        words = ["make", "-sC", str(ROOT / "openwrt/warren"), f"TOPDIR={self.top}", "BUILD_VARIANT=full",
+        words = ["make", "-sC", str(self.recipe), f"TOPDIR={self.top}", "BUILD_VARIANT=full",
                  "RUSTC_TARGET_ARCH=x86_64-unknown-linux-musl", *steps]
         return subprocess.run(words, capture_output=True, text=True, check=False)
 
@@ -55,6 +63,22 @@ class Sdk(unittest.TestCase):
             self.assertEqual(self.make(rust, "depends").stdout.split(), ["rust/host"])
         for page in "openwrt/warren/Makefile", "docs/openwrt.md":
             self.assertIn(f"Rust {NEEDED} ", (ROOT / page).read_text())
+
+    def test_a_panic_in_any_thread_ends_the_process(self) -> None:
+        self.make(NEEDED, "panic").check_returncode()
+        ended = subprocess.run([self.top / "panic"], cwd=self.top, capture_output=True, check=False)
+        self.assertEqual(ended.returncode, -signal.SIGABRT)
+
+    def test_the_recipe_of_a_release_stands_alone(self) -> None:
+        flags = self.make(NEEDED, "flags").stdout
+        subprocess.run([ROOT / "openwrt/feed", self.top, "https://example.org/w"], check=True)
+        self.recipe = self.top / "openwrt-feed/warren"
+        self.assertNotIn("$(CURDIR)/..", (self.recipe / "Makefile").read_text())
+        self.assertEqual(self.make(NEEDED, "flags").stdout, flags)
+        name, *origin = self.make(NEEDED, "source").stdout.split()
+        self.assertEqual(origin, ["https://example.org/w", hashlib.sha256((self.top / name).read_bytes()).hexdigest()])
+        made = self.make(NEEDED, "prepare", "compile", "install")
+        self.assertEqual(made.returncode, 0, made.stderr)
 
     def test_it_builds_without_npm_and_packs_only_a_current_page(self) -> None:
         self.assertEqual(self.make(NEEDED, "prepare").returncode, 0)

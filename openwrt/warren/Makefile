@@ -6,8 +6,7 @@ PKG_NAME:=warren
 PKG_VERSION:=0.4.0
 PKG_RELEASE:=1
 
-# Built from the tree that this lies in, as a feed of one's own (`src-link`). A release in a public place gets
-# PKG_SOURCE, PKG_SOURCE_URL and PKG_HASH instead of Build/Prepare.
+# Built from the tree that this lies in, as a feed of one's own (`src-link`). openwrt/feed writes a recipe that stands alone.
 PKG_MAINTAINER:=The warren authors
 PKG_LICENSE:=MIT OR Apache-2.0
 PKG_LICENSE_FILES:=LICENSE-MIT LICENSE-APACHE
@@ -32,6 +31,9 @@ include $(WARREN_RUST_DIR)/rust-package.mk
 ifneq ($(filter mips mipsel powerpc,$(ARCH)),)
   CARGO_RUSTFLAGS+=--cfg=fix_y2038
 endif
+
+# The SDK's profile unwinds. A panic would then end one thread, and procd would not restart what is left.
+CARGO_RUSTFLAGS+=-Cpanic=abort
 
 export LIBSQLITE3_FLAGS:=$(shell grep ^- $(CURDIR)/../../cross/sqlite-flags)
 
