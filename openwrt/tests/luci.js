@@ -2,7 +2,7 @@
 /* The LuCI page in node, without LuCI: luci.js WARREN CONTROL
  *
  * Stands for LuCI: `view.extend` gives back what it is given, `E` makes objects of tag, attributes and children, `fs.exec`
- * runs warren after it has looked into the ACL as rpcd does, `form` records options. CONTROL is the socket of a node. */
+ * runs the page's script if the ACL allows it, `form` records options. CONTROL is the socket of a node. */
 
 const assert = require('node:assert');
 const { execFile, execFileSync } = require('node:child_process');
@@ -21,15 +21,17 @@ Object.defineProperty(String.prototype, 'format', {
 });
 
 function E(tag, attributes, children) {
+	assert.ok(Array.isArray(children), `LuCI takes this for markup: ${children}`);
 	for (const child of children)
 		assert.ok(typeof child === 'string' || child.tag, `${tag} holds ${JSON.stringify(child)}`);
-	return { tag, attributes, children, replaceChildren(...fresh) { this.children = fresh; } };
+	return { tag, attributes, children, get textContent() { return words(this); }, replaceChildren(...fresh) { this.children = fresh; } };
 }
 
 const words = (node) => typeof node === 'string' ? node : node.children.map(words).join(' ');
 
 function load(view, more) {
-	const names = { view: { extend: (page) => page }, _: (text) => text, E, ...more };
+	const names = { view: { extend: (page) => page }, _: (text) => text, E, ui: { createHandlerFn() {} },
+		L: { hasViewPermission: () => true }, ...more };
 	return new Function(...Object.keys(names), read(`htdocs/luci-static/resources/view/${view}.js`))(...Object.values(names));
 }
 
@@ -38,7 +40,9 @@ function exec(program, args) {
 	const line = [ program ].concat(args).join(' ');
 	assert.deepStrictEqual(acl.read.file[line], [ 'exec' ], `the ACL does not allow: ${line}`);
 	allowed++;
-	return new Promise((resolve) => execFile(warren, args.map((word) => word === '/var/run/warren/control' ? control : word),
+	const script = `service() { echo running; }; jsonfilter() { :; }; warren() { "$0" "$@"; }\n` +
+		read(`root${program}`).replace('/etc/init.d/warren', 'service').replace('/var/run/warren/control', control);
+	return new Promise((resolve) => execFile('sh', [ '-c', script, warren, ...args ],
 		(error, stdout, stderr) => resolve({ code: error ? error.code : 0, stdout, stderr })));
 }
 

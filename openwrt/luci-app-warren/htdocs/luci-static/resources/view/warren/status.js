@@ -2,34 +2,210 @@
 'require view';
 'require fs';
 'require poll';
+'require ui';
 
-/* What the node reports. The browser has no way to its control socket: rpcd runs `warren ctl`, in the one form that the
- * ACL names. Texts that other peers chose, as nicknames, become text nodes, never markup. */
+/* The first page: whether the node works, and who has access. The browser has no way to the control socket, so rpcd runs a
+ * script. `E` takes a string as markup unless it is in a list, so every text is in a list. */
 
-const PROGRAM = '/usr/bin/warren';
-const ARGUMENTS = [ 'ctl', '--json', '--control', '/var/run/warren/control', 'overview' ];
+const PROGRAM = '/usr/libexec/luci-warren';
+const SSH = '22';
 
 /* Seconds between two questions. */
 const PAUSE = 5;
 
+/** @typedef {Record<string, any>} Answer An object of docs/json-commands.md. */
+
+/** Draws the page anew. `render` sets it. @type {() => Promise<void>} */
+let refresh;
+
+/** @type {(...words: string[]) => Promise<{ stdout?: string, stderr?: string }>} */
+async function run(...words) {
+	const done = await fs.exec(PROGRAM, words);
+	if (done.code !== 0)
+		throw new Error((done.stderr || '').trim() || _('The node does not answer.'));
+	return done;
+}
+
 /* Resolves to the node's answers by the name of their command, or to an object with `trouble`, a sentence. */
 function ask() {
-	return fs.exec(PROGRAM, ARGUMENTS).then(function(done) {
-		if (done.code !== 0)
-			return { trouble: (done.stderr || '').trim() || _('The node does not answer.') };
+	return run('show').then(function(done) {
 		const answers = done.stdout.trim().split('\n').map((line) => JSON.parse(line));
-		return Object.fromEntries(answers.map((answer) => [ answer.cmd, answer ]));
+		const rosters = answers.filter((answer) => answer.devices);
+		return { ...Object.fromEntries(answers.map((answer) => [ answer.cmd, answer ])), rosters };
 	}).catch(function(error) {
 		return { trouble: String(error.message || error) };
 	});
 }
 
+/** @type {(text: string) => Element} */
+const paragraph = (text) => E('p', { 'style': 'white-space: pre-line; overflow-wrap: anywhere' }, [ text ]);
+/** @type {(text: string) => Element} */
+const warning = (text) => E('div', { 'class': 'alert-message warning' }, [ text ]);
+/** @type {(text: string) => Element} */
+const copyable = (text) => E('pre', { 'style': 'white-space: pre-wrap; overflow-wrap: anywhere; user-select: all' }, [ text ]);
+/** @type {(title: string, ...parts: Element[]) => Element} */
+const section = (title, ...parts) => E('div', { 'class': 'cbi-section' }, [ E('h3', {}, [ title ]), ...parts ]);
+/** @type {(...buttons: (Element | false)[]) => Element} */
+const bar = (...buttons) => E('div', { 'style': 'display: flex; flex-wrap: wrap; gap: .5em; margin: .5em 0' }, buttons.filter(Boolean));
+/** @type {(title: string, input: Element) => Element} */
+const field = (title, input) => E('p', {}, [ E('label', {}, input.type === 'checkbox' ? [ input, ' ', title ] : [ lines([ title ]), input ]) ]);
+
+/** @type {(title: string, action: () => unknown, look?: string) => Element} */
+function button(title, action, look = 'neutral') {
+	const click = ui.createHandlerFn(null, async function() {
+		try {
+			await action();
+		} catch (error) {
+			dialog(_('That did not work'), [ paragraph(error.message) ]);
+		}
+		await refresh();
+	});
+	return E('button', { 'class': `btn cbi-button-${look}`, click, 'disabled': L.hasViewPermission() ? null : '' }, [ title ]);
+}
+
+/** @type {(title: string, parts: Element[], action?: Element) => void} */
+function dialog(title, parts, action) {
+	ui.showModal([ title ], [ ...parts, bar(action, button(action ? _('Cancel') : _('Close'), ui.hideModal)) ]);
+}
+
+/** A button that asks first, and then shows what the commands say. @type {(title: string, question: string, commands: string[][]) => Element} */
+function graveButton(title, question, commands) {
+	return button(title, () => dialog(title, [ paragraph(question) ], button(title, async function() {
+		const said = [];
+		/* A step that fails must not leave the access that the next one takes. */
+		for (const words of commands)
+			said.push(await run(...words).then((done) => paragraph((done.stdout || '') + (done.stderr || '')), (error) => warning(error.message)));
+		dialog(title, said);
+	}, 'negative')), 'negative');
+}
+
+/** @type {(status: Answer) => void} */
+function pair(status) {
+	const [ name, ssh, mainline ] = [ 'text', 'checkbox', 'checkbox' ].map((type) => E('input', { type }, []));
+	const fields = [ field(_('Name of the device'), name), field(_('It may reach ssh on this router'), ssh) ];
+	if (status.mainline === 'off')
+		fields.push(field(_('Meet it away from home through the DHT of BitTorrent, whose nodes then see the IP address of this router'), mainline));
+	dialog(_('Pair a device'), fields, button(_('Show the code'), async function() {
+		await run('pair', name.value.trim(), ssh.checked ? SSH : '', mainline.checked ? 'on' : '');
+		await followPairing();
+	}, 'positive'));
+}
+
+/** Shows the code, and then the outcome. @type {() => Promise<void>} */
+async function followPairing() {
+	const command = copyable('');
+	let isCancelled = false;
+	ui.showModal([ _('Pair a device') ], [
+		paragraph(_('Type this on the other device. The code works once, for ten minutes.')), command,
+		bar(button(_('Cancel'), () => { isCancelled = true; return run('cancel').then(ui.hideModal); }))
+	]);
+	for (;;) {
+		await new Promise((resolve) => setTimeout(resolve, 1000));
+		const [ state, ...said ] = (await run('pairing')).stdout.split('\n');
+		/* Two lines for a terminal follow the code. */
+		const at = said.findIndex((line) => /^\w{4}(-\w{4})+$/.test(line));
+		if (isCancelled)
+			return;
+		if (state === 'ended')
+			return dialog(_('Pair a device'), [ paragraph(said.slice(at < 0 ? 0 : at + 3).join('\n')) ]);
+		if (at >= 0 && !command.textContent)
+			command.textContent = `warren pair ${said[at]}`;
+	}
+}
+
+/** @type {(text: string) => Promise<Element>} */
+function qrCode(text) {
+	return L.require('uqr').then((uqr) => E('p', {}, [ E('img', {
+		'src': 'data:image/svg+xml,' + encodeURIComponent(uqr.renderSVG(text, { pixelSize: 5, border: 4 })),
+		'alt': _('QR code'), 'style': 'max-width: 100%'
+	}, []) ]), () => paragraph(_('For a QR code, install the package luci-lib-uqr under System, Software.')));
+}
+
+/** @type {(status: Answer) => void} */
+function invite(status) {
+	const [ room, name ] = [ status.privateRooms?.[0] || 'family', '' ].map((value) => E('input', { 'type': 'text', value }, []));
+	const fields = [ field(_('Private room, which is made if it is new'), room), field(_('Name of the guest'), name) ];
+	dialog(_('Invite to a room'), fields, button(_('Show the invitation'), async function() {
+		const done = await run('invite', room.value.trim(), name.value.trim());
+		dialog(_('Invite to a room'), [ paragraph(_('This admits one device within seven days. Show it only to your guest.')),
+			await qrCode(done.stdout.trim()), copyable(done.stdout.trim()), paragraph(done.stderr || '') ]);
+	}, 'positive'));
+}
+
+/** @type {(roster: Answer) => boolean} */
+const isOwner = (roster) => roster.devices.some((device) => device.local && device.role === 'owner');
+
+/** Contacts, holders of rights and members of private rooms, each once. @type {(answers: Answer) => Answer[]} */
+function everybody({ contacts, allow, rosters }) {
+	const all = new Map();
+	function entry(id) {
+		if (!all.has(id))
+			all.set(id, { id, rights: [], byName: [], configured: [], seats: [] });
+		return all.get(id);
+	}
+	for (const holder of [ ...contacts.peers, ...allow.peers ])
+		Object.assign(entry(holder.peerId || `room ${holder.room}`), holder);
+	for (const roster of rosters)
+		for (const device of roster.devices.filter((device) => !device.local))
+			entry(device.peerId).seats.push({ ...device, roster });
+	return [ ...all.values() ];
+}
+
+/** @type {(holder: Answer) => Element[]} */
+function holderRow({ id, name, room, connected, rights, byName, configured, seats }) {
+	/* Names are not unique, so the end of the peer ID goes with each. */
+	const title = room ? _('Members of %s').format(room) :
+		`${name || seats.find((seat) => seat.name)?.name || seats[0]?.nick || ''} (…${id.slice(-6)})`;
+	const word = (right) => right === SSH ? 'ssh' : right;
+	const removal = [
+		...(rights.length || byName.length ? [ [ 'withdraw', id ] ] : []),
+		...seats.filter((seat) => isOwner(seat.roster)).map((seat) => [ 'remove', seat.roster.room, id ]),
+		...(name ? [ [ 'forget', name ] ] : [])
+	];
+	return [
+		lines(room ? [ title ] : [ title, connected || seats.some((seat) => seat.online) ? _('online') : _('offline') ]),
+		lines([ ...rights.map(word), ...configured.map((right) => _('%s (set under Advanced)').format(word(right))) ]),
+		lines(seats.map((seat) => `${seat.roster.room} (${seat.role})`)),
+		bar(!room && ![ ...rights, ...configured ].includes(SSH) && button(_('Allow ssh'), () => run('allow', id, SSH)),
+			...rights.map((right) => button(_('Withdraw %s').format(word(right)), () => run('withdraw', id, right))),
+			!room && removal.length && graveButton(_('Remove'),
+				_('%s loses its pairing, its rights and its place in the rooms that this router owns. Settings under Advanced stay.').format(title), removal))
+	];
+}
+
+/** @type {(roster: Answer) => Element[][]} */
+function invitationRows(roster) {
+	return roster.invitations.map(({ name, role, invitationId }) => [
+		lines([ `${name || ''} (${invitationId})`, _('open invitation') ]), lines([]), lines([ `${roster.room} (${role})` ]),
+		bar(isOwner(roster) && button(_('Revoke'), () => run('revoke', roster.room, invitationId)))
+	]);
+}
+
+/** @type {(roster: Answer) => Element} */
+function recoveryButton({ room }) {
+	const title = _('Recovery code for %s').format(room);
+	return button(title, async () => dialog(title, [
+		paragraph(_('Write this down and keep it secret. It is shown once, and gives you the room back if this router is lost.')),
+		copyable((await run('recovery-code', room)).stdout)
+	]));
+}
+
+/** @type {(answers: Answer) => Element} */
+function showAccess(answers) {
+	const { status, rosters } = answers;
+	return section(_('Who has access'),
+		bar(button(_('Pair a device'), () => pair(status), 'positive'), button(_('Invite to a room'), () => invite(status), 'positive'),
+			...rosters.filter((roster) => isOwner(roster) && !roster.hasRecoveryCode).map(recoveryButton)),
+		table([ _('Name'), _('Rights'), _('Rooms'), '' ], [ ...everybody(answers).map(holderRow), ...rosters.flatMap(invitationRows) ],
+			_('Nobody has access yet.')));
+}
+
 function table(titles, rows, empty) {
+	if (!rows.length)
+		return paragraph(empty);
 	const head = E('tr', { 'class': 'tr table-titles' }, titles.map((title) => E('th', { 'class': 'th' }, [ title ])));
-	const body = rows.map((cells) => E('tr', { 'class': 'tr' }, cells.map((cell) => E('td', { 'class': 'td' }, [ cell ]))));
-	if (!body.length)
-		body.push(E('tr', { 'class': 'tr placeholder' }, [ E('td', { 'class': 'td' }, [ E('em', {}, [ empty ]) ]) ]));
-	return E('table', { 'class': 'table' }, [ head ].concat(body));
+	const cell = (content, column) => E('td', { 'class': 'td', 'data-title': titles[column] || null }, [ content ]);
+	return E('table', { 'class': 'table' }, [ head, ...rows.map((cells) => E('tr', { 'class': 'tr' }, cells.map(cell))) ]);
 }
 
 function facts(rows) {
@@ -52,7 +228,7 @@ const VERDICTS = {
 	reachable: _('Peers can dial this node.'),
 	partly: _('Peers can dial this node by IPv6 only.'),
 	unreachable: _('Peers cannot dial this node. They reach it through relays.'),
-	unknown: _('Not known yet.')
+	unknown: _('It is not known yet whether peers can dial this node.')
 };
 
 function showMainline(status) {
@@ -80,8 +256,7 @@ function showNat(nat) {
 	const families = nat.nats.map((one) => [ one.family, lines([
 		_('mapping %s, filtering %s, ports %s').format(one.mapping, one.filtering, one.ports), one.reach
 	]) ]);
-	return facts([ [ _('Reachability'), VERDICTS[nat.verdict] || nat.verdict ] ]
-		.concat(families, [ [ _('Relays with a reservation'), lines(nat.relays) ] ]));
+	return facts([ ...families, [ _('Relays with a reservation'), lines(nat.relays) ] ]);
 }
 
 function showPeers(answer) {
@@ -109,21 +284,43 @@ const PARTS = [
 ];
 
 function show(answers) {
+	if (answers.off)
+		return [ paragraph(_('warren is off.')), bar(button(_('Switch on'), () => run('on'), 'positive')) ];
+	const switches = bar(button(_('Restart'), () => run('restart')),
+		graveButton(_('Switch off'), _('Nobody can reach this router through warren until you switch it on again.'), [ [ 'off' ] ]));
 	if (answers.trouble)
-		return [ E('div', { 'class': 'alert-message warning' }, [ answers.trouble ]) ];
-	const faults = (answers.status.faults || []).map((fault) =>
-		E('div', { 'class': 'alert-message warning' }, [ fault.message ]));
-	return faults.concat(PARTS.map(([ name, title, part ]) =>
-		E('div', { 'class': 'cbi-section' }, [ E('h3', {}, [ title ]), part(answers[name]) ])));
+		return [ warning(_('The node does not answer. A start takes a few seconds; after that, see the system log.')), switches ];
+	const { status, nat } = answers, faults = (status.faults || []).map((fault) => fault.message);
+	return [
+		paragraph(`${_('warren runs as %s.').format(status.nick)} ${VERDICTS[nat.verdict] || nat.verdict}`),
+		...faults.map(warning), paragraph(faults.includes(status.advice) ? '' : _('Advice: %s').format(status.advice)),
+		switches, showAccess(answers)
+	];
+}
+
+/** @type {(answers: Answer) => Element[]} */
+function showDetails(answers) {
+	return answers.status ? PARTS.map(([ name, title, part ]) => section(title, part(answers[name]))) : [ paragraph(answers.trouble || '-') ];
+}
+
+/** An unchanged part stays, with its focus and selection. @type {(place: Element, parts: Element[]) => void} */
+function update(place, parts) {
+	if (E('div', {}, parts).textContent !== place.textContent)
+		place.replaceChildren(...parts);
 }
 
 return view.extend({
 	load: ask,
 
 	render: function(answers) {
-		const parts = E('div', {}, show(answers));
-		poll.add(() => ask().then((fresh) => parts.replaceChildren(...show(fresh))), PAUSE);
-		return E('div', {}, [ E('h2', {}, [ 'warren' ]), parts ]);
+		const main = E('div', {}, show(answers)), details = E('div', {}, showDetails(answers));
+		refresh = () => ask().then(function(fresh) {
+			update(main, show(fresh));
+			update(details, showDetails(fresh));
+		});
+		poll.add(refresh, PAUSE);
+		return E('div', { 'style': 'overflow-wrap: anywhere' }, [ E('h2', {}, [ 'warren' ]), main,
+			E('details', {}, [ E('summary', {}, [ _('Addresses and connections') ]), details ]) ]);
 	},
 
 	handleSave: null,
