@@ -11,7 +11,7 @@ import time
 FEED = pathlib.Path(__file__).resolve().parent.parent
 FILES = FEED / "warren/files"
 INSTALLED = {"usr/bin/warren": 0o755, "etc/init.d/warren": 0o755, "etc/hotplug.d/ntp/80-warren": 0o755,
-             "etc/config/warren": 0o600, "usr/share/warren/peer.html": 0o644}
+             "etc/config/warren": 0o600, "usr/share/warren/peer.html": 0o644, "etc/hotplug.d/block/80-warren": 0o755}
 # The user of the node.
 NODE = 855
 # Seconds that a command may take. The machine may be busy.
@@ -21,7 +21,7 @@ PATIENCE = 60
 class Router:
     """A shell as root in a copy of ROOT, with warren installed as opkg does it."""
 
-    def __init__(self, root, warren):
+    def __init__(self, root, warren, is_installed=True):
         self.copy = tempfile.TemporaryDirectory(prefix="warren-router-")
         place = pathlib.Path(self.copy.name) / "root"
         subprocess.run(["cp", "-a", root, place], check=True)
@@ -33,7 +33,8 @@ class Router:
         # As the machine sees it: with what is mounted in there. The shell is the only child of `unshare`.
         children = pathlib.Path(f"/proc/{self.boot.pid}/task/{self.boot.pid}/children")
         self.root = pathlib.Path(f"/proc/{children.read_text().split()[0]}/root")
-        self.install()
+        if is_installed:
+            self.install()
 
     def close(self):
         self.boot.stdin.close()
@@ -68,7 +69,7 @@ class Router:
         (info / "warren.list").write_text("".join(f"/{path}\n" for path in INSTALLED))
         subprocess.run([FEED.parent / "browser/build"], check=True)
         sources = [self.warren, FILES / "warren.init", FILES / "warren.ntp", FILES / "warren.config",
-                   FEED.parent / "browser/peer.html"]
+                   FEED.parent / "browser/peer.html", FILES / "warren.block"]
         for (path, mode), source in zip(INSTALLED.items(), sources):
             target = self.root / path
             if path.startswith("etc/config/") and target.exists():

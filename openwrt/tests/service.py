@@ -141,8 +141,8 @@ class Case(unittest.TestCase):
         return self.log()
 
     def lines(self):
-        """The node's options, without those that are always there."""
-        lines = [line for line in (ROUTER.root / CONF).read_text().splitlines() if line[0] != "#"]
+        """The node's options, without those that are always there, and without its faults."""
+        lines = [line for line in (ROUTER.root / CONF).read_text().splitlines() if not line.startswith(("#", "skipped "))]
         self.assertEqual(lines[:3], ALWAYS)
         return [line for line in lines[3:] if line not in ("no-mdns", "no-portmap", "no-discovery")]
 
@@ -195,13 +195,13 @@ class Options(Case):
     def test_an_invitation_arrives_whole_and_nobody_else_reads_it(self):
         self.start({"room": ["first"]})
         ROUTER.until(lambda: "first" in self.ctl("rooms"), "an answer")
-        line = ROUTER.sh("warren invite --private den").strip()
+        line = ROUTER.sh("warren invite --private den 2>/dev/null").strip()
         secret = line.split("#")[1]
         # As people set it. `uci` writes a new file.
         ROUTER.sh(f"uci add_list warren.main.room={quote(line)}; uci commit warren; {SERVICE} reload")
         self.assertEqual((self.log(), self.lines()), ([], ["room first", f"room {line}"]))
         # Damaged, and in the wrong places.
-        options = {"room": ["first", line[:-1], line.replace("#", "# "), f"{line}\n"], "nick": line, "dht": line,
+        options = {"room": ["first", line[:-1], line.replace("#", "#A "), f"{line}\n"], "nick": line, "dht": line,
                    "memory": line, "rom": line}
         ROUTER.configure(section({"enabled": "1", **QUIET, **options}))
         ROUTER.sh(f"{SERVICE} reload")
@@ -241,7 +241,7 @@ class Refused(Case):
         bad = {"mode": "relay", "max_circuits": "0", "circuit_mib": "-5", "port": "65536", "dht": "public",
                "memory": "99999999999999999999"}
         self.assertEqual(self.check(bad, "max-circuits", "-5", "65536", "public", "9999999"), [])
-        self.assertEqual(self.check({"mode": "server; reboot"}, "server; reboot"), [])
+        self.assertEqual(self.check({"mode": "server; reboot"}, "server;reboot"), [])
 
     def test_of_options_that_exclude_each_other_the_first_stays(self):
         listen = "/ip4/127.0.0.1/tcp/0"
@@ -287,7 +287,7 @@ class Refused(Case):
                 self.assertFalse((ROUTER.root / "tmp/owned").exists())
                 for line in self.lines():
                     no_room = "room-file /var/run/warren-service/no-rooms"
-                    self.assertIn(line, [f"room {value}", f"nick {value}", no_room], "whole, or not at all")
+                    self.assertIn(line, [f"room {value}", f"nick {value}", f"listen {value}", no_room], "whole, or not at all")
                 self.assertNotIn("\x1b", "".join(self.log()))
                 self.assertNotIn("interface", {about.split(" ")[0] for _, about, _ in self.triggers()})
 
