@@ -37,8 +37,8 @@ class Laptop(contextlib.ExitStack):
     def start_dropbear(self) -> None:
         """Starts the router's ssh server, which takes this laptop's key."""
         subprocess.run(["ssh-keygen", "-qt", "ed25519", "-N", "", "-f", self.home / "key"], check=True)
-        self.router.sh(f"umask 077; mkdir -p /root/.ssh; echo '{(self.home / 'key.pub').read_text()}' |\n"
-                       "tee /root/.ssh/authorized_keys >/etc/dropbear/authorized_keys; chmod 700 /root\n"
+        self.router.sh(f"umask 077; mkdir -p ~/.ssh; echo '{(self.home / 'key.pub').read_text()}' |\n"
+                       "tee ~/.ssh/authorized_keys >/etc/dropbear/authorized_keys; chmod 700 ~\n"
                        "dropbear -B -R -p 127.0.0.1:22 >/dev/null 2>&1")
 
     def ssh(self, command: str) -> str:

@@ -25,7 +25,7 @@ def offer(router: Router, release: int) -> str:
     program.write_bytes(Path(router.warren).read_bytes() + b"release %02d" % release)
     entries = pack.entries_of(recipe, program, "x86_64-unknown-linux-musl")
     has_apk = (router.root / "usr/bin/apk").exists()
-    command = "apk add --allow-untrusted /root/w.apk" if has_apk else "opkg install /root/w.ipk"
+    command = "apk add --allow-untrusted /tmp/w.apk" if has_apk else "opkg install /tmp/w.ipk"
     make = pack.apk if has_apk else pack.ipk
     (router.root / command.partition("/")[2]).write_bytes(make(recipe, "x86_64", entries, release))
     return command
