@@ -14,9 +14,15 @@ import unittest
 FEED = pathlib.Path(__file__).resolve().parent.parent
 INIT = (FEED / "warren/files/warren.init").read_text()
 CONFIG = (FEED / "warren/files/warren.config").read_text()
+MANUAL = (FEED.parent / "docs/openwrt-options.md").read_text()
 PAGE = (FEED / "luci-app-warren/htdocs/luci-static/resources/view/warren/settings.js").read_text()
 OPTIONS = (FEED.parent / "src/app/cli/table.rs").read_text()
 WARREN = None
+# The script for a machine that is no router, and has no user warren.
+SCRIPT = "extra_command() { :; }\n" + INIT + """
+    logger() { :; }; as_node() { "$@"; }
+    OURS=$PWD CONF=$PWD/conf SKIPPED=$PWD/skipped STATE=$PWD mode=run
+"""
 
 # Options of warren that a router's owner does not get, and why.
 LEFT_OUT = {
@@ -40,13 +46,13 @@ def table():
 
 
 class Tables(unittest.TestCase):
-    def test_the_script_the_file_and_the_page_have_the_same_options(self):
-        self.assertEqual(set(re.findall(r"^\s*#?(?:option|list) (\w+) ", CONFIG, re.M)), set(table()))
+    def test_the_script_the_manual_and_the_page_have_the_same_options(self):
+        self.assertEqual(set(re.findall(r"^\| `(\w+)`", MANUAL, re.M)), set(table()))
         self.assertEqual(set(re.findall(r"\[ form\.\w+, '(\w+)'", PAGE)), set(table()))
 
     def test_lists_are_lists_in_all_three(self):
         lists = {uci for uci in table() if re.search(rf"^{uci} \w+ list ", INIT, re.M)} | {"interface"}
-        self.assertEqual(set(re.findall(r"^\s*#?list (\w+) ", CONFIG, re.M)), lists)
+        self.assertEqual(set(re.findall(r"^\| `(\w+)` \(list\)", MANUAL, re.M)), lists)
         self.assertEqual(set(re.findall(r"\[ form\.DynamicList, '(\w+)'", PAGE)), lists)
 
     def test_each_mode_has_its_options_and_each_option_of_warren_is_there_or_left_out_by_name(self):
@@ -68,9 +74,9 @@ class Tables(unittest.TestCase):
 
 class Rooms(unittest.TestCase):
     def test_rooms_that_are_empty_or_damaged_do_not_become_the_lobby(self) -> None:
-        script = INIT + """
-            config_get() { value=; }; logger() { :; }
-            PROG=$1 OURS=$PWD CONF=$PWD/conf mode=run
+        script = SCRIPT + """
+            config_get() { value=; }
+            PROG=$1
             settle; avoid_lobby uci
         """
         for uci, lines, wanted in [("#list room 'home'", "", []), ("list room 'den'", "room den\n", ["room"]),
@@ -79,12 +85,12 @@ class Rooms(unittest.TestCase):
             with self.subTest(uci), tempfile.TemporaryDirectory() as folder:
                 pathlib.Path(folder, "uci").write_text(f"\t{uci}\n")
                 (new := pathlib.Path(folder, "conf.new")).write_text(lines)
-                subprocess.run(["sh", "-c", "extra_command() { :; }\n" + script, "-", WARREN], cwd=folder, check=True)
+                subprocess.run(["sh", "-c", script, "-", WARREN], cwd=folder, check=True)
                 self.assertEqual([line.split()[0] for line in new.read_text().splitlines()], wanted)
 
 
 class Installation(unittest.TestCase):
-    def test_only_a_first_one_forbids_public_rooms(self) -> None:
+    def test_only_a_first_one_gets_the_safe_defaults(self) -> None:
         recipe = (FEED / "warren/Makefile").read_text()
         script = recipe.partition("define Package/warren/postinst")[2].partition("endef")[0].replace("$$", "$")
         for upgrade, has_key, is_first in [("", False, True), ("0", False, True), ("1", False, False), ("0", True, False)]:
@@ -95,24 +101,35 @@ class Installation(unittest.TestCase):
                 if has_key:
                     pathlib.Path(root, "etc/warren/identity.key").touch()
                 subprocess.run(["sh", "-c", script], env={"IPKG_INSTROOT": root, "PKG_UPGRADE": upgrade}, check=True)
-                self.assertEqual("\toption public_rooms '0'\n" in config.read_text(), is_first)
+                for name in "public_rooms", "files_in_flash", "mdns_everywhere":
+                    self.assertEqual(f"\toption {name} '0'\n" in config.read_text(), is_first)
 
 
 class Paths(unittest.TestCase):
     def test_a_disk_or_a_certificate_that_is_missing_costs_no_line(self) -> None:
-        script = INIT + "\nlogger() { :; }; PROG=$1 CONF=$PWD/conf mode=run; settle"
+        script = SCRIPT + "PROG=$1; settle"
         lines = "history /dev/null/disk\nmqtt-room den\nmqtt-cert missing\nmqtt-key missing\nmqtt 8883\n"
         with tempfile.TemporaryDirectory() as folder:
             (new := pathlib.Path(folder, "conf.new")).write_text(f"{lines}udp-port 70000\n")
-            subprocess.run(["sh", "-c", "extra_command() { :; }\n" + script, "-", str(WARREN)], cwd=folder, check=True)
+            subprocess.run(["sh", "-c", script, "-", str(WARREN)], cwd=folder, check=True)
             self.assertEqual(new.read_text(), lines)
+
+
+class Ports(unittest.TestCase):
+    def test_one_that_needs_root_is_found_in_each_spelling(self) -> None:
+        script = SCRIPT + 'cat() { echo 1024; }; echo "$1" | has_allowed_ports -'
+        for form in ("web 192.168.1.1:{}", "web http://[::1]:{}/", "metrics {}", "mqtt localhost:{}", "udp-port {}", "port {}",
+                     "listen :{}", "listen /ip6/::1/UDP/{}/quic-v1", "listen /ip4/0.0.0.0/tcp/{}/ws"):
+            codes = [subprocess.run(["sh", "-c", script, "-", form.format(port)]).returncode for port in (0, 80, 1023, 1024)]
+            self.assertEqual(codes, [0, 1, 1, 0], form)
 
 
 class Mdns(unittest.TestCase):
     def test_the_build_router_keeps_to_the_lan_unless_devices_are_named(self) -> None:
-        script = INIT + """
-            warren=$1 lacks=$2 lan=$3 PROG=build CONF=$PWD/conf
+        script = SCRIPT + """
+            warren=$1 lacks=$2 lan=$3 PROG=build
             build() { if echo "$*" | grep -qE -e "--($lacks) "; then return 2; else "$warren" "$@"; fi; }
+            read_switch() { value=$2; }
             uci() { [ -n "$lan" ] && echo "$lan"; }
             keep_mdns_at_home
         """
@@ -124,7 +141,7 @@ class Mdns(unittest.TestCase):
                                          (full, "eth0", "", ""), (minimal, "eth0", "", "")]:
             with self.subTest(lacks=lacks, lan=lan), tempfile.TemporaryDirectory() as folder:
                 (new := pathlib.Path(folder, "conf.new")).write_text(lines)
-                subprocess.run(["sh", "-c", "extra_command() { :; }\n" + script, "-", str(WARREN), lacks, lan],
+                subprocess.run(["sh", "-c", script, "-", str(WARREN), lacks, lan],
                                cwd=folder, check=True)
                 self.assertEqual(new.read_text(), lines + added)
 

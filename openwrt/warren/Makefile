@@ -6,8 +6,7 @@ PKG_NAME:=warren
 PKG_VERSION:=0.4.0
 PKG_RELEASE:=1
 
-# Built from the tree that this lies in, as a feed of one's own (`src-link`). A release in a public place gets
-# PKG_SOURCE, PKG_SOURCE_URL and PKG_HASH instead of Build/Prepare.
+# Built from the tree that this lies in, as a feed of one's own (`src-link`). openwrt/feed writes a recipe that stands alone.
 PKG_MAINTAINER:=The warren authors
 PKG_LICENSE:=MIT OR Apache-2.0
 PKG_LICENSE_FILES:=LICENSE-MIT LICENSE-APACHE
@@ -32,6 +31,9 @@ include $(WARREN_RUST_DIR)/rust-package.mk
 ifneq ($(filter mips mipsel powerpc,$(ARCH)),)
   CARGO_RUSTFLAGS+=--cfg=fix_y2038
 endif
+
+# The SDK's profile unwinds. A panic would then end one thread, and procd would not restart what is left.
+CARGO_RUSTFLAGS+=-Cpanic=abort
 
 export LIBSQLITE3_FLAGS:=$(shell grep ^- $(CURDIR)/../../cross/sqlite-flags)
 
@@ -91,11 +93,11 @@ endef
 Package/warren-minimal/conffiles = $(Package/warren/conffiles)
 Package/warren-router/conffiles = $(Package/warren/conffiles)
 
-# Only a first installation forbids public rooms: in the packed file, an upgrade would bring that to every unedited one. After a
+# Only a first installation gets safe defaults: in the packed file, an upgrade would bring them to every unedited one. After a
 # sysupgrade or a removal, the key shows that the node is not new. warren-minimal has public rooms only.
 define Package/warren/postinst
 if [ "$${PKG_UPGRADE}" != 1 ] && [ ! -e "$${IPKG_INSTROOT}/etc/warren/identity.key" ]; then
-	sed -i "s/#option public_rooms '1'/option public_rooms '0'/" "$${IPKG_INSTROOT}/etc/config/warren"
+	sed -Ei "s/#(option (public_rooms|files_in_flash|mdns_everywhere)) '1'/\1 '0'/" "$${IPKG_INSTROOT}/etc/config/warren"
 fi
 endef
 
@@ -124,11 +126,12 @@ define Build/Compile
 endef
 
 define Package/warren-minimal/install
-	$(INSTALL_DIR) $(1)/usr/bin $(1)/etc/init.d $(1)/etc/config $(1)/etc/hotplug.d/ntp $(1)/usr/share/warren
+	$(INSTALL_DIR) $(1)/usr/bin $(1)/etc/init.d $(1)/etc/config $(1)/etc/hotplug.d/ntp $(1)/etc/hotplug.d/block $(1)/usr/share/warren
 	$(INSTALL_BIN) $(PKG_INSTALL_DIR)/bin/warren $(1)/usr/bin/warren
 	$(INSTALL_BIN) ./files/warren.init $(1)/etc/init.d/warren
 	$(INSTALL_CONF) ./files/warren.config $(1)/etc/config/warren
 	$(INSTALL_BIN) ./files/warren.ntp $(1)/etc/hotplug.d/ntp/80-warren
+	$(INSTALL_BIN) ./files/warren.block $(1)/etc/hotplug.d/block/80-warren
 	$(INSTALL_DATA) $(PKG_BUILD_DIR)/licences.txt $(1)/usr/share/warren/licences.txt
 endef
 
