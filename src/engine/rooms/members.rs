@@ -415,6 +415,23 @@ mod tests {
     }
 
     #[test]
+    fn a_neighbour_that_never_announced_itself_here_is_gone_if_it_does_not_answer_the_room() {
+        let (mut members, now) = (Members::default(), Instant::now());
+        let (patience, time): (OfflineAfter, _) = ("5s".parse().unwrap(), Timestamp::from_bits(1));
+        let peers @ [dead, alive, older] = [(); 3].map(|()| PeerId::random());
+        members.set_patience(patience);
+        for peer in peers {
+            members.subscribed(peer, now);
+            members.set_older(&peer, peer == older);
+            members.on_asked(&peer, Some(time), now);
+        }
+        members.announced(&alive, Some(time), Some(patience));
+        let end = now + patience.answer();
+        members.take_missing(end);
+        assert_eq!([members.next_gone(end), members.next_gone(end)], [Some(dead), None]);
+    }
+
+    #[test]
     fn the_number_of_neighbours_stays_correct() {
         let (mut members, now) = (Members::default(), Instant::now());
         let peers: [PeerId; 3] = std::array::from_fn(|_| PeerId::random());

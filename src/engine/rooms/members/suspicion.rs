@@ -45,7 +45,7 @@ struct Suspicion {
 
 impl Member {
     fn answers(&self) -> bool {
-        self.announced != Timestamp::default()
+        self.announced != Timestamp::default() || self.pulse.is_some()
     }
 
     /// The connection of a neighbour without a pulse shows when it is gone.
@@ -167,6 +167,10 @@ impl Members {
 
     /// The room was asked for a member. `time`: that of another member's question, which a later announcement has answered.
     pub(crate) fn on_asked(&mut self, peer: &PeerId, time: Option<Timestamp>, now: Instant) {
+        // A neighbour's announcement may never have come this far. The one who asks has had it.
+        if let Some(member) = self.all.get_mut(peer).filter(|member| !member.answers() && !member.is_older) {
+            member.pulse = self.doubts.patience;
+        }
         let is_open = |member: &&Member| member.answers() && time.is_none_or(|time| member.announced < time);
         let Some(member) = self.all.get(peer).filter(is_open) else { return };
         let wait = member.wait(self.doubts.patience);
