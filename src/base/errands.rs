@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use async_channel::Receiver;
+use futures::channel::oneshot;
 
 use crate::base::{limits, mutex::Mutex, on_thread};
 
@@ -70,10 +70,10 @@ impl Errands {
     pub(crate) fn fetch<T: Send + 'static>(
         self: &Arc<Self>,
         errand: impl FnOnce() -> T + Send + 'static,
-    ) -> Receiver<T> {
-        let (sender, receiver) = async_channel::bounded(1);
+    ) -> oneshot::Receiver<T> {
+        let (sender, receiver) = oneshot::channel();
         // The receiver may be gone.
-        self.run(Box::new(move || drop(sender.try_send(errand()))));
+        self.run(Box::new(move || drop(sender.send(errand()))));
         receiver
     }
 
@@ -116,14 +116,14 @@ mod tests {
 
     #[test]
     fn a_quick_errand_is_like_a_call() {
-        assert_eq!(Errands::new(Duration::from_secs(60)).fetch(|| 7).try_recv(), Ok(7));
+        assert_eq!(Errands::new(Duration::from_secs(60)).fetch(|| 7).try_recv(), Ok(Some(7)));
     }
 
     #[test]
     fn errands_behind_one_that_hangs_are_bounded_and_keep_their_order() {
         let errands = Errands::new(Duration::from_millis(1));
         let ((release, hang), (done, order)) = (async_channel::bounded::<()>(1), std::sync::mpsc::channel());
-        assert!(errands.fetch(move || hang.recv_blocking()).is_empty() && errands.is_behind());
+        assert!(errands.fetch(move || hang.recv_blocking()).try_recv() == Ok(None) && errands.is_behind());
         for number in 1..2 * limits::ERRANDS {
             let done = done.clone();
             let is_taken = errands.run(Box::new(move || done.send(number).expect("a receiver")));

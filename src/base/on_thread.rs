@@ -7,6 +7,7 @@ use std::{io, sync::Once, thread, time::Duration};
 
 use async_channel::{Receiver, bounded};
 use async_io::Async;
+use futures::channel::oneshot;
 
 use crate::base::limits;
 
@@ -21,9 +22,18 @@ pub fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
     Ok(receiver)
 }
 
+/// The same with a future of the result.
+pub(crate) fn spawn<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<oneshot::Receiver<T>> {
+    let (sender, receiver) = oneshot::channel();
+    // The receiver may be gone.
+    detach(move || drop(sender.send(work()))).map(|()| receiver)
+}
+
 /// The same for a task, which waits for the result.
 pub(crate) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-    on_thread(work)?.recv().await.map_err(io::Error::other)
+    spawn(work)?.await.map_err(io::Error::other)
 }
 
 /// The same for work without a result.

@@ -197,6 +197,11 @@ impl Asked {
         Self::bare(&table::HISTORY)
     }
 
+    /// For a typed command that is given once more.
+    pub(super) fn again(&self) -> Self {
+        Asked { row: self.row, fields: Fields::typed(self.fields.value.clone()) }
+    }
+
     /// Checks the fields.
     pub(super) fn order(self) -> Result<Order, BadLine> {
         Ok(Order { command: self.row.command(&self.fields)?, asked: self })

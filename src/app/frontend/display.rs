@@ -5,7 +5,10 @@ mod status;
 use tinyjson::JsonValue;
 
 pub(super) use self::status::status;
-use super::{json::Reading, local_time, mainline, qr, text};
+use super::{
+    json::{self, Reading},
+    local_time, mainline, qr, text,
+};
 use crate::{
     base::features::{self, Feature},
     net::nat::report::{Reachability, quic_addr},
@@ -226,7 +229,7 @@ fn links(line: &JsonValue, view: &View<'_>) -> String {
     if !features::HAS_EDITING || !view.is_terminal {
         return String::new();
     }
-    let quote = line.has("quote").then(|| (label(&line["quote"]), line["quote"].text("text")));
+    let quote = json::value::field(line, "quote").map(|quote| (label(quote), quote.text("text")));
     let handle =
         line.text(if line.has("corrects") { "corrects" } else { "messageId" }).get(..6).unwrap_or_default();
     format!("  ^{handle}{}", text::links(line.has("edited"), line.has("replyTo"), quote))
@@ -305,10 +308,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        app::frontend::{
-            commands::{self, Asked},
-            json,
-        },
+        app::frontend::commands::{self, Asked},
         base::metrics::DialOutcome,
         engine::{
             api::{Answer, Diagnosis, MainlineStatus, Stats, WhoAmI},

@@ -193,11 +193,7 @@ impl Output {
     pub async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
         if let Some(errands) = &self.errands {
             let bytes = bytes.to_vec();
-            return errands
-                .fetch(move || standard_streams::write(bytes))
-                .recv()
-                .await
-                .map_err(io::Error::other)?;
+            return errands.fetch(move || standard_streams::write(bytes)).await.map_err(io::Error::other)?;
         }
         while !bytes.is_empty() {
             let chunk = &bytes[..bytes.len().min(self.most)];

@@ -24,7 +24,7 @@ use self::{
     input::{Input, Source},
     interactive::Interactive,
     parse::ParsedLine,
-    question::Question,
+    question::{Occasion, Question},
     render::render,
 };
 use super::{
@@ -172,15 +172,15 @@ async fn read(
     let mut current = guest().and_then(|guest| guest.room.clone());
     let (mut shown, mut sent) = (Vec::new(), Vec::new());
     // An order that has succeeded. The inner `None` is the start of the node.
-    let mut done = Some(None);
+    let mut done = Some(Occasion::Join);
     loop {
         if sent.len() >= SENDS || !input.is_ready() {
             await_sent(&mut sent, handle, &mut shown).await;
         }
         if Question::IS_BUILT
-            && let Some(order) = done.take()
+            && let Some(occasion) = done.take()
         {
-            let raised = features::run_if(|| Question::IS_BUILT, question.raise(order, handle));
+            let raised = features::run_if(|| Question::IS_BUILT, question.raise(occasion, handle));
             shown.extend(raised.await.flatten());
         }
         if Question::IS_BUILT && done.is_none() {
@@ -217,7 +217,7 @@ async fn read(
             ParsedLine::Order(Order { mut command, asked }) => {
                 guest().inspect(|guest| guest.locate(&mut command));
                 style.note_dial(&command);
-                let (step, copy) = (Move::of(&command), Question::IS_BUILT.then(|| command.clone()));
+                let (step, occasion) = (Move::of(&command), Occasion::of(&command, &asked));
                 match handle.request(input.in_mode(command)).await {
                     Ok(answer) => {
                         input.is_astray &= matches!(step, Move::Stay | Move::Leave(_));
@@ -225,7 +225,7 @@ async fn read(
                         let code = features::run_if(|| features::PRIVATE.is_built, code).await;
                         let mut text = answered(&step, &asked, answer, style, &mut current);
                         text.extend(code.flatten().as_deref());
-                        done = copy.map(|command| Some(Order { command, asked }));
+                        done = occasion;
                         text
                     }
                     Err(refusal) => refused(&step, &refusal, &mut current),

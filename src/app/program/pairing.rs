@@ -18,7 +18,7 @@ use crate::{
             ctl::{self, CtlError},
         },
     },
-    base::on_thread::on_thread,
+    base::on_thread,
     engine::settings::IdentitySource,
 };
 
@@ -56,10 +56,10 @@ pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
     let prelude = move |handle| -> future::BoxedLocal<bool> {
         Box::pin(async move {
             // The client blocks, as it does in a process of its own.
-            let thread = on_thread(move || ctl::pair_own_node(ours, &args));
+            let thread = on_thread::spawn(move || ctl::pair_own_node(ours, &args));
             control::serve_client(theirs, handle).await;
             let result = match thread {
-                Ok(thread) => thread.recv().await.ok(),
+                Ok(thread) => thread.await.ok(),
                 Err(e) => Some(Err(CtlError::Start(e.to_string()))),
             };
             let stays = matches!(result, Some(Ok(true)));

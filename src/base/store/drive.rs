@@ -47,7 +47,7 @@ impl Drive {
         let drive = self.clone();
         Box::pin(async move {
             let result = result.ok_or_else(silence)?;
-            match timeout(drive.patience, result.recv()).await {
+            match timeout(drive.patience, result).await {
                 Some(result) => result.map_err(io::Error::other)?,
                 None => Err(drive.give_up()),
             }
@@ -124,7 +124,7 @@ mod tests {
         let drive = Drive { patience: Duration::from_secs(60), ..drive };
         block_on(drive.call::<()>(|| panic!("a call to a silent disk"))).expect_err("it is refused");
         drop(release);
-        drive.errands.fetch(|| ()).recv_blocking().expect("the thread catches up");
+        block_on(drive.errands.fetch(|| ())).expect("the thread catches up");
         assert_eq!(block_on(drive.call(|| Ok(7))).ok(), Some(7));
     }
 }

@@ -26,7 +26,7 @@ use crate::{
     },
     base::{
         features,
-        on_thread::{on_thread, start_reactor},
+        on_thread::{self, start_reactor},
         standard_streams::waiting,
         timeout::timeout,
     },
@@ -180,11 +180,15 @@ pub(super) fn ask_each<T: Send + 'static>(
     loop {
         for node in unasked.by_ref().take(limits::FLEET_AT_ONCE - asked.len()) {
             let (ask, peer) = (ask.clone(), node.text("peerId").to_owned());
-            asked.push_back((node, Instant::now() + time, on_thread(move || ask(peer)).map_err(no_thread)?));
+            asked.push_back((
+                node,
+                Instant::now() + time,
+                on_thread::spawn(move || ask(peer)).map_err(no_thread)?,
+            ));
         }
         let Some((node, deadline, answer)) = asked.pop_front() else { break };
         let rest = deadline.saturating_duration_since(Instant::now());
-        let answer = smol::future::block_on(timeout(rest, answer.recv())).and_then(Result::ok);
+        let answer = smol::future::block_on(timeout(rest, answer)).and_then(Result::ok);
         let answer = answer
             .unwrap_or_else(|| Err(CtlError::Failed("no answer in time; --timeout waits longer".into())));
         let name = display::peer(node).trim_end().to_owned();

@@ -209,7 +209,7 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
         copy(&mut input, &mut |bytes| socket.write_all(bytes)).and(socket.shutdown(Shutdown::Write))
     };
     // Nobody waits for the result after a failure of the other direction.
-    let uploaded = on_thread::on_thread(upload).map_err(CtlError::Stdio)?;
+    let uploaded = on_thread::spawn(upload).map_err(CtlError::Stdio)?;
     match copy(&mut channel, &mut |bytes| write(bytes)) {
         // The node says why.
         Err(e) if e.kind() == io::ErrorKind::ConnectionReset && is_taken => {}
@@ -225,7 +225,7 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
         client.patience = TUNNEL_PATIENCE * 2;
         client.upgrade_again().map_err(|e| CtlError::Failed(e.to_string()))?;
     }
-    match smol::future::block_on(timeout(GOODBYE, uploaded.recv())) {
+    match smol::future::block_on(timeout(GOODBYE, uploaded)) {
         Some(Ok(Ok(()))) => Ok(()),
         _ => Err(CtlError::Failed("the connection has ended before standard input did".into())),
     }

@@ -14,8 +14,7 @@ use crate::{
     base::{
         delay::Delay,
         faults::{FaultList, Kind, faults},
-        logs,
-        on_thread::on_thread,
+        logs, on_thread,
     },
     engine::{limits::NAMED_RETRY_MOST, settings::mqtt::CertificateFiles},
     net::transport::{ServerConfig, readiness::PolledSocket},
@@ -60,8 +59,7 @@ async fn reopen(files: CertificateFiles, addr: SocketAddr, faults: FaultList) ->
 
 async fn open(files: CertificateFiles, addr: SocketAddr) -> Result<Opened, String> {
     // They may be on a slow disk.
-    let reading = on_thread(move || files.read(&mut Vec::new())).map_err(|e| e.to_string())?;
-    let tls = reading.recv().await.map_err(|e| e.to_string())??;
+    let tls = on_thread::run(move || files.read(&mut Vec::new())).await.map_err(|e| e.to_string())??;
     let bound = MqttServer::bind(addr).map_err(|e| format!("--mqtt '{addr}' cannot be used: {e}"))?;
     Ok((tls, bound.listener))
 }

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     app::frontend::{
-        commands::Order,
+        commands::{Asked, Order},
         mainline::{QUESTION, TO_INVITE, TO_JOIN, TO_PAIR, answer},
     },
     base::features,
@@ -30,6 +30,27 @@ pub(super) struct Question {
     pub(super) repeated: Option<Order>,
 }
 
+/// What may need the DHT.
+pub(super) enum Occasion {
+    /// An invitation, with the order that makes another one after a yes.
+    Invite(Option<Box<Order>>),
+    Pair,
+    /// The start, or a join by an invitation with a mark.
+    Join,
+}
+
+impl Occasion {
+    pub(super) fn of(command: &Command, asked: &Asked) -> Option<Self> {
+        match command {
+            _ if !Question::IS_BUILT => None,
+            Command::Invite { .. } => Some(Occasion::Invite(asked.again().order().ok().map(Box::new))),
+            Command::Accept(invitation) if invitation.has_mark() => Some(Occasion::Join),
+            Command::Pair(Some(_)) => Some(Occasion::Pair),
+            _ => None,
+        }
+    }
+}
+
 impl Question {
     /// Whether this build ever asks.
     pub(super) const IS_BUILT: bool = features::MAINLINE.is_built && features::EDITOR.is_built;
@@ -39,34 +60,25 @@ impl Question {
     }
 
     /// What to say at the start, or after an order that has succeeded.
-    pub(super) async fn raise(&mut self, after: Option<Order>, node: &Handle) -> Option<Shown> {
-        let mut is_pairing = false;
-        let is_invite = match after.as_ref().map(|order| &order.command) {
-            _ if !(Self::IS_BUILT && self.has_user) => return None,
-            Some(Command::Invite { .. }) => true,
-            Some(Command::Accept(invitation)) if invitation.has_mark() => false,
-            Some(Command::Pair(Some(_))) => {
-                is_pairing = true;
-                false
-            }
-            None => false,
-            Some(_) => return None,
-        };
+    pub(super) async fn raise(&mut self, occasion: Occasion, node: &Handle) -> Option<Shown> {
+        if !(Self::IS_BUILT && self.has_user) {
+            return None;
+        }
         let Ok(Answer::Mainline { choice, is_wanted, is_local }) =
             node.request(Command::MainlineChoice).await
         else {
             return None;
         };
-        let why = match (is_invite, is_pairing) {
-            (true, _) => is_local.then_some(TO_INVITE)?,
-            (_, true) => TO_PAIR,
-            _ => is_wanted.then_some(TO_JOIN)?,
+        let (why, invite) = match occasion {
+            Occasion::Invite(order) => (is_local.then_some(TO_INVITE)?, order.map(|order| *order)),
+            Occasion::Pair => (TO_PAIR, None),
+            Occasion::Join => (is_wanted.then_some(TO_JOIN)?, None),
         };
         if choice.is_some() {
             // The node itself warns those that join.
-            return is_invite.then(|| Shown::Text("* /mainline on, or --relay, lets other homes in".into()));
+            return invite.map(|_| Shown::Text("* /mainline on, or --relay, lets other homes in".into()));
         }
-        (self.is_open, self.invite) = (true, after.filter(|_| is_invite));
+        (self.is_open, self.invite) = (true, invite);
         Some(Shown::Text(format!("* {why}\n  {QUESTION}")))
     }
 

@@ -3,6 +3,7 @@
 use std::io;
 
 use async_channel::Sender;
+use futures::channel::oneshot;
 use libp2p::PeerId;
 
 use super::{log::Remembered, query::Found, window::Window};
@@ -33,7 +34,7 @@ pub(crate) struct Errand {
     pub(crate) room: Room,
     pub(crate) peer: PeerId,
     pub(crate) need: Need,
-    pub(crate) answer: Sender<Supply>,
+    pub(crate) answer: oneshot::Sender<Supply>,
 }
 
 pub(crate) struct Link {
@@ -51,9 +52,9 @@ impl Link {
     /// # Errors
     /// This node has left the room, cannot read its disk, or cannot read what the peer has sent.
     pub(super) async fn get(&self, room: &Room, peer: PeerId, need: Need) -> io::Result<Supply> {
-        let (answer, supply) = async_channel::bounded(1);
+        let (answer, supply) = oneshot::channel();
         // If the node has ended, the answer is dropped with the errand.
         let _ = self.errands.try_send(Errand { room: room.clone(), peer, need, answer });
-        supply.recv().await.map_err(|_| io::ErrorKind::ConnectionAborted.into())
+        supply.await.map_err(|_| io::ErrorKind::ConnectionAborted.into())
     }
 }

@@ -49,12 +49,12 @@ impl Saved {
     pub(super) fn load(&mut self, contacts: &mut Contacts, now: Instant) {
         let Some(path) = self.path.take() else { return };
         let faults = self.faults.clone();
-        let opened = Errands::new(DISK_PATIENCE).fetch(move || {
+        let mut opened = Errands::new(DISK_PATIENCE).fetch(move || {
             files::remove_leftovers(&path);
             StateFile::open_cache(Some(&path), limits::MAINLINE_FILE_BYTES, &faults)
         });
         // If the disk hangs, this run does without the file.
-        let (file, bytes) = opened.try_recv().unwrap_or_default();
+        let (file, bytes) = opened.try_recv().ok().flatten().unwrap_or_default();
         self.file = file;
         let Some(bytes) = bytes else { return };
         let text = crate::base::text_input::decode(&bytes);

@@ -21,7 +21,7 @@ use super::{
     system::{ResolvConf, Settings},
 };
 use crate::{
-    base::{logs, on_thread::on_thread, timeout::timeout},
+    base::{logs, on_thread, timeout::timeout},
     net::{
         address::Endpoint,
         connect_udp,
@@ -110,9 +110,7 @@ impl Resolver {
         }
         let (config, name) = (Arc::clone(&self.config), name.to_owned());
         let load = move || Settings::load(&config.resolv_conf, &config.hosts, &name);
-        if let Ok(loaded) = on_thread(load.clone())
-            && let Ok(settings) = loaded.recv().await
-        {
+        if let Ok(settings) = on_thread::run(load.clone()).await {
             return Ok(settings);
         }
         // No thread could be started: the loop waits for the disk.

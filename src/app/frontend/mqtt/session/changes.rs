@@ -10,7 +10,7 @@
 //! ```
 //! Fields are as in `record.rs`.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use super::{
     Delivery, Queue, Session, Terms, put,
@@ -37,7 +37,7 @@ pub(in crate::app::frontend::mqtt) struct Saved {
 }
 
 /// The index of each message that a commit has. Sessions share them.
-pub(in crate::app::frontend::mqtt) type Written = BTreeMap<*const Publication, u32>;
+pub(in crate::app::frontend::mqtt) type Written = HashMap<*const Publication, u32>;
 
 impl Saved {
     pub(in crate::app::frontend::mqtt) fn on_filter(&mut self, filter: &str) {

@@ -87,7 +87,8 @@ pub(super) struct LineHistory {
 impl LineHistory {
     /// Opens the file. Returns the latest lines, too, the oldest of them first.
     pub(super) fn load(path: Option<PathBuf>) -> (Self, Vec<String>) {
-        let lines = path.clone().and_then(|path| ERRANDS.fetch(move || Self::read(&path)).try_recv().ok()?);
+        let lines =
+            path.clone().and_then(|path| ERRANDS.fetch(move || Self::read(&path)).try_recv().ok()??);
         (LineHistory { path }, lines.unwrap_or_default())
     }
 

@@ -16,8 +16,8 @@ use crate::{
 };
 
 pub(super) struct Thread {
-    jobs: Sender<Job>,
-    done: Receiver<Done>,
+    jobs: Sender<Box<Job>>,
+    done: Receiver<Box<Done>>,
     handle: io::Result<JoinHandle<()>>,
     /// Jobs that the thread has not answered.
     running: usize,
@@ -30,11 +30,12 @@ pub(super) struct Thread {
 
 impl Thread {
     pub(super) fn start(mut work: impl FnMut(Job) -> Done + Send + 'static) -> Self {
-        let ((jobs, to_do), (sender, done)) = (async_channel::unbounded(), async_channel::unbounded());
+        let ((jobs, to_do), (sender, done)) =
+            (async_channel::unbounded::<Box<Job>>(), async_channel::unbounded());
         let run = move || {
             while let Ok(job) = to_do.recv_blocking() {
                 // The node may have ended.
-                let _ = sender.try_send(work(job));
+                let _ = sender.try_send(work(*job).into());
             }
         };
         let handle = on_thread::start(Box::new(run), limits::DATABASE_STACK_BYTES);
@@ -60,7 +61,7 @@ impl Thread {
 
     /// Returns whether the thread has taken the job.
     pub(super) fn send(&mut self, job: Job) -> bool {
-        let is_sent = !self.is_silent && self.jobs.try_send(job).is_ok();
+        let is_sent = !self.is_silent && self.jobs.try_send(job.into()).is_ok();
         self.running += usize::from(is_sent);
         is_sent
     }
@@ -70,7 +71,7 @@ impl Thread {
         loop {
             let done = async {
                 match self.done.recv().await {
-                    Ok(done) => Some(done),
+                    Ok(done) => Some(*done),
                     Err(_) => future::pending().await,
                 }
             };

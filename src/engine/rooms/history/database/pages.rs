@@ -2,7 +2,7 @@
 //! damaged header. `secure_delete` wipes freed pages, so each row that is found is a current one.
 //! <https://sqlite.org/fileformat2.html> describes the pages in section 1.6, and the records in 2.1.
 
-use std::{collections::BTreeMap, fs::File, io, os::unix::fs::FileExt};
+use std::{collections::HashMap, fs::File, io, os::unix::fs::FileExt};
 
 use rusqlite::types::Value;
 
@@ -17,7 +17,7 @@ pub(super) struct Pages<'a> {
     main: &'a File,
     wal: Option<&'a File>,
     /// The pages that the log has, with their offsets there.
-    logged: BTreeMap<u32, u64>,
+    logged: HashMap<u32, u64>,
     page_bytes: usize,
     count: u32,
     /// Reads that the disk has refused.

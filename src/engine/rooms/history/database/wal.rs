@@ -7,7 +7,7 @@
 //! ```
 //! Each checksum goes on from the one before. The salt changes when the log begins anew, and outdated frames keep the old one.
 
-use std::{collections::BTreeMap, fs::File, os::unix::fs::FileExt};
+use std::{collections::HashMap, fs::File, os::unix::fs::FileExt};
 
 use super::limits;
 
@@ -27,8 +27,8 @@ pub(super) fn lost_commits(wal: &File) -> usize {
 }
 
 /// Where the log has the latest committed version of each page, and the number of the database's pages at the last commit.
-pub(super) fn pages(wal: &File, page_bytes: usize) -> (BTreeMap<u32, u64>, Option<u32>) {
-    let (mut pages, mut open, mut count) = (BTreeMap::new(), Vec::new(), None);
+pub(super) fn pages(wal: &File, page_bytes: usize) -> (HashMap<u32, u64>, Option<u32>) {
+    let (mut pages, mut open, mut count) = (HashMap::new(), Vec::new(), None);
     scan(wal, page_bytes, &mut |[number, committed], offset| {
         open.push((number, offset));
         if committed != 0 {

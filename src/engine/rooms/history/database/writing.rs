@@ -1,6 +1,6 @@
 //! Applies the changes that a node hands over.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use super::{
     View, Work,
@@ -197,7 +197,7 @@ impl<'sql> Work<'sql> {
 
 /// Gives messages the offsets that follow in the same batch, so that their rows are written once.
 fn anticipate_offsets(writes: &mut [Write]) {
-    let mut offsets = BTreeMap::new();
+    let mut offsets = HashMap::new();
     for write in writes.iter_mut().rev() {
         match write {
             Write::Offset(_, id, offset) => _ = offsets.insert(*id, *offset),

@@ -123,7 +123,7 @@ pub(crate) fn supply(
         }
     }
     // The exchange may have ended.
-    let _ = answer.try_send(supply);
+    let _ = answer.send(supply);
 }
 
 /// Encodes which lines this node wants of the `runs` that a neighbour has listed.

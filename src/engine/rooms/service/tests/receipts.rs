@@ -48,14 +48,19 @@ fn with_holes() -> (Network, Vec<Arc<[u8]>>) {
 
 /// The author reads the runs that member 1 lists to a peer. Returns the lines that leave its outbox.
 fn confirmed(network: &mut Network, peer: PeerId) -> Vec<usize> {
-    let (answer, supply) = async_channel::bounded(1);
+    let (answer, mut supply) = futures::channel::oneshot::channel();
     let need = Need::Runs(numbers::encode_request(Default::default(), i64::MIN, 0));
     network.machines[1]
         .node
         .in_rooms(|rooms, _| rooms.on_errand(Errand { room: room(), peer, need, answer }));
     network.run(SECOND);
     let (member, author) = (network.machines[1].id, &mut network.machines[0].node.rooms);
-    author.sending.note_listed(&room(), &member, &supply.try_recv().expect("runs").bytes, &author.shared);
+    author.sending.note_listed(
+        &room(),
+        &member,
+        &supply.try_recv().ok().flatten().expect("runs").bytes,
+        &author.shared,
+    );
     let Answer::Outbox(waiting) = author.list_outbox() else { panic!("no outbox") };
     (0..LINES)
         .filter(|index| waiting.iter().all(|line| line.content.text().0 != format!("0 {index}")))
