@@ -45,6 +45,13 @@ class Both(Case):
         ROUTER.sh(f"{SERVICE} down && {SERVICE} boot && ! {SERVICE} running")
         self.assertEqual(ROUTER.sh("uci get warren.main.bootstrap"), "127.0.0.1:1 127.0.0.1:2\n")
 
+    def test_warren_up_joins_a_room_for_good(self) -> None:
+        ROUTER.configure(service.section({"listen": ADDRESS, "mdns": "0"}))
+        invitation = self.enterContext(Laptop(ROUTER)).warren("invite", "--private", "den").stdout.strip()
+        self.assertIn("wrote enabled", ROUTER.sh(f"warren up --nick gate '{invitation}'"))
+        ROUTER.sh(f"warren down && ! {SERVICE} running && warren up")
+        self.assertEqual((self.status()["nick"], self.status()["rooms"]), ("gate", ["den"]))
+
     def test_a_setting_that_would_end_the_node_is_a_fault_until_it_is_gone(self) -> None:
         self.begin(listen=[], public_rooms="0")
         for name, value in ("web", "127.0.0.1:80"), ("udp_port", "443"), ("room", "plaza"), ("nik", "gate"):

@@ -102,14 +102,14 @@ async function followPairing() {
 	for (;;) {
 		await new Promise((resolve) => setTimeout(resolve, 1000));
 		const [ state, ...said ] = (await run('pairing')).stdout.split('\n');
-		/* Two lines for a terminal follow the code. */
+		/* Two lines for a terminal follow the code. If another network needs an option, a command with that comes first. */
 		const at = said.findIndex((line) => /^\w{4}(-\w{4})+$/.test(line));
 		if (isCancelled)
 			return;
 		if (state === 'ended')
 			return dialog(_('Pair a device'), [ paragraph(said.slice(at < 0 ? 0 : at + 3).join('\n')) ]);
 		if (at >= 0 && !command.textContent)
-			command.textContent = `warren pair ${said[at]}`;
+			command.textContent = said.join('\n').match(/warren pair .*/)[0];
 	}
 }
 
