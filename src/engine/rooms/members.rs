@@ -417,7 +417,7 @@ mod tests {
     #[test]
     fn a_neighbour_that_never_announced_itself_here_is_gone_if_it_does_not_answer_the_room() {
         let (mut members, now) = (Members::default(), Instant::now());
-        let (patience, time): (OfflineAfter, _) = ("5s".parse().unwrap(), Timestamp::from_bits(1));
+        let (patience, time) = (OfflineAfter::new(5).expect("in range"), Timestamp::from_bits(1));
         let peers @ [dead, alive, older] = [(); 3].map(|()| PeerId::random());
         members.set_patience(patience);
         for peer in peers {
