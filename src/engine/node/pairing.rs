@@ -233,11 +233,14 @@ impl Node {
         outcome.message = format!("paired with {name} ({peer})\n");
         let grantee = Grantee::Peer(*peer);
         self.paired.grant_all(&grantee, &wish.rights)?;
-        // Those of an earlier pairing, too.
-        let ours = self.paired.list().grants_to(&grantee).map(|grant| grant.right);
-        outcome.message += &format!("what {name} may use here: {}", listed(&mut { ours }));
+        // Also those of an earlier pairing, and those that the configuration gives to this name.
+        self.change_rights();
+        let holder = self.holder(grantee);
+        let mut ours = holder.rights.into_iter().chain(holder.configured);
+        outcome.message += &format!("what {name} may use here: {}", listed(&mut ours));
         let theirs =
-            listed(&mut theirs.split(' ').take(limits::PAIRING_RIGHTS).filter_map(|word| word.parse().ok()));
+            theirs.split(' ').take(limits::PAIRING_RIGHTS).filter_map(|word| word.parse::<Right>().ok());
+        let theirs = listed(&mut theirs.map(|right| right.to_string()));
         outcome.message += &format!("\nwhat {name} has granted you: {theirs}");
         if theirs.split(", ").any(|right| right == "port 22") {
             outcome.message += &format!("; 'warren ssh USER@{name}' logs in");
@@ -274,8 +277,8 @@ impl Node {
 }
 
 /// As `port 22, files`.
-fn listed(rights: &mut dyn Iterator<Item = Right>) -> String {
-    let word = |right| format!("{}{right}", if matches!(right, Right::Port(_)) { "port " } else { "" });
+fn listed(rights: &mut dyn Iterator<Item = String>) -> String {
+    let word = |right: String| if right.parse::<u16>().is_ok() { format!("port {right}") } else { right };
     let words: Vec<String> = rights.map(word).collect();
     if words.is_empty() { "nothing".into() } else { words.join(", ") }
 }
