@@ -148,11 +148,15 @@ pub fn lagged(missed: usize) -> String {
 
 /// Encodes the answer to a command as one line.
 pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, Refusal>) -> String {
+    match result {
+        Ok(answer) => answer_object(name, id, answer),
+        Err(why) => refusal(name, id, why),
+    }
+    .line()
+}
+
+fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
     let refused = |why| refusal(name, id, why);
-    let answer = match result {
-        Ok(answer) => answer,
-        Err(refusal) => return refused(refusal).line(),
-    };
     let ok = Object::event("ok").text("cmd", name).id(id);
     match answer {
         Answer::Done | Answer::Body(_) | Answer::Monitoring(_) | Answer::Found(_) | Answer::IsFounded(_) => {
@@ -165,9 +169,7 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         Answer::Fleet(_) if !features::FLEET.is_built => ok,
         Answer::Muted(_) if !features::MODERATION.is_built => ok,
         Answer::Removed { .. } | Answer::Roster(_) if !features::PRIVATE.is_built => ok,
-        Answer::Revised { answer, original } => {
-            Object::continued(answer_line(name, id, &Ok(Answer::clone(answer)))).text("original", original)
-        }
+        Answer::Revised { answer, original } => answer_object(name, id, answer).text("original", original),
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
         Answer::SentLines { room, ids, refusal, is_brief } => {
             let head = refusal.as_deref().map_or(ok, refused);
@@ -218,7 +220,6 @@ pub(crate) fn answer_line(name: &str, id: Option<&str>, result: &Result<Answer, 
         }
         Answer::Reloaded(changes) => words(words(ok, "changed", &changes.live), "restart", &changes.restart),
     }
-    .line()
 }
 
 fn history(ok: Object, messages: &[Message]) -> Object {

@@ -28,6 +28,10 @@ pub(super) fn of_event(lines: String, event: &Event, node: &Handle) -> String {
 
 /// `line`: the answer in JSON.
 pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &Handle) -> String {
+    let answer = match answer {
+        Ok(Answer::Revised { answer, .. }) => Ok(&**answer),
+        other => other.as_ref(),
+    };
     match answer {
         Ok(Answer::WhoAmI(me) | Answer::Status { me, .. }) => with_list(&line, &me.rooms, node),
         Ok(
@@ -36,7 +40,6 @@ pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &H
             | Answer::Sent { room, .. }
             | Answer::SentLines { room, .. },
         ) => with_flag(line, room, node),
-        Ok(Answer::Revised { answer, .. }) => of_answer(line, &Ok(Answer::clone(answer)), node),
         Ok(Answer::Invitation { invitation, .. }) if features::HAS_BROWSERS => {
             Object::continued(line).maybe("link", peer_page::link(invitation, node).as_ref()).line()
         }

@@ -41,7 +41,7 @@ pub(crate) enum Answer {
     /// To `Command::Revise`, before its line is known.
     Found(Box<FoundLine>),
     /// To `Command::Revise`: the answer to its message, and the text that the line had.
-    Revised { answer: Arc<Answer>, original: String },
+    Revised { answer: Box<Answer>, original: String },
     /// To a message for the outbox, and to `Command::Unsend`.
     Line(Box<OutboxLine>),
     /// To `Command::Outbox`.

@@ -78,7 +78,7 @@ pub(crate) enum Command {
     /// What a `Handle` does with a file, or in many steps. The node never gets one.
     Chore(Chore),
     /// Return this answer, which a frontend has made itself, in the order of all answers.
-    Echo(Arc<Answer>),
+    Echo(Box<Answer>),
     /// List the lines that wait in the outbox.
     Outbox,
     /// Take a line out of the outbox: the one with this ID, or else the latest for a room.

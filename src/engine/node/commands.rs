@@ -1,9 +1,6 @@
 //! What the node does for each command.
 
-use std::{
-    sync::Arc,
-    time::{Instant, SystemTime},
-};
+use std::time::{Instant, SystemTime};
 
 use libp2p::Multiaddr;
 
@@ -78,9 +75,7 @@ impl Node {
             }
             Command::Mainline(is_on) => return self.choose_mainline(is_on, request.answer),
             Command::MainlineChoice => Ok(self.mainline_answer()),
-            Command::Echo(answer) if features::HAS_LARGE || features::QR.is_built => {
-                Ok(Arc::unwrap_or_clone(answer))
-            }
+            Command::Echo(answer) if features::HAS_LARGE || features::QR.is_built => Ok(*answer),
             Command::Part(_) | Command::InMode(..) | Command::Chore(_) | Command::Echo(_) => {
                 Err(Refusal::LocalOnly)
             }
