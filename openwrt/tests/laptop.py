@@ -25,8 +25,8 @@ class Laptop(contextlib.ExitStack):
         router.until(lambda: self.warren("status").returncode == 0, "the laptop's node")
         self.id = self.warren("id", "--short").stdout.strip()
 
-    def warren(self, *words: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run([*self.program, *words], input="", capture_output=True, text=True, timeout=PATIENCE)
+    def warren(self, *words: str, typed: str = "") -> subprocess.CompletedProcess[str]:
+        return subprocess.run([*self.program, *words], input=typed, capture_output=True, text=True, timeout=PATIENCE)
 
     def pair(self, options: str = "") -> None:
         self.router.sh(f": >/tmp/code; warren pair --name laptop {options} >/tmp/code 2>&1 &")
@@ -41,8 +41,8 @@ class Laptop(contextlib.ExitStack):
                        "tee ~/.ssh/authorized_keys >/etc/dropbear/authorized_keys; chmod 700 ~\n"
                        "dropbear -B -R -p 127.0.0.1:22 >/dev/null 2>&1")
 
-    def ssh(self, command: str) -> str:
+    def ssh(self, command: str, typed: str = "") -> str:
         """What a command prints on a terminal of the router."""
         options = ["-oBatchMode=yes", "-oStrictHostKeyChecking=accept-new", f"-oUserKnownHostsFile={self.home}/hosts"]
         return self.warren("ssh", "-tt", "-F/dev/null", f"-i{self.home}/key", *options, "root@router",
-                           f"export PATH=/usr/sbin:/usr/bin:/sbin:/bin; {command}").stdout
+                           f"export PATH=/usr/sbin:/usr/bin:/sbin:/bin; {command}", typed=typed).stdout

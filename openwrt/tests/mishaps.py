@@ -61,6 +61,34 @@ class Both(Case):
             ROUTER.until(lambda: not self.faults(), "its end")
         self.assertEqual(ROUTER.pid(), self.node)
 
+    def test_a_mistyped_switch_neither_ends_nor_opens_the_node(self) -> None:
+        self.begin(public_rooms="0")
+        for name, value in ("public_rooms", "nope"), ("enabled", "ture"):
+            self.change(f"set warren.main.{name}={value}")
+            ROUTER.until(lambda value=value: value in self.faults(), "the fault")
+            self.assertEqual(self.status()["rooms"], [])
+
+    def test_a_stray_quote_costs_only_its_line(self) -> None:
+        self.begin(public_rooms="0", allow=PEER)
+        lines = self.lines()
+        ROUTER.sh("""sed -i "/^config/a option nick 'Bob's router'" /etc/config/warren""")
+        for action in "reload", "restart":
+            ROUTER.sh(f"{SERVICE} {action}")
+            ROUTER.until(lambda: "(nick) is left out: a quote" in self.faults(), "the fault")
+            self.assertEqual(self.lines(), lines)
+        ROUTER.sh("sed -i /Bob/d /etc/config/warren")
+
+    def test_down_asks_before_it_locks_its_own_login_out(self) -> None:
+        self.begin(allow_forward="22 from laptop")
+        laptop = self.enterContext(Laptop(ROUTER))
+        laptop.pair()
+        self.assertIn("may use here: port 22", ROUTER.sh("cat /tmp/code"))
+        laptop.start_dropbear()
+        self.assertIn("Switch off?", laptop.ssh("warren down", typed="n\n"))
+        self.assertEqual(ROUTER.pid(), self.node)
+        laptop.ssh("warren down", typed="y\n")
+        self.assertEqual(ROUTER.sh("uci get warren.main.enabled"), "0\n")
+
     def test_the_name_of_a_private_room_stays(self) -> None:
         self.begin(public_rooms="0")
         ROUTER.sh("warren invite --private Den")
