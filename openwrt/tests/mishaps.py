@@ -78,15 +78,23 @@ class Both(Case):
             self.assertEqual(self.lines(), lines)
         ROUTER.sh("sed -i /Bob/d /etc/config/warren")
 
-    def test_down_asks_before_it_locks_its_own_login_out(self) -> None:
+    def test_pairing_names_the_right_that_a_setting_gives_to_the_name(self) -> None:
+        self.begin()
+        self.enterContext(Laptop(ROUTER)).pair()
         self.begin(allow_forward="22 from laptop")
-        laptop = self.enterContext(Laptop(ROUTER))
-        laptop.pair()
+        ROUTER.sh("warren contacts remove laptop")
+        self.enterContext(Laptop(ROUTER)).pair()
         self.assertIn("may use here: port 22", ROUTER.sh("cat /tmp/code"))
+
+    def test_down_asks_before_it_locks_its_own_login_out(self) -> None:
+        self.begin()
+        laptop = self.enterContext(Laptop(ROUTER))
+        laptop.pair("--allow 22")
         laptop.start_dropbear()
-        self.assertIn("Switch off?", laptop.ssh("warren down", typed="n\n"))
+        self.assertIn("service warren down", laptop.ssh("warren down"))
+        self.assertIn("Switch off?", laptop.ssh(f"{SERVICE} down", typed="n\n"))
         self.assertEqual(ROUTER.pid(), self.node)
-        laptop.ssh("warren down", typed="y\n")
+        laptop.ssh(f"{SERVICE} down", typed="y\n")
         self.assertEqual(ROUTER.sh("uci get warren.main.enabled"), "0\n")
 
     def test_the_name_of_a_private_room_stays(self) -> None:
