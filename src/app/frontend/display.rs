@@ -368,10 +368,10 @@ mod tests {
                 traffic: [0; 2],
                 today: [5_000_000_000, 133],
                 keep_bytes: None,
-                reaches: Vec::new(),
+                reaches: Box::default(),
                 mainline: Some(Box::new(dht)),
-                faults: Vec::new(),
-                unjoined: Vec::new(),
+                faults: Box::default(),
+                unjoined: Box::default(),
             },
         );
         let parts = [

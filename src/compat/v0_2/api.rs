@@ -290,8 +290,8 @@ twins! {
         Stats(stats; traffic: [0; 2], lost: Vec::new(), reaches: Vec::new(), mainline: None),
         Status(
             me, stats, diagnosis;
-            traffic: [0; 2], today: [0; 2], keep_bytes: None, reaches: Vec::new(), mainline: None,
-            faults: Vec::new(), unjoined: Vec::new()
+            traffic: [0; 2], today: [0; 2], keep_bytes: None, reaches: Box::default(), mainline: None,
+            faults: Box::default(), unjoined: Box::default()
         ),
     ]
     lists History(room)

@@ -97,12 +97,12 @@ pub(crate) enum Answer {
         /// Bytes that the history of all rooms may take.
         keep_bytes: Option<usize>,
         /// How far back the history of each room reaches.
-        reaches: Vec<(Room, Reach)>,
+        reaches: Box<[(Room, Reach)]>,
         /// `None`: the mainline DHT is off.
         mainline: Option<Box<MainlineStatus>>,
-        faults: Vec<StandingFault>,
+        faults: Box<[StandingFault]>,
         /// The private rooms whose keys the node has, and that it is not in.
-        unjoined: Vec<Room>,
+        unjoined: Box<[Room]>,
     },
     /// To `Command::Nat`.
     Nat(NatInfo),

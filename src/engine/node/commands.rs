@@ -339,10 +339,10 @@ impl Node {
             traffic: self.bytes(),
             today: self.api.today.bytes,
             keep_bytes: budget,
-            reaches: self.rooms.reaches(),
+            reaches: self.rooms.reaches().into(),
             mainline: self.mainline_status(),
-            faults,
-            unjoined: self.rooms.membership().unjoined(),
+            faults: faults.into(),
+            unjoined: self.rooms.membership().unjoined().into(),
         }
     }
 }
