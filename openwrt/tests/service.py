@@ -173,6 +173,8 @@ class Options(Case):
 
     def test_the_packages_own_file_starts_nothing_until_it_is_enabled(self):
         default = (pathlib.Path(__file__).parent.parent / "warren/files/warren.config").read_text()
+        # A first installation has no private room of another test to return to.
+        ROUTER.sh("rm -rf /etc/warren")
         ROUTER.configure(default)
         ROUTER.sh(f"{SERVICE} start")
         self.assertEqual((self.log(), ROUTER.pid()), ([], None))
