@@ -247,7 +247,8 @@ impl PrivateRooms {
     /// See [`Sightings::is_namesake`](super::sightings::Sightings::is_namesake).
     pub(crate) fn is_namesake(&self, name: &Room, peer: &PeerId, nick: &Nick, by_presence: bool) -> bool {
         let Some(known) = self.known(name) else { return by_presence };
-        known.sightings.is_namesake(peer, nick, by_presence, &|other| known.lists(other))
+        let is_member = |other: &PeerId| known.access().is_some_and(|access| access.is_lasting_member(other));
+        known.sightings.is_namesake(peer, nick, by_presence, &is_member)
     }
 
     /// Notes what an admitted device announces of itself.

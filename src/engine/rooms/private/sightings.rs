@@ -95,20 +95,20 @@ impl Sightings {
         before.is_empty() || self.of(peer).is_namesake
     }
 
-    /// Whether a device has its nickname after another one that `is_listed`. `by_presence` is the verdict from the order in which
+    /// Whether a device has its nickname after another one that `is_member`. `by_presence` is the verdict from the order in which
     /// members came online, which every restart changes. It stands unless the stored order contradicts it.
     pub(super) fn is_namesake(
         &self,
         peer: &PeerId,
         nick: &Nick,
         by_presence: bool,
-        is_listed: &dyn Fn(&PeerId) -> bool,
+        is_member: &dyn Fn(&PeerId) -> bool,
     ) -> bool {
         let is_contradicted =
             self.0.get(peer).is_some_and(|own| own.is_namesake != by_presence && own.nick == nick.as_str())
                 && self
                     .called(nick)
-                    .any(|(other, sighting)| sighting.is_namesake == by_presence && is_listed(other));
+                    .any(|(other, sighting)| sighting.is_namesake == by_presence && is_member(other));
         by_presence != is_contradicted
     }
 

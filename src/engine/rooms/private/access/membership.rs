@@ -125,6 +125,14 @@ impl Access {
         self.member().is_some_and(|keys| keys.roster().present(peer).is_some())
     }
 
+    /// Whether a peer is listed, or is a newcomer that the next notice will list.
+    pub(crate) fn is_lasting_member(&self, peer: &PeerId) -> bool {
+        self.lists(peer)
+            || self
+                .member()
+                .is_some_and(|keys| keys.newcomers.contains_key(peer) && keys.ephemeral(peer).is_none())
+    }
+
     /// Whether a peer is listed, or needs no listing since it is ephemeral.
     pub(crate) fn includes(&self, peer: &PeerId) -> bool {
         self.lists(peer) || self.member().is_some_and(|keys| keys.ephemeral(peer).is_some())
