@@ -279,7 +279,7 @@ fn unless_blocked(result: Result<(), Error>) -> io::Result<()> {
 fn failed(e: Error) -> io::Error {
     match e {
         Error::Io(e) => e,
-        other => io::Error::other(other.to_string()),
+        other => io::Error::other(other),
     }
 }
 
