@@ -74,8 +74,7 @@ impl Service {
         let why = if own.is_some_and(|dir| dir.join("identity.key").exists()) {
             return Ok(());
         } else if geteuid().is_root()
-            && env::var("SUDO_USER")
-                .is_ok_and(|user| is_used(format!("/home/{user}/.local/state/warren").into()))
+            && sudo_users_home().is_some_and(|home| is_used(home.join(".local/state/warren")))
         {
             "you have a node of your own, so leave out sudo; for a second one, run this in root's own login, as by 'sudo su -'"
         } else if self.is_beside_system() {
@@ -170,6 +169,12 @@ impl Service {
             ))),
         }
     }
+}
+
+/// The home directory of the user who has typed `sudo`.
+fn sudo_users_home() -> Option<PathBuf> {
+    let (user, users) = (env::var("SUDO_USER").ok()? + ":", fs::read_to_string("/etc/passwd").ok()?);
+    users.lines().find(|line| line.starts_with(user.as_str()))?.split(':').nth(5).map(PathBuf::from)
 }
 
 pub(super) fn cannot_write(path: &Path, why: io::Error) -> CtlError {
