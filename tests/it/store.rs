@@ -209,7 +209,13 @@ fn a_retained_value_outlasts_a_kill_within_seconds() {
             .write(format!(r#"{{"cmd":"send","subject":"alarm","text":"{value}","retain":true}}"#) + "\n");
         until("the value on the disk", || {
             let bytes = fs::read(format!("{history}/history.db-wal")).ok()?;
-            String::from_utf8_lossy(&bytes).contains(value).then_some(())
+            // It counts once a frame with a commit mark has followed.
+            let page = u32::from_be_bytes(*bytes.get(8..)?.first_chunk()?) as usize;
+            let frames = bytes.get(32..)?.chunks_exact(24 + page);
+            frames
+                .skip_while(|frame| !String::from_utf8_lossy(frame).contains(value))
+                .any(|frame| frame[4..8] != [0; 4])
+                .then_some(())
         });
     }
     drop((ada, stranger));

@@ -290,7 +290,7 @@ fn the_longest_and_most_edits_fit_a_private_room_and_can_be_deleted() {
     let mut network = apart(1, true);
     network.machines[0].node.rooms.set_nick("n".repeat(32).parse().expect("a nickname"));
     say(&mut network, "x");
-    let edit = |bytes| Deed::Edit("x".repeat(bytes));
+    let edit = |bytes: usize| Deed::Edit(format!("{:y<bytes$}", "x "));
     let outdated = find(&mut network, "x", Deed::Delete);
     assert!(matches!(
         revise(&mut network, "x", edit(limits::EDIT_BYTES + 1)),
