@@ -28,7 +28,7 @@ SCRIPT = "extra_command() { :; }\n" + INIT + """
 LEFT_OUT = {
     "identity": "it is in /etc/warren", "identity-out": "for moving keys",
     "publish": "a router sends nothing by itself", "json": "its output is not read", "config": "the file itself",
-    "check": "for the script",
+    "check": "for the script", "skipped": "for the script",
     "control": "found in the environment", "state-dir": "always /etc/warren", "log-format": "always plain",
     "no-stdin": "always", "room-file": "the file itself is as secret",
     "no-stdout": "procd discards it", "offline-after": "for clusters",

@@ -53,7 +53,7 @@ options! {
     check: bool = switch();
 
     /// sentence about a setting that the script of a service has left out, to show as a fault; may be repeated
-    skipped: Vec<String> = value("text").reloads().needs(features::CONTROL).hidden();
+    skipped: Vec<String> = value("text").reloads().needs(features::CONTROL);
 
     ["Limits of the relay"]
 
