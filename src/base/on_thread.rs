@@ -23,7 +23,7 @@ pub fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
 }
 
 /// The same with a future of the result.
-pub(crate) fn spawn<T: Send + 'static>(
+pub(crate) fn begin<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<oneshot::Receiver<T>> {
     let (sender, receiver) = oneshot::channel();
@@ -33,7 +33,7 @@ pub(crate) fn spawn<T: Send + 'static>(
 
 /// The same for a task, which waits for the result.
 pub(crate) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-    spawn(work)?.await.map_err(io::Error::other)
+    begin(work)?.await.map_err(io::Error::other)
 }
 
 /// The same for work without a result.

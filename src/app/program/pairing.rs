@@ -56,7 +56,7 @@ pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
     let prelude = move |handle| -> future::BoxedLocal<bool> {
         Box::pin(async move {
             // The client blocks, as it does in a process of its own.
-            let thread = on_thread::spawn(move || ctl::pair_own_node(ours, &args));
+            let thread = on_thread::begin(move || ctl::pair_own_node(ours, &args));
             control::serve_client(theirs, handle).await;
             let result = match thread {
                 Ok(thread) => thread.await.ok(),

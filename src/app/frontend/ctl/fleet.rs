@@ -183,7 +183,7 @@ pub(super) fn ask_each<T: Send + 'static>(
             asked.push_back((
                 node,
                 Instant::now() + time,
-                on_thread::spawn(move || ask(peer)).map_err(no_thread)?,
+                on_thread::begin(move || ask(peer)).map_err(no_thread)?,
             ));
         }
         let Some((node, deadline, answer)) = asked.pop_front() else { break };

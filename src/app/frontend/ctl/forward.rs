@@ -209,7 +209,7 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
         copy(&mut input, &mut |bytes| socket.write_all(bytes)).and(socket.shutdown(Shutdown::Write))
     };
     // Nobody waits for the result after a failure of the other direction.
-    let uploaded = on_thread::spawn(upload).map_err(CtlError::Stdio)?;
+    let uploaded = on_thread::begin(upload).map_err(CtlError::Stdio)?;
     match copy(&mut channel, &mut |bytes| write(bytes)) {
         // The node says why.
         Err(e) if e.kind() == io::ErrorKind::ConnectionReset && is_taken => {}
