@@ -68,9 +68,11 @@ impl Node {
                 format!("{NOTHING_TO_DO}: this node is in no room, and waits for its contacts")
             }
             None if members == 0 && !is_down && needed.len() < named.len() => {
-"whoever invited you is offline or out of reach, and this node keeps trying; from another network, both need a relay or the DHT".into()
-}
-None => picture.advice(),
+                "whoever invited you is offline or out of reach, and this node keeps trying; from another \
+                 network, both need a relay or the DHT"
+                    .into()
+            }
+            None => picture.advice(),
         };
         let gravest = gravest.filter(|fault| fault.kind.is_urgent() || advice.starts_with(NOTHING_TO_DO));
         let advice = gravest.map_or(advice, |fault| fault.message.clone());
