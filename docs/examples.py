@@ -275,7 +275,7 @@ def main() -> bool:
         raise script.Skipped("the manual's examples, since this user can make no namespaces")
     # Outside the labs, from which npm reaches no registry.
     subprocess.run([ROOT / "browser/build"], check=True)
-    pages = options.pages or [*sorted(ROOT.glob("*.md")), *sorted(ROOT.glob("*/*.md"))]
+    pages = options.pages or sorted({*ROOT.glob("*.md"), *ROOT.glob("*/*.md"), *ROOT.glob("docs/**/*.md")})
     inside = [*UNSHARE, "env", "WARREN_EXAMPLES_LAB=1", sys.executable, __file__, "--warren", str(warren)]
     codes = [subprocess.run([*inside, str(page)], check=False).returncode for page in pages]
     return not any(codes)

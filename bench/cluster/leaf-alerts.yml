@@ -1,4 +1,4 @@
-# Alert rules for the devices of a fleet. docs/monitoring.md explains the metrics.
+# Alert rules for the devices of a fleet. docs/use/monitoring.md explains the metrics.
 groups:
   - name: warren-leaves
     rules:

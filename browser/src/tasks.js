@@ -5,7 +5,7 @@ export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 /** For failures that peers cause and users cannot mend. */
 export const debug = (error) => console.debug("warren:", error.message);
 
-/** An error with a code of docs/json.md. */
+/** An error with a code of docs/reference/json.md. */
 export class Refusal extends Error {
   /**
    * @param {string} error

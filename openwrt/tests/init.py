@@ -14,7 +14,7 @@ import unittest
 FEED = pathlib.Path(__file__).resolve().parent.parent
 INIT = (FEED / "warren/files/warren.init").read_text()
 CONFIG = (FEED / "warren/files/warren.config").read_text()
-MANUAL = (FEED.parent / "docs/openwrt-options.md").read_text()
+MANUAL = (FEED.parent / "docs/reference/openwrt-options.md").read_text()
 PAGE = (FEED / "luci-app-warren/htdocs/luci-static/resources/view/warren/settings.js").read_text()
 OPTIONS = (FEED.parent / "src/app/cli/table.rs").read_text()
 WARREN = None

@@ -127,7 +127,7 @@ page_has_its_rights() {
 	"remove_$MANAGER" luci-app-warren
 }
 
-# The table of state files, docs/state.md, has each file that there is, and says of it what sysupgrade does.
+# The table of state files, docs/reference/state.md, has each file that there is, and says of it what sysupgrade does.
 every_file_has_its_row() {
 	DONE='the table of state files'
 	sysupgrade -l >/tmp/kept

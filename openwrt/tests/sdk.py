@@ -61,7 +61,7 @@ class Sdk(unittest.TestCase):
         self.assertRegex(made.stderr, rf"needs Rust {NEEDED}.* has 1\.85\.0")
         for rust in f"{NEEDED}.0", "1.200.0":
             self.assertEqual(self.make(rust, "depends").stdout.split(), ["rust/host"])
-        for page in "openwrt/warren/Makefile", "docs/openwrt.md":
+        for page in "openwrt/warren/Makefile", "docs/use/openwrt.md":
             self.assertIn(f"Rust {NEEDED} ", (ROOT / page).read_text())
 
     def test_a_panic_in_any_thread_ends_the_process(self) -> None:

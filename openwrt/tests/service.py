@@ -178,7 +178,7 @@ class Options(Case):
         ROUTER.configure(default)
         ROUTER.sh(f"{SERVICE} start")
         self.assertEqual((self.log(), ROUTER.pid()), ([], None))
-        # The way of docs/openwrt.md, but without traffic.
+        # The way of docs/use/openwrt.md, but without traffic.
         ROUTER.sh("uci set warren.main.enabled=1; uci add_list warren.main.room=home; uci set warren.main.mdns=0\n"
                   f"uci set warren.main.portmap=0; uci commit warren; {SERVICE} start")
         ROUTER.until(ROUTER.pid, "a node")

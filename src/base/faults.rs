@@ -24,7 +24,7 @@ macro_rules! faults {
 }
 pub(crate) use faults;
 
-/// The kinds of faults, the gravest first. docs/monitoring.md explains each.
+/// The kinds of faults, the gravest first. docs/use/monitoring.md explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     /// Data of the user is in memory only. A node that stops with this fault has failed.

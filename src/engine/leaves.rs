@@ -1,5 +1,5 @@
 //! Hubs and their leaves. A leaf is no member of its hub's room. It has a private room of its own under the same name, and one
-//! *link* to the hub carries lines between the two rooms. docs/leaves.md has the promises.
+//! *link* to the hub carries lines between the two rooms. docs/use/leaves.md has the promises.
 //!
 //! [`Hub`], [`Leaf`] and [`Links`] do no networking and take the time as an argument. This file runs their streams.
 

@@ -10,6 +10,8 @@ use std::{
 const README_BYTES: usize = 7_000;
 const PAGE_BYTES: usize = 12_000;
 
+const INDEX: &str = "docs/README.md";
+
 #[test]
 fn links_and_anchors_lead_somewhere() {
     let mut broken = Vec::new();
@@ -37,26 +39,32 @@ fn pages_stay_short() {
 }
 
 #[test]
-fn the_readme_lists_every_page() {
-    let listed = links(&read("README.md"));
-    for page in pages().iter().filter(|page| page.starts_with("docs")) {
-        assert!(listed.iter().any(|link| page == Path::new(link)), "README.md lacks {}", page.display());
+fn the_index_lists_every_page() {
+    assert!(links(&read("README.md")).iter().any(|link| link == INDEX), "README.md lacks {INDEX}");
+    let listed = links(&read(INDEX));
+    for page in pages().iter().filter(|page| page.starts_with("docs") && *page != Path::new(INDEX)) {
+        let is_listed = listed.iter().any(|link| *page == Path::new("docs").join(link));
+        assert!(is_listed, "{INDEX} lacks {}", page.display());
     }
 }
 
-/// Comments, messages and scripts name pages as `docs/NAME.md`, with the name in lower case.
+/// Comments, messages and scripts name pages as `docs/FOLDER/NAME.md`, in lower case.
 #[test]
 fn pages_that_other_files_name_exist() {
+    let mut named = 0;
     for file in files(Path::new("")) {
         let Ok(text) = fs::read_to_string(root().join(&file)) else { continue };
-        for rest in text.split("docs/").skip(1) {
-            let end = rest.find(|c: char| !c.is_ascii_lowercase() && c != '-').unwrap_or(rest.len());
+        // The man page escapes its hyphens.
+        for rest in text.replace("\\-", "-").split("docs/").skip(1) {
+            let end = rest.find(|c: char| !c.is_ascii_lowercase() && !"-/".contains(c)).unwrap_or(rest.len());
             if end > 0 && rest[end..].starts_with(".md") {
                 let page = format!("docs/{}.md", &rest[..end]);
                 assert!(root().join(&page).exists(), "{} names {page}, which is missing", file.display());
+                named += 1;
             }
         }
     }
+    assert!(named > 50, "this test sees only {named} names of pages");
 }
 
 #[test]
@@ -74,7 +82,7 @@ fn sources_that_the_manual_names_exist() {
 
 #[test]
 fn the_test_vector_is_that_of_the_code() {
-    let page = read("docs/protocol.md");
+    let page = read("docs/design/protocol.md");
     let block = page.split("```hex").nth(1).and_then(|rest| rest.split("```").next());
     let vector: String = block.expect("a block of hex").split_whitespace().collect();
     let literals: String =

@@ -1,4 +1,4 @@
-//! What exit code 0 promises: docs/exit-codes.md.
+//! What exit code 0 promises: docs/reference/exit-codes.md.
 
 use std::{
     fs::{self, File},
@@ -154,13 +154,13 @@ fn id_prints_no_peer_id_whose_key_is_thrown_away() {
 
 #[test]
 fn the_manual_has_a_row_for_each_command() {
-    let page = crate::tidy::read("docs/exit-codes.md");
+    let page = crate::tidy::read("docs/reference/exit-codes.md");
     let cells: String = page.lines().filter_map(|line| line.split('|').nth(1)).collect();
     let named: Vec<&str> = cells.split(['`', ' ']).collect();
     for command in warren::entry::args_info().commands {
         let inner = command.command.commands.iter().map(|inner| inner.name);
         for name in inner.chain([command.name]) {
-            assert!(named.contains(&name), "docs/exit-codes.md has no row for '{name}'");
+            assert!(named.contains(&name), "docs/reference/exit-codes.md has no row for '{name}'");
         }
     }
 }

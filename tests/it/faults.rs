@@ -87,7 +87,7 @@ fn a_history_that_cannot_be_written_is_in_status_metrics_and_log_until_it_is_wri
     let page = get(&metrics, "/metrics").1;
     assert!(page.contains("warren_faults{kind=\"not_stored\"} 0\n"), "{page}");
     for kind in page.split("warren_faults{kind=\"").skip(1).filter_map(|rest| rest.split('"').next()) {
-        assert!(crate::tidy::read("docs/monitoring.md").contains(&format!("| `{kind}` |")), "{kind}");
+        assert!(crate::tidy::read("docs/use/monitoring.md").contains(&format!("| `{kind}` |")), "{kind}");
     }
     let log = ada.node.program.log();
     assert_eq!([&*why, "the fault not_stored"].map(|line| log.matches(line).count()), [1, 1], "{log}");

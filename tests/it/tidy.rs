@@ -57,9 +57,14 @@ fn options_in(file: &str) -> BTreeMap<String, Vec<String>> {
 /// `src/app/frontend/json.rs` is the one module that knows the schema, so it knows all the names.
 #[test]
 fn the_readme_names_all_of_the_json_schema() {
-    let readme = ["docs/json.md", "docs/json-commands.md", "docs/json-errors.md", "docs/monitoring.md"]
-        .map(read)
-        .concat();
+    let readme = [
+        "docs/reference/json.md",
+        "docs/reference/json-commands.md",
+        "docs/reference/json-errors.md",
+        "docs/use/monitoring.md",
+    ]
+    .map(read)
+    .concat();
     let source = read("src/app/frontend/json/mail.rs")
         + &read("src/app/frontend/json/status.rs")
         + &read("src/app/frontend/json.rs");
@@ -83,7 +88,7 @@ fn the_readme_names_all_of_the_json_schema() {
     names.extend(commands.map(|(name, _)| name));
     assert!(names.len() > 60, "this test has lost its way into json.rs: {names:?}");
     for name in names {
-        assert!(readme.contains(&format!("`{name}`")), "docs/json.md says nothing of '{name}'");
+        assert!(readme.contains(&format!("`{name}`")), "docs/reference/json.md says nothing of '{name}'");
     }
 }
 

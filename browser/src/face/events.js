@@ -1,4 +1,4 @@
-// The events of docs/json.md, from what has changed in the client since the last look.
+// The events of docs/reference/json.md, from what has changed in the client since the last look.
 import { writeReference } from "../bodies/body.js";
 import { base64url, hex } from "../bytes.js";
 import * as limits from "../limits.js";

@@ -1,4 +1,4 @@
-// Replies, edits and deletions: docs/editing.md. Pure.
+// Replies, edits and deletions: docs/use/editing.md. Pure.
 //
 // An author changes a line by signing a replacement, which has the line's time and place. The replacement travels inside a
 // correction, which is a new line that only older versions show.

@@ -1,5 +1,5 @@
 //! The JSON schema. This module writes answers and events, and reads the fields that the table of commands asks
-//! for; docs/json.md has the schema.
+//! for; docs/reference/json.md has the schema.
 //!
 //! A command is one object on one line, `{"cmd":"send","text":"hi","id":1}`, or one of the bare words
 //! `send TEXT` and `connect ADDR`. Each is answered by exactly one `ok` or `error` event with its `id`.

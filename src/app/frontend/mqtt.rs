@@ -1,4 +1,4 @@
-//! `--mqtt`: a server for MQTT 3.1, 3.1.1 and 5 whose topics are the subjects of one room. `docs/mqtt.md` says what
+//! `--mqtt`: a server for MQTT 3.1, 3.1.1 and 5 whose topics are the subjects of one room. `docs/use/mqtt.md` says what
 //! clients can rely on.
 //!
 //! ```text

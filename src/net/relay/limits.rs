@@ -71,7 +71,7 @@ pub const RELAY_RETRY_FIRST: Duration = Duration::from_secs(1);
 pub const RELAY_RETRY_MOST: Duration = Duration::from_secs(15 * 60);
 
 // These limits of `warren relay` suit a machine with 64 MB of RAM. `warren-bench relay-load` measures what each of
-// them costs: docs/performance.md has the figures.
+// them costs: docs/results/performance.md has the figures.
 
 /// A relay has [`RELAY_RESERVATIONS`] and [`RELAY_CIRCUITS`] for each so many bytes of its memory budget, as that machine has.
 pub(crate) const RELAY_BUDGET_BYTES: usize = crate::base::memory::limits::LEAST_BYTES;

@@ -1,4 +1,4 @@
-"""Compares a record with the promise of docs/delivery.md. Pure.
+"""Compares a record with the promise of docs/design/delivery.md. Pure.
 
 Each exemption has a comment that begins with "Limit", and names the place where the manual states it.
 """

@@ -49,7 +49,7 @@ class Errands:
         resident = self.resident
 
         def send(text: str) -> None:
-            # docs/clocks.md: browsers go by timestamps.
+            # docs/design/clocks.md: browsers go by timestamps.
             if abs(resident.offset) > DAY:
                 self.phone.reader.excused.add(text)
             resident.node.insist("send", room=room, text=text, queue=True)

@@ -21,7 +21,8 @@ from pylab.spaces import Socket
 
 ROOM = "home"
 ROUND_SECONDS = 60
-# For each round: how many, and of how many bytes. Each load alone fills what docs/limits.md gives it on a router.
+# For each round: how many, and of how many bytes.
+# Each load alone fills what docs/reference/limits.md gives it on a router.
 RETAINED, RETAINED_BYTES = 650, 3600
 LINES, LINE_BYTES = 900, (100, 1000, 14_000)
 QUEUED, QUEUED_BYTES = 560, 15_000

@@ -1,4 +1,4 @@
-//! Decides which key may sign the notices of a private room. docs/succession.md has the rules. Pure.
+//! Decides which key may sign the notices of a private room. docs/design/succession.md has the rules. Pure.
 //!
 //! A *lineage* is a chain of signed links that begins at the *root*, the first key of the owners. A *succession* hands the room
 //! to a new owners' key. A *code* link names a recovery code. A *recovery* is signed by that code, and names an owners' key

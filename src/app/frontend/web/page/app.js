@@ -1,4 +1,4 @@
-// The interface of both pages. It speaks to a back end (backend.js) in the JSON of docs/json.md. Each imported part
+// The interface of both pages. It speaks to a back end (backend.js) in the JSON of docs/reference/json.md. Each imported part
 // takes hold of its elements in index.html, and of the events that concern it.
 import "./banners.js";
 import "./compose.js";

@@ -2,7 +2,7 @@
 // This file has only types, and is not served.
 
 /**
- * An event, an answer or a part of one, with the fields of docs/json.md. Pages have two more events:
+ * An event, an answer or a part of one, with the fields of docs/reference/json.md. Pages have two more events:
  * `{event: "link", state: "on" | "trying" | "off", text, retry?()}` is the state of the connection, and
  * `{event: "question", text, code?, yes, no?, answer(isYes)}` is a banner with a button for `yes`, and one for `no`.
  *

@@ -17,7 +17,7 @@ use crate::metrics::prometheus::Prometheus;
 const NODES: u16 = 30;
 const BEHIND_NATS: u16 = 20;
 
-/// As docs/monitoring.md has it, at another pace.
+/// As docs/use/monitoring.md has it, at another pace.
 const PROMETHEUS: &str = "
 global: {scrape_interval: 3s}
 scrape_configs:

@@ -13,7 +13,7 @@ const SSH = '22';
 /* Seconds between two questions. */
 const PAUSE = 5;
 
-/** @typedef {Record<string, any>} Answer An object of docs/json-commands.md. */
+/** @typedef {Record<string, any>} Answer An object of docs/reference/json-commands.md. */
 
 /** Draws the page anew. `render` sets it. @type {() => Promise<void>} */
 let refresh;
