@@ -9,7 +9,7 @@
 //! All of them work on the [`Shared`] parts: the clocks, the membership, the log and the schedule of exchanges. The shared
 //! parts never call the others. They queue events instead, which [`Rooms::route`] passes on after each step.
 //!
-//! docs/design/code-words.md defines the words that these files use.
+//! docs/start/glossary.md defines the words that these files use.
 
 pub(super) mod bridge;
 mod bridged_line;

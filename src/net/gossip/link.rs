@@ -4,7 +4,7 @@
 //! end restores the RPCs byte for byte. So routers, message IDs and signatures know nothing of records. Only bytes that have
 //! left the router's queues are abridged, and a new stream begins without memory, so both ends always remember the same.
 //!
-//! `docs/design/links.md` has the format.
+//! `docs/design/gossip.md` has the format.
 
 mod abridger;
 #[cfg(any(test, feature = "fuzzing"))]

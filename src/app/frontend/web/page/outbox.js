@@ -1,4 +1,4 @@
-// The user's lines that no other member has yet, and the marks that say so: docs/use/outbox.md.
+// The user's lines that no other member has yet, and the marks that say so: docs/use/editing.md.
 import { el, icon, sentence, toast, write } from "./dom.js";
 import { app, ask, on, redraw, rooms } from "./state.js";
 
