@@ -14,6 +14,7 @@ runs `warren relay` unless the page has commands for the server. The Pi runs ssh
     COMMAND                 must exit with 0
     COMMAND  # prints: TEXT must also print TEXT; it is repeated for a while, as a reader would do
     <!-- not run: WHY -->   on the line above a block that this lab cannot run
+    <!-- set-up             begins a block that the reader does not see, and so does `<!-- check`; a line `-->` ends it
 
 A command that keeps running, such as `warren run`, gets a terminal of its own. It must print its TEXT before the block
 ends, and must still run when the page ends, unless `quit` or `down` has stopped it. A `conf` block is saved under the
@@ -90,7 +91,8 @@ class Command:
 
 def blocks(page: Path) -> Iterator[list[Command]]:
     """The commands of each block that is to be run."""
-    text = page.read_text()
+    hidden = r"^<!-- (?:set-up|check)\n(.*?)^-->$"
+    text = re.sub(hidden, r"```sh\n\1```", page.read_text(), flags=re.MULTILINE | re.DOTALL)
     pattern = r"^(?:<!-- not run: ([^\n]+) -->\n)?```(sh|bash|shell|console|conf)\n(.*?)^```$"
     for block in re.finditer(pattern, text, re.MULTILINE | re.DOTALL):
         excuse, language, body = block.groups()
