@@ -1,13 +1,15 @@
-//! Writes warren's man page from its tables of options and commands. The result is in the repository, for packages; a
-//! test here says when it is not current.
+//! Writes warren's man page and the manual's reference of commands from the tables of the command line. The results
+//! are in the repository, for packages; a test here says when they are not current.
 
 mod man;
+mod reference;
 
 use std::{fs, process::ExitCode};
 
 const USAGE: &str = "usage: warren-manual man, or warren-manual --write, which updates the repository";
 
-const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/pages/warren.1");
+const MAN_PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/pages/warren.1");
+const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/commands.md");
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
@@ -17,7 +19,9 @@ fn main() -> ExitCode {
             println!("{USAGE}");
             Ok(())
         }
-        ["--write"] => fs::write(PATH, man::page()).map_err(|e| format!("cannot write '{PATH}': {e}")),
+        ["--write"] => pages().into_iter().try_for_each(|(path, text)| {
+            fs::write(path, text).map_err(|e| format!("cannot write '{path}': {e}"))
+        }),
         ["man"] => {
             print!("{}", man::page());
             Ok(())
@@ -31,13 +35,20 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
+/// The path and the text of each generated page.
+fn pages() -> [(&'static str, String); 2] {
+    [(MAN_PAGE, man::page()), (REFERENCE, reference::page())]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn what_packages_take_is_current() {
-        let there = fs::read_to_string(PATH).unwrap_or_default();
-        assert!(there == man::page(), "{PATH} is old; run cargo run -p warren-manual -- --write");
+        for (path, text) in pages() {
+            let there = fs::read_to_string(path).unwrap_or_default();
+            assert!(there == text, "{path} is old; run cargo run -p warren-manual -- --write");
+        }
     }
 }
