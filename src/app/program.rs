@@ -111,7 +111,7 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    /// The exit code. docs/reference/configuration.md lists them.
+    /// The exit code. docs/reference/exit-codes.md lists them.
     pub(crate) fn code(&self) -> u8 {
         match self {
             Fault::Usage(_) | Fault::Completions(_) => 2,

@@ -51,7 +51,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// The exit code. docs/reference/configuration.md lists them.
+    /// The exit code. docs/reference/exit-codes.md lists them.
     pub fn code(&self) -> u8 {
         match self {
             Failure::Usage(_) | Failure::Completions(_) => 2,
