@@ -14,11 +14,14 @@ from scenes import (
     conversation,
     delivery,
     json_lines,
+    leaves,
     members,
     mqtt,
     mqtt_sessions,
+    mqtt_wire,
     networks,
     servers,
+    services,
     storage,
     tunnels,
 )
@@ -54,6 +57,8 @@ SCENES: dict[Callable[[Warren, Facts], None], str] = {
     delivery.short_commands: "0.3",
     mqtt_sessions.mqtt_clients: "0.3",
     mqtt_sessions.mqtt_tls: "0.3",
+    delivery.unconfirmed: "0.4",
+    mqtt_wire.mqtt_wire: "0.4",
     conversation.editing: "0.4",
     conversation.outbox: "0.4",
     conversation.search: "0.4",
@@ -62,6 +67,10 @@ SCENES: dict[Callable[[Warren, Facts], None], str] = {
     storage.queue: "0.4",
     storage.backups: "0.4",
     storage.faults: "0.4",
+    leaves.fleet: "0.5",
+    members.limited_access: "0.5",
+    services.up_and_down: "0.5",
+    services.private_service: "0.5",
 }
 
 # Scenes mostly wait for their nodes.

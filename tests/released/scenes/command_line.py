@@ -35,7 +35,8 @@ forward 5353/udp PEER:53/udp; keep 1h30m; keep 3 days; keep-bytes 1.5 MB; listen
 mainline-node dht.example.org:6881; mesh-degree 4; metrics 9464; mqtt 1883 & mqtt-room homes;
 stun-server public; stun-server stun.example.net; web *:8080;
 keep forever; keep 2y; keep-disk 20G; sync always; sync lazy; web 8080 & web-host raspberrypi.local;
-web 8080 & web-host https://chat.example.org
+web 8080 & web-host https://chat.example.org;
+offline-after 5s; mqtt 1883 & mqtt-room homes & mqtt-late; skipped a wrong setting
 """
 
 

@@ -2,10 +2,13 @@
 
 import base64
 import json
+import os
+import signal
+import subprocess
 from pathlib import Path
 
 from facts import Facts
-from sandbox import FOLDER, Node, Warren, at, control, pair
+from sandbox import FOLDER, PATIENCE, Node, Warren, at, control, pair
 
 # More than an envelope has.
 LARGE = "0123456789" * 2000
@@ -60,6 +63,21 @@ def gaps(warren: Warren, facts: Facts) -> None:
     visitor.event("peer_connected", peerId=small.id)
     done = warren.run("pub", "--control", "visitor.sock", "--wait", "60", "attic/photo", "--file", "value")
     facts.note("exit after pub, if no member takes a large value", done.returncode)
+
+
+def unconfirmed(warren: Warren, facts: Facts) -> None:
+    """The only receiver hangs between two lines of `pub`."""
+    ada = Node(warren, "ada", "--room", "attic", "--listen", at(4101))
+    bob = Node(warren, "bob", "--room", "den", "--listen", at(0), "--bootstrap", at(4101))
+    bob.event("peer_connected", peerId=ada.id)
+    pub = warren.spawn("pub", "--control", "bob.sock", "--wait", "60", "attic", stdin=subprocess.PIPE, bufsize=0)
+    assert pub.stdin
+    pub.stdin.write(b"first\n")
+    ada.event("message", text="first")
+    ada.process.send_signal(signal.SIGSTOP)
+    os.waitpid(ada.process.pid, os.WUNTRACED)
+    pub.communicate(b"second\n", PATIENCE)
+    facts.note("exit after pub, if no receiver confirms a line", pub.returncode)
 
 
 def large_values(warren: Warren, facts: Facts) -> None:

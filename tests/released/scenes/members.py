@@ -46,3 +46,23 @@ def roster(warren: Warren, facts: Facts) -> None:
     ada.stop()
     bob.ok("join", room=invitation)
     facts.answer(bob, "send", "before a member is reached", room="attic", text="early")
+
+
+def limited_access(warren: Warren, facts: Facts) -> None:
+    ada, bob = pair(warren)
+    admit(ada, bob, "bob/pc")
+    once = facts.answer(ada, "invite", room="family", role="member", once=True, validFor="1y")
+    facts.answer(ada, "members", "with a limited invitation", room="family", open_to_chance=f"{HEARD} backlog")
+    cy = Node(warren, "cy", "--listen", at(0), "--bootstrap", at(4101))
+    admit(ada, cy, "cy/pc", "owner")
+    facts.event(bob, "owners_changed", added=[cy.id])
+    cy.stop()
+    invitation = ada.ok("invite", room="family", role="ephemeral")["invitation"]
+    pod = Node(warren, "pod", "--nick", "pod", "--room", invitation, "--listen", at(0), "--bootstrap", at(4101))
+    ada.meets(pod, "family")
+    devices = {device["peerId"]: device for device in ada.ok("members", room="family")["devices"]}
+    facts.fields("ephemeral device", devices[pod.id], f"{HEARD} backlog version")
+    facts.answer(ada, "revoke_invitation", invitation=once["invitationId"], open_to_chance="devices")
+    note_exits(warren, facts, "invite --once --for 1h family", "invite --ephemeral family", "revoke 00000000")
+    ada.ok("allow", peer="bob/pc", rights="22")
+    facts.answer(ada, "remove", "of a device with a right", room="family", nick="bob/pc", open_to_chance="removed")
