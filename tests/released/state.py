@@ -15,6 +15,7 @@ from pathlib import Path
 import sandbox
 import state_0_3
 import state_0_4
+import state_0_5
 from pylab.checks import Failed, until
 from pylab.nodes import Json
 from sandbox import FOLDER, Node, Warren, at, control
@@ -22,7 +23,7 @@ from scenes.servers import token_of
 
 FIXTURES = Path(__file__).resolve().with_name("state")
 PORTS = {"ada": 4101, "bob": 4102}
-NAMES = [*PORTS, *state_0_3.NAMES, *state_0_4.NAMES]
+NAMES = [*PORTS, *state_0_3.NAMES, *state_0_4.NAMES, *state_0_5.NAMES]
 TEXTS = ["first", "zweite: grüße", "third"]
 RETAINED = {"cellar/temp": "4.5", "door/photo": "/wD/"}
 FILES = {"received.txt": b"it is here\n", "offered.txt": b"it waits for acceptance\n"}
@@ -58,6 +59,8 @@ def make(warren: Warren, fixture: str) -> None:
         known |= state_0_3.make(warren)
     if warren.release >= (0, 4):
         known |= state_0_4.make(warren)
+    if warren.release >= (0, 5):
+        known |= state_0_5.make(warren)
     keep(Path(fixture), known)
 
 
@@ -173,6 +176,8 @@ def find_all(warren: Warren, fixture: Path) -> Iterator[str]:
         yield from (expect(*finding) for finding in state_0_3.find(warren, known))
     if warren.release >= (0, 4):
         yield from (expect(*finding) for finding in state_0_4.find(warren, known))
+    if warren.release >= (0, 5):
+        yield from (expect(*finding) for finding in state_0_5.find(warren, known))
     for log in FOLDER.glob("*.log"):
         complaints = re.findall(r".*(?:damaged|malformed|cannot be read).*", log.read_text())
         expect(f"complaints of {log.stem}", complaints, [])
