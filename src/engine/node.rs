@@ -433,7 +433,9 @@ impl Node {
 
     fn on_dht(&mut self, event: dht::Event) {
         let (now, book, metrics) = (Instant::now(), &mut self.connections.book, &mut self.api.metrics);
-        if let Some((room, peers)) = self.dht.on_event(event, &mut self.swarm, book, metrics, now) {
+        if let Some((room, peers)) =
+            self.dht.on_event(event, &self.rooms, &mut self.swarm, book, metrics, now)
+        {
             self.on_providers(&room, peers, now);
         }
     }

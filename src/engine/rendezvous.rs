@@ -144,6 +144,12 @@ impl Rendezvous {
         self.rooms.iter().find(|(_, state)| state.key == *key).map(|(room, _)| room)
     }
 
+    /// The rooms with enough neighbours: that of `key`, or else all.
+    pub(crate) fn satisfied_rooms(&self, key: Option<RoomKey>) -> impl Iterator<Item = &Room> {
+        let is_wanted = move |state: &RoomTasks| state.satisfied && key.is_none_or(|key| key == state.key);
+        self.rooms.iter().filter(move |(_, state)| is_wanted(state)).map(|(room, _)| room)
+    }
+
     /// Whether enough members of the room are neighbours. When they become too few, the room is looked up again soon.
     pub fn satisfied(&mut self, room: &Room, satisfied: bool, now: Instant) {
         if let Some(state) = self.rooms.get_mut(room) {

@@ -188,7 +188,7 @@ impl Dht {
         while let Some(query) = rendezvous.next(now) {
             kademlia.start(query, now);
         }
-        let (kademlia, mut wires) = Wires::of(self, swarm, book);
+        let (kademlia, mut wires) = Wires::of(self, rooms, swarm, book);
         kademlia.poll(&mut wires, now);
     }
 
@@ -197,13 +197,14 @@ impl Dht {
         &mut self,
         peer: PeerId,
         info: &Introduction,
+        rooms: &Rooms,
         swarm: &mut Swarm<Behaviour>,
         connections: &mut Connections,
         now: Instant,
     ) {
         let serves = self.is_on && info.protocols.contains(&kademlia::protocol(self.kademlia.dht));
         let dialled = connections.table.dialled(&peer);
-        let (kademlia, mut wires) = Wires::of(self, swarm, &mut connections.book);
+        let (kademlia, mut wires) = Wires::of(self, rooms, swarm, &mut connections.book);
         kademlia.on_identified(peer, serves.then_some(&info.listen_addrs), dialled, &mut wires, now);
     }
 
@@ -211,6 +212,7 @@ impl Dht {
     pub(super) fn on_event(
         &mut self,
         event: Event,
+        rooms: &Rooms,
         swarm: &mut Swarm<Behaviour>,
         book: &mut Book,
         metrics: &mut Metrics,
@@ -230,7 +232,9 @@ impl Dht {
             Event::Stream(event) => match *event {
                 StreamEvent::Inbound(caller, stream) => self.serve(caller, stream, Vec::new()),
                 StreamEvent::Done(Exchanged::Request(caller, stream, request)) => {
-                    self.on_request(caller, stream, request, swarm, book, now);
+                    let (kademlia, wires) = Wires::of(self, rooms, swarm, book);
+                    let answer = kademlia.on_request(caller, request, &wires, now);
+                    self.answer(caller, stream, answer, swarm);
                 }
                 StreamEvent::Done(Exchanged::Answer(ticket, answer)) => {
                     self.requests -= 1;
@@ -242,18 +246,15 @@ impl Dht {
         None
     }
 
-    fn on_request(
+    fn answer(
         &mut self,
         caller: Caller,
         stream: Box<Stream>,
-        request: Message,
+        answer: Result<Vec<u8>, Refusal>,
         swarm: &mut Swarm<Behaviour>,
-        book: &mut Book,
-        now: Instant,
     ) {
-        let (kademlia, wires) = Wires::of(self, swarm, book);
         let peer = caller.peer;
-        match kademlia.on_request(caller, request, &wires, now) {
+        match answer {
             Ok(answer) => self.serve(caller, stream, answer),
             Err(Refusal::Unfit) => {
                 logs::debug!("{peer} asks the DHT for a value, or for a key that is too long")
@@ -273,17 +274,31 @@ struct Wires<'a> {
     book: &'a mut Book,
     protocol: &'a mut Protocol<Exchanged>,
     requests: &'a mut usize,
+    rendezvous: &'a Rendezvous,
+    rooms: &'a Rooms,
 }
 
 impl<'a> Wires<'a> {
-    fn of(dht: &'a mut Dht, swarm: &'a mut Swarm<Behaviour>, book: &'a mut Book) -> (&'a mut Kademlia, Self) {
-        (&mut dht.kademlia, Wires { swarm, book, protocol: &mut dht.protocol, requests: &mut dht.requests })
+    fn of(
+        dht: &'a mut Dht,
+        rooms: &'a Rooms,
+        swarm: &'a mut Swarm<Behaviour>,
+        book: &'a mut Book,
+    ) -> (&'a mut Kademlia, Self) {
+        let Dht { kademlia, protocol, requests, rendezvous, .. } = dht;
+        (kademlia, Wires { swarm, book, protocol, requests, rendezvous, rooms })
     }
 }
 
 impl Network for Wires<'_> {
     fn is_connected(&self, peer: &PeerId) -> bool {
         self.swarm.is_connected(peer)
+    }
+
+    fn is_fellow(&self, peer: &PeerId, key: Option<RoomKey>) -> bool {
+        let mut rooms =
+            self.rendezvous.satisfied_rooms(key).filter_map(|room| self.rooms.membership().members(room));
+        rooms.any(|members| members.member(peer).is_some())
     }
 
     fn dial(&mut self, (peer, addrs): Contact) -> bool {

@@ -303,7 +303,7 @@ impl Node {
             return;
         }
         self.traverse(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
-        self.dht.on_identified(peer, info, &mut self.swarm, &mut self.connections, now);
+        self.dht.on_identified(peer, info, &self.rooms, &mut self.swarm, &mut self.connections, now);
         if info.protocols.contains(&relay::HOP) {
             self.on_relay_found(peer, id, info);
         }

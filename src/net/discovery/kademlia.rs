@@ -8,6 +8,8 @@
 //!   each IP prefix, and removes peers that cannot be reached ([`table`]).
 //! - Queries use disjoint paths ([`query`]).
 //! - Dials for queries have a budget, and those for the upkeep of the table a smaller one.
+//! - A fellow member of a well connected room is not dialled for that room or for upkeep. It is known to be alive, and it
+//!   answers lookups of the room with its own record. In a large room, such connections would be pruned again and again.
 //! - An announcement is made when a node has read it, and has closed the stream: the protocol has no other receipt.
 
 mod addresses;
@@ -73,6 +75,8 @@ pub(crate) fn protocol(dht: DhtNetwork) -> StreamProtocol {
 /// What the DHT needs of the node.
 pub(crate) trait Network {
     fn is_connected(&self, peer: &PeerId) -> bool;
+    /// Whether the peer is online in a room in which this node has enough neighbours: in that of `key`, or else in any.
+    fn is_fellow(&self, peer: &PeerId, key: Option<RoomKey>) -> bool;
     /// Returns whether a dial of the peer is under way now.
     fn dial(&mut self, contact: Contact) -> bool;
     /// Sends a request to a connected peer; [`Kademlia::on_answer`] gets the result. `false`: too many are under way.
@@ -204,7 +208,8 @@ impl Kademlia {
         let Some(first) = addrs.first() else { return };
         let owner = scope::ip_of(first).filter(|ip| !self.networks.is_neighbour(*ip)).map(Prefix::of_owner);
         let before = self.table.len();
-        let doubted = self.table.add((peer, addrs), owner, &|peer| network.is_connected(peer));
+        let is_alive = |peer: &PeerId| network.is_connected(peer) || network.is_fellow(peer, None);
+        let doubted = self.table.add((peer, addrs), owner, &is_alive);
         if let Some(contact) = doubted.and_then(|peer| self.table.get(&peer)).cloned() {
             match self.backed_off.contains(&contact.0, now) {
                 true => self.table.on_dial_failure(&contact.0),
@@ -366,6 +371,8 @@ impl Kademlia {
     /// Dials the chosen nodes, and asks those that are connected. `false`: one has failed at once, so another is due.
     fn ask(&mut self, query: &mut Query, network: &mut dyn Network, now: Instant) -> bool {
         let (is_record, mut is_settled) = (query.request.kind == wire::ADD_PROVIDER, true);
+        let key = query.purpose.map(|(DhtQuery::Lookup(key) | DhtQuery::Provide(key))| key);
+        let has_neighbour = query.nodes.iter().any(|near| network.is_connected(&near.contact.0));
         for near in query.nodes.iter_mut().filter(|near| matches!(near.state, State::Chosen | State::Dialled))
         {
             let ticket = Ticket { peer: near.contact.0, is_record, query: query.id, purpose: query.purpose };
@@ -374,7 +381,8 @@ impl Kademlia {
                 let is_sent = network.send(ticket, query.request.encode(), &self.networks);
                 if is_sent { State::Asked } else { State::Chosen }
             } else if near.state == State::Dialled
-                || self.dial(near.contact.clone(), query.purpose.is_some(), network, now)
+                || !(has_neighbour && network.is_fellow(&ticket.peer, key))
+                    && self.dial(near.contact.clone(), key.is_some(), network, now)
             {
                 State::Dialled
             } else {

@@ -56,6 +56,7 @@ impl Dht {
         &mut self,
         _: PeerId,
         _: &Introduction,
+        _: &Rooms,
         _: &mut Swarm<Behaviour>,
         _: &mut Connections,
         _: Instant,
@@ -65,6 +66,7 @@ impl Dht {
     pub(super) fn on_event(
         &mut self,
         event: Event,
+        _: &Rooms,
         _: &mut Swarm<Behaviour>,
         _: &mut Book,
         _: &mut Metrics,

@@ -55,7 +55,7 @@ impl Table {
         &mut self,
         contact: Contact,
         owner: Option<Prefix>,
-        is_connected: &dyn Fn(&PeerId) -> bool,
+        is_alive: &dyn Fn(&PeerId) -> bool,
     ) -> Option<PeerId> {
         let (peer, hash) = (contact.0, hash(&contact.0.to_bytes()));
         let bucket = (hash ^ self.me).leading_zeros();
@@ -73,7 +73,7 @@ impl Table {
         logs::debug!("the routing table has no room for {peer}");
         let is_rival = |other: &&Route| other.bucket == bucket && (!is_crowded || other.owner == owner);
         let mut rivals = self.routes.iter().filter(is_rival).map(|other| other.contact.0);
-        let doubted = rivals.find(|other| !is_connected(other))?;
+        let doubted = rivals.find(|other| !is_alive(other))?;
         self.spare = Some((doubted, route));
         Some(doubted)
     }

@@ -13,6 +13,8 @@ use crate::{
 #[derive(Default)]
 struct Outside {
     connected: FlatSet<PeerId>,
+    /// The online members of the room of [`key`].
+    fellows: FlatSet<PeerId>,
     dials: Vec<Contact>,
     /// Those that have not ended yet.
     dialling: Vec<PeerId>,
@@ -23,6 +25,10 @@ struct Outside {
 impl Network for Outside {
     fn is_connected(&self, peer: &PeerId) -> bool {
         self.connected.contains(peer)
+    }
+
+    fn is_fellow(&self, peer: &PeerId, room: Option<RoomKey>) -> bool {
+        room.is_none_or(|room| room == key()) && self.fellows.contains(peer)
     }
 
     fn dial(&mut self, contact: Contact) -> bool {
@@ -159,6 +165,27 @@ fn an_announcement_reaches_the_closest_of_many_servers() {
     assert!(succeeded && scene.outside.dials.len() < 30, "{} dials", scene.outside.dials.len());
     assert!(servers[..limits::DHT_REPLICATION].iter().all(|(peer, _)| keepers.contains(peer)));
     assert!(keepers.len() <= limits::DHT_PATHS * limits::DHT_REPLICATION);
+}
+
+#[test]
+fn fellow_members_are_not_dialled_for_their_room_nor_for_upkeep() {
+    let (mut scene, fellows, stranger) = (Scene::new(&[]), Vec::from_iter((0..66).map(contact)), contact(99));
+    for fellow in &fellows {
+        scene.outside.fellows.insert(fellow.0);
+        scene.meet(fellow);
+        scene.outside.connected.remove(&fellow.0);
+    }
+    assert_eq!(scene.outside.dials, [], "a full bucket casts no doubt on them");
+    scene.alive = fellows.iter().chain([&stranger]).cloned().collect();
+    let known = scene.node.table.closest(table::hash(&key().multihash()), &scene.node.me);
+    scene.outside.connected.insert(known[10].0);
+    let stranger = [stranger];
+    for query in [DhtQuery::Provide(key()), DhtQuery::Lookup(key())] {
+        assert!(scene.run(query, |_, _| naming(&stranger, &[])).1);
+    }
+    assert_eq!(scene.outside.dials, stranger);
+    scene.run(DhtQuery::Lookup(RoomKey::new(&"hall".parse().expect("valid"))), |_, _| naming(&[], &[]));
+    assert!(scene.outside.dials.len() > 1, "they keep the records of other rooms");
 }
 
 #[test]
