@@ -9,7 +9,10 @@
 
 mod patience;
 
-use std::time::{Duration, Instant};
+use std::{
+    pin::pin,
+    time::{Duration, Instant},
+};
 
 use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, future::BoxFuture};
 use libp2p::{PeerId, Stream, StreamProtocol};
@@ -50,8 +53,10 @@ pub(crate) enum PulseResult {
     Missed(Caller, Box<Stream>, OfflineAfter),
     /// The beat has come after all.
     Recovered(Caller, Box<Stream>, OfflineAfter),
-    /// How long a ping has taken. `None`: too long.
-    Pinged(PeerId, Option<Duration>),
+    /// How long a ping has taken.
+    Pinged(PeerId, Duration),
+    /// A ping has had no answer in the time that this patience allows.
+    Unanswered(PeerId, OfflineAfter),
     /// The stream of a ping has failed, which says nothing about the member.
     NotPinged(PeerId),
     Nothing,
@@ -92,7 +97,7 @@ impl Pulse {
     pub(crate) fn poll(&mut self, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
         (0..rooms.membership_mut().take_needless_doubts()).for_each(|_| patience.on_needless_doubt(now));
-        if now > self.due + patience.time().ping() {
+        if now > self.due + patience.tolerance() {
             patience.on_late(now);
         } else if patience.relax(now) && !patience.has_grown() {
             // Others may have given this node up meanwhile.
@@ -101,7 +106,7 @@ impl Pulse {
         let own = patience.time();
         rooms.membership_mut().set_patience(own);
         if now >= self.due {
-            self.due = now + own.beat();
+            self.due = now + patience.least().beat();
             let neighbours = successors(rooms, usize::MAX);
             for peer in neighbours.iter() {
                 // A new member may hang before it has a watcher.
@@ -125,11 +130,21 @@ impl Pulse {
     pub(crate) fn on_event(&mut self, event: StreamEvent<PulseResult>, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
         let (own, has_grown) = (patience.time(), patience.has_grown());
-        if let StreamEvent::Done(PulseResult::Pinged(peer, _) | PulseResult::NotPinged(peer)) = &event {
+        if let StreamEvent::Done(
+            PulseResult::Pinged(peer, _) | PulseResult::Unanswered(peer, _) | PulseResult::NotPinged(peer),
+        ) = &event
+        {
             self.pinged.remove(peer);
         }
         match event {
             StreamEvent::Inbound(caller, stream) => self.watch(caller, stream, own, false),
+            // Nodes have turned out to be late since these waits began, and questions to the room would make that worse.
+            StreamEvent::Done(PulseResult::Missed(caller, stream, time)) if has_grown && time < own => {
+                self.watch(caller, stream, own, true)
+            }
+            StreamEvent::Done(PulseResult::Unanswered(peer, time)) if time < own => {
+                self.ping(peer, Duration::ZERO, own)
+            }
             StreamEvent::Done(PulseResult::Missed(caller, stream, time)) => {
                 rooms.membership_mut().on_silent(&caller.peer, now);
                 if now >= self.next_pings && !has_grown && self.known.contains(&caller.peer) {
@@ -148,13 +163,13 @@ impl Pulse {
                 rooms.membership_mut().on_alive(&caller.peer);
                 self.watch(caller, stream, time, false);
             }
-            StreamEvent::Done(PulseResult::Pinged(peer, Some(took))) => {
+            StreamEvent::Done(PulseResult::Pinged(peer, took)) => {
                 if took > own.ping() {
                     patience.on_late(now);
                 }
                 rooms.membership_mut().on_alive(&peer);
             }
-            StreamEvent::Done(PulseResult::Pinged(peer, None)) => {
+            StreamEvent::Done(PulseResult::Unanswered(peer, _)) => {
                 rooms.membership_mut().on_silent(&peer, now)
             }
             StreamEvent::Done(PulseResult::Beaten(peer, stream)) => match stream {
@@ -181,9 +196,10 @@ impl Pulse {
             Delay::new(delay).await;
             let began = Instant::now();
             // The time is random, so that the first neighbour asks the room for all.
-            match timeout(own.ping() / 100 * fastrand::u32(150..250), exchange).await {
+            match timeout_awake(own.ping() / 100 * fastrand::u32(150..250), own, exchange).await {
+                Some(Ok(_)) => PulseResult::Pinged(peer, began.elapsed()),
                 Some(Err(_)) => PulseResult::NotPinged(peer),
-                answer => PulseResult::Pinged(peer, answer.map(|_| began.elapsed())),
+                None => PulseResult::Unanswered(peer, own),
             }
         }));
     }
@@ -196,8 +212,9 @@ impl Pulse {
         let watch = async move {
             let (mut byte, mut is_late) = ([0], false);
             loop {
-                match timeout(
+                match timeout_awake(
                     if is_late { time.slack() } else { time.silence() },
+                    time,
                     stream.read_exact(&mut byte),
                 )
                 .await
@@ -221,6 +238,19 @@ impl Pulse {
         };
         self.protocol.serve(caller, watch, PulseResult::Nothing);
     }
+}
+
+/// A timeout that begins once more if this node has stood still at its end. Its peers may share the busy processor.
+async fn timeout_awake<T>(limit: Duration, own: OfflineAfter, work: impl Future<Output = T>) -> Option<T> {
+    let mut work = pin!(work);
+    for _ in 0..2 {
+        let latest = Instant::now() + limit + own.slack();
+        match timeout(limit, &mut work).await {
+            None if Instant::now() > latest => {}
+            result => return result,
+        }
+    }
+    None
 }
 
 /// Sends a beat, and waits until the next one is due.
@@ -248,4 +278,22 @@ fn successors(rooms: &Rooms, count: usize) -> FlatSet<PeerId> {
         }
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_has_stood_still_waits_once_more() {
+        let (own, limit) = (OfflineAfter::new(1).expect("valid"), Duration::from_millis(300));
+        let (sender, answer) = futures::channel::oneshot::channel();
+        let mut wait = pin!(timeout_awake(limit, own, answer));
+        assert_eq!((&mut wait).now_or_never(), None);
+        std::thread::sleep(limit + 2 * own.slack());
+        assert_eq!((&mut wait).now_or_never(), None);
+        sender.send(()).expect("it still waits");
+        assert_eq!(smol::block_on(wait), Some(Ok(())));
+        assert_eq!(smol::block_on(timeout_awake(limit, own, std::future::pending::<()>())), None);
+    }
 }

@@ -27,6 +27,16 @@ impl Patience {
             .unwrap_or(self.least)
     }
 
+    pub(super) fn least(&self) -> OfflineAfter {
+        self.least
+    }
+
+    /// By how much this node's own timer may be late. It does not grow with the patience, since the pauses of all nodes on the
+    /// way of a question add up. After a first sign of strain, shorter pauses count too.
+    pub(super) fn tolerance(&self) -> Duration {
+        if self.has_grown() { self.least.slack() } else { self.least.ping() }
+    }
+
     /// This node or a live neighbour was late. One pause has many such signs, which count once.
     pub(super) fn on_late(&mut self, now: Instant) {
         if self.doublings == 0 || now >= self.changed + self.least.beat() {
