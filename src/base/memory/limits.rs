@@ -72,7 +72,7 @@ pub(super) const GROWTH_RATE: usize = 100_000;
 pub(super) const SOCKETS_PAUSE: u32 = 200;
 
 /// From this budget on, buffers and cached files are left to the kernel. Unit: bytes. It gives a socket a 128th of the machine.
-pub(super) const AMPLE_BYTES: usize = 48 * 1024 * 1024;
+pub(crate) const AMPLE_BYTES: usize = 48 * 1024 * 1024;
 
 /// What the kernel is asked to queue for a local client's socket otherwise. Unit: bytes. 250 Mbit/s at 1 ms ...
 pub(super) const SOCKET_BYTES: usize = 32 * 1024;
@@ -89,3 +89,7 @@ pub(crate) const UNREAD_PART: usize = 4;
 
 /// A buffer that is sized once, such as the pages of the database, may take this part.
 pub(crate) const BUFFER_PART: usize = 32;
+
+/// On a small machine, a stream of QUIC holds at most this part of the budget. On the smallest that is 256 KiB, or 40 Mbit/s
+/// at 50 ms, which is about what its processor can decrypt.
+pub(crate) const STREAM_PART: usize = 48;

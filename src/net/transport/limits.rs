@@ -363,6 +363,12 @@ pub const QUIC_STREAM_WINDOW: u32 = YAMUX_WINDOW;
 /// The most of one stream, where the window of the connection has grown. Unit: bytes. It leaves some for the others.
 pub(crate) const QUIC_BULK_STREAM_WINDOW: u32 = BULK_WINDOW as u32 - QUIC_STREAM_WINDOW;
 
+/// Unread streams beside which the others of a connection go on. Unit: streams. Gossip and a catch-up wait for the same disk.
+pub(crate) const QUIC_BACKLOG_STREAMS: usize = 2;
+
+/// The least by which the window of a connection grows for them. Unit: bytes. Each growth costs a frame.
+pub(crate) const QUIC_BACKLOG_STEP: usize = 64 * 1024;
+
 /// Bytes of all streams of one connection, unless it has bulk streams. Unit: bytes.
 ///
 /// What a hostile peer can make one connection hold. `UNREAD_BYTES` limits all of them together.

@@ -17,7 +17,7 @@ use ring::{hkdf, hmac};
 
 use super::{Error, WebTransport, congestion::Factory, rhythm::Rhythm, tls, webtransport};
 use crate::{
-    base::{features, mutex::Mutex, random},
+    base::{features, memory, mutex::Mutex, random},
     net::{
         limits::UNREAD_BYTES,
         transport::{handshakes::Handshakes, limits},
@@ -121,7 +121,7 @@ pub(super) fn transport_config(offer: Rhythm, congestion: &Arc<Factory>, is_fast
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(features::FORWARD.is_built.then_some(limits::CARRIER_PACKET_BYTES))
         .datagram_send_buffer_size(limits::CARRIER_QUEUE_BYTES)
-        .stream_receive_window(limits::QUIC_BULK_STREAM_WINDOW.into())
+        .stream_receive_window(stream_window().into())
         .receive_window(limits::QUIC_WINDOW.into())
         .send_window(limits::QUIC_SEND_WINDOW)
         .congestion_controller_factory(congestion.clone())
@@ -134,6 +134,14 @@ pub(super) fn transport_config(offer: Rhythm, congestion: &Arc<Factory>, is_fast
     // Defaults that are kept: an initial round-trip time of 333 ms (RFC 9002, section 6.2.2), MTU discovery up
     // to 1452 bytes.
     config
+}
+
+/// The most that one stream can hold. Unit: bytes. A small machine has to afford that for each peer's unread gossip.
+pub(super) fn stream_window() -> u32 {
+    match memory::budget() {
+        budget @ ..memory::limits::AMPLE_BYTES => (budget / memory::limits::STREAM_PART) as u32,
+        _ => limits::QUIC_BULK_STREAM_WINDOW,
+    }
 }
 
 /// What a slow machine asks of peers that have draft-ietf-quic-ack-frequency. To

@@ -530,6 +530,7 @@ impl ConnectionState {
             Event::Stream(StreamEvent::Readable { id }) => {
                 self.unread.receive(id, self.datagram, self.window());
                 self.count_unread();
+                self.on_readable();
                 wake(&mut self.waiters.readers.remove(&id));
             }
             Event::Stream(

@@ -25,6 +25,10 @@ impl Unread {
         self.0.remove(&stream);
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = (StreamId, usize)> {
+        self.0.iter().map(|(stream, bytes)| (*stream, *bytes))
+    }
+
     pub(super) fn sum(&self) -> usize {
         self.0.values().sum()
     }

@@ -56,6 +56,25 @@ impl Flood {
 }
 
 #[test]
+fn bulk_data_passes_a_stream_that_is_not_read() {
+    let mut flood = Flood::new(1, true);
+    let (gossip, mut written) = (flood.pair.client.open(flood.client), 0);
+    let mut run = |flood: &mut Flood, round_trips| {
+        for _ in 0..round_trips {
+            while let Poll::Ready(count) = flood.pair.client.write(flood.client, gossip, &[0; 1000]) {
+                written += count.expect("an open stream");
+            }
+            flood.pair.server.accept(flood.server);
+            flood.run(1, true);
+        }
+        flood.streams[0].2
+    };
+    let (before, after) = (run(&mut flood, 30), run(&mut flood, 5));
+    assert_eq!(written, limits::QUIC_BULK_STREAM_WINDOW as usize, "its own window stops it");
+    assert!(after - before > 2 * limits::QUIC_WINDOW_ACCEPTED as usize, "from {before} to {after}");
+}
+
+#[test]
 fn the_window_grows_only_for_a_peer_with_a_right() {
     let usual = limits::QUIC_WINDOW_ACCEPTED as usize;
     for (has_right, expected) in [(false, usual / 2..=usual), (true, 2 * usual..=BULK_WINDOW)] {

@@ -2,6 +2,9 @@
 //!
 //! quinn-proto fixes the window of streams at the handshake, before the peer's rights are known. So that one is large, and
 //! the window of the connection is the bound: small, unless bulk data is read.
+//!
+//! A stream that is not read, such as gossip for a slow disk, would fill that window and stall all others. So the connection's
+//! window grows by such a *backlog*, until the stream's own window stops it.
 
 use std::time::Instant;
 
@@ -15,7 +18,7 @@ use crate::{
     },
     net::{
         limits::BULK_WINDOW,
-        transport::limits,
+        transport::{limits, quic::config::stream_window},
         unread::{Share, bulk::Demand},
     },
 };
@@ -31,6 +34,8 @@ pub(super) struct Bulk {
     demand: Demand,
     /// By how much the receiving window is larger than usual. Unit: bytes.
     extra: usize,
+    /// By how much more for the unread data of other streams. Unit: bytes.
+    backlog: usize,
     /// Memory has been short, so a dialled connection has the small window of an accepted one.
     is_frugal: bool,
     /// A writer is woken when fewer bytes than these are unacknowledged.
@@ -61,11 +66,45 @@ impl ConnectionState {
 
     /// The most that the peer can make this connection hold. Unit: bytes.
     pub(super) fn window(&self) -> usize {
+        self.usual_window() + self.bulk.extra + self.bulk.backlog
+    }
+
+    fn usual_window(&self) -> usize {
         let is_ample = self.quic.side() == Side::Client && !self.bulk.is_frugal;
-        self.bulk.extra + if is_ample { limits::QUIC_WINDOW } else { limits::QUIC_WINDOW_ACCEPTED } as usize
+        (if is_ample { limits::QUIC_WINDOW } else { limits::QUIC_WINDOW_ACCEPTED }) as usize
+    }
+
+    /// Makes room beside the backlog, after data has arrived.
+    pub(super) fn on_readable(&mut self) {
+        let least = self.bulk.backlog + limits::QUIC_BACKLOG_STEP;
+        let has_room = || self.share.as_ref().is_some_and(|share| !share.budget().is_crowded());
+        if self.unread.sum() > least
+            && has_room()
+            && let backlog = self.backlog()
+            && backlog > least
+        {
+            (self.bulk.backlog, self.is_dirty) = (backlog, true);
+            self.set_extra(self.bulk.extra);
+        }
+    }
+
+    /// A large machine reads on soon, and its backlog can have megabytes. It allows that only for the sake of bulk streams.
+    fn backlog(&self) -> usize {
+        let window = stream_window();
+        if window == limits::QUIC_BULK_STREAM_WINDOW && self.bulk.streams.is_empty() {
+            return 0;
+        }
+        let others = self.unread.iter().filter(|(stream, _)| !self.bulk.streams.contains(stream));
+        let sum: usize = others.map(|(_, bytes)| bytes.min(window as usize)).sum();
+        sum.min(limits::QUIC_BACKLOG_STREAMS * window as usize)
     }
 
     pub(super) fn on_read(&mut self, stream: StreamId, count: usize) {
+        if self.bulk.backlog > 0 {
+            // What was promised cannot be taken back, so it shrinks as it is used.
+            self.bulk.backlog -= self.bulk.backlog.saturating_sub(self.backlog()).min(count);
+            self.set_extra(self.bulk.extra);
+        }
         if !self.bulk.is_frugal && memory::window() < limits::QUIC_WINDOW_ACCEPTED as usize {
             self.bulk.is_frugal = true;
             self.set_extra(self.bulk.extra);
@@ -73,9 +112,9 @@ impl ConnectionState {
         if count > 0 && self.bulk.streams.contains(&stream) {
             self.bulk.demand.on_read(count, self.quic.rtt(), self.received);
             let room = self.share.as_ref().map_or(0, Share::bulk_room);
-            let (extra, usual) = (self.bulk.extra, self.window() - self.bulk.extra);
+            let (extra, usual) = (self.bulk.extra, self.usual_window());
             let wanted = self.bulk.demand.window().min(room).saturating_sub(usual);
-            // Each growth costs a frame. What was promised cannot be taken back, so it shrinks as it is used.
+            // Each growth costs a frame.
             if wanted < extra || wanted > extra + usual / 4 {
                 self.set_extra(wanted.max(extra.saturating_sub(count)));
             }
