@@ -121,8 +121,15 @@ impl Tunnel {
         // What came before the end is still delivered, as far as the sockets take it.
         let read = self.poll_read(cx);
         self.poll_carrier(now, cx);
-        let channels = self.poll_channels(now, cx);
+        let mut channels = self.poll_channels(now, cx);
         inputs.and(read)?;
+        // The queue is short. Filling it again for as long as the stream takes all of it saves turns of every task on the way.
+        for _ in 0..TUNNEL_CALLS {
+            if !self.write_full_queue(cx)? {
+                break;
+            }
+            channels = self.poll_channels(now, cx);
+        }
         let trim = Some(self.active + limits::TUNNEL_TRIM).filter(|trim| now < *trim);
         if trim.is_none() {
             self.session.trim();
@@ -180,6 +187,15 @@ impl Tunnel {
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<(), Reason> {
         let written = self.link.as_mut().map(|link| link.poll_write(&mut self.session.log, cx));
         self.on_link(written, cx)
+    }
+
+    /// Returns whether the queue was full, and has room now.
+    fn write_full_queue(&mut self, cx: &mut Context<'_>) -> Result<bool, Reason> {
+        if self.session.log.queue_room() > 0 {
+            return Ok(false);
+        }
+        self.poll_write(cx)?;
+        Ok(self.session.log.queue_room() > 0)
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Result<(), Reason> {

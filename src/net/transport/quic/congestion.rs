@@ -129,7 +129,9 @@ impl Congestion {
         self.least = self.least.min(round_trip);
         self.bases[0] = self.bases[0].min(round_trip);
         self.acknowledged += bytes;
-        self.losses.on_acknowledged(now, sent, bytes, self.aim());
+        if let Some(sample) = self.losses.on_acknowledged(now, round_trip, bytes) {
+            self.losses.on_sample(now, sample, self.aim());
+        }
         if sent >= self.round {
             // A window that is not used says nothing about the path, and must not grow.
             self.is_used = self.acknowledged >= self.window.min(self.earlier) / 3.0;

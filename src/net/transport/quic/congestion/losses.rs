@@ -90,19 +90,22 @@ impl Losses {
         }
     }
 
-    /// `aim` is the wait that congestion control aims at, in seconds.
-    pub(super) fn on_acknowledged(&mut self, now: Instant, sent: Instant, bytes: f32, aim: f32) {
-        self.excess = (self.excess - bytes * RANDOM_LOSS).max(0.0);
+    /// Returns the least round trip of a sample that is complete now, for [`Self::on_sample`].
+    pub(super) fn on_acknowledged(&mut self, now: Instant, round_trip: f32, bytes: f32) -> Option<f32> {
+        if self.excess > 0.0 {
+            self.excess = (self.excess - bytes * RANDOM_LOSS).max(0.0);
+        }
         let (start, packets, least) = self.sample;
-        self.sample = if packets >= SAMPLE_PACKETS && seconds(start, now) > least / 8.0 {
-            self.on_sample(now, least, aim);
-            (now, 1, seconds(sent, now))
-        } else {
-            (start, packets.saturating_add(1), least.min(seconds(sent, now)))
+        let is_complete = packets >= SAMPLE_PACKETS && start < now && seconds(start, now) > least / 8.0;
+        self.sample = match is_complete {
+            true => (now, 1, round_trip),
+            false => (start, packets.saturating_add(1), least.min(round_trip)),
         };
+        is_complete.then_some(least)
     }
 
-    fn on_sample(&mut self, now: Instant, round_trip: f32, aim: f32) {
+    /// `aim` is the wait that congestion control aims at, in seconds.
+    pub(super) fn on_sample(&mut self, now: Instant, round_trip: f32, aim: f32) {
         if now > self.period + FLOOR_PERIOD {
             (self.floors, self.period) = ([f32::MAX, self.floors[0]], now);
         }
