@@ -189,17 +189,18 @@ impl Router {
         raw: &RawMessage<'_>,
         now: Instant,
     ) -> Result<MessageId, PublishError> {
+        let targets = self.targets(topic, now);
+        // This comes before the hash, since a publisher that has to wait offers the same message again.
+        if self.peers.iter().any(|(id, peer)| targets.contains(id) && peer.is_full()) {
+            self.is_awaited = true;
+            return Err(PublishError::Busy);
+        }
         let id = message_id(raw.data);
         if self.seen.contains(topic.key(short(&id))) {
             return Err(PublishError::Duplicate);
         }
-        let targets = self.targets(topic, now);
         if targets.is_empty() {
             return Err(self.why_no_receiver(topic, now));
-        }
-        if self.peers.iter().any(|(id, peer)| targets.contains(id) && peer.is_full()) {
-            self.is_awaited = true;
-            return Err(PublishError::Busy);
         }
         let entry = StoredMessage::new(topic, Arc::new(Message::new(raw, id)), now);
         self.seen.insert(entry.key(), now);
