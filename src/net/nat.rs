@@ -287,8 +287,10 @@ impl View<'_> {
         external.sort_by_key(|addr| own_addresses::rank(addr));
         let mut addrs: Vec<Multiaddr> = Vec::new();
         for addr in external.into_iter().chain(public).chain(local) {
-            if !addrs.contains(addr) {
-                addrs.push(addr.clone());
+            for addr in [addr.clone()].into_iter().chain(own_addresses::from_outside(addr, &self.listeners)) {
+                if !addrs.contains(&addr) {
+                    addrs.push(addr);
+                }
             }
         }
         addrs

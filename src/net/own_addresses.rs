@@ -49,6 +49,16 @@ pub fn rank(addr: &Multiaddr) -> u8 {
     }
 }
 
+/// The address by which other homes reach a reservation that was made within the relay's own network, if the relay lists one.
+pub(crate) fn from_outside(reservation: &Multiaddr, listeners: &[Multiaddr]) -> Option<Multiaddr> {
+    let is_inside = |addr: &Multiaddr| scope::next_hop(addr).is_some_and(|ip| !scope::is_public(ip));
+    let relay = scope::relay_of(reservation).filter(|_| is_inside(reservation))?;
+    let Protocol::P2p(local) = reservation.iter().last()? else { return None };
+    let listed = listeners.iter().filter(|addr| scope::relay_of(addr) == Some(relay));
+    let mut outside = listed.filter(|addr| !is_inside(addr) && !scope::is_for_browsers(addr));
+    outside.next()?.clone().with_p2p(local).ok()
+}
+
 impl OwnAddresses {
     pub fn new(most: usize, most_bytes: usize) -> Self {
         OwnAddresses { most, most_bytes, known: Vec::new() }
@@ -202,5 +212,17 @@ mod tests {
         let bytes: usize = known.iter().map(|addr| addr.len() + 3).sum();
         assert!(bytes <= limits::IDENTIFY_ADDRESS_BYTES && known.len() > 64, "{} addresses", known.len());
         assert!(!own.is_complete());
+    }
+
+    #[test]
+    fn a_relay_in_the_same_home_is_also_announced_by_its_name() {
+        let (relay, local) = (libp2p::PeerId::random(), libp2p::PeerId::random());
+        let listed = |host: &str| crate::tests::addr(&format!("/{host}/tcp/1/p2p/{relay}/p2p-circuit"));
+        let reserved = |host: &str| listed(host).with(Protocol::P2p(local));
+        let (inside, name) = ("ip4/192.168.1.2", "dns4/relay.example.net");
+        let listeners = [inside, name].map(listed);
+        assert_eq!(from_outside(&reserved(inside), &listeners), Some(reserved(name)));
+        assert_eq!(from_outside(&reserved(inside), &listeners[..1]), None);
+        assert_eq!(from_outside(&reserved(name), &listeners), None);
     }
 }
