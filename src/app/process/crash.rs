@@ -9,6 +9,9 @@ use libc::{SA_RESETHAND, SA_SIGINFO, SIGILL, SIGTRAP, c_int, c_void, siginfo_t};
 /// The signals that an illegal instruction raises: which of them depends on the processor.
 const SIGNALS: [c_int; 2] = [SIGILL, SIGTRAP];
 
+const PAST_2038: &[u8] =
+    b"warren: the date is after 2038-01-19, which this 32-bit build cannot read; set the clock\n";
+
 /// Installs a handler that prints the address of an illegal instruction. The signal then ends the process as usual.
 pub(crate) fn install_handler() {
     for signal in SIGNALS {
@@ -29,7 +32,9 @@ extern "C" fn report(signal: c_int, info: *mut siginfo_t, _: *mut c_void) {
         let info = &*info;
         (info.si_code > 0).then(|| info.si_addr() as usize)
     };
-    if let Some(address) = address {
+    if is_past_2038() {
+        let _ = rustix::io::write(rustix::stdio::stderr(), PAST_2038);
+    } else if let Some(address) = address {
         let mut digits = [0; 2 * size_of::<usize>()];
         let words: [&[u8]; 6] = [
             b"warren: a bug in warren ",
@@ -48,6 +53,12 @@ extern "C" fn report(signal: c_int, info: *mut siginfo_t, _: *mut c_void) {
     unsafe {
         libc::raise(signal);
     }
+}
+
+/// Rust's standard library asks a 32-bit musl for 32 bits of seconds, and panics if the time does not fit.
+fn is_past_2038() -> bool {
+    // SAFETY: a zeroed timespec is valid, and clock_gettime may be called in a handler.
+    unsafe { libc::clock_gettime(libc::CLOCK_REALTIME, &mut mem::zeroed()) != 0 }
 }
 
 /// `number` in hexadecimal, without leading zeros.
