@@ -3,8 +3,9 @@
 pub(crate) mod targets;
 
 use std::{
-    env, io,
+    env, fmt, io,
     os::fd::AsFd,
+    panic::Location,
     sync::{
         PoisonError, RwLock,
         atomic::{AtomicUsize, Ordering},
@@ -23,7 +24,11 @@ use crate::base::{
 
 /// The macros of the crate `log`, with the caller's [target](targets).
 macro_rules! at {
-    ($level:expr, $($text:tt)+) => { ::log::log!(target: $crate::base::logs::targets::target!(), $level, $($text)+) };
+    ($level:expr, $($text:tt)+) => {
+        if $crate::base::logs::is_enabled($level) {
+            $crate::base::logs::write($level, &$crate::base::logs::targets::target!(), format_args!($($text)+))
+        }
+    };
 }
 macro_rules! warning {
     ($($text:tt)+) => { $crate::base::logs::at!(::log::Level::Warn, $($text)+) };
@@ -38,6 +43,23 @@ macro_rules! trace {
     ($($text:tt)+) => { $crate::base::logs::at!(::log::Level::Trace, $($text)+) };
 }
 pub(crate) use {at, debug, info, trace, warning as warn};
+
+pub(crate) fn is_enabled(level: Level) -> bool {
+    level <= log::STATIC_MAX_LEVEL && level <= log::max_level()
+}
+
+/// Builds the record in one place, which the macros of `log` would do at each of several hundred.
+#[track_caller]
+pub(crate) fn write(level: Level, target: &&str, text: fmt::Arguments<'_>) {
+    let (mut record, caller) = (Record::builder(), Location::caller());
+    record
+        .level(level)
+        .target(target)
+        .module_path(Some(target))
+        .file(Some(caller.file()))
+        .line(Some(caller.line()));
+    log::logger().log(&record.args(text).build());
+}
 
 /// Log level and format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -28,13 +28,9 @@ impl Node {
         self.connections.bootstraps.named(now).chain(relays.named(now)).chain(stun).collect()
     }
 
-    /// The same without those that are members, and may be offline.
-    pub(super) fn needed_hosts(&self, now: Instant) -> Vec<NamedHost> {
-        let mut hosts = self.named(now);
-        hosts.retain(|host| {
-            !host.addr.parse().is_ok_and(|addr| self.connections.bootstraps.friends.contains(&addr))
-        });
-        hosts
+    /// Whether this node relies on a host. One that is a member may be offline.
+    pub(super) fn needs(&self, host: &NamedHost) -> bool {
+        !host.addr.parse().is_ok_and(|addr| self.connections.bootstraps.friends.contains(&addr))
     }
 
     /// `gravest`: the first of the standing faults.
@@ -42,7 +38,8 @@ impl Node {
         let addrs = self.advertised();
         let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
         let own = addrs.iter().find(is_public).or(addrs.first()).cloned();
-        let (named, needed) = (self.named(Instant::now()), self.needed_hosts(Instant::now()));
+        let named = self.named(Instant::now());
+        let needed: Vec<_> = named.iter().filter(|host| self.needs(host)).cloned().collect();
         let verdict = self.traversal.autonat.verdict();
         let members = self.rooms.membership().iter().map(|(_, members)| Members::iter(members).count()).sum();
         let picture = Picture {

@@ -2,7 +2,8 @@
 
 use std::time::Instant;
 
-use async_channel::{Receiver, Sender};
+use async_channel::Sender;
+use futures::channel::oneshot::Receiver;
 use libp2p::PeerId;
 use smol::future;
 
@@ -12,7 +13,7 @@ use crate::{
         faults::{Kind, faults},
         features, logs,
         model::{Room, limits},
-        on_thread::on_thread,
+        on_thread,
         store::Watch,
     },
     engine::{
@@ -43,12 +44,9 @@ impl Reloads {
 
     /// Waits for the file.
     pub(super) async fn read(&mut self) -> Reread {
-        match &self.reading {
-            // The thread has panicked.
-            Some(reading) => match reading.recv().await {
-                Ok(read) => read,
-                Err(_) => Box::new(Err(ConfigError::NoFile)),
-            },
+        match &mut self.reading {
+            // An error means that the thread has panicked.
+            Some(reading) => reading.await.unwrap_or_else(|_| Box::new(Err(ConfigError::NoFile))),
             None => future::pending().await,
         }
     }
@@ -78,7 +76,7 @@ impl Node {
             let _watch = watch;
             Box::new(source.read_again())
         };
-        match on_thread(read) {
+        match on_thread::begin(read) {
             Ok(reading) => {
                 self.reloads.reading = Some(reading);
                 self.reloads.asker = Some(answer);

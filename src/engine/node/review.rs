@@ -60,7 +60,8 @@ impl Node {
         let is_down =
             |host: &NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;
         let fault = |host: NamedHost| (format!("{} {}", host.kind.option(), host.addr), remedy(&host));
-        faults!(self.api.faults, Kind::HostDown)
-            .set_all(self.needed_hosts(now).into_iter().filter(is_down).map(fault).collect());
+        faults!(self.api.faults, Kind::HostDown).set_all(
+            self.named(now).into_iter().filter(|host| is_down(host) && self.needs(host)).map(fault).collect(),
+        );
     }
 }

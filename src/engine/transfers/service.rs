@@ -30,7 +30,7 @@ use crate::{
         limits::{ERRAND_PATIENCE, FILE_PATH_BYTES, STORE_RETRY_MOST},
         logs,
         memory::{self, Pressure},
-        on_thread::on_thread,
+        on_thread,
         rate_limit::{self, Bucket, Rate},
     },
     engine::{
@@ -463,7 +463,7 @@ impl Transfers {
             next_report: Instant::now(),
             is_unsaved: false,
         };
-        on_thread(move || worker.run(job))?;
+        on_thread::detach(move || worker.run(job))?;
         (slot.worker, slot.is_unsaved) = (Some((lane, stopper)), false);
         Ok(())
     }

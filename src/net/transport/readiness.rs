@@ -24,6 +24,8 @@ pub(crate) struct Polled<T> {
 
 pub(crate) type PolledSocket = Polled<Arc<Socket>>;
 
+type PollReady<T> = fn(&Async<T>, &mut Context<'_>) -> Poll<io::Result<()>>;
+
 impl<T: AsFd> Polled<T> {
     /// Makes the file non-blocking.
     pub(crate) fn new(file: T) -> io::Result<Self> {
@@ -61,7 +63,7 @@ impl<T: AsFd> Polled<T> {
     fn poll<R>(
         &self,
         bell: &Bell,
-        poll_ready: fn(&Async<T>, &mut Context<'_>) -> Poll<io::Result<()>>,
+        poll_ready: PollReady<T>,
         cx: &mut Context<'_>,
         mut call: impl FnMut(&T) -> io::Result<R>,
     ) -> Poll<io::Result<R>> {
@@ -70,9 +72,7 @@ impl<T: AsFd> Polled<T> {
             match call(self.get_ref()) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    let register = || poll_ready(&self.io, &mut Context::from_waker(&bell.waker));
-                    // The first poll may only report the event that led to this call.
-                    if let Err(error) = ready!(register()).and(ready!(register())) {
+                    if let Err(error) = ready!(self.register(bell, poll_ready)) {
                         break Err(error);
                     }
                 }
@@ -81,6 +81,13 @@ impl<T: AsFd> Polled<T> {
         };
         bell.keep_ready();
         Poll::Ready(result)
+    }
+
+    fn register(&self, bell: &Bell, poll_ready: PollReady<T>) -> Poll<io::Result<()>> {
+        let cx = &mut Context::from_waker(&bell.waker);
+        // The first poll may only report the event that led to this call.
+        ready!(poll_ready(&self.io, cx))?;
+        poll_ready(&self.io, cx)
     }
 }
 

@@ -62,9 +62,8 @@ impl Object {
         }
     }
 
-    pub(crate) fn array(self, name: &str, values: impl Iterator<Item = String>) -> Self {
-        let values: Vec<String> = values.collect();
-        self.raw(name, &format!("[{}]", values.join(",")))
+    pub(crate) fn array(self, name: &str, mut values: impl Iterator<Item = String>) -> Self {
+        self.raw(name, &array(&mut || values.next()))
     }
 
     /// Adds a command's `id`, which is JSON already.
@@ -90,4 +89,8 @@ impl Object {
         self.0.push('}');
         self.0
     }
+}
+
+fn array(next: &mut dyn FnMut() -> Option<String>) -> String {
+    format!("[{}]", Vec::from_iter(std::iter::from_fn(next)).join(","))
 }

@@ -1,6 +1,6 @@
 //! Walks several stretches of an index as one sorted sequence. It holds one key of each, and seeks once for each step.
 
-use std::collections::BTreeSet;
+use std::{cmp::Reverse, collections::BinaryHeap};
 
 use rusqlite::Row;
 
@@ -31,6 +31,13 @@ pub(super) enum Direction {
     Back,
 }
 
+/// The next message of a stretch. The greatest one is visited first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Head {
+    Forward(Reverse<Mark>),
+    Back(Mark),
+}
+
 /// Finds the message that follows a mark in its stretch.
 pub(super) type Step<'a> = &'a dyn Fn(&Mark) -> Result<Option<Mark>>;
 
@@ -39,23 +46,30 @@ pub(super) type Visit<'a> = &'a mut dyn FnMut(&Mark) -> Result<bool>;
 
 /// Visits what follows the `starts`, of which each stretch has one.
 pub(super) fn walk(starts: Vec<Mark>, direction: Direction, step: Step<'_>, visit: Visit<'_>) -> Result<()> {
-    let mut heads = BTreeSet::new();
+    let head_of = |mark| match direction {
+        Direction::Forward => Head::Forward(Reverse(mark)),
+        Direction::Back => Head::Back(mark),
+    };
+    let mut heads = BinaryHeap::new();
     for start in starts {
-        heads.extend(step(&start)?);
+        if let Some(first) = step(&start)? {
+            heads.push(head_of(first));
+        }
     }
-    while let Some(head) = if direction == Direction::Forward { heads.pop_first() } else { heads.pop_last() }
+    while let Some(Head::Forward(Reverse(head)) | Head::Back(head)) = heads.pop()
         && visit(&head)?
     {
-        let next = step(&head)?;
+        let Some(next) = step(&head)? else { continue };
         // In a damaged index a walk could go round for ever.
         let key = |mark: &Mark| (mark.number, mark.shown, mark.time, mark.id);
-        if next.is_some_and(|next| match direction {
+        let is_stuck = match direction {
             Direction::Forward => key(&next) <= key(&head),
             Direction::Back => key(&next) >= key(&head),
-        }) {
+        };
+        if is_stuck {
             return Err(Failure::Damaged);
         }
-        heads.extend(next);
+        heads.push(head_of(next));
     }
     Ok(())
 }
