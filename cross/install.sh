@@ -265,8 +265,10 @@ find_program() {
             ;;
         # It does not tell the order of bytes. Byte 6 of any program does: 1 where the lowest comes first.
         mips*)
-            set -- 'mips-*'
-            [ "$(head -c 6 /proc/self/exe | tail -c 1)" != "$(printf '\1')" ] || set -- 'mipsel-*'
+            order=
+            [ "$(head -c 6 /proc/self/exe | tail -c 1)" != "$(printf '\1')" ] || order=el
+            set -- "mips$order-*"
+            ! grep -qw mips32r2 /proc/cpuinfo || set -- "mipsr2$order-*" "$@"
             ;;
         *) set -- ;;
     esac

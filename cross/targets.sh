@@ -7,22 +7,27 @@
 # -d32: some have only 16 floating point registers, and LLVM would use 32.
 # execute-only: constants stand in the instructions, which repeat, and not in pools at ever different distances.
 # cpubits: on armv7, k256 would compute with words of 64 bits and inline each product, which packs to 4 % more.
-# mips32 instead of mips32r2: Broadcom's and Lantiq's older routers have no more.
+# mipsr2 and mipsr2el are our names for Rust's MIPS targets with the second release of MIPS32, whose instruction to rotate
+# saves the cipher a quarter of its work. Broadcom's older routers have only the first release.
 # pre-RA-sched=source: LLVM's scheduler for MIPS makes 4 % more of what packs.
 # The qemu CPU is the weakest that the target promises to serve, so that a too new instruction shows: an ARM926 has no
-# floating point unit and no atomic instructions, an ARM1176 (Pi Zero) no Thumb-2, a 4Kc only the first MIPS32 and no
-# floating point unit.
-MIPS='-Ctarget-cpu=mips32 -Ctarget-feature=-mips32r2 -Cllvm-args=-pre-RA-sched=source'
+# floating point unit and no atomic instructions, an ARM1176 (Pi Zero) no Thumb-2, Marvell's Cortex-A9 neither NEON nor
+# division, and a 4Kc or 4KEc no floating point unit.
+MIPS=-Cllvm-args=-pre-RA-sched=source
 # rustix 1.1 does not know that musl's functions take 32-bit times on MIPS. Without this it hands them 64 bits, and they read
 # the padding as a timeout.
 MIPS+=' --cfg=fix_y2038'
+MIPS_R1="-Ctarget-cpu=mips32 -Ctarget-feature=-mips32r2 $MIPS"
+MIPS_R2="-Ctarget-cpu=mips32r2 $MIPS"
 TARGETS="
-armv7-unknown-linux-musleabihf|-Ctarget-feature=+thumb-mode,-d32,+execute-only --cfg=cpubits=\"32\"|qemu-arm-static -cpu cortex-a7|32-bit ARM routers, Raspberry Pi 2
+armv7-unknown-linux-musleabihf|-Ctarget-feature=+thumb-mode,-d32,+execute-only --cfg=cpubits=\"32\"|qemu-arm-static -cpu cortex-a9,neon=off|32-bit ARM routers, Raspberry Pi 2
 aarch64-unknown-linux-musl||qemu-aarch64-static -cpu cortex-a53|64-bit ARM routers, Raspberry Pi 3
 arm-unknown-linux-musleabihf||qemu-arm-static -cpu arm1176|Raspberry Pi Zero and 1
 armv5te-unknown-linux-musleabi|-Ctarget-cpu=arm926ej-s|qemu-arm-static -cpu arm926|ARM routers and NAS without FPU
-mips-unknown-linux-musl|$MIPS|qemu-mips-static -cpu 4Kc|Atheros, Lantiq and Realtek routers and switches
-mipsel-unknown-linux-musl|$MIPS|qemu-mipsel-static -cpu 4Kc|MediaTek MT7620, MT7621, MT7628 and Broadcom routers
+mips-unknown-linux-musl|$MIPS_R1|qemu-mips-static -cpu 4Kc|Broadcom's DSL routers, and any other big-endian MIPS
+mipsel-unknown-linux-musl|$MIPS_R1|qemu-mipsel-static -cpu 4Kc|Broadcom's older routers, and any other little-endian MIPS
+mipsr2-unknown-linux-musl|$MIPS_R2|qemu-mips-static -cpu 4KEc|Atheros, Lantiq and Realtek routers and switches
+mipsr2el-unknown-linux-musl|$MIPS_R2|qemu-mipsel-static -cpu 4KEc|MediaTek MT7620, MT7621 and MT7628 routers
 x86_64-unknown-linux-musl|||PCs, virtual machines, containers
 "
 BUNDLES='minimal router full'
@@ -55,6 +60,9 @@ target_column() {
     line=$(printf '%s' "$TARGETS" | grep -F -- "$1|") || refuse "unknown target '$1'; see cross/build --list"
     cut -d'|' -f"$2" <<<"$line"
 }
+
+# Rust's name for target $1.
+rust_target() { echo "${1/#mipsr2/mips}"; }
 
 check_target() {
     target_names | grep -qxF -- "$1" || refuse "unknown target '$1'; cross/build --list names those there are"

@@ -12,7 +12,7 @@ MALTA_FLASH_MB = 48
 
 
 class Board(NamedTuple):
-    # Rust's name for it.
+    # Its name for cross/build.
     target: str
     # Debian's names for the architecture and the kernel.
     debian: tuple[str, str]
@@ -77,7 +77,7 @@ BOARDS = {
         device_tree="aspeed-ast2600-evb.dtb",
     ),
     "mipsel": Board(
-        target="mipsel-unknown-linux-musl",
+        target="mipsr2el-unknown-linux-musl",
         debian=("mipsel", "4kc-malta"),
         qemu="qemu-system-mipsel",
         options=malta,
