@@ -35,6 +35,16 @@ fn a_member_that_hangs_has_failed_while_it_is_still_connected_and_comes_back() {
 }
 
 #[test]
+fn a_node_that_stops_reports_no_failure_of_the_others() {
+    let ada = Node::start("ada", &[]);
+    let mut bob = Node::beside(&ada, "bob", &[]);
+    bob.learn_nick_of(&ada.peer);
+    bob.program.signal(Signal::TERM);
+    let last = bob.wait("the end", |event| ["member_left", "stopped"].contains(&event.text("event")));
+    assert_eq!(last.text("event"), "stopped");
+}
+
+#[test]
 fn a_time_that_is_no_whole_seconds_up_to_a_minute_is_quoted() {
     for time in ["0", "1.5s", "2h", "soon"] {
         let ended = finish(&Dir::new(), &["run", "--check", "--offline-after", time]);

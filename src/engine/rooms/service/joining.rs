@@ -146,6 +146,7 @@ impl Rooms {
     /// Says goodbye in all rooms.
     pub fn end(&mut self, cx: &mut Context<'_>) {
         self.shared.clocks.hybrid_mut().end();
+        self.shared.membership.on_ending();
         for room in self.shared.membership.order().to_vec() {
             self.say_goodbye(&room, cx);
         }

@@ -55,6 +55,8 @@ pub(crate) struct Membership {
     is_plain: bool,
     /// Typing marks are sent and shown.
     has_typing: bool,
+    /// This node has said goodbye, and closes its connections itself.
+    is_ending: bool,
     /// The room whose MQTT broker this node is.
     mqtt_room: Option<Room>,
     leaf: Option<LeafRoom>,
@@ -97,6 +99,7 @@ impl Membership {
             events: VecDeque::new(),
             is_plain: settings.plain,
             has_typing: settings.has_typing,
+            is_ending: false,
             mqtt_room: settings.mqtt_room.cloned(),
             leaf: None,
         }

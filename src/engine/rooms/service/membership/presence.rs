@@ -162,6 +162,10 @@ impl Membership {
         }
     }
 
+    pub(crate) fn on_ending(&mut self) {
+        self.is_ending = true;
+    }
+
     /// The last connection to a peer is closed. Returns the rooms in which this node is alone from now on.
     pub(crate) fn on_lost(&mut self, peer: &PeerId, was_in_mesh: bool, clocks: &Clocks) -> Vec<Room> {
         self.privacy.keys.on_disconnected(peer);
@@ -426,7 +430,9 @@ impl Membership {
                 self.privacy.keys.on_alone(&room, clocks.now());
             }
             self.privacy.keys.release(&room, &|other| *other != peer);
-            self.faces().emit(Event::MemberLeft { room, peer, nick, reason });
+            if !(self.is_ending && matches!(reason, Departure::Failure)) {
+                self.faces().emit(Event::MemberLeft { room, peer, nick, reason });
+            }
         }
     }
 }
