@@ -42,7 +42,7 @@ mod waiting;
 
 use std::{
     sync::{Arc, OnceLock},
-    time::{Instant, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use futures::{FutureExt, StreamExt};
@@ -321,7 +321,7 @@ impl Node {
         if features::PAIRING.is_built && self.remembered.is_interactive {
             self.transfers.with(|transfers| transfers.repeat_offers(&self.rooms));
         }
-        let (mut handled, mut quit, mut was_held) = (0, None, false);
+        let (mut handled, mut worked, mut quit, mut was_held) = (0, Duration::ZERO, None, false);
         loop {
             self.poll();
             if let Some(request) = self.large.take_quit() {
@@ -331,7 +331,8 @@ impl Node {
                 }
             }
             let task = self.next().await;
-            self.rooms.set_clocks(SystemTime::now(), Instant::now());
+            let began = Instant::now();
+            self.rooms.set_clocks(SystemTime::now(), began);
             let entered = task.as_ref().map_or(Account::Node, Task::account).enter();
             match task {
                 Some(Task::Swarm(event)) => self.on_swarm(*event),
@@ -371,8 +372,9 @@ impl Node {
             }
             drop(entered);
             // The connections are tasks beside this one, and must run even while this one is never idle.
-            handled += 1;
-            if handled % limits::EVENTS_BEFORE_YIELD == 0 {
+            (handled, worked) = (handled + 1, worked + began.elapsed());
+            if handled == limits::EVENTS_BEFORE_YIELD || worked > limits::WORK_BEFORE_YIELD {
+                (handled, worked) = (0, Duration::ZERO);
                 future::yield_now().await;
             }
         }

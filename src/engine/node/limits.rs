@@ -17,6 +17,9 @@ pub const SLEPT: Duration = Duration::from_secs(3);
 /// Events that the node handles before it lets the connections' tasks run.
 pub const EVENTS_BEFORE_YIELD: usize = 16;
 
+/// The same by their time. A router takes longer than this to verify one large message, and its peers wait for acknowledgements.
+pub(super) const WORK_BEFORE_YIELD: Duration = Duration::from_millis(20);
+
 /// The least time between two looks at the faults that no event announces, unless a client asks. No timer is set for it, so
 /// that an idle node stays asleep.
 pub(crate) const FAULT_REVIEW: Duration = Duration::from_secs(5);
