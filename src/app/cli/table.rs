@@ -86,7 +86,8 @@ options! {
     room_file: Option<String> = value("path").reloads();
 
     /// how long to keep messages, as 72h, 90d or forever; members that were away fetch them; even off keeps them
-    /// for 2 minutes, to bridge a broken connection (default: 72h, or what the history on disk had before)
+    /// for 2 minutes, to bridge a broken connection (default: 72h, or what the history on disk had before; a node
+    /// that remembers keeps the chat of private rooms for ever)
     keep: Option<String> = value("time").everyday();
 
     /// memory for the history of rooms, as 4M or 512K (default: a 32nd of the memory, from 4M to 256M)

@@ -357,7 +357,7 @@ impl Setup {
             if is_invited || self.args.json { "" } else { "unasked" },
         )? {
             self.say("other homes meet it in BitTorrent's DHT")?;
-        } else if !is_invited {
+        } else if !is_invited && status.list("external").is_empty() {
             self.say("it is found in this network only; for other homes, repeat this with --mainline or --bootstrap RELAY")?;
         }
         Ok(())
