@@ -217,7 +217,7 @@ mod tests {
     #[test]
     fn a_relay_in_the_same_home_is_also_announced_by_its_name() {
         let (relay, local) = (libp2p::PeerId::random(), libp2p::PeerId::random());
-        let listed = |host: &str| crate::tests::addr(&format!("/{host}/tcp/1/p2p/{relay}/p2p-circuit"));
+        let listed = |host: &str| addr(&format!("/{host}/tcp/1/p2p/{relay}/p2p-circuit"));
         let reserved = |host: &str| listed(host).with(Protocol::P2p(local));
         let (inside, name) = ("ip4/192.168.1.2", "dns4/relay.example.net");
         let listeners = [inside, name].map(listed);
