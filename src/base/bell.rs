@@ -23,6 +23,12 @@ impl<'a, T> WhenWoken<'a, T> {
     pub(crate) fn new(future: Pin<&'a mut dyn Future<Output = T>>) -> Self {
         WhenWoken { future, bell: Bell::new() }
     }
+
+    /// Whether a poll would reach the future. If not, the task is woken when that changes.
+    pub(crate) fn is_woken(&self, cx: &Context<'_>) -> bool {
+        self.bell.event.task.register(cx.waker());
+        self.bell.event.happened.load(Ordering::Acquire)
+    }
 }
 
 impl<T> Future for WhenWoken<'_, T> {

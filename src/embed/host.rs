@@ -3,8 +3,9 @@
 use std::{
     fs::File,
     io,
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
+    task::Poll,
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -71,7 +72,7 @@ impl Host {
             }
         };
         // While `async_io::block_on` runs, the reactor's thread polls: it wakes about ten times after each event.
-        future::block_on(future::or(WhenWoken::new(work.as_mut()), tasks));
+        future::block_on(in_turns([WhenWoken::new(work.as_mut()), WhenWoken::new(pin!(tasks))]));
     }
 
     /// Lets the tasks of a node that has ended close their sockets, for a process that goes on.
@@ -87,5 +88,58 @@ impl Host {
     /// Starts a thread that can run a node.
     pub(crate) fn thread(work: Box<dyn FnOnce() + Send>) -> io::Result<JoinHandle<()>> {
         thread::Builder::new().name("warren".into()).stack_size(limits::NODE_STACK_BYTES).spawn(work)
+    }
+}
+
+/// Polls two futures until one ends. While both have work, they get equal time. On a router, one turn of the node or of a task
+/// can take a hundred times as long as the next, so turn by turn either would starve the other.
+fn in_turns(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
+    let mut spent = [Duration::ZERO; 2];
+    future::poll_fn(move |cx| {
+        let mut clock = None;
+        loop {
+            let (own, other) = match (sides[0].is_woken(cx), sides[1].is_woken(cx)) {
+                (false, false) => return Poll::Pending,
+                (true, has_rival) if !has_rival || spent[0] <= spent[1] => (0, 1),
+                _ => (1, 0),
+            };
+            // A side that is idle saves up no time.
+            spent[other] = spent[other].max(spent[own]);
+            let began = clock.unwrap_or_else(Instant::now);
+            if Pin::new(&mut sides[own]).poll(cx).is_ready() {
+                return Poll::Ready(());
+            }
+            spent[own] += (*clock.insert(Instant::now()) - began).min(limits::LONGEST_TURN);
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn a_long_turn_of_either_side_is_followed_by_many_short_ones() {
+        for slow_side in 0..2 {
+            let turns = Cell::new(0);
+            let quick = pin!(async {
+                loop {
+                    turns.set(turns.get() + 1);
+                    future::yield_now().await;
+                }
+            });
+            let slow = pin!(async {
+                for _ in 0..10 {
+                    thread::sleep(Duration::from_millis(20));
+                    future::yield_now().await;
+                }
+            });
+            let mut sides = [WhenWoken::new(slow), WhenWoken::new(quick)];
+            sides.swap(0, slow_side);
+            future::block_on(in_turns(sides));
+            assert!(turns.get() > 20, "{turns:?}");
+        }
     }
 }

@@ -23,3 +23,6 @@ const _: () = assert!(STREAM_REFUSED.as_millis() < TUNNEL_OPEN.as_millis());
 
 /// For how long tasks that are always ready, such as those of a download, run before the node has a turn.
 pub(crate) const TASKS_AT_ONCE: Duration = Duration::from_micros(300);
+
+/// The most that one turn of the node or the tasks counts for. In a longer one, the process has probably been stopped.
+pub(super) const LONGEST_TURN: Duration = Duration::from_secs(1);

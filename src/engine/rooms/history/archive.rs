@@ -322,10 +322,14 @@ impl<A, W> Archive<A, W> {
         true
     }
 
-    /// Waits until the thread has done a job.
+    /// Waits until the thread has done a job, and takes all answers that are there. With one for each turn of a busy node, the
+    /// disk would stand idle and still count as behind.
     pub(crate) async fn next(&mut self, now: impl Fn() -> Instant) {
         let done = self.thread.next(limits::SILENT_LOOKS).await;
         self.on_done(done, now());
+        while let Some(done) = self.thread.ready() {
+            self.on_done(Some(done), now());
+        }
     }
 
     /// Waits until it has done all.

@@ -66,6 +66,18 @@ impl Thread {
         is_sent
     }
 
+    /// The next answer, if it is there.
+    pub(super) fn ready(&mut self) -> Option<Done> {
+        let done = self.done.try_recv().ok()?;
+        self.on_answer();
+        Some(*done)
+    }
+
+    fn on_answer(&mut self) {
+        (self.running, self.looks) = (self.running - 1, 0);
+        self.is_silent &= self.running > 0;
+    }
+
     /// Waits for the next answer. `None`: the thread is given up, since it has not answered for so many looks.
     pub(super) async fn next(&mut self, most_looks: u32) -> Option<Done> {
         loop {
@@ -83,8 +95,7 @@ impl Thread {
                 None
             };
             if let Some(done) = future::or(done, look).await {
-                (self.running, self.looks) = (self.running - 1, 0);
-                self.is_silent &= self.running > 0;
+                self.on_answer();
                 return Some(done);
             }
             // The first look may have been set for an earlier job.
