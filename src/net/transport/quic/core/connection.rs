@@ -131,7 +131,7 @@ impl ConnectionState {
             silence,
             unread: Unread::default(),
             unreliable: Default::default(),
-            bulk: Bulk::default(),
+            bulk: Bulk::new(),
             watch: None,
             share: None,
             discarded: FlatSet::default(),
@@ -235,12 +235,13 @@ impl ConnectionState {
     /// An upper bound of the data that this node has not read. Unit: bytes.
     pub(in crate::net::transport::quic) fn unread(&self) -> usize {
         // With a large window, the errors of several streams would add up to the whole budget.
-        self.unread.sum().min(BULK_WINDOW)
+        self.unread.sum().max(self.bulk.backlog).min(BULK_WINDOW)
     }
 
     /// Discards the unread data of the stream with most, and resets it. `false`: there is none.
     pub(in crate::net::transport::quic) fn end_largest_stream(&mut self) -> bool {
-        let Some(stream) = self.unread.largest() else { return false };
+        let Some(stream) = self.unread.largest() else { return self.end_backlog() };
+        self.clear_unread(stream);
         logs::debug!("{} fills {stream}, which is not read in time: it is reset", self.remote);
         // An error means that this direction has ended already.
         let _ = self.quic.recv_stream(stream).stop(NO_ERROR);
@@ -249,12 +250,12 @@ impl ConnectionState {
         self.discarded.insert(stream);
         wake(&mut self.waiters.readers.remove(&stream));
         wake(&mut self.waiters.writers.remove(&stream));
-        self.clear_unread(stream);
         true
     }
 
     fn clear_unread(&mut self, stream: StreamId) {
-        self.unread.clear(stream);
+        let count = self.unread.clear(stream);
+        self.shrink_backlog(count);
         self.count_unread();
     }
 
@@ -297,11 +298,11 @@ impl ConnectionState {
         };
         self.is_dirty |= chunks.finalize().should_transmit();
         match count < buf.len() {
-            true => self.unread.clear(stream),
+            true => _ = self.unread.clear(stream),
             false => self.unread.read(stream, count),
         }
-        self.count_unread();
         self.on_read(stream, count);
+        self.count_unread();
         match (end, &self.lost) {
             (Some(ReadError::Reset(_)), _) if count == 0 => {
                 Poll::Ready(Err(reset("the peer reset the stream")))

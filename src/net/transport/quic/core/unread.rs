@@ -20,9 +20,9 @@ impl Unread {
         }
     }
 
-    /// Nothing of a stream is left.
-    pub(super) fn clear(&mut self, stream: StreamId) {
-        self.0.remove(&stream);
+    /// Nothing of a stream is left. Returns how much there was.
+    pub(super) fn clear(&mut self, stream: StreamId) -> usize {
+        self.0.remove(&stream).unwrap_or(0)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (StreamId, usize)> {

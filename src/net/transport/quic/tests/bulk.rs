@@ -75,6 +75,22 @@ fn bulk_data_passes_a_stream_that_is_not_read() {
 }
 
 #[test]
+fn the_room_for_an_unread_stream_ends_with_that_stream() {
+    let mut flood = Flood::new(1, true);
+    let (gossip, server) = (flood.pair.client.open(flood.client), flood.server);
+    for _ in 0..10 {
+        while flood.pair.client.write(flood.client, gossip, &[0; 1000]).is_ready() {}
+        flood.pair.server.accept(server);
+        flood.run(1, true);
+    }
+    flood.pair.server.core.with(server, |state| {
+        assert!(state.unread() > limits::QUIC_WINDOW_ACCEPTED as usize);
+        state.drop_stream(gossip, true, true);
+        assert_eq!(state.unread(), 0);
+    });
+}
+
+#[test]
 fn the_window_grows_only_for_a_peer_with_a_right() {
     let usual = limits::QUIC_WINDOW_ACCEPTED as usize;
     for (has_right, expected) in [(false, usual / 2..=usual), (true, 2 * usual..=BULK_WINDOW)] {

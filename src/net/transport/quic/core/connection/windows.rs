@@ -34,8 +34,10 @@ pub(super) struct Bulk {
     demand: Demand,
     /// By how much the receiving window is larger than usual. Unit: bytes.
     extra: usize,
-    /// By how much more for the unread data of other streams. Unit: bytes.
-    backlog: usize,
+    /// By how much more for the unread data of other streams. Unit: bytes. It counts against the budget until it is used.
+    pub(super) backlog: usize,
+    /// The window of each stream. Unit: bytes.
+    stream_window: u32,
     /// Memory has been short, so a dialled connection has the small window of an accepted one.
     is_frugal: bool,
     /// A writer is woken when fewer bytes than these are unacknowledged.
@@ -45,6 +47,12 @@ pub(super) struct Bulk {
     /// The bytes that were lost so far, and the sent ones up to which the latest loss may be unrepaired.
     lost: u64,
     repaired_at: u64,
+}
+
+impl Bulk {
+    pub(super) fn new() -> Self {
+        Bulk { stream_window: stream_window(), ..Bulk::default() }
+    }
 }
 
 impl ConnectionState {
@@ -90,7 +98,7 @@ impl ConnectionState {
 
     /// A large machine reads on soon, and its backlog can have megabytes. It allows that only for the sake of bulk streams.
     fn backlog(&self) -> usize {
-        let window = stream_window();
+        let window = self.bulk.stream_window;
         if window == limits::QUIC_BULK_STREAM_WINDOW && self.bulk.streams.is_empty() {
             return 0;
         }
@@ -99,12 +107,27 @@ impl ConnectionState {
         sum.min(limits::QUIC_BACKLOG_STREAMS * window as usize)
     }
 
-    pub(super) fn on_read(&mut self, stream: StreamId, count: usize) {
+    /// What was promised cannot be taken back, so the backlog shrinks only by bytes that were read or discarded.
+    pub(super) fn shrink_backlog(&mut self, count: usize) {
         if self.bulk.backlog > 0 {
-            // What was promised cannot be taken back, so it shrinks as it is used.
             self.bulk.backlog -= self.bulk.backlog.saturating_sub(self.backlog()).min(count);
             self.set_extra(self.bulk.extra);
         }
+    }
+
+    /// A backlog without unread data may be used behind a gap, where only the end of the connection frees it. Returns whether
+    /// there was one.
+    pub(super) fn end_backlog(&mut self) -> bool {
+        let had_one = std::mem::take(&mut self.bulk.backlog) > 0;
+        if had_one {
+            self.close();
+            self.count_unread();
+        }
+        had_one
+    }
+
+    pub(super) fn on_read(&mut self, stream: StreamId, count: usize) {
+        self.shrink_backlog(count);
         if !self.bulk.is_frugal && memory::window() < limits::QUIC_WINDOW_ACCEPTED as usize {
             self.bulk.is_frugal = true;
             self.set_extra(self.bulk.extra);
