@@ -49,6 +49,10 @@ const TRIAL_WINDOW: f32 = 24.0 * PACKET;
 /// The shortest queue that is aimed at, in seconds. Tasks and radios pause for as long.
 const LEAST_QUEUE: f32 = 0.004;
 
+/// The shortest round trip that a slow processor aims at, in seconds. Its own work looks like a queue, so on a short path
+/// it would send a few packets in each turn, and spend most of its time between the turns.
+const SLOW_ROUND_TRIP: f32 = 0.02;
+
 /// On a long path, the aim is this and a twelfth of the round trip.
 const LONG_QUEUE: f32 = 0.007;
 
@@ -97,6 +101,8 @@ pub(super) struct Congestion {
     losses: Losses,
     /// Packets that were sent before this do not shrink the window again.
     shrunk: Instant,
+    /// The shortest round trip that is aimed at.
+    floor: f32,
 }
 
 impl Congestion {
@@ -121,6 +127,7 @@ impl Congestion {
             has_competed: false,
             losses: Losses::new(now),
             shrunk: now,
+            floor: 0.0,
         }
     }
 
@@ -262,7 +269,8 @@ impl Congestion {
     /// How long packets are to wait while this flow is alone.
     fn aim(&self) -> f32 {
         let base = self.base();
-        (base / 4.0).min(base / 12.0 + LONG_QUEUE).max(LEAST_QUEUE).max(3.0 * PACKET / self.rate)
+        let least = LEAST_QUEUE.max(self.floor - base).max(3.0 * PACKET / self.rate);
+        (base / 4.0).min(base / 12.0 + LONG_QUEUE).max(least)
     }
 
     fn is_competing(&self) -> bool {
@@ -277,7 +285,8 @@ impl Controller for Congestion {
 
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost: u64) {
         if is_persistent {
-            *self = Congestion { window: LEAST_WINDOW, ..Congestion::new(self.origin, now) };
+            *self =
+                Congestion { window: LEAST_WINDOW, floor: self.floor, ..Congestion::new(self.origin, now) };
         }
         match self.losses.judge(now, sent, lost as f32) {
             Cause::LossyLink => self.is_limited = false,
@@ -314,7 +323,8 @@ pub(super) struct Factory(OnceLock<Instant>);
 
 impl ControllerFactory for Factory {
     fn build(self: Arc<Self>, now: Instant, _: u16) -> Box<dyn Controller> {
-        Box::new(Congestion::new(*self.0.get_or_init(|| now), now))
+        let floor = if super::tls::has_aes() { 0.0 } else { SLOW_ROUND_TRIP };
+        Box::new(Congestion { floor, ..Congestion::new(*self.0.get_or_init(|| now), now) })
     }
 }
 

@@ -318,3 +318,22 @@ fn a_window_that_is_not_used_stays_as_it_is() {
     }
     assert_eq!(congestion.window(), congestion.initial_window());
 }
+
+#[test]
+fn a_slow_processor_sends_whole_bursts_on_a_short_path() {
+    // The packets of a round leave together, and the processor takes a microsecond for each byte.
+    let window = |floor| {
+        let mut now = Instant::now();
+        let mut congestion = Congestion { floor, ..Congestion::new(now, now) };
+        let mut bytes = 100;
+        for _ in 0..100 {
+            let sent = now;
+            now += Duration::from_micros(1000 + bytes);
+            congestion.on_acknowledged(now, sent, bytes as f32);
+            bytes = congestion.window();
+        }
+        bytes as f32 / PACKET
+    };
+    let (usual, slow) = (window(0.0), window(SLOW_ROUND_TRIP));
+    assert!(usual < 10.0 && (10.0..20.0).contains(&slow), "{usual} and {slow} packets");
+}
