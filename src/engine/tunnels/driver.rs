@@ -123,9 +123,10 @@ impl Tunnel {
         self.poll_carrier(now, cx);
         let mut channels = self.poll_channels(now, cx);
         inputs.and(read)?;
-        // The queue is short. Filling it again for as long as the stream takes all of it saves turns of every task on the way.
+        // Filling a short queue again for as long as the stream takes all of it saves turns of every task on the way. With a long one,
+        // the tunnel would outrun those tasks, and other channels would wait behind its data.
         for _ in 0..TUNNEL_CALLS {
-            if !self.write_full_queue(cx)? {
+            if !self.session.log.is_queue_short() || !self.write_full_queue(cx)? {
                 break;
             }
             channels = self.poll_channels(now, cx);

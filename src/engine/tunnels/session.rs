@@ -276,6 +276,11 @@ impl Log {
         limits::TUNNEL_QUEUE_BYTES.max(self.written / 4).saturating_sub(self.len() - self.written)
     }
 
+    /// Whether so little is in flight that the queue has its least size.
+    pub(super) fn is_queue_short(&self) -> bool {
+        self.written / 4 <= limits::TUNNEL_QUEUE_BYTES
+    }
+
     /// The next bytes for the stream.
     pub(super) fn unwritten(&mut self) -> &[u8] {
         if self.unpolled >= limits::TUNNEL_STEP_BYTES.min(self.share / 4) {
