@@ -53,3 +53,15 @@ pub(crate) fn connect_udp(to: SocketAddr) -> io::Result<UdpSocket> {
     let socket = UdpSocket::bind((unspecified(to.ip()), 0))?;
     socket.connect(to).map(|()| socket)
 }
+
+/// Gives an error one text for both forms. libp2p and rustls print some of the errors that they wrap with `{:?}`.
+macro_rules! debug_as_display {
+    ($error:ty) => {
+        impl std::fmt::Debug for $error {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                std::fmt::Display::fmt(self, f)
+            }
+        }
+    };
+}
+use debug_as_display;

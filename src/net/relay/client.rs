@@ -37,7 +37,7 @@ pub fn new(local: PeerId) -> (Transport, Behaviour) {
 }
 
 /// Why there is no circuit or no reservation.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -58,6 +58,8 @@ pub enum Error {
     #[error("the connection to the relay was closed")]
     Closed,
 }
+
+crate::net::debug_as_display!(Error);
 
 /// What the transport requests of the behaviour. Dropping a sender refuses the request.
 enum TransportRequest {

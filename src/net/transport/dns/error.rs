@@ -2,6 +2,8 @@ use std::{fmt, io};
 
 use libp2p::Multiaddr;
 
+use crate::net::debug_as_display;
+
 /// Why an address that contains a name could not be dialled. `E` is the error of the wrapped transport.
 #[derive(Debug)]
 pub enum Error<E> {
@@ -20,7 +22,6 @@ pub enum Error<E> {
 }
 
 /// Why a name could not be resolved.
-#[derive(Debug)]
 pub enum LookupError {
     /// The name is not valid for a host.
     BadName { name: String },
@@ -33,6 +34,8 @@ pub enum LookupError {
     /// The lookup took too long.
     TimedOut { name: String },
 }
+
+debug_as_display!(LookupError);
 
 /// Why a name server was of no use.
 #[derive(Debug)]

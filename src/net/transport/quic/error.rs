@@ -3,9 +3,9 @@ use std::{error::Error as StdError, fmt, io, net::SocketAddr, time::Duration};
 use quinn_proto::{ConnectError, ConnectionError};
 
 use super::tls;
+use crate::net::debug_as_display;
 
 /// Errors of QUIC listeners and connections.
-#[derive(Debug)]
 pub enum Error {
     /// The socket could not be opened: the port is in use, or the address does not belong to this machine.
     Listen { addr: String, source: io::Error },
@@ -38,6 +38,8 @@ pub enum Error {
     /// The [`Driver`](super::Driver) was dropped: nothing can be sent or received.
     NoDriver,
 }
+
+debug_as_display!(Error);
 
 impl Error {
     pub(super) fn tls(source: impl StdError + Send + Sync + 'static) -> Self {

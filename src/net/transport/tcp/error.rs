@@ -1,7 +1,8 @@
 use std::{fmt, io, net::SocketAddr, time::Duration};
 
+use crate::net::debug_as_display;
+
 /// Errors of TCP listeners and connections.
-#[derive(Debug)]
 pub enum Error {
     /// The listening socket could not be opened: the port is in use, or the address does not belong to this machine.
     Listen { addr: String, source: io::Error },
@@ -16,6 +17,8 @@ pub enum Error {
     /// The kernel connected the socket to itself, because source and destination were the same.
     DialSelf { addr: String },
 }
+
+debug_as_display!(Error);
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,7 +1,9 @@
 use std::io;
 
+use crate::net::debug_as_display;
+
 /// Why a connection has ended.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -20,6 +22,8 @@ pub enum Error {
     #[error("the peer opens streams too fast")]
     Pace,
 }
+
+debug_as_display!(Error);
 
 impl Error {
     /// Whether the peer should learn why the connection ends.

@@ -2,8 +2,9 @@ use std::{fmt, sync::Arc};
 
 use libp2p::PeerId;
 
+use crate::net::debug_as_display;
+
 /// Why no certificate or configuration could be made. A peer cannot cause these errors.
-#[derive(Debug)]
 pub enum Error {
     /// The system has no random numbers for the certificate's key.
     Random,
@@ -12,6 +13,8 @@ pub enum Error {
     /// rustls refused the configuration.
     Tls(rustls::Error),
 }
+
+debug_as_display!(Error);
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -41,7 +44,7 @@ impl From<rustls::Error> for Error {
 /// Why a peer's certificate was refused.
 ///
 /// A handshake returns it inside of a [`rustls::Error`]; [`of`](CertificateError::of) extracts it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum CertificateError {
     /// Not exactly one certificate.
     Count(usize),
@@ -70,6 +73,8 @@ pub enum CertificateError {
     /// A different peer than the dialled one.
     Peer { expected: Box<PeerId>, found: Box<PeerId> },
 }
+
+debug_as_display!(CertificateError);
 
 impl CertificateError {
     /// Extracts the reason from an error of rustls, if it is one of these.
