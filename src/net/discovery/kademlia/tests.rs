@@ -59,7 +59,7 @@ struct Scene {
 
 /// A peer in a network of its own.
 fn contact(n: usize) -> Contact {
-    (PeerId::random(), vec![addr(&format!("/ip4/8.{}.{}.1/tcp/1", n / 256, n % 256))])
+    (crate::tests::peer(n + 1), vec![addr(&format!("/ip4/8.{}.{}.1/tcp/1", n / 256, n % 256))])
 }
 
 fn key() -> RoomKey {
@@ -81,7 +81,7 @@ fn naming(closer: &[Contact], providers: &[Contact]) -> Option<Message> {
 
 impl Scene {
     fn new(known: &[Contact]) -> Self {
-        let node = Kademlia::new(PeerId::random(), DhtNetwork::Private);
+        let node = Kademlia::new(crate::tests::peer(0), DhtNetwork::Private);
         let outside = Outside { own: vec![addr("/ip4/192.0.2.1/tcp/1")], ..Outside::default() };
         let mut scene = Scene { node, outside, now: Instant::now(), alive: Vec::new(), ignored: Vec::new() };
         known.iter().for_each(|contact| scene.meet(contact));
