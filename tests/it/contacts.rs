@@ -167,6 +167,8 @@ fn no_nickname_takes_the_name_of_a_contact_or_gets_a_right() {
     node.wait("eve", |event| event.text("nick") == "eve");
     pi.fails("allow eve 22", 1, "no contact is called 'eve'");
     pi.fails("serve x --from eve -- true", 2, "'eve' is neither a contact");
+    stop(node);
+    pi.fails("serve x --from laptop -- true", 2, "only a running node knows names");
 }
 
 #[test]

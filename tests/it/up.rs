@@ -60,6 +60,7 @@ fn up_changes_nothing_for_wrong_words() {
     let dir = Dir::new();
     let file = dir.configure(own_lines());
     for word in [
+        "",
         "family",
         "K7QD-M2XW-9HTF-4BNS",
         "warren:den",

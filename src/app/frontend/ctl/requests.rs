@@ -50,7 +50,7 @@ use crate::{
             PeerName,
             limits::{COMMAND_WORD_BYTES, PEER_ID_CHARS},
         },
-        on_thread::on_thread,
+        on_thread,
         signals::Signals,
         standard_streams::{print_error, waiting, write},
     },
@@ -164,7 +164,14 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
         let holder = super::contacts::holder(args.control.clone(), grantee);
         let grantee = holder.as_ref().map_or(grantee.as_str(), |holder| holder.text("peerId"));
         namings.extend(holder.iter().flat_map(|holder| holder.texts("namings")).map(string));
-        from.push(grantee.parse::<Grantee>().map_err(|e| CtlError::Usage(format!("--from {e}")))?);
+        from.push(grantee.parse::<Grantee>().map_err(|e| {
+            CtlError::Usage(match connect(args.control.clone()) {
+                Ok(_) => format!("--from {e}"),
+                Err(why) => {
+                    format!("--from '{grantee}' is no peer ID, and only a running node knows names: {why}")
+                }
+            })
+        })?);
     }
     let jobs = positive("jobs", args.jobs, limits::REQUEST_JOBS, TUNNEL_CHANNELS)?;
     let time = patience(args.timeout, limits::REQUEST_SECONDS)?;
@@ -183,14 +190,14 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
         let mut workers = Vec::new();
         for _ in 0..jobs {
             let server = server.clone();
-            workers.push(on_thread(move || server.work()).map_err(system)?);
+            workers.push(on_thread::begin(move || server.work()).map_err(system)?);
         }
         let is_stopped = smol::future::block_on(smol::future::or(signals.next().map(|()| true), async {
-            workers[0].recv().await.is_ok_and(|_| false)
+            (&mut workers[0]).await.is_ok_and(|_| false)
         }));
         // It may be closed already. Each worker notices it, and returns that as its error.
         let _ = server.node.shutdown(Shutdown::Both);
-        workers.iter().for_each(|worker| drop(worker.recv_blocking()));
+        workers.into_iter().for_each(|worker| drop(smol::future::block_on(worker)));
         let has_signal = || signals.take();
         next = if is_stopped { None } else { find_again(&mut offer, &has_signal) };
     }

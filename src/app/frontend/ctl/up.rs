@@ -55,7 +55,7 @@ struct BriefNode {
 }
 
 pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
-    let invitation = read_invitation(&args.invitation.join(" "))?;
+    let invitation = read_invitation(&args.invitation)?;
     invitation.iter().for_each(|invitation| args.bootstrap.extend(relays(invitation)));
     let setup = Setup::new(args, spawn)?;
     let socket = if setup.service.kind == Kind::Procd {
@@ -125,10 +125,11 @@ pub(crate) fn down(Down { state_dir, json }: Down, spawn: Spawn) -> Result<(), C
 }
 
 /// `None`: the text is empty, or a valid pairing code.
-fn read_invitation(text: &str) -> Result<Option<Invitation>, CtlError> {
-    if !Invitation::is_meant(text) {
+fn read_invitation(words: &[String]) -> Result<Option<Invitation>, CtlError> {
+    let text = words.join(" ");
+    if !Invitation::is_meant(&text) {
         return match text.parse::<Code>() {
-            Err(why) if !text.is_empty() => {
+            Err(why) if !words.is_empty() => {
                 Err(CtlError::Usage(format!("an invitation begins with 'warren:', and {why}")))
             }
             _ => Ok(None),
