@@ -16,6 +16,8 @@ from pylab.spaces import Network
 
 # One counter for every two bytes of code, which is the shortest instruction. That covers a binary of 16 MB.
 COUNTERS = 1 << 23
+# The file of the counters.
+FILE = "counter"
 
 # By the bytes 5 (order), 18 and 19 (machine) of an ELF file.
 EMULATORS = {
@@ -25,11 +27,12 @@ EMULATORS = {
     b"\x02\x00\x08": ["qemu-mips", "-cpu", "4KEc"],
 }
 
-# Adds the length of each block that is executed to the counter of its address, in the file that $COUNTER names.
+# Adds the length of each block that is executed to the counter of its address, in the file that `to=` names.
+# The upper addresses are those of shared libraries and of the kernel.
 PLUGIN = """
 #include <fcntl.h>
 #include <stdint.h>
-#include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 
 size_t qemu_plugin_tb_n_insns(const void *block);
@@ -45,12 +48,13 @@ static void executed(unsigned cpu, void *word) {
 }
 
 static void translated(uint64_t id, void *block) {
+    if (qemu_plugin_tb_vaddr(block) >> 30) return;
     size_t word = qemu_plugin_tb_n_insns(block) * COUNTERS + qemu_plugin_tb_vaddr(block) / 2 % COUNTERS;
     qemu_plugin_register_vcpu_tb_exec_cb(block, executed, 0, (void *)word);
 }
 
 int qemu_plugin_install(uint64_t id, const void *info, int argc, char **argv) {
-    counter = mmap(0, 8 * COUNTERS, PROT_READ | PROT_WRITE, MAP_SHARED, open(getenv("COUNTER"), O_RDWR), 0);
+    counter = mmap(0, 8 * COUNTERS, PROT_READ | PROT_WRITE, MAP_SHARED, open(strchr(argv[0], '=') + 1, O_RDWR), 0);
     qemu_plugin_register_vcpu_tb_trans_cb(id, translated);
     return counter == MAP_FAILED;
 }
@@ -64,7 +68,7 @@ def emulator(binary: Path, directory: Path) -> list[str]:
         sys.exit(f"'{binary}' is no binary for ARM or MIPS; cross/build makes one")
     if not shutil.which(words[0]):
         sys.exit(f"{words[0]} is missing; Debian's package is called qemu-user")
-    return [*words, "-plugin", build_plugin(words[0], directory)]
+    return [*words, "-plugin", f"{build_plugin(words[0], directory)},to={FILE}"]
 
 
 def build_plugin(qemu: str, directory: Path) -> str:
@@ -77,11 +81,15 @@ def build_plugin(qemu: str, directory: Path) -> str:
 
 
 def start(machine: Machine[Network], emulator: list[str], *options: str) -> Node:
-    machine.environment |= {"COUNTER": "counter", "RUST_LOG": "warn"}
-    with (machine.folder / "counter").open("wb") as file:
-        file.truncate(8 * COUNTERS)
+    machine.environment |= {"RUST_LOG": "warn"}
+    reset(machine.folder)
     return Node.start(machine, *QUIET, *options, emulator=emulator)
 
 
-def counters(node: Node) -> Sequence[int]:
-    return memoryview((node.machine.folder / "counter").read_bytes()).cast("Q")
+def reset(folder: Path) -> None:
+    with (folder / FILE).open("wb") as file:
+        file.truncate(8 * COUNTERS)
+
+
+def counters(folder: Path) -> Sequence[int]:
+    return memoryview((folder / FILE).read_bytes()).cast("Q")

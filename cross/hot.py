@@ -1,19 +1,29 @@
-"""Prints the symbols of a binary that hot-functions.txt names, in the order of that file, for the linker.
+"""Prints the symbols of a MIPS binary that belong side by side, in their order, for the linker.
 
     hot.py FILE
 
-A MIPS processor maps as few as 32 pages at a time, and traps into the kernel for any other. Sorted for compression,
-the code for one QUIC packet lies on more than a hundred pages. `bench/profile --write` makes the list. A name that no
-longer exists does no harm, and a missing one only costs speed.
+The linker sorts functions for compression, which scatters those that run together. Two lists undo that:
+
+- hot-functions.txt has the code for one packet, which would lie on more than a hundred pages. A MIPS processor maps as
+  few as 32 pages at a time, and traps into the kernel for any other. `bench/profile --write` makes this list.
+- used-functions.txt has all that a busy node runs, which would lie on nearly every page. A router that cannot cache them
+  all spends most of its time decompressing them again. `bench/working-set` makes this list. It has checksums, since the
+  names would take a megabyte.
+
+A name that no longer exists does no harm, and a missing one only costs speed.
 """
 
 import re
 import subprocess
 import sys
+import zlib
 from pathlib import Path
 from typing import NamedTuple
 
 LIST = Path(__file__).with_name("hot-functions.txt")
+USED = Path(__file__).with_name("used-functions.txt")
+# A busy router with 64 MB still caches so much code. A smaller build keeps the order that packs 2 % better.
+CACHED_BYTES = 6_000_000
 # Some generic functions have names of kilobytes. So many characters tell nearly all of them apart.
 NAME_LENGTH = 240
 
@@ -36,9 +46,16 @@ def functions(binary: Path) -> list[Function]:
     return sorted(Function(int(at, 16) & ~1, symbol, name[:NAME_LENGTH].strip()) for (at, symbol), (_, name) in pairs)
 
 
+def checksum(name: str) -> str:
+    return f"{zlib.crc32(name.encode()):08x}"
+
+
 def main() -> None:
-    ranks = {name: rank for rank, name in enumerate(LIST.read_text().splitlines())}
-    found = {(ranks[one.name], one.symbol) for one in functions(Path(sys.argv[1])) if one.name in ranks}
+    present, wanted = functions(Path(sys.argv[1])), [checksum(name) for name in LIST.read_text().splitlines()]
+    if present[-1].start - present[0].start > CACHED_BYTES:
+        wanted += USED.read_text().split()
+    ranks = {key: rank for rank, key in enumerate(dict.fromkeys(wanted))}
+    found = {(ranks[key], one.symbol) for one in present if (key := checksum(one.name)) in ranks}
     print(*(symbol for _, symbol in sorted(found)), sep="\n")
 
 

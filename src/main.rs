@@ -8,9 +8,12 @@ use std::process::ExitCode;
 
 use warren::entry::{self, EDITOR, PRIVATE};
 
-use crate::app::process::{children, crash, heap, hidden_arguments, os_text, sockets, time_zone};
+use crate::app::process::{children, crash, heap, hidden_arguments, os_text, paging, sockets, time_zone};
 
 fn main() -> ExitCode {
+    if cfg!(target_arch = "mips") {
+        paging::read_on_demand();
+    }
     crash::install_handler();
     if EDITOR.is_built {
         time_zone::adopt_that_of_openwrt();

@@ -8,5 +8,6 @@ pub(crate) mod hidden_arguments;
 #[allow(dead_code)]
 #[path = "../base/files/os_text.rs"]
 pub(crate) mod os_text;
+pub(crate) mod paging;
 pub(crate) mod sockets;
 pub(crate) mod time_zone;

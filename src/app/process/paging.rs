@@ -1,0 +1,27 @@
+//! How the kernel reads the program's code.
+
+/// Turns read-ahead off for the program's code and constants.
+///
+/// A router that is short of memory drops single pages of them. With read-ahead, squashfs then decompresses a whole block for
+/// each gap around the wanted page, and without it one block. A MIPS build is large enough for that to take most of the CPU.
+pub(crate) fn read_on_demand() {
+    // The linker defines these.
+    unsafe extern "C" {
+        static __executable_start: u8;
+        static etext: u8;
+    }
+    let (start, end) = (&raw const __executable_start, &raw const etext);
+    // SAFETY: this advice changes no memory. The gap between two segments makes it report an error, and it holds all the same.
+    unsafe { libc::madvise(start.cast_mut().cast(), end.addr() - start.addr(), libc::MADV_RANDOM) };
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_code_is_read_without_read_ahead() {
+        super::read_on_demand();
+        let mappings = std::fs::read_to_string("/proc/self/smaps").expect("Linux");
+        let code = mappings.lines().find(|line| line.starts_with("VmFlags:") && line.contains(" ex "));
+        assert!(code.is_some_and(|flags| flags.contains(" rr ")), "{code:?}");
+    }
+}
