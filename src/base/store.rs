@@ -32,7 +32,7 @@ use rustix::{fs::FlockOperation, io::Errno};
 pub(crate) use self::{
     disk::Disk,
     drive::{Drive, DriveFile},
-    file::StateFile,
+    file::{StateFile, Written},
     mount_note::MountNote,
     retry::Retry,
     silence::Watch,

@@ -15,7 +15,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use async_channel::{Receiver, Sender};
+use async_channel::Sender;
 use libp2p::{PeerId, Stream};
 use smol::future;
 
@@ -31,6 +31,7 @@ use crate::{
             relation::{Relation, With},
         },
         random,
+        store::Written,
         timeout::io_timeout,
     },
     engine::{
@@ -267,7 +268,7 @@ impl Pairing {
     pub(crate) fn confirm(
         &mut self,
         mut partner: Box<Partner>,
-        stored: Vec<Receiver<io::Result<()>>>,
+        stored: Vec<Written>,
         mut outcome: PairOutcome,
     ) {
         let Some(open) = self.open.iter_mut().find(|open| open.number == outcome.number) else { return };
@@ -285,7 +286,7 @@ impl Pairing {
         };
         self.protocol.spawn(future::or(cancelled, async move {
             for file in stored {
-                if let Ok(Err(e)) = file.recv().await {
+                if let Ok(Err(e)) = file.await {
                     outcome.message += &format!("\n{}", Refusal::NotStored(e.to_string()));
                     outcome.is_incomplete = true;
                 }

@@ -7,7 +7,8 @@ use std::{
     time::Instant,
 };
 
-use async_channel::Receiver;
+use futures::channel::oneshot;
+use smol::future;
 
 use super::{Retry, Watch, disk::mount_point};
 use crate::base::{
@@ -21,6 +22,9 @@ const IS_LATER: &str = "is of a later warren, and is left alone; upgrade this on
 
 /// Receives why a file lacks the latest write, if it does. It must not block.
 type Waiter = Box<dyn FnOnce(Option<&str>) + Send>;
+
+/// The result of the writes that had begun when it was asked for.
+pub(crate) type Written = oneshot::Receiver<io::Result<()>>;
 
 /// A file that only this node writes. The default is no file: the state of a temporary identity, whose writes do nothing.
 #[derive(Default)]
@@ -206,12 +210,12 @@ impl StateFile {
         }
     }
 
-    /// The same for a loop: the receiver gets one result.
-    pub(crate) fn written(&self) -> Receiver<io::Result<()>> {
-        let (sender, receiver) = async_channel::bounded(1);
+    /// The same for a loop or a task.
+    pub(crate) fn written(&self) -> Written {
+        let (sender, receiver) = oneshot::channel();
         self.when_written(Box::new(move |failure| {
             // The receiver may be gone.
-            let _ = sender.try_send(failure.map_or(Ok(()), |why| Err(io::Error::other(why))));
+            let _ = sender.send(failure.map_or(Ok(()), |why| Err(io::Error::other(why))));
         }));
         receiver
     }
@@ -219,14 +223,14 @@ impl StateFile {
     /// Waits until all writes have ended, as a node does before it ends.
     pub(crate) async fn flush(&self) {
         // A failure is a standing fault.
-        let _ = self.written().recv().await;
+        let _ = self.written().await;
     }
 
     /// Replaces the file, and blocks until that has ended: only for the start and the end of a node.
     pub(crate) fn write_now(&self, bytes: Vec<u8>) {
         self.write(bytes);
         // A failure is a standing fault.
-        let _ = self.written().recv_blocking();
+        let _ = future::block_on(self.written());
     }
 
     fn enqueue(&self, write: Option<(Vec<u8>, bool)>, waiter: Option<Waiter>) {

@@ -6,7 +6,7 @@ fn open(path: &Path) -> (StateFile, Option<Vec<u8>>) {
 }
 
 fn result(file: &StateFile) -> Result<(), String> {
-    file.written().recv_blocking().expect("a result").map_err(|e| e.to_string())
+    smol::block_on(file.written()).expect("a result").map_err(|e| e.to_string())
 }
 
 #[test]

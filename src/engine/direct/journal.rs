@@ -13,7 +13,6 @@
 
 use std::{io, path::Path};
 
-use async_channel::Receiver;
 use libp2p::PeerId;
 
 use super::{
@@ -21,7 +20,12 @@ use super::{
     store::{Letter, Store},
 };
 use crate::{
-    base::{faults::FaultList, hash::sha256, model::Nick, store::StateFile},
+    base::{
+        faults::FaultList,
+        hash::sha256,
+        model::Nick,
+        store::{StateFile, Written},
+    },
     engine::{api::MailState, directory::Seen},
 };
 
@@ -32,7 +36,7 @@ pub(super) struct Journal {
     /// Bytes that may still be appended. 0 also if the file is missing or its end is in doubt.
     slack: usize,
     /// The write under way.
-    writing: Option<Receiver<io::Result<()>>>,
+    writing: Option<Written>,
     /// The last write failed, or the file cannot be read.
     has_failed: bool,
 }
@@ -98,10 +102,10 @@ impl Journal {
     }
 
     /// Waits for the end of a write.
-    pub(super) async fn written(&self) -> io::Result<()> {
-        match &self.writing {
+    pub(super) async fn written(&mut self) -> io::Result<()> {
+        match &mut self.writing {
             // Without a result the thread has panicked.
-            Some(writing) => writing.recv().await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into())),
+            Some(writing) => writing.await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into())),
             None => std::future::pending().await,
         }
     }

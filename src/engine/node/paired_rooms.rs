@@ -6,9 +6,7 @@
 //! family
 //! ```
 
-use std::io;
-
-use async_channel::{Receiver, Sender};
+use async_channel::Sender;
 
 use crate::{
     base::{
@@ -17,7 +15,7 @@ use crate::{
         limits::REMEMBERED_FILE_BYTES,
         model::{Room, limits},
         on_thread,
-        store::StateFile,
+        store::{StateFile, Written},
         text_input,
     },
     engine::{
@@ -69,7 +67,7 @@ impl PairedRooms {
     }
 
     /// Delivers the result of the writes that have begun.
-    pub(super) fn written(&self) -> Receiver<io::Result<()>> {
+    pub(super) fn written(&self) -> Written {
         self.file.written()
     }
 
@@ -103,12 +101,16 @@ impl PairedRooms {
     }
 
     /// Returns a sender whose answer reaches the client when this file is written, and the writes of `others` have ended.
-    pub(super) fn after_writes(&self, others: [Option<Receiver<io::Result<()>>>; 2], client: Reply) -> Reply {
+    pub(super) fn after_writes(&self, others: [Option<Written>; 2], client: Reply) -> Reply {
         let (own, direct, (sender, receiver)) =
             (self.file.written(), client.clone(), async_channel::bounded(1));
         // A write that fails is a standing fault, and the command has had its effect all the same.
         let wait = move || {
-            others.iter().flatten().chain([&own]).for_each(|written| drop(written.recv_blocking()));
+            others
+                .into_iter()
+                .flatten()
+                .chain([own])
+                .for_each(|written| drop(smol::future::block_on(written)));
             reply(&client, receiver.recv_blocking().unwrap_or(Err(Refusal::Ended)));
         };
         on_thread::detach(wait).map_or(direct, |()| sender)

@@ -163,7 +163,7 @@ mod tests {
         fs::create_dir(dir.0.join("muted")).expect("in the way");
         let peer = PeerId::random();
         assert_eq!(muted.insert(peer), Ok(()));
-        let result = muted.file.written().recv_blocking().expect("a result");
+        let result = smol::block_on(muted.file.written()).expect("a result");
         let problem = result.expect_err("a problem").to_string();
         assert!(problem.contains(&dir.0.display().to_string()) && muted.has(&peer), "{problem}");
     }

@@ -11,7 +11,6 @@ pub(crate) mod fuzzing;
 pub(super) mod limits;
 
 use std::{
-    io,
     path::Path,
     sync::{
         Arc,
@@ -34,7 +33,7 @@ use crate::{
             links::{DELETED_TEXT, LineRef},
         },
         rate_limit::Bucket,
-        store::StateFile,
+        store::{StateFile, Written},
     },
     engine::api::{Answer, LineState, OutboxLine, Refusal, reply},
     net::gossip::message_id,
@@ -51,7 +50,7 @@ pub(super) struct Outbox {
     /// The line that the publisher has.
     pub(super) current: Option<u64>,
     /// Tells when the envelope of that line is stored.
-    pub(super) writing: Option<Receiver<io::Result<()>>>,
+    pub(super) writing: Option<Written>,
     /// When to look at a failing disk again. Until it works, unsigned lines that the file has stay: a restart would repeat them.
     pub(super) held: Option<Instant>,
     /// For [`limits::QUESTIONS`].
@@ -270,9 +269,9 @@ impl Outbox {
     /// Waits until the envelope of the current line is stored, or an append has failed.
     pub(super) async fn written(&mut self) {
         let written = async {
-            match &self.writing {
+            match &mut self.writing {
                 // `review_disk` decides what a failure means for the line.
-                Some(writing) => drop(writing.recv().await),
+                Some(writing) => drop(writing.await),
                 None => future::pending().await,
             }
             false

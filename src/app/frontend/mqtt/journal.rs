@@ -4,22 +4,24 @@
 pub(super) mod frames;
 
 use std::{
-    io,
     path::Path,
     pin::Pin,
     task::{Context, Poll},
     time::Duration,
 };
 
-use async_channel::Receiver;
-use futures::Stream;
 use libp2p::identity::Keypair;
 
 use self::frames::{FIRST_LINE, Frames};
 use super::{Uptime, broker::Broker, room::RoomLink};
 use crate::{
     app::frontend::limits,
-    base::{backoff::Backoff, faults::FaultList, files, random, store::StateFile},
+    base::{
+        backoff::Backoff,
+        faults::FaultList,
+        files, random,
+        store::{StateFile, Written},
+    },
 };
 
 const PAUSES: Backoff = Backoff { first: limits::MQTT_RETRY, most: limits::MQTT_UNSTORED };
@@ -35,7 +37,7 @@ pub(super) struct Journal {
     /// The file has no commit.
     is_empty: bool,
     /// Gets the result of the commit that is being written.
-    write: Option<Pin<Box<Receiver<io::Result<()>>>>>,
+    write: Option<Written>,
     /// When the next commit is made, if nothing asks for it earlier.
     pub(super) due: Option<Uptime>,
     /// Between commits that fail.
@@ -72,11 +74,11 @@ impl Journal {
 
     /// Tells the broker when a write has ended. Returns whether it has just stored a commit.
     pub(super) fn poll_written(&mut self, broker: &mut Broker, cx: &mut Context<'_>) -> bool {
-        let Some(Poll::Ready(result)) = self.write.as_mut().map(|write| write.as_mut().poll_next(cx)) else {
+        let Some(Poll::Ready(result)) = self.write.as_mut().map(|write| Pin::new(write).poll(cx)) else {
             return false;
         };
         self.write = None;
-        let is_stored = matches!(result, Some(Ok(())));
+        let is_stored = matches!(result, Ok(Ok(())));
         self.on_written(is_stored, broker);
         is_stored
     }
@@ -102,7 +104,7 @@ impl Journal {
         if self.due.take_if(|due| *due <= broker.now).is_some() {
             room.has_advanced = false;
             match self.begin(broker, room) {
-                Some(()) => self.write = Some(Box::pin(self.file.written())),
+                Some(()) => self.write = Some(self.file.written()),
                 None => self.on_written(false, broker),
             }
             broker.work += 1;
@@ -151,5 +153,5 @@ impl Journal {
 
 /// Blocks until all writes of a file have ended. Returns whether the latest one is stored.
 pub(super) fn is_written(file: &StateFile) -> bool {
-    matches!(file.written().recv_blocking(), Ok(Ok(())))
+    matches!(smol::future::block_on(file.written()), Ok(Ok(())))
 }

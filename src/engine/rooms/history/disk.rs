@@ -21,7 +21,7 @@ use std::{
     time::Instant,
 };
 
-use async_channel::Receiver;
+use futures::channel::oneshot::Receiver;
 
 use super::{limits, log::History};
 use crate::{
@@ -31,7 +31,7 @@ use crate::{
         hash::sha256,
         logs,
         model::{Room, limits::ROOM_NAME_BYTES},
-        on_thread::on_thread,
+        on_thread,
         store::{self, Retry},
     },
     engine::{limits::HISTORY_BYTES_MOST, rooms::limits::ENVELOPE_BYTES},
@@ -184,7 +184,7 @@ impl Disk {
     /// Waits until a write has ended.
     pub async fn saved(&mut self) -> Saved {
         let saved = match &mut self.saving {
-            Some(saving) => saving.recv().await.ok(),
+            Some(saving) => saving.await.ok(),
             None => std::future::pending().await,
         };
         // Without a result the thread has panicked, and nothing is written.
@@ -253,7 +253,7 @@ impl Disk {
             }
             None => write_new(&dir, latest, &messages, &replaced),
         };
-        match on_thread(write) {
+        match on_thread::begin(write) {
             Ok(receiver) => self.saving = Some(receiver),
             Err(e) => self.on_saved(
                 Saved { result: Err(e), numbers: Vec::new() },

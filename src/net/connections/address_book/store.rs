@@ -70,7 +70,7 @@ impl Store {
         if !std::mem::take(&mut self.is_unwatched) {
             return std::future::pending().await;
         }
-        self.file.written().recv().await.unwrap_or(Ok(()))
+        self.file.written().await.unwrap_or(Ok(()))
     }
 
     /// Does nothing: the store logs a failure, and tries again.

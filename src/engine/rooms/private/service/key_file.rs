@@ -1,15 +1,14 @@
 //! The file with the keys of the private rooms: when it is written, and whether it was damaged. `stored.rs` has its format.
 
-use std::{fmt::Display, io, time::Instant};
+use std::{fmt::Display, time::Instant};
 
-use async_channel::Receiver;
 use smol::future;
 
 use crate::{
     base::{
         features, files,
         model::Room,
-        store::{self, StateFile},
+        store::{self, StateFile, Written},
     },
     engine::rooms::{
         Settings,
@@ -27,7 +26,7 @@ pub(super) struct KeyFile {
     /// Time from which that activity alone causes a write.
     activity_due: Option<Instant>,
     /// The result of the write for which a client waits.
-    awaited: Option<Receiver<io::Result<()>>>,
+    awaited: Option<Written>,
     /// Why the file cannot be read, and what to do about its damage. See [`Self::doubt`].
     obstacle: Option<String>,
     damage: Option<String>,
@@ -140,9 +139,9 @@ impl KeyFile {
 
     /// Completes when the awaited write has ended, and never if no client waits.
     pub(super) async fn written(&mut self) {
-        let Some(written) = &self.awaited else { return future::pending().await };
+        let Some(written) = &mut self.awaited else { return future::pending().await };
         // The client learns of a failure through its own answer.
-        let _ = written.recv().await;
+        let _ = written.await;
         self.awaited = None;
     }
 }

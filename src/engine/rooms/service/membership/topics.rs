@@ -2,17 +2,20 @@
 //! subscription when a room opens, closes or gets a new key. It also lets commands wait until their changes are stored.
 
 use std::{
-    io,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use async_channel::{Receiver, Sender};
+use async_channel::Sender;
 use libp2p::PeerId;
 
 use super::{MemberEvent, Membership};
 use crate::{
-    base::{features, logs, model::Room, store::StateFile},
+    base::{
+        features, logs,
+        model::Room,
+        store::{StateFile, Written},
+    },
     engine::{
         api::{
             Answer, Departure, Event, Refusal,
@@ -203,7 +206,7 @@ impl Membership {
     }
 
     /// Tells when the keys of private rooms are on the disk, or why they are not.
-    pub(crate) fn keys_written(&mut self) -> Option<Receiver<io::Result<()>>> {
+    pub(crate) fn keys_written(&mut self) -> Option<Written> {
         self.privacy.keys.store().map(StateFile::written)
     }
 
