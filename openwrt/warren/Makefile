@@ -3,7 +3,7 @@
 include $(TOPDIR)/rules.mk
 
 PKG_NAME:=warren
-PKG_VERSION:=0.4.0
+PKG_VERSION:=0.5.0
 PKG_RELEASE:=1
 
 # Built from the tree that this lies in, as a feed of one's own (`src-link`). openwrt/feed writes a recipe that stands alone.
