@@ -488,7 +488,9 @@ mod tests {
             );
         }
         drop(release);
-        (0..2).for_each(|_| block_on(archive.next(|| now)));
+        while archive.thread.is_busy() {
+            block_on(archive.next(|| now));
+        }
         assert!(resume(&mut archive) && archive.next_news().is_none() && faults.why_unsaved().is_some());
         archive.commit(0, now);
         block_on(archive.finish(now));

@@ -237,14 +237,14 @@ fn a_dial_fails_with_the_status_of_the_relay() {
         ada.dial(relay.circuit().with(Protocol::P2p(absent))).expect("a supported address");
         let (peer, why) = until(&mut ada, failed).await;
         assert_eq!(peer, absent);
-        assert!(why.contains("204"), "{why}");
+        assert!(why.contains("the peer has no reservation there"), "{why}");
         // A relay that does not exist.
         let addr =
             Multiaddr::from(Protocol::Memory(fastrand::u64(1..))).with(Protocol::P2p(PeerId::random()));
         let addr = addr.with(Protocol::P2pCircuit).with(Protocol::P2p(absent));
         ada.dial(addr).expect("a supported address");
         let why = until(&mut ada, |event| failed(event).filter(|(peer, _)| *peer == absent)).await.1;
-        assert!(why.contains("Unreachable"), "{why}");
+        assert!(why.contains("the relay cannot be reached"), "{why}");
     });
 }
 
