@@ -194,15 +194,19 @@ export class Access {
   get newcomers() {
     const own = this.isListed ? [] : [[this.#own.peer, party(this.secret.seed).signer.key]];
     return [...this.#admitted, ...own].flatMap(([peer, key]) => {
-      const invited = this.roster.invitations.find((other) => !other.isClosed && equal(other.key, key));
+      const invited = this.#openInvitation(key);
       return invited && !this.#listed(peer) ? { peer, name: invited.name, isOwner: invited.role === OWNER, isRemoved: false } : [];
     });
   }
 
   /** The person whose device this page is, if an owner has named it or its invitation. */
   get person() {
-    const { peer } = this.#own, entry = this.#epoch && (this.member(peer) ?? this.newcomers.find((other) => other.peer === peer));
+    const entry = this.#epoch && (this.member(this.#own.peer) ?? this.#openInvitation(party(this.secret.seed).signer.key));
     return entry?.name.split("/")[0];
+  }
+
+  #openInvitation(key) {
+    return this.roster.invitations.find((invited) => !invited.isClosed && equal(invited.key, key));
   }
 
   /** The entry of a peer that nobody has removed. */
