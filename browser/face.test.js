@@ -74,6 +74,18 @@ test("a new line is told as such, although its author's clock is behind", (t) =>
   assert.deepEqual([told("message", "text"), told("message", "history")], [["in time", "behind"], [undefined, undefined]]);
 });
 
+test("the alarm about a neighbour's clock ends when that neighbour is in time", (t) => {
+  const { room, neighbours, hear, pass, told } = page(t, cyd, ada), time = BigInt(START + 2 * limits.CLOCK_AHEAD) << 16n;
+  room.validate({ data: seal(ada, { topic: "garden", nick: "ada", time, ...here }) }, neighbours[1]);
+  pass(limits.TICK);
+  hear(cyd, here);
+  assert.match(told("error", "message")[0], /messages of ada/);
+  assert.deepEqual(told("trouble_ended"), []);
+  neighbours.reverse();
+  hear(ada, here);
+  assert.deepEqual(told("trouble_ended", "message"), told("error", "message"));
+});
+
 test("typing marks are spaced, take no number, and make nobody a member", async (t) => {
   const { backend, room, hear, pass, told, sent } = page(t, ada);
   hear(cyd, { kind: TYPING });

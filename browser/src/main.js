@@ -54,6 +54,7 @@ function save() {
 }
 
 function tellProblem() {
+  if (toldProblem) backend.withdraw(`${toldProblem}.`);
   toldProblem = store.problem;
   const text = `${store.problem}.`;
   if (store.unreadable === "damaged") backend.emit({ event: "question", text, yes: "Set it aside", answer: setAside });

@@ -29,7 +29,7 @@ export class Backend {
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
   #link = "";
-  /** @type {string[]} Each is told when it begins. */
+  /** @type {string[]} Each is told when it begins, and withdrawn when it ends. */
   #troubles = [];
   /** @type {Fields[]} Changes of the outboxes since the last report. */
   #lineStates = [];
@@ -124,6 +124,14 @@ export class Backend {
   }
 
   /**
+   * Takes a sentence of `warn` out of sight, since it is no longer true.
+   * @param {string} message
+   */
+  withdraw(message) {
+    this.emit({ event: "trouble_ended", message });
+  }
+
+  /**
    * Joins a room and shows it. Returns whether that has worked; if not, the user is told.
    * @param {string} line
    */
@@ -155,6 +163,7 @@ export class Backend {
     for (const event of this.#events.take(Date.now())) this.emit(event);
     for (const event of states) if (event.state !== "waiting") this.emit(event);
     this.#troubles = [...this.#client.rooms.values()].map((room) => troubleIn(this.#client, room)).filter(Boolean);
+    for (const trouble of before) if (!this.#troubles.includes(trouble)) this.withdraw(trouble);
     for (const trouble of this.#troubles) if (!before.includes(trouble)) this.warn(trouble);
   }
 

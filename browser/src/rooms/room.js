@@ -37,7 +37,7 @@ export class Room {
   access;
   /** Whether it has bare text in place of envelopes. */
   isPlain = false;
-  /** The nickname of a neighbour whose messages are dropped because of their time. */
+  /** `{ author, nick }` of a neighbour whose messages are dropped because of their time. */
   outOfTime;
   #client;
   #order = new Order(Date.now());
@@ -365,7 +365,8 @@ export class Room {
     const message = isPlain ? { ...openPlain(raw), time: clock.tick(now) } : this.#open(raw.data, now);
     const { author, nick, time, kind } = message, known = this.#members.get(author);
     const isTimely = this.#isTimely(message, now, now - limits.HISTORY_AGE), isLatest = !known || time > known.time;
-    if (author === from.peer) this.outOfTime = isTimely ? undefined : nick;
+    if (author === from.peer && !isTimely) this.outOfTime = { author, nick };
+    else if (author === from.peer && author === this.outOfTime?.author) this.outOfTime = undefined;
     this.#client.onChange();
     if (author === own.peer || !isTimely) return false;
     const isRecent = author === from.peer || msOf(time) > now - limits.STALE_AFTER, isFresh = isLatest && isRecent;

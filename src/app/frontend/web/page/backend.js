@@ -8,7 +8,8 @@
  *
  * Of `status` the interface needs `peerId`, `nick` and `rooms`; it shows what else there is. With `unnamed: true` in
  * it, it asks for the user's name. `rooms` may have `nearby`: the names of public rooms to offer. An `error` event with
- * `error: "trouble"` stays in sight until it is closed. `{event: "show", room}` opens a room.
+ * `error: "trouble"` stays in sight until it is closed, or `{event: "trouble_ended", message}` repeats its message.
+ * `{event: "show", room}` opens a room.
  * @typedef {Record<string, any>} Fields
  */
 

@@ -3,7 +3,7 @@ import { $, button, el, fill, press, reveal, time, toast, write } from "./dom.js
 import { app, look, on } from "./state.js";
 
 const NOTICES = 50;
-/** The latest troubles stay in sight until they are closed. */
+/** The latest troubles stay in sight until they end or are closed. */
 const TROUBLES = 3;
 
 /**
@@ -16,11 +16,14 @@ function notice(text, show = toast) {
   show(text);
 }
 
-/** @param {string} text */
-function alarm(text) {
+/**
+ * @param {string} text
+ * @param {HTMLElement[]} added The lines that replace an earlier one with this text.
+ */
+function alarm(text, added = [el("p", text)]) {
   const earlier = $("trouble").hidden ? [] : [...$("troubles").children].filter((line) => line.textContent !== text);
-  reveal({ trouble: true });
-  $("troubles").replaceChildren(...[...earlier, el("p", text)].slice(-TROUBLES));
+  reveal({ trouble: earlier.length + added.length });
+  $("troubles").replaceChildren(...[...earlier, ...added].slice(-TROUBLES));
 }
 
 press("dismiss", () => reveal({ trouble: false }));
@@ -53,5 +56,6 @@ on("question", ({ text, code, yes, no, answer }) => {
 on("error", ({ error, message }) =>
   notice(message, message.includes("--mainline") ? look : error === "trouble" ? alarm : toast));
 on("owners_changed", ({ message }) => notice(message, alarm));
+on("trouble_ended", ({ message }) => alarm(message, []));
 on("lagged", ({ missed }) => notice(`This page was too slow and missed ${missed} events`));
 on("stopped", () => notice("The node has ended"));
