@@ -62,16 +62,20 @@ fn relay_dies(listen: &str) {
 
 #[test]
 fn each_wrong_address_has_its_advice() {
-    let bob = Node::start("bob", &[]);
-    let stranger = bob.addr.replace(&bob.peer, "12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN");
+    let quic = ["run", "--no-discovery", "--listen", "/ip4/127.0.0.1/udp/0/quic-v1"];
+    let (bob, eve) =
+        (Node::start("bob", &[]), cfg!(feature = "quic").then(|| Node::with_words("eve", &quic)));
+    let stranger =
+        |node: &Node| node.addr.replace(&node.peer, "12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN");
     let closed = format!("/ip4/127.0.0.1/tcp/{}", free_port());
     let unknown = "/dns4/nowhere.invalid/tcp/4001".to_owned();
     let cases = [
-        (closed, "refused", "correct the port"),
-        (stranger, "wrong_peer", bob.peer.as_str()),
-        (unknown, "unknown_name", "does not resolve"),
+        Some((closed, "refused", "correct the port")),
+        Some((stranger(&bob), "wrong_peer", bob.peer.as_str())),
+        eve.as_ref().map(|eve| (stranger(eve), "wrong_peer", eve.peer.as_str())),
+        cfg!(feature = "dns").then_some((unknown, "unknown_name", "does not resolve")),
     ];
-    for (addr, cause, part) in cases.into_iter().take(if cfg!(feature = "dns") { 3 } else { 2 }) {
+    for (addr, cause, part) in cases.into_iter().flatten() {
         let mut ada = Node::start("ada", &["--bootstrap", &addr]);
         let (host, advice) = named(&mut ada, "down");
         assert_eq!((host.text("addr"), host.text("cause")), (addr.as_str(), cause), "{host:?}");

@@ -46,6 +46,9 @@ fn innermost_io(error: &io::Error) -> Option<&io::Error> {
 
 /// The text of an error, without the layers around it.
 pub fn detail(error: &TransportError<io::Error>) -> String {
+    if let Some(found) = other_peer(error) {
+        return format!("the peer there is {found}");
+    }
     match error {
         TransportError::Other(e) => innermost_io(e).map_or_else(|| e.to_string(), io::Error::to_string),
         TransportError::MultiaddrNotSupported(addr) => {
@@ -96,7 +99,9 @@ pub fn outcome(error: &DialError) -> DialOutcome {
         };
         attempts.iter().any(|(_, error)| is_so(error))
     };
-    if any(&[io::ErrorKind::ConnectionRefused]) {
+    if attempts.iter().any(|(_, error)| other_peer(error).is_some()) {
+        DialOutcome::WrongPeer
+    } else if any(&[io::ErrorKind::ConnectionRefused]) {
         DialOutcome::Refused
     } else if any(&[io::ErrorKind::TimedOut]) {
         DialOutcome::NoAnswer
@@ -106,6 +111,21 @@ pub fn outcome(error: &DialError) -> DialOutcome {
         DialOutcome::UnknownName
     } else {
         DialOutcome::Failed
+    }
+}
+
+/// QUIC refuses a wrong peer in its handshake, so the swarm does not report [`DialError::WrongPeerId`].
+fn other_peer(error: &TransportError<io::Error>) -> Option<&str> {
+    match error {
+        #[cfg(feature = "quic")]
+        TransportError::Other(e) => sources(e).find_map(|source| {
+            let quinn_proto::ConnectionError::TransportError(error) = source.downcast_ref()? else {
+                return None;
+            };
+            // quinn keeps only the text of `CertificateError::Peer`.
+            Some(error.reason.split_once("the peer is ")?.1.split_once(',')?.0)
+        }),
+        _ => None,
     }
 }
 
