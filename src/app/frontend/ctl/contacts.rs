@@ -3,7 +3,7 @@
 use libp2p::PeerId;
 use tinyjson::JsonValue;
 
-use super::connect;
+use super::{CtlError, connect};
 use crate::{
     app::frontend::json::{Object, Reading},
     base::{features, model::PeerName},
@@ -25,15 +25,15 @@ pub(super) fn stored(name: &PeerName) -> Option<PeerId> {
 
 /// The peer ID if the word names a contact or a device at the node that runs, or else the word.
 pub(super) fn spelled_out(control: Option<String>, word: &str) -> String {
-    holder(control, word).map_or(word.into(), |holder| holder.text("peerId").into())
+    holder(control, word).ok().flatten().map_or(word.into(), |holder| holder.text("peerId").into())
 }
 
-/// What the node that runs knows of the contact or the device that a word names.
-pub(super) fn holder(control: Option<String>, word: &str) -> Option<JsonValue> {
-    if !features::PAIRING.is_built {
-        return None;
+/// What the node that runs knows of the contact or the device that a word names. Fails if the word can be a name and no
+/// node runs.
+pub(super) fn holder(control: Option<String>, word: &str) -> Result<Option<JsonValue>, CtlError> {
+    if !features::PAIRING.is_built || contacts::name(&word.replace('/', "")).is_err() {
+        return Ok(None);
     }
-    contacts::name(&word.replace('/', "")).ok()?;
-    let answer = connect(control).ok()?.ask(&Object::command("allow").text("peer", word)).ok()?;
-    answer.value.list("peers").first().cloned()
+    let answer = connect(control)?.ask(&Object::command("allow").text("peer", word)).ok();
+    Ok(answer.and_then(|answer| answer.value.list("peers").first().cloned()))
 }

@@ -161,17 +161,12 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
     }
     let (mut from, mut namings) = (Vec::new(), Vec::new());
     for grantee in &args.from {
-        let holder = super::contacts::holder(args.control.clone(), grantee);
+        let holder = super::contacts::holder(args.control.clone(), grantee).map_err(|why| {
+            CtlError::Usage(format!("--from '{grantee}': only a running node knows names, and {why}"))
+        })?;
         let grantee = holder.as_ref().map_or(grantee.as_str(), |holder| holder.text("peerId"));
         namings.extend(holder.iter().flat_map(|holder| holder.texts("namings")).map(string));
-        from.push(grantee.parse::<Grantee>().map_err(|e| {
-            CtlError::Usage(match connect(args.control.clone()) {
-                Ok(_) => format!("--from {e}"),
-                Err(why) => {
-                    format!("--from '{grantee}' is no peer ID, and only a running node knows names: {why}")
-                }
-            })
-        })?);
+        from.push(grantee.parse::<Grantee>().map_err(|e| CtlError::Usage(format!("--from {e}")))?);
     }
     let jobs = positive("jobs", args.jobs, limits::REQUEST_JOBS, TUNNEL_CHANNELS)?;
     let time = patience(args.timeout, limits::REQUEST_SECONDS)?;
