@@ -67,6 +67,24 @@ fn a_first_node_is_ready_and_a_later_one_when_it_has_met_the_room() {
 }
 
 #[test]
+fn a_node_whose_invitation_file_is_empty_is_not_ready() {
+    let dir = Arc::new(Dir::new());
+    let file = dir.file("invitation", "", 0o600);
+    let words =
+        ["run", "--listen", crate::net::LOOPBACK, "--no-discovery", "--no-stdin", "--room-file", &file];
+    let pod = Node::start_in(dir, "pod", &[&words[..], &METRICS].concat());
+    let (status, why) = get(&endpoint(&pod), "/readyz");
+    assert!(status == 503 && why.contains("names no room"), "{status} {why}");
+}
+
+#[test]
+fn an_invitation_for_machines_says_when_it_has_founded_the_room() {
+    let owner = start(&Arc::new(Dir::new()), "office", &[]);
+    let is_told = || run(&owner, "invite --ephemeral plnat").stderr.contains("'plnat' is new");
+    assert_eq!([is_told(), is_told()], [true, false]);
+}
+
+#[test]
 fn a_node_without_standard_output_prints_not_even_its_start() {
     let ended = finish(
         &Dir::new(),

@@ -366,8 +366,12 @@ fn invitation(
     let time = terms.lifetime.map(|lifetime| format!("{}s", lifetime.seconds()));
     let answer = client
         .ask(&call.maybe("as", name).flag_if("once", terms.is_once).maybe("validFor", time.as_ref()))?;
-    if answer.value.has("existing") && role != Some(Role::Keeper) && special.is_none() {
-        print_error(&display::not_new(answer.value.text("room")));
+    let (room, is_new) = (answer.value.text("room"), !answer.value.has("existing"));
+    match special {
+        // Nobody reads such a line, so a mistyped name would send all its holders to another room.
+        Some(_) if is_new => print_error(&format!("the private room '{room}' is new")),
+        None if !is_new && role != Some(Role::Keeper) => print_error(&display::not_new(room)),
+        _ => {}
     }
     Ok(answer)
 }

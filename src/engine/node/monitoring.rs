@@ -74,6 +74,11 @@ pub(super) fn collect(node: &Node) -> Result<Answer, Refusal> {
 /// of its bootstrap addresses has answered, leads to itself, or is a name that does not exist yet.
 pub(super) fn check_ready(node: &mut Node, now: Instant) -> Result<Answer, Refusal> {
     BUILT?;
+    if let Some(lack) = node.lack_of_rooms(&node.reloads.now)
+        && node.rooms.membership().order().is_empty()
+    {
+        return Err(Refusal::NotAdmitted(lack));
+    }
     let is_settled = |host: NamedHost| {
         let is_nobody = host.state == HostState::Unused
             || host.cause.is_some_and(|cause| cause.outcome == DialOutcome::UnknownName);
