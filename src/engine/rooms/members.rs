@@ -103,9 +103,16 @@ pub struct Announcer {
     last: Option<Instant>,
     /// The least time from the last announcement to an answer.
     interval: Duration,
+    /// The time from the next announcement to the one after it.
+    repeat: Duration,
 }
 
 impl Members {
+    /// Whether a member has come so lately that this node may not have answered it.
+    pub(crate) fn has_newcomer(&self, now: Instant) -> bool {
+        self.all.values().any(|member| now < member.joined + limits::PRESENCE_INTERVAL)
+    }
+
     /// A neighbour subscribed to the room.
     pub fn subscribed(&mut self, peer: PeerId, now: Instant) -> MemberChange {
         self.entry(peer, now, |member| member.neighbour = true)
@@ -307,7 +314,12 @@ impl Members {
 impl Announcer {
     /// An announcer for a room joined at `now`: the first announcement is due at once.
     pub fn new(now: Instant) -> Self {
-        Self { due: now, last: None, interval: limits::PRESENCE_INTERVAL }
+        Self { due: now, last: None, interval: limits::PRESENCE_INTERVAL, repeat: limits::PRESENCE_REPEAT }
+    }
+
+    /// The next announcement may miss a member, so another one follows it soon.
+    pub(crate) fn repeat_once(&mut self) {
+        self.repeat = limits::PRESENCE_DELAY;
     }
 
     /// A new member joined: announce within `delay`, but never more often than [`limits::PRESENCE_INTERVAL`].
@@ -334,7 +346,7 @@ impl Announcer {
     /// The announcement was sent.
     pub fn done(&mut self, now: Instant) {
         self.last = Some(now);
-        self.due = now + limits::PRESENCE_REPEAT;
+        self.due = now + std::mem::replace(&mut self.repeat, limits::PRESENCE_REPEAT);
     }
 
     /// The announcement could not be sent, as no peer is there yet: the next new member makes it due again.

@@ -23,7 +23,7 @@ use crate::{
         },
         rooms::{
             abridging::Envelopes,
-            members::Announcer,
+            members::{Announcer, answer_chance},
             private::{OwnershipChange, PrivateEvent, limits::EPOCH_OVERLAP},
             service::{Context, Stored, clocks::Clocks},
         },
@@ -159,6 +159,10 @@ impl Membership {
         }
         state.topic = topic;
         state.announcer = Announcer::new(now);
+        // The key changes just after a device has used up its invitation, and that device may be the last to get it.
+        if state.members.has_newcomer(now) && fastrand::f64() < answer_chance(state.members.len()) {
+            state.announcer.repeat_once();
+        }
         self.offer_abridging(room, topic, cx.mesh);
         logs::info!("the private room '{room}' has a new key");
         self.events.push_back(MemberEvent::NewKey(room.clone()));
