@@ -47,7 +47,7 @@ const NEWCOMERS: usize = 5;
 /// Parts of a siege in which newcomers come.
 const HOSTILE_PARTS: usize = 3;
 
-/// What `warren relay` gives when nothing else is said, and what a network can have of it beside the honest.
+/// What `warren relay` gives on a machine with 64 MB. The defaults grow with the memory, so the run names these.
 const RESERVATIONS: u64 = 256;
 const MOST_CIRCUITS: u64 = 64;
 const MOST_CONNECTIONS: u64 = 100 + RESERVATIONS + MOST_CIRCUITS;
@@ -101,7 +101,9 @@ struct Siege<'a> {
 impl<'a> Siege<'a> {
     fn new(host: &'a Host, warren: &Program, peers: PathBuf) -> Result<Self> {
         let words = ["relay", "--no-ipv6", "--listen", "/ip4/198.51.100.1/tcp/4001"];
-        let mut relay = warren.launch("the relay", &words).on(host).start()?;
+        let (reservations, circuits) = (RESERVATIONS.to_string(), MOST_CIRCUITS.to_string());
+        let quotas = ["--max-reservations", &reservations, "--max-circuits", &circuits];
+        let mut relay = warren.launch("the relay", &words).args(quotas).on(host).start()?;
         let addr = relay.listening()?;
         let words = ["crowd", "--relay", &addr, "--from", "45.10.0.1"];
         let mut crowd = Launch::new("the honest crowd", &peers).args(words).on(host).start()?;
@@ -156,8 +158,12 @@ impl<'a> Siege<'a> {
         // One network gets half of what others left, see `src/net/relay/server/quota.rs`.
         let most = |all: u64, honest: usize| honest as u64 + (all - honest as u64).div_ceil(2);
         let honest = HONEST + HOSTILE_PARTS * NEWCOMERS;
-        ensure!(now("reservations") <= most(RESERVATIONS, honest), "{name}: {}", now("reservations"));
-        ensure!(now("circuits") <= most(MOST_CIRCUITS, CIRCUITS + 1), "{name}: {}", now("circuits"));
+        ensure!(
+            now("reservations") <= most(RESERVATIONS, honest),
+            "{name}: {} reservations",
+            now("reservations")
+        );
+        ensure!(now("circuits") <= most(MOST_CIRCUITS, CIRCUITS + 1), "{name}: {} circuits", now("circuits"));
         // Otherwise this is no siege.
         ensure!(hostile.is_none() || loot("refused") > 0, "{name}: nothing was refused");
         ensure!(rss <= self.rss + GROWTH_KB, "{name}: grown from {} to {rss} kB", self.rss);
