@@ -13,6 +13,8 @@ mod forks;
 mod gaps;
 #[cfg(feature = "history")]
 mod holes;
+#[cfg(all(feature = "history", feature = "private"))]
+mod imports;
 mod lasting;
 #[cfg(feature = "default")]
 mod leaves;

@@ -43,6 +43,10 @@ struct State {
     queued_since: Option<i64>,
     #[prost(message, required, tag = "12")]
     crossings: super::crossings::Crossings,
+    /// The length of the log for which `late_offset` holds. An import extends the log without a ledger, in the order of its
+    /// files, so any of its lines may be late. 0.4 did not note that.
+    #[prost(uint64, tag = "13")]
+    length: u64,
 }
 
 impl Ledger {
@@ -77,7 +81,7 @@ impl Ledger {
             queued: state.queued,
             crossings: state.crossings,
             queued_since: state.queued_since,
-            late_offset: state.late_offset,
+            late_offset: if state.length < counts.length { counts.length - 1 } else { state.late_offset },
             is_public: state.is_public,
             ..ledger
         }
@@ -150,6 +154,7 @@ impl Ledger {
             crossings: self.crossings.clone(),
             queued_since: self.queued_since,
             late_offset: self.late_offset,
+            length: self.counts.length,
             is_public: self.is_public,
             has_left: self.is_ending,
             run_order: self.run_order.encode(&self.beginnings()),

@@ -35,7 +35,7 @@ const AFTER: [&str; 3] = ["first", "(deleted)", "last, edited"];
 type Outcome = Result<Answer, Refusal>;
 
 /// Member 0 is the author. All others are cut off, and the odd ones have disks.
-fn apart(members: usize, is_private: bool) -> Network {
+pub(super) fn apart(members: usize, is_private: bool) -> Network {
     fastrand::seed(1);
     let links: Vec<_> = (1..members).map(|at| [0, at]).collect();
     let mut network = Network::new(&vec![1 << 20; members], &links, is_private);
@@ -49,7 +49,7 @@ fn apart(members: usize, is_private: bool) -> Network {
     network
 }
 
-fn restart(network: &mut Network, at: usize) {
+pub(super) fn restart(network: &mut Network, at: usize) {
     network.run(2 * SECOND);
     network.kill(at, false);
     network.start_unread(at);
@@ -67,7 +67,7 @@ fn ask(
     answer.try_recv().expect("an answer")
 }
 
-fn say(network: &mut Network, text: &str) {
+pub(super) fn say(network: &mut Network, text: &str) {
     let (mode, text) = (SendMode { is_queued: true, ..SendMode::default() }, Content::Text(text.into()));
     ask(network, 0, |rooms, to, cx| {
         rooms.send_lines(None, vec![(text, Some(to))], mode, (SPEAKER, None), cx)
@@ -115,7 +115,7 @@ fn history(network: &mut Network, at: usize) -> Vec<String> {
     lines.iter().map(|line| line.words()).collect()
 }
 
-fn follow(network: &mut Network, at: usize) -> EventReader {
+pub(super) fn follow(network: &mut Network, at: usize) -> EventReader {
     let node = &mut network.machines[at].node;
     let events = node.event_bus.subscribe(1 << 20, FOLLOWER);
     node.in_rooms(|rooms, _| rooms.follow(None, Start::Since(EPOCH_MS), false, FOLLOWER)).expect("a room");
