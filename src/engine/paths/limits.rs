@@ -47,6 +47,9 @@ pub(super) const PROBE: Duration = Duration::from_secs(2);
 
 const _: () = assert!(PROBE_BYTES as u64 / PROBE.as_secs() < SLOW_RATE as u64);
 
+/// A node that does not run for so long could make a good path seem slow.
+pub(super) const STALL: Duration = Duration::from_secs(1);
+
 /// How long the handshake for a probe may take. Both transports send their first packet three times within this.
 pub(super) const PROBE_HANDSHAKE: Duration = Duration::from_secs(4);
 

@@ -63,10 +63,24 @@ impl Measure for Probes {
         let (mut transport, driver) =
             transport::beside_node(&Keypair::generate_ed25519(), TransportSet::All, &self.outbound).ok()?;
         self.streams.spawn(driver);
-        let (quic, tcp) = future::zip(anew(&mut transport, quic), anew(&mut transport, tcp)).await;
+        let both = future::zip(anew(&mut transport, quic), anew(&mut transport, tcp));
+        let (quic, tcp) = unless_stalled(both).await?;
         let (quic, tcp) = (quic.or(has_quic.then_some(0))?, tcp?);
         logs::debug!("the witness returns {quic} bytes a second by QUIC, and {tcp} by TCP");
         Some((quic, tcp))
+    }
+}
+
+/// `None` if this node has stood still meanwhile. That would count against whichever transport had not finished.
+async fn unless_stalled<T>(measuring: impl Future<Output = T>) -> Option<T> {
+    let mut measuring = pin!(measuring);
+    loop {
+        let began = Instant::now();
+        match timeout(limits::STALL / 4, &mut measuring).await {
+            _ if began.elapsed() > limits::STALL => return None,
+            None => {}
+            done => return done,
+        }
     }
 }
 
