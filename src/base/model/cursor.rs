@@ -209,6 +209,12 @@ impl Cursor {
         earliest.filter(|_| self.is_partial || self.of_author(author).count() >= limits::CURSOR_RUNS)
     }
 
+    /// How many positions an author can have before its earliest makes way.
+    pub(crate) fn capacity_for(&self, author: Author) -> usize {
+        let spare = limits::CURSOR_SPARE.saturating_sub(self.positions.len());
+        limits::CURSOR_RUNS.max(self.of_author(author).count() + spare)
+    }
+
     /// The latest first.
     pub(crate) fn of_author(&self, author: Author) -> impl Iterator<Item = &Position> {
         self.positions.iter().rev().filter(move |read| read.author == author)
@@ -234,15 +240,14 @@ impl Cursor {
     /// later than `now` go first, since they would move the start past what is yet to be said.
     pub(crate) fn advance(&mut self, position: Position, now: Timestamp) {
         self.reach(position.mark);
-        let (author, positions) = (position.author, &mut self.positions);
+        let (author, positions) = (position.author, &self.positions);
         let same =
             positions.iter().rposition(|read| read.author == author && read.next.run == position.next.run);
         let replaced = same.or_else(|| {
-            (0..positions.len())
-                .rev()
-                .filter(|at| positions[*at].author == author)
-                .nth(limits::CURSOR_RUNS - 1)
+            let is_full = self.of_author(author).count() >= self.capacity_for(author);
+            positions.iter().position(|read| is_full && read.author == author)
         });
+        let positions = &mut self.positions;
         self.has_forgotten |=
             same.is_none() && (replaced.is_some() || positions.len() >= limits::CURSOR_AUTHORS);
         if let Some(at) = replaced {

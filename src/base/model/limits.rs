@@ -82,6 +82,9 @@ pub(crate) const INVITATION_YEARS: u64 = 20;
 /// Runs of one author of which a cursor has positions. The last lines of an earlier run may come after a later one has begun.
 pub(crate) const CURSOR_RUNS: usize = 8;
 
+/// While a cursor has fewer positions, an author may have more than [`CURSOR_RUNS`]. The rest stay free for other authors.
+pub(crate) const CURSOR_SPARE: usize = CURSOR_AUTHORS / 4;
+
 /// Ranges of skipped lines that a cursor lists for one author. A node asks its neighbours for as many holes of a run.
 pub(crate) const CURSOR_AUTHOR_RANGES: usize = SPANS;
 

@@ -7,14 +7,14 @@
 mod ages;
 mod clients;
 mod clocks;
+#[cfg(all(feature = "history", feature = "private"))]
+mod detours;
 mod examples;
 #[cfg(feature = "private")]
 mod forks;
 mod gaps;
 #[cfg(feature = "history")]
 mod holes;
-#[cfg(all(feature = "history", feature = "private"))]
-mod imports;
 mod lasting;
 #[cfg(feature = "default")]
 mod leaves;

@@ -364,8 +364,14 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
         // If the order of two runs is forgotten, a run counts as earlier only if both its ID and its age say so.
         id == own || ledger.run_order.precedes(author, id, own).unwrap_or(id < own && by_age)
     };
-    let later_runs = ledger.runs().filter(|run| run.end_offset > offsets.end && run.id().0 == author);
-    for (_, run) in later_runs.filter(is_earlier).map(Run::id) {
+    let later_runs = || ledger.runs().filter(|run| run.end_offset > offsets.end && run.id().0 == author);
+    // Only its positions keep a reader from getting these lines again where the log has them. If the runs up to there would
+    // displace them, the other runs are left to come late. The gap for a crash takes a position, too.
+    let end = later_runs().filter(|run| is_earlier(run) && run.id().1 != own).map(|run| run.end_offset).max();
+    let on_the_way = later_runs().filter(|run| Some(run.end_offset) <= end);
+    let positions: usize = on_the_way.map(|run| 1 + usize::from(run.end == End::Unknown)).sum();
+    let fits = positions < feed.cursor().capacity_for(author);
+    for (_, run) in later_runs().filter(is_earlier).map(Run::id).filter(|(_, run)| fits || *run == own) {
         let numbers = next_in(run).unwrap_or(0)..if run == own { entry.place.number } else { u32::MAX };
         wants.extend((!numbers.is_empty()).then_some(Want {
             run: (author, run),

@@ -1,0 +1,58 @@
+//! Readers of a log that has lines behind later ones of their author.
+
+use std::time::Duration;
+
+use super::{
+    network::{Network, held, offer, room},
+    revisions::{apart, follow, restart, say},
+};
+use crate::{base::files::TestDir, engine::rooms::history::Disk};
+
+/// The numbers of the lines that a new follower at member 1 gets, and whether it gets a gap.
+fn read(network: &mut Network) -> (Vec<usize>, bool) {
+    let (events, mut read) = (follow(network, 1), String::new());
+    for _ in 0..20 {
+        network.run(Duration::from_secs(1));
+        read.extend(std::iter::from_fn(|| events.try_recv()).map(|item| format!("{item:?}")));
+    }
+    let numbers = read.split("\"line ").skip(1).filter_map(|rest| rest.split_once('"')?.0.parse().ok());
+    (numbers.collect(), read.contains("Gap"))
+}
+
+#[test]
+fn a_reader_gets_each_line_once_however_many_runs_are_late() {
+    for (runs, is_ordered) in [(12, true), (150, false)] {
+        let (mut network, mut lines) = (apart(2, false), Vec::new());
+        for number in 0..runs {
+            restart(&mut network, 0);
+            say(&mut network, &format!("line {number}"));
+            lines.extend(held(&network, 0));
+        }
+        for part in [&lines[runs - 1..], &lines] {
+            offer(&mut network, 1, part);
+            network.run(Duration::from_secs(60));
+        }
+        let mut numbers = read(&mut network).0;
+        if !is_ordered {
+            numbers.sort_unstable();
+        }
+        assert_eq!(numbers, Vec::from_iter(0..runs));
+    }
+}
+
+#[test]
+fn a_reader_gets_the_lines_that_0_3_has_stored_after_a_later_one() {
+    let (mut network, dir) = (apart(2, false), TestDir::new());
+    (0..4).for_each(|number| say(&mut network, &format!("line {number}")));
+    let lines = held(&network, 0);
+    for numbers in [[0, 3], [1, 2]] {
+        let mut files = Disk::open(dir.0.clone(), &mut |_, _| {}).expect("a directory");
+        numbers.into_iter().for_each(|number| files.add(&room(), &lines[number], network.now));
+        smol::block_on(files.end(network.machines[1].node.rooms.log().history()));
+    }
+    let _in_use = network.machines[1].disk.replace(dir);
+    for _ in 0..2 {
+        restart(&mut network, 1);
+        assert_eq!(read(&mut network), (vec![0, 1, 2, 3], false));
+    }
+}
