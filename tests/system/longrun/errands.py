@@ -1,5 +1,6 @@
 """What the residents of the mode `homes` write and read. Only what was acknowledged enters the ledger."""
 
+import functools
 import itertools
 import threading
 import time
@@ -12,7 +13,7 @@ from phone import ROOMS, Phone
 from pylab import mqtt
 from pylab.checks import beside, expect, until
 from pylab.house import LAMP, HomeAssistant, Zigbee
-from residents import Computer, Resident
+from residents import Computer, Leaf, Resident
 from town import Town
 
 # Between two rounds of a resident, in seconds.
@@ -68,6 +69,23 @@ class Errands:
 
     def read_mail(self) -> None:
         self.inbox(self.resident.node)
+
+
+class Readings:
+    """A resident publishes in one subject: a leaf to the members, or a member to all leaves."""
+
+    def __init__(self, lab: Town, resident: Resident) -> None:
+        self.lab, self.resident, self.lock = lab, resident, threading.Lock()
+        level, self.channel = (resident.name, "temperatures") if isinstance(resident, Leaf) else ("all", "orders")
+        self.subject = f"family/{level}/{self.channel}"
+        lab.repeat(f"the {self.channel} of {resident.name}", PAUSE, self.write)
+
+    def write(self) -> None:
+        resident = self.resident
+        if resident.is_up:
+            with self.lock, resident.unless_off():
+                send = functools.partial(resident.pub, "--queue", self.subject)
+                self.lab.ledger.write(self.channel, resident.name, send)
 
 
 def publish(broker: Computer, text: str, topic: str = "sensors", *options: str) -> None:

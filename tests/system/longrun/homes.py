@@ -1,8 +1,8 @@
 """Three homes go through upgrades, visitors, pulled plugs and wrong clocks. Nothing acknowledged is lost.
 
-  home    NAT                    nodes                    beside them
-  flat    port-restricted        ada, nas (first 0.2)     Home Assistant, a phone with the member page
-  cabin   random ports           pi and shed (first 0.3)  zigbee2mqtt
+  home    NAT                    nodes                             beside them
+  flat    port-restricted        ada, nas (first 0.2)              Home Assistant, the member page, two leaves of ada
+  cabin   random ports           pi (first 0.4), shed (first 0.3)  zigbee2mqtt
   office  the router in qemu     router, desk
 
 They have no relay, and meet in the lab's mainline DHT. README.md beside this file says what happens to them, what is
@@ -32,7 +32,7 @@ from pylab.checks import expect, soon
 from pylab.internet import Internet
 from pylab.mainline import Dht
 from pylab.spaces import Space
-from residents import CHANNELS, FAKETIME, Computer, Resident, Router
+from residents import FAKETIME, Computer, Leaf, Resident, Router
 from router import box, firmware
 from router.boards import BOARDS
 from samples import LEAK_PERCENT, Level
@@ -41,7 +41,9 @@ from visit import Visit
 
 NEEDED = ["npm", "micromamba", "chromedriver", "chromium", "mosquitto_pub", "ssh", "sshd", "systemd-nspawn"]
 DEVICES = 20
-RELEASES = {"v02": "ade20ac", "v03": "05a555ea"}
+RELEASES = {"v02": "ade20ac", "v03": "05a555ea", "v04": "54124ebf"}
+# Leaves dial the addresses in their invitation.
+HUB_LISTENS = ["--listen", "/ip4/0.0.0.0/udp/4001/quic-v1", "--listen", "/ip4/0.0.0.0/tcp/4001"]
 # In seconds. The last one counts as a clock that is not set.
 OFFSETS = [3 * HOUR, -3 * HOUR, 400 * DAY, -20 * DAY, -3650 * DAY]
 # The least and the most seconds for which a plug is out, a clock is wrong, and nothing happens.
@@ -83,9 +85,9 @@ class Homes(Town):
             return Computer(self, self.machine(name, space, warren), *options)
 
         broker = [*dht, *mqtt.broker("homes")]
-        self.ada = ada = computer("ada", flat.host, None, *broker, "--web", f"0.0.0.0:{WEB_PORT}")
+        self.ada = ada = computer("ada", flat.host, None, *broker, *HUB_LISTENS, "--web", f"0.0.0.0:{WEB_PORT}")
         self.nas = nas = computer("nas", flat.lan.host(), arguments.v02)
-        self.pi = pi = computer("pi", cabin.host, arguments.v03, *broker)
+        self.pi = pi = computer("pi", cabin.host, arguments.v04, *broker)
         self.shed = shed = computer("shed", cabin.lan.host(), arguments.v03, *dht)
         self.desk = desk = computer("desk", office.pc.space, None, *broker)
         self.router = router = Router(self, office)
@@ -102,6 +104,17 @@ class Homes(Town):
         for room in ROOMS:
             ada.node.meet(room, *(resident.node for resident in self.residents[1:]))
         ada.node.meet("homes", pi.node, desk.node)
+
+    def enrol_leaves(self) -> None:
+        ada, flat = self.ada, self.lans["flat"]
+        invitation = ada.machine.run(self.warren, "invite", *ada.control, "--leaf", "family").strip()
+        self.leaves = [Leaf(self, self.machine(name, flat.host()), invitation) for name in ("attic", "cellar")]
+        for leaf in self.leaves:
+            leaf.move_in()
+            # This waits for the hub. A leaf is owed no line from before its enrolment.
+            leaf.pub("--wait", "60", f"family/{leaf.name}/state", f"{leaf.name} is enrolled")
+        self.lasting.append(self.leaves[0])
+        self.readings = {one: errands.Readings(self, one) for one in [*self.leaves, ada, self.desk]}
 
     def furnish(self) -> None:
         brokers, programs = [self.ada, self.pi, self.desk], house.installed()
@@ -139,15 +152,21 @@ class Homes(Town):
             visit.judge()
         self.say("the visitors have left")
 
+    def last_words(self, resident: Resident) -> list[Callable[[], None]]:
+        kinds: list[Callable[[], None]] = [self.readings[resident].write] if resident in self.readings else []
+        if own := self.errands.get(resident):
+            kinds.extend(functools.partial(own.run, kind) for kind in own.kinds)
+        kinds.extend(functools.partial(self.retained.write_at, one) for one in self.retained.brokers if one is resident)
+        return kinds
+
     def cut(self, *residents: Resident) -> None:
         """Each loses its power right after acknowledgements of which no other node has heard."""
         for resident in residents:
-            own, brokers = self.errands[resident], [one for one in self.retained.brokers if one is resident]
-            kinds = own.kinds.copy()
-            kinds.extend(functools.partial(self.retained.write_at, broker) for broker in brokers)
+            kinds = self.last_words(resident)
             self.say(f"{resident.name} loses its power")
             resident.pull_cable()
-            self.attempt("last words", functools.partial(own.run, *self.chance.sample(kinds, len(kinds))))
+            for kind in self.chance.sample(kinds, len(kinds)):
+                self.attempt("last words", kind)
             resident.pull_plug()
         self.pause()
         for resident in residents:
@@ -163,7 +182,7 @@ class Homes(Town):
         self.correct_clocks()
 
     def correct_clocks(self) -> None:
-        for resident in self.residents:
+        for resident in [*self.residents, *self.leaves]:
             if resident.offset:
                 self.pause()
                 resident.set_clock(0)
@@ -172,8 +191,8 @@ class Homes(Town):
     def mishaps(self) -> Iterator[Mishap]:
         """The first six happen even in the shortest run."""
         cut, mislead = (functools.partial(functools.partial, mishap) for mishap in (self.cut, self.mislead))
-        homes = [cut(self.pi, self.shed), cut(self.ada, self.nas), cut(self.router)]
-        always = [cut(self.nas), cut(self.shed), *map(mislead, self.residents)]
+        homes = [cut(self.pi, self.shed), cut(self.ada, self.nas, *self.leaves), cut(self.router)]
+        always = [cut(self.nas), cut(self.shed), cut(self.leaves[1]), *map(mislead, [*self.residents, *self.leaves])]
         early = [*homes, cut(self.ada), cut(self.pi)]
         yield self.upgrade
         yield self.host_visitors
@@ -200,13 +219,14 @@ class Homes(Town):
 
     def audit(self) -> None:
         """Each node still has every line, also its own, and also those that it has shown before."""
-        for resident in self.residents:
-            reader = self.ledger.reader(f"history of {resident.name}", CHANNELS, ["lost", "doubled"])
-            resident.connect(reader).follow(*ROOMS)
+        for resident in [*self.residents, *self.leaves]:
+            reader = self.ledger.reader(f"history of {resident.name}", resident.channels, ["lost", "doubled"])
+            resident.connect(reader).follow(*resident.rooms)
 
     def story(self) -> None:
         self.move_in()
         self.say("the homes have met")
+        self.enrol_leaves()
         self.furnish()
         self.say(f"all are there; the run takes at least {self.seconds / 60:g} minutes")
         crowd = self.enter_context(Crowd(self.folder / "crowd", self.arguments.static, self.seconds))
@@ -238,7 +258,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--seed", type=int, default=1, help="of the mishaps and the visitors (default: 1)")
     parser.add_argument("--patience", type=float, default=300, help="seconds for all to arrive (default: 300)")
     parser.add_argument("--machine", choices=BOARDS, default="arm", help="the router (default: arm)")
-    programs = {"full": "the router's bundle `full`", "v02": "warren 0.2", "v03": "warren 0.3"}
+    programs = {"full": "the router's bundle `full`", "v02": "warren 0.2", "v03": "warren 0.3", "v04": "warren 0.4"}
     programs["static"] = "a static `full` for x86_64, for the packages and the crowd"
     for name, text in programs.items():
         parser.add_argument(f"--{name}", type=script.program, metavar="PATH", help=f"{text} (default: it is built)")

@@ -4,7 +4,7 @@ import abc
 import contextlib
 import shlex
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import samples
@@ -19,18 +19,21 @@ from pylab.spaces import Space
 from router.box import SHELL_PORT, Box
 from town import Town
 
-# The chat of both rooms, and the data of `warren pub`.
-CHANNELS = [*ROOMS, "readings"]
+# The chat of both rooms, and the data of `warren pub` at members and at leaves.
+CHANNELS = [*ROOMS, "readings", "temperatures"]
+ORDERS = ["orders"]
 FAKETIME = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
 
 
 class Resident(abc.ABC):
     node: Follower
+    rooms: Sequence[str] = ROOMS
+    channels = CHANNELS
 
     def __init__(self, lab: Town, name: str, is_old: bool) -> None:
         self.lab, self.name, self.is_old = lab, name, is_old
         # What a release loses as a reader is only shown. After the upgrade, the node is owed every line.
-        self.reader = lab.ledger.reader(name, CHANNELS) if not is_old else lab.ledger.reader(f"{name} old", ROOMS, ())
+        self.reader = lab.ledger.reader(f"{name} old", ROOMS, ()) if is_old else lab.ledger.reader(name, self.channels)
         self.is_up = False
         # Seconds by which its clock is ahead.
         self.offset = 0.0
@@ -65,7 +68,7 @@ class Resident(abc.ABC):
         if self.is_old:
             node.followed = None
         else:
-            node.follow(*ROOMS)
+            node.follow(*self.rooms)
         self.node, self.is_up = node, True
 
     @contextlib.contextmanager
@@ -82,6 +85,8 @@ class Resident(abc.ABC):
 class Computer(Resident):
     """A native node. `options` are for each start."""
 
+    first_room = "garden"
+
     def __init__(self, lab: Town, machine: Machine[Space], *options: str) -> None:
         super().__init__(lab, machine.name, machine.warren != lab.warren)
         self.machine, self.drive = machine, Drive(machine)
@@ -92,7 +97,8 @@ class Computer(Resident):
     def start(self, *options: str) -> Follower:
         clock = [f"LD_PRELOAD={FAKETIME}", "FAKETIME_TIMESTAMP_FILE=offset", "FAKETIME_CACHE_DURATION=1"]
         clock += ["FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"]
-        node, self.program = self.lab.start(self.machine, self.reader, *self.options, *options, variables=clock)
+        words = [*self.options, *options]
+        node, self.program = self.lab.start(self.machine, self.reader, *words, room=self.first_room, variables=clock)
         maps = Path(f"/proc/{self.program.pid}/maps").read_text()
         expect("libfaketime" in maps, f"'{self.machine.warren}' is static, so the lab cannot set its clock")
         return node
@@ -138,6 +144,21 @@ class Computer(Resident):
 
     def sample(self) -> samples.Row:
         return samples.sample(self.node, self.program, self.machine.state)
+
+
+class Leaf(Computer):
+    """A leaf of the room `family`. It reads only what is sent to all leaves."""
+
+    rooms = ("family",)
+    channels = ORDERS
+
+    def __init__(self, lab: Town, machine: Machine[Space], invitation: str) -> None:
+        super().__init__(lab, machine)
+        self.first_room = invitation
+
+    def boot(self) -> None:
+        self.machine.space.mend()
+        self.move_in()
 
 
 class Router(Resident):

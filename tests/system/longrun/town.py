@@ -36,11 +36,16 @@ class Town(World):
         return node
 
     def start(
-        self, machine: Machine[Space], reader: Reader, *options: str, variables: Sequence[str] = ()
+        self,
+        machine: Machine[Space],
+        reader: Reader,
+        *options: str,
+        room: str = "garden",
+        variables: Sequence[str] = (),
     ) -> tuple[Follower, Process]:
         machine.environment["WARREN_PAGE"] = str(ROOT / "browser/peer.html")
         control = machine.folder / "control"
-        words = ["run", "--no-stdin", "--log-format", "timed", "--nick", machine.name, "--room", "garden"]
+        words = ["run", "--no-stdin", "--log-format", "timed", "--nick", machine.name, "--room", room]
         program = machine.spawn("node", "env", *variables, machine.warren, *words, "--control", control, *options)
         return self.attach(machine, control, reader), program
 
