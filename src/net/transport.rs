@@ -74,7 +74,7 @@ use libp2p::{
     identity::Keypair,
 };
 
-pub(crate) use self::with_quic::{Carrier, Carriers, Chain, Route, ServerConfig};
+pub(crate) use self::with_quic::{Carrier, Carriers, Chain, Route, ServerConfig, refused_peer};
 use self::{
     handshakes::Handshakes,
     stack::{Making, Stack},

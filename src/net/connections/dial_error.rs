@@ -8,7 +8,10 @@ use rustix::io::Errno;
 use super::admission::Denied;
 use crate::{
     base::metrics::DialOutcome,
-    net::{named_hosts::HostError, transport::dns::LookupError},
+    net::{
+        named_hosts::HostError,
+        transport::{dns::LookupError, refused_peer},
+    },
 };
 
 /// Whether an address has an IP family that this machine lacks.
@@ -116,17 +119,8 @@ pub fn outcome(error: &DialError) -> DialOutcome {
 
 /// QUIC refuses a wrong peer in its handshake, so the swarm does not report [`DialError::WrongPeerId`].
 fn other_peer(error: &TransportError<io::Error>) -> Option<&str> {
-    match error {
-        #[cfg(feature = "quic")]
-        TransportError::Other(e) => sources(e).find_map(|source| {
-            let quinn_proto::ConnectionError::TransportError(error) = source.downcast_ref()? else {
-                return None;
-            };
-            // quinn keeps only the text of `CertificateError::Peer`.
-            Some(error.reason.split_once("the peer is ")?.1.split_once(',')?.0)
-        }),
-        _ => None,
-    }
+    let TransportError::Other(e) = error else { return None };
+    sources(e).find_map(refused_peer)
 }
 
 fn is_unknown_name(error: &TransportError<io::Error>) -> bool {

@@ -51,3 +51,10 @@ pub(super) fn add(
 pub(super) fn prefer<T>(transport: T) -> QuicPreference<T> {
     QuicPreference::new(transport, limits::QUIC_HEAD_START)
 }
+
+/// Who answered, if a handshake failed because another peer was dialled.
+pub(crate) fn refused_peer<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a str> {
+    let quinn_proto::ConnectionError::TransportError(error) = error.downcast_ref()? else { return None };
+    // quinn keeps only the text of `CertificateError::Peer`.
+    Some(error.reason.split_once("the peer is ")?.1.split_once(',')?.0)
+}

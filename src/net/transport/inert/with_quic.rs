@@ -86,3 +86,7 @@ pub(super) fn add(
 pub(super) fn prefer<T>(transport: T) -> T {
     transport
 }
+
+pub(crate) fn refused_peer<'a>(_: &'a (dyn std::error::Error + 'static)) -> Option<&'a str> {
+    None
+}
