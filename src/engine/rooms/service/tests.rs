@@ -7,8 +7,6 @@
 mod ages;
 mod clients;
 mod clocks;
-#[cfg(all(feature = "history", feature = "private"))]
-mod detours;
 mod examples;
 #[cfg(feature = "private")]
 mod forks;

@@ -1,5 +1,7 @@
 //! Edits and deletions, whatever the order in which they arrive, and whoever still offers the earlier versions.
 
+mod detours;
+
 use std::{sync::Arc, time::Duration};
 
 use super::{
@@ -35,7 +37,7 @@ const AFTER: [&str; 3] = ["first", "(deleted)", "last, edited"];
 type Outcome = Result<Answer, Refusal>;
 
 /// Member 0 is the author. All others are cut off, and the odd ones have disks.
-pub(super) fn apart(members: usize, is_private: bool) -> Network {
+fn apart(members: usize, is_private: bool) -> Network {
     fastrand::seed(1);
     let links: Vec<_> = (1..members).map(|at| [0, at]).collect();
     let mut network = Network::new(&vec![1 << 20; members], &links, is_private);
@@ -49,7 +51,7 @@ pub(super) fn apart(members: usize, is_private: bool) -> Network {
     network
 }
 
-pub(super) fn restart(network: &mut Network, at: usize) {
+fn restart(network: &mut Network, at: usize) {
     network.run(2 * SECOND);
     network.kill(at, false);
     network.start_unread(at);
@@ -67,7 +69,7 @@ fn ask(
     answer.try_recv().expect("an answer")
 }
 
-pub(super) fn say(network: &mut Network, text: &str) {
+fn say(network: &mut Network, text: &str) {
     let (mode, text) = (SendMode { is_queued: true, ..SendMode::default() }, Content::Text(text.into()));
     ask(network, 0, |rooms, to, cx| {
         rooms.send_lines(None, vec![(text, Some(to))], mode, (SPEAKER, None), cx)
@@ -115,7 +117,7 @@ fn history(network: &mut Network, at: usize) -> Vec<String> {
     lines.iter().map(|line| line.words()).collect()
 }
 
-pub(super) fn follow(network: &mut Network, at: usize) -> EventReader {
+fn follow(network: &mut Network, at: usize) -> EventReader {
     let node = &mut network.machines[at].node;
     let events = node.event_bus.subscribe(1 << 20, FOLLOWER);
     node.in_rooms(|rooms, _| rooms.follow(None, Start::Since(EPOCH_MS), false, FOLLOWER)).expect("a room");

@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use super::{
-    network::{Network, held, offer, room},
-    revisions::{apart, follow, restart, say},
-};
+use super::{Network, apart, follow, held, offer, restart, room, say};
 use crate::{base::files::TestDir, engine::rooms::history::Disk};
 
 /// The numbers of the lines that a new follower at member 1 gets, and whether it gets a gap.
