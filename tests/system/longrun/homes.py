@@ -30,6 +30,7 @@ from phone import ROOMS, WEB_PORT
 from pylab import house, mqtt, script
 from pylab.checks import expect, soon
 from pylab.internet import Internet
+from pylab.machines import LISTEN
 from pylab.mainline import Dht
 from pylab.spaces import Space
 from residents import FAKETIME, Computer, Leaf, Resident, Router
@@ -42,8 +43,6 @@ from visit import Visit
 NEEDED = ["npm", "micromamba", "chromedriver", "chromium", "mosquitto_pub", "ssh", "sshd", "systemd-nspawn"]
 DEVICES = 20
 RELEASES = {"v02": "ade20ac", "v03": "05a555ea", "v04": "54124ebf"}
-# Leaves dial the addresses in their invitation.
-HUB_LISTENS = ["--listen", "/ip4/0.0.0.0/udp/4001/quic-v1", "--listen", "/ip4/0.0.0.0/tcp/4001"]
 # In seconds. The last one counts as a clock that is not set.
 OFFSETS = [3 * HOUR, -3 * HOUR, 400 * DAY, -20 * DAY, -3650 * DAY]
 # The least and the most seconds for which a plug is out, a clock is wrong, and nothing happens.
@@ -85,7 +84,8 @@ class Homes(Town):
             return Computer(self, self.machine(name, space, warren), *options)
 
         broker = [*dht, *mqtt.broker("homes")]
-        self.ada = ada = computer("ada", flat.host, None, *broker, *HUB_LISTENS, "--web", f"0.0.0.0:{WEB_PORT}")
+        # Its ports are fixed, because leaves dial the addresses in their invitation.
+        self.ada = ada = computer("ada", flat.host, None, *broker, *LISTEN, "--web", f"0.0.0.0:{WEB_PORT}")
         self.nas = nas = computer("nas", flat.lan.host(), arguments.v02)
         self.pi = pi = computer("pi", cabin.host, arguments.v04, *broker)
         self.shed = shed = computer("shed", cabin.lan.host(), arguments.v03, *dht)
