@@ -77,6 +77,8 @@ pub(crate) struct Cursor {
     pub(crate) start: Timestamp,
     /// In the order in which they were reached.
     positions: Vec<Position>,
+    /// Runs of which lines beyond the mark were read or counted as a gap. Only their positions keep those from coming again.
+    pinned: Vec<(Author, u64)>,
     pub(crate) marks: Vec<Mark>,
     pub(crate) beginning: Option<Beginning>,
     /// A position has made way for others.
@@ -209,10 +211,22 @@ impl Cursor {
         earliest.filter(|_| self.is_partial || self.of_author(author).count() >= limits::CURSOR_RUNS)
     }
 
-    /// How many positions an author can have before its earliest makes way.
-    pub(crate) fn capacity_for(&self, author: Author) -> usize {
-        let spare = limits::CURSOR_SPARE.saturating_sub(self.positions.len());
+    /// How many positions an author can have before its earliest makes way, once other authors have taken `taken` more.
+    pub(crate) fn capacity_for(&self, author: Author, taken: usize) -> usize {
+        let spare = limits::CURSOR_SPARE.saturating_sub(self.positions.len() + taken);
         limits::CURSOR_RUNS.max(self.of_author(author).count() + spare)
+    }
+
+    /// Keeps the position in a run from making way, until [`Self::unpin`].
+    pub(crate) fn pin(&mut self, run: (Author, u64)) {
+        if !self.pinned.contains(&run) {
+            self.pinned.truncate(limits::CURSOR_SPARE - 1);
+            self.pinned.insert(0, run);
+        }
+    }
+
+    pub(crate) fn unpin(&mut self) {
+        self.pinned.clear();
     }
 
     /// The latest first.
@@ -243,9 +257,10 @@ impl Cursor {
         let (author, positions) = (position.author, &self.positions);
         let same =
             positions.iter().rposition(|read| read.author == author && read.next.run == position.next.run);
+        let is_pinned = |read: &Position| self.pinned.contains(&(read.author, read.next.run));
         let replaced = same.or_else(|| {
-            let is_full = self.of_author(author).count() >= self.capacity_for(author);
-            positions.iter().position(|read| is_full && read.author == author)
+            let is_full = self.of_author(author).count() >= self.capacity_for(author, 0);
+            positions.iter().position(|read| is_full && read.author == author && !is_pinned(read))
         });
         let positions = &mut self.positions;
         self.has_forgotten |=
@@ -254,7 +269,8 @@ impl Cursor {
             positions.remove(at);
         } else if positions.len() >= limits::CURSOR_AUTHORS {
             let rank = |read: &Position| if read.time > now { Timestamp::default() } else { read.time };
-            let earliest = (0..positions.len()).min_by_key(|at| rank(&positions[*at])).unwrap_or(0);
+            let loose = (0..positions.len()).filter(|at| !is_pinned(&positions[*at]));
+            let earliest = loose.min_by_key(|at| rank(&positions[*at])).unwrap_or(0);
             self.start = self.start.max(rank(&positions.remove(earliest)));
         }
         positions.push(Position::new(author, position.time, position.next));
@@ -363,6 +379,19 @@ mod tests {
         {
             assert_eq!(text.parse::<Cursor>().expect_err("invalid"), CursorError(word.into()));
         }
+    }
+
+    #[test]
+    fn a_pinned_position_outlasts_any_number_of_runs_and_authors() {
+        let (mut cursor, first) = (Cursor::default(), behind(4, 1, 1, 7));
+        cursor.advance(first, NOW);
+        cursor.pin((4, first.next.run));
+        (2..300).for_each(|run| cursor.advance(behind(4, run, run, 0), NOW));
+        (300..2000).for_each(|author| cursor.advance(behind(author, author, 1, 0), NOW));
+        assert_eq!(cursor.latest(4), Some(&first));
+        cursor.unpin();
+        cursor.advance(behind(2000, 2000, 1, 0), NOW);
+        assert_eq!((cursor.latest(4), cursor.positions.len()), (None, limits::CURSOR_AUTHORS));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::base::model::{
     Room, Timestamp,
-    cursor::{Author, Cursor, Mark, Place, Position, SkippedRange, Step},
+    cursor::{Author, Cursor, Mark, Place, Position, SkippedRange, Step, author_of},
     dating::Steady,
     limits::SET_BACK,
     post::{Appended, Origin, Post},
@@ -373,7 +373,8 @@ impl Feed {
     /// Gives the reader a post of the history. Returns `false` if the reader has to be told of a loss first.
     pub(crate) fn catch_up(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) -> bool {
         let post = &delivery.appended.post;
-        let lost = self.missing(post).min(self.owed);
+        let missing = self.missing(post);
+        let lost = missing.min(self.owed);
         if !self.is_follower() && lost > 0 && !post.is_earlier() {
             self.owed -= lost;
             self.pass(LineInfo::of(post, None).end.before(post.lines), delivery.now);
@@ -383,7 +384,9 @@ impl Feed {
         if delivery.appended.offset >= Some(self.first_offset) {
             self.owed = self.owed.saturating_sub(self.counted(post, queue));
         }
-
+        if missing > 0 || delivery.appended.offset >= Some(delivery.mark) {
+            self.cursor.pin((author_of(&post.author), post.place.run));
+        }
         self.give(delivery, queue);
         true
     }
@@ -394,6 +397,7 @@ impl Feed {
         let Some(follower) = &mut self.follower else { return queue.miss(owed as usize) };
         self.bookmark = bookmark.filter(|_| follower.is_owed_last);
         follower.is_current = true;
+        self.cursor.unpin();
         let count = owed.max(std::mem::take(&mut follower.untold));
         if count > 0 {
             queue.push_at(Event::Gap { room: self.room.clone(), peer: None, nick: None, count }, None);

@@ -3,6 +3,7 @@
 
 use std::{
     collections::VecDeque,
+    ops::Range,
     sync::{Arc, Weak},
 };
 
@@ -12,7 +13,7 @@ use crate::{
         features,
         model::{
             Room, Timestamp,
-            cursor::author_of,
+            cursor::{Author, Cursor, author_of},
             dating::{Steady, millis},
             post::{Appended, Origin, Post},
         },
@@ -365,15 +366,16 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
         id == own || ledger.run_order.precedes(author, id, own).unwrap_or(id < own && by_age)
     };
     let later_runs = || ledger.runs().filter(|run| run.end_offset > offsets.end && run.id().0 == author);
-    // Only its positions keep a reader from getting these lines again where the log has them. If the runs up to there would
-    // displace them, the other runs are left to come late. The gap for a crash takes a position, too.
-    let end = later_runs().filter(|run| is_earlier(run) && run.id().1 != own).map(|run| run.end_offset).max();
-    let on_the_way = later_runs().filter(|run| Some(run.end_offset) <= end);
-    let positions: usize = on_the_way.map(|run| 1 + usize::from(run.end == End::Unknown)).sum();
-    let fits = positions < feed.cursor().capacity_for(author);
-    for (_, run) in later_runs().filter(is_earlier).map(Run::id).filter(|(_, run)| fits || *run == own) {
+    let fits = |is_own: bool| {
+        let runs = later_runs().filter(|run| (run.id().1 == own) == is_own && is_earlier(run));
+        let end = runs.map(|run| run.end_offset).max();
+        end.is_some_and(|end| keeps_positions(feed.cursor(), author, offsets.end..end, ledger))
+    };
+    let (own_fits, others_fit) = (fits(true), fits(false));
+    for (_, run) in later_runs().filter(is_earlier).map(Run::id) {
+        let fits = if run == own { own_fits } else { others_fit };
         let numbers = next_in(run).unwrap_or(0)..if run == own { entry.place.number } else { u32::MAX };
-        wants.extend((!numbers.is_empty()).then_some(Want {
+        wants.extend((fits && !numbers.is_empty()).then_some(Want {
             run: (author, run),
             numbers,
             is_chat: false,
@@ -381,4 +383,20 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
         }));
     }
     (!wants.is_empty()).then_some(Query::Lines { wants, after: Timestamp::default(), most: QUERY_BYTES })
+}
+
+/// Whether a client's cursor keeps an author's new positions while the reader passes some offsets. Otherwise a reader that
+/// resumes on the way would get the lines of a detour again where the log has them, so they are left to come late.
+fn keeps_positions(cursor: &Cursor, author: Author, offsets: Range<u64>, ledger: &Ledger) -> bool {
+    let (mut own, mut others) = (0, 0);
+    for run in ledger.runs().filter(|run| run.end_offset > offsets.start) {
+        // The gap for a crash takes a position, too.
+        let positions = 1 + usize::from(run.end == End::Unknown);
+        if run.id().0 != author {
+            others += positions;
+        } else if run.end_offset <= offsets.end {
+            own += positions;
+        }
+    }
+    own < cursor.capacity_for(author, others)
 }

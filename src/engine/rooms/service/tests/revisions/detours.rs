@@ -3,17 +3,21 @@
 use std::time::Duration;
 
 use super::{Network, apart, follow, held, offer, restart, room, say};
-use crate::{base::files::TestDir, engine::rooms::history::Disk};
+use crate::{
+    base::files::TestDir,
+    engine::rooms::{history::Disk, limits::ORDER_PATIENCE_MOST},
+};
 
-/// The numbers of the lines that a new follower at member 1 gets, and whether it gets a gap.
-fn read(network: &mut Network) -> (Vec<usize>, bool) {
+/// The numbers of the lines that a new follower at member 1 gets, and the counts of its gaps.
+fn read(network: &mut Network) -> (Vec<usize>, Vec<usize>) {
     let (events, mut read) = (follow(network, 1), String::new());
-    for _ in 0..20 {
+    for _ in 0..200 {
         network.run(Duration::from_secs(1));
         read.extend(std::iter::from_fn(|| events.try_recv()).map(|item| format!("{item:?}")));
     }
     let numbers = read.split("\"line ").skip(1).filter_map(|rest| rest.split_once('"')?.0.parse().ok());
-    (numbers.collect(), read.contains("Gap"))
+    let counts = read.split("count: ").skip(1).filter_map(|rest| rest.split_once(' ')?.0.parse().ok());
+    (numbers.collect(), counts.collect())
 }
 
 #[test]
@@ -38,6 +42,28 @@ fn a_reader_gets_each_line_once_however_many_runs_are_late() {
 }
 
 #[test]
+fn a_line_that_fills_a_hole_after_many_runs_is_read_once_or_counted_once() {
+    for (runs, is_read_ahead) in [(12, true), (150, false)] {
+        let mut network = apart(2, false);
+        (0..3).for_each(|number| say(&mut network, &format!("line {number}")));
+        let mut lines = held(&network, 0);
+        for number in 3..runs {
+            restart(&mut network, 0);
+            say(&mut network, &format!("line {number}"));
+            lines.extend(held(&network, 0));
+        }
+        let late = [lines.remove(1)];
+        for part in [&lines[..2], &lines[2..], &late] {
+            offer(&mut network, 1, part);
+            network.run(2 * ORDER_PATIENCE_MOST);
+        }
+        let (numbers, missed) = read(&mut network);
+        assert_eq!(numbers, Vec::from_iter((0..runs).filter(|number| is_read_ahead || *number != 1)));
+        assert_eq!(missed.iter().sum::<usize>(), runs - numbers.len());
+    }
+}
+
+#[test]
 fn a_reader_gets_the_lines_that_0_3_has_stored_after_a_later_one() {
     let (mut network, dir) = (apart(2, false), TestDir::new());
     (0..4).for_each(|number| say(&mut network, &format!("line {number}")));
@@ -50,6 +76,6 @@ fn a_reader_gets_the_lines_that_0_3_has_stored_after_a_later_one() {
     let _in_use = network.machines[1].disk.replace(dir);
     for _ in 0..2 {
         restart(&mut network, 1);
-        assert_eq!(read(&mut network), (vec![0, 1, 2, 3], false));
+        assert_eq!(read(&mut network), (vec![0, 1, 2, 3], vec![]));
     }
 }
