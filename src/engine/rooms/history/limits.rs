@@ -226,7 +226,7 @@ pub(crate) const QUERY_BYTES: usize = 128 * 1024;
 /// Runs in a page, and so in one exchange, at some 50 bytes each.
 pub(crate) const QUERY_RUNS: usize = 256;
 
-/// Runs of a room that stay in memory although none of their messages does, at 300 bytes each.
+/// Runs of a room that stay in memory although none of their messages does, at [`RUN_BYTES`] each.
 pub(crate) const RUNS: usize = 2 * QUERY_RUNS;
 
 /// Runs of one author whose order a node knows, at 48 bytes each. Each start of the author takes two, and its endings name eight.
@@ -238,8 +238,8 @@ pub(crate) const STORED_ORDER_WORDS: usize = 256;
 /// Authors of a room that have a floor of their own. Each commit writes the room's floors, and so many take up to 2 KiB.
 pub(crate) const FLOORS: usize = 64;
 
-/// Bytes that each further run takes of `--keep-bytes`.
-pub(crate) const RUN_BYTES: usize = 300;
+/// Bytes that each further run takes of `--keep-bytes`, as measured with authors who say one line each.
+pub(crate) const RUN_BYTES: usize = 450;
 
 /// Ranges of lines that one exchange asks for, at up to 40 bytes each. They fit into a step.
 pub(crate) const WANTS: usize = HISTORY_STEP_BYTES / 40;
