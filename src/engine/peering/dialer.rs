@@ -17,7 +17,7 @@ use crate::{
     net::{
         connections::{
             address_book::Source,
-            dial_error::{describe, host_error},
+            dial_error::{describe, host_error, other_peer},
             limits,
             table::ConnectionTable,
         },
@@ -227,6 +227,9 @@ impl Connections {
                 book.failed(peer, [], now, fastrand::f64());
             }
             DialError::Transport(tried) => {
+                for (addr, _) in tried.iter().filter(|(_, error)| other_peer(error).is_some()) {
+                    book.on_wrong_peer(peer, addr);
+                }
                 book.failed(peer, tried.iter().map(|(addr, _)| addr), now, fastrand::f64());
             }
             _ => {

@@ -118,7 +118,7 @@ pub fn outcome(error: &DialError) -> DialOutcome {
 }
 
 /// QUIC refuses a wrong peer in its handshake, so the swarm does not report [`DialError::WrongPeerId`].
-fn other_peer(error: &TransportError<io::Error>) -> Option<&str> {
+pub(crate) fn other_peer(error: &TransportError<io::Error>) -> Option<&str> {
     let TransportError::Other(e) = error else { return None };
     sources(e).find_map(refused_peer)
 }
