@@ -9,8 +9,16 @@ use prost::Message;
 ///
 /// # Errors
 /// Those of the stream.
-pub(crate) async fn write(stream: &mut (impl AsyncWrite + Unpin), message: &impl Message) -> io::Result<()> {
-    stream.write_all(&message.encode_length_delimited_to_vec()).await?;
+pub(crate) fn write(
+    stream: &mut (impl AsyncWrite + Unpin),
+    message: &impl Message,
+) -> impl Future<Output = io::Result<()>> {
+    write_encoded(stream, message.encode_length_delimited_to_vec())
+}
+
+/// The same for a message that is encoded already, with its length.
+pub(crate) async fn write_encoded(stream: &mut (impl AsyncWrite + Unpin), bytes: Vec<u8>) -> io::Result<()> {
+    stream.write_all(&bytes).await?;
     stream.flush().await
 }
 

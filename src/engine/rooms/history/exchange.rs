@@ -119,7 +119,7 @@ pub(crate) async fn ask(
         let (mut hello, link) =
             (Hello::new(&topic, since, has_last, &pass).with(&own), link.as_ref().filter(|_| !is_rest));
         hello.request = link.map(|link| link.request.clone()).unwrap_or_default();
-        write(&mut stream, &hello).await?;
+        write(&mut stream, hello.clone()).await?;
         let answer: Hello = read_soon(&mut stream).await?;
         if !pass.accepts(&answer.proof) {
             return Err(io::ErrorKind::PermissionDenied.into());
@@ -158,7 +158,7 @@ pub(crate) async fn ask(
             side.push_nothing();
         }
         while let Some(step) = side.next_step() {
-            write(&mut stream, &step).await?;
+            write(&mut stream, step).await?;
             let response = read_soon(&mut stream).await?;
             ended.envelopes.extend(side.receive(response)?);
         }
@@ -182,7 +182,7 @@ pub(crate) async fn respond(
         if is_rest {
             let mut answer = Hello::new(&topic, since, has_last, &pass).with(&own);
             answer.request.clone_from(&link.request);
-            write(&mut stream, &answer).await?;
+            write(&mut stream, answer).await?;
             sent = by_numbers::compare(&mut stream, &link, (hello.request, ended.window), ended).await?;
             hello = match read_soon(&mut stream).await {
                 // The peer comes again for the rest of the lines.
@@ -212,20 +212,24 @@ pub(crate) async fn respond(
     own.leave_out(&hello.evicted);
     let entries = own.since(common, hello.wants_last(&answer));
     let mut side = Responder::new(&mut answer, hello, entries)?;
-    write(&mut stream, &answer).await?;
+    write(&mut stream, answer).await?;
     // The end of the stream is the end of the exchange.
     while let Ok(step) = read_soon(&mut stream).await {
         let (response, envelopes) = side.respond(step)?;
         ended.envelopes.extend(envelopes);
-        write(&mut stream, &response).await?;
+        write(&mut stream, response).await?;
     }
     stream.close().await
 }
 
-async fn write(stream: &mut (impl AsyncWrite + Unpin), message: &impl prost::Message) -> io::Result<()> {
+/// Takes the message, so that a peer that reads slowly holds up only the encoded copy.
+fn write(
+    stream: &mut (impl AsyncWrite + Unpin),
+    message: impl prost::Message,
+) -> impl Future<Output = io::Result<()>> {
     // `warren-bench` adds these up.
     logs::trace!("sends {} bytes to compare", message.encoded_len());
-    frame::write(stream, message).await
+    frame::write_encoded(stream, message.encode_length_delimited_to_vec())
 }
 
 async fn read_soon<M: prost::Message + Default>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<M> {

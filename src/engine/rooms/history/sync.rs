@@ -138,8 +138,8 @@ impl Step {
     }
 }
 
-/// An ID with nonces, and the message's data. `None`: it is no longer here.
-type Salted = ([u8; 32], Option<Arc<[u8]>>);
+/// The [`prefix`] of an ID with nonces, and the message's data. `None`: it is no longer here.
+type Salted = (u64, Option<Arc<[u8]>>);
 
 /// The messages of one side, as both sides see them.
 pub struct Side {
@@ -181,7 +181,7 @@ impl Side {
             digest.update(id);
             set.insert(entry.time.ms(), Id::from_byte_array(id))
                 .map_err(|_| Violation("too many messages"))?;
-            salted.push((id, entry.data));
+            salted.push((prefix(&id), entry.data));
         }
         set.seal().map_err(|_| Violation("one ID twice"))?;
         salted.sort_unstable_by_key(|(id, _)| *id);
@@ -191,7 +191,7 @@ impl Side {
 
     /// The data of a message, if it is still here.
     fn data(&self, id: &[u8; 32]) -> Option<&Arc<[u8]>> {
-        let at = self.entries.binary_search_by(|(other, _)| other.cmp(id)).ok()?;
+        let at = self.entries.binary_search_by_key(&prefix(id), |(other, _)| *other).ok()?;
         self.entries[at].1.as_ref()
     }
 
@@ -342,6 +342,11 @@ impl Responder {
         };
         Ok((Step { ranges, wanted: Vec::new(), envelopes, handled }, received))
     }
+}
+
+/// Enough of an ID with nonces to find its message: two of an exchange agree in it less than once in 10^12 exchanges.
+fn prefix(id: &[u8; 32]) -> u64 {
+    id.first_chunk().copied().map_or(0, u64::from_le_bytes)
 }
 
 /// Takes messages from the front as far as they fit into a step.

@@ -69,7 +69,7 @@ pub(super) async fn compare(
 
 /// Sends a part, and returns the same part of the peer.
 async fn swap(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), ranges: Vec<u8>) -> io::Result<Vec<u8>> {
-    write(stream, &Step { ranges, ..Step::default() }).await?;
+    write(stream, Step { ranges, ..Step::default() }).await?;
     Ok(read_soon::<Step>(stream).await?.ranges)
 }
 
@@ -85,8 +85,8 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &Supply) -> io::Res
         }
         step.handled =
             if entries.len() > 0 { ANOTHER_STEP } else { lines.found.next.map_or(0, |_| ANOTHER_EXCHANGE) };
-        write(stream, &step).await?;
-        if step.handled != ANOTHER_STEP {
+        write(stream, step).await?;
+        if entries.len() == 0 {
             return Ok(());
         }
     }

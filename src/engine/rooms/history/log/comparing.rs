@@ -80,7 +80,13 @@ impl History {
         let last_cutoffs = last.cutoffs(Measure::Count, most_last);
         let (mut of_log, mut of_last) = (log.since(since), last.since(last_from));
         let mut is_whole = of_last.len() == last.entries.len() && of_last.len() <= limits::RETAINED_SUBJECTS;
-        let (mut messages, mut retained, mut count) = (Vec::<Entry>::new(), Vec::new(), 0);
+        // A vector that grows by doubling would leave holes of this size in the heap.
+        let fitting = match window.terms {
+            None => limits::HISTORY_ENTRIES,
+            Some(_) => limits::HISTORY_WINDOW.min(most / limits::HISTORY_ENTRY_BYTES),
+        };
+        let expected = of_log.len().saturating_sub(log.since(window.until).len()).min(fitting);
+        let (mut messages, mut retained, mut count) = (Vec::<Entry>::with_capacity(expected), Vec::new(), 0);
         window.bytes = 0;
         loop {
             let [message, value] = [&of_log, &of_last].map(|rest| rest.clone().next().map(Entry::place));
