@@ -56,8 +56,9 @@ fn rollout(fields: &Fields) -> Result<Command, BadLine> {
 fn holders(view: &View<'_>) -> Vec<String> {
     let mut lines = Vec::new();
     for (has_it, words) in [(true, "have it"), (false, "lack it")] {
-        let is_meant =
-            |device: &&JsonValue| json::value::field(device, "hasValue") == Some(&JsonValue::Boolean(has_it));
+        let is_meant = |device: &&JsonValue| {
+            json::value::field(device, "hasValue").and_then(JsonValue::get) == Some(&has_it)
+        };
         let leaves = view.answer.list("devices").iter().filter(is_meant);
         lines.push(format!("leaves that {words}: {}", leaves.clone().count()));
         lines.extend(leaves.map(entry));
