@@ -16,6 +16,10 @@ mod v0_3;
 #[path = "rust/v0_4.rs"]
 mod v0_4;
 
+#[rustfmt::skip]
+#[path = "rust/v0_5.rs"]
+mod v0_5;
+
 fn any<T>() -> T {
     unreachable!("nothing here is run")
 }
