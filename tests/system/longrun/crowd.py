@@ -181,7 +181,9 @@ class Crowd(World):
         self.faults += self.samples.growth(LEVELS if is_long else {})
         self.faults += self.samples.excess("resident_less_history", idle="resident")
         for node in self.nodes:
-            self.check(max(node.heard.values()) == 1, f"{node.name} showed a line twice")
+            twice = [text.rstrip(".") for text, count in node.heard.items() if count > 1]
+            self.check(bool(node.heard), f"{node.name} showed no line")
+            self.check(not twice, f"{node.name} showed {len(twice)} lines twice: {twice[:10]}")
         for name, count in self.failures.items():
             self.check(count <= 2 + self.counts[name] / 20, f"{count} {name} failed")
         came = self.counts["guests"]
