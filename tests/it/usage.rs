@@ -108,7 +108,10 @@ fn an_invalid_argument_is_quoted_with_a_remedy() {
         (&["run", "--bootstrap", "/ip4/0.0.0.0/tcp/1"], &["/ip4/0.0.0.0/tcp/1", form]),
         (&["run", "--bootstrap", "/ip4/127.0.0.1/tcp/0"], &["/ip4/127.0.0.1/tcp/0", "port 0"]),
         (&["run", "--bootstrap", "/ip4/127.0.0.1/tcp/1/tls/ws"], &["/ip4/127.0.0.1/tcp/1/tls/ws", form]),
-        (&["run", "--bootstrap", "/ip4/127.0.0.1/tcp/1/p2p/me"], &["/ip4/127.0.0.1/tcp/1/p2p/me", form]),
+        (
+            &["run", "--bootstrap", "/ip4/127.0.0.1/tcp/1/p2p/me"],
+            &["/ip4/127.0.0.1/tcp/1/p2p/me", "whole peer ID"],
+        ),
         (&["run", "--external", "here"], &["--external", "here", form]),
         (&["run", "--room", "two words"], &["two words", "leave it out"]),
         (&["run", "--room", ""], &["room name", "empty"]),
