@@ -20,7 +20,7 @@ fn a_wrong_setting_is_quoted() {
     let wrong: [(Builder, &str); 11] = [
         (builder("a\nb"), "nickname"),
         (builder("ada").bootstrap("nowhere"), "bootstrap 'nowhere' is not a multiaddr"),
-        (builder("ada").bootstrap("/ip4/127.0.0.1/tcp/1/p2p/16Uiu2"), "after /p2p/ comes the whole peer ID"),
+        (builder("ada").bootstrap("/ip4/127.0.0.1/tcp/1/p2p/me"), "after /p2p/ comes the whole peer ID"),
         (builder("ada").relay("/ip4/127.0.0.1/tcp/4001"), "must end with /p2p/PEER"),
         (builder("ada").mailbox("/ip4/127.0.0.1/tcp/4001"), "must end with /p2p/PEER"),
         (builder("ada").relay("localhost"), "like /ip4/192.0.2.1/tcp/4001/p2p/PEER"),
