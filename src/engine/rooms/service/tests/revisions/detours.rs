@@ -9,9 +9,9 @@ use crate::{
 };
 
 /// The numbers of the lines that a new follower at member 1 gets, and the counts of its gaps.
-fn read(network: &mut Network) -> (Vec<usize>, Vec<usize>) {
+fn read(network: &mut Network, seconds: usize) -> (Vec<usize>, Vec<usize>) {
     let (events, mut read) = (follow(network, 1), String::new());
-    for _ in 0..200 {
+    for _ in 0..seconds {
         network.run(Duration::from_secs(1));
         read.extend(std::iter::from_fn(|| events.try_recv()).map(|item| format!("{item:?}")));
     }
@@ -33,7 +33,7 @@ fn a_reader_gets_each_line_once_however_many_runs_are_late() {
             offer(&mut network, 1, part);
             network.run(Duration::from_secs(60));
         }
-        let mut numbers = read(&mut network).0;
+        let mut numbers = read(&mut network, 20).0;
         if !is_ordered {
             numbers.sort_unstable();
         }
@@ -57,7 +57,7 @@ fn a_line_that_fills_a_hole_after_many_runs_is_read_once_or_counted_once() {
             offer(&mut network, 1, part);
             network.run(2 * ORDER_PATIENCE_MOST);
         }
-        let (numbers, missed) = read(&mut network);
+        let (numbers, missed) = read(&mut network, 200);
         assert_eq!(numbers, Vec::from_iter((0..runs).filter(|number| is_read_ahead || *number != 1)));
         assert_eq!(missed.iter().sum::<usize>(), runs - numbers.len());
     }
@@ -76,6 +76,6 @@ fn a_reader_gets_the_lines_that_0_3_has_stored_after_a_later_one() {
     let _in_use = network.machines[1].disk.replace(dir);
     for _ in 0..2 {
         restart(&mut network, 1);
-        assert_eq!(read(&mut network), (vec![0, 1, 2, 3], vec![]));
+        assert_eq!(read(&mut network, 20), (vec![0, 1, 2, 3], vec![]));
     }
 }
