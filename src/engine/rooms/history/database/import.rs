@@ -1,10 +1,13 @@
-//! Moves the files of 0.2 and 0.3 into the database, one after the other.
+//! Moves the files of 0.2 and 0.3 into the database.
+//!
+//! The files have their messages in the order of arrival, and those releases gave them to readers in the order of time. So the
+//! import reads ahead, and always stores the oldest message that it has read.
 //!
 //! A file is removed only after its messages are committed, and a message that the database has is passed over. So the import may
 //! be cut at any point. Of a file that has to stay, the database notes which messages are done: they must not come back after
 //! they have expired.
 
-use std::{fs, io, path::Path};
+use std::{cmp::Reverse, fs, io, path::Path};
 
 use libp2p::PeerId;
 
@@ -28,13 +31,54 @@ use crate::{
 type Describe<'a> = &'a mut dyn FnMut(&Room, &[u8]) -> Import;
 
 /// A message of a file.
-struct Old<'a> {
+struct Old {
+    /// The [`Source::number`] of its file.
+    source: usize,
     room: Room,
-    /// Without its data, so that the file is in memory only once.
     entry: Entry,
-    data: Option<&'a [u8]>,
     author: PeerId,
     nick: Option<Nick>,
+}
+
+/// A file that was read.
+struct Source<'a> {
+    number: usize,
+    path: &'a Path,
+    hash: [u8; 32],
+    /// A bit for each message that only a later start can import.
+    open: Vec<u8>,
+    /// The database has these bits already.
+    is_noted: bool,
+    is_damaged: bool,
+}
+
+/// What was read, and is not in the database yet.
+#[derive(Default)]
+struct ReadAhead<'a> {
+    sources: Vec<Source<'a>>,
+    /// The oldest last.
+    messages: Vec<Old>,
+    /// The memory that the messages take.
+    bytes: u64,
+}
+
+impl Old {
+    fn bytes(&self) -> u64 {
+        (size_of::<Old>() + self.entry.size()) as u64
+    }
+}
+
+impl<'a> ReadAhead<'a> {
+    /// Takes the oldest message, if the messages take more than `most` bytes.
+    fn take_beyond(&mut self, most: u64) -> Option<Old> {
+        self.messages.pop_if(|_| self.bytes > most).inspect(|old| self.bytes -= old.bytes())
+    }
+
+    /// Takes a file of which all messages are taken.
+    fn take_done(&mut self) -> Option<Source<'a>> {
+        let is_done = |source: &Source<'_>| self.messages.iter().rev().all(|old| old.source != source.number);
+        self.sources.iter().position(is_done).map(|at| self.sources.remove(at))
+    }
 }
 
 impl Database {
@@ -68,12 +112,17 @@ impl Database {
             self.books.set_bytes(self.books.bytes().min(keep.memory_bytes * limits::IMPORTED_TIMES));
             self.space = Space::new(&self.file, self.books.bytes()).map_err(|e| e.explain(dir))?;
         }
-        for path in &paths {
-            match self.import_file(path, newest, may_grow, describe) {
+        let mut ahead = ReadAhead::default();
+        for (number, path) in paths.iter().enumerate() {
+            let most =
+                if number + 1 < paths.len() { keep.memory_bytes.min(limits::IMPORT_AHEAD_BYTES) } else { 0 };
+            let read = self.read_source((number, path), newest, describe, &mut ahead);
+            match read.and_then(|()| self.import_beyond(most, may_grow, &mut ahead)) {
                 Ok(()) => {}
                 Err(e) if e.kind() == io::ErrorKind::InvalidData => return Err(e),
                 Err(e) => {
-                    let (name, file) = (path.display(), path.clone());
+                    let path = ahead.sources.first().map_or(&**path, |source| source.path);
+                    let (name, file) = (path.display(), path.to_owned());
                     let message = format!("the next start imports '{name}' and the later files, since {e}");
                     faults!(self.file.faults, Kind::Unreadable)
                         .begin_while(&name, message, move || store::exists(&file));
@@ -88,19 +137,19 @@ impl Database {
         Ok(!paths.is_empty())
     }
 
-    fn import_file(
+    fn read_source<'a>(
         &mut self,
-        path: &Path,
+        (number, path): (usize, &'a Path),
         newest: Timestamp,
-        may_grow: bool,
         describe: Describe<'_>,
+        ahead: &mut ReadAhead<'a>,
     ) -> io::Result<()> {
         let Some(bytes) = disk::read(path, &self.file.faults) else { return Ok(()) };
         let (hash, steady) = (sha256(&bytes), self.books.head.steady);
         let text = "SELECT open FROM imports WHERE hash = ?";
         let was_open: Option<Vec<u8>> =
             self.read(|view, _| view.sql.first(text, &[&hash], |row| Ok(row.get(0)?)))?;
-        let (mut messages, mut open, mut count) = (Vec::new(), Vec::new(), 0_usize);
+        let (mut open, mut count) = (Vec::new(), 0_usize);
         let damaged = disk::decode(&bytes, &mut |room, data| {
             let (byte, bit) = (count / 8, 1_u8 << (count % 8));
             count += 1;
@@ -111,7 +160,9 @@ impl Database {
                 Import::Message(mut entry, author, nick) => {
                     let at = steady - newest.ms().saturating_sub(entry.time.ms()) as Steady;
                     (entry.said, entry.arrived) = (Dating { at, is_exact: false, is_dated: true }, steady);
-                    messages.push(Old { room, data: entry.data.take().map(|_| data), entry, author, nick });
+                    let old = Old { source: number, room, entry, author, nick };
+                    ahead.bytes += old.bytes();
+                    ahead.messages.push(old);
                 }
                 Import::Later => {
                     open.resize(byte + 1, 0);
@@ -121,18 +172,37 @@ impl Database {
             }
         });
         disk::report_damage(path, damaged, &self.file.faults);
-        messages.sort_unstable_by_key(|old| (old.entry.time, old.entry.id));
-        let mut messages = messages.into_iter();
-        while messages.len() > 0 {
-            self.commit(steady)?;
-            self.change(|work| work.import_some(&mut messages, may_grow))?;
+        ahead.messages.sort_unstable_by_key(|old| Reverse((old.entry.time, old.entry.id)));
+        let is_noted = was_open.as_ref() == Some(&open);
+        ahead.sources.push(Source { number, path, hash, open, is_noted, is_damaged: damaged > 0 });
+        Ok(())
+    }
+
+    /// Imports messages until `most` bytes of them are left. Each file goes as soon as it can, since the disk may be small.
+    fn import_beyond(&mut self, most: u64, may_grow: bool, ahead: &mut ReadAhead<'_>) -> io::Result<()> {
+        loop {
+            while let Some(source) = ahead.take_done() {
+                self.end_source(source)?;
+            }
+            if ahead.bytes <= most {
+                return Ok(());
+            }
+            self.commit(self.books.head.steady)?;
+            self.change(|work| work.import_some(&mut || ahead.take_beyond(most), may_grow))?;
         }
-        if was_open.as_ref() != Some(&open) {
+    }
+
+    /// Commits the messages of a file, and removes the file unless a later start needs it.
+    fn end_source(
+        &mut self,
+        Source { path, hash, open, is_noted, is_damaged, .. }: Source<'_>,
+    ) -> io::Result<()> {
+        if !is_noted {
             self.change(|work| work.sql.change("REPLACE INTO imports VALUES(?, ?)", &[&hash, &open]))?;
         }
-        self.commit(steady)?;
+        self.commit(self.books.head.steady)?;
         if open.is_empty() {
-            let removed = if damaged > 0 { store::set_aside(path) } else { fs::remove_file(path) };
+            let removed = if is_damaged { store::set_aside(path) } else { fs::remove_file(path) };
             match removed.and_then(|()| durable::sync_path(durable::dir_of(path))) {
                 Ok(()) => {
                     _ = self.change(|work| work.sql.change("DELETE FROM imports WHERE hash = ?", &[&hash]))?
@@ -146,9 +216,9 @@ impl Database {
 
 impl Work<'_> {
     /// Imports what fits into a transaction, and evicts nothing. `may_grow`: the user has set no bound.
-    fn import_some(&mut self, messages: &mut dyn Iterator<Item = Old<'_>>, may_grow: bool) -> Result<()> {
+    fn import_some(&mut self, next: &mut dyn FnMut() -> Option<Old>, may_grow: bool) -> Result<()> {
         while !self.space.is_due()
-            && let Some(old) = messages.next()
+            && let Some(old) = next()
         {
             self.import(old)?;
         }
@@ -159,9 +229,9 @@ impl Work<'_> {
         Ok(())
     }
 
-    fn import(&mut self, Old { room, mut entry, data, author, nick }: Old<'_>) -> Result<()> {
+    fn import(&mut self, Old { room, mut entry, author, nick, .. }: Old) -> Result<()> {
         let room = self.books.find_or_add(&room);
-        entry.data = data.map(Into::into);
+
         if self.find(room, entry.time, &entry.id)?.is_some() || self.replace(room, &entry)? {
             return Ok(());
         }

@@ -8,6 +8,9 @@ pub(super) const DISK_BYTES: u64 = 1 << 30;
 /// An imported history gets so many times `--keep-bytes` instead. 0.3 gave its large values as much, and its messages half.
 pub(super) const IMPORTED_TIMES: u64 = 8;
 
+/// Memory for the messages that an import reads ahead, unless `--keep-bytes` is less. They are sorted again after each file.
+pub(super) const IMPORT_AHEAD_BYTES: u64 = 4 << 20;
+
 /// The least bound, in bytes: the empty tables, the write-ahead log and a few of the largest messages fit.
 pub(super) const DISK_BYTES_LEAST: u64 = 512 * 1024;
 

@@ -87,7 +87,7 @@ impl Node {
         now: Instant,
     ) -> Self {
         let mut settings = Settings { history_dir: disk, ..Settings::in_memory(keep_bytes) };
-        settings.disk.bytes = disk_bytes;
+        (settings.disk.bytes, settings.disk.memory_bytes) = (disk_bytes, keep_bytes as u64);
         let streams = Streams::new(Behaviour::default().control(), Arc::default());
         let (event_bus, nick) = (EventBus::default(), "ada".parse().expect("a nickname"));
         let mut rooms = Rooms::from_settings(&settings, key, nick, &streams, event_bus.clone(), now);

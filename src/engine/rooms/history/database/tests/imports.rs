@@ -35,7 +35,8 @@ fn import_with(
 
 #[test]
 fn an_import_that_is_cut_at_any_step_ends_as_a_whole_one() {
-    for cut in 0..24 {
+    for (cut, lines_ahead) in (0..24).flat_map(|cut| [(cut, 0), (cut, 3), (cut, 30)]) {
+        let keep = DiskKeep { memory_bytes: lines_ahead * SIZE as u64, ..bounded(MB) };
         let dir = TestDir::new();
         let write_all = || {
             [
@@ -47,7 +48,8 @@ fn an_import_that_is_cut_at_any_step_ends_as_a_whole_one() {
         if cut < 18 {
             write_all();
             let mut calls = 0..;
-            let cut_import = || import(&dir, |_| calls.next() < Some(cut) || resume_unwind(Box::new(())));
+            let cut_import =
+                || import_with(&dir, keep, |_| calls.next() < Some(cut) || resume_unwind(Box::new(())));
             assert!(catch_unwind(AssertUnwindSafe(cut_import)).is_err());
         } else {
             // Some messages of a file are committed, and the file is still there.
@@ -55,7 +57,7 @@ fn an_import_that_is_cut_at_any_step_ends_as_a_whole_one() {
             drop(import(&dir, |_| true));
             write_all();
         }
-        let (mut database, opened) = import(&dir, |_| true);
+        let (mut database, opened) = import_with(&dir, keep, |_| true);
         let (entries, stored) = (database.all(&den()), &opened.rooms[0]);
         assert!(
             entries.iter().map(|entry| entry.offset).eq((0..8).map(|offset| Some((offset, Origin::Earlier))))

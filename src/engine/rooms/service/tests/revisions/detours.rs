@@ -1,12 +1,9 @@
 //! Readers of a log that has lines behind later ones of their author.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use super::{Network, apart, follow, held, offer, restart, room, say};
-use crate::{
-    base::files::TestDir,
-    engine::rooms::{history::Disk, limits::ORDER_PATIENCE_MOST},
-};
+use crate::engine::rooms::{history::Disk, limits::ORDER_PATIENCE_MOST};
 
 /// The numbers of the lines that a new follower at member 1 gets, and the counts of its gaps.
 fn read(network: &mut Network, seconds: usize) -> (Vec<usize>, Vec<usize>) {
@@ -63,19 +60,40 @@ fn a_line_that_fills_a_hole_after_many_runs_is_read_once_or_counted_once() {
     }
 }
 
+/// Adds a file of 0.3 to the history of member 1.
+fn write_file(network: &Network, lines: &[Arc<[u8]>]) {
+    let machine = &network.machines[1];
+    let dir = machine.disk.as_ref().expect("a disk").0.clone();
+    let mut files = Disk::open(dir, &mut |_, _| {}).expect("a directory");
+    lines.iter().for_each(|line| files.add(&room(), line, network.now));
+    smol::block_on(files.end(machine.node.rooms.log().history()));
+}
+
 #[test]
-fn a_reader_gets_the_lines_that_0_3_has_stored_after_a_later_one() {
-    let (mut network, dir) = (apart(2, false), TestDir::new());
+fn a_reader_gets_the_lines_that_were_imported_after_a_later_one() {
+    let mut network = apart(2, false);
     (0..4).for_each(|number| say(&mut network, &format!("line {number}")));
     let lines = held(&network, 0);
     for numbers in [[0, 3], [1, 2]] {
-        let mut files = Disk::open(dir.0.clone(), &mut |_, _| {}).expect("a directory");
-        numbers.into_iter().for_each(|number| files.add(&room(), &lines[number], network.now));
-        smol::block_on(files.end(network.machines[1].node.rooms.log().history()));
-    }
-    let _in_use = network.machines[1].disk.replace(dir);
-    for _ in 0..2 {
+        write_file(&network, &numbers.map(|number| lines[number].clone()));
         restart(&mut network, 1);
-        assert_eq!(read(&mut network, 20), (vec![0, 1, 2, 3], vec![]));
     }
+    for _ in 0..2 {
+        assert_eq!(read(&mut network, 20), (vec![0, 1, 2, 3], vec![]));
+        restart(&mut network, 1);
+    }
+}
+
+#[test]
+fn an_import_orders_more_runs_than_a_reader_could() {
+    let (mut network, mut lines) = (apart(2, false), Vec::new());
+    for number in 0..150 {
+        restart(&mut network, 0);
+        say(&mut network, &format!("line {number}"));
+        lines.extend(held(&network, 0));
+    }
+    write_file(&network, &lines[149..]);
+    write_file(&network, &lines[..149]);
+    restart(&mut network, 1);
+    assert_eq!(read(&mut network, 20), (Vec::from_iter(0..150), vec![]));
 }
