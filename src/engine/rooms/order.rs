@@ -144,7 +144,7 @@ impl Order {
         match self.ledger.get(id) {
             _ if goodbye.place.number == 0 && !goodbye.is_cut => false,
             Some(run) => run.end == End::Open || run.next < goodbye.place.number,
-            // The disk may have had all lines of the run.
+            // This node may have had all lines of the run.
             None if goodbye.said.at < self.ledger.floor(id, 0) => false,
             // In a large room, the runs from before would push out those that matter.
             None => self.ledger.len() < RUNS / 2 || self.needed(&LineInfo::first_of(goodbye)) < u32::MAX,

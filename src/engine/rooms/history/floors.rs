@@ -1,4 +1,4 @@
-//! A summary of the runs that the database has forgotten. The ledger consults it so that their lines are not delivered a second
+//! A summary of the runs that a history has forgotten. The ledger consults it so that their lines are not delivered a second
 //! time. Pure.
 //!
 //! A line is below its author's **floor** if its run's ID is at most the greatest forgotten ID, and the line was said no later

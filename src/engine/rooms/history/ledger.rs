@@ -20,7 +20,6 @@ use super::{
 };
 use crate::{
     base::{
-        features,
         flat::FlatMap,
         model::{
             Timestamp,
@@ -56,7 +55,7 @@ pub(crate) struct Ledger {
     pub(crate) late_offset: u64,
     /// The greatest [`Run::end_offset`] of the runs that are no longer in memory.
     pub(crate) forgotten_end: u64,
-    /// What remains of the runs that the disk has forgotten, too.
+    /// What remains of the runs that neither memory nor disk has.
     pub(crate) floors: Floors,
     /// The shown time from which on the history has yet to be searched for edits that a deletion has missed.
     pub(crate) unsearched_ms: Option<u64>,
@@ -116,14 +115,12 @@ impl Ledger {
         self.get((author, first.run)).is_some_and(|run| run.had.missing(Span { first, lines: 1 }) == 0)
     }
 
-    /// Returns the time before which a line may be a duplicate from a run that the disk has forgotten. If such a run has
+    /// Returns the time before which a line may be a duplicate from a run that this node has forgotten. If such a run has
     /// continued since, the floor applies only to the lines before the run's new record.
     pub(crate) fn floor(&self, id: RunId, number: u32) -> Steady {
         let first = || self.get(id)?.had.iter().next();
         match self.floors.until(id) {
-            Some(said)
-                if features::HISTORY.is_built && first().is_none_or(|span| number < span.first.number) =>
-            {
+            Some(said) if first().is_none_or(|span| number < span.first.number) => {
                 // A neighbour may have got the line a moment later than this node.
                 said.saturating_add(millis(SPREADING))
             }
@@ -234,7 +231,8 @@ impl Ledger {
     }
 
     /// Forgets the runs that end earliest in the log, but none that is `needed`. Returns when the latest of their lines was said.
-    pub(crate) fn prune(&mut self, needed: &mut dyn Iterator<Item = RunId>) -> Steady {
+    /// `is_stored`: the disk still has the runs, so they need no floor.
+    pub(crate) fn prune(&mut self, needed: &mut dyn Iterator<Item = RunId>, is_stored: bool) -> Steady {
         let ids: Vec<RunId> = self.runs.keys().copied().collect();
         let mut is_needed = vec![false; ids.len()];
         needed.filter_map(|id| ids.binary_search(&id).ok()).for_each(|at| is_needed[at] = true);
@@ -247,6 +245,9 @@ impl Ledger {
             let stays = is_needed.next() == Some(true) || run.end_offset > last;
             if !stays {
                 (said, self.forgotten_end) = (said.max(run.said), self.forgotten_end.max(run.end_offset));
+                if !is_stored && run.had.iter().next().is_some() {
+                    self.floors.raise(run.id(), run.said);
+                }
             }
             stays
         });

@@ -422,8 +422,8 @@ impl RoomLog {
             let order = &mut state.order;
             if order.ledger.is_crowded() {
                 archive.iter_mut().for_each(|archive| archive.flush(room, Some(&order.ledger)));
-                let forgotten =
-                    order.ledger.prune(&mut history.entries(room, Timestamp::default()).map(Entry::run));
+                let needed = &mut history.entries(room, Timestamp::default()).map(Entry::run);
+                let forgotten = order.ledger.prune(needed, archive.is_some());
                 if archive.is_none() {
                     order.listening.forgotten = order.listening.forgotten.max(forgotten);
                 }

@@ -140,7 +140,7 @@ impl RoomLog {
         }
     }
 
-    /// Whether a line may have been here in a run that the disk has forgotten. Neighbours send such lines if they compare by
+    /// Whether a line may have been here in a run that this node has forgotten. Neighbours send such lines if they compare by
     /// time, or have not counted the time for which they were off.
     pub(crate) fn is_below_floor(&self, room: &Room, entry: &Entry) -> bool {
         let floor =

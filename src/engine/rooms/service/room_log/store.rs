@@ -492,7 +492,11 @@ impl RoomLog {
     }
 
     /// Tells the user that lines below a [floor](Ledger::floor) are left out, since some of them may never have been here.
+    /// That is no fault of a node without a disk, which remembers only recent lines.
     pub(crate) fn report_floor(&self, room: &Room) {
+        if !self.has_disk() {
+            return;
+        }
         let message = format!(
             "old messages of '{room}' are left out, since the history no longer knows whether it has had them; if it is full, raise --keep-disk"
         );
