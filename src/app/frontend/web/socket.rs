@@ -59,16 +59,16 @@ pub(super) async fn serve(
     drop(slot);
 }
 
+/// What is wrong with a frame of the client, as the client is told it.
+#[derive(Debug, thiserror::Error)]
+#[error("{1}")]
+struct BadFrame(CloseCode, &'static str);
+
 /// The reason for closing, for the client. `None`: the client knows it, or is gone.
 fn close_frame(run: &io::Result<()>) -> Option<CloseFrame> {
     let (code, reason) = match run {
         Ok(()) => (CloseCode::Away, "the node ends"),
-        Err(e) => match e.get_ref()?.downcast_ref::<Error>()? {
-            Error::Capacity(_) => (CloseCode::Size, "a message is too long"),
-            Error::Utf8(_) => (CloseCode::Invalid, "a text is not UTF-8"),
-            Error::Protocol(_) => (CloseCode::Protocol, "the client violates the WebSocket protocol"),
-            _ => return None,
-        },
+        Err(e) => e.get_ref()?.downcast_ref().map(|&BadFrame(code, reason)| (code, reason))?,
     };
     Some(CloseFrame { code, reason: reason.into() })
 }
@@ -277,10 +277,14 @@ fn unless_blocked(result: Result<(), Error>) -> io::Result<()> {
 }
 
 fn failed(e: Error) -> io::Error {
-    match e {
-        Error::Io(e) => e,
-        other => io::Error::other(other),
-    }
+    io::Error::other(match e {
+        Error::Capacity(_) => BadFrame(CloseCode::Size, "a message is too long"),
+        Error::Utf8(_) => BadFrame(CloseCode::Invalid, "a text is not UTF-8"),
+        Error::Protocol(_) => BadFrame(CloseCode::Protocol, "the client violates the WebSocket protocol"),
+        Error::Io(e) => return e,
+        // After the handshake, and with no bound on writes, the other errors say that the connection is closed.
+        _ => return io::Error::other("the connection is closed"),
+    })
 }
 
 /// A stream that is read only up to a limit per turn, and not at all while it accepts no writes.
