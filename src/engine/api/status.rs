@@ -136,7 +136,7 @@ impl ConnectionTable {
             agent: entry.agent.clone(),
         };
         let mut infos: Vec<_> = self.peers.iter().map(info).collect();
-        infos.sort_unstable_by_key(|info| info.peer);
+        infos.sort_by_key(|info| info.peer);
         infos
     }
 }

@@ -164,7 +164,7 @@ impl Candidates {
     fn room_candidate(&self, view: &impl ConnectionView, now: Instant, pick: usize) -> Option<PeerId> {
         let mut rooms: Vec<_> =
             self.rooms.iter().map(|(room, c)| (neighbours(room, c, view), room, c)).collect();
-        rooms.sort_unstable_by_key(|&(neighbours, room, _)| (neighbours, room));
+        rooms.sort_by_key(|&(neighbours, room, _)| (neighbours, room));
         for (neighbours, room, candidates) in rooms {
             let is_useful = |(peer, since): &(&PeerId, &Instant)| {
                 let is_silent = || now >= **since + limits::SILENT_CANDIDATE && !view.is_member(room, peer);

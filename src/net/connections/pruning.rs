@@ -107,7 +107,7 @@ pub fn displaced(newcomer: &Link, links: &[Link], networks: &Networks) -> Option
     };
     let mut taken: Vec<&Link> = links.iter().filter(|link| link.count > 0).collect();
     // The last one goes first.
-    taken.sort_unstable_by_key(|link| (Reverse(link.worth), link.is_inbound, link.since, link.peer));
+    taken.sort_by_key(|link| (Reverse(link.worth), link.is_inbound, link.since, link.peer));
     // A peer that this node dialled is one that it wants.
     let of_newcomer = origin(newcomer).filter(|_| newcomer.is_inbound);
     shares::displaced((of_newcomer, 1), taken.iter().map(|link| (link.peer, origin(link), link.count)))
@@ -125,9 +125,7 @@ pub(crate) fn surplus(links: &[Link], rooms: &[FlatSet<PeerId>], now: Instant) -
     let mut own: Vec<&Link> =
         links.iter().filter(|link| !link.is_inbound && link.worth == PeerValue::Room).collect();
     let is_relayed = |link: &Link| link.ip.is_none();
-    own.sort_unstable_by_key(|link| {
-        (may_go_at(link) > now, !is_relayed(link), Reverse(link.since), link.peer)
-    });
+    own.sort_by_key(|link| (may_go_at(link) > now, !is_relayed(link), Reverse(link.since), link.peer));
     let mut verdict = PruneVerdict::default();
     for link in own {
         let shared: Vec<usize> = (0..rooms.len()).filter(|room| rooms[*room].contains(&link.peer)).collect();

@@ -97,7 +97,7 @@ impl Table {
     /// The [`limits::DHT_CLOSER`] peers that are closest to a place, but not `asker`.
     pub(super) fn closest(&self, target: Hash, asker: &PeerId) -> Vec<Contact> {
         let mut routes: Vec<&Route> = self.routes.iter().filter(|route| route.contact.0 != *asker).collect();
-        routes.sort_unstable_by_key(|route| route.hash ^ target);
+        routes.sort_by_key(|route| route.hash ^ target);
         routes.iter().take(limits::DHT_CLOSER).map(|route| route.contact.clone()).collect()
     }
 }
