@@ -55,8 +55,10 @@ pub(crate) struct Ledger {
     pub(crate) late_offset: u64,
     /// The greatest [`Run::end_offset`] of the runs that are no longer in memory.
     pub(crate) forgotten_end: u64,
-    /// What remains of the runs that neither memory nor disk has.
-    pub(crate) floors: Floors,
+    /// What remains of the runs that the disk has forgotten. It is a copy, which each answer of the disk replaces.
+    pub(crate) disk_floors: Floors,
+    /// What remains of the runs that the memory has forgotten while the node had no working disk.
+    floors: Floors,
     /// The shown time from which on the history has yet to be searched for edits that a deletion has missed.
     pub(crate) unsearched_ms: Option<u64>,
     pub(crate) crossings: crossings::Crossings,
@@ -119,7 +121,7 @@ impl Ledger {
     /// continued since, the floor applies only to the lines before the run's new record.
     pub(crate) fn floor(&self, id: RunId, number: u32) -> Steady {
         let first = || self.get(id)?.had.iter().next();
-        match self.floors.until(id) {
+        match self.floors.until(id).max(self.disk_floors.until(id)) {
             Some(said) if first().is_none_or(|span| number < span.first.number) => {
                 // A neighbour may have got the line a moment later than this node.
                 said.saturating_add(millis(SPREADING))

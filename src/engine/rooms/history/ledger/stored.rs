@@ -119,6 +119,7 @@ impl Ledger {
         if later.late_offset > 0 {
             self.late_offset = length + later.late_offset;
         }
+        self.floors.clone_from(&later.floors);
         self.queued += later.queued;
         // No link runs without the disk, so the later lines were never searched for commands.
         self.crossings.on_command(length, None);

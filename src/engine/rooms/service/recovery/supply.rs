@@ -129,15 +129,13 @@ pub(crate) fn supply(
 /// Encodes which lines this node wants of the `runs` that a neighbour has listed.
 fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec<u8>> {
     let (order, now) = (&shared.log.logged(room)?.order, shared.clocks.steady());
-    let horizon = horizon(room, order, shared);
+    let since = horizon(room, order, shared);
     let mut wants = numbers::wants(&numbers::decode_runs(runs, now), shared.log.budget(room), &|run| {
         let said = Dating { at: run.began, is_exact: true, is_dated: false };
-        // Lines of runs that the ledger may have forgotten are not requested, since they could be delivered twice.
-        let forgotten = Some(order.listening.forgotten).filter(|forgotten| run.began <= *forgotten);
-        let since = forgotten.map_or(horizon, |forgotten| horizon.max(forgotten + millis(limits::SPREADING)));
         let needed = order.needed(&LineInfo::first(run.id.0, run.id.1, said));
         Interest { had: order.ledger.get(run.id).map(|run| &run.had), needed, since }
     });
+    // Lines of runs that the ledger may have forgotten are not requested, since they could be delivered twice.
     for want in &mut wants {
         let floor = order.ledger.floor(want.run, want.numbers.start);
         if floor > want.since {

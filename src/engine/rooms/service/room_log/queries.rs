@@ -204,7 +204,7 @@ impl RoomLog {
         }
         if let (Query::Runs(_), Some(found), Some(state)) = (query, &found, self.rooms.get_mut(room)) {
             found.runs.iter().for_each(|run| state.order.ledger.merge(run.clone()));
-            state.order.ledger.floors.clone_from(&found.floors);
+            state.order.ledger.disk_floors.clone_from(&found.floors);
         }
         let mut found = match found {
             Some(found) if store.archive.has_failed() => self.add_unstored(room, query, found, store),

@@ -141,7 +141,7 @@ impl Store {
     pub(super) fn load(&mut self, stored: StoredRoom, privacy: &Privacy, history: &mut History) {
         let StoredRoom { room, length, changes, .. } = stored;
         let mut ledger = Ledger::restore(Counts { length, changes }, &stored.state, stored.runs);
-        ledger.floors = stored.floors;
+        ledger.disk_floors = stored.floors;
         history.shift_offsets(&room, length, &|entry| ledger.has(entry.author(), entry.place));
         self.parked.remove(&room).iter().for_each(|later| ledger.append(later));
         self.retain(&room, stored.retained, privacy, history);

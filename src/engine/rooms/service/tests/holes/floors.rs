@@ -3,7 +3,14 @@
 use std::time::Duration;
 
 use super::super::network::{Network, held, offer, room};
-use crate::base::{faults::Kind, files::TestDir, model::Timestamp};
+use crate::{
+    base::{
+        faults::Kind,
+        files::TestDir,
+        model::{Timestamp, dating::Steady},
+    },
+    engine::rooms::history::ledger::Ledger,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -77,4 +84,12 @@ fn lines_of_runs_that_a_node_without_a_disk_has_forgotten_do_not_come_twice() {
     let first = held(&network, 2)[..5].to_vec();
     offer(&mut network, 1, &first);
     assert_eq!([by_numbers, arrivals(&network)], [runs + 1; 2]);
+
+    // The floors still hold when a disk appears that has none.
+    let later = &network.machines[1].node.rooms.log().logged(&room()).expect("a member").order.ledger;
+    let mut restored = Ledger::new();
+    restored.append(later);
+    let everything = &network.machines[2].node.rooms.log().logged(&room()).expect("a member").order.ledger;
+    let oldest = everything.runs().min_by_key(|run| run.said).expect("a run");
+    assert!(restored.get(oldest.id()).is_none() && restored.floor(oldest.id(), 0) > Steady::MIN);
 }
