@@ -74,6 +74,13 @@ struct Queue {
     is_closed: bool,
 }
 
+impl Queue {
+    /// Whether a write has waited behind one that hung or failed. The fault stands until that write is stored, too.
+    fn has_backlog(&self) -> bool {
+        self.failure.is_some() && self.bytes.is_some()
+    }
+}
+
 impl StateFile {
     /// Reads a file of at most `most` bytes. Returns no bytes if it is missing, unreadable or of a later version; the last two
     /// are a standing fault, and an [obstacle](Self::obstacle).
@@ -296,7 +303,9 @@ impl Writer {
                 let earlier = queue.failure.clone().filter(|_| is_appended);
                 drop(queue);
                 let failure = earlier.or_else(|| self.write(&bytes, is_appended, is_damaged));
-                faults!(self.faults, self.unwritten).set(&self.path.display(), failure.clone());
+                if failure.is_some() || !self.queue.lock().has_backlog() {
+                    faults!(self.faults, self.unwritten).set(&self.path.display(), failure.clone());
+                }
                 queue = self.queue.lock();
                 queue.is_damaged &= failure.is_some();
                 is_repeated = failure.is_some() && !is_appended && queue.bytes.is_none();
@@ -387,5 +396,33 @@ mod tests {
         assert!(is_missing(&dir.0.join("keys"), &io::ErrorKind::NotFound.into()));
         assert!(!is_missing(&dir.0.join("keys"), &denied));
         assert!(is_missing(&dir.0.join("unseen/keys"), &denied));
+    }
+
+    #[test]
+    fn a_fault_stands_until_the_write_behind_a_hanging_one_is_stored() {
+        let (dir, faults) = (TestDir::new(), FaultList::default());
+        let path = dir.0.join("state");
+        let holder = std::fs::File::create(&path).expect("a file");
+        let (file, _) = StateFile::open(Some(&path), 100, &faults);
+        let writer = file.writer.clone().expect("a writer");
+
+        // The lock makes the first write hang. Its waiter counts the faults before the second write begins.
+        holder.lock().expect("a lock");
+        let (sender, between) = std::sync::mpsc::channel();
+        let list = faults.clone();
+        let count =
+            move |_: Option<&str>| sender.send(list.standing(Instant::now()).len()).expect("the test");
+        file.enqueue(Some((vec![1], true)), Some(Box::new(count)));
+        while writer.queue.lock().bytes.is_some() {
+            std::thread::yield_now();
+        }
+        faults!(faults, Kind::NotStored).begin(&path.display(), "silent".into());
+        writer.queue.lock().failure = Some("silent".into());
+        file.append(vec![2]);
+        holder.unlock().expect("a lock");
+
+        future::block_on(file.flush());
+        assert_eq!((between.recv(), faults.standing(Instant::now()).len()), (Ok(1), 0));
+        assert_eq!(std::fs::read(&path).expect("a file"), [1, 2]);
     }
 }
