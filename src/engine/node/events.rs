@@ -364,6 +364,9 @@ impl Node {
         let is_findable = self.swarm.behaviour().relay_client.reservations().held().next().is_some();
         self.connections.set_findable(is_findable, now);
         self.connections.poll(&self.rooms, messages, &mut self.swarm, now);
+        if self.rooms.membership().private().is_settling() {
+            self.rooms.membership_mut().set_arrivals(self.connections.arrivals());
+        }
     }
 
     /// The listen addresses have changed, and with them the networks in which received addresses mean something.

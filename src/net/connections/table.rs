@@ -85,6 +85,12 @@ pub(crate) fn boot_id(agent: &str) -> Option<u32> {
     u32::from_str_radix(number, 16).ok()
 }
 
+/// A peer that is being dialled, or that has connected and not yet identified itself.
+pub(crate) struct Arrival {
+    pub(crate) peer: PeerId,
+    pub(crate) is_connected: bool,
+}
+
 impl ConnectionTable {
     /// The version of a connected warren.
     pub(crate) fn version(&self, peer: &PeerId) -> Option<&str> {

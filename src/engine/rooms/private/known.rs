@@ -28,11 +28,18 @@ pub(super) struct Known {
     pub(super) is_given_up: bool,
     /// A peer has proven that the key is the present one, since this node is there.
     pub(super) is_confirmed: bool,
-    /// The same, but others that were asked may know a later one: until then.
-    pub(super) settled: Option<Instant>,
+    /// The same, but this node still waits for other peers, which may know a later key.
+    pub(super) proven: Option<Proven>,
     pub(super) sightings: Sightings,
     /// The invitation with which the user has chosen a side in a dispute over the code, until that side is reached.
     pub(super) choice: Option<Secret>,
+}
+
+/// The wait for further answers after the first proof of a key.
+pub(super) struct Proven {
+    pub(super) at: Instant,
+    /// The peers that have answered. A further question to one of them is not awaited.
+    pub(super) answered: Vec<PeerId>,
 }
 
 pub(super) enum Entrance {
@@ -120,7 +127,7 @@ impl Known {
             is_joined: false,
             is_given_up: false,
             is_confirmed: false,
-            settled: None,
+            proven: None,
             sightings: Sightings::default(),
             choice: None,
         }
@@ -167,7 +174,7 @@ impl Known {
     }
 
     pub(super) fn on_left(&mut self) {
-        (self.is_joined, self.is_confirmed, self.settled) = (false, false, None);
+        (self.is_joined, self.is_confirmed, self.proven) = (false, false, None);
     }
 
     /// Whether the keys may be deleted when the user leaves the room for good.
@@ -198,6 +205,15 @@ impl Known {
     /// Whether this node knows that a peer is a member.
     pub(super) fn lists(&self, peer: &PeerId) -> bool {
         self.access().is_some_and(|access| access.lists(peer))
+    }
+
+    pub(super) fn on_proven(&mut self, now: Instant) {
+        self.proven.get_or_insert(Proven { at: now, answered: Vec::new() });
+    }
+
+    /// Whether a peer is likely to have the room's notice: it is listed, or was seen as a newcomer or a keeper.
+    pub(super) fn is_witness(&self, peer: &PeerId) -> bool {
+        self.lists(peer) || self.sightings.has(peer)
     }
 
     /// The last roster that this node could read. No notice lists an ephemeral node, so such a node adds itself.

@@ -42,7 +42,8 @@ pub const NOTICE_EXCHANGES: usize = 16;
 /// How long one may take.
 pub const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a node waits for further answers when one peer has confirmed the key: another one may know a later one.
+/// When one peer has proven the key, another may know a later one. A node waits this long for members that it is dialling,
+/// which may be offline, and for peers that it does not know. It waits [`NOTICE_TIMEOUT`] for connected members.
 pub const NOTICE_SETTLE: Duration = Duration::from_secs(1);
 
 /// Questions that one peer may have at once.

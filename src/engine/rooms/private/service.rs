@@ -395,7 +395,7 @@ impl PrivateRooms {
             return;
         }
         let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined) else { return };
-        (known.is_confirmed, known.settled) = (false, None);
+        (known.is_confirmed, known.proven) = (false, None);
         self.ask_all(name, None);
         self.retry.get_or_insert(now + limits::NOTICE_RETRY);
     }
@@ -469,7 +469,7 @@ impl PrivateRooms {
             return Some(now);
         }
         let question = self.questions.next_timeout(now).filter(|_| self.exchanges.has_room());
-        let settled = self.rooms.iter().filter_map(|(_, known)| known.settled).min();
+        let settled = self.rooms.iter().filter_map(|(name, known)| self.questions.settled(name, known)).min();
         [question, settled, self.retry, self.tidy].into_iter().flatten().min()
     }
 
@@ -499,8 +499,7 @@ impl PrivateRooms {
                 None => self.questions.on_end(&peer, &name, Outcome::Dropped),
             }
         }
-        let settled = self.rooms.names_of(&|known| known.settled.is_some_and(|at| at <= now));
-        settled.iter().for_each(|name| self.confirm(name));
+        self.confirm_settled(now);
         self.store();
     }
 

@@ -138,6 +138,10 @@ impl Sightings {
         self.0.get(peer)?.nick.parse().ok()
     }
 
+    pub(super) fn has(&self, peer: &PeerId) -> bool {
+        self.0.contains_key(peer)
+    }
+
     pub(super) fn knows_terms(&self, peer: &PeerId) -> bool {
         self.0.get(peer).is_some_and(|sighting| sighting.knows_terms)
     }

@@ -1,9 +1,6 @@
 //! What a node does with the messages of an exchange: it answers, takes over newer notices, and confirms the room's key.
 
-use std::{
-    io,
-    time::{Duration, Instant},
-};
+use std::{io, time::Instant};
 
 use libp2p::PeerId;
 
@@ -22,7 +19,7 @@ use crate::{
         known::{Entrance, Known},
         limits,
     },
-    net::protocols::StreamEvent,
+    net::{connections::table::Arrival, protocols::StreamEvent},
 };
 
 impl PrivateRooms {
@@ -83,8 +80,6 @@ impl PrivateRooms {
         now: Instant,
     ) {
         self.end_question(peer, name, &answer, now);
-        // This is checked first, since a new notice queues another question to every peer.
-        let is_last = !self.questions.is_open(name);
         if let Ok(answer) = answer {
             if let Some(news) = answer.news(peer) {
                 self.on_notice(peer, name, news, now);
@@ -97,14 +92,14 @@ impl PrivateRooms {
                 self.is_untidy |= access.is_untidy(0);
             }
             self.on_proof(peer, name, &answer.proof, now);
-        }
-        if is_last && self.rooms.get(name).is_some_and(|known| known.settled.is_some()) {
-            self.confirm(name);
+            if let Some(Known { proven: Some(proven), .. }) = self.rooms.get_mut(name) {
+                proven.answered.push(*peer);
+            }
         }
     }
 
-    /// Schedules the confirmation of a room's key if a peer proves that it has the same key. The confirmation waits a moment
-    /// while other peers are being asked, since they may have a later key.
+    /// Notes when a peer proves that it has the same key. That alone confirms nothing: the peer may have missed a removal,
+    /// too, or be the removed member.
     fn on_proof(&mut self, peer: &PeerId, name: &Room, proof: &[u8], now: Instant) {
         let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined && !known.is_confirmed)
         else {
@@ -112,16 +107,30 @@ impl PrivateRooms {
         };
         let is_proven = known.access().is_some_and(|access| access.pass(&self.own.peer, peer).accepts(proof));
         if is_proven {
-            let pause = if self.questions.is_open(name) { limits::NOTICE_SETTLE } else { Duration::ZERO };
-            known.settled.get_or_insert(now + pause);
+            known.on_proven(now);
         }
     }
 
-    pub(super) fn confirm(&mut self, name: &Room) {
-        if let Some(known) = self.rooms.get_mut(name) {
-            (known.is_confirmed, known.settled) = (true, None);
-            self.is_untidy |= known.access().is_some_and(|access| access.is_untidy(0));
-            self.events.push_back((name.clone(), PrivateEvent::Confirmed));
+    /// Whether a key is proven and not yet confirmed. Then [`Self::poll`] needs [`Self::set_arrivals`] first.
+    pub(crate) fn is_settling(&self) -> bool {
+        features::PRIVATE.is_built && self.rooms.iter().any(|(_, known)| known.proven.is_some())
+    }
+
+    /// Names the peers that cannot be asked yet, but may be soon.
+    pub(crate) fn set_arrivals(&mut self, arrivals: Vec<Arrival>) {
+        self.questions.arrivals = arrivals;
+    }
+
+    /// Confirms each proven key for which no further answer is awaited.
+    pub(super) fn confirm_settled(&mut self, now: Instant) {
+        for name in self.rooms.names_of(&|known| known.proven.is_some()) {
+            if let Some(known) = self.rooms.get_mut(&name)
+                && self.questions.settled(&name, known).is_some_and(|at| at <= now)
+            {
+                (known.is_confirmed, known.proven) = (true, None);
+                self.is_untidy |= known.access().is_some_and(|access| access.is_untidy(0));
+                self.events.push_back((name, PrivateEvent::Confirmed));
+            }
         }
     }
 
@@ -131,7 +140,7 @@ impl PrivateRooms {
         let Some(known) = self.rooms.get_mut(name) else { return };
         match event {
             // The notice is recent enough for the invitation, but another peer may know a later notice.
-            PrivateEvent::Opened => known.settled = Some(now + limits::NOTICE_SETTLE),
+            PrivateEvent::Opened => known.on_proven(now),
             PrivateEvent::Closed(_) => drop(self.retry.get_or_insert(now + limits::NOTICE_RETRY)),
             _ => {}
         }

@@ -1,4 +1,4 @@
-//! Which peer is asked next for the notice of which room. Pure.
+//! Which peer is asked next for the notice of which room, and how long answers are awaited. Pure.
 //!
 //! Each question takes a stream. A peer serves only [`STREAMS_PER_PEER`] of them at once, and ends a connection on which
 //! streams are opened too fast. So each peer has a queue, which is worked off within both limits.
@@ -6,7 +6,11 @@
 //! A peer that is busy ends a stream just as one does that does not know the room. So a question without an answer is
 //! repeated when the queue is empty, if that peer has answered another one meanwhile.
 
-use std::{collections::VecDeque, mem, time::Instant};
+use std::{
+    collections::VecDeque,
+    mem,
+    time::{Duration, Instant},
+};
 
 use libp2p::PeerId;
 
@@ -16,16 +20,23 @@ use crate::{
         model::Room,
         rate_limit::{Bucket, Rate},
     },
-    engine::rooms::private::limits,
-    net::limits::STREAMS_PER_PEER,
+    engine::rooms::private::{
+        known::Known,
+        limits::{self, NOTICE_SETTLE, NOTICE_TIMEOUT},
+    },
+    net::{connections::table::Arrival, limits::STREAMS_PER_PEER},
 };
 
 /// Of the questions to one peer.
 const PACE: Rate = Rate { burst: limits::NOTICE_OWN_BURST, interval: limits::NOTICE_OWN_PACE };
 
-/// The connected peers that speak the protocol, each with its questions.
 #[derive(Default)]
-pub(super) struct Questions(FlatMap<PeerId, Queue>);
+pub(super) struct Questions {
+    /// The connected peers that speak the protocol, each with its questions.
+    queues: FlatMap<PeerId, Queue>,
+    /// The peers that may be among them soon.
+    pub(super) arrivals: Vec<Arrival>,
+}
 
 /// How a question has ended.
 #[derive(Clone, Copy)]
@@ -58,37 +69,37 @@ struct Queue {
 impl Questions {
     /// Returns whether the peer is new.
     pub(super) fn on_peer(&mut self, peer: PeerId) -> bool {
-        let is_new = !self.0.contains_key(&peer);
-        self.0.get_or_insert(peer, Queue::default());
+        let is_new = !self.queues.contains_key(&peer);
+        self.queues.get_or_insert(peer, Queue::default());
         is_new
     }
 
     pub(super) fn has(&self, peer: &PeerId) -> bool {
-        self.0.contains_key(peer)
+        self.queues.contains_key(peer)
     }
 
     pub(super) fn on_disconnected(&mut self, peer: &PeerId) {
-        self.0.remove(peer);
+        self.queues.remove(peer);
     }
 
     /// Asks a peer after all that it is to be asked already.
     pub(super) fn ask(&mut self, peer: &PeerId, room: &Room) {
-        if let Some(queue) = self.0.get_mut(peer) {
+        if let Some(queue) = self.queues.get_mut(peer) {
             queue.push(room);
         }
     }
 
     /// Asks a random peer.
     pub(super) fn ask_any(&mut self, room: &Room) {
-        let any = fastrand::usize(..self.0.len().max(1));
-        if let Some(queue) = self.0.values_mut().nth(any) {
+        let any = fastrand::usize(..self.queues.len().max(1));
+        if let Some(queue) = self.queues.values_mut().nth(any) {
             queue.push(room);
         }
     }
 
     /// Asks all peers but one, members first.
     pub(super) fn ask_all(&mut self, room: &Room, but: Option<&PeerId>, is_member: impl Fn(&PeerId) -> bool) {
-        for (peer, queue) in self.0.iter_mut().filter(|(peer, _)| Some(*peer) != but) {
+        for (peer, queue) in self.queues.iter_mut().filter(|(peer, _)| Some(*peer) != but) {
             queue.push(room);
             let at = queue.waiting.iter().position(|other| other == room);
             if let Some(at) = at.filter(|at| *at >= queue.urgent && is_member(peer)) {
@@ -99,24 +110,34 @@ impl Questions {
     }
 
     pub(super) fn repeat_failed(&mut self) {
-        for queue in self.0.values_mut() {
+        for queue in self.queues.values_mut() {
             mem::take(&mut queue.failed).iter().for_each(|room| queue.push(room));
         }
     }
 
-    /// Whether a peer may still answer for a room.
-    pub(super) fn is_open(&self, room: &Room) -> bool {
-        self.0.values().any(|queue| queue.running.contains(room) || queue.waiting.contains(room))
+    /// When the proven key of a room counts as current, if no peer answers until then.
+    pub(super) fn settled(&self, room: &Room, known: &Known) -> Option<Instant> {
+        let proven = known.proven.as_ref()?;
+        let mut patience = Duration::ZERO;
+        for (peer, queue) in self.queues.iter() {
+            if queue.is_open(room) && !proven.answered.contains(peer) {
+                patience = patience.max(if known.is_witness(peer) { NOTICE_TIMEOUT } else { NOTICE_SETTLE });
+            }
+        }
+        for arrival in self.arrivals.iter().filter(|arrival| known.is_witness(&arrival.peer)) {
+            patience = patience.max(if arrival.is_connected { NOTICE_TIMEOUT } else { NOTICE_SETTLE });
+        }
+        Some(proven.at + patience)
     }
 
     /// When [`Self::next`] has a question.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        self.0.values().filter_map(|queue| queue.due(now)).min()
+        self.queues.values().filter_map(|queue| queue.due(now)).min()
     }
 
     /// The next question, which runs until [`Self::on_end`]. Peers that have failed come last, and equal ones in any order.
     pub(super) fn next(&mut self, now: Instant) -> Option<(PeerId, Room)> {
-        let due = self.0.iter_mut().filter(|(_, queue)| queue.due(now) == Some(now));
+        let due = self.queues.iter_mut().filter(|(_, queue)| queue.due(now) == Some(now));
         let (peer, queue) =
             due.min_by_key(|(_, queue)| (queue.urgent == 0, !queue.failed.is_empty(), fastrand::u16(..)))?;
         let room = queue.waiting.pop_front()?;
@@ -127,7 +148,7 @@ impl Questions {
     }
 
     pub(super) fn on_end(&mut self, peer: &PeerId, room: &Room, outcome: Outcome) {
-        let Some(queue) = self.0.get_mut(peer) else { return };
+        let Some(queue) = self.queues.get_mut(peer) else { return };
         // It may have been asked on an earlier connection.
         let Some(at) = queue.running.iter().position(|other| other == room) else { return };
         let room = queue.running.remove(at);
@@ -153,6 +174,11 @@ impl Questions {
 }
 
 impl Queue {
+    /// Whether the peer may still answer for a room.
+    fn is_open(&self, room: &Room) -> bool {
+        self.running.contains(room) || self.waiting.contains(room)
+    }
+
     fn push(&mut self, room: &Room) {
         if !self.waiting.contains(room) {
             self.waiting.push_back(room.clone());
@@ -168,8 +194,6 @@ impl Queue {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::base::model::limits;
 
@@ -232,11 +256,12 @@ mod tests {
     #[test]
     fn what_has_failed_is_repeated_until_the_peer_is_gone() {
         let (mut questions, peer) = asking(1);
+        let is_open = |questions: &Questions| questions.queues.values().any(|queue| queue.is_open(&room(0)));
         work_off(&mut questions, |_| Outcome::Failed);
-        assert!(!questions.is_open(&room(0)));
+        assert!(!is_open(&questions));
         questions.repeat_failed();
-        assert!(questions.is_open(&room(0)));
+        assert!(is_open(&questions));
         questions.on_disconnected(&peer);
-        assert!(!questions.is_open(&room(0)));
+        assert!(!is_open(&questions));
     }
 }

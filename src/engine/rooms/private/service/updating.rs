@@ -66,7 +66,7 @@ impl Known {
                     if let (Entrance::Open(access), Entrance::Closed(lock)) = (open, &mut self.entrance) {
                         (lock.former, lock.notice) = (Some(access), Some(news.notice.into()));
                     }
-                    (self.is_confirmed, self.settled) = (false, None);
+                    (self.is_confirmed, self.proven) = (false, None);
                     Some(PrivateEvent::Closed(why))
                 }
             },

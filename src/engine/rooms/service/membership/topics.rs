@@ -28,9 +28,12 @@ use crate::{
             service::{Context, Stored, clocks::Clocks},
         },
     },
-    net::gossip::{
-        Router, TopicId,
-        link::{self, Abridgers},
+    net::{
+        connections::table::Arrival,
+        gossip::{
+            Router, TopicId,
+            link::{self, Abridgers},
+        },
     },
 };
 
@@ -38,6 +41,11 @@ impl Membership {
     /// A peer speaks the protocol of private rooms.
     pub(crate) fn on_private_peer(&mut self, peer: PeerId) {
         self.privacy.keys.on_peer(peer);
+    }
+
+    /// See `PrivateRooms::set_arrivals`.
+    pub(crate) fn set_arrivals(&mut self, arrivals: Vec<Arrival>) {
+        self.privacy.keys.set_arrivals(arrivals);
     }
 
     /// See `PrivateRooms::open_when_stored`.

@@ -29,7 +29,7 @@ pub(super) struct Family {
     /// What the clock of each showed at the start.
     pub(super) clocks: Vec<Timestamp>,
     began: Instant,
-    now: Instant,
+    pub(super) now: Instant,
 }
 
 pub(super) fn room() -> Room {
