@@ -5,8 +5,9 @@ import { EMPTY, base64url, bigEndian, concat, delimited, fromBase58, hex, little
 import { Client } from "./src/client.js";
 import { Events } from "./src/face/events.js";
 import { agreement, cipher, derive, hash, identity, signer } from "./src/keys.js";
+import { NOTICE_SETTLE, NOTICE_TIMEOUT } from "./src/limits.js";
 import * as limits from "./src/limits.js";
-import { answer } from "./src/rooms/notices.js";
+import { PROTOCOL, answer } from "./src/rooms/notices.js";
 import { Store } from "./src/storage.js";
 
 const SUCCESSION = 1, CODE = 2, RECOVERY = 3;
@@ -137,6 +138,29 @@ test("a fork counts only from a member and by a key of the room", () => {
   assert.equal(access.hold, undefined);
   room.onNews({ notice, forks: [forkOf(first, 2, eve)] }, ada.peer);
   assert.equal(access.hold, "removal");
+});
+
+test("after the first proof of its key, a page waits for members that it dials or has asked", async ({ mock: { timers } }) => {
+  timers.enable({ apis: ["Date"], now: Date.now() });
+  const { client, room, access, hear } = page(), stale = { peer: eve.peer, protocols: [] };
+  hear(noticeOf(first, 2));
+  Object.assign(client.gossip, { neighbours: () => [stale] });
+  access.accepts = () => true;
+  const waitFor = (arrivals) => {
+    Object.defineProperty(client.swarm, "arrivals", { value: arrivals, configurable: true });
+    room.onWake();
+    room.onProof(stale, EMPTY);
+    const began = Date.now();
+    while (!room.isReady && Date.now() - began < 2 * NOTICE_TIMEOUT) timers.tick(100);
+    return Date.now() - began;
+  };
+  assert.equal(waitFor([{ peer: identity(hash("stranger")).peer, isConnected: true }]), 0);
+  assert.equal(waitFor([{ peer: ada.peer, isConnected: false }]), NOTICE_SETTLE);
+  assert.equal(waitFor([{ peer: ada.peer, isConnected: true }]), NOTICE_TIMEOUT);
+  const asked = room.ask({ peer: ada.peer, protocols: [PROTOCOL], ask: async () => {} });
+  assert.equal(waitFor([]), NOTICE_TIMEOUT);
+  await asked;
+  assert.equal(waitFor([]), 0);
 });
 
 test("a held page publishes nothing, and gives its fork to members and old owners, but not to the removed device", async () => {

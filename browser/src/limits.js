@@ -42,6 +42,7 @@ export const RESERVATIONS = 2;
 export const RELAY_RENEW = 25 * MINUTE;
 export const RELAY_RENEW_LEAST = 10 * SECOND;
 export const NOTICE_BYTES = 96 * KIB;
+export const NOTICE_TIMEOUT = 10 * SECOND;
 export const NOTICE_SETTLE = SECOND;
 export const NOTICE_RETRY = 10 * SECOND;
 export const PRIVATE_EPOCHS = 32;

@@ -35,6 +35,16 @@ export class Swarm {
     return [...this.#all].filter((connection) => connection.isOpen);
   }
 
+  /**
+   * The peers that are being dialled, or have yet to identify themselves.
+   * @returns {{ peer: string, isConnected: boolean }[]}
+   */
+  get arrivals() {
+    const dialled = [...this.#dials.keys()].filter((peer) => !this.#to(peer).length);
+    const silent = this.connections.filter(({ protocols }) => !protocols.length);
+    return [...dialled.map((peer) => ({ peer, isConnected: false })), ...silent.map(({ peer }) => ({ peer, isConnected: true }))];
+  }
+
   /** Bytes since the start. Those of a circuit count at its relay. */
   get traffic() {
     return [...this.#all].reduce(withTraffic, this.#past);

@@ -360,6 +360,11 @@ export class Access {
     return !this.#epoch || this.#listed(peer)?.isRemoved;
   }
 
+  /** @param {string} peer */
+  lists(peer) {
+    return Boolean(this.#epoch) && this.#listed(peer)?.isRemoved === false;
+  }
+
   /** Shows a peer that this page has the present key. */
   proof(peer) {
     return this.#epoch?.sign(this.#pass(this.#own.peer, peer));

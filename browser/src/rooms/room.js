@@ -53,7 +53,8 @@ export class Room {
   #inquired = 0;
   #saying = Promise.resolve();
   #recovering = Promise.resolve();
-  #asking = 0;
+  /** @type {Set<{ peer: string }>} The questions for a notice that have not ended. */
+  #questions = new Set();
   #asked = 0;
   #announced = 0;
   /** The time between the last announcement and the next one. */
@@ -115,7 +116,17 @@ export class Room {
   /** Whether a message may go out. Peers that have not answered yet may know a later key. */
   get isReady() {
     if (this.access?.hold) return false;
-    return this.neighbours.some((connection) => !this.#asking || Date.now() >= this.#proven.get(connection) + limits.NOTICE_SETTLE);
+    const patience = this.access ? this.#patience : 0;
+    return this.neighbours.some((connection) => !patience || Date.now() >= this.#proven.get(connection) + patience);
+  }
+
+  /** How long answers are awaited after the first proof. A peer that the invitation names may be a keeper. */
+  get #patience() {
+    const { arrivals, book } = this.#client.swarm;
+    const isWitness = (/** @type {{ peer: string }} */ { peer }) => this.access.lists(peer) || book.isNamed(peer, this.name);
+    const expected = arrivals.filter(isWitness);
+    if ([...this.#questions].some(isWitness) || expected.some(({ isConnected }) => isConnected)) return limits.NOTICE_TIMEOUT;
+    return this.#questions.size || expected.length ? limits.NOTICE_SETTLE : 0;
   }
 
   /** Why nothing may go out, whoever is connected. Undefined if there is no such reason. */
@@ -445,9 +456,10 @@ export class Room {
   /** Asks a peer whether a private room has a newer notice. */
   async ask(connection) {
     if (!this.access || !connection.protocols.includes(notices.PROTOCOL)) return;
-    this.#asking++;
+    const question = { peer: connection.peer };
+    this.#questions.add(question);
     await connection.ask(notices.PROTOCOL, (stream) => notices.ask(stream, connection, this)).catch(debug);
-    this.#asking--;
+    this.#questions.delete(question);
   }
 
   /** The device may have slept while an owner changed the key. */
