@@ -321,6 +321,8 @@ impl Node {
         if features::PAIRING.is_built && self.remembered.is_interactive {
             self.transfers.with(|transfers| transfers.repeat_offers(&self.rooms));
         }
+        // The time since the node was made is no sleep.
+        self.timer = Timer::new(Instant::now(), SystemTime::now());
         let (mut handled, mut worked, mut quit, mut was_held) = (0, Duration::ZERO, None, false);
         loop {
             self.poll();
@@ -332,7 +334,7 @@ impl Node {
             }
             let task = self.next().await;
             let began = Instant::now();
-            self.rooms.set_clocks(SystemTime::now(), began);
+            self.read_clocks(began);
             let entered = task.as_ref().map_or(Account::Node, Task::account).enter();
             match task {
                 Some(Task::Swarm(event)) => self.on_swarm(*event),
@@ -381,6 +383,17 @@ impl Node {
         self.end(quit, was_held).await;
     }
 
+    /// Comes before each event. The first one after a sleep may be a message to send, under a key that was replaced meanwhile.
+    fn read_clocks(&mut self, now: Instant) {
+        let (wall, _entered) = (SystemTime::now(), Account::Node.enter());
+        self.rooms.set_clocks(wall, now);
+        if self.timer.has_slept(now, wall) {
+            self.connections.on_wake(now);
+            self.rooms.on_wake(now);
+            self.traversal.port_mapping.on_wake();
+        }
+    }
+
     /// Has each subsystem do what is due.
     fn poll(&mut self) {
         let (now, _entered) = (Instant::now(), Account::Node.enter());
@@ -389,11 +402,6 @@ impl Node {
         self.poll_listening(now);
         self.poll_contacts(now);
         self.poll_pairing(now);
-        if self.timer.has_slept(now, SystemTime::now()) {
-            self.connections.on_wake(now);
-            self.rooms.on_wake(now);
-            self.traversal.port_mapping.on_wake();
-        }
         self.connections.is_strained =
             self.timer.is_starved(now) || self.pulse.get().is_some_and(Pulse::is_strained);
         self.browsers.renew_webtransport(self.swarm.behaviour_mut(), self.timer.wall_clock());

@@ -1,8 +1,9 @@
 //! Private rooms: who is invited reads and writes, and nobody else does.
 
-use std::{fs, os::unix::fs::MetadataExt as _, path::Path, sync::Arc};
+use std::{fs, os::unix::fs::MetadataExt as _, path::Path, sync::Arc, thread::sleep, time::Duration};
 
 use libp2p::identity::Keypair;
+use rustix::process::Signal;
 use warren::{
     limits,
     rooms::{
@@ -17,6 +18,7 @@ use crate::{
     home::{RUN, now_ms},
     hostile::Hostile,
     net::{Dir, Node, finish, until},
+    reboot,
 };
 
 /// A node with a directory of its own, so that it knows its rooms after a restart. It is in the room `lobby`, too.
@@ -93,6 +95,31 @@ fn an_invitation_opens_a_room_and_a_removal_closes_it() {
     accept(&mut eve, &mut ada, &line);
     say(&mut eve, "thank you");
     ada.hear("thank you");
+}
+
+/// A wall clock that jumps ahead is all that a node sees of a sleep.
+#[test]
+#[ignore = "needs libfaketime"]
+fn a_line_that_wakes_a_node_is_not_sent_before_a_peer_has_proven_the_key() {
+    let (dir, moment) = (Arc::new(Dir::new()), Duration::from_millis(700));
+    let mut ada = node(&dir, "ada", &["--tcp-only"]);
+    let mut bob = reboot::start(&dir, reboot::library().to_str().expect("text"), "+0", &["--tcp-only"]);
+    let line = invitation(&mut ada, "member");
+    accept(&mut bob, &mut ada, &line);
+    say(&mut bob, "good night");
+    ada.hear("good night");
+
+    // Only one of them runs at a time, so that Ada can prove nothing.
+    ada.program.signal(Signal::STOP);
+    sleep(moment);
+    dir.file("clock-shown", "+20\n", 0o600);
+    bob.program.write(concat!(r#"{"cmd":"send","room":"den","text":"good morning"}"#, "\n"));
+    sleep(moment);
+    bob.program.signal(Signal::STOP);
+    ada.program.signal(Signal::CONT);
+    sleep(moment);
+    ada.done("rooms", &[]);
+    assert!(ada.other_messages().is_empty());
 }
 
 /// A peer serves two questions at once, and ends a connection on which streams are opened too fast.
