@@ -146,8 +146,8 @@ test("after the first proof of its key, a page waits for members that it dials o
   hear(noticeOf(first, 2));
   Object.assign(client.gossip, { neighbours: () => [stale] });
   access.accepts = () => true;
-  const waitFor = (arrivals) => {
-    Object.defineProperty(client.swarm, "arrivals", { value: arrivals, configurable: true });
+  const waitFor = (pendingPeers) => {
+    Object.defineProperty(client.swarm, "pendingPeers", { value: pendingPeers, configurable: true });
     room.onWake();
     room.onProof(stale, EMPTY);
     const began = Date.now();

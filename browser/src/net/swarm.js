@@ -39,7 +39,7 @@ export class Swarm {
    * The peers that are being dialled, or have yet to identify themselves.
    * @returns {{ peer: string, isConnected: boolean }[]}
    */
-  get arrivals() {
+  get pendingPeers() {
     const dialled = [...this.#dials.keys()].filter((peer) => !this.#to(peer).length);
     const silent = this.connections.filter(({ protocols }) => !protocols.length);
     return [...dialled.map((peer) => ({ peer, isConnected: false })), ...silent.map(({ peer }) => ({ peer, isConnected: true }))];

@@ -122,10 +122,10 @@ export class Room {
 
   /** How long answers are awaited after the first proof. A peer that the invitation names may be a keeper. */
   get #patience() {
-    const { arrivals, book } = this.#client.swarm;
-    const isWitness = (/** @type {{ peer: string }} */ { peer }) => this.access.lists(peer) || book.isNamed(peer, this.name);
-    const expected = arrivals.filter(isWitness);
-    if ([...this.#questions].some(isWitness) || expected.some(({ isConnected }) => isConnected)) return limits.NOTICE_TIMEOUT;
+    const { pendingPeers, book } = this.#client.swarm;
+    const mayHaveNotice = (/** @type {{ peer: string }} */ { peer }) => this.access.lists(peer) || book.isNamed(peer, this.name);
+    const expected = pendingPeers.filter(mayHaveNotice);
+    if ([...this.#questions].some(mayHaveNotice) || expected.some(({ isConnected }) => isConnected)) return limits.NOTICE_TIMEOUT;
     return this.#questions.size || expected.length ? limits.NOTICE_SETTLE : 0;
   }
 

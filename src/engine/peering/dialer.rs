@@ -19,7 +19,7 @@ use crate::{
             address_book::Source,
             dial_error::{describe, host_error, other_peer},
             limits,
-            table::{Arrival, ConnectionTable},
+            table::{ConnectionTable, PendingPeer},
         },
         scope,
     },
@@ -52,19 +52,19 @@ impl Connections {
     }
 
     /// The peers that are being dialled, or have yet to identify themselves.
-    pub(crate) fn arrivals(&self) -> Vec<Arrival> {
-        let mut arrivals = Vec::new();
+    pub(crate) fn pending_peers(&self) -> Vec<PendingPeer> {
+        let mut pending = Vec::new();
         let named = self.bootstraps.dials().filter_map(|(_, addrs)| target(addrs));
         // A dial may go on although the peer has connected by another way.
         for peer in named.chain(self.dialing.values().map(|dial| dial.peer)) {
             if !self.table.has(&peer) {
-                arrivals.push(Arrival { peer, is_connected: false });
+                pending.push(PendingPeer { peer, is_connected: false });
             }
         }
         for (&peer, _) in self.table.peers.iter().filter(|(_, entry)| entry.agent.is_none()) {
-            arrivals.push(Arrival { peer, is_connected: true });
+            pending.push(PendingPeer { peer, is_connected: true });
         }
-        arrivals
+        pending
     }
 
     /// A lookup found members of a room.

@@ -86,7 +86,7 @@ pub(crate) fn boot_id(agent: &str) -> Option<u32> {
 }
 
 /// A peer that is being dialled, or that has connected and not yet identified itself.
-pub(crate) struct Arrival {
+pub(crate) struct PendingPeer {
     pub(crate) peer: PeerId,
     pub(crate) is_connected: bool,
 }

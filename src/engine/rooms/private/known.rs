@@ -212,7 +212,7 @@ impl Known {
     }
 
     /// Whether a peer is likely to have the room's notice: it is listed, or was seen as a newcomer or a keeper.
-    pub(super) fn is_witness(&self, peer: &PeerId) -> bool {
+    pub(super) fn may_have_notice(&self, peer: &PeerId) -> bool {
         self.lists(peer) || self.sightings.has(peer)
     }
 

@@ -19,7 +19,7 @@ use crate::{
         known::{Entrance, Known},
         limits,
     },
-    net::{connections::table::Arrival, protocols::StreamEvent},
+    net::{connections::table::PendingPeer, protocols::StreamEvent},
 };
 
 impl PrivateRooms {
@@ -111,14 +111,14 @@ impl PrivateRooms {
         }
     }
 
-    /// Whether a key is proven and not yet confirmed. Then [`Self::poll`] needs [`Self::set_arrivals`] first.
+    /// Whether a key is proven and not yet confirmed. Then [`Self::poll`] needs [`Self::set_pending_peers`] first.
     pub(crate) fn is_settling(&self) -> bool {
         features::PRIVATE.is_built && self.rooms.iter().any(|(_, known)| known.proven.is_some())
     }
 
     /// Names the peers that cannot be asked yet, but may be soon.
-    pub(crate) fn set_arrivals(&mut self, arrivals: Vec<Arrival>) {
-        self.questions.arrivals = arrivals;
+    pub(crate) fn set_pending_peers(&mut self, pending: Vec<PendingPeer>) {
+        self.questions.pending = pending;
     }
 
     /// Confirms each proven key for which no further answer is awaited.

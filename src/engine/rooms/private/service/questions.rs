@@ -24,7 +24,7 @@ use crate::{
         known::Known,
         limits::{self, NOTICE_SETTLE, NOTICE_TIMEOUT},
     },
-    net::{connections::table::Arrival, limits::STREAMS_PER_PEER},
+    net::{connections::table::PendingPeer, limits::STREAMS_PER_PEER},
 };
 
 /// Of the questions to one peer.
@@ -35,7 +35,7 @@ pub(super) struct Questions {
     /// The connected peers that speak the protocol, each with its questions.
     queues: FlatMap<PeerId, Queue>,
     /// The peers that may be among them soon.
-    pub(super) arrivals: Vec<Arrival>,
+    pub(super) pending: Vec<PendingPeer>,
 }
 
 /// How a question has ended.
@@ -121,11 +121,12 @@ impl Questions {
         let mut patience = Duration::ZERO;
         for (peer, queue) in self.queues.iter() {
             if queue.is_open(room) && !proven.answered.contains(peer) {
-                patience = patience.max(if known.is_witness(peer) { NOTICE_TIMEOUT } else { NOTICE_SETTLE });
+                patience =
+                    patience.max(if known.may_have_notice(peer) { NOTICE_TIMEOUT } else { NOTICE_SETTLE });
             }
         }
-        for arrival in self.arrivals.iter().filter(|arrival| known.is_witness(&arrival.peer)) {
-            patience = patience.max(if arrival.is_connected { NOTICE_TIMEOUT } else { NOTICE_SETTLE });
+        for pending in self.pending.iter().filter(|pending| known.may_have_notice(&pending.peer)) {
+            patience = patience.max(if pending.is_connected { NOTICE_TIMEOUT } else { NOTICE_SETTLE });
         }
         Some(proven.at + patience)
     }

@@ -29,7 +29,7 @@ use crate::{
         },
     },
     net::{
-        connections::table::Arrival,
+        connections::table::PendingPeer,
         gossip::{
             Router, TopicId,
             link::{self, Abridgers},
@@ -43,9 +43,9 @@ impl Membership {
         self.privacy.keys.on_peer(peer);
     }
 
-    /// See `PrivateRooms::set_arrivals`.
-    pub(crate) fn set_arrivals(&mut self, arrivals: Vec<Arrival>) {
-        self.privacy.keys.set_arrivals(arrivals);
+    /// See `PrivateRooms::set_pending_peers`.
+    pub(crate) fn set_pending_peers(&mut self, pending: Vec<PendingPeer>) {
+        self.privacy.keys.set_pending_peers(pending);
     }
 
     /// See `PrivateRooms::open_when_stored`.

@@ -1,7 +1,7 @@
 //! A member was away during a removal, and the removed member is the first to answer it.
 
 use super::*;
-use crate::net::connections::table::Arrival;
+use crate::net::connections::table::PendingPeer;
 
 const MOMENT: Duration = Duration::from_millis(1);
 
@@ -26,12 +26,12 @@ impl Return {
     }
 
     fn expect(&mut self, peer: PeerId, is_connected: bool) {
-        self.family.nodes[BOB].set_arrivals(vec![Arrival { peer, is_connected }]);
+        self.family.nodes[BOB].set_pending_peers(vec![PendingPeer { peer, is_connected }]);
     }
 
     fn identify(&mut self, other: usize) {
         let peer = self.family.peer(other);
-        self.family.nodes[BOB].set_arrivals(Vec::new());
+        self.family.nodes[BOB].set_pending_peers(Vec::new());
         self.family.nodes[BOB].on_peer(peer);
     }
 
