@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use libp2p::{PeerId, swarm::ConnectionId};
 
-use super::{Action, Event, Router};
+use super::{Action, Event, Router, tag_of};
 use crate::{
     base::model::limits::ROOMS,
     net::gossip::{
@@ -348,11 +348,29 @@ impl Router {
         }
     }
 
-    /// Offers a peer what it may have lost with a connection.
+    /// Offers a peer what it may have lost with a connection. Another implementation gets the latest messages themselves.
+    /// rust-libp2p asks only once, perhaps over the dead connection, and then counts each message as a broken promise.
     pub(super) fn reoffer(&mut self, id: &PeerId, since: Instant, now: Instant) {
-        if let Some(peer) = self.peers.get_mut(id) {
-            let (topics, age) = (peer.subscribed, now.duration_since(since.max(peer.since)));
-            self.offer(id, topics, age.min(limits::OFFER_AGAIN), now);
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        let topics = peer.subscribed;
+        let age = now.duration_since(since.max(peer.since)).min(limits::OFFER_AGAIN);
+        if peer.branch.is_known {
+            return self.offer(id, topics, age, now);
+        }
+        let (mut latest, mut bytes) = (Vec::new(), peer.queue.bytes(Origin::Answer));
+        for entry in self.store.since(age, now) {
+            // It would take its own message for a forgery.
+            let is_its_own = entry.author == tag_of(id) || entry.from == Origin::Peer(peer.number);
+            if topics.contains(entry.topic) && !is_its_own {
+                bytes += entry.message.size();
+                if bytes > limits::ANSWER_BYTES {
+                    break;
+                }
+                latest.push(entry);
+            }
+        }
+        while let Some(entry) = latest.pop() {
+            peer.answer(entry);
         }
     }
 

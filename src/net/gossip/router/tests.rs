@@ -2,6 +2,7 @@
 
 mod hostile;
 mod pace;
+mod returning;
 mod spares;
 mod tree;
 
