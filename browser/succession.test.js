@@ -5,7 +5,6 @@ import { EMPTY, base64url, bigEndian, concat, delimited, fromBase58, hex, little
 import { Client } from "./src/client.js";
 import { Events } from "./src/face/events.js";
 import { agreement, cipher, derive, hash, identity, signer } from "./src/keys.js";
-import { NOTICE_SETTLE, NOTICE_TIMEOUT } from "./src/limits.js";
 import * as limits from "./src/limits.js";
 import { PROTOCOL, answer } from "./src/rooms/notices.js";
 import { Store } from "./src/storage.js";
@@ -151,16 +150,33 @@ test("after the first proof of its key, a page waits for members that it dials o
     room.onWake();
     room.onProof(stale, EMPTY);
     const began = Date.now();
-    while (!room.isReady && Date.now() - began < 2 * NOTICE_TIMEOUT) timers.tick(100);
+    while (!room.isReady && Date.now() - began < 2 * limits.NOTICE_TIMEOUT) timers.tick(100);
     return Date.now() - began;
   };
   assert.equal(waitFor([{ peer: identity(hash("stranger")).peer, isConnected: true }]), 0);
-  assert.equal(waitFor([{ peer: ada.peer, isConnected: false }]), NOTICE_SETTLE);
-  assert.equal(waitFor([{ peer: ada.peer, isConnected: true }]), NOTICE_TIMEOUT);
+  assert.equal(waitFor([{ peer: ada.peer, isConnected: false }]), limits.NOTICE_SETTLE);
+  assert.equal(waitFor([{ peer: ada.peer, isConnected: true }]), limits.NOTICE_TIMEOUT);
   const asked = room.ask({ peer: ada.peer, protocols: [PROTOCOL], ask: async () => {} });
-  assert.equal(waitFor([]), NOTICE_TIMEOUT);
+  assert.equal(waitFor([]), limits.NOTICE_TIMEOUT);
   await asked;
   assert.equal(waitFor([]), 0);
+  room.ask(Object.assign(stale, { protocols: [PROTOCOL], ask: async () => {} }));
+  assert.ok(room.isReady, "a further question to a peer that has answered is not awaited");
+});
+
+test("a page whose clock shows a sleep needs a new proof of its key", ({ mock: { timers } }) => {
+  timers.enable({ apis: ["Date"], now: Date.now() });
+  const { client, room, access, hear } = page(), member = { peer: ada.peer, protocols: [] };
+  hear(noticeOf(first, 2));
+  Object.assign(client.gossip, { neighbours: () => [member] });
+  access.accepts = () => true;
+  room.onProof(member, EMPTY);
+  const isReadyAfter = (time) => {
+    timers.tick(time);
+    client.check(Date.now());
+    return room.isReady;
+  };
+  assert.deepEqual([limits.SLEPT, limits.SLEPT, 2 * limits.SLEPT].map(isReadyAfter), [true, true, false]);
 });
 
 test("a held page publishes nothing, and gives its fork to members and old owners, but not to the removed device", async () => {

@@ -31,6 +31,8 @@ export class Client {
   onLineState = () => {};
   /** Counts the changes of all outboxes that must be saved at once, or a crash would lose a line or send it twice. */
   outboxChanges = 0;
+  /** When the page was last known to be awake. */
+  #awake = Date.now();
 
   /** `secret`: 32 bytes. `onChange()`: there is something to show and to save. */
   constructor(secret, onChange) {
@@ -163,7 +165,15 @@ export class Client {
     return this.gossip.nearby().filter((topic) => isRoomName(topic) && !/^[\w-]{43}$|^warren:/i.test(topic) && !this.rooms.has(topic));
   }
 
+  /** Is called at each tick of a visible page. A browser need not report that the device has slept, but the clock shows it. */
+  check(/** @type {number} */ now) {
+    if (now - this.#awake > limits.TICK + limits.SLEPT) this.wake();
+    this.#awake = now;
+    this.swarm.check(now);
+  }
+
   wake() {
+    this.#awake = Date.now();
     this.swarm.wake();
     for (const room of this.rooms.values()) room.onWake();
     this.poll(Date.now());

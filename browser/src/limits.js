@@ -41,6 +41,7 @@ export const BACKOFF_SLACK = SECOND;
 export const RESERVATIONS = 2;
 export const RELAY_RENEW = 25 * MINUTE;
 export const RELAY_RENEW_LEAST = 10 * SECOND;
+export const SLEPT = 3 * SECOND;
 export const NOTICE_BYTES = 96 * KIB;
 export const NOTICE_TIMEOUT = 10 * SECOND;
 export const NOTICE_SETTLE = SECOND;

@@ -97,7 +97,7 @@ function tick() {
   const now = Date.now(), rooms = [...client.rooms.values()];
   if (!document.hidden) {
     lookedAt = now;
-    client.swarm.check(now);
+    client.check(now);
   }
   // A first visit begins in the first room of the node, unless it was meant for the room of an invitation.
   isNew &&= !rooms.length && !config.invitation && !store.problem;

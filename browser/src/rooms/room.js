@@ -53,7 +53,7 @@ export class Room {
   #inquired = 0;
   #saying = Promise.resolve();
   #recovering = Promise.resolve();
-  /** @type {Set<{ peer: string }>} The questions for a notice that have not ended. */
+  /** @type {Set<{ connection: { peer: string } }>} The questions for a notice that have not ended. */
   #questions = new Set();
   #asked = 0;
   #announced = 0;
@@ -125,8 +125,9 @@ export class Room {
     const { pendingPeers, book } = this.#client.swarm;
     const mayHaveNotice = (/** @type {{ peer: string }} */ { peer }) => this.access.lists(peer) || book.isNamed(peer, this.name);
     const expected = pendingPeers.filter(mayHaveNotice);
-    if ([...this.#questions].some(mayHaveNotice) || expected.some(({ isConnected }) => isConnected)) return limits.NOTICE_TIMEOUT;
-    return this.#questions.size || expected.length ? limits.NOTICE_SETTLE : 0;
+    const asked = [...this.#questions].map(({ connection }) => connection).filter((connection) => !this.#proven.has(connection));
+    if (asked.some(mayHaveNotice) || expected.some(({ isConnected }) => isConnected)) return limits.NOTICE_TIMEOUT;
+    return asked.length || expected.length ? limits.NOTICE_SETTLE : 0;
   }
 
   /** Why nothing may go out, whoever is connected. Undefined if there is no such reason. */
@@ -456,7 +457,7 @@ export class Room {
   /** Asks a peer whether a private room has a newer notice. */
   async ask(connection) {
     if (!this.access || !connection.protocols.includes(notices.PROTOCOL)) return;
-    const question = { peer: connection.peer };
+    const question = { connection };
     this.#questions.add(question);
     await connection.ask(notices.PROTOCOL, (stream) => notices.ask(stream, connection, this)).catch(debug);
     this.#questions.delete(question);
