@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 from typing import NamedTuple
 
-from pylab.script import CACHE, ROOT, Skipped
+from pylab.script import ROOT, Skipped
 
 TARGET = "x86_64-unknown-linux-musl"
 RELEASES = {"0.1": "4240648", "0.2": "ade20ac"}
@@ -73,9 +73,8 @@ def of_today(warren: Path, target: Path, managers: list[str]) -> dict[str, Path]
 
 def roots() -> dict[str, Path]:
     """The root file systems that there are, by their package manager. apt comes first: its script builds warren."""
-    if not (CACHE / "debian.complete").exists():
-        subprocess.run([ROOT / "cross/debian/boot", os.devnull], check=False)
-    found = {"apt": CACHE / "debian"} if (CACHE / "debian.complete").exists() else {}
+    debian = subprocess.run([ROOT / "cross/debian/boot", "--tree"], stdout=subprocess.PIPE, text=True).stdout.strip()
+    found = {"apt": Path(debian)} if os.path.isdir(debian) else {}
     if openwrt := subprocess.run([ROOT / "openwrt/tests/root"], stdout=subprocess.PIPE, text=True).stdout.strip():
         found |= {manager: Path(openwrt, manager) for manager in ("opkg", "apk")}
     return found
