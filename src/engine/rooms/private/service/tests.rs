@@ -133,6 +133,31 @@ fn two_owners_that_remove_the_same_laptop_need_no_code() {
 }
 
 #[test]
+fn the_code_ends_a_dispute_with_an_owner_that_was_removed_during_a_recovery() {
+    let mut family = Family::new(&[Role::Owner, Role::Owner, Role::Member]);
+    family.part(&[EVE, PI]);
+    family.recover(EVE, &[], &[]);
+    for removed in [PI, BOB] {
+        family.remove(LAPTOP, removed);
+        family.settle();
+    }
+    // The recovery's notice still lists Bob as an owner. He knows of the Pi's removal, and merges it as the laptop does.
+    let (sent, _) = family.sent(EVE);
+    for owner in [LAPTOP, BOB] {
+        let news = News { notice: &sent.notice, lineage: &sent.lineage, ..News::default() };
+        let event = family.nodes[owner].update(&room(), news).expect("a new notice");
+        family.nodes[owner].on_update(&room(), event, None);
+    }
+    family.part(&[BOB, PI]);
+    family.part(&[PI]);
+    assert!(family.mergers.contains(&BOB));
+    assert_eq!(family.access(LAPTOP).and_then(Access::hold), Some(Hold::Dispute));
+    family.recover(EVE, &[], &[]);
+    family.part(&[]);
+    family.assert_together(&[LAPTOP, EVE]);
+}
+
+#[test]
 fn a_removed_owner_returns_as_a_member_by_a_new_invitation() {
     let mut family = family();
     family.remove(PI, LAPTOP);

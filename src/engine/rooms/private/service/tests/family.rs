@@ -28,6 +28,8 @@ pub(super) struct Family {
     pub(super) code: RecoveryCode,
     /// What the clock of each showed at the start.
     pub(super) clocks: Vec<Timestamp>,
+    /// The nodes that have made a succession by themselves, to merge a fork or to end a dispute.
+    pub(super) mergers: Vec<usize>,
     began: Instant,
     pub(super) now: Instant,
 }
@@ -65,9 +67,9 @@ impl Family {
     }
 
     fn founded() -> Self {
-        let ((nodes, secrets, sides, clocks), now) = (Default::default(), Instant::now());
+        let ((nodes, secrets, sides, clocks, mergers), now) = (Default::default(), Instant::now());
         let code = RecoveryCode { room: [0; 16], seed: [0; 16].into() };
-        let mut family = Family { nodes, secrets, sides, clocks, code, began: now, now };
+        let mut family = Family { nodes, secrets, sides, clocks, code, mergers, began: now, now };
         family.add_node();
         let time = family.time(0);
         family.nodes[0].found_room(&room(), time).expect("a new room");
@@ -185,8 +187,11 @@ impl Family {
     pub(super) fn step(&mut self) {
         self.now += STEP;
         for at in 0..self.nodes.len() {
-            let time = self.time(at);
+            let (time, links) = (self.time(at), self.links(at));
             self.nodes[at].poll(time, self.now);
+            if self.links(at) > links {
+                self.mergers.push(at);
+            }
             if std::iter::from_fn(|| self.nodes[at].next_event()).count() > 0 {
                 self.announce(at);
             }
@@ -224,6 +229,10 @@ impl Family {
             );
             assert!(access.is_keeper() || first.grants(&self.peer(at)), "{at}");
         }
+    }
+
+    fn links(&self, at: usize) -> usize {
+        self.access(at).map_or(0, |access| access.lineage.keys().skip(1).count())
     }
 
     fn change(&mut self, owner: usize, change: &Change) {
