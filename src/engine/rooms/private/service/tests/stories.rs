@@ -90,9 +90,7 @@ impl Story {
             story.removed.contains(at) || (0..=TRUSTEE).any(is_unknown)
         };
         let has_owner = story.family.nodes.iter().any(|node| node.owned(&room()).is_ok());
-        // A removed owner also makes a removal when it merges a fork that has one.
-        let has_removed_merger = story.family.mergers.iter().any(|at| story.removed.contains(at));
-        if !has_owner && (has_removed_merger || story.removers.iter().any(is_suspect)) {
+        if !has_owner && story.removers.iter().any(is_suspect) {
             story.recover();
             story.run(40);
         }
