@@ -107,11 +107,12 @@ impl Access {
             return updated;
         }
         let is_from_member = news.from.is_none_or(|peer| self.lists(peer));
-        if is_from_member {
-            let rival = updated.is_err().then(|| self.open_fork(news.notice, None, own)).flatten();
-            if let Some(rival) = rival.filter(|rival| self.lineage.heads().contains(&&*rival.signer)) {
-                self.add_fork(rival);
-            }
+        if updated.is_err()
+            && let Some(rival) = self.open_fork(news.notice, None, own)
+            && self.lineage.heads().contains(&&*rival.signer)
+            && (is_from_member || self.is_harmless(&rival.state))
+        {
+            self.add_fork(rival);
         }
         self.take_forks(news.forks, is_from_member, own);
         Ok(match updated.unwrap_or(Update::Nothing) {
@@ -228,6 +229,17 @@ impl Access {
 
     fn forks(&self) -> &[Fork] {
         self.member().map_or(&[], |keys| &keys.forks)
+    }
+
+    /// Whether a merge with a rival would leave the roster as it is, and add no earlier key. Such a rival may come from a
+    /// removed owner, whose node has merged the removal of another owner before it heard of its own.
+    fn is_harmless(&self, rival: &State) -> bool {
+        let Some(keys) = self.member() else { return false };
+        let mut merged = keys.roster().clone();
+        merged.merge_removals(rival, self.lineage.recovery_number());
+        merged.intersect(rival);
+        merged.is_like(keys.roster())
+            && rival.past.iter().all(|key| keys.ring.iter().any(|epoch| epoch.secret()[..] == key[..]))
     }
 
     /// Anybody may bring a fork under the present owners' key, since no removed owner can have signed that.

@@ -133,7 +133,7 @@ fn two_owners_that_remove_the_same_laptop_need_no_code() {
 }
 
 #[test]
-fn the_code_ends_a_dispute_with_an_owner_that_was_removed_during_a_recovery() {
+fn the_merge_of_an_owner_that_was_removed_during_a_recovery_needs_no_code() {
     let mut family = Family::new(&[Role::Owner, Role::Owner, Role::Member]);
     family.part(&[EVE, PI]);
     family.recover(EVE, &[], &[]);
@@ -151,10 +151,22 @@ fn the_code_ends_a_dispute_with_an_owner_that_was_removed_during_a_recovery() {
     family.part(&[BOB, PI]);
     family.part(&[PI]);
     assert!(family.mergers.contains(&BOB));
-    assert_eq!(family.access(LAPTOP).and_then(Access::hold), Some(Hold::Dispute));
-    family.recover(EVE, &[], &[]);
     family.part(&[]);
     family.assert_together(&[LAPTOP, EVE]);
+}
+
+#[test]
+fn a_succession_that_only_a_removed_owner_has_removes_nobody() {
+    let mut family = Family::new(&[Role::Owner, Role::Owner, Role::Member]);
+    family.part(&[LAPTOP]);
+    family.remove(PI, LAPTOP);
+    family.settle();
+    family.remove(LAPTOP, BOB);
+    family.part(&[]);
+    for member in [PI, EVE] {
+        let access = family.access(member).expect("a member");
+        assert!(access.hold() == Some(Hold::Dispute) && access.lists(&family.peer(BOB)));
+    }
 }
 
 #[test]
