@@ -72,7 +72,7 @@ impl View<'_, '_> {
         }
         let until = next.unwrap_or(until);
         // The one window of 0.2 may have more than an answer holds. Its latest messages get their data.
-        let (mut entries, mut left) = (Vec::new(), limits::ANSWER_BYTES as i64);
+        let (mut entries, mut left) = (Vec::with_capacity(marks.len()), limits::ANSWER_BYTES as i64);
         for mark in marks.iter().rev().filter(|mark| mark.time < until) {
             left = left.saturating_sub(mark.size);
             entries.extend(self.message(room, mark.seq, left >= 0)?);
