@@ -357,11 +357,12 @@ impl Router {
         if peer.branch.is_known {
             return self.offer(id, topics, age, now);
         }
+        let tag = tag_of(id);
         let (mut latest, mut bytes) = (Vec::new(), peer.queue.bytes(Origin::Answer));
         for entry in self.store.since(age, now) {
             // It would take its own message for a forgery.
-            let is_its_own = entry.author == tag_of(id) || entry.from == Origin::Peer(peer.number);
-            if topics.contains(entry.topic) && !is_its_own {
+            let is_its_own = entry.author == tag || entry.from == Origin::Peer(peer.number);
+            if topics.contains(entry.topic) && !is_its_own && peer.lacks(entry.topic, &entry.message) {
                 bytes += entry.message.size();
                 if bytes > limits::ANSWER_BYTES {
                     break;
