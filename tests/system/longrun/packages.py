@@ -75,6 +75,8 @@ def roots() -> dict[str, Path]:
     """The root file systems that there are, by their package manager. apt comes first: its script builds warren."""
     debian = subprocess.run([ROOT / "cross/debian/boot", "--tree"], stdout=subprocess.PIPE, text=True).stdout.strip()
     found = {"apt": Path(debian)} if os.path.isdir(debian) else {}
+    if debian.startswith("skipped"):
+        print(debian)
     if openwrt := subprocess.run([ROOT / "openwrt/tests/root"], stdout=subprocess.PIPE, text=True).stdout.strip():
         found |= {manager: Path(openwrt, manager) for manager in ("opkg", "apk")}
     return found
