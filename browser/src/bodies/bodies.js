@@ -128,9 +128,9 @@ export class Bodies {
     const name = nameOf(room.name, id), known = this.#fetches.get(name);
     if (known) return known;
     const body = new Body(id), watchers = new Set();
-    const whole = this.#search(room, body, () => watchers.forEach((watcher) => watcher(body.done))).then(() => {
-      this.#shelf.put(name, body);
-      return body;
+    const whole = this.#search(room, body, () => watchers.forEach((watcher) => watcher(body.done))).then((found) => {
+      this.#shelf.put(name, found);
+      return found;
     }).finally(() => this.#fetches.delete(name));
     this.#fetches.set(name, { body, whole, watchers });
     return { body, whole, watchers };
@@ -151,8 +151,11 @@ export class Bodies {
       for (const connection of holders) {
         const onError = (/** @type {Error} */ error) => (error instanceof wire.Lie ? void liars.add(connection.peer) : debug(error));
         statuses.push(await wire.get(connection, room, body, onPiece).catch(onError));
-        if (body.isWhole) return;
+        if (body.isWhole) return body;
       }
+      // On a busy device, the browser's database may have opened only now.
+      const stored = await this.held(room, body);
+      if (stored) return stored;
       const now = Date.now();
       if (body.count > before || statuses.includes(wire.FETCHES)) active = now;
       idle = body.count > before ? 0 : idle + 1;
