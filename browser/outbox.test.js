@@ -151,3 +151,23 @@ test("a page that was away gets what was said meanwhile, also with what 0.3 has 
     assert.ok(phone.room.log.since(soon) >= START + 14 * DAY, "the holiday is not compared for ever");
   }
 });
+
+test("to confirm a line, a page compares nothing older than that line", async (t) => {
+  const { phone, other, settle } = begin(t);
+  other.meet(new Page(3));
+  await other.send("earlier");
+  await settle(other);
+  phone.meet(other);
+  await settle(phone);
+  await other.send("unheard");
+  await settle(other);
+  phone.reader = undefined;
+  await phone.send("lost on the way");
+  await settle(phone);
+  assert.deepEqual(await phone.waiting(), []);
+  assert.equal(other.texts.at(-1), "lost on the way");
+  assert.ok(!phone.texts.includes("unheard"));
+  phone.room.onNeighbour(phone.neighbours[0]);
+  await settle(phone);
+  assert.deepEqual(phone.texts.toSorted(), ["earlier", "lost on the way", "unheard"]);
+});

@@ -10,10 +10,10 @@ export const PROTOCOL = "/warren/history/1.0.0";
 const Hello = message({ topic: [1, string], nonce: [2, bytes], since: [3, fixed64], digest: [4, bytes], proof: [6, bytes] });
 const Step = message({ ranges: [1, bytes], wanted: [2, bytes], envelopes: [3, bytes], handled: [4, uint] });
 
-const hello = (room, peer) => ({
+const hello = (room, peer, since = 0) => ({
   topic: room.topic,
   nonce: random(16),
-  since: BigInt(room.log.since(Date.now())),
+  since: BigInt(Math.max(since, room.log.since(Date.now()))),
   proof: room.access?.proof(peer),
 });
 const mayRead = (room, peer, { proof }) => !room.access || room.access.accepts(peer, proof);
@@ -65,9 +65,9 @@ class Side {
   }
 }
 
-/** Returns whether both have the same now: one exchange carries only so much. */
-export async function ask(stream, connection, room) {
-  const own = hello(room, connection.peer);
+/** Compares the messages from the time `since` on. Returns whether both have the same now: one exchange carries only so much. */
+export async function ask(stream, connection, room, since) {
+  const own = hello(room, connection.peer, since);
   stream.send(Hello, own);
   const other = await stream.receive(Hello);
   ensure(mayRead(room, connection.peer, other), "the peer is no member");

@@ -47,6 +47,8 @@ export class Room {
   /** The connections whose proof was that of a keeper. */
   #keeping = new WeakSet();
   #comparing = new WeakSet();
+  /** The connections on which only the time since the outbox's oldest line is being compared. */
+  #inquiring = new WeakSet();
   /** Counts the times that a neighbour was asked for missing messages, so that each has its turn. */
   #rounds = 0;
   /** When histories were last compared for the sake of the outbox. */
@@ -194,8 +196,16 @@ export class Room {
     if (!isDue || !neighbours.length || Math.abs(now - this.#inquired) < limits.HISTORY_RETRY) return;
     this.#inquired = now;
     const able = neighbours.filter(({ protocols }) => protocols.includes(history.PROTOCOL));
-    if (able.length) this.#compare(able[this.#rounds++ % able.length]);
+    if (able.length) this.#inquireByHistory(able[this.#rounds++ % able.length]);
     else this.#inquireByPing(neighbours[0]);
+  }
+
+  // Leaves out what is older than the outbox, since a node needs megabytes to compare all that a page remembers.
+  async #inquireByHistory(connection) {
+    if (this.#comparing.has(connection) || this.#inquiring.has(connection)) return;
+    this.#inquiring.add(connection);
+    await this.#exchange(connection, Math.min(...this.outbox.unconfirmed.map(({ ms }) => ms)));
+    this.#inquiring.delete(connection);
   }
 
   // A neighbour that keeps no history can only show that its connection has outlasted the lines.
@@ -435,18 +445,25 @@ export class Room {
   async #compare(connection) {
     if (!connection.protocols.includes(history.PROTOCOL) || this.#comparing.has(connection)) return;
     this.#comparing.add(connection);
-    const exchange = (stream) => history.ask(stream, connection, this), { unconfirmed } = this.outbox;
-    for (let tries = 0; tries < limits.HISTORY_TRIES && connection.isOpen && this.topic; tries++) {
+    const began = await this.#exchange(connection, 0);
+    if (began) {
+      if (this.#order.giveUp(began, connection.peer)) this.#client.onChange();
+      if (!connection.isPage) this.log.reach.onCaughtUp(began);
+    }
+    this.#comparing.delete(connection);
+  }
+
+  /** Compares the messages from the time `since` on until both sides have the same. Returns when that try began, or 0. */
+  async #exchange(connection, since) {
+    const exchange = (stream) => history.ask(stream, connection, this, since), { unconfirmed } = this.outbox;
+    let agreed = 0;
+    for (let tries = 0; !agreed && tries < limits.HISTORY_TRIES && connection.isOpen && this.topic; tries++) {
       const began = Date.now();
-      if (await connection.ask(history.PROTOCOL, exchange, limits.HISTORY_TIMEOUT).catch(debug)) {
-        if (this.#order.giveUp(began, connection.peer)) this.#client.onChange();
-        if (!connection.isPage) this.log.reach.onCaughtUp(began);
-        break;
-      }
-      await pause(limits.HISTORY_RETRY);
+      if (await connection.ask(history.PROTOCOL, exchange, limits.HISTORY_TIMEOUT).catch(debug)) agreed = began;
+      else await pause(limits.HISTORY_RETRY);
     }
     if (connection.isOpen) this.#onCompared(unconfirmed);
-    this.#comparing.delete(connection);
+    return agreed;
   }
 
   askAll() {
