@@ -171,3 +171,11 @@ test("to confirm a line, a page compares nothing older than that line", async (t
   await settle(phone);
   assert.deepEqual(phone.texts.toSorted(), ["earlier", "lost on the way", "unheard"]);
 });
+
+test("a comparison of recent messages names its window, and a whole one does not", async (t) => {
+  const { phone } = begin(t), windows = [];
+  const stream = { send: (_, { window }) => windows.push(Buffer.from(window)), receive: () => Promise.reject(new Error("closed")) };
+  for (const since of [START, 0]) await assert.rejects(history.ask(stream, {}, phone.room, since), /closed/);
+  assert.deepEqual(windows.map(({ length }) => length), [64, 0]);
+  assert.deepEqual([0, 8].map((at) => windows[0].readBigUInt64BE(at)), [BigInt(START) << 16n, 2n ** 64n - 1n]);
+});

@@ -7,14 +7,28 @@ import { msOf } from "./envelope.js";
 import { initiate, order, reconcile } from "./ranges.js";
 
 export const PROTOCOL = "/warren/history/1.0.0";
-const Hello = message({ topic: [1, string], nonce: [2, bytes], since: [3, fixed64], digest: [4, bytes], proof: [6, bytes] });
+const Hello = message({
+  topic: [1, string], nonce: [2, bytes], since: [3, fixed64], digest: [4, bytes], proof: [6, bytes], window: [7, bytes],
+});
 const Step = message({ ranges: [1, bytes], wanted: [2, bytes], envelopes: [3, bytes], handled: [4, uint] });
+
+const UNLIMITED = 2n ** 64n - 1n;
+
+/**
+ * All messages from a time on: src/engine/rooms/history/window.rs. Without a window, a node reads its whole history, and
+ * concludes afterwards that the page has nothing more for it.
+ */
+function windowFrom(ms) {
+  const words = { from: BigInt(ms) << 16n, until: UNLIMITED, needed: 0, budget: UNLIMITED, bytes: 0, flags: 0, run: 0, numbers: 0 };
+  return concat(...Object.values(words).map((word) => bigEndian(word, 8)));
+}
 
 const hello = (room, peer, since = 0) => ({
   topic: room.topic,
   nonce: random(16),
   since: BigInt(Math.max(since, room.log.since(Date.now()))),
   proof: room.access?.proof(peer),
+  window: since ? windowFrom(since) : EMPTY,
 });
 const mayRead = (room, peer, { proof }) => !room.access || room.access.accepts(peer, proof);
 
