@@ -8,6 +8,7 @@ import "./outbox.test.js";
 import "./privacy.test.js";
 import "./reading.test.js";
 import "./revisions.test.js";
+import "./shelf.test.js";
 import "./succession.test.js";
 import { base58, base64url, bigEndian, concat, delimited, fromBase58, hex, littleEndian, random } from "./src/bytes.js";
 import { Client } from "./src/client.js";

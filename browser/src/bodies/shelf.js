@@ -24,16 +24,21 @@ export class Shelf {
   #stored = new Map();
   /** @type {IDBDatabase | undefined} */
   #database;
-  #opened;
+  /** Settles when the database has opened or failed, which may be never. */
+  #opening;
+  /** Settles at the same time, or earlier if that takes too long. */
+  #waiting;
   #isPinned;
 
   /** @param {(name: string) => boolean} isPinned Whether a body must stay, because no other peer has it yet. */
   constructor(isPinned) {
     this.#isPinned = isPinned;
-    this.#opened = globalThis.indexedDB && timeout(limits.CHECK_TIMEOUT, this.#open()).catch(debug);
+    this.#opening = this.#open().catch(debug);
+    this.#waiting = timeout(limits.CHECK_TIMEOUT, this.#opening).catch(debug);
   }
 
   async #open() {
+    if (!globalThis.indexedDB) return;
     const request = indexedDB.open(DATABASE, VERSION);
     request.onupgradeneeded = () => request.result.createObjectStore(TABLE);
     this.#database = await result(request);
@@ -53,6 +58,16 @@ export class Shelf {
     }
   }
 
+  /**
+   * Changes the database once it is open, however late that is. The caller does not wait for a late one.
+   * @param {() => unknown} work
+   */
+  async #change(work) {
+    const done = this.#opening.then(work);
+    await this.#waiting;
+    if (this.#database) await done;
+  }
+
   /** @param {string} name */
   has(name) {
     return this.#memory.has(name) || this.#stored.has(name);
@@ -64,7 +79,7 @@ export class Shelf {
    * @returns {Promise<Body | undefined>}
    */
   async get(name, id) {
-    await this.#opened;
+    await this.#waiting;
     let body = this.#memory.get(name);
     const time = this.#stored.get(name);
     if (!body && time) body = await Body.verify(id, await this.#use((table) => table.get([time, name]))).catch(() => undefined);
@@ -77,26 +92,36 @@ export class Shelf {
    * @param {string} name
    * @param {Body} body
    */
-  async put(name, body) {
+  put(name, body) {
     this.#hold(name, body);
-    await this.#opened;
-    const time = Date.now();
-    if (!this.#database || this.#stored.has(name)) return;
+    return this.#change(() => this.#store(name));
+  }
+
+  /** @param {string} name */
+  async #store(name) {
+    const body = this.#memory.get(name), time = Date.now();
+    if (!body || !this.#database || this.#stored.has(name)) return;
     this.#stored.set(name, time);
     this.#tidy();
     if (!(await this.#use((table) => table.put(body.bytes, [time, name])))) this.#stored.delete(name);
   }
 
   /** @param {string} name */
-  async remove(name) {
-    await this.#opened;
-    this.#drop(name);
+  remove(name) {
+    return this.#forget((other) => other === name);
   }
 
   /** @param {string} room */
-  async dropRoom(room) {
-    await this.#opened;
-    for (const name of [...this.#memory.keys(), ...this.#stored.keys()]) if (name.endsWith(` ${room}`)) this.#drop(name);
+  dropRoom(room) {
+    return this.#forget((name) => name.endsWith(` ${room}`));
+  }
+
+  /** @param {(name: string) => boolean} isUnwanted */
+  #forget(isUnwanted) {
+    for (const name of this.#memory.keys()) if (isUnwanted(name)) this.#memory.delete(name);
+    return this.#change(() => {
+      for (const name of this.#stored.keys()) if (isUnwanted(name)) this.#unstore(name);
+    });
   }
 
   /**
@@ -127,8 +152,13 @@ export class Shelf {
 
   /** @param {string} name */
   #drop(name) {
-    const time = this.#stored.get(name);
     this.#memory.delete(name);
+    this.#unstore(name);
+  }
+
+  /** @param {string} name */
+  #unstore(name) {
+    const time = this.#stored.get(name);
     this.#stored.delete(name);
     if (time) this.#use((table) => table.delete([time, name]));
   }
