@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import "./bodies.test.js";
 import "./face.test.js";
+import "./log.test.js";
 import "./order.test.js";
 import "./outbox.test.js";
 import "./privacy.test.js";

@@ -79,6 +79,8 @@ export class Log {
       author, nick, time, lead, shownAt: former?.shownAt ?? shownAt(time, now, lead), kind, text, parts, large, isRecovered, share, size,
       ...version, reply: reply.slice(), corrections: corrections.slice(), isCorrection: corrects.length > 0,
       data: data?.slice(),
+      // Timestamps do not tell which line is the oldest: they can start lower again when a wrong clock is set.
+      saidAt: former?.saidAt ?? (isRecovered ? shownAt(time, now, lead) : now),
     };
     this.entries.splice(before + 1, 0, entry);
     this.#count(share, size);
@@ -89,7 +91,7 @@ export class Log {
   /** The data of the latest chat, within so many bytes. */
   latest(bytes, now) {
     const chat = this.entries.filter(({ data, kind, time }) => data && kind !== DATA && msOf(time) >= this.since(now));
-    return chat.reverse().filter(({ size }) => (bytes -= size) >= 0).map(({ data }) => data);
+    return chat.sort((a, b) => a.saidAt - b.saidAt).reverse().filter(({ size }) => (bytes -= size) >= 0).map(({ data }) => data);
   }
 
   /** Keeps only the ID of a replaced message, and returns the entry that it had. */
@@ -109,7 +111,11 @@ export class Log {
   // The author with the most loses its oldest.
   #evict() {
     const most = Math.max(...this.#shares.values());
-    const [{ share, size }] = this.entries.splice(this.entries.findIndex((entry) => this.#shares.get(entry.share) === most), 1);
+    let oldest;
+    for (const entry of this.entries) {
+      if ((!oldest || entry.saidAt < oldest.saidAt) && this.#shares.get(entry.share) === most) oldest = entry;
+    }
+    const [{ share, size }] = this.entries.splice(this.entries.indexOf(oldest), 1);
     this.#count(share, -size);
     if (!this.#shares.get(share)) this.#shares.delete(share);
   }
