@@ -106,7 +106,7 @@ pub(crate) async fn ask(
     link: Option<Link>,
     ended: &mut Ended,
 ) -> io::Result<()> {
-    let (sweep, window, has_last) = (ended.sweep.unwrap_or(Sweep::ALL), own.window, own.has_last);
+    let (sweep, mut window, mut has_last) = (ended.sweep.unwrap_or(Sweep::ALL), own.window, own.has_last);
     let mut sent: Option<Vec<MessageId>> = None;
     let (hello, answer) = loop {
         let is_rest = sent.is_some();
@@ -130,7 +130,12 @@ pub(crate) async fn ask(
                 own = Remembered::default();
                 sent = Some(by_numbers::compare(&mut stream, link, (answer.request, window), ended).await?);
                 if ended.has_more_lines() {
-                    return stream.close().await;
+                    if sweep.terms.is_some() {
+                        return stream.close().await;
+                    }
+                    // The first exchange of a sweep fetches the unnumbered lines too, since an author wrote those before its
+                    // numbered ones. Retained values wait for the last exchange, or they would overtake the lines.
+                    (window.only_fetches, has_last) = (true, false);
                 }
             }
             // It runs an older version now. The next exchange has a window.
@@ -154,7 +159,7 @@ pub(crate) async fn ask(
     ended.until = if has_last { own.window.until } else { own.window.until.max(common) };
     let entries = own.since(common, has_last);
     if let Some(mut side) = Initiator::new(hello, &answer, entries)? {
-        if sweep.has_pushed || ended.has_pushed {
+        if sweep.has_pushed || ended.has_pushed || window.only_fetches {
             side.push_nothing();
         }
         while let Some(step) = side.next_step() {

@@ -3,7 +3,8 @@
 //!
 //! If both greetings have a `request`, each side sends its runs, reads the other's, and sends its wants. Then the responder
 //! sends the wanted lines, and the initiator does. After that they greet again, and compare the rest by time: retained values,
-//! and messages without numbers. Each part is a [`Step`](super::sync::Step), and all its numbers are varints:
+//! and messages without numbers. If the lines take several exchanges, only the first and the last of those have that second
+//! greeting. Each part is a [`Step`](super::sync::Step), and all its numbers are varints:
 //!
 //! ```text
 //! request = id, changes, age           the checkpoint in the other's ledger; runs whose last line is older are not wanted

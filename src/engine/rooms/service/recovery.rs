@@ -425,7 +425,8 @@ fn tell_order(order: &mut Order, received: &Received, is_last: bool, now: Instan
     }
     if is_complete {
         order.on_compared(ended.until, now);
-    } else if ended.has_more_lines() {
+    } else if ended.has_more_lines() && ended.sweep.is_some() {
+        // A neighbour that sends lines unasked leaves out the unnumbered ones before them.
         order.on_fetched(latest, now);
     }
     if is_last && ended.sweep.is_some() {

@@ -30,4 +30,5 @@ mod receipts;
 mod revisions;
 mod skews;
 mod story;
+mod upgrades;
 mod versions;

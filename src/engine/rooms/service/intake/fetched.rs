@@ -42,7 +42,7 @@ pub(crate) struct Received {
     pub(crate) ended: Ended,
     /// How many envelopes have been validated so far.
     done: usize,
-    /// The latest timestamp among the envelopes.
+    /// The latest timestamp among the envelopes. If more numbered lines are to come, only numbered ones count.
     pub(crate) latest: Timestamp,
     pub(crate) has_news: bool,
     paces: AuthorRates,
@@ -72,9 +72,10 @@ impl Received {
         dated.sort_by_key(|(time, _)| *time);
         let recent = clocks.time().back(limits::SPREADING);
         ended.envelopes.extend(dated.iter_mut().map(|(_, (data, _))| std::mem::take(data)));
+        let latest = dated.iter().rfind(|(_, (_, said))| said.is_some() || !ended.has_more_lines());
         Received {
             done: 0,
-            latest: dated.last().map_or_else(Timestamp::default, |(time, _)| *time),
+            latest: latest.map_or_else(Timestamp::default, |(time, _)| *time),
             has_news: false,
             datings: dated.iter().map(|(_, (_, said))| *said).collect(),
             lasted: millis(clocks.now() - ended.began),

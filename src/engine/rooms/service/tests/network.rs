@@ -45,7 +45,7 @@ pub(super) struct Network {
 }
 
 pub(super) struct Machine {
-    key: Keypair,
+    pub(super) key: Keypair,
     pub(super) id: PeerId,
     keep_bytes: usize,
     /// How far its clock is ahead.
