@@ -2,9 +2,11 @@
 
 use super::{
     Work,
+    books::Share,
     failure::{Failure, Result},
     limits,
     rows::{RoomId, cost_of},
+    sql::numbers_of,
     walk::Direction,
 };
 use crate::{base::model::dating::Steady, engine::rooms::history::limits::HISTORY_EVICTED};
@@ -33,14 +35,43 @@ impl Work<'_> {
         }
         let rooms = self.books.all().filter(|(_, tally)| tally.total.count > 0);
         let Some((room, _)) = rooms.max_by_key(|(_, tally)| tally.total.cost) else { return Ok(false) };
-        let victims = self.victims(room, most)?;
-        self.remove(room, &victims, true)?;
+        let shares = self.books.largest_shares(&self.sql, room, 2)?;
+        let Some(largest) = shares.first() else { return Ok(false) };
+        let mut victims = self.dated_ahead(room, largest, most)?;
+        // A wrong time must not become the time since which the history is whole.
+        let has_true_times = victims.is_empty();
+        if has_true_times {
+            victims = self.oldest(room, largest, shares.get(1), most)?;
+        }
+        self.space.has_evicted |= !victims.is_empty();
+        self.remove(room, &victims, has_true_times)?;
         Ok(!victims.is_empty())
     }
 
-    fn victims(&self, room: RoomId, most: usize) -> Result<Vec<[i64; 1]>> {
-        let (tally, shares) = (self.books.tally(room), self.books.largest_shares(&self.sql, room, 2)?);
-        let (Some(largest), mut victims) = (shares.first(), Vec::new()) else { return Ok(Vec::new()) };
+    /// The numbered lines with a share's highest timestamps, if they were here before the line with its lowest timestamp was
+    /// said. That happens when a clock that was days ahead is corrected.
+    fn dated_ahead(&self, room: RoomId, share: &Share, most: usize) -> Result<Vec<[i64; 1]>> {
+        let text = "SELECT said FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time";
+        let (said, mut lines) = (self.sql.number(text, &[&room, &share.id])?, Vec::new());
+        let text = "SELECT seq, run != 0 AND arrived < ? FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time DESC";
+        self.sql.each(text, &[&said, &room, &share.id], &mut |row| {
+            let [seq, is_older] = numbers_of(row)?;
+            if is_older != 0 {
+                lines.push([seq]);
+            }
+            Ok(is_older != 0 && lines.len() < most)
+        })?;
+        Ok(lines)
+    }
+
+    fn oldest(
+        &self,
+        room: RoomId,
+        largest: &Share,
+        second: Option<&Share>,
+        most: usize,
+    ) -> Result<Vec<[i64; 1]>> {
+        let (tally, mut victims) = (self.books.tally(room), Vec::new());
         // In a crowd of authors with a message or two, the largest share is no flooder's. The oldest of the crowd go.
         if largest.cost < tally.total.cost / HISTORY_EVICTED as i64 {
             let (mean, mut seen) = (tally.total.cost / tally.shares.max(1) as i64, 0);
@@ -55,7 +86,7 @@ impl Work<'_> {
         }
         if victims.is_empty() {
             // Equal shares take turns, a small part at a time.
-            let mut excess = (largest.cost - shares.get(1).map_or(0, |second| second.cost))
+            let mut excess = (largest.cost - second.map_or(0, |second| second.cost))
                 .max(largest.cost / HISTORY_EVICTED as i64);
             let text = "SELECT seq, ifnull(size, 0) FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time";
             self.sql.each(text, &[&room, &largest.id], &mut |row| {

@@ -152,7 +152,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Removes the first of these messages, and as many others as fit into a step. `is_early`: their age is not over.
+    /// Removes the first of these messages, and as many others as fit into a step. `is_early`: their age is not over, and the
+    /// history counts as whole only after their times.
     pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], is_early: bool) -> Result<()> {
         let (mut left, mut runs) = (self.space.step_bytes(), Vec::new());
         for [seq] in messages {
@@ -166,7 +167,6 @@ impl Work<'_> {
                 let tally = self.books.edit(room);
                 tally.evicted_ms = tally.evicted_ms.max(Some(shown as u64));
                 tally.evicted = tally.evicted.max(arrived);
-                self.space.has_evicted = true;
             }
             if !self.spend(&mut left, size) {
                 break;

@@ -24,7 +24,7 @@ pub(super) enum Measure {
     Count,
 }
 
-/// For each author, what it has and up to which time its messages do not fit.
+/// For each author, what it may keep and up to which time its messages do not fit.
 pub(super) struct Cutoffs {
     authors: FlatMap<Author, (usize, Timestamp)>,
     measure: Measure,
@@ -42,7 +42,14 @@ impl Measure {
 
 impl Cutoffs {
     pub(super) fn of(&self, author: Author) -> Timestamp {
-        self.authors.get(&self.measure.share_of(author)).map_or(Timestamp::default(), |(_, cutoff)| *cutoff)
+        self.get(author).1
+    }
+
+    fn get(&self, author: Author) -> (usize, Timestamp) {
+        self.authors
+            .get(&self.measure.share_of(author))
+            .copied()
+            .unwrap_or((usize::MAX, Timestamp::default()))
     }
 }
 
@@ -83,12 +90,23 @@ impl Log {
     }
 
     /// Drops messages until the rest takes `most` bytes. They do not come back.
+    ///
+    /// Timestamps start lower again when a clock that was days ahead is corrected. A numbered line is therefore spared if it
+    /// was said after its author's highest timestamp had arrived. Another call may then be needed.
     pub(super) fn evict(&mut self, measure: Measure, most: usize) {
         let (cutoffs, mut evicted) = (self.cutoffs(measure, most), self.evicted);
+        for entry in &self.entries {
+            if let Some(share) = self.authors.get_mut(&entry.author) {
+                share.highest_arrived = entry.arrived.max(entry.said.at);
+            }
+        }
+        let has_lines = self.subjects.is_empty();
         self.remove_if(&mut |entry, share| {
-            let goes = entry.time <= cutoffs.of(entry.author);
+            let (kept, cutoff) = cutoffs.get(entry.author);
+            let is_spared = has_lines && entry.place.run != 0 && entry.said.at > share.highest_arrived;
+            let goes = measure.of(share.entries, share.bytes) > kept && !is_spared;
             if goes {
-                (share.removed, evicted) = (share.removed.max(entry.time), evicted.max(entry.time));
+                (share.removed, evicted) = (share.removed.max(cutoff), evicted.max(cutoff));
             }
             goes
         });

@@ -64,6 +64,22 @@ fn old_messages_are_forgotten_and_do_not_come_back() {
 }
 
 #[test]
+fn a_full_log_keeps_the_latest_lines_of_an_author_whose_clock_was_set_back() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    for n in 0..120 {
+        let (run, ahead) = if n < 100 { (2, 1 << 30) } else { (1, 0) };
+        let key = Key { time: at(ahead + n as u64), ..key(&ada, n) };
+        let mut entry = Entry::new(key, Some([0; 1000].into()));
+        (entry.place.run, entry.said.at, entry.arrived) = (run, n as Steady, n as Steady);
+        history.put(&room(), entry);
+    }
+    let mut ids = ids(&history);
+    ids.sort_unstable();
+    assert!(ids.len() > 25);
+    assert_eq!(ids, (120 - ids.len()..120).map(id).collect::<Vec<_>>());
+}
+
+#[test]
 fn what_does_not_fit_is_dropped_for_good_and_a_quiet_author_keeps_all() {
     let (mut history, ada, bob) = (History::new(KEEP), PeerId::random(), PeerId::random());
     add(&mut history, &bob, 0, 100);

@@ -40,6 +40,26 @@ fn a_flooder_evicts_only_its_own_oldest_messages_and_the_files_stay_within_the_b
 }
 
 #[test]
+fn lines_of_a_clock_that_was_ahead_go_before_their_authors_later_lines() {
+    let dir = TestDir::new();
+    let mut database = open_with(&dir, bounded(MB)).0;
+    let mut write = |numbers: std::ops::Range<u32>, ahead_ms: Steady| {
+        for number in numbers {
+            let mut entry = line(1, number, 4000);
+            entry.time = Timestamp::from_ms(entry.time.ms() + ahead_ms as u64);
+            (entry.said.at, entry.arrived) = (number.into(), number.into());
+            database.put(&den(), [Write::Add(entry)]);
+        }
+        database.numbers()
+    };
+    write(0..300, 400 * DAY);
+    let kept = write(300..350, 0);
+    assert!(kept.starts_with(&Vec::from_iter(300..350)) && kept.len() > 50, "{kept:?}");
+    let kept = write(350..600, 0);
+    assert_eq!(kept, Vec::from_iter(kept[0]..600));
+}
+
+#[test]
 fn of_a_crowd_of_authors_the_oldest_go_and_their_runs_do_not_fill_the_file() {
     let dir = TestDir::new();
     let mut database = open_with(&dir, bounded(MB)).0;
