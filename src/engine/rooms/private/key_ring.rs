@@ -25,6 +25,10 @@ impl KeyRing {
         [&self.present].into_iter().chain(&self.past)
     }
 
+    pub(super) fn has(&self, secret: &[u8]) -> bool {
+        self.iter().any(|epoch| epoch.secret() == secret)
+    }
+
     /// Whether the room has had so many epochs that notices may have dropped the oldest.
     pub(super) fn may_lack_old_epochs(&self) -> bool {
         self.past.len() >= limits::PRIVATE_EPOCHS
@@ -32,8 +36,7 @@ impl KeyRing {
 
     /// Appends the unknown `epochs` as the oldest ones, until the ring is full. `epochs` must have no duplicates.
     pub(super) fn keep(&mut self, epochs: Vec<Epoch>) {
-        let unknown =
-            epochs.into_iter().filter(|epoch| self.iter().all(|other| other.secret() != epoch.secret()));
+        let unknown = epochs.into_iter().filter(|epoch| !self.has(epoch.secret()));
         let unknown: Vec<Epoch> = unknown.take(limits::KEPT_EPOCHS.saturating_sub(self.past.len())).collect();
         self.past.extend(unknown);
     }

@@ -233,13 +233,12 @@ impl Access {
 
     /// Whether a merge with a rival would leave the roster as it is, and add no earlier key. Such a rival may come from a
     /// removed owner, whose node has merged the removal of another owner before it heard of its own.
-    fn is_harmless(&self, rival: &State) -> bool {
+    pub(super) fn is_harmless(&self, rival: &State) -> bool {
         let Some(keys) = self.member() else { return false };
         let mut merged = keys.roster().clone();
         merged.merge_removals(rival, self.lineage.recovery_number());
         merged.intersect(rival);
-        merged.is_like(keys.roster())
-            && rival.past.iter().all(|key| keys.ring.iter().any(|epoch| epoch.secret()[..] == key[..]))
+        merged.is_like(keys.roster()) && rival.past.iter().all(|key| keys.ring.has(key))
     }
 
     /// Anybody may bring a fork under the present owners' key, since no removed owner can have signed that.

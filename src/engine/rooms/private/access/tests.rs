@@ -122,6 +122,23 @@ fn a_removed_peer_reads_nothing_later_and_others_everything_earlier() {
 }
 
 #[test]
+fn a_rival_is_harmless_unless_it_lacks_a_member_or_brings_an_unknown_key() {
+    let (owner, mut access) = found();
+    let (guest, opened) = invite(&owner, &mut access, Role::Member);
+    say(&opened, &guest, &mut access).expect("reads");
+    change(&owner, &mut access, &Change::Tidy);
+    let keys = access.member().expect("a member");
+    let mut rival = keys.roster().clone();
+    rival.past.push(keys.ring.present().secret().to_vec());
+    assert!(access.is_harmless(&rival));
+    let mut with_key = rival.clone();
+    with_key.past.push(vec![7; 32]);
+    assert!(!access.is_harmless(&with_key));
+    rival.members.retain(|member| member.peer != guest.peer.to_bytes());
+    assert!(!access.is_harmless(&rival));
+}
+
+#[test]
 fn a_revoked_or_expired_invitation_opens_nothing() {
     let (owner, mut access) = found();
     let secret = access.invitation(Role::Member, TIME).expect("an owner");
