@@ -33,6 +33,12 @@ for (const [situation, old, fresh] of [
   });
 }
 
+test("a full log keeps a fetched line whose author's clock has fallen behind", () => {
+  const log = fullLog({});
+  log.add(line("new", NOW - HOUR + LINES, { lead: 2 * 3600, isRecovered: true }), random(BYTES), NOW);
+  assert.deepEqual([texts(log)[0], texts(log).at(-1)], ["old 1", "new"]);
+});
+
 test("older history does not push a line out of a full log", () => {
   const log = fullLog({}), before = texts(log);
   log.add(line("older", NOW - 2 * HOUR, { isRecovered: true }), random(BYTES), NOW);

@@ -21,7 +21,7 @@ export class Log {
   /** `{ id, time }` of the messages that an edit or a deletion has replaced. */
   #replaced = new Map();
   #onReplaced;
-  /** Bytes by author. Data counts apart, so that sensors do not push out chat. */
+  /** `{ bytes, entries }` by author. Data counts apart, so that sensors do not push out chat. */
   #shares = new Map();
   #bytes = 0;
   reach = new Reach(Date.now());
@@ -48,8 +48,8 @@ export class Log {
 
   /** Removes a message by its hexadecimal ID. It stays known, so no neighbour brings it back. */
   drop(messageId) {
-    const at = this.entries.findIndex(({ id }) => hex(id) === messageId);
-    if (at >= 0) for (const { share, size } of this.entries.splice(at, 1)) this.#count(share, -size);
+    const entry = this.entries.find(({ id }) => hex(id) === messageId);
+    if (entry) this.#remove(entry);
   }
 
   has(data) {
@@ -69,21 +69,20 @@ export class Log {
     }
     const former = rival && this.#retire(rival.id, time);
     const large = attachmentOf(message), texts = large ? undefined : textsOf(message);
-    const parts = texts?.map((text, at) => ({ author, nick, time, lead, kind: TEXT, text, id: lineId(id, at), isRecovered }));
+    const parts = texts?.map((text, at) => ({ author, nick, time, lead, place, kind: TEXT, text, id: lineId(id, at), isRecovered }));
     // An attachment is part of the conversation.
     const kind = parts || large ? TEXT : message.kind;
     for (const key of [name, hex(id)]) remember(this.#known, 8 * limits.HISTORY_ENTRIES, key, version);
     const share = kind === DATA ? `${author} data` : author, size = (data ?? utf8(text)).length;
-    const before = this.entries.findLastIndex((other) => byTime(other, { time, id }) < 0);
+    const shown = former?.shownAt ?? shownAt(time, now, lead);
     const entry = {
-      author, nick, time, lead, shownAt: former?.shownAt ?? shownAt(time, now, lead), kind, text, parts, large, isRecovered, share, size,
+      author, nick, time, lead, shownAt: shown, kind, text, parts, large, isRecovered, share, size,
       ...version, reply: reply.slice(), corrections: corrections.slice(), isCorrection: corrects.length > 0,
       data: data?.slice(),
-      // Timestamps do not tell which line is the oldest: they can start lower again when a wrong clock is set.
-      saidAt: former?.saidAt ?? (isRecovered ? shownAt(time, now, lead) : now),
+      arrivedAt: former?.arrivedAt ?? now,
+      saidAt: former?.saidAt ?? (isRecovered ? Math.min(shown, now) : now),
     };
-    this.entries.splice(before + 1, 0, entry);
-    this.#count(share, size);
+    this.#insert(entry);
     while (this.entries.length > limits.HISTORY_ENTRIES || this.#bytes > limits.LOG_BYTES) this.#evict();
     return entry;
   }
@@ -97,26 +96,33 @@ export class Log {
   /** Keeps only the ID of a replaced message, and returns the entry that it had. */
   #retire(id, time) {
     const entry = this.entries.find((other) => other.time === time && !compare(other.id, id));
-    if (entry) this.drop(hex(id));
+    if (entry) this.#remove(entry);
     remember(this.#replaced, limits.HISTORY_ENTRIES, hex(id), { id, time });
     this.#onReplaced?.({ id, large: entry?.large });
     return entry;
   }
 
-  #count(share, size) {
-    this.#bytes += size;
-    this.#shares.set(share, (this.#shares.get(share) ?? 0) + size);
+  #insert(entry) {
+    const share = this.#shares.get(entry.share) ?? { bytes: 0, entries: [] };
+    for (const entries of [this.entries, share.entries]) entries.splice(entries.findLastIndex((other) => byTime(other, entry) < 0) + 1, 0, entry);
+    this.#shares.set(entry.share, share);
+    share.bytes += entry.size;
+    this.#bytes += entry.size;
   }
 
-  // The author with the most loses its oldest.
+  #remove(entry) {
+    const share = this.#shares.get(entry.share);
+    for (const entries of [this.entries, share.entries]) entries.splice(entries.indexOf(entry), 1);
+    if (!share.entries.length) this.#shares.delete(entry.share);
+    share.bytes -= entry.size;
+    this.#bytes -= entry.size;
+  }
+
+  // The author with the most loses its lowest timestamp. Timestamps can start lower again when a wrong clock is corrected, so
+  // a line is spared if it was said after the author's highest timestamp had arrived.
   #evict() {
-    const most = Math.max(...this.#shares.values());
-    let oldest;
-    for (const entry of this.entries) {
-      if ((!oldest || entry.saidAt < oldest.saidAt) && this.#shares.get(entry.share) === most) oldest = entry;
-    }
-    const [{ share, size }] = this.entries.splice(this.entries.indexOf(oldest), 1);
-    this.#count(share, -size);
-    if (!this.#shares.get(share)) this.#shares.delete(share);
+    const { entries } = [...this.#shares.values()].reduce((largest, share) => (share.bytes > largest.bytes ? share : largest));
+    const { arrivedAt } = entries.at(-1);
+    this.#remove(entries.find(({ saidAt }) => saidAt <= arrivedAt));
   }
 }
