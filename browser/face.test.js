@@ -74,6 +74,13 @@ test("a new line is told as such, although its author's clock is behind", (t) =>
   assert.deepEqual([told("message", "text"), told("message", "history")], [["in time", "behind"], [undefined, undefined]]);
 });
 
+test("a line that gossip brings minutes after its successor is told as history", (t) => {
+  const { hear, told } = page(t, ada);
+  hear(ada, { kind: TEXT, text: "second", place: place(1) });
+  hear(ada, { kind: TEXT, text: "first", place: place(0), time: BigInt(START - 2 * limits.CLOCK_FOLLOWED) << 16n });
+  assert.deepEqual(told("message", "history"), [undefined, true]);
+});
+
 test("the alarm about a neighbour's clock ends when that neighbour is in time", (t) => {
   const { room, neighbours, hear, pass, told } = page(t, cyd, ada), time = BigInt(START + 2 * limits.CLOCK_AHEAD) << 16n;
   room.validate({ data: seal(ada, { topic: "garden", nick: "ada", time, ...here }) }, neighbours[1]);

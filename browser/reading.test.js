@@ -50,3 +50,16 @@ test("lines of one millisecond get the order of the history", async (t) => {
   await new Promise(setImmediate);
   assert.deepEqual(ids(room.items), ids(messages));
 });
+
+test("a late line stands between its author's other lines, whatever the live lines around it are dated", async (t) => {
+  const { app, remember, roomOf } = await page(t);
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const now = Date.now(), line = (messageId, peerId, minutes) => ({ messageId, peerId, timeMs: now + 60_000 * minutes, dayMs: now });
+  const wanted = [line("fast", "ada", 180), line("first", "ada", -3), line("late", "ada", -2), line("last", "ada", -1), line("slow", "bob", -180)];
+  app.backend.ask = async () => ({ messages: [wanted[2]] });
+  const room = Object.assign(roomOf("clocks"), { items: wanted.toSpliced(2, 1) });
+  remember(room);
+  t.mock.timers.runAll();
+  await new Promise(setImmediate);
+  assert.deepEqual(ids(room.items), ids(wanted));
+});

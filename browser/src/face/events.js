@@ -3,6 +3,7 @@ import { writeReference } from "../bodies/body.js";
 import { base64url, hex } from "../bytes.js";
 import * as limits from "../limits.js";
 import { ACTION, ATTACHMENT, shownMs } from "../rooms/envelope.js";
+import { runOf } from "../rooms/order.js";
 import { DELETED, readReply } from "../rooms/revisions.js";
 import { ownersChanged } from "./roster.js";
 
@@ -60,6 +61,9 @@ function noteOf(room, { author, nick, time, lead, missing }) {
   const note = `${missing} message${missing > 1 ? "s" : ""} from ${from} did not arrive`;
   return { event: "message", ...inRoom(room), history: true, timeMs: shownMs(time, lead) - 1, note };
 }
+
+/** @type {(line: Fields, earlier: Fields) => boolean} */
+const follows = (line, earlier) => line.author === earlier.author && line.time > earlier.time && runOf(line) === runOf(earlier);
 
 /** @type {(room: Room, now: number) => Told} */
 const newTold = (room, now) => ({
@@ -152,7 +156,8 @@ export class Events {
       const timeMs = shownMs(line.time, line.lead);
       // A new line of an author whose clock is behind would else appear where nobody looks.
       const isBehind = !line.isRecovered && timeMs < Date.now() - limits.CLOCK_FOLLOWED;
-      const isLate = (at < last && !isBehind) || line.revision > 0 || (line.isRecovered && timeMs < told.since);
+      const isOvertaken = () => lines.some((other) => follows(other, line) && told.lines.has(other));
+      const isLate = (at < last && (!isBehind || isOvertaken())) || line.revision > 0 || (line.isRecovered && timeMs < told.since);
       const event = line.author === this.#client.own.peer && !line.isRecovered ? "said" : "message";
       yield { event, ...fieldsOf(room, line), ...(isLate && { history: true }) };
     }

@@ -49,11 +49,17 @@ class Errands:
     def chat(self) -> None:
         resident = self.resident
 
+        def note_clock(text: str) -> None:
+            if resident.offset or time.monotonic() < resident.clock_settled:
+                self.phone.reader.misdated.add(text)
+
         def send(text: str) -> None:
             # docs/design/clocks.md: browsers go by timestamps.
             if abs(resident.offset) > DAY:
                 self.phone.reader.excused.add(text)
+            note_clock(text)
             resident.node.insist("send", room=room, text=text, queue=True)
+            note_clock(text)
 
         for room in ROOMS:
             self.lab.ledger.write(room, resident.name, send)
@@ -172,7 +178,7 @@ class ScrollingPhone(Phone):
 
     def __init__(self, lab: Town, invitation: str) -> None:
         super().__init__(lab, invitation)
-        self.reader.judged, self.next_search = ["lost", "doubled"], dict.fromkeys(ROOMS, 0.0)
+        self.next_search = dict.fromkeys(ROOMS, 0.0)
 
     def open(self, room: str) -> None:
         super().open(room)

@@ -65,6 +65,8 @@ class Reader:
         self.until = math.inf
         # Lines that the manual does not promise to this reader.
         self.excused: set[str] = set()
+        # Lines that this reader may place by a wrong time.
+        self.misdated: set[str] = set()
         self.ever: set[str] = set()
         self.doubled: list[str] = []
         self.late: list[str] = []
@@ -90,7 +92,7 @@ class Reader:
     def read_anew(self, texts: list[str]) -> None:
         self.clear()
         for text in texts:
-            self.read(text)
+            self.read(text, may_be_late=text in self.misdated)
 
     def owed(self, before: float = math.inf) -> list[str]:
         """A line whose author still waits for the answer when a reader leaves is not owed to that reader."""

@@ -37,6 +37,8 @@ class Resident(abc.ABC):
         self.is_up = False
         # Seconds by which its clock is ahead.
         self.offset = 0.0
+        # From this time on, the node has seen the latest change of its clock.
+        self.clock_settled = 0.0
 
     @abc.abstractmethod
     def connect(self, reader: Reader) -> Follower: ...
@@ -137,6 +139,8 @@ class Computer(Resident):
         new = self.machine.folder / "offset.new"
         new.write_text(f"{offset:+.0f}\n")
         new.replace(new.with_suffix(""))
+        # libfaketime keeps the former offset for up to two seconds.
+        self.clock_settled = time.monotonic() + 2
         self.offset = offset
 
     def pub(self, *words: str) -> None:

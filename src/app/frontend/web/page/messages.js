@@ -14,6 +14,8 @@ const KEPT = 400;
 export const KEPT_MOST = 20_000;
 /** Conversations with single peers, rooms whose reading is remembered, and members who are away. */
 const FEW = 64;
+/** Milliseconds by which two clocks may differ although both are set. */
+const CLOCK_SLACK = 60_000;
 
 /** `isBack`: the user has scrolled up in the room in sight. */
 export const reading = { isBack: false };
@@ -103,6 +105,19 @@ export function quotedBy(room, { replyTo, replyTimeMs, quote }) {
   return found.find(({ edited, deleted }) => !edited && !deleted) || found[0] || wanted;
 }
 
+/** @param {Fields} item */
+const isFromFuture = ({ timeMs, dayMs }) => timeMs > Math.min(dayMs, Date.now()) + CLOCK_SLACK;
+
+/**
+ * The index for an item that was said earlier. Live items stand in the order of their arrival, so its time alone could put
+ * the item below later ones of its author.
+ * @type {(items: Fields[], item: Fields) => number}
+ */
+function placeOf(items, item) {
+  const next = items.findIndex((other) => other.peerId === item.peerId && other.timeMs > item.timeMs && isFromFuture(other) === isFromFuture(item));
+  return items.findLastIndex(({ timeMs }, at) => timeMs <= item.timeMs && (next < 0 || at < next)) + 1;
+}
+
 /**
  * Adds an item to a room, unless it is there.
  * @param {Room} room
@@ -119,7 +134,7 @@ function add(room, item, readMs) {
   item.isOwn ??= item.peerId === app.me.peerId;
   // The day that it stands under. An author's clock may be wrong.
   item.dayMs = isLive ? Date.now() : item.timeMs;
-  items.splice(isLive ? items.length : items.findLastIndex(({ timeMs }) => timeMs <= item.timeMs) + 1, 0, item);
+  items.splice(isLive ? items.length : placeOf(items, item), 0, item);
   const isNew = isLive ? !isInSight(room) : item.state === "unread" || item.timeMs > readMs;
   if (item.messageId && !item.isOwn && !item.deleted) {
     if (isLive || !room.known.has(item.peerId)) meet(room, item);
