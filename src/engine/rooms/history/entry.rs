@@ -101,6 +101,11 @@ impl Entry {
         (self.time, &self.id)
     }
 
+    /// Gives entries the order of a log.
+    pub(super) fn sort(entries: &mut [Entry]) {
+        entries.sort_by(|one, other| one.place().cmp(&other.place()));
+    }
+
     pub(crate) fn author(&self) -> Author {
         self.author & !0b11
     }

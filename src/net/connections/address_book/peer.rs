@@ -220,9 +220,13 @@ impl KnownPeer {
 
     /// The addresses that may be dialled, best first.
     pub(super) fn best(&self, networks: &Networks) -> Vec<&AddressEntry> {
-        let mut best: Vec<_> = self.entries.iter().filter(|entry| entry.may_dial(networks)).collect();
-        best.sort_by_key(|entry| entry.order());
-        best
+        self.ranked(&|entry| entry.may_dial(networks))
+    }
+
+    fn ranked(&self, is_wanted: &dyn Fn(&AddressEntry) -> bool) -> Vec<&AddressEntry> {
+        let mut entries: Vec<_> = self.entries.iter().filter(|entry| is_wanted(entry)).collect();
+        entries.sort_by_key(|entry| entry.order());
+        entries
     }
 
     /// The most credible source of any of its addresses.
@@ -260,8 +264,7 @@ impl KnownPeer {
     }
 
     pub(super) fn saved_addrs(&self, peer: PeerId) -> Vec<Multiaddr> {
-        let mut entries: Vec<_> = self.entries.iter().filter(|entry| entry.is_worth_saving()).collect();
-        entries.sort_by_key(|entry| entry.order());
+        let entries = self.ranked(&AddressEntry::is_worth_saving);
         let with_peer = |entry: &AddressEntry| entry.addr.clone().with_p2p(peer).ok();
         entries.into_iter().filter_map(with_peer).take(limits::SAVED_ADDRESSES).collect()
     }

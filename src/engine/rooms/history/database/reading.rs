@@ -40,7 +40,7 @@ impl View<'_, '_> {
                 Ok(page.found.entries)
             };
             let mut retained = read("SELECT * FROM retained WHERE room = ?", usize::MAX, usize::MAX)?;
-            retained.sort_unstable_by_key(|entry| (entry.time, entry.id));
+            Entry::sort(&mut retained);
             let mut large = read(LARGE, limits::OPENED_ENTRIES, limits::ANSWER_BYTES)?;
             large.reverse();
             rooms.push(StoredRoom {

@@ -151,7 +151,7 @@ impl Remembered {
             .retain(|last| has_last && messages.binary_search_by_key(&last.place(), Entry::place).is_err());
         if !retained.is_empty() {
             messages.append(&mut retained);
-            messages.sort_by(|one, other| one.place().cmp(&other.place()));
+            Entry::sort(&mut messages);
         }
         messages
     }
