@@ -159,7 +159,7 @@ pub(crate) async fn ask(
     ended.until = if has_last { own.window.until } else { own.window.until.max(common) };
     let entries = own.since(common, has_last);
     if let Some(mut side) = Initiator::new(hello, &answer, entries)? {
-        if sweep.has_pushed || ended.has_pushed || window.only_fetches {
+        if sweep.has_pushed || ended.has_pushed {
             side.push_nothing();
         }
         while let Some(step) = side.next_step() {
@@ -198,6 +198,8 @@ pub(crate) async fn respond(
         let (named, terms) = (hello.window(), own.window.terms);
         let (window, most) =
             (Window { until: named.until, terms: named.terms, ..own.window }, named.bytes + named.step());
+        // Retained values that the peer does not want would only shorten the window.
+        let has_last = has_last && hello.last;
         own = link.get(&ended.room, ended.peer, Need::Window { window, most, has_last, is_rest }).await?.own;
         own.window.terms = terms;
         if is_rest {

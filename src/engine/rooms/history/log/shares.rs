@@ -104,7 +104,7 @@ impl Log {
         self.remove_if(&mut |entry, share| {
             let (kept, cutoff) = cutoffs.get(entry.author);
             let is_spared = has_lines && entry.place.run != 0 && entry.said.at > share.highest_arrived;
-            let goes = measure.of(share.entries, share.bytes) > kept && !is_spared;
+            let goes = !is_spared && (entry.time <= cutoff || measure.of(share.entries, share.bytes) > kept);
             if goes {
                 (share.removed, evicted) = (share.removed.max(cutoff), evicted.max(cutoff));
             }

@@ -119,7 +119,10 @@ pub(crate) fn supply(
                 // A peer that compares by time would refuse messages from the far future, and be sent them at each exchange.
                 supply.own.leave_out_after(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
             }
-            shared.exchanges.on_served(peer, &supply.own.window);
+            // The unnumbered lines at the start of a sweep do not tell whether the sweep goes on.
+            if has_last || !is_rest {
+                shared.exchanges.on_served(peer, &supply.own.window);
+            }
         }
     }
     // The exchange may have ended.
