@@ -89,8 +89,6 @@ struct Share {
     bytes: usize,
     /// Its messages up to this time were removed to make room, and do not come back.
     removed: Timestamp,
-    /// When its message with the highest timestamp arrived. Only `Log::evict` updates and reads this.
-    highest_arrived: Steady,
 }
 
 impl History {

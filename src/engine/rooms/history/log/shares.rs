@@ -6,7 +6,7 @@ use super::{Class, Log, Share, size};
 use crate::{
     base::{
         flat::FlatMap,
-        model::{Timestamp, cursor::Author},
+        model::{Timestamp, cursor::Author, dating::Steady},
     },
     engine::rooms::history::{Entry, limits},
 };
@@ -24,10 +24,20 @@ pub(super) enum Measure {
     Count,
 }
 
-/// For each author, what it may keep and up to which time its messages do not fit.
+/// What each author has to give up. Empty if all messages fit.
 pub(super) struct Cutoffs {
-    authors: FlatMap<Author, (usize, Timestamp)>,
+    authors: FlatMap<Author, Cutoff>,
     measure: Measure,
+}
+
+#[derive(Default)]
+struct Cutoff {
+    /// How much the author keeps.
+    kept: usize,
+    /// Its messages up to this time do not fit.
+    time: Timestamp,
+    /// When its message with the highest timestamp arrived. Only [`Log::evict`] sets this.
+    highest_arrived: Steady,
 }
 
 impl Measure {
@@ -42,14 +52,7 @@ impl Measure {
 
 impl Cutoffs {
     pub(super) fn of(&self, author: Author) -> Timestamp {
-        self.get(author).1
-    }
-
-    fn get(&self, author: Author) -> (usize, Timestamp) {
-        self.authors
-            .get(&self.measure.share_of(author))
-            .copied()
-            .unwrap_or((usize::MAX, Timestamp::default()))
+        self.authors.get(&self.measure.share_of(author)).map_or(Timestamp::default(), |cutoff| cutoff.time)
     }
 }
 
@@ -63,14 +66,14 @@ impl Log {
         let mut authors = FlatMap::default();
         let mut total = measure.of(self.entries.len(), self.bytes);
         for (author, share) in self.authors.iter().filter(|_| total > most) {
-            let (has, _) = authors.get_or_insert(measure.share_of(*author), (0, Timestamp::default()));
-            *has += measure.of(share.entries, share.bytes);
+            authors.get_or_insert(measure.share_of(*author), Cutoff::default()).kept +=
+                measure.of(share.entries, share.bytes);
         }
         // The largest share with which all would fit.
         let mut level = 0;
         for bit in (0..=most.max(1).ilog2()).rev().filter(|_| measure != Measure::Deletions) {
             let tried = level | 1 << bit;
-            if authors.values().map(|(has, _)| tried.min(*has)).sum::<usize>() <= most {
+            if authors.values().map(|cutoff| tried.min(cutoff.kept)).sum::<usize>() <= most {
                 level = tried;
             }
         }
@@ -78,12 +81,12 @@ impl Log {
             if total <= most {
                 break;
             }
-            if let Some((has, cutoff)) = authors.get_mut(&measure.share_of(entry.author))
-                && *has > level
+            if let Some(cutoff) = authors.get_mut(&measure.share_of(entry.author))
+                && cutoff.kept > level
                 && (measure != Measure::Deletions || entry.author & 0b11 == Class::Deletion as Author)
             {
                 let cost = measure.of(1, size(entry));
-                (*has, *cutoff, total) = (*has - cost, entry.time, total - cost);
+                (cutoff.kept, cutoff.time, total) = (cutoff.kept - cost, entry.time, total - cost);
             }
         }
         Cutoffs { authors, measure }
@@ -94,16 +97,18 @@ impl Log {
     /// Timestamps start lower again when a clock that was days ahead is corrected. A numbered line is therefore spared if it
     /// was said after its author's highest timestamp had arrived. Another call may then be needed.
     pub(super) fn evict(&mut self, measure: Measure, most: usize) {
-        let (cutoffs, mut evicted) = (self.cutoffs(measure, most), self.evicted);
+        let (mut cutoffs, mut evicted) = (self.cutoffs(measure, most).authors, self.evicted);
         for entry in &self.entries {
-            if let Some(share) = self.authors.get_mut(&entry.author) {
-                share.highest_arrived = entry.arrived.max(entry.said.at);
+            if let Some(cutoff) = cutoffs.get_mut(&entry.author) {
+                cutoff.highest_arrived = entry.arrived.max(entry.said.at);
             }
         }
         let has_lines = self.subjects.is_empty();
         self.remove_if(&mut |entry, share| {
-            let (kept, cutoff) = cutoffs.get(entry.author);
-            let is_spared = has_lines && entry.place.run != 0 && entry.said.at > share.highest_arrived;
+            let Some(&Cutoff { kept, time: cutoff, highest_arrived }) = cutoffs.get(&entry.author) else {
+                return false;
+            };
+            let is_spared = has_lines && entry.place.run != 0 && entry.said.at > highest_arrived;
             let goes = !is_spared && (entry.time <= cutoff || measure.of(share.entries, share.bytes) > kept);
             if goes {
                 (share.removed, evicted) = (share.removed.max(cutoff), evicted.max(cutoff));
