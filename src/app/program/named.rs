@@ -58,23 +58,28 @@ impl<T: Send + 'static> Named<T> {
 
     /// Waits until it is open. `None`: the node has ended before.
     pub(super) async fn opened(self, node: &Handle) -> Option<T> {
-        let (mut opened, open) = (self.opened, Arc::new(Mutex::new(self.open)));
-        let retry = async {
-            let mut delay = RETRY.first;
-            while opened.is_none() {
-                Delay::new(RETRY.advance(&mut delay)).await;
-                // A socket may be on a disk that hangs. Without a thread, the next attempt has to do.
-                let open = open.clone();
-                opened = on_thread::run(move || open.lock()()).await.ok().flatten();
-            }
-            opened
-        };
-        let ended = async {
-            node.ended().await;
-            None
-        };
-        future::or(retry, ended).await
+        let Named { opened: None, mut open } = self else { return self.opened };
+        let opened = Arc::new(Mutex::new(None));
+        let result = opened.clone();
+        retry(Box::new(move || open().map(|server| result.lock().replace(server)).is_some()), node).await;
+        opened.lock().take()
     }
+}
+
+/// Repeats an attempt until it returns `true`, or the node ends.
+async fn retry(attempt: Box<dyn FnMut() -> bool + Send>, node: &Handle) {
+    let (attempt, mut delay) = (Arc::new(Mutex::new(attempt)), RETRY.first);
+    let succeeded = async {
+        loop {
+            Delay::new(RETRY.advance(&mut delay)).await;
+            // A socket may be on a disk that hangs. Without a thread, the next attempt has to do.
+            let attempt = attempt.clone();
+            if on_thread::run(move || attempt.lock()()).await.unwrap_or(false) {
+                return;
+            }
+        }
+    };
+    future::or(succeeded, node.ended()).await;
 }
 
 /// `why`: it does not work.

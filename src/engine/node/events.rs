@@ -377,7 +377,7 @@ impl Node {
                 // A container host has hundreds, and each comes with an event of its own.
                 let mut used: Vec<IpAddr> = listeners.iter().filter_map(scope::ip_of).collect();
                 used.sort_unstable();
-                self.set_networks(|ip| used.binary_search(&ip.to_canonical()).is_ok(), now);
+                self.set_networks(&|ip| used.binary_search(&ip.to_canonical()).is_ok(), now);
             }
             false => self.guess_networks(),
         }
@@ -387,11 +387,11 @@ impl Node {
     /// The same while nothing listens.
     pub(super) fn guess_networks(&mut self) {
         let is_local = self.listening.is_loopback();
-        self.set_networks(|ip| ip.is_loopback() == is_local, Instant::now());
+        self.set_networks(&|ip| ip.is_loopback() == is_local, Instant::now());
     }
 
     /// `is_used`: whether this node listens at an address of this machine.
-    fn set_networks(&mut self, is_used: impl Fn(IpAddr) -> bool, now: Instant) {
+    fn set_networks(&mut self, is_used: &dyn Fn(IpAddr) -> bool, now: Instant) {
         let local_networks = transport::local_networks().unwrap_or_else(|e| {
             logs::warn!(
                 "the networks of this machine cannot be listed, so peers in them are not dialled: {e}"
