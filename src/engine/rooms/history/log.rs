@@ -157,11 +157,7 @@ impl History {
     pub(crate) fn put(&mut self, room: &Room, entry: Entry) -> bool {
         let log = self.logs.get_or_insert(room.clone(), Log::default());
         // The ledger knows which numbers were dropped, and an author's timestamps can go back.
-        if let Some(share) = log.authors.get_mut(&entry.author).filter(|_| entry.place.run != 0) {
-            share.removed = Timestamp::default();
-        }
-
-        let is_new = log.insert(entry);
+        let is_new = (entry.place.run != 0 || entry.time > log.floor(entry.author)) && log.insert(entry);
         self.make_room();
         is_new
     }
@@ -320,6 +316,11 @@ impl Log {
         self.entries.binary_search_by_key(&(time, id), Entry::place)
     }
 
+    /// The time up to which an author's messages were removed to make room.
+    fn floor(&self, author: Author) -> Timestamp {
+        self.authors.get(&author).map(|share| share.removed).unwrap_or_default()
+    }
+
     fn count_before(&self, time: Timestamp) -> usize {
         self.entries.partition_point(|entry| entry.time < time)
     }
@@ -344,9 +345,6 @@ impl Log {
     fn insert(&mut self, entry: Entry) -> bool {
         let Err(at) = self.find(entry.time, &entry.id) else { return false };
         let share = self.authors.entry(entry.author).or_default();
-        if entry.time <= share.removed {
-            return false;
-        }
         let size = size(&entry);
         share.entries += 1;
         share.bytes += size;

@@ -7,7 +7,7 @@ use std::collections::vec_deque::Iter;
 
 use super::{Entry, History, Log, shares::Measure};
 use crate::{
-    base::model::{MessageId, Room, Timestamp, cursor::Author, post::Standing},
+    base::model::{MessageId, Room, Timestamp, post::Standing},
     engine::{
         api::walk::Bookmark,
         rooms::{
@@ -76,13 +76,11 @@ impl History {
             log.remove(at);
         }
         // An author's values at or below its floor were evicted, unless its stamps have gone back since.
-        let floor = log.authors.get(&entry.author).map(|share| share.removed).unwrap_or_default();
+        let floor = log.floor(entry.author);
         let has_gone_back = time.ahead(CLOCK_FOLLOWED) < floor
             && (entry.said.is_exact || time.is_near(self.now, CLOCK_FOLLOWED));
-        let (author, is_new) = (entry.author, entry.version.is_named() && (held.is_some() || has_gone_back));
-        log.set_floor(author, if is_new { Timestamp::default() } else { floor });
-        let is_kept = log.insert(entry);
-        log.set_floor(author, floor);
+        let is_new = entry.version.is_named() && (held.is_some() || has_gone_back);
+        let is_kept = (is_new || time > floor) && log.insert(entry);
         if !is_kept {
             if log.subjects.remove(&subject).is_some() {
                 self.released.push((room.clone(), subject));
@@ -127,12 +125,6 @@ impl Log {
         let from = self.count_before(time);
         let mut of_time = self.entries.range(from..).take_while(|entry| entry.time == time);
         Some(from + of_time.position(|entry| entry.subject == subject)?)
-    }
-
-    fn set_floor(&mut self, author: Author, floor: Timestamp) {
-        if let Some(share) = self.authors.get_mut(&author) {
-            share.removed = floor;
-        }
     }
 
     fn prune_subjects(&mut self, room: &Room, released: &mut Vec<(Room, u64)>) {

@@ -141,11 +141,15 @@ impl RoomLog {
     }
 
     /// Whether a line may have been here in a run that this node has forgotten. Neighbours send such lines if they compare by
-    /// time, or have not counted the time for which they were off.
+    /// time, or have not counted the time for which they were off. A line without a number may have been here if a full disk has
+    /// dropped lines of its time.
     pub(crate) fn is_below_floor(&self, room: &Room, entry: &Entry) -> bool {
         let floor =
             self.rooms.get(room).map(|state| state.order.ledger.floor(entry.run(), entry.place.number));
-        let is_below = entry.place.run != 0 && Some(entry.said.at) < floor;
+        let is_below = match entry.place.run {
+            0 => self.has_disk() && Some(entry.shown_ms()) <= self.reach(room).whole_since_ms,
+            _ => Some(entry.said.at) < floor,
+        };
         // A retained value is not reported, since it is still taken if it is the latest of its subject.
         if is_below && entry.subject == 0 {
             self.report_floor(room);
