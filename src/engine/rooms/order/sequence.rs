@@ -57,7 +57,9 @@ pub(super) struct Held {
     pub(super) post: Post,
     place: Place,
     count: u32,
+    /// For a post that was fetched during a round, this is the beginning of that round.
     arrived: Instant,
+    held_since: Instant,
     /// The next number to append in the post's run, if any of the run has been appended. This field and the next four are
     /// valid only for the first held post.
     expected: Option<u32>,
@@ -179,6 +181,7 @@ impl Sequence {
             place,
             count,
             arrived,
+            held_since: stage.now,
             expected,
             is_heard: false,
             is_missed: false,
@@ -264,6 +267,11 @@ impl Sequence {
     }
 
     /// Whether the hole before the first post was known at a time: that post or a later one was here by then.
+    pub(super) fn knew_hole_at(&self, time: Instant) -> bool {
+        self.held.iter().any(|held| held.held_since <= time)
+    }
+
+    /// The same for the beginning of a round. A post that the round has brought counts, too.
     pub(super) fn was_waiting_at(&self, time: Instant) -> bool {
         self.held.iter().any(|held| held.arrived <= time)
     }

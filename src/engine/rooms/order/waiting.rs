@@ -73,7 +73,7 @@ impl Occasion<'_> {
                 } else {
                     // The first answers of a long round are out of date by its end, so the round has to begin after the wait.
                     let seen = round.began.checked_sub(limits::ORDER_PATIENCE);
-                    seen.is_some_and(|seen| sequence.waits_since <= seen && sequence.was_waiting_at(seen))
+                    seen.is_some_and(|seen| sequence.waits_since <= seen && sequence.knew_hole_at(seen))
                 }
             }
             _ => false,

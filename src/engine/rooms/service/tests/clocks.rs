@@ -21,7 +21,7 @@ const QUIET: Duration = Duration::from_secs(120);
 /// whose timestamps lie before those of a run that the follower has read (the others).
 const RARE_SEEDS: [u64; 6] = [133, 266, 315, 550, 602, 932];
 
-const RARE_TIGHT_SEEDS: [u64; 15] = [
+const RARE_TIGHT_SEEDS: [u64; 16] = [
     18,  // An ending is dated by a clock that has jumped ahead.
     21,  // Lines arrive after their counted gap.
     78,  // A node writes while lines of its earlier run are out of reach.
@@ -30,6 +30,7 @@ const RARE_TIGHT_SEEDS: [u64; 15] = [
     111, // The node has dropped all of a run that began just after a cursor from before its restart.
     116, // A run that only an ending names stands between two that are out of order.
     149, // A clock goes back while the follower's node is off.
+    224, // An ending shows a hole late in a round that began long before.
     237, // A clock goes back between two lines.
     318, // Gossip brings the goodbye of a run long after the next one has begun.
     464, // Two runs have confirmed clocks that are years apart.
