@@ -399,3 +399,9 @@ fn few_of_the_authors_that_have_been_silent_for_days_stay() {
     }
     assert_eq!(test.order.sequences.len(), limits::ORDER_SILENT_AUTHORS + 1);
 }
+
+#[test]
+fn a_held_post_is_counted_with_at_least_its_size() {
+    let size = size_of::<sequence::Held>();
+    assert!(size <= limits::ORDER_ITEM_BYTES, "{size}");
+}
