@@ -25,13 +25,13 @@ use super::{
     ledger::{Counts, Ledger},
     limits,
     query::{Found, Query},
-    record::{Opened, StoredRoom, Tidy, Write},
+    record::{Extent, Opened, StoredRoom, Tidy, Write},
 };
 use crate::base::{
     faults::{FaultList, Kind, faults},
     flat::FlatMap,
     memory,
-    model::{DiskKeep, Reach, Room, dating::Steady},
+    model::{DiskKeep, Room, dating::Steady},
 };
 
 /// `A` asks a query, and `W` waits for a commit.
@@ -72,7 +72,7 @@ pub(crate) struct Archive<A, W> {
     tidy: Option<Tidy>,
     askers: VecDeque<A>,
     news: VecDeque<News<A, W>>,
-    pub(crate) reaches: Vec<(Room, Reach)>,
+    extents: Vec<(Room, Extent)>,
     faults: FaultList,
 }
 
@@ -131,12 +131,16 @@ impl<A, W> Archive<A, W> {
             tidy: None,
             askers: VecDeque::new(),
             news: VecDeque::new(),
-            reaches: opened.rooms.iter().map(|stored| (stored.room.clone(), stored.reach)).collect(),
+            extents: opened.rooms.iter().map(|stored| (stored.room.clone(), stored.extent.clone())).collect(),
             faults,
         };
         archive.count(opened);
         failure.into_iter().for_each(|why| archive.fail(why, now));
         archive
+    }
+
+    pub(crate) fn extent(&self, room: &Room) -> Option<&Extent> {
+        self.extents.iter().find(|(other, _)| other == room).map(|(_, extent)| extent)
     }
 
     pub(crate) fn has_failed(&self) -> bool {
@@ -374,7 +378,7 @@ impl<A, W> Archive<A, W> {
 
     /// `None`: the disk is silent. The thread may still do its jobs later, and writing the same again changes nothing.
     fn on_done(&mut self, done: Option<Done>, now: Instant) {
-        let Some(Done { outcome, failure, is_due, may_pass, reaches }) = done else {
+        let Some(Done { outcome, failure, is_due, may_pass, extents }) = done else {
             self.was_away = true;
             self.news.extend(self.askers.drain(..).map(|asker| News::Found(asker, None)));
             let dir = self.dir.display();
@@ -383,7 +387,7 @@ impl<A, W> Archive<A, W> {
                 now,
             );
         };
-        self.reaches = reaches;
+        self.extents = extents;
         self.was_away |= may_pass;
         self.is_ready |= matches!(outcome, Outcome::Resumed(_)) && !self.thread.is_silent();
         if let Some(why) = failure.filter(|_| self.is_writing || self.is_ready) {
@@ -466,7 +470,7 @@ mod tests {
                 Job::Resume { .. } => Outcome::Resumed(None),
                 _ => Outcome::Committed,
             };
-            Done { outcome, failure: None, is_due: false, may_pass: false, reaches: Vec::new() }
+            Done { outcome, failure: None, is_due: false, may_pass: false, extents: Vec::new() }
         });
         let resume = |archive: &mut Archive<(), ()>| {
             archive.retry(true, now);

@@ -42,12 +42,12 @@ use self::{
 pub(crate) use self::{checking::is_sound, shortening::check_keep};
 use super::{
     query::{Found, Query},
-    record::{Import, Opened, Tidy, Trace, Write},
+    record::{Extent, Import, Opened, Tidy, Trace, Write},
 };
 use crate::base::{
     faults::FaultList,
     logs,
-    model::{DiskKeep, Reach, Room, Timestamp, dating::Steady},
+    model::{DiskKeep, Room, Timestamp, dating::Steady},
 };
 
 /// An open history. Its errors are sentences for users. Dropping it discards what is not committed.
@@ -163,8 +163,8 @@ impl Database {
         self.change(|work| work.tidy(now))
     }
 
-    pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
-        self.books.named().map(|(_, room, tally)| (room, tally.reach())).collect()
+    pub(crate) fn extents(&self) -> Vec<(Room, Extent)> {
+        self.books.named().map(|(_, room, tally)| (room, tally.extent())).collect()
     }
 
     pub(crate) fn is_damaged(&self) -> bool {

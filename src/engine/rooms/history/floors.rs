@@ -30,6 +30,12 @@ struct Floor {
 }
 
 impl Floors {
+    /// One floor for the unnumbered lines of all authors, or none.
+    #[cfg(feature = "history")]
+    pub(super) fn shared(said: Option<Steady>) -> Self {
+        Floors { authors: Vec::new(), others: said.map(|said| Floor { said, ..Floor::default() }) }
+    }
+
     /// Converts the floors for a steady clock that is so far ahead.
     pub(super) fn shift(&mut self, by: Steady) {
         self.authors

@@ -72,7 +72,7 @@ pub(crate) struct StoredRoom {
     /// What else the node has noted of the room. Empty after an import.
     pub(crate) state: Vec<u8>,
     pub(crate) keeps_conversation: bool,
-    pub(crate) reach: Reach,
+    pub(crate) extent: Extent,
     /// Those that have changed last: [`RUNS`](super::limits::RUNS) at most.
     pub(crate) runs: Vec<Run>,
     pub(crate) floors: Floors,
@@ -81,6 +81,21 @@ pub(crate) struct StoredRoom {
     pub(crate) waiting: Vec<Entry>,
     /// The latest messages that refer to a large value, by their offsets.
     pub(crate) large: Vec<Entry>,
+}
+
+/// How much the disk has of a room, and what it has dropped.
+#[derive(Clone, Debug)]
+pub(crate) struct Extent {
+    pub(crate) reach: Reach,
+    /// The floors of the evicted lines that have no number. They hold shown times, not steady ones.
+    pub(crate) unnumbered: Floors,
+}
+
+impl Extent {
+    /// Whether a line without a number may have been evicted.
+    pub(crate) fn covers(&self, entry: &Entry) -> bool {
+        Some(entry.shown_ms() as i64) <= self.unnumbered.until(entry.run())
+    }
 }
 
 /// What time it is, for expiry.

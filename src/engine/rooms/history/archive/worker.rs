@@ -7,13 +7,13 @@ use crate::{
     base::{
         faults::{Kind, faults},
         limits::STORE_RETRY_FULL,
-        model::{Reach, Room, Timestamp, dating::Steady},
+        model::{Room, Timestamp, dating::Steady},
         store::Disk,
     },
     engine::rooms::history::{
         database::Database,
         query::{Found, Query},
-        record::{Import, Opened, Tidy, Trace, Write},
+        record::{Extent, Import, Opened, Tidy, Trace, Write},
     },
 };
 
@@ -39,7 +39,7 @@ pub(super) struct Done {
     pub(super) is_due: bool,
     /// The failure may end at once, since the database is opened anew.
     pub(super) may_pass: bool,
-    pub(super) reaches: Vec<(Room, Reach)>,
+    pub(super) extents: Vec<(Room, Extent)>,
 }
 
 pub(super) enum Outcome {
@@ -91,7 +91,7 @@ impl Worker {
             failure: self.failure.clone(),
             is_due: self.database.as_ref().is_some_and(Database::is_due),
             may_pass: mem::take(&mut self.is_reopened) || self.must_reopen(),
-            reaches: self.database.as_ref().map(Database::reaches).unwrap_or_default(),
+            extents: self.database.as_ref().map(Database::extents).unwrap_or_default(),
         }
     }
 

@@ -15,7 +15,10 @@ use crate::{
         logs,
         model::{DiskKeep, Reach, Room, dating::Steady},
     },
-    engine::rooms::history::{floors::Floors, record::Trace},
+    engine::rooms::history::{
+        floors::Floors,
+        record::{Extent, Trace},
+    },
 };
 
 #[derive(Default)]
@@ -108,6 +111,9 @@ pub(super) struct Tally {
     /// The room has lines of this node that no other member has yet.
     #[prost(bool, tag = "17")]
     pub(super) has_queue: bool,
+    /// For each author, the latest shown time of an evicted line without a number. 0.4 has only `evicted_ms`.
+    #[prost(message, optional, tag = "18")]
+    pub(super) unnumbered: Option<Floors>,
 }
 
 /// The messages of one class of one author.
@@ -337,16 +343,21 @@ impl Books {
 }
 
 impl Tally {
-    pub(super) fn reach(&self) -> Reach {
+    pub(super) fn extent(&self) -> Extent {
         let [messages, bytes] =
             [self.total.count, self.total.cost].map(|sum| usize::try_from(sum).unwrap_or(usize::MAX));
-        Reach {
+        let reach = Reach {
             oldest_ms: self.oldest_ms,
             whole_since_ms: self.evicted_ms,
             messages,
             bytes,
             ..Reach::default()
-        }
+        };
+        Extent { reach, unnumbered: self.unnumbered_floors() }
+    }
+
+    pub(super) fn unnumbered_floors(&self) -> Floors {
+        self.unnumbered.clone().unwrap_or(Floors::shared(self.evicted_ms.map(|ms| ms as i64)))
     }
 
     pub(super) fn kinds(&self) -> impl Iterator<Item = i64> {

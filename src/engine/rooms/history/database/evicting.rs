@@ -37,22 +37,23 @@ impl Work<'_> {
         let Some((room, _)) = rooms.max_by_key(|(_, tally)| tally.total.cost) else { return Ok(false) };
         let shares = self.books.largest_shares(&self.sql, room, 2)?;
         let Some(largest) = shares.first() else { return Ok(false) };
-        let mut victims = self.dated_ahead(room, largest, most)?;
-        // A wrong time must not become the time since which the history is whole.
-        let has_true_times = victims.is_empty();
-        if has_true_times {
-            victims = self.oldest(room, largest, shares.get(1), most)?;
+        let (mut victims, mut said_by) = self.dated_ahead(room, largest, most)?;
+        if victims.is_empty() {
+            (victims, said_by) = (self.oldest(room, largest, shares.get(1), most)?, i64::MAX);
         }
         self.space.has_evicted |= !victims.is_empty();
-        self.remove(room, &victims, has_true_times)?;
+        self.remove(room, &victims, Some(said_by))?;
         Ok(!victims.is_empty())
     }
 
     /// The numbered lines with a share's highest timestamps, if they were here before the line with its lowest timestamp was
-    /// said. That happens when a clock that was days ahead is corrected.
-    fn dated_ahead(&self, room: RoomId, share: &Share, most: usize) -> Result<Vec<[i64; 1]>> {
-        let text = "SELECT said FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time";
-        let (said, mut lines) = (self.sql.number(text, &[&room, &share.id])?, Vec::new());
+    /// said. That happens when a clock that was days ahead is corrected. Also returns the shown time of that line, which
+    /// stands in for their wrong times.
+    fn dated_ahead(&self, room: RoomId, share: &Share, most: usize) -> Result<(Vec<[i64; 1]>, i64)> {
+        let text =
+            "SELECT said, shown FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time";
+        let [said, shown] = self.sql.numbers(text, &[&room, &share.id], 1)?.pop().unwrap_or_default();
+        let mut lines = Vec::new();
         let text = "SELECT seq, run != 0 AND arrived < ? FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time DESC";
         self.sql.each(text, &[&said, &room, &share.id], &mut |row| {
             let [seq, is_older] = numbers_of(row)?;
@@ -61,7 +62,7 @@ impl Work<'_> {
             }
             Ok(is_older != 0 && lines.len() < most)
         })?;
-        Ok(lines)
+        Ok((lines, shown))
     }
 
     fn oldest(

@@ -57,7 +57,9 @@ impl Work<'_> {
     fn expire_messages(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
         let keeps_chat = self.books.tally(room).keeps_conversation && !self.books.is_age_given;
         let tally = self.books.edit(room);
-        tally.evicted_ms.take_if(|_| !keeps_chat && tally.evicted < horizon.steady);
+        if !keeps_chat && tally.evicted < horizon.steady {
+            (tally.evicted_ms, tally.unnumbered) = (None, None);
+        }
         let (mut old, most) = (Vec::new(), self.space.step_rows());
         for lane in LANES.filter(|lane| !keeps_chat || lane & NOT_CHAT != 0) {
             let text = "SELECT seq, arrived < ? OR ifnull(wall < ?, 0) FROM messages WHERE seq >= ? AND seq < ? ORDER BY seq";
@@ -68,7 +70,7 @@ impl Work<'_> {
                 Ok(goes)
             })?;
         }
-        self.remove(room, &old, false)?;
+        self.remove(room, &old, None)?;
         Ok(!old.is_empty())
     }
 
@@ -111,7 +113,7 @@ impl Work<'_> {
     pub(super) fn purge(&mut self, room: RoomId) -> Result<()> {
         let (start, end, most) = (lane_start(room, 0), lane_start(room, LANES.end), self.space.step_rows());
         let text = "SELECT seq FROM messages WHERE seq >= ? AND seq < ?";
-        self.remove(room, &self.sql.numbers(text, &[&start, &end], most)?, false)?;
+        self.remove(room, &self.sql.numbers(text, &[&start, &end], most)?, None)?;
         if self.sql.number(text, &[&start, &end])?.is_some() {
             return Ok(());
         }
@@ -152,9 +154,9 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Removes the first of these messages, and as many others as fit into a step. `is_early`: their age is not over, and the
-    /// history counts as whole only after their times.
-    pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], is_early: bool) -> Result<()> {
+    /// Removes the first of these messages, and as many others as fit into a step. An eviction gives `said_by`, the latest
+    /// time at which they can have been said. The history then counts as whole only after them.
+    pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], said_by: Option<i64>) -> Result<()> {
         let (mut left, mut runs) = (self.space.step_bytes(), Vec::new());
         for [seq] in messages {
             let text = "SELECT share, run, ifnull(size, 0), shown, arrived FROM messages WHERE seq = ?";
@@ -163,8 +165,12 @@ impl Work<'_> {
             self.sql.change("DELETE FROM messages WHERE seq = ?", &[seq])?;
             self.books.count(&self.sql, room, Share { id, count: -1, cost: -cost_of(size) })?;
             runs.push([room, id & !0b11, run]);
-            if is_early {
+            if let Some(shown) = said_by.min(Some(shown)) {
                 let tally = self.books.edit(room);
+                let floors = tally.unnumbered.insert(tally.unnumbered_floors());
+                if run == 0 {
+                    floors.raise(((id & !0b11) as u64, 0), shown);
+                }
                 tally.evicted_ms = tally.evicted_ms.max(Some(shown as u64));
                 tally.evicted = tally.evicted.max(arrived);
             }

@@ -4,11 +4,11 @@ use std::{io, path::Path};
 
 use super::{
     query::{Found, Query},
-    record::{Identify, Import, Opened, Tidy, Trace, Write},
+    record::{Extent, Identify, Import, Opened, Tidy, Trace, Write},
 };
 use crate::base::{
     faults::FaultList,
-    model::{DiskKeep, Reach, Room, Timestamp, dating::Steady},
+    model::{DiskKeep, Room, Timestamp, dating::Steady},
 };
 
 pub(crate) enum Database {}
@@ -72,7 +72,7 @@ impl Database {
         match *self {}
     }
 
-    pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
+    pub(crate) fn extents(&self) -> Vec<(Room, Extent)> {
         match *self {}
     }
 }

@@ -49,7 +49,7 @@ impl View<'_, '_> {
                 changes: tally.changes,
                 state: tally.state.clone(),
                 keeps_conversation: tally.keeps_conversation,
-                reach: tally.reach(),
+                extent: tally.extent(),
                 runs: self.latest_runs(id)?,
                 floors: tally.floors.clone(),
                 retained,

@@ -81,15 +81,14 @@ impl RoomLog {
     }
 
     pub(crate) fn reach(&self, room: &Room) -> Reach {
-        let stored =
-            self.store().and_then(|store| store.archive.reaches.iter().find(|(other, _)| other == room));
+        let stored = self.store().and_then(|store| store.archive.extent(room));
         let ledger =
             self.rooms.get(room).map(|state| &state.order.ledger).or_else(|| self.store()?.parked.get(room));
         let queued = ledger.map_or(0, |ledger| ledger.queued);
         Reach {
             queued,
             is_on_disk: self.store().is_some(),
-            ..stored.map_or_else(|| self.history.reach(room), |(_, reach)| *reach)
+            ..stored.map_or_else(|| self.history.reach(room), |extent| extent.reach)
         }
     }
 
@@ -142,12 +141,15 @@ impl RoomLog {
 
     /// Whether a line may have been here in a run that this node has forgotten. Neighbours send such lines if they compare by
     /// time, or have not counted the time for which they were off. A line without a number may have been here if a full disk has
-    /// dropped lines of its time.
+    /// dropped such lines of its author up to its time.
     pub(crate) fn is_below_floor(&self, room: &Room, entry: &Entry) -> bool {
         let floor =
             self.rooms.get(room).map(|state| state.order.ledger.floor(entry.run(), entry.place.number));
         let is_below = match entry.place.run {
-            0 => self.has_disk() && Some(entry.shown_ms()) <= self.reach(room).whole_since_ms,
+            0 => self
+                .store()
+                .and_then(|store| store.archive.extent(room))
+                .is_some_and(|extent| extent.covers(entry)),
             _ => Some(entry.said.at) < floor,
         };
         // A retained value is not reported, since it is still taken if it is the latest of its subject.

@@ -29,8 +29,8 @@ const SMALL: usize = 3 << 20;
 /// The numbered lines take three exchanges.
 const NUMBERED: usize = 5 * HISTORY_SYNC_BYTES / 2 / LINE_BYTES;
 
-/// Gives a member the lines that it has written before its upgrade.
-fn remember_unnumbered(network: &mut Network, author: usize) {
+/// The lines that a member has written before its upgrade.
+fn write_unnumbered(network: &mut Network, author: usize) -> Vec<Arc<[u8]>> {
     let (machine, nick) = (&mut network.machines[author], "nas".parse().expect("a nickname"));
     let line = |index: usize| {
         let body = Body::Said(Content::Text(format!("{author} {index} ")));
@@ -40,7 +40,7 @@ fn remember_unnumbered(network: &mut Network, author: usize) {
     let envelopes: Vec<_> = (0..UNNUMBERED).map(line).collect();
     machine.speaker.runs.extend([0; UNNUMBERED]);
     machine.speaker.times.extend([network.now; UNNUMBERED]);
-    offer(network, author, &envelopes);
+    envelopes
 }
 
 /// The author has written all its lines, and the newcomer has yet to start with so many bytes of history.
@@ -50,8 +50,20 @@ fn upgraded(author: usize, newcomer: usize, budget: usize) -> Network {
     let mut network = Network::new(&budgets, &[[0, 1], [author, 2]], false);
     network.kill(newcomer, false);
     network.machines[newcomer].follower = Default::default();
-    remember_unnumbered(&mut network, author);
+    let envelopes = write_unnumbered(&mut network, author);
+    offer(&mut network, author, &envelopes);
     speak(&mut network, author);
+    network
+}
+
+/// Member 1 has dropped the first lines of member 0.
+fn flooded(has_disk: bool) -> Network {
+    let mut network = upgraded(0, 1, SMALL);
+    (network.machines[1].disk, network.machines[1].disk_bytes) =
+        (has_disk.then(TestDir::new), Some(SMALL as u64));
+    network.start(1);
+    network.run(30 * SECOND);
+    speak(&mut network, 0);
     network
 }
 
@@ -76,16 +88,22 @@ fn unnumbered_lines_come_before_a_long_history_whichever_side_begins_the_compari
 #[test]
 fn unnumbered_lines_that_a_full_history_has_dropped_do_not_come_again() {
     let counts = [false, features::HISTORY.is_built].map(|has_disk| {
-        let mut network = upgraded(0, 1, SMALL);
-        (network.machines[1].disk, network.machines[1].disk_bytes) =
-            (has_disk.then(TestDir::new), Some(SMALL as u64));
-        network.start(1);
-        network.run(30 * SECOND);
-        speak(&mut network, 0);
+        let mut network = flooded(has_disk);
         let envelopes = held(&network, 0);
         offer(&mut network, 1, &envelopes[..UNNUMBERED]);
         network.run(10 * SECOND);
         network.machines[1].follower.lines_of(0).iter().filter(|index| **index < UNNUMBERED).count()
     });
     assert_eq!(counts, [UNNUMBERED; 2]);
+}
+
+#[test]
+fn unnumbered_lines_of_a_quiet_author_are_taken_after_the_flood_of_another() {
+    for has_disk in [false, features::HISTORY.is_built] {
+        let mut network = flooded(has_disk);
+        let envelopes = write_unnumbered(&mut network, 2);
+        offer(&mut network, 1, &envelopes);
+        network.run(30 * SECOND);
+        assert_eq!(network.machines[1].follower.lines_of(2), Vec::from_iter(0..UNNUMBERED), "{has_disk}");
+    }
 }

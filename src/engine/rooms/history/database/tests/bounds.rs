@@ -31,11 +31,11 @@ fn a_flooder_evicts_only_its_own_oldest_messages_and_the_files_stay_within_the_b
         drop(database);
         let rooms = open(&dir).1.rooms;
         assert_eq!(
-            (rooms[0].reach.messages, rooms[1].reach.messages, rooms[1].retained.len()),
+            (rooms[0].extent.reach.messages, rooms[1].extent.reach.messages, rooms[1].retained.len()),
             (1, numbers.len(), 1)
         );
-        assert_eq!(rooms[1].reach.whole_since_ms, Some(NOW_MS + u64::from(numbers[30]) - 1));
-        assert!(rooms[1].reach.bytes as u64 > MB / 4);
+        assert_eq!(rooms[1].extent.reach.whole_since_ms, Some(NOW_MS + u64::from(numbers[30]) - 1));
+        assert!(rooms[1].extent.reach.bytes as u64 > MB / 4);
     }
 }
 
@@ -50,13 +50,34 @@ fn lines_of_a_clock_that_was_ahead_go_before_their_authors_later_lines() {
             (entry.said.at, entry.arrived) = (number.into(), number.into());
             database.put(&den(), [Write::Add(entry)]);
         }
-        database.numbers()
+        (database.numbers(), database.extents()[0].1.reach.whole_since_ms)
     };
-    write(0..300, 400 * DAY);
-    let kept = write(300..350, 0);
-    assert!(kept.starts_with(&Vec::from_iter(300..350)) && kept.len() > 50, "{kept:?}");
-    let kept = write(350..600, 0);
+    assert_eq!(write(200..300, 400 * DAY).1, None);
+    let (kept, whole_since_ms) = write(300..400, 0);
+    assert_eq!(whole_since_ms, Some(NOW_MS + 300));
+    assert!(kept.starts_with(&Vec::from_iter(300..400)) && kept.len() > 100, "{kept:?}");
+    let kept = write(400..600, 0).0;
     assert_eq!(kept, Vec::from_iter(kept[0]..600));
+}
+
+#[test]
+fn evicted_unnumbered_lines_leave_a_floor_for_their_author_above_that_of_0_4() {
+    let unnumbered = |author, number| Entry { place: Place::default(), ..line(author, number, 4000) };
+    let dir = TestDir::new();
+    let mut database = open_with(&dir, bounded(MB)).0;
+    let room = database.books.find_or_add(&den());
+    database.books.edit(room).evicted_ms = Some(NOW_MS + 5);
+    for number in 10..300 {
+        database.put(&den(), [Write::Add(unnumbered(1, number))]);
+    }
+    let first = (database.extents()[0].1.reach.oldest_ms.expect("a line") - NOW_MS) as u32;
+    drop(database);
+    let extent = &open(&dir).1.rooms[0].extent;
+    let lines = [(1, first - 1), (1, first), (2, 5), (2, 6)];
+    assert_eq!(
+        lines.map(|(author, number)| extent.covers(&unnumbered(author, number))),
+        [true, false, true, false]
+    );
 }
 
 #[test]
@@ -86,7 +107,7 @@ fn a_history_full_of_retained_values_refuses_the_whole_transaction_and_goes_on()
     );
     database.put(&den(), [Write::Add(line(0, 2, 0))]);
     assert_eq!(
-        (database.numbers(), database.reaches().len(), database.reaches()[0].1.messages),
+        (database.numbers(), database.extents().len(), database.extents()[0].1.reach.messages),
         (vec![0, 2], 1, 2)
     );
     assert_eq!(fault_kinds(&database), []);
@@ -128,7 +149,7 @@ fn age_counts_from_arrival_and_by_the_wall_only_if_that_is_confirmed() {
         database.tidy_all(days * DAY, confirmed);
         assert_eq!(database.numbers(), left);
     }
-    assert_eq!((database.reaches()[0].1.oldest_ms, fault_kinds(&database)), (Some(NOW_MS + 2), vec![]));
+    assert_eq!((database.extents()[0].1.reach.oldest_ms, fault_kinds(&database)), (Some(NOW_MS + 2), vec![]));
 }
 
 #[test]
@@ -143,7 +164,11 @@ fn a_conversation_stays_and_a_room_that_is_not_joined_goes_at_last() {
     let left = |days, age| {
         open_with(&dir, DiskKeep { age, ..DiskKeep::default() }).0.tidy_all(days * DAY, None);
         Vec::from_iter(
-            open(&dir).1.rooms.iter().map(|room| [room.reach.messages, room.retained.len(), room.runs.len()]),
+            open(&dir)
+                .1
+                .rooms
+                .iter()
+                .map(|room| [room.extent.reach.messages, room.retained.len(), room.runs.len()]),
         )
     };
     assert_eq!(left(4, None), [[1, 1, 1], [0, 1, 1]]);

@@ -39,7 +39,8 @@ fn a_flood_leaves_a_tenth_of_a_small_disk_free() {
             assert!(Disk::of(&disk.0.0).expect("its size").free >= bytes / 10, "at {number} of {bytes}");
         }
         assert!(
-            database.reaches()[0].1.bytes as u64 > bytes / 3 && fault_kinds(&database) == [Kind::OverBudget]
+            database.extents()[0].1.reach.bytes as u64 > bytes / 3
+                && fault_kinds(&database) == [Kind::OverBudget]
         );
     }
 }

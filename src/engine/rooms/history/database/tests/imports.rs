@@ -68,7 +68,7 @@ fn an_import_that_is_cut_at_any_step_ends_as_a_whole_one() {
             (stored.length, stored.changes, stored.runs[0].next, stored.runs[0].end_offset),
             (8, 8, 8, 8)
         );
-        assert_eq!(stored.runs[0].bytes[0], stored.reach.bytes as u64);
+        assert_eq!(stored.runs[0].bytes[0], stored.extent.reach.bytes as u64);
         assert!(stored.retained == entries[7..]);
         drop(database);
         assert_eq!(contents(&dir).len(), 1);

@@ -171,7 +171,7 @@ fn the_next_start_has_all_that_was_committed_as_earlier() {
     let stored = &opened.rooms[0];
     assert_eq!((opened.steady, stored.length, stored.changes, &stored.state[..]), (200, 7, 8, &[9][..]));
     assert_eq!(
-        (stored.reach.messages, stored.reach.oldest_ms),
+        (stored.extent.reach.messages, stored.extent.reach.oldest_ms),
         (200, entries.iter().map(Entry::shown_ms).min())
     );
     assert_eq!(stored.retained, [Entry { subject: u64::MAX, ..entries[1].clone() }]);

@@ -35,7 +35,7 @@ fn any_page_costs_only_its_own_rows_and_the_file_is_kept() {
         let (mut database, opened) = open(&dir);
         let (kept, room) = (database.all(&den()), &opened.rooms[0]);
         assert!(
-            kept.len() >= LINES - rows && room.reach.messages == kept.len(),
+            kept.len() >= LINES - rows && room.extent.reach.messages == kept.len(),
             "page {page}: {}",
             kept.len()
         );
