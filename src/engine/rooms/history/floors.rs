@@ -31,7 +31,6 @@ struct Floor {
 
 impl Floors {
     /// One floor for the unnumbered lines of all authors, or none.
-    #[cfg(feature = "history")]
     pub(super) fn shared(said: Option<Steady>) -> Self {
         Floors { authors: Vec::new(), others: said.map(|said| Floor { said, ..Floor::default() }) }
     }
