@@ -8,7 +8,7 @@
 use super::{limits, runs::RunId};
 use crate::base::model::{cursor::Author, dating::Steady};
 
-/// The floors of one room.
+/// The floors of one room. Their owner chooses the clock: steady time for runs, and shown time for lines without a number.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Floors {
     /// The floors of up to [`limits::FLOORS`] authors, the greatest run first.

@@ -290,9 +290,11 @@ impl History {
         self.expire_retained(since, &is_joined);
     }
 
-    /// Forgets the messages that have arrived before a time.
-    pub(crate) fn expire_arrived(&mut self, since: Steady) {
+    /// Forgets the messages that have arrived before a time. `confirmed` is the present time, if another clock confirms it.
+    pub(crate) fn expire_arrived(&mut self, since: Steady, confirmed: Option<Timestamp>) {
         for log in self.logs.values_mut() {
+            // A message that was dated ahead has been said by now.
+            log.evicted = log.evicted.min(confirmed.unwrap_or(Timestamp::END));
             if log.remove_if(&mut |entry, _| entry.arrived < since) > 0 {
                 log.evicted = Timestamp::default();
             }

@@ -398,14 +398,15 @@ impl RoomLog {
     pub(super) fn expire(&mut self, clocks: &Clocks) {
         let steady = clocks.steady();
         let cutoff = steady - millis(self.keep().age);
-        self.history.expire_arrived(cutoff);
+        let confirmed = clocks.hybrid().is_confirmed().then(|| clocks.time());
+        self.history.expire_arrived(cutoff, confirmed);
         for (room, _) in self.queues().filter(|(_, since)| *since < cutoff) {
             let message =
                 format!("queued messages of '{room}' have expired before a member got them; raise --keep");
             faults!(self.faults, Kind::OverBudget).occur(&format_args!("queue of {room}"), message);
         }
         if let Some(Some(store)) = self.store.get_mut() {
-            let confirmed_ms = clocks.hybrid().is_confirmed().then(|| clocks.time().ms());
+            let confirmed_ms = confirmed.map(Timestamp::ms);
             store.archive.tidy(Tidy { steady, confirmed_ms, joined: self.rooms.keys().cloned().collect() });
         }
     }

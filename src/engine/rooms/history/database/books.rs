@@ -353,11 +353,12 @@ impl Tally {
             bytes,
             ..Reach::default()
         };
-        Extent { reach, unnumbered: self.unnumbered_floors() }
+        Extent { reach, unnumbered: self.unnumbered.clone().unwrap_or(self.shared_floor()) }
     }
 
-    pub(super) fn unnumbered_floors(&self) -> Floors {
-        self.unnumbered.clone().unwrap_or(Floors::shared(self.evicted_ms.map(|ms| ms as i64)))
+    /// What stands in for `unnumbered` in a record that lacks it.
+    pub(super) fn shared_floor(&self) -> Floors {
+        Floors::shared(self.evicted_ms.map(|ms| ms as i64))
     }
 
     pub(super) fn kinds(&self) -> impl Iterator<Item = i64> {

@@ -36,6 +36,8 @@ impl Work<'_> {
             self.books.named().map(|(id, room, _)| (id, now.joined.contains(&room))).collect();
         for (room, is_joined) in rooms {
             let tally = self.books.edit(room);
+            // A message that was dated ahead has been said by now.
+            tally.evicted_ms = tally.evicted_ms.map(|ms| ms.min(now.confirmed_ms.unwrap_or(u64::MAX)));
             tally.left = (!is_joined).then(|| tally.left.unwrap_or(now.steady));
             // One start without the room must not cost it the values that it has retained for years.
             let left = tally.left.unwrap_or(Steady::MAX);
@@ -167,7 +169,7 @@ impl Work<'_> {
             runs.push([room, id & !0b11, run]);
             if let Some(shown) = said_by.min(Some(shown)) {
                 let tally = self.books.edit(room);
-                let floors = tally.unnumbered.insert(tally.unnumbered_floors());
+                let floors = tally.unnumbered.get_or_insert(tally.shared_floor());
                 if run == 0 {
                     floors.raise(((id & !0b11) as u64, 0), shown);
                 }

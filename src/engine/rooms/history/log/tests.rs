@@ -97,6 +97,18 @@ fn what_does_not_fit_is_dropped_for_good_and_a_quiet_author_keeps_all() {
 }
 
 #[test]
+fn a_confirmed_clock_keeps_the_time_since_which_a_history_is_whole_out_of_the_future() {
+    let (mut history, ada) = (History::new(KEEP), PeerId::random());
+    (1..100).for_each(|n| _ = add(&mut history, &ada, n, 1000));
+    let dated = history.reach(&room()).whole_since_ms.expect("lines were dropped");
+    let early = NOON - 60_000;
+    for (confirmed_ms, expected) in [(None, dated), (Some(early), early), (Some(NOON), early)] {
+        history.expire_arrived(Steady::MIN, confirmed_ms.map(Timestamp::from_ms));
+        assert_eq!(history.reach(&room()).whole_since_ms, Some(expected));
+    }
+}
+
+#[test]
 fn only_bytes_limit_how_many_messages_there_are() {
     let (mut history, ada) = (History::new(Keep { bytes: 4 << 20, ..KEEP }), PeerId::random());
     (0..14_000).for_each(|n| _ = add(&mut history, &ada, n, 50));

@@ -39,25 +39,50 @@ fn a_flooder_evicts_only_its_own_oldest_messages_and_the_files_stay_within_the_b
     }
 }
 
+/// Adds lines of an author whose clock is so far ahead. Returns the numbers of all lines that are kept.
+fn write_ahead(database: &mut Database, numbers: std::ops::Range<u32>, ahead_ms: Steady) -> Vec<u32> {
+    for number in numbers {
+        let mut entry = line(1, number, 4000);
+        entry.time = Timestamp::from_ms(entry.time.ms() + ahead_ms as u64);
+        (entry.said.at, entry.arrived) = (number.into(), number.into());
+        database.put(&den(), [Write::Add(entry)]);
+    }
+    database.numbers()
+}
+
+fn whole_since_ms(database: &Database) -> Option<u64> {
+    database.extents()[0].1.reach.whole_since_ms
+}
+
 #[test]
 fn lines_of_a_clock_that_was_ahead_go_before_their_authors_later_lines() {
     let dir = TestDir::new();
     let mut database = open_with(&dir, bounded(MB)).0;
-    let mut write = |numbers: std::ops::Range<u32>, ahead_ms: Steady| {
-        for number in numbers {
-            let mut entry = line(1, number, 4000);
-            entry.time = Timestamp::from_ms(entry.time.ms() + ahead_ms as u64);
-            (entry.said.at, entry.arrived) = (number.into(), number.into());
-            database.put(&den(), [Write::Add(entry)]);
-        }
-        (database.numbers(), database.extents()[0].1.reach.whole_since_ms)
-    };
-    assert_eq!(write(200..300, 400 * DAY).1, None);
-    let (kept, whole_since_ms) = write(300..400, 0);
-    assert_eq!(whole_since_ms, Some(NOW_MS + 300));
+    write_ahead(&mut database, 200..300, 400 * DAY);
+    assert_eq!(whole_since_ms(&database), None);
+    let kept = write_ahead(&mut database, 300..400, 0);
+    assert_eq!(whole_since_ms(&database), Some(NOW_MS + 300));
     assert!(kept.starts_with(&Vec::from_iter(300..400)) && kept.len() > 100, "{kept:?}");
-    let kept = write(400..600, 0).0;
+    let kept = write_ahead(&mut database, 400..600, 0);
     assert_eq!(kept, Vec::from_iter(kept[0]..600));
+}
+
+#[test]
+fn a_disk_that_a_wrong_clock_has_filled_keeps_later_lines_and_is_whole_from_the_confirmed_time() {
+    let dir = TestDir::new();
+    let mut database = open_with(&dir, bounded(MB)).0;
+    write_ahead(&mut database, 0..300, 400 * DAY);
+    let kept = write_ahead(&mut database, 300..350, 0);
+    assert!(kept.starts_with(&Vec::from_iter(300..350)) && kept.len() > 50, "{kept:?}");
+    database.tidy_all(350, None);
+    assert!(whole_since_ms(&database) > Some(NOW_MS + 400 * DAY as u64));
+    for now in [350, 351] {
+        database.tidy_all(now, Some(NOW_MS + now as u64));
+        assert_eq!(whole_since_ms(&database), Some(NOW_MS + 350));
+    }
+    let kept = write_ahead(&mut database, 350..600, 0);
+    assert_eq!(kept, Vec::from_iter(kept[0]..600));
+    assert_eq!(whole_since_ms(&database), Some(NOW_MS + u64::from(kept[0]) - 1));
 }
 
 #[test]
