@@ -52,7 +52,8 @@ SAMPLE_SECONDS = 30
 LEVEL_SECONDS = 150 * 60
 LEVELS = {
     "heap_less_history": Level(ceiling=LEAK_PERCENT),
-    "descriptors": Level(slack=1),
+    # A hole punch from behind a NAT with random ports opens 256 sockets for some seconds.
+    "descriptors": Level(slack=1, has_bursts=True),
     "files": Level(is_peak=True, slack=1),
 }
 

@@ -33,6 +33,13 @@ class Level(NamedTuple):
     slack: int = 0
     # The growth in percent beyond which the run fails.
     ceiling: int = LEVEL_PERCENT
+    # Medians stand in for the means, since single samples are many times the usual figure. A steady leak moves both alike.
+    has_bursts: bool = False
+
+    def summary(self, values: list[int]) -> float:
+        if self.is_peak:
+            return max(values)
+        return statistics.median(values) if self.has_bursts else statistics.fmean(values)
 
 
 class Samples:
@@ -62,13 +69,14 @@ class Samples:
             quarters = [rows[len(rows) * at // 4 : len(rows) * (at + 1) // 4] for at in range(4)]
             print(f"\n{name:<22}", *(f"{title:>11}" for title in ("start", "1st", "2nd", "3rd", "4th")))
             for figure, start in rows[0].items():
-                is_peak, slack, ceiling = levels.get(figure, Level())
-                values = [(max if is_peak else statistics.fmean)([row[figure] for row in part]) for part in quarters]
-                before = max(values[:3]) if is_peak else values[2]
+                level = levels.get(figure, Level())
+                values = [level.summary([row[figure] for row in part]) for part in quarters]
+                before = max(values[:3]) if level.is_peak else values[2]
                 change = f"{values[3] / before - 1:+7.1%}" if before else ""
-                print(f"{figure + ', peak' * is_peak:<22}", *(f"{value:>11,.0f}" for value in (start, *values)), change)
-                percent = 100 * (max(0, values[3] - slack - before) / (before or 1))
-                if figure in levels and not aims.at_most("its growth", percent, " %", LEVEL_PERCENT, ceiling):
+                title = figure + ", peak" * level.is_peak + ", median" * level.has_bursts
+                print(f"{title:<22}", *(f"{value:>11,.0f}" for value in (start, *values)), change)
+                percent = 100 * (max(0, values[3] - level.slack - before) / (before or 1))
+                if figure in levels and not aims.at_most("its growth", percent, " %", LEVEL_PERCENT, level.ceiling):
                     faults.append(f"{name}: {figure} grew from {before:,.0f} to {values[3]:,.0f}")
         return faults
 
