@@ -235,7 +235,7 @@ impl Node {
     }
 
     /// The user has joined a room by a command.
-    fn on_chosen(&mut self, room: &Room) {
+    pub(super) fn on_chosen(&mut self, room: &Room) {
         // A room that the options name is left to them, so that deleting its line still takes the node out of it.
         if self.rooms.membership().is_private(room) && !self.reloads.now.rooms.contains(room) {
             self.paired_rooms.with(|paired| paired.add(room, self.rooms.membership().order()));

@@ -33,6 +33,10 @@ impl Node {
                 | RosterCommand::Rollout(_)
                 | RosterCommand::Recover(Recovery { is_preview: true, .. })
         );
+        let asker = match command {
+            RosterCommand::Recover(_) => self.after_paired_rooms(asker),
+            _ => asker,
+        };
         self.answer_with_roster(result, is_change, asker);
     }
 
@@ -188,6 +192,7 @@ impl Node {
         if !recovery.is_preview {
             let code =
                 self.rooms.edit_rosters().recover(&room, code, &remove, &keep, *renews_code, *is_forced)?;
+            self.on_chosen(&room);
             return self.roster_after(&room, code.map_or(RosterChange::None, shown));
         }
         let roster = self.rooms.edit_rosters().roster_after_recovery(&room, code, [&remove, &keep])?;

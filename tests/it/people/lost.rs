@@ -1,11 +1,11 @@
 //! An owner's machine is stolen or dead.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, sync::Arc};
 
 use super::{FAMILY, admit, listed, output, reaches, restart, run, tell, with_input};
 use crate::{
     home::{RUN, echo, stop},
-    net::{Dir, Node, quiet, until},
+    net::{Dir, Json, Node, quiet, until},
     pty::{Pty, terminal},
 };
 
@@ -248,6 +248,22 @@ fn a_new_machine_takes_the_place_of_the_dead_only_owner() {
     assert_eq!(new.ask("send", &[FAMILY, ("text", &next)]).text("error"), "bad_value");
     assert!(![&code, &next].iter().any(|code| is_stored(new.dir.path("").as_ref(), code)));
     assert_eq!(with_input(&bob, "recover family --yes", &code).code, Some(1), "it is replaced");
+}
+
+#[test]
+fn a_service_returns_to_a_room_that_it_has_recovered_after_a_kill() {
+    let mut laptop = Node::called("laptop", &[]);
+    let bob = admit(&mut laptop, "pc", "--private --as bob");
+    let code = make_code(&laptop, &[&bob]);
+    drop(laptop);
+    let dir = Arc::new(Dir::new());
+    let service =
+        || Node::at_home(&dir, "router", &["--no-stdin", "--room", "den", "--bootstrap", &bob.addr]);
+    let router = service();
+    let ended = with_input(&router, "recover family --yes", &code);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    drop(router);
+    assert_eq!(Json::parse(&output(&service(), "status --json")).texts("rooms"), ["den", "family"]);
 }
 
 #[test]

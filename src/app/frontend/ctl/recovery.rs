@@ -106,7 +106,6 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
     if done.value.has("code") && !job.is_json {
         print(&roster::code(&done.value))?;
     }
-    client.warn_of_restart(done.value.text("room"));
     check_stored(&done)
 }
 
