@@ -33,7 +33,7 @@ class Level(NamedTuple):
     slack: int = 0
     # The growth in percent beyond which the run fails.
     ceiling: int = LEVEL_PERCENT
-    # Medians stand in for the means, since single samples are many times the usual figure. A steady leak moves both alike.
+    # Single samples are many times the usual figure, so medians are compared. A steady leak moves them, too.
     has_bursts: bool = False
 
     def summary(self, values: list[int]) -> float:
