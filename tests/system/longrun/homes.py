@@ -50,10 +50,12 @@ SPELL = (20, 60)
 SAMPLE_SECONDS = 30
 # In a shorter run, bounded tables are still filling.
 LEVEL_SECONDS = 150 * 60
+# A hole punch from behind a NAT with random ports opens 256 sockets, and one runs at a time. The rest is for the
+# connections that are made meanwhile.
+PUNCH_DESCRIPTORS = 256 + 32
 LEVELS = {
     "heap_less_history": Level(ceiling=LEAK_PERCENT),
-    # A hole punch from behind a NAT with random ports opens 256 sockets for some seconds.
-    "descriptors": Level(slack=1, has_bursts=True),
+    "descriptors": Level(slack=1, burst=PUNCH_DESCRIPTORS),
     "files": Level(is_peak=True, slack=1),
 }
 

@@ -19,6 +19,8 @@ Row = dict[str, int]
 LEVEL_PERCENT = 5
 # Bytes that double steadily during a run grow by this much from its third quarter to its fourth. That is a leak.
 LEAK_PERCENT = 15
+# The share of the samples that may fall into a burst. A hole punch takes 4 s, and the same peer then waits for 60 s.
+BURST_PERCENT = 7
 # What a node may take beside its history, above what it took when idle. A router has no more to give.
 BUDGET_MB = 12
 # For a node with a computer's budgets, BUDGET_MB is an aim. The allocator's waste does not explain twice as much.
@@ -33,13 +35,21 @@ class Level(NamedTuple):
     slack: int = 0
     # The growth in percent beyond which the run fails.
     ceiling: int = LEVEL_PERCENT
-    # Single samples are many times the usual figure, so medians are compared. A steady leak moves them, too.
-    has_bursts: bool = False
+    # What a burst may add to single samples. With bursts, medians are compared. A steady leak moves them, too.
+    burst: int = 0
 
     def summary(self, values: list[int]) -> float:
         if self.is_peak:
             return max(values)
-        return statistics.median(values) if self.has_bursts else statistics.fmean(values)
+        return statistics.median(values) if self.burst else statistics.fmean(values)
+
+    def bounds_bursts(self, values: list[int]) -> bool:
+        """Prints how large and how frequent the bursts are, which a median hides, and whether both are in bounds."""
+        usual = statistics.median(values)
+        added = [value - usual for value in values]
+        percent = 100 * sum(more > self.burst / 2 for more in added) / len(added)
+        is_small = aims.at_most("its largest burst", max(added), "", self.burst, self.burst)
+        return aims.at_most("samples in a burst", percent, " %", BURST_PERCENT, BURST_PERCENT) and is_small
 
 
 class Samples:
@@ -73,11 +83,13 @@ class Samples:
                 values = [level.summary([row[figure] for row in part]) for part in quarters]
                 before = max(values[:3]) if level.is_peak else values[2]
                 change = f"{values[3] / before - 1:+7.1%}" if before else ""
-                title = figure + ", peak" * level.is_peak + ", median" * level.has_bursts
+                title = figure + ", peak" * level.is_peak + ", median" * bool(level.burst)
                 print(f"{title:<22}", *(f"{value:>11,.0f}" for value in (start, *values)), change)
                 percent = 100 * (max(0, values[3] - level.slack - before) / (before or 1))
                 if figure in levels and not aims.at_most("its growth", percent, " %", LEVEL_PERCENT, level.ceiling):
                     faults.append(f"{name}: {figure} grew from {before:,.0f} to {values[3]:,.0f}")
+                if level.burst and not level.bounds_bursts([row[figure] for row in rows[len(rows) // 2 :]]):
+                    faults.append(f"{name}: {figure} came in bursts that were too large or too frequent")
         return faults
 
     def excess(self, figure: str, idle: str, computers: Container[str] = ()) -> list[str]:
