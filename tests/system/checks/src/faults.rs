@@ -13,8 +13,9 @@
 //! member is done to the `a` of each room at the same moment, so `b` and `c` are what must not notice.
 //!
 //! A room has resumed when, from then on, every member hears every other within 2 s. It must resume within 30 s. No
-//! line may be doubled, and none may be lost between members that the fault does not touch. Other lost lines are only
-//! counted. Wrong clocks come from libfaketime, which needs a dynamically linked warren.
+//! line may be doubled, and none may be lost between members that the fault does not touch. Members have no disk, so a
+//! line that a speaker has taken may die with it, but then a hearer that survives has to report a gap. No other line
+//! that was taken may be lost. Wrong clocks come from libfaketime, which needs a dynamically linked warren.
 
 mod account;
 mod fault;

@@ -85,6 +85,11 @@ impl EventLog {
         showings
     }
 
+    /// Whether the program has started more than once.
+    pub fn has_restarted(&self) -> bool {
+        self.events().iter().filter(|(_, event)| event["event"] == "started").count() > 1
+    }
+
     /// The ids of the commands `send` that it took.
     pub fn taken(&self) -> Vec<u64> {
         let events = self.events();

@@ -23,6 +23,8 @@ pub(super) struct Record {
     pub(super) lost: usize,
     /// Of those, the ones that the speaker's program had taken: the speaker does not know.
     pub(super) taken_lost: usize,
+    /// Of the taken ones, those that did not die with their speaker, or of which a surviving hearer reported no gap.
+    pub(super) unexplained: usize,
     pub(super) repeated: usize,
     /// How `a` and `b` were connected before and in the end.
     pub(super) path_before: String,
@@ -77,6 +79,9 @@ fn missed(record: &Record) -> Option<String> {
         }
         Record { untouched_lost: 1.., .. } => {
             format!("{} lines were lost between members that were not touched", record.untouched_lost)
+        }
+        Record { unexplained: 1.., .. } => {
+            format!("{} lines were taken and lost, and no kill explains it", record.unexplained)
         }
         Record { repeated: 1.., .. } => format!("{} lines were shown twice", record.repeated),
         _ => return None,

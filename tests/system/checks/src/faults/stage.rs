@@ -345,7 +345,10 @@ impl Stage<'_> {
         for (speaker, hearer) in self.pairs(room) {
             let hearing = speaker.heard_by(hearer);
             let (lost, taken) = (hearing.lost(from, end), speaker.events.taken());
-            record.taken_lost += lost.iter().filter(|number| taken.contains(&(**number as u64))).count();
+            for number in lost.iter().filter(|number| taken.contains(&(**number as u64))) {
+                record.taken_lost += 1;
+                record.unexplained += usize::from(!speaker.has_died_with(*number, struck, hearer));
+            }
             let lost = lost.len();
             record.said += hearing.said.iter().filter(|said| (from..=end).contains(said)).count();
             record.lost += lost;
@@ -439,6 +442,14 @@ impl Member {
     /// Whether it is the `a` of its room.
     fn is_first(&self) -> bool {
         self.place.name.ends_with("-a")
+    }
+
+    /// Whether a kill explains that a line is lost. A hearer that was not killed itself has to report a gap.
+    fn has_died_with(&self, line: usize, struck: Instant, hearer: &Member) -> bool {
+        let is_told = hearer.events.first("gap", &self.peer).is_some();
+        self.said[line - 1] <= struck
+            && self.events.has_restarted()
+            && (is_told || hearer.events.has_restarted())
     }
 
     fn heard_by(&self, hearer: &Member) -> Hearing<'_> {
