@@ -34,7 +34,7 @@ impl Node {
                 | RosterCommand::Recover(Recovery { is_preview: true, .. })
         );
         let asker = match command {
-            RosterCommand::Recover(_) => self.after_paired_rooms(asker),
+            RosterCommand::Recover(_) if is_change => self.after_paired_rooms(asker),
             _ => asker,
         };
         self.answer_with_roster(result, is_change, asker);
