@@ -92,6 +92,38 @@ fn the_code_undoes_what_a_thief_did_after_it_removed_the_other_owner() {
 }
 
 #[test]
+fn a_removed_node_is_told_so_again_when_it_restarts_with_its_first_invitation() {
+    for (role, by_code) in
+        [Role::Member, Role::Owner].into_iter().flat_map(|role| [(role, false), (role, true)])
+    {
+        let mut family = family();
+        // The invitation names a later key than the first, from which it cannot prove a recovery.
+        family.remove(PI, LAPTOP);
+        let guest = family.invite(PI, role, None).expect("an owner");
+        family.settle();
+        if by_code {
+            family.recover(PI, &[], &[]);
+        }
+        family.remove(PI, guest);
+        family.settle();
+        let (first, time) = (family.secrets[guest].clone().expect("an invitation"), family.time(guest));
+        for _ in 0..2 {
+            assert!(family.nodes[guest].why_refused(&room()).is_some(), "{role:?}, {by_code}");
+            family.restore(guest, &family.backup(guest));
+            family.nodes[guest].redeem(&room(), &first, time).expect("a known room");
+            family.settle();
+        }
+        let why = family.nodes[guest].why_refused(&room()).expect("a refusal");
+        assert!(why.contains("'warren recover'"), "{role:?}, {by_code}: {why}");
+        let time = family.time(PI);
+        let new = family.nodes[PI].invite_to(&room(), Role::Member, time).expect("an owner");
+        family.nodes[guest].redeem(&room(), &new, time).expect("a known room");
+        family.settle();
+        family.assert_together(&[PI, BOB, EVE, KEEPER, guest]);
+    }
+}
+
+#[test]
 fn the_code_makes_a_new_machine_the_owner_and_pardons_whom_it_is_told_to() {
     let mut family = family();
     family.remove(LAPTOP, BOB);

@@ -116,6 +116,10 @@ impl Lock {
                     self.notice = Some(news.notice.into());
                     return Err(Denied::NotInvited);
                 }
+                // The former lineage proves recoveries that the invitation's key cannot.
+                (Err(_), Some(notice)) if former.lineage.keys().any(|key| self.secret.is_of(key)) => {
+                    return Err(self.refuse(notice));
+                }
                 // An invitation may name a key to which the former lineage does not lead.
                 (_, Some(notice))
                     if is_invited && former.lineage.recovery_before(&notice.owner).is_none() => {}
@@ -141,27 +145,25 @@ impl Lock {
         if !lineage.heads().contains(&&*notice.owner) {
             return Err(Denied::Forged);
         }
+        let mut access = Access::open(news.notice, own, Some(ticket)).map_err(|_| self.refuse(notice))?;
+        access.lineage = lineage;
+        // The peer has to prove the room's earlier lineage, or this node would not know the recovery code's key. A peer in a
+        // dispute may be unable to do so.
+        let is_whole = access.learn_past(&offered) && access.lineage.keys().any(|key| key == named);
+        access.review();
+        if is_whole { Ok(Box::new(access)) } else { Err(Denied::Forged) }
+    }
+
+    /// Notes a genuine notice that the invitation does not open. Returns [`Denied::NotInvited`] if that is a new refusal.
+    fn refuse(&mut self, notice: &Notice) -> Denied {
         let revision = notice.revision();
-        match Access::open(news.notice, own, Some(ticket)) {
-            Ok(mut access) => {
-                access.lineage = lineage;
-                // The peer has to prove the room's earlier lineage, or this node would not know the recovery code's key. A peer
-                // in a dispute may be unable to do so.
-                let is_whole = access.learn_past(&offered) && access.lineage.keys().any(|key| key == named);
-                access.review();
-                if is_whole { Ok(Box::new(access)) } else { Err(Denied::Forged) }
-            }
-            // The notice is older than the invitation, so it is no refusal.
-            Err(_) if seconds(Timestamp::from_bits(revision.time)) < self.secret.issued => {
-                Err(Denied::Forged)
-            }
-            // The revisions of another key cannot be compared with the one that was refused.
-            Err(_) if *named != notice.owner && self.is_refused() => Err(Denied::Forged),
-            Err(_) => {
-                self.refused = revision;
-                Err(Denied::NotInvited)
-            }
+        let is_before_invitation = seconds(Timestamp::from_bits(revision.time)) < self.secret.issued;
+        // The revisions of another key cannot be compared with the one that was refused.
+        if is_before_invitation || !self.secret.is_of(&notice.owner) && self.is_refused() {
+            return Denied::Forged;
         }
+        self.refused = revision;
+        Denied::NotInvited
     }
 
     /// The first key that the holder of a recovery code trusts, and the ticket with which the code opens notices.
