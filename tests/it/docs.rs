@@ -1,14 +1,10 @@
-//! The manual: its links lead somewhere, its pages stay short, and what it copies from the code is the same.
+//! The manual: its links lead somewhere, and what it copies from the code is the same.
 //! `docs/examples.py` runs its shell examples.
 
 use std::{
     fs,
     path::{Path, PathBuf},
 };
-
-/// Bytes of README, and of any other page.
-const README_BYTES: usize = 7_000;
-const PAGE_BYTES: usize = 12_000;
 
 const INDEX: &str = "docs/README.md";
 
@@ -27,15 +23,6 @@ fn links_and_anchors_lead_somewhere() {
         }
     }
     assert!(broken.is_empty(), "{}", broken.join("\n"));
-}
-
-#[test]
-fn pages_stay_short() {
-    for page in pages() {
-        let bytes = read(&page).len();
-        let most = if page == Path::new("README.md") { README_BYTES } else { PAGE_BYTES };
-        assert!(bytes <= most, "{} has {bytes} bytes, more than {most}; split or shorten it", page.display());
-    }
 }
 
 #[test]

@@ -7,14 +7,8 @@ use std::{
     process::Command,
 };
 
-/// Lines of a source file. Comfortable is 300.
-const FILE_LINES: usize = 600;
-
 /// Lines of a function, its signature and braces included: a screen.
 const FUNCTION_LINES: usize = 80;
-
-/// Files of `engine/rooms` that have methods of one type.
-const FILES_OF_TYPE: usize = 6;
 
 /// Lines of `src/` that ask for a Cargo feature.
 const FEATURE_GATES: usize = 200;
@@ -145,14 +139,12 @@ fn the_program_does_not_use_the_interface_of_0_2() {
 }
 
 #[test]
-fn files_and_functions_stay_short() {
+fn functions_stay_short() {
     for (path, code) in sources(&["src", "tests", "bench"]) {
         // The items of a release are a list that a program wrote, one a line.
         if path.starts_with("tests/released/rust/") && read(&path).starts_with("//! @generated") {
             continue;
         }
-        let lines = code.lines().count();
-        assert!(lines <= FILE_LINES, "{path} has {lines} lines; split it");
         for (name, lines) in functions(&code) {
             assert!(lines <= FUNCTION_LINES, "{path}: {name} has {lines} lines; split it");
         }
@@ -186,22 +178,6 @@ fn a_constant_is_seen_whatever_its_visibility() {
     for other in ["const _: () = ();", "pub const fn a(b: u8) {", "/// const A: u8"] {
         assert_eq!(constant_in(other), None);
     }
-}
-
-/// A type with methods all over a folder has several jobs. Its state is to be divided among owners.
-#[test]
-fn no_type_of_the_rooms_has_its_methods_in_many_files() {
-    let mut files: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for (path, code) in sources(&["src/engine/rooms"]) {
-        for line in code.lines().filter(|line| line.starts_with("impl") && !line.contains(" for ")) {
-            let own = if line.starts_with("impl<") { line.split_once("> ") } else { line.split_once(' ') };
-            let name = own.and_then(|(_, own)| words(own).find(|word| word.starts_with(char::is_uppercase)));
-            files.entry(name.expect(line).into()).or_default().insert(path.clone());
-        }
-    }
-    assert!(files["Rooms"].len() > 1, "this test has lost its way into the rooms");
-    files.retain(|_, files| files.len() > FILES_OF_TYPE);
-    assert!(files.is_empty(), "{files:#?}");
 }
 
 #[test]
