@@ -143,3 +143,14 @@ fn a_value_that_cannot_be_had_is_a_gap() {
     assert_eq!((gap.text("event"), gap.number("count"), gap.text("peerId")), ("gap", 1.0, ada.peer.as_str()));
     assert!(gap.text("message").contains("--keep-bytes") && gap.has("position"), "{gap:?}");
 }
+
+#[test]
+fn a_text_with_an_invalid_subject_arrives_as_chat_and_its_answer_warns() {
+    let (_dir, mut ada) = node("ada", &[]);
+    let (_dir, mut bob) = node("bob", &["--bootstrap", &ada.addr]);
+    ada.meets(&bob);
+    let answer = ada.done("send", &[("subject", "door/#1"), ("text", "open")]);
+    assert!(answer.text("warning").contains("'door/#1'"), "{answer:?}");
+    bob.hear("open");
+    assert!(!ada.done("send", &[("subject", "door/1"), ("text", "open")]).has("warning"));
+}

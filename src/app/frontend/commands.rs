@@ -45,6 +45,8 @@ pub(crate) struct Parsed {
     pub(crate) id: Option<String>,
     /// The line has a command that a person typed, whose answer is wanted in words, too.
     pub(super) typed: Option<Asked>,
+    /// A warning for the answer: the command is accepted, but may not do what the program meant.
+    pub(super) warning: Option<String>,
 }
 
 /// A command that a person gave.
@@ -75,14 +77,20 @@ pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
             Ok(Order { command, asked }) => {
                 let command =
                     if features::OUTBOX.is_built && fields.mode().is_kept { command.kept() } else { command };
-                Ok(Parsed { command, name: asked.row.name, id, typed: Some(asked) })
+                Ok(Parsed { command, name: asked.row.name, id, typed: Some(asked), warning: None })
             }
             Err(bad) => Err(BadLine { id, ..bad }),
         };
     }
     let row = fields.text("cmd").and_then(named).map_err(|bad| BadLine { id: id.clone(), ..bad })?;
     match row.command(&fields) {
-        Ok(command) => Ok(Parsed { command, name: row.name, id, typed: None }),
+        Ok(command) => {
+            let warning = match command.without_mode() {
+                Command::Send { content: Content::Text(_) | Content::Action(_), .. } => fields.chat_warning(),
+                _ => None,
+            };
+            Ok(Parsed { command, name: row.name, id, typed: None, warning })
+        }
         Err(bad) => Err(BadLine { name: Some(row.name), id, ..bad }),
     }
 }
@@ -104,7 +112,7 @@ fn parse_words(line: &str) -> Result<Parsed, BadLine> {
             return Err(BadLine::new("bad_json", message));
         }
     };
-    Ok(Parsed { command, name, id: None, typed: None })
+    Ok(Parsed { command, name, id: None, typed: None, warning: None })
 }
 
 /// The row of a `cmd`.

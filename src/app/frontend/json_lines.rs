@@ -32,6 +32,7 @@ enum QueuedAnswer {
         name: &'static str,
         id: Option<String>,
         typed: Option<Box<Asked>>,
+        warning: Option<String>,
         answer: Receiver<Result<Answer, Refusal>>,
     },
     /// The line was not a command for the node.
@@ -209,13 +210,14 @@ async fn give<'a>(
         Err(bad) => Step::Answer(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
     };
     let answer = match step {
-        Step::Give(Parsed { command, name, id, typed }) => {
+        Step::Give(Parsed { command, name, id, typed, warning }) => {
             let answer = handle.enqueue_as(command, carrier == Carrier::Remote).await;
             // Only a node that ends takes no commands, and a closed channel stands for that.
             QueuedAnswer::Awaited {
                 name,
                 id,
                 typed: typed.map(Box::new),
+                warning,
                 answer: answer.unwrap_or_else(|_| async_channel::bounded(1).1),
             }
         }
@@ -344,13 +346,16 @@ impl QueuedAnswers<'_> {
         // A full channel has told it.
         let _ = self.taken.try_send(());
         Some(match self.first.take()? {
-            QueuedAnswer::Awaited { name, id, typed, .. } => {
+            QueuedAnswer::Awaited { name, id, typed, warning, .. } => {
                 self.follows += usize::from(name == "follow");
                 let result = result.unwrap_or(Err(Refusal::Ended));
                 let line =
                     privacy::of_answer(json::answer_line(name, id.as_deref(), &result), &result, self.handle);
-                match (typed, result) {
-                    (Some(asked), Ok(answer)) => json::Object::continued(line)
+                match (typed, warning, result) {
+                    (_, Some(warning), Ok(_)) => {
+                        json::Object::continued(line).text("warning", &warning).line()
+                    }
+                    (Some(asked), _, Ok(answer)) => json::Object::continued(line)
                         .text("shown", &asked.in_chat(answer, self.handle, false))
                         .line(),
                     _ => line,

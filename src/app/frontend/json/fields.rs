@@ -184,6 +184,18 @@ impl Fields {
         }
     }
 
+    /// Explains why a `send` that has fields of a data message is sent as chat. See [`Self::subject`].
+    pub(in crate::app::frontend) fn chat_warning(&self) -> Option<String> {
+        let reason = match self.optional("subject") {
+            Err(bad) => bad.message,
+            Ok(Some(word)) => value::<Subject>("subject", word).err()?.message,
+            Ok(None) if self.flag_if_any("retain") == Some(true) => "'retain' needs a 'subject'".into(),
+            Ok(None) if matches!(self.optional("bytes"), Ok(Some(_))) => "'bytes' needs a 'subject'".into(),
+            Ok(None) => return None,
+        };
+        Some(Invitation::hide_secrets(&format!("the text was sent as chat, because {reason}")))
+    }
+
     /// Which messages from before are wanted.
     pub(in crate::app::frontend) fn earlier(&self) -> Result<Earlier, BadLine> {
         let pattern = self.optional("subject")?.map(|word| value("subject", word)).transpose()?;

@@ -74,7 +74,7 @@ impl<'a> Parts<'a> {
             Some(Upload { room, data, media_type, name: file, is_queued, .. }) => {
                 let command = Command::SendLarge { room, data, media_type, name: file };
                 let command = SendMode { is_queued, ..SendMode::default() }.apply(command);
-                Step::Give(Parsed { command, name, id, typed: None })
+                Step::Give(Parsed { command, name, id, typed: None, warning: None })
             }
             None => Step::Answer(json::answer_line(name, id.as_deref(), &result)),
         }
@@ -119,11 +119,13 @@ impl<'a> Parts<'a> {
 }
 
 /// Queues the answer when the search is done.
-async fn search(Parsed { command, name, id, typed }: Parsed, handle: Handle, answers: Sender<QueuedAnswer>) {
+async fn search(parsed: Parsed, handle: Handle, answers: Sender<QueuedAnswer>) {
+    let Parsed { command, name, id, typed, warning } = parsed;
     // Only a node that ends takes no commands, and a closed channel stands for that.
     let answer = handle.enqueue(command).await.unwrap_or_else(|_| async_channel::bounded(1).1);
     // The client may be gone.
-    let _ = answers.send(QueuedAnswer::Awaited { name, id, typed: typed.map(Box::new), answer }).await;
+    let _ =
+        answers.send(QueuedAnswer::Awaited { name, id, typed: typed.map(Box::new), warning, answer }).await;
 }
 
 async fn part_of(body: Result<Body, Refusal>, offset: u64) -> Result<Vec<u8>, Refusal> {
