@@ -4,8 +4,11 @@ Quick, and without OpenWrt: what a change of warren's options breaks. What the s
 procd.
 """
 
+import json
+import os
 import pathlib
 import re
+import socket
 import subprocess
 import sys
 import tempfile
@@ -103,6 +106,103 @@ class Installation(unittest.TestCase):
                 subprocess.run(["sh", "-c", script], env={"IPKG_INSTROOT": root, "PKG_UPGRADE": upgrade}, check=True)
                 for name in "public_rooms", "files_in_flash", "mdns_everywhere":
                     self.assertEqual(f"\toption {name} '0'\n" in config.read_text(), is_first)
+
+
+class Stopping(unittest.TestCase):
+    # The node runs while the file `node` exists. It ends only after procd has answered, when somebody has slept twice.
+    PROCD = """
+        status() { if [ -e node ]; then echo running; else echo inactive; fi; }
+        sleep() { if [ -e ending ]; then rm -f node; elif [ -e signalled ]; then touch ending; fi; }
+        ubus() { echo "$4" >>jobs; }
+        stop() { stop_service; touch signalled; service_stopped; }
+        touch node jobs
+    """
+
+    def setUp(self) -> None:
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = pathlib.Path(folder.name)
+
+    def command(self, script: str) -> list[str]:
+        own = SCRIPT.replace("/var/run/warren.upgrade", "upgrade") + "SPARE=$PWD/spare"
+        return ["sh", "-c", own + self.PROCD + script]
+
+    def jobs(self) -> str:
+        """The shell commands that procd was asked to run."""
+        lines = (self.folder / "jobs").read_text().splitlines()
+        return "\n".join(json.loads(line)["instances"]["main"]["command"][2] for line in lines)
+
+    def test_stop_returns_when_the_node_has_ended(self) -> None:
+        subprocess.run(self.command("find_login_server() { false; }; stop"), cwd=self.folder, check=True)
+        self.assertFalse((self.folder / "node").exists())
+
+    def test_a_node_that_carries_a_login_runs_on_only_if_the_flash_has_room_for_the_new_package(self) -> None:
+        script = """
+            PROG=$PWD/program initscript=init PKG_UPGRADE=$1 words=$2 free=$3
+            find_login_server() { false; }
+            carries_login() { true; }
+            pgrep() { echo "opkg $words" | grep -e "$2"; }
+            df() { printf 'title\nflash 9000 1000 %s 11%% /\n' "$free"; }
+            stop
+        """
+        (self.folder / "init").write_text(INIT)
+        (self.folder / "program").write_bytes(bytes(1000 * 1024))
+        for upgrade, words, free_kib, runs_on in [("0", "install --force-reinstall", "3000", True),
+                                                  ("1", "install", "1100", True),
+                                                  ("0", "install --force-reinstall", "500", False),
+                                                  ("0", "install --force-reinstall", "1100", False),
+                                                  ("1", "install --force-space", "500", False)]:
+            with self.subTest(words=words, free_kib=free_kib):
+                subprocess.run(["rm", "-rf", "jobs", "signalled", "ending", "spare"], cwd=self.folder, check=True)
+                subprocess.run([*self.command(script), "-", upgrade, words, free_kib], cwd=self.folder, check=True,
+                               stdout=subprocess.DEVNULL)
+                self.assertEqual((self.folder / "node").exists(), runs_on)
+                self.assertIn("/etc/init.d/warren restart" if runs_on else "spare/warren start", self.jobs())
+                if not runs_on:
+                    self.assertIn(f"\nPROG={self.folder}/spare/program\n", (self.folder / "spare/warren").read_text())
+                    self.assertEqual((self.folder / "spare/program").stat().st_size, 1000 * 1024)
+
+    def test_only_an_ssh_server_whose_client_is_the_node_is_kept_from_hanging_up(self) -> None:
+        for name, node_user, is_held in [("dropbear", os.getuid(), True), ("sshd-session", os.getuid(), True),
+                                         ("dropbear", os.getuid() + 1, False), ("uhttpd", os.getuid(), False)]:
+            # An earlier ssh server, in which this test may run, must not be found.
+            script = f"""
+                id() {{ echo {node_user}; }}
+                cat() {{ [ "$1" != /proc/$PPID/comm ] || command cat "$1"; }}
+                kill() {{ echo "kill $*"; }}
+                stop
+            """
+            with self.subTest(name=name, node_user=node_user), socket.create_server(("127.0.0.1", 0)) as listener:
+                (self.folder / "jobs").write_text("")
+                with socket.create_connection(listener.getsockname()), listener.accept()[0] as session:
+                    server = subprocess.Popen(["sh", "-c", f'printf {name} >/proc/self/comm; "$@"; exit $?', "-",
+                                               *self.command(script)],
+                                              cwd=self.folder, stdin=session, stdout=subprocess.PIPE, text=True)
+                    said = server.communicate()[0]
+                self.assertEqual(server.returncode, 0)
+                self.assertEqual(f"kill -STOP {server.pid}\n" in said, is_held)
+                self.assertEqual(f"kill -CONT {server.pid}" in self.jobs(), is_held)
+
+    def test_the_manual_installs_after_an_older_node_has_ended_and_has_a_way_back(self) -> None:
+        managers = """
+            pidof() { [ -e node ]; }
+            opkg() {
+                case $1 in
+                remove | del) touch signalled; sh -c 'kill -HUP $PPID' ;;
+                *) [ ! -e node ] && echo "$*" | grep -e "$fitting" >installed ;;
+                esac
+            }
+            apk() { opkg "$@"; }
+        """
+        blocks = re.findall(r"```sh\n(\(trap .*?)\n```", (FEED.parent / "docs/use/openwrt.md").read_text(), re.S)
+        self.assertEqual(len(blocks), 2, "one for opkg and one for apk")
+        for block in blocks:
+            for fitting, installed in [("/tmp/", "/tmp/warren"), ("/tmp/old", "/tmp/old")]:
+                with self.subTest(block=block, fitting=fitting):
+                    subprocess.run(["rm", "-f", "signalled", "ending", "installed"], cwd=self.folder, check=True)
+                    script = f"fitting={fitting}{self.PROCD}{managers}{block.replace('/tmp/upgrade.log', 'log')}"
+                    subprocess.run(["sh", "-c", script], cwd=self.folder, check=True)
+                    self.assertIn(installed, (self.folder / "installed").read_text())
 
 
 class Paths(unittest.TestCase):
