@@ -45,6 +45,27 @@ fn refused(dir: &Dir, line: &str, why: &str) {
     assert!(ended.code == Some(1) && ended.stderr.contains(why), "{ended:?}");
 }
 
+#[test]
+fn a_summary_warns_of_the_secret_and_lists_no_room_that_was_left() {
+    let dir = Arc::new(Dir::new());
+    let mut ada = Node::at_home(&dir, "ada", &["--remember"]);
+    ada.invitation("family");
+    ada.done("join", &[("room", "den")]);
+    ada.done("join", &[("room", "attic")]);
+    ada.done("leave", &[("room", "attic")]);
+    stop(ada);
+    for line in ["backup all", "restore --show all", "restore --state-dir new all"] {
+        let summary = done(&dir, line);
+        for part in ["family (private)", "den", "the configuration file", "not encrypted"] {
+            assert!(summary.contains(part), "{line}: {summary}");
+        }
+        assert!(!summary.contains("attic"), "{line}: {summary}");
+    }
+    let piped = command(&dir, "backup").output().expect("it runs");
+    let warning = String::from_utf8_lossy(&piped.stderr);
+    assert!(warning.contains("configuration file") && warning.contains("not encrypted"), "{warning}");
+}
+
 /// Everything below a folder, but for what restores have put aside. A folder has no bytes.
 fn tree(dir: &Dir, top: &str) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     let (mut all, mut open) = (BTreeMap::new(), vec![PathBuf::from(dir.path(top))]);

@@ -6,6 +6,10 @@ use std::path::{Path, PathBuf};
 use super::json::Object;
 use crate::{base::logs, engine::backup::Contents};
 
+/// The warning for whoever handles a backup.
+pub(crate) const SECRET: &str =
+    "is not encrypted: whoever has it can act as this node and read its private rooms";
+
 pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]) -> String {
     let minutes = contents.time_ms / 60_000;
     let ((year, month, day), hour, minute) = (logs::date(minutes / 1440), minutes / 60 % 24, minutes % 60);
@@ -22,7 +26,8 @@ pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
     );
     text += "lacks     ";
     text += if contents.has_received { "" } else { "received files, " };
-    text += "transfers, typed lines that wait, the configuration\n";
+    text += "transfers, typed lines that wait, the configuration file\n";
+    text += &format!("secret    the backup {SECRET}\n");
     if !contents.damaged.is_empty() {
         text += &format!("damaged   {}\n", contents.damaged.join(", "));
     }
@@ -47,6 +52,8 @@ pub(crate) fn json(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
         )
         .number("size", contents.bytes)
         .flag("history", contents.has_history)
+        .flag("configuration", false)
+        .flag("encrypted", false)
         .maybe("path", dir.map(Path::display).as_ref())
         .array(
             "replaced",

@@ -15,7 +15,7 @@ use crate::{
         cli::{self, NodeOptions},
         config::reload::ReadOptions,
         frontend::{
-            backup::{json, text},
+            backup::{SECRET, json, text},
             ctl,
             mqtt::SessionFile,
         },
@@ -81,8 +81,13 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
             "the node that runs here, {running}, is not the one in this backup; give its --state-dir"
         ));
     }
+    if file.is_none() {
+        // Standard output has the backup itself, so there is no summary.
+        print_error(&format!("the backup lacks the configuration file, and is a secret. It {SECRET}"));
+        return Ok(());
+    }
     let summary = if args.json { json } else { text };
-    file.map_or(Ok(()), |_| print(&summary(&contents, None, &[])).map_err(Fault::Stdio))
+    print(&summary(&contents, None, &[])).map_err(Fault::Stdio)
 }
 
 pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {

@@ -37,7 +37,7 @@ pub(crate) struct Contents {
     /// Every complete backup has one.
     pub(crate) peer: Option<PeerId>,
     pub(crate) private_rooms: Vec<Room>,
-    /// The other rooms that the node knows by name.
+    /// The other rooms to which the node returns at its start.
     pub(crate) public_rooms: Vec<Room>,
     pub(crate) contacts: Vec<Nick>,
     pub(crate) has_history: bool,
@@ -97,7 +97,8 @@ impl Contents {
         for (kind, name) in text.lines().filter_map(|line| line.split_once(' ')) {
             let rooms = match kind {
                 "private" => &mut self.private_rooms,
-                "public" | "room" => &mut self.public_rooms,
+                // A line `public` only says that a name is not private. It stays when the room is left.
+                "room" => &mut self.public_rooms,
                 _ => continue,
             };
             if let Ok(room) = name.parse()
