@@ -4,6 +4,7 @@ use std::{fmt, net::IpAddr};
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
+use super::MainlineStatus;
 use crate::{
     base::{features, metrics::DialOutcome, model::Room},
     net::{
@@ -71,7 +72,7 @@ impl Picture<'_> {
             _ if self.members > 0 => self.reach(),
             (_, None) => "this node is in no room: join one".into(),
             (own, Some(room)) => match self.named.iter().filter(is_peer).find(is_in(HostState::Trying)) {
-                Some(host) => format!("{} {} is being dialled: wait", host.kind.option(), host.addr),
+                Some(host) => being_dialled(host),
                 None if self.peers > 0 => format!(
                     "{} connected, but nobody else is in room '{room}': compare its name, or invite others to it",
                     if self.peers == 1 { "one peer is".into() } else { format!("{} peers are", self.peers) }
@@ -96,6 +97,59 @@ impl Picture<'_> {
             _ => format!("{NOTHING_TO_DO}: others are here"),
         }
     }
+}
+
+/// The ways by which peers in other networks can reach a node.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct WaysIn<'a> {
+    /// The named hosts that the node relies on.
+    pub(crate) named: &'a [NamedHost],
+    pub(crate) verdict: Reachability,
+    /// Whether the node has a public address that strangers can probably dial.
+    pub(crate) has_open_port: bool,
+    /// Whether the node has a reservation at a relay with a public address or a name.
+    pub(crate) has_public_relay: bool,
+    /// Whether the node has a reservation at any relay.
+    pub(crate) has_reservation: bool,
+    /// `None` while the mainline DHT is off.
+    pub(crate) mainline: Option<&'a MainlineStatus>,
+}
+
+impl WaysIn<'_> {
+    /// Says what to do, or returns `None` if one of the ways works.
+    pub(crate) fn advice(&self) -> Option<String> {
+        let is_dialable =
+            self.has_open_port && matches!(self.verdict, Reachability::Reachable | Reachability::Unknown);
+        if is_dialable || self.has_public_relay {
+            return None;
+        }
+        let peer_in =
+            |state| self.named.iter().find(|host| host.kind != HostKind::Stun && host.state == state);
+        let why = match (self.mainline, peer_in(HostState::Up)) {
+            (Some(dht), _) if dht.is_silent => "the mainline DHT does not answer".into(),
+            (Some(dht), _) if dht.nodes == 0 && dht.queries > 0 => {
+                "the mainline DHT has not answered yet".into()
+            }
+            (Some(dht), _) if dht.has_random_ports => "its NAT picks random ports".into(),
+            (Some(_), _) => return None,
+            _ if self.verdict == Reachability::Partly => "they can dial it by IPv6 only".into(),
+            _ if self.has_reservation => "its relay has no public address".into(),
+            (None, Some(host)) => format!("{} {} gives it no reservation", host.kind.option(), host.addr),
+            (None, None) => "it has no open port and no relay".into(),
+        };
+        if let Some(host) = peer_in(HostState::Trying) {
+            return Some(being_dialled(host));
+        }
+        let may_offer_dht = features::MAINLINE.is_built && self.mainline.is_none();
+        let dht = if may_offer_dht { ", or turn on BitTorrent's DHT with 'warren mainline on'" } else { "" };
+        Some(format!(
+            "peers in other networks may not reach this node, since {why}: name a relay with --relay ADDRESS{dht}"
+        ))
+    }
+}
+
+fn being_dialled(host: &NamedHost) -> String {
+    format!("{} {} is being dialled: wait", host.kind.option(), host.addr)
 }
 
 /// What to do about a host that does not work.
@@ -282,6 +336,38 @@ mod tests {
         says(&met, &["nothing to do"]);
         says(&Picture { verdict: Reachability::Unreachable, ..met.clone() }, &["--relay ADDRESS"]);
         says(&Picture { verdict: Reachability::Unreachable, reservations: 1, ..met }, &["nothing to do"]);
+    }
+
+    #[test]
+    fn a_node_that_other_networks_cannot_reach_learns_why() {
+        let up = [host(HostKind::Bootstrap, DialOutcome::Connected, "")];
+        let trying = [NamedHost { state: HostState::Trying, ..up[0].clone() }];
+        let working = MainlineStatus { nodes: 8, queries: 9, ..MainlineStatus::default() };
+        let silent = MainlineStatus { is_silent: true, ..working.clone() };
+        let starting = MainlineStatus { nodes: 0, ..working.clone() };
+        let random = MainlineStatus { has_random_ports: true, ..working.clone() };
+        let hidden = WaysIn::default();
+        let open = WaysIn { has_open_port: true, ..hidden };
+        for (ways, part) in [
+            (hidden, "no open port and no relay"),
+            (WaysIn { named: &up, ..hidden }, "4001 gives it no reservation"),
+            (WaysIn { named: &trying, ..hidden }, "being dialled"),
+            (WaysIn { has_reservation: true, ..hidden }, "relay has no public address"),
+            (WaysIn { mainline: Some(&silent), ..hidden }, "DHT does not answer"),
+            (WaysIn { mainline: Some(&starting), ..hidden }, "not answered yet"),
+            (WaysIn { mainline: Some(&random), ..hidden }, "random ports"),
+            (WaysIn { verdict: Reachability::Partly, ..open }, "IPv6 only"),
+            (WaysIn { verdict: Reachability::Unreachable, ..open }, "no open port"),
+        ] {
+            assert!(ways.advice().is_some_and(|advice| advice.contains(part)), "{ways:?}");
+        }
+        for ways in [
+            open,
+            WaysIn { mainline: Some(&working), ..hidden },
+            WaysIn { has_public_relay: true, mainline: Some(&random), ..hidden },
+        ] {
+            assert_eq!(ways.advice(), None, "{ways:?}");
+        }
     }
 
     #[test]

@@ -77,14 +77,17 @@ impl Node {
 
     /// Whether no way is known by which a peer outside the local network reaches this node.
     pub(super) fn is_local_only(&mut self) -> bool {
-        if !features::MAINLINE.is_built || self.meeting.is_on() {
-            return false;
-        }
+        features::MAINLINE.is_built && !self.meeting.is_on() && self.open_addresses().is_empty()
+    }
+
+    /// The addresses at which a peer outside the local network can probably dial this node, directly or through a relay.
+    pub(super) fn open_addresses(&mut self) -> Vec<Multiaddr> {
         let is_proven = self.exposure.is_external
             || matches!(self.traversal.autonat.verdict(), Reachability::Reachable | Reachability::Partly);
-        let addrs = self.advertised();
+        let mut addrs = self.advertised();
         let is_listener = |addr: &Multiaddr| self.swarm.listeners().any(|listener| listener == addr);
-        !addrs.iter().any(|addr| is_open(addr, is_proven, is_listener(addr)))
+        addrs.retain(|addr| is_open(addr, is_proven, is_listener(addr)));
+        addrs
     }
 }
 

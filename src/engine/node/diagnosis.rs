@@ -7,9 +7,16 @@ use libp2p::{Multiaddr, multiaddr::Protocol};
 
 use super::Node;
 use crate::{
-    base::faults::{Kind, StandingFault, faults},
+    base::{
+        faults::{Kind, StandingFault, faults},
+        features,
+    },
     engine::{
-        api::{Diagnosis, Forwarding, Picture, advice::NOTHING_TO_DO},
+        api::{
+            Diagnosis, Forwarding, Picture,
+            advice::{NOTHING_TO_DO, WaysIn, remedy},
+            roster::{LeafState, RosterAnswer, RosterChange},
+        },
         paths::Paths,
         rooms::members::Members,
     },
@@ -72,9 +79,70 @@ impl Node {
             None => picture.advice(),
         };
         let gravest = gravest.filter(|fault| fault.kind.is_urgent() || advice.starts_with(NOTHING_TO_DO));
-        let advice = gravest.map_or(advice, |fault| fault.message.clone());
+        let advice = match gravest {
+            Some(fault) => fault.message.clone(),
+            None if advice.starts_with(NOTHING_TO_DO) => self.remaining_task(&needed).unwrap_or(advice),
+            None => advice,
+        };
         let uplinks = self.traversal.uplinks().map(|uplinks| uplinks.infos()).unwrap_or_default();
         Diagnosis { named, uplinks, verdict, members, advice }
+    }
+
+    /// Looks for what is left to do although the node has found the peers that it needs now. Every "nothing to do" has to
+    /// pass this check, whether it is for a member, a hub, a leaf or a node with contacts.
+    fn remaining_task(&mut self, needed: &[NamedHost]) -> Option<String> {
+        if let Some(host) = needed.iter().find(|host| host.state == HostState::Down) {
+            return Some(remedy(host));
+        }
+        // A leaf dials its hub, and nobody has to reach it.
+        if self.seclusion.is_only_leaf() {
+            return None;
+        }
+        self.task_in_rooms().or_else(|| self.meeting_advice()).or_else(|| self.advice_on_reach(needed))
+    }
+
+    fn task_in_rooms(&self) -> Option<String> {
+        if !features::PRIVATE.is_built {
+            return None;
+        }
+        let membership = self.rooms.membership();
+        let is_hub = self.leaves.get().is_some_and(|leaves| leaves.hub.is_used());
+        for room in membership.order() {
+            if membership.subscription(room).is_none() && membership.leaf(room).is_none() {
+                return Some(format!(
+                    "room '{room}' opens when this node reaches a member: check that one is online"
+                ));
+            }
+            if is_hub
+                && let Ok(RosterAnswer { fleet, .. }) = self.roster_after(room, RosterChange::None)
+                && fleet.leaves.iter().any(|leaf| matches!(leaf.state, LeafState::Waiting))
+            {
+                return Some(format!(
+                    "a leaf of room '{room}' waits for approval: 'warren members' lists it"
+                ));
+            }
+        }
+        None
+    }
+
+    fn advice_on_reach(&mut self, needed: &[NamedHost]) -> Option<String> {
+        let is_loopback = |addr: &Multiaddr| scope::ip_of(addr).is_some_and(|ip| ip.is_loopback());
+        let listen = &self.reloads.now.listen;
+        // The operator wants no peers from elsewhere.
+        if !listen.is_empty() && listen.iter().all(is_loopback) {
+            return None;
+        }
+        let open = self.open_addresses();
+        let mainline = if features::MAINLINE.is_built { self.mainline_status() } else { None };
+        let ways = WaysIn {
+            named: needed,
+            verdict: self.traversal.autonat.verdict(),
+            has_open_port: !open.iter().all(scope::is_circuit),
+            has_public_relay: open.iter().any(scope::is_circuit),
+            has_reservation: self.swarm.behaviour().relay_client.reservations().held().next().is_some(),
+            mainline: mainline.as_deref(),
+        };
+        ways.advice()
     }
 
     /// Whether this node is there for its contacts alone, as after `warren pair`.
