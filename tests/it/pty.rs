@@ -11,6 +11,8 @@ use std::{
     time::Instant,
 };
 
+use rustix::termios::{Winsize, tcsetwinsize};
+
 use crate::net::{Dir, PATIENCE, quiet, warren};
 
 /// Dropping it kills the program.
@@ -23,7 +25,12 @@ pub(crate) struct Pty {
 }
 
 impl Pty {
-    pub(crate) fn start(mut command: Command) -> Self {
+    /// Starts a program at a terminal that does not report its size.
+    pub(crate) fn start(command: Command) -> Self {
+        Self::of_size(command, 0, 0)
+    }
+
+    pub(crate) fn of_size(mut command: Command, columns: u16, lines: u16) -> Self {
         let open = |path: &str| {
             OpenOptions::new()
                 .read(true)
@@ -40,6 +47,8 @@ impl Pty {
         };
         assert_eq!(results, [0, 0]);
         let terminal = open(CStr::from_bytes_until_nul(&name).expect("it ends").to_str().expect("text"));
+        let size = Winsize { ws_col: columns, ws_row: lines, ws_xpixel: 0, ws_ypixel: 0 };
+        tcsetwinsize(&terminal, size).expect("a size");
         let copy = |file: &File| file.try_clone().expect("a descriptor");
         command.env("NO_COLOR", "1").stdin(copy(&terminal)).stdout(copy(&terminal)).stderr(terminal);
         let child = command.spawn().expect("the program starts");

@@ -143,13 +143,10 @@ pub(super) fn addresses(view: &View<'_>) -> Vec<String> {
     lines
 }
 
-/// An invitation below its QR code, if that fits, and above a warning, if it needs one.
+/// An invitation below its QR code, and above a warning, if it needs one.
 pub(super) fn invitation(view: &View<'_>) -> Vec<String> {
-    let line = view.answer.text("invitation");
-    let link = view.answer.text("link");
     let mut text =
-        qr::code(if link.is_empty() { line } else { link }).map(|code| code + "\n").unwrap_or_default()
-            + line;
+        qr_code(view.answer).map(|code| code + "\n").unwrap_or_default() + view.answer.text("invitation");
     if view.is_terminal {
         terms(view.answer).iter().for_each(|note| text.extend(["\n* ", note]));
     }
@@ -160,6 +157,24 @@ pub(super) fn invitation(view: &View<'_>) -> Vec<String> {
         text = text + "\n* " + &not_new(view.answer.text("room"));
     }
     vec![text]
+}
+
+/// Draws the QR code of an invitation's link, or else of the invitation. It has to pass [`qr::fitted`] before it is shown.
+pub(super) fn qr_code(answer: &JsonValue) -> Option<String> {
+    match answer.text("link") {
+        "" => qr::code(answer.text("invitation")),
+        link => qr::code(&without_addresses(link)),
+    }
+}
+
+/// Removes the node's addresses from a link, of which they are the larger part. The page that it opens has them already.
+fn without_addresses(link: &str) -> String {
+    let Some((start, rest)) = link.split_once('?') else { return link.into() };
+    let (parameters, secret) = rest.split_at(rest.find('#').unwrap_or(rest.len()));
+    let kept: Vec<&str> =
+        parameters.split('&').filter(|one| !one.starts_with("a=") && !one.starts_with("m=")).collect();
+    let separator = if kept.is_empty() { "" } else { "?" };
+    [start, separator, &kept.join("&"), secret].concat()
 }
 
 /// What a person should know about an invitation.
@@ -418,6 +433,18 @@ mod tests {
             ("{absent}", ""),
         ] {
             assert_eq!(view.fill(template, |_| vec!["x".into(), "y".into()]), text);
+        }
+    }
+
+    #[test]
+    fn the_link_in_a_qr_code_keeps_all_but_the_addresses() {
+        for (invitation, wanted) in [
+            ("den?p&t=60&m=AA&a=BB&a=CC#secret", "den?p&t=60#secret"),
+            ("den?a=BB&a=CC", "den"),
+            ("den", "den"),
+        ] {
+            let page = "http://pi:8080/peer#warren:";
+            assert_eq!(without_addresses(&format!("{page}{invitation}")), format!("{page}{wanted}"));
         }
     }
 

@@ -1,16 +1,24 @@
 //! A QR code for a terminal: two rows of modules on one line.
 
+use std::{borrow::Cow, io};
+
 use qrcodegen::{QrCode, QrCodeEcc};
 
-/// `None` if the text is too long for a code that a phone can read off a screen.
+/// Begins each line of a code: black on white, whatever the colours of the terminal are.
+const LINE_START: &str = "\x1b[38;5;232;48;5;231m";
+const LINE_END: &str = "\x1b[0m";
+
+/// The columns and lines that are assumed for a terminal that does not report its size, such as a serial console.
+const USUAL_SIZE: (usize, usize) = (80, 24);
+
+/// Draws a code for [`fitted`]. `None` if no code holds the text.
 pub(super) fn code(text: &str) -> Option<String> {
-    let code = QrCode::encode_text(text, QrCodeEcc::Low).ok().filter(|code| code.size() <= 81)?;
+    let code = QrCode::encode_text(text, QrCodeEcc::Low).ok()?;
     // Two light modules around it are enough for phones, and fit on more screens than the standard's four.
     let range = -2..code.size() + 2;
     let mut lines = String::new();
     for y in range.clone().step_by(2) {
-        // Black on white, whatever the colours of the terminal are.
-        lines.push_str("\x1b[38;5;232;48;5;231m");
+        lines.push_str(LINE_START);
         for x in range.clone() {
             lines.push(match (code.get_module(x, y), code.get_module(x, y + 1)) {
                 (false, false) => ' ',
@@ -19,10 +27,45 @@ pub(super) fn code(text: &str) -> Option<String> {
                 (true, true) => '█',
             });
         }
-        lines.push_str("\x1b[0m\n");
+        lines.push_str(LINE_END);
+        lines.push('\n');
     }
     lines.pop();
     Some(lines)
+}
+
+/// Replaces the code in a text by a note if the terminal at standard output cannot show it whole.
+///
+/// This is a step of its own, since a node draws the code for an attached terminal without knowing its size.
+pub(super) fn fitted(text: &str) -> Cow<'_, str> {
+    if !text.contains(LINE_START) {
+        return text.into();
+    }
+    let size = match rustix::termios::tcgetwinsize(io::stdout()) {
+        Ok(size) if size.ws_col > 0 && size.ws_row > 0 => (size.ws_col.into(), size.ws_row.into()),
+        _ => USUAL_SIZE,
+    };
+    fitted_to(text, size)
+}
+
+fn fitted_to(text: &str, (columns, lines): (usize, usize)) -> Cow<'_, str> {
+    let (Some(start), Some(last)) = (text.find(LINE_START), text.rfind(LINE_START)) else {
+        return text.into();
+    };
+    let Some((modules, after)) = text[last + LINE_START.len()..].split_once(LINE_END) else {
+        return text.into();
+    };
+    let width = modules.chars().count();
+    // The cursor takes a line, too.
+    let height = width.div_ceil(2) + 1;
+    if width <= columns && height <= lines {
+        return text.into();
+    }
+    format!(
+        "{}(no QR code: it needs a terminal of {width} columns and {height} lines){after}",
+        &text[..start]
+    )
+    .into()
 }
 
 /// The modules of a code for a page, without the light ones around it. `None` if no code holds the text.
@@ -34,15 +77,26 @@ pub(super) fn rows(text: &str) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
     #[test]
     fn a_code_is_square_and_an_invitation_fits() {
-        let line = "x".repeat(300);
-        let code = super::code(&line).expect("it fits");
+        let code = code(&"x".repeat(300)).expect("it fits");
         let lines: Vec<usize> = code.lines().map(|line| line.matches([' ', '▀', '▄', '█']).count()).collect();
         assert!(
             lines.iter().all(|width| *width == lines[0]) && lines.len() == lines[0].div_ceil(2),
             "{lines:?}"
         );
         assert_eq!(super::code(&"x".repeat(3000)), None);
+    }
+
+    #[test]
+    fn a_code_that_is_too_wide_or_too_high_gives_way_to_a_note() {
+        let text = format!("before\n{}\nafter", code(&"x".repeat(134)).expect("it fits"));
+        assert_eq!(fitted_to(&text, USUAL_SIZE), text);
+        assert_eq!(fitted_to(&text, (45, 24)), text);
+        let note = "before\n(no QR code: it needs a terminal of 45 columns and 24 lines)\nafter";
+        assert_eq!(fitted_to(&text, (44, 24)), note);
+        assert_eq!(fitted_to(&text, (45, 23)), note);
     }
 }

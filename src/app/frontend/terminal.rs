@@ -402,7 +402,7 @@ async fn write(
         let (mut lines, mut next) = (String::new(), Some(first));
         while let Some(text) = next {
             if !text.is_empty() {
-                lines += &style.line(&text);
+                lines += &style.line(&super::qr::fitted(&text));
             }
             let goes_on = lines.len() < TEXT_BYTES && replies.is_empty();
             next = goes_on.then(|| events.try_recv()).flatten().map(|item| shown(&item, style));

@@ -12,6 +12,7 @@ use rustix::{
 };
 
 use super::editor::Editor;
+use crate::app::frontend::qr;
 
 /// The terminal sends each key at once, and shows none by itself. Dropping this restores it.
 pub(super) struct Terminal {
@@ -88,7 +89,7 @@ impl Terminal {
         let mut bytes = CLEAR_LINE.to_owned();
         if !text.is_empty() {
             // Writing to a string cannot fail.
-            let _ = writeln!(bytes, "{text}");
+            let _ = writeln!(bytes, "{}", qr::fitted(text));
         }
         let _ = write!(bytes, "{prompt}{before}{SAVE_CURSOR}{after}{RESTORE_CURSOR}");
         bytes
