@@ -1,11 +1,13 @@
 //! Commands find the node and the line that the user means, and a terminal is told which those were.
 
-use std::sync::Arc;
+use std::{os::unix::net::UnixListener, sync::Arc};
+
+use libp2p::PeerId;
 
 use crate::{
     home::{RUN, stop},
-    net::{Dir, Json, Node, Program, finish, until},
-    pty::terminal,
+    net::{Dir, Json, Node, PATIENCE, Program, finish, until, warren},
+    pty::{Pty, terminal},
 };
 
 /// Starts a service with a state directory of this name, and waits until commands find it there.
@@ -98,6 +100,67 @@ fn an_invitation_has_a_command_a_link_and_its_terms() {
         "{shown}"
     );
     assert_eq!(finish(&dir, &["invite", "family"]).stdout.lines().count(), 1);
+}
+
+#[test]
+fn a_qr_code_fits_its_terminal_or_is_left_out() {
+    let dir = Arc::new(Dir::new());
+    let words = [&RUN[..], &["--web", "127.0.0.1:0", "--web-host", "https://chat.example"]].concat();
+    let page = dir.file("peer.html", "<!--config-->", 0o600);
+    let mut pi = Node::start_with(dir.clone(), "pi", &words, &[("WARREN_PAGE", &page)]);
+    pi.invitation("family");
+    for (columns, lines, fits) in [(80, 24, true), (40, 24, false), (80, 20, false)] {
+        let start = |words: &[&str]| {
+            let mut command = warren(&dir);
+            command.args(words);
+            Pty::of_size(command, columns, lines)
+        };
+        let of_command = start(&["invite", "family"]).shows("a phone opens");
+        let mut chat = start(&["run"]);
+        chat.shows("> ");
+        chat.press("/invite family\r");
+        for shown in [of_command, chat.shows("a phone opens")] {
+            assert_eq!((shown.contains('█'), shown.contains("no QR code")), (fits, !fits), "{shown}");
+        }
+    }
+}
+
+#[test]
+fn status_without_a_node_begins_with_not_running() {
+    let dir = Dir::new();
+    let gone = dir.path("gone");
+    for words in [&["status"][..], &["overview"], &["status", "--control", &gone]] {
+        let ended = finish(&dir, words);
+        assert!(ended.stderr.starts_with("not running\n"), "{ended:?}");
+        assert_eq!((ended.code, &*ended.stdout), (Some(3), ""));
+    }
+}
+
+#[test]
+fn a_timeout_also_holds_for_a_node_that_hangs() {
+    let dir = Dir::new();
+    let control = dir.path("control");
+    // It accepts connections, and never answers.
+    let _socket = UnixListener::bind(&control).expect("binds");
+    let peer = PeerId::random().to_string();
+    let commands: [&[&str]; 5] = [
+        &["pub", "--wait", "1", "den", "hello"],
+        &["sub", "--timeout", "1", "den"],
+        &["msg", "--wait", "1", &peer, "hello"],
+        &["pair", "--wait", "1"],
+        &["ask", "--timeout", "1", &peer, "uptime"],
+    ];
+    let start = |words: &[&str]| {
+        let mut program =
+            Program::start(words[0], &dir, &[&[words[0], "--control", &control], &words[1..]].concat());
+        program.close_input();
+        program
+    };
+    for mut program in commands.map(start) {
+        assert_eq!(program.ends_within(PATIENCE), Some(3));
+        let log = program.log();
+        assert!(log.contains("no answer for 3 s") || log.contains("no answer for 1 s"), "{log}");
+    }
 }
 
 #[test]

@@ -174,6 +174,20 @@ fn a_member_of_a_private_room_has_its_rights_until_it_is_removed() {
 }
 
 #[test]
+fn a_peer_that_does_not_answer_in_time_is_named_in_place_of_the_local_node() {
+    let mut ada = Machine::start("ada", "");
+    let pi = Machine::beside(&mut ada, "pi", "");
+    pi.node.program.signal(rustix::process::Signal::STOP);
+    let peer = &pi.node.peer;
+    let asked = ada.run(&["ask", "--timeout", "1", peer, "uptime"], "");
+    let status = ada.run(&["status", "--timeout", "1", "--peer", peer], "");
+    assert_eq!((asked.code, status.code), (Some(1), Some(3)));
+    for ended in [asked, status] {
+        assert!(ended.stderr.contains(&format!("warren: {peer} has not answered within 1s")), "{ended:?}");
+    }
+}
+
+#[test]
 fn a_command_that_hangs_floods_or_dies_costs_only_its_own_request() {
     let mut ada = Machine::start("ada", "");
     let pi = Machine::beside(&mut ada, "pi", "");

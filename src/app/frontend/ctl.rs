@@ -52,7 +52,7 @@ use libp2p::Multiaddr;
 use tinyjson::JsonValue;
 
 use self::{
-    client::{ControlClient, ReceivedLine},
+    client::{ControlClient, PeerSilent, ReceivedLine},
     input::InputLines,
     sockets::{connect, existing_sockets, is_nobody_there},
 };
@@ -106,7 +106,7 @@ pub enum CtlError {
     Nowhere,
     #[error("a node of {owner} runs here, whose control socket '{}' is not for other users; use sudo", .path.display())]
     NotAllowed { path: PathBuf, owner: String },
-    #[error("the connection with the node broke: {0}")]
+    #[error("{prefix}{0}", prefix = if PeerSilent::is(.0) { "" } else { "the connection with the node broke: " })]
     Broken(io::Error),
     #[error("give one of --owner, --keeper and --revoke, or --revoke --keeper")]
     Invite,
@@ -181,6 +181,17 @@ impl RefusedCommand {
 impl CtlError {
     fn not_allowed(path: &Path) -> Self {
         CtlError::NotAllowed { path: path.into(), owner: owner(path) }
+    }
+
+    /// Whether no node runs, as opposed to one that hangs or is closed to this user.
+    fn is_not_running(&self) -> bool {
+        match self {
+            CtlError::Nowhere => true,
+            CtlError::NoNode { why, .. } => {
+                matches!(why.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused)
+            }
+            _ => false,
+        }
     }
 
     /// 1: the node refused, or a file failed; 2: an argument is invalid; 3: no node answers; 4: messages were sent, and did
@@ -295,9 +306,9 @@ fn revoke_all(
 fn show_invitation(answer: &JsonValue, is_for_people: bool) -> Result<(), CtlError> {
     let line = answer.text("invitation");
     if is_terminal() {
-        qr::code(if answer.has("link") { answer.text("link") } else { line })
-            .iter()
-            .try_for_each(|code| print(code))?;
+        if let Some(code) = display::qr_code(answer) {
+            print(&qr::fitted(&code))?;
+        }
         let verb = if line.contains('#') { "up" } else { "run --room" };
         print(&if is_for_people {
             format!("on the other machine, type:\nwarren {verb} '{line}'")

@@ -7,6 +7,7 @@ use std::{
         unix::net::UnixStream,
     },
     path::PathBuf,
+    sync::OnceLock,
     thread,
     time::{Duration, Instant},
 };
@@ -27,12 +28,29 @@ use crate::{
     },
     base::{
         limits::CONTROL_LOCK,
-        model::{Room, spelling},
+        model::{PeerName, Room, spelling},
         signals::Signals,
         standard_streams::{print_error, waiting},
     },
-    engine::limits::TUNNEL_READ_BYTES,
+    engine::{limits::TUNNEL_READ_BYTES, settings::Service},
 };
+
+/// The least time that a running node gets for its first answer, since a busy router may need a few seconds.
+const FIRST_ANSWER_LEAST: Duration = Duration::from_secs(3);
+
+/// How long the local node gets to show that it works, after a peer has not answered in time.
+const PROBE_PATIENCE: Duration = Duration::from_secs(1);
+
+/// How long a running node may take for its first answer. A process runs one command, so it holds for the process.
+static FIRST_ANSWER: OnceLock<Duration> = OnceLock::new();
+
+/// Applies a command's `--wait` or `--timeout` to a running node that hangs. A time of zero means "do not wait for others",
+/// and sets no limit for the node.
+pub(super) fn limit_first_answer(time: Option<Duration>) {
+    if let Some(time) = time.filter(|time| !time.is_zero()) {
+        FIRST_ANSWER.get_or_init(|| time.max(FIRST_ANSWER_LEAST));
+    }
+}
 
 /// A connection with a node.
 pub(super) struct ControlClient {
@@ -47,6 +65,8 @@ pub(super) struct ControlClient {
     room: Option<String>,
     /// How long an answer may take.
     pub(super) patience: Duration,
+    /// The peer that answers from now on, if that is not the node on this machine.
+    remote: Option<String>,
     /// The longest line.
     pub(super) line_bytes: usize,
     /// These end a wait, instead of the process.
@@ -57,6 +77,27 @@ pub(super) struct ControlClient {
 pub(super) struct ReceivedLine {
     pub(super) line: String,
     pub(super) value: JsonValue,
+}
+
+/// A timeout that is due to a peer, while the node on this machine works. It travels in [`CtlError::Broken`], since the
+/// variants of that enum are released.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{peer} has not answered within {time:?}: it is offline, out of reach or busy; --timeout waits longer"
+)]
+pub(super) struct PeerSilent {
+    peer: String,
+    time: Duration,
+}
+
+impl PeerSilent {
+    pub(super) fn is(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|inner| inner.is::<Self>())
+    }
+
+    fn into_error(self) -> CtlError {
+        CtlError::Broken(io::Error::other(self))
+    }
 }
 
 /// What a client waits for.
@@ -84,6 +125,7 @@ impl ControlClient {
             path,
             room: None,
             patience: limits::CONTROL_TIMEOUT,
+            remote: None,
             line_bytes: limits::CONTROL_LINE_BYTES,
             signals: None,
         }
@@ -161,7 +203,30 @@ impl ControlClient {
         self.upgrade_with(upgrade, &[])
     }
 
-    /// The same with sockets for the node. Unless the answer has `sockets`, the node is older and has ignored them.
+    /// Asks for the nodes of the fleet.
+    pub(super) fn fleet(mut self, or_members: bool) -> Result<JsonValue, CtlError> {
+        self.patience = FIRST_ANSWER.get().map_or(self.patience, |limit| self.patience.min(*limit));
+        Ok(self.upgrade(&Upgrade::Fleet { or_members })?.value)
+    }
+
+    /// Opens a channel to a service of a peer. The node answers only when the peer has, so a timeout is the peer's unless
+    /// the node fails to answer another client, too.
+    pub(super) fn open(&mut self, peer: PeerName, service: Service, time: Duration) -> Result<(), CtlError> {
+        let name = peer.to_string();
+        let socket =
+            self.stream.get_ref().peer_addr().ok().and_then(|addr| addr.as_pathname().map(PathBuf::from));
+        self.patience = time;
+        match self.upgrade(&Upgrade::Open(peer, service)) {
+            Err(CtlError::Broken(e))
+                if e.kind() == io::ErrorKind::TimedOut && socket.is_none_or(is_answering) =>
+            {
+                Err(PeerSilent { peer: name, time }.into_error())
+            }
+            opened => opened.map(|_| self.remote = Some(name)),
+        }
+    }
+
+    /// The same as [`Self::upgrade`], with sockets for the node. Unless the answer has `sockets`, the node is older and has ignored them.
     pub(super) fn upgrade_with(
         &mut self,
         upgrade: &Upgrade,
@@ -203,7 +268,28 @@ impl ControlClient {
 
     /// Clients that upgrade come in bursts, and soon make way. So a first line that is refused for them is tried again.
     fn exchange(&mut self, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
-        let (path, began) = (self.path.take(), Instant::now());
+        let path = self.path.take();
+        let patience = self.patience;
+        // The answer to an upgrade may wait for a peer.
+        if let Some(limit) = FIRST_ANSWER.get()
+            && path.is_some()
+            && id != 0
+        {
+            self.patience = patience.min(*limit);
+        }
+        let answer = self.exchange_at(path, line, id);
+        self.patience = patience;
+        match (answer, &self.remote) {
+            (Err(CtlError::Broken(e)), Some(peer)) if e.kind() == io::ErrorKind::TimedOut => {
+                Err(PeerSilent { peer: peer.clone(), time: patience }.into_error())
+            }
+            (answer, _) => answer,
+        }
+    }
+
+    /// `path`: where to connect again if the node has too many clients.
+    fn exchange_at(&mut self, path: Option<PathBuf>, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
+        let began = Instant::now();
         loop {
             match (self.exchange_once(line, id), &path) {
                 (Err(CtlError::Full(_)), Some(path)) if began.elapsed() < CONTROL_PAUSE => {
@@ -340,6 +426,14 @@ impl ControlClient {
             }
         }
     }
+}
+
+/// Whether the node at a socket answers at all, even with a refusal.
+fn is_answering(socket: PathBuf) -> bool {
+    ControlClient::connect(socket).is_ok_and(|mut client| {
+        client.patience = PROBE_PATIENCE;
+        !matches!(client.exchange_once("{\"cmd\":\"whoami\",\"id\":1}\n", 1), Err(CtlError::Broken(_)))
+    })
 }
 
 fn broken(e: io::Error, patience: Duration) -> CtlError {

@@ -10,7 +10,7 @@ use tinyjson::JsonValue;
 
 use super::{
     CtlError, RefusedCommand,
-    client::{ControlClient, ReceivedLine},
+    client::{ControlClient, ReceivedLine, limit_first_answer},
     connect, contacts, is_nobody_there, limits, print_progress,
     pubsub::patience,
 };
@@ -20,7 +20,7 @@ use crate::{
         frontend::{
             commands::Asked,
             display,
-            json::{self, Object, Reading, Upgrade},
+            json::{self, Object, Reading},
             text,
         },
     },
@@ -67,6 +67,9 @@ impl Addressee {
             return Err(CtlError::Usage(format!("this warren was built without {}", features::FLEET.noun)));
         }
         let time = args.timeout.is_some().then(|| patience(args.timeout.clone(), 0)).transpose()?;
+        if args.all {
+            limit_first_answer(time);
+        }
         Ok(Addressee {
             control: args.control.clone(),
             peer: args.peer.clone(),
@@ -109,8 +112,7 @@ impl Addressee {
             client => (client?, false),
         };
         if let Some(peer) = self.peer.as_ref().filter(|_| features::FLEET.is_built) {
-            client.patience = self.time.unwrap_or(limits::TUNNEL_ANSWER);
-            client.upgrade(&Upgrade::Open(peer.parse()?, Service::Control))?;
+            client.open(peer.parse()?, Service::Control, self.time.unwrap_or(limits::TUNNEL_ANSWER))?;
             client.line_bytes = limits::FLEET_LINE_BYTES / if self.is_all { 8 } else { 1 };
         }
         client.patience = self.time.unwrap_or(limits::CONTROL_TIMEOUT);
@@ -133,7 +135,7 @@ impl Addressee {
             command,
             Command::Status | Command::Nat | Command::Peers | Command::Rooms | Command::Reload
         );
-        let fleet = connect(self.control.clone())?.upgrade(&Upgrade::Fleet { or_members })?.value;
+        let fleet = connect(self.control.clone())?.fleet(or_members)?;
         let (nodes, this, call) = (fleet.list("nodes"), self.clone(), call.clone());
         let (local, time) = (
             nodes.first().map(|node| node.text("peerId").to_owned()),

@@ -25,9 +25,10 @@ pub(super) fn send(
     room: &Room,
     data: &Data,
     is_queued: bool,
+    is_impatient: bool,
 ) -> Result<ReceivedLine, CtlError> {
     let begin = Object::command("send_large").show("room", room).show("subject", &data.subject);
-    let begin = begin.flag_if("queue", is_queued);
+    let begin = begin.flag_if("queue", is_queued).flag_if("impatient", is_impatient);
     let mut answer = client.ask(&begin.flag("retain", data.is_retained).number("size", data.bytes.len()));
     // The node is of 0.2, or was built without large values.
     if matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("bad_command")) {

@@ -3,7 +3,11 @@
 use std::{fs::File, os::fd::AsFd, time::Instant};
 
 use super::{
-    CtlError, RefusedCommand, client::ReceivedLine, fleet::Need, job::Job, print_json, print_progress,
+    CtlError, RefusedCommand,
+    client::{ReceivedLine, limit_first_answer},
+    fleet::Need,
+    job::Job,
+    print_json, print_progress,
     pubsub::seconds,
 };
 use crate::{
@@ -16,6 +20,7 @@ use crate::{
 pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let (json, peer) = (job.is_json, job.words("peer").concat());
     let wait = seconds("wait", job.words("wait").pop())?;
+    limit_first_answer(wait);
     peer.parse::<PeerName>()?;
     let command = Object::command("direct").text("nick", &peer).text("text", &job.words("text").join(" "));
     let show = |received: &ReceivedLine| {

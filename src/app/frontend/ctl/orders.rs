@@ -30,6 +30,7 @@ use crate::{
         },
     },
     base::{
+        error_stream::write_error,
         faults::Kind,
         features,
         model::Room,
@@ -86,7 +87,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         return job.node.ask_all(&command, &call, &asked, job.is_json);
     }
     let need = if matches!(name, "allow" | "contacts") { Need::Files } else { Need::Running };
-    let (mut client, is_own) = job.node.connect_for(need)?;
+    let (mut client, is_own) = job.node.connect_for(need).inspect_err(|e| report_not_running(&job, e))?;
     if let Command::Leave(room) = &command
         && !job.is_json
     {
@@ -117,6 +118,14 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         offer_mainline(&mut client, job.is_json)?;
     }
     Ok(())
+}
+
+/// For `status` and `overview`, puts the verdict before the error that says how to start a node. Standard output stays
+/// empty, as scripts expect.
+fn report_not_running(job: &Job<'_>, error: &CtlError) {
+    if job.row.name == "status" && error.is_not_running() && job.node.is_local() && !job.is_json {
+        write_error("not running\n".into());
+    }
 }
 
 /// Does what a command needs of the node beforehand, and returns the call for that node.
@@ -205,7 +214,7 @@ fn check_open(
 
 /// One process and one connection for what a page shows every few seconds.
 fn overview(job: &Job<'_>) -> Result<(), CtlError> {
-    let mut client = job.node.connect()?;
+    let mut client = job.node.connect().inspect_err(|e| report_not_running(job, e))?;
     for name in ["status", "rooms", "peers", "nat"] {
         if !job.is_json && name != "status" {
             print("")?;

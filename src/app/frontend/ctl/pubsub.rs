@@ -12,7 +12,7 @@ use tinyjson::JsonValue;
 
 use super::{
     CtlError, InputLines, address,
-    client::ControlClient,
+    client::{ControlClient, limit_first_answer},
     input, large,
     limits::{PUBLISH_BRISK, PUBLISH_FLIGHTS},
     own_node::{OwnNode, Start},
@@ -60,6 +60,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     let file = args.file.map(|path| read(path, words.first(), subject.is_some())).transpose()?;
     let own = OwnNode { is_user: false, bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
     let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(PUBLISH_WAIT);
+    limit_first_answer(Some(wait));
     let start: Start<'_> = if args.queue { &|_| Err(String::new()) } else { start };
     let (mut client, is_own) = match room_guard::open(&room, meant, args.control, own, start) {
         Err(CtlError::Start(_)) if args.queue => {
@@ -255,6 +256,8 @@ impl Publisher {
         let command =
             Object::command("send_lines").show("room", &self.room).maybe("subject", self.subject.as_ref());
         let command = command.flag_if("queue", self.is_queued).flag_if("chained", flying > 0);
+        // After a refusal, `send` waits for a member.
+        let command = command.flag_if("impatient", self.wait < PUBLISH_PATIENCE);
         let command = command.flag_if("brief", self.can_chain && !self.is_json);
         self.client.tell(command.text("text", &texts.join("\n")).number("id", 0))?;
         self.flights.push_back(texts.len());
@@ -348,15 +351,16 @@ impl Publisher {
         let (give_up, mut alone) = (Instant::now() + self.wait, None);
         loop {
             let began = Instant::now();
+            let is_impatient = give_up < began + PUBLISH_PATIENCE;
             let answer = match content.data() {
                 Some(data) if content.size() > limits::TEXT_BYTES => {
                     self.has_large = true;
-                    large::send(&mut self.client, &self.room, data, self.is_queued)
+                    large::send(&mut self.client, &self.room, data, self.is_queued, is_impatient)
                 }
                 _ => {
                     let send =
                         Object::command("send").show("room", &self.room).flag_if("queue", self.is_queued);
-                    self.client.ask(&json::content(send, &content))
+                    self.client.ask(&json::content(send.flag_if("impatient", is_impatient), &content))
                 }
             };
             let is_alone = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("no_peers"));
@@ -367,7 +371,8 @@ impl Publisher {
                     waiting(&format_args!("a member of '{room}', for up to {seconds} s"))
                 });
                 // Each try of a large value keeps the node busy.
-                std::thread::sleep(PUBLISH_RETRY + 2 * began.elapsed());
+                let pause = PUBLISH_RETRY + 2 * began.elapsed();
+                std::thread::sleep(pause.min(give_up.saturating_duration_since(Instant::now())));
                 continue;
             }
             if is_alone {

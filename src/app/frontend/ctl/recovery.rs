@@ -56,6 +56,7 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
         return Err(CtlError::Usage("--peer would send the code to another machine; recover there".into()));
     }
     let wait = seconds("wait", job.words("wait").pop())?.unwrap_or(limits::RECOVERY_WAIT);
+    super::client::limit_first_answer(Some(wait));
     let (mut client, asked) = (job.node.connect()?, Asked::bare(job.row));
     let mut call = job.row.call(job.row.name, job.values).map_err(usage)?.show("code", &read_code()?);
     let mut preview = call.clone().flag("preview", true);

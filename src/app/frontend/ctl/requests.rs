@@ -27,7 +27,7 @@ use rustix::{
 
 use super::{
     CtlError,
-    client::ControlClient,
+    client::{ControlClient, PeerSilent, limit_first_answer},
     connect,
     fleet::ask_each,
     forward::{find_again, node},
@@ -78,6 +78,7 @@ pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
     };
     let service = Service::named(name).map_err(CtlError::Usage)?;
     let time = patience(args.timeout, 2 * limits::REQUEST_SECONDS)?;
+    limit_first_answer(Some(time));
     let mut request = Vec::new();
     if !io::stdin().is_terminal() {
         let input = io::stdin().take(limits::REQUEST_BYTES as u64 + 1).read_to_end(&mut request);
@@ -110,7 +111,7 @@ fn ask_all(
     time: Duration,
     is_json: bool,
 ) -> Result<(), CtlError> {
-    let fleet = connect(control.clone())?.upgrade(&Upgrade::Fleet { or_members: false })?.value;
+    let fleet = connect(control.clone())?.fleet(false)?;
     let others = fleet.list("nodes").get(1..).unwrap_or_default();
     if others.is_empty() {
         return Err(CtlError::Failed(
@@ -140,8 +141,11 @@ fn exchange(
 ) -> Result<Vec<u8>, CtlError> {
     let (deadline, place) =
         (Deadline { at: Instant::now() + time, watched: None }, format!("'{service}' at {peer}"));
-    client.patience = time;
-    client.upgrade(&Upgrade::Open(peer, service))?;
+    client.open(peer, service, time).map_err(|e| match e {
+        // As for a late response, the exit code is 1: the node on this machine works.
+        CtlError::Broken(e) if PeerSilent::is(&e) => CtlError::Failed(e.to_string()),
+        e => e,
+    })?;
     let channel = client.into_stream()?;
     let socket = channel.get_ref().as_fd();
     // The response says why the request was not taken.

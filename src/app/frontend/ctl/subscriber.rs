@@ -10,7 +10,7 @@ use tinyjson::JsonValue;
 
 use super::{
     CtlError,
-    client::{Awaited, ControlClient, ReceivedLine},
+    client::{Awaited, ControlClient, ReceivedLine, limit_first_answer},
     cursor_file::CursorFile,
     escape,
     large::{Backlog, Fetched},
@@ -58,7 +58,9 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
     let bootstrap = pubsub::peers(args.bootstrap, addrs)?;
     let own = OwnNode { is_user: false, bootstrap, identity: args.identity };
     let count = args.count.as_deref().map(|value| pubsub::number("count", value)).transpose()?;
-    let deadline = pubsub::seconds("timeout", args.timeout.as_deref())?.map(|time| Instant::now() + time);
+    let timeout = pubsub::seconds("timeout", args.timeout.as_deref())?;
+    limit_first_answer(timeout);
+    let deadline = timeout.map(|time| Instant::now() + time);
     let since =
         args.since.map(|value| spelling::time(&value, 0).ok_or(CtlError::Since(value))).transpose()?;
     let (file, cursor) = args.cursor.map(|path| CursorFile::open(path, &room)).transpose()?.unzip();
