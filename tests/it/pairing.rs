@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::{self, BufRead, BufReader, Write},
-    net::TcpListener,
+    net::{TcpListener, UdpSocket},
     os::unix::net::UnixStream,
     sync::Arc,
 };
@@ -73,6 +73,25 @@ fn two_homes_pair_through_a_relay_and_the_one_that_grants_stays_on() {
     assert!(!(host.log() + &relay.program.log() + &guest.stderr).contains(&code));
     host.signal(Signal::INT);
     assert_eq!(host.ends_within(PATIENCE), Some(0));
+}
+
+#[test]
+fn the_command_for_the_other_machine_says_where_to_meet() {
+    let silent = UdpSocket::bind("127.0.0.1:0").expect("binds");
+    let dht = silent.local_addr().expect("bound").to_string();
+    let own = home("listen /ip4/127.0.0.1/udp/0/quic-v1\nno-mdns\nno-portmap");
+    let mut host = Program::start("own", &own, &["pair", "--mainline-node", &dht]);
+    let code = host.next_line().expect("a code");
+    assert!(host.line_with("type:").ends_with(&format!("warren pair {code} --mainline-node {dht}")));
+
+    let dir = Dir::new();
+    let addr = "/dns4/home.example.net/tcp/4001";
+    let control = dir.path("control");
+    let mut service = Node::start("service", &["--control", &control, "--external", addr]);
+    assert_eq!(service.done("pair", &[]).texts("options"), [format!("--bootstrap {addr}")]);
+    let mut client = Program::start("client", &dir, &["pair", "--control", &control]);
+    let code = client.next_line().expect("a code");
+    assert!(client.line_with("type:").ends_with(&format!("warren pair {code} --bootstrap {addr}")));
 }
 
 #[test]

@@ -214,8 +214,8 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Joined { room, is_private } => ok.show("room", room).flag_if("private", *is_private),
         Answer::Removed { peer, companions } => roster::peers(ok.show("peerId", peer), "others", companions),
         Answer::Roster(answer) => roster::answer(ok, answer),
-        Answer::Pairing { number, code, wait, founded } => {
-            let ok = ok.number("pairing", number).maybe("code", code.as_ref());
+        Answer::Pairing { number, code, wait, founded, options } => {
+            let ok = words(ok.number("pairing", number).maybe("code", code.as_ref()), "options", options);
             ok.number("wait", wait.as_secs()).flag_if("founded", founded.is_some())
         }
         Answer::Reloaded(changes) => words(words(ok, "changed", &changes.live), "restart", &changes.restart),

@@ -151,6 +151,8 @@ pub(crate) enum Answer {
         code: Option<crate::base::model::code::Code>,
         wait: Duration,
         founded: Option<Room>,
+        /// The options with which the other machine's `warren pair` finds this node from another network.
+        options: Vec<String>,
     },
     /// To `Command::Reload`.
     Reloaded(OptionChanges),

@@ -12,10 +12,10 @@ use crate::{
         model::{Invitation, Nick, Role, Room, invitation::terms::Terms},
     },
     engine::{
-        api::{Answer, Command, Event, PairOutcome, PairWish, Refusal, reply},
+        api::{Answer, Command, Event, PairOutcome, PairWish, Refusal, directions::Directions, reply},
         pairing::{self, Open, Partner},
         rooms::Stored,
-        settings::{Grantee, contacts::Right},
+        settings::{Grantee, MainlineConfig, contacts::Right},
     },
     net::scope,
 };
@@ -197,7 +197,22 @@ impl Node {
         let open = pairing.open(&code, wish, greeting, client);
         open.unused = unused;
         self.dht.on_joined(&open.meeting_point, &open.meeting_point, Instant::now());
-        Ok(Answer::Pairing { number: open.number, code: made, wait, founded })
+        let number = open.number;
+        let options = if made.is_some() { self.directions() } else { Vec::new() };
+        Ok(Answer::Pairing { number, code: made, wait, founded, options })
+    }
+
+    /// The options with which a machine in another network finds this node.
+    fn directions(&mut self) -> Vec<String> {
+        let mut named = self.named(Instant::now());
+        named.retain(|host| self.needs(host));
+        let open = self.open_addresses();
+        let hosts = &self.reloads.now.mainline.hosts;
+        let is_built_in = *hosts == MainlineConfig::off().hosts;
+        let hosts: Vec<String> =
+            if is_built_in { Vec::new() } else { hosts.iter().map(ToString::to_string).collect() };
+        let mainline = self.meeting.is_on().then_some(&hosts[..]);
+        Directions { named: &named, open: &open, mainline }.options()
     }
 
     /// The nickname if the user has chosen one, and otherwise the name of this machine.

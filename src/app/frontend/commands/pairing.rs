@@ -92,11 +92,24 @@ pub(super) fn lines(view: &View<'_>) -> Vec<String> {
     vec![match (view.answer.text("code"), view.answer.number("wait")) {
         (_, None) => "the pairing has ended".into(),
         ("", Some(wait)) => format!("looking for the other end, for up to {wait} s"),
-        (code, Some(wait)) => format!(
-            "at the other end, type /pair {code} or\n  warren pair {code}\n  \
-            the code works once, for {wait} s; /pair --cancel withdraws it"
-        ),
+        (code, Some(wait)) => {
+            let options = view.answer.texts("options");
+            let or = if options.is_empty() { "or" } else { "or, from another network," };
+            format!(
+                "at the other end, type /pair {code} {or}\n  {}\n  \
+                the code works once, for {wait} s; /pair --cancel withdraws it",
+                command_line(code, options.iter().copied())
+            )
+        }
     }]
+}
+
+/// The shell command with which the other machine answers a code.
+pub(in crate::app::frontend) fn command_line<'a>(
+    code: &str,
+    options: impl Iterator<Item = &'a str>,
+) -> String {
+    options.fold(format!("warren pair {code}"), |line, option| line + " " + option)
 }
 
 fn bad_wait(word: &str) -> BadLine {

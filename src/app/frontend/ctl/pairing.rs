@@ -8,26 +8,28 @@ use std::{
 
 use super::{
     CtlError, address,
-    client::{ControlClient, ReceivedLine},
+    client::{ControlClient, ReceivedLine, limit_first_answer},
     existing_sockets, mainline, print,
+    pubsub::seconds,
 };
 use crate::{
     app::{
         cli::Pair,
         frontend::{
             commands,
-            json::{Object, Reading},
+            json::{self, Object, Reading},
             mainline::TO_PAIR,
             text::one_line,
         },
     },
     base::{files::os_text, limits, standard_streams::print_error},
-    net::scope,
+    engine::api::directions::bootstrap_option,
 };
 
 /// Pairs the node that runs on this machine. Returns `false` if there is none, and the arguments are valid.
 pub(crate) fn pair_running_node(args: &Pair) -> Result<bool, CtlError> {
     call(args)?;
+    limit_first_answer(seconds("wait", args.wait.as_deref())?);
     // The node of this command makes a new state directory.
     if args.state_dir.as_ref().is_some_and(|dir| !os_text::decode(dir).exists()) {
         return Ok(false);
@@ -63,7 +65,7 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     {
         print_error(&format!("{older}, or run 'warren invite --revoke ROOM' afterwards"));
     }
-    let way = way_to_meet(&mut client, has_mainline)?;
+    let fallback = options_of_older_node(&mut client, has_mainline)?;
     let ReceivedLine { line, value: opened } = client.ask(&call(args)?)?;
     let founded = args.room.as_ref().filter(|_| opened.has("founded") && io::stderr().is_terminal());
     if let Some(room) = founded {
@@ -76,7 +78,12 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     match opened.text("code") {
         _ if args.json => print(&line)?,
         "" => notice = Some(Instant::now() + limits::SILENT_WAIT),
-        code => show_code(code, &way, opened.number("wait").unwrap_or_default())?,
+        code => {
+            let is_reported = json::value::field(&opened, "options").is_some();
+            let of_node =
+                if is_reported { opened.texts("options") } else { fallback.as_deref().into_iter().collect() };
+            show_code(code, &options(args, &of_node), opened.number("wait").unwrap_or_default())?;
+        }
     }
     let ReceivedLine { line, value: outcome } = loop {
         match client.next_event(io::stdout().as_fd(), notice)? {
@@ -120,36 +127,40 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     print(&note).map(|()| true)
 }
 
-fn show_code(code: &str, way: &str, seconds: f64) -> Result<(), CtlError> {
-    let mut command = format!("warren pair {code}");
+/// The command goes to standard output, since standard error hides codes. Scripts read the code from the first line.
+fn show_code(code: &str, options: &[String], seconds: f64) -> Result<(), CtlError> {
+    let mut command = commands::pairing::command_line(code, options.iter().map(String::as_str));
     if super::is_terminal() {
-        command += &format!("{way}\nwith 'up' in place of 'pair', that machine also becomes a lasting node");
-    } else if !way.is_empty() {
-        // Scripts know the output without it.
-        print_error(&format!("from another network: {command}{way}"));
+        command += "\nwith 'up' in place of 'pair', that machine also becomes a lasting node";
     }
     print(&format!(
         "{code}\non the other machine, type: {command}\nwaiting for that; the code works once, for {seconds} s, or until Ctrl-C"
     ))
 }
 
-/// The option with which a machine in another home finds this node, behind a blank.
-fn way_to_meet(client: &mut ControlClient, has_mainline: bool) -> Result<String, CtlError> {
-    let relay = relays(client)?.pop().map(|addr| format!(" --bootstrap {addr}"));
-    Ok(relay.unwrap_or_else(|| if has_mainline { " --mainline" } else { "" }.into()))
+/// The options that the other machine needs: this command's `--bootstrap` addresses, which a running node dials without
+/// listing them, and then the options that the node reports.
+fn options(args: &Pair, of_node: &[&str]) -> Vec<String> {
+    let given = args.bootstrap.iter().filter_map(|word| bootstrap_option(&address(word.clone()).ok()?));
+    let mut options = Vec::new();
+    for option in given.chain(of_node.iter().map(|option| (*option).to_owned())) {
+        if !options.contains(&option) {
+            options.push(option);
+        }
+    }
+    options
 }
 
-/// The named hosts at which other homes can meet this node. A shell takes their addresses as they are.
-fn relays(client: &mut ControlClient) -> Result<Vec<String>, CtlError> {
+/// A node up to 0.5 does not report the options in its answer to `pair`, so its status has to do.
+fn options_of_older_node(client: &mut ControlClient, has_mainline: bool) -> Result<Option<String>, CtlError> {
+    Ok(relay_option(client)?.or_else(|| has_mainline.then(|| "--mainline".into())))
+}
+
+/// The `--bootstrap` option for a named host at which other homes can meet this node.
+fn relay_option(client: &mut ControlClient) -> Result<Option<String>, CtlError> {
     let status = client.ask(&Object::command("status"))?.value;
-    let is_usable = |text: &&str| {
-        text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/.:-_".contains(&byte))
-            && text.parse().is_ok_and(|addr| {
-                !scope::is_circuit(&addr) && scope::ip_of(&addr).is_none_or(|ip| !ip.is_loopback())
-            })
-    };
     let hosts = status.list("named").iter().filter(|host| host.text("state") != "down");
-    Ok(hosts.map(|host| host.text("addr")).filter(is_usable).map(Into::into).collect())
+    Ok(hosts.rev().find_map(|host| bootstrap_option(&host.text("addr").parse().ok()?)))
 }
 
 /// Returns whether the DHT is on. The answer to the question is remembered, and so is `--mainline`, since later commands
@@ -166,6 +177,6 @@ fn choose_mainline(client: &mut ControlClient, args: &Pair) -> Result<bool, CtlE
     if args.mainline {
         client.ask(&command.text("state", "on"))?;
     }
-    let is_due = if args.json || !relays(client)?.is_empty() { "" } else { "unasked" };
+    let is_due = if args.json || relay_option(client)?.is_some() { "" } else { "unasked" };
     mainline::offer(client, TO_PAIR, is_due)
 }

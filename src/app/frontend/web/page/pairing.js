@@ -20,7 +20,9 @@ function showPairing(text, number = 0) {
  */
 export const pair = (wish) => want("pair", wish, (answer) => {
   const use = "Enter it at the other node, under Contacts. It works once, for 10 minutes, while this page is open.";
-  const text = wish.code ? "Looking for the other end …" : `${answer.code}\n${use}`;
+  const command = ["warren pair", answer.code, ...answer.options ?? []].join(" ");
+  const elsewhere = answer.options?.length ? `\nA machine in another network can run: ${command}` : "";
+  const text = wish.code ? "Looking for the other end …" : `${answer.code}\n${use}${elsewhere}`;
   $("code").value = "";
   write("room-code", wish.room ? text : "");
   showPairing(text, answer.pairing);

@@ -1,0 +1,165 @@
+//! The options with which a machine in another network finds this node, for the command that a pairing shows. Pure.
+
+use libp2p::{Multiaddr, multiaddr::Protocol};
+
+use crate::net::{
+    named_hosts::{HostKind, HostState, NamedHost},
+    scope,
+};
+
+/// The most `--bootstrap` options. A person may have to type them, and a second one helps if the first peer is no relay.
+const MOST_PEERS: usize = 2;
+
+/// The places at which a node can be met.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Directions<'a> {
+    /// The named hosts that the node relies on.
+    pub(crate) named: &'a [NamedHost],
+    /// The node's own addresses that work from other networks, including those through relays.
+    pub(crate) open: &'a [Multiaddr],
+    /// `None` while the mainline DHT is off. Otherwise the `--mainline-node` values, if the operator gave any.
+    pub(crate) mainline: Option<&'a [String]>,
+}
+
+impl Directions<'_> {
+    /// Returns options such as `--bootstrap ADDRESS`, each with its value, which a shell takes as they are.
+    pub(crate) fn options(&self) -> Vec<String> {
+        let mut options = self.named_peers(|state, addr| state == HostState::Up && is_public(addr));
+        if options.is_empty() {
+            // The node has found a relay by itself, or needs none.
+            let first_hop =
+                |addr: &Multiaddr| addr.iter().take_while(|part| *part != Protocol::P2pCircuit).collect();
+            options.extend(self.open.iter().find_map(|addr| bootstrap_option(&first_hop(addr))));
+        }
+        if !options.is_empty() && (self.mainline.is_none() || self.has_proven_relay()) {
+            return options;
+        }
+        if options.is_empty() {
+            options = self.named_peers(|state, _| matches!(state, HostState::Up | HostState::Trying));
+        }
+        match self.mainline {
+            Some(hosts) => options.extend(mainline_options(hosts)),
+            // The relay may return while the code is valid.
+            None if options.is_empty() => options = self.named_peers(|state, _| state == HostState::Down),
+            None => {}
+        }
+        options
+    }
+
+    fn has_proven_relay(&self) -> bool {
+        self.open.iter().any(scope::is_circuit)
+    }
+
+    /// The options for the named peers that `is_wanted` selects: relays first, and one address for each peer.
+    fn named_peers(&self, is_wanted: fn(HostState, &Multiaddr) -> bool) -> Vec<String> {
+        let mut options = Vec::new();
+        let mut peers = Vec::new();
+        for kind in [HostKind::Relay, HostKind::Bootstrap] {
+            for host in self.named.iter().filter(|host| host.kind == kind) {
+                let Ok(addr) = host.addr.parse() else { continue };
+                let peer = scope::peer_of(&addr);
+                if is_wanted(host.state, &addr)
+                    && (peer.is_none() || !peers.contains(&peer))
+                    && let Some(option) = bootstrap_option(&addr)
+                {
+                    options.push(option);
+                    peers.push(peer);
+                }
+            }
+        }
+        options.truncate(MOST_PEERS);
+        options
+    }
+}
+
+/// The option with which another machine dials an address. `None` if it is of no use there, or needs quotes in a shell.
+pub(crate) fn bootstrap_option(addr: &Multiaddr) -> Option<String> {
+    let text = addr.to_string();
+    let is_own_machine = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback())
+        || text.split('/').any(|part| part == "localhost");
+    (is_plain(&text) && !is_own_machine && !scope::is_circuit(addr)).then(|| format!("--bootstrap {text}"))
+}
+
+/// A DHT that is entered by named hosts may be a separate one, so the other machine needs those hosts.
+fn mainline_options(hosts: &[String]) -> Vec<String> {
+    let mut options = Vec::new();
+    for host in hosts.iter().take(MOST_PEERS) {
+        if is_plain(host) {
+            options.push(format!("--mainline-node {host}"));
+        } else if is_plain(&host.replace(['[', ']'], "")) {
+            options.push(format!("--mainline-node '{host}'"));
+        }
+    }
+    if options.is_empty() { vec!["--mainline".into()] } else { options }
+}
+
+/// Whether an address has a name or a public IP address.
+fn is_public(addr: &Multiaddr) -> bool {
+    scope::ip_of(addr).is_none_or(scope::is_public)
+}
+
+/// Whether a shell leaves a word as it is.
+fn is_plain(word: &str) -> bool {
+    word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/.:-_%".contains(&byte))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use libp2p::PeerId;
+
+    use super::*;
+
+    const BY_NAME: &str = "/dns4/relay.example.net/tcp/4001";
+    const IN_LAN: &str = "/ip4/192.168.1.9/tcp/4001";
+
+    fn host(addr: &str, state: HostState) -> NamedHost {
+        let kind = HostKind::Bootstrap;
+        NamedHost { kind, addr: addr.into(), state, lasted: Duration::ZERO, cause: None, next_try: None }
+    }
+
+    fn line(named: &[NamedHost], open: &[&str], mainline: Option<&[String]>) -> String {
+        let open: Vec<Multiaddr> = open.iter().map(|addr| addr.parse().expect("valid")).collect();
+        Directions { named, open: &open, mainline }.options().join(" ")
+    }
+
+    #[test]
+    fn a_relay_is_named_as_the_operator_wrote_it() {
+        let wanted = format!("--bootstrap {BY_NAME}");
+        for state in [HostState::Up, HostState::Trying, HostState::Down] {
+            assert_eq!(line(&[host(BY_NAME, state)], &[], None), wanted, "{state:?}");
+        }
+        let several = [
+            host("/ip4/203.0.113.9/tcp/1", HostState::Down),
+            host(BY_NAME, HostState::Up),
+            host(IN_LAN, HostState::Up),
+        ];
+        assert_eq!(line(&several, &[], None), wanted);
+    }
+
+    #[test]
+    fn without_a_usable_name_the_reservation_or_the_open_port_is_named() {
+        let relay = format!("/ip4/203.0.113.7/tcp/4001/p2p/{}", PeerId::random());
+        let local = [host("/ip4/127.0.0.1/tcp/4001", HostState::Up)];
+        for open in [&format!("{relay}/p2p-circuit"), &relay] {
+            assert_eq!(line(&local, &[open], None), format!("--bootstrap {relay}"));
+        }
+        assert_eq!(line(&local, &[], None), "");
+        assert_eq!(line(&[host("/dns4/a$(b)/tcp/1", HostState::Up)], &[], None), "");
+    }
+
+    #[test]
+    fn the_dht_is_named_unless_a_relay_is_known_to_work() {
+        let circuit = format!("/ip4/203.0.113.7/tcp/4001/p2p/{}/p2p-circuit", PeerId::random());
+        let on = Some(&[][..]);
+        assert_eq!(line(&[host(BY_NAME, HostState::Up)], &[&circuit], on), format!("--bootstrap {BY_NAME}"));
+        assert_eq!(line(&[host(IN_LAN, HostState::Up)], &[], on), format!("--bootstrap {IN_LAN} --mainline"));
+        assert_eq!(line(&[host(BY_NAME, HostState::Down)], &[], on), "--mainline");
+        let hosts = ["dht.example.org:6881".into(), "[2001:db8::1]:1".into()];
+        assert_eq!(
+            line(&[], &[], Some(&hosts)),
+            "--mainline-node dht.example.org:6881 --mainline-node '[2001:db8::1]:1'"
+        );
+    }
+}
