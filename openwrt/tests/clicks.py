@@ -1,6 +1,6 @@
 """What an owner does by clicks in the real LuCI, in Chromium: clicks.py WARREN ROOT PICTURES
 
-Needs root, OpenSSH's client and zbarimg. The folder PICTURES gets screenshots for a phone and a desktop.
+Needs root and OpenSSH's client. The folder PICTURES gets screenshots for a phone and a desktop.
 """
 
 import contextlib
@@ -17,8 +17,8 @@ from router import FEED, Router
 
 PAGE = "http://127.0.0.1/cgi-bin/luci/admin/services/warren"
 MARKUP = "<img src=x>"
-START = f"""
-uci set warren.main.listen={ADDRESS}; uci add rpcd login; uci rename rpcd.@login[-1]=guest
+START = """
+uci add rpcd login; uci rename rpcd.@login[-1]=guest
 uci set rpcd.guest.username=guest; uci set rpcd.guest.password='$p$root'; uci add_list rpcd.guest.read='*'; uci commit
 sh /etc/uci-defaults/*luci-theme*; service rpcd start; ubus wait_for luci file
 uhttpd -p 127.0.0.1:80 -h /www -x /cgi-bin -u /ubus
@@ -49,6 +49,12 @@ class Luci(Tab):
             assert self.run("return document.documentElement.scrollWidth") <= width, f"{picture} overflows {width}"
 
 
+def start_luci(router: Router) -> None:
+    for source, target in ("root", ""), ("htdocs", "www"):
+        subprocess.run(["cp", "-r", f"{FEED}/luci-app-warren/{source}/.", f"{router.root}/{target}"], check=True)
+    router.sh(START)
+
+
 def pair(luci: Luci, laptop: Laptop, pictures: str) -> None:
     luci.press("Pair a device", "Show the code")
     luci.shows(".modal pre", "warren pair")
@@ -73,8 +79,8 @@ def invite(luci: Luci, laptop: Laptop, pictures: str) -> None:
     luci.press("Invite to a room", "Show the invitation")
     luci.shows(".modal pre", "warren:family")
     luci.fits(f"{pictures}/invite")
-    scanned = subprocess.check_output(["zbarimg", "-q", "--nodbus", "--raw", f"{pictures}/invite-390.png"], text=True)
-    laptop.warren("ctl", "join", scanned.strip()).check_returncode()
+    assert luci.run("return document.querySelector('.modal img')") is None, "no phone could open that code"
+    laptop.warren("ctl", "join", luci.text(".modal pre")).check_returncode()
     laptop.router.until(lambda: laptop.id in laptop.router.sh("warren ctl --json members family"), "the member")
     luci.press("Close")
 
@@ -91,9 +97,8 @@ def only_read(luci: Luci) -> None:
 def main(warren: str, root: str, pictures: str) -> None:
     with contextlib.closing(Router(root, warren)) as router:
         assert LIBC.setns(os.open(router.root.parent / "ns/net", os.O_RDONLY), CLONE_NEWNET) == 0
-        for source, target in ("root", ""), ("htdocs", "www"):
-            subprocess.run(["cp", "-r", f"{FEED}/luci-app-warren/{source}/.", f"{router.root}/{target}"], check=True)
-        router.sh(START)
+        router.sh(f"uci set warren.main.listen={ADDRESS}")
+        start_luci(router)
         with Driver(*find_chromium()) as driver, Luci(driver) as luci:
             luci.log_in("root")
             luci.press("Switch on")

@@ -1,15 +1,16 @@
 'use strict';
-/* The LuCI page in node, without LuCI: luci.js WARREN CONTROL
+/* The LuCI page in node, without LuCI: luci.js WARREN CONTROL DHT_CONTROL
  *
  * Stands for LuCI: `view.extend` gives back what it is given, `E` makes objects of tag, attributes and children, `fs.exec`
- * runs the page's script if the ACL allows it, `form` records options. CONTROL is the socket of a node. */
+ * runs the page's script if the ACL allows it, `form` records options. CONTROL is the socket of a node, and DHT_CONTROL that
+ * of a node that uses the DHT. Each has a neighbour, whose socket has .friend appended. */
 
 const assert = require('node:assert');
 const { execFile, execFileSync } = require('node:child_process');
 const fs = require('node:fs');
 const path = require('node:path');
 
-const [ warren, control ] = process.argv.slice(2);
+const [ warren, control, dhtControl ] = process.argv.slice(2);
 const app = path.join(__dirname, '..', 'luci-app-warren');
 const read = (name) => fs.readFileSync(path.join(app, name), 'utf8');
 const menu = JSON.parse(read('root/usr/share/luci/menu.d/luci-app-warren.json'));
@@ -24,7 +25,7 @@ function E(tag, attributes, children) {
 	assert.ok(Array.isArray(children), `LuCI takes this for markup: ${children}`);
 	for (const child of children)
 		assert.ok(typeof child === 'string' || child.tag, `${tag} holds ${JSON.stringify(child)}`);
-	return { tag, attributes, children, get textContent() { return words(this); }, replaceChildren(...fresh) { this.children = fresh; } };
+	return { tag, attributes, children, type: attributes.type, value: attributes.value || '', get textContent() { return words(this); }, replaceChildren(...fresh) { this.children = fresh; } };
 }
 
 const words = (node) => typeof node === 'string' ? node : node.children.map(words).join(' ');
@@ -40,8 +41,26 @@ function exec(program, args) {
 	const line = [ program ].concat(args).join(' ');
 	assert.deepStrictEqual(acl.read.file[line], [ 'exec' ], `the ACL does not allow: ${line}`);
 	allowed++;
-	const script = `service() { echo running; }; jsonfilter() { :; }; warren() { "$0" "$@"; }\n` +
-		read(`root${program}`).replace('/etc/init.d/warren', 'service').replace('/var/run/warren/control', control);
+	return runScript(control, program, args);
+}
+
+/* Stands for OpenWrt. Its procd runs one command in the background, whose words are the strings without a name. */
+const OPENWRT = `
+	service() { echo running; }; jsonfilter() { :; }; warren() { "$0" "$@"; }
+	json_init() { : >"$PAIRING.words"; }; json_add_object() { :; }; json_add_array() { :; }; json_dump() { :; }
+	json_add_string() { [ -n "$1" ] || printf '%s\\0' "$2" >>"$PAIRING.words"; }
+	ubus() {
+		case $3 in
+		set) touch "$PAIRING.runs"; { xargs -0 env <"$PAIRING.words"; rm "$PAIRING.runs"; } >/dev/null 2>&1 & ;;
+		list) [ ! -e "$PAIRING.runs" ] || echo '"running": true' ;;
+		esac
+	}
+`;
+
+function runScript(socket, program, args) {
+	const script = OPENWRT + read(`root${program}`).replace('/etc/init.d/warren', 'service').replace('/var/run/warren/control', socket)
+		.replace('/var/run/warren-service/pairing', `${socket}.pairing`).replace('/usr/share/libubox/jshn.sh', '/dev/null')
+		.replace('/usr/bin/warren', warren);
 	return new Promise((resolve) => execFile('sh', [ '-c', script, warren, ...args ],
 		(error, stdout, stderr) => resolve({ code: error ? error.code : 0, stdout, stderr })));
 }
@@ -65,6 +84,8 @@ async function status() {
 	const behind = { ...await page.load(), nat, peers: { peers: [ { peerId: 'P', path: 'relayed', addrs: [] } ] } };
 	assert.match(words(page.render(behind)), /Peers cannot dial this node.*endpoint-independent.*direct to everybody.*RELAY/);
 	assert.match(words(page.render(behind)), /P through a relay/);
+	assert.match(words(page.render(behind)), /reach it through relays/);
+	assert.doesNotMatch(words(page.render({ ...behind, nat: { ...nat, relays: [] } })), /through relays/, 'it has no relay');
 
 	assert.match(text, /Mainline DHT off/);
 	const dht = { ...behind.status, mainline: 'on', mainlineNodes: 31, mainlineExternal: [ '192.0.2.7:4001' ] };
@@ -75,6 +96,89 @@ async function status() {
 	assert.match(words(gone.render(await gone.load())), /no node answers/);
 	const denied = load('warren/status', { poll: { add() {} }, fs: { exec: () => Promise.reject(new Error('Permission denied')) } });
 	assert.match(words(denied.render(await denied.load())), /Permission denied/);
+}
+
+const descendants = (node) => typeof node === 'string' ? [] : [ node, ...node.children.flatMap(descendants) ];
+
+/* Opens the page for a user who may write. `change` can replace what the script has printed for an action. */
+async function open(socket, change = (action, done) => done) {
+	const user = { modal: E('div', {}, []), codes: [] };
+	const page = load('warren/status', {
+		fs: { exec: async (program, args) => change(args[0], await runScript(socket, program, args)) },
+		poll: { add(look) { user.poll = look; } },
+		ui: { createHandlerFn: (self, handler) => handler, showModal(title, parts) { user.modal = E('div', {}, parts); } },
+		L: { hasViewPermission: () => true, require: async () => ({ renderSVG: (text) => String(user.codes.push(text)) }) }
+	});
+	user.view = page.render(await page.load());
+	user.find = (tag) => descendants(user.modal).filter((node) => node.tag === tag);
+	user.press = (title) => [ user.modal, user.view ].flatMap(descendants)
+		.find((node) => node.tag === 'button' && words(node) === title).attributes.click();
+	return user;
+}
+
+/* Pairs by clicks, while the friend's node answers the code. Resolves to the dialog with the code, and to its command. */
+async function pairByClicks(user, socket) {
+	await user.press('Pair a device');
+	let hasEnded = false;
+	const pairing = user.press('Show the code').then(() => { hasEnded = true; });
+	while (!user.find('pre').some(words)) {
+		assert.ok(!hasEnded, words(user.modal));
+		await new Promise((resolve) => setTimeout(resolve, 50));
+	}
+	const shown = { text: words(user.modal), command: words(user.find('pre')[0]) };
+	const code = shown.command.match(/^warren pair (\w{4}(-\w{4})+)/)?.[1];
+	assert.ok(code, shown.command);
+	execFileSync(warren, [ 'pair', '--control', `${socket}.friend`, code ]);
+	await pairing;
+	assert.match(words(user.modal), /^paired with friend/);
+	return shown;
+}
+
+async function pairing() {
+	const [ home, away ] = await Promise.all([ control, dhtControl ].map(async (socket) => pairByClicks(await open(socket), socket)));
+	assert.match(home.command, /^warren pair \S+$/);
+	assert.match(home.text, /only in the network of this router/);
+	assert.match(away.command, /^warren pair \S+ --mainline/);
+	assert.doesNotMatch(away.text, /only in the network of this router/);
+
+	const user = await open(control);
+	await user.press('Pair a device');
+	user.find('input')[0].value = 'x'.repeat(200);
+	await user.press('Show the code');
+	assert.match(words(user.modal), /xxx/, 'the error quotes the name');
+}
+
+async function invitation() {
+	const link = 'http://192.168.1.1:8080/peer#warren:family';
+	const withLink = (action, done) => action === 'invite' ? { ...done, stdout: JSON.stringify({ ...JSON.parse(done.stdout), link }) } : done;
+	for (const [ change, codes ] of [ [ undefined, [] ], [ withLink, [ link ] ] ]) {
+		const user = await open(control, change);
+		await user.press('Invite to a room');
+		await user.press('Show the invitation');
+		assert.deepStrictEqual(user.codes, codes, 'a QR code is a link that a phone opens');
+		assert.match(words(user.find('pre').at(-1)), /^warren:family\?\S+#\S+$/);
+		assert.strictEqual(/no link for a phone/.test(words(user.modal)), !change);
+	}
+}
+
+/* The page follows a node that was well, and then is off, does not answer, or is out of reach. */
+async function truth() {
+	let next = (done) => ({ ...done, stdout: done.stdout.replace(/"advice":"[^"]*"/, '"advice":"nothing to do"') });
+	const user = await open(control, (action, done) => next(done));
+	const well = next;
+	for (const [ answer, wanted ] of [
+		[ (done) => ({ ...done, stdout: '{"cmd":"off"}\n' }), /warren is off/ ],
+		[ () => ({ code: 3, stderr: 'warren: no node answers' }), /The node does not answer/ ],
+		[ () => { throw new Error('XHR request timed out'); }, /no answer from the router/ ]
+	]) {
+		next = well;
+		await user.poll();
+		assert.match(words(user.view), /nothing to do/);
+		next = answer;
+		await user.poll();
+		assert.match(words(user.view), wanted);
+		assert.doesNotMatch(words(user.view), /nothing to do|warren runs/);
+	}
 }
 
 async function settings() {
@@ -128,4 +232,5 @@ function paths() {
 }
 
 paths();
-settings().then(status).then(() => console.log('the LuCI page: menu, ACL, status and settings hold'));
+settings().then(status).then(truth).then(pairing).then(invitation)
+	.then(() => console.log('the LuCI page: menu, ACL, status, pairing, invitations and settings hold'));

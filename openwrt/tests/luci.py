@@ -23,10 +23,17 @@ def main():
         print("skipped: the translations: gettext is not installed")
     with tempfile.TemporaryDirectory(prefix="warren-luci-") as dir, Lab(pathlib.Path(dir), pathlib.Path(warren).resolve()) as lab:
         router = Node.start(lab.machine("router", Network()), *OPTIONS, "--control", f"{dir}/control")
-        Node.start(lab.machine("friend<b>", Network()), *OPTIONS, "--bootstrap", router.event("listening")["addr"])
+        Node.start(lab.machine("friend<b>", Network()), *OPTIONS, "--bootstrap", router.event("listening")["addr"],
+                   "--control", f"{dir}/control.friend")
         # It joins with that name, or gets it later.
         router.wait("its friend", lambda found: found.get("nick") == "friend<b>")
-        done = subprocess.run([node, HERE / "luci.js", warren, f"{dir}/control"], timeout=60)
+        # Nothing answers at that port, but the DHT is on.
+        dht = Node.start(lab.machine("dht", Network()), "--no-mdns", "--no-portmap", "--listen", "/ip4/127.0.0.1/udp/0/quic-v1",
+                         "--room", "den", "--mainline-node", "127.0.0.1:9", "--control", f"{dir}/dht-control")
+        Node.start(lab.machine("friend", Network()), "--no-mdns", "--no-portmap", "--listen", "/ip4/127.0.0.1/udp/0/quic-v1",
+                   "--room", "den", "--bootstrap", dht.event("listening")["addr"], "--control", f"{dir}/dht-control.friend")
+        dht.event("member_joined")
+        done = subprocess.run([node, HERE / "luci.js", warren, f"{dir}/control", f"{dir}/dht-control"], timeout=60)
     raise SystemExit(done.returncode)
 
 

@@ -19,15 +19,18 @@ PATIENCE = 60
 
 
 class Router:
-    """A shell as root in a copy of ROOT, with warren installed as opkg does it."""
+    """A shell as root in a copy of ROOT, with warren installed as opkg does it.
 
-    def __init__(self, root, warren, is_installed=True):
+    It has only loopback, unless `network` is the path of a network namespace."""
+
+    def __init__(self, root, warren, is_installed=True, network=None):
         self.copy = tempfile.TemporaryDirectory(prefix="warren-router-")
         place = pathlib.Path(self.copy.name) / "root"
         subprocess.run(["cp", "-a", root, place], check=True)
         (place / "shell").write_text("exec /bin/ash\n")
         self.warren = warren
-        self.boot = subprocess.Popen([FEED / "tests/boot", place, place / "shell"], text=True,
+        boot = ["nsenter", f"--net={network}", FEED / "tests/boot", "--this-network"] if network else [FEED / "tests/boot"]
+        self.boot = subprocess.Popen([*boot, place, place / "shell"], text=True,
                                      stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         self.sh("true")
         # As the machine sees it: with what is mounted in there. The shell is the only child of `unshare`.

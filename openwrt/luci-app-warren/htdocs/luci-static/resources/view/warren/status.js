@@ -22,18 +22,19 @@ let refresh;
 async function run(...words) {
 	const done = await fs.exec(PROGRAM, words);
 	if (done.code !== 0)
-		throw new Error((done.stderr || '').trim() || _('The node does not answer.'));
+		throw Object.assign(new Error((done.stderr || '').trim() || _('The node does not answer.')), { isFromScript: true });
 	return done;
 }
 
-/* Resolves to the node's answers by the name of their command, or to an object with `trouble`, a sentence. */
+/* Resolves to the node's answers by the name of their command, or to an object with `trouble`, a sentence, and
+ * `isFromScript`, which is false if the router did not even run the script. */
 function ask() {
 	return run('show').then(function(done) {
 		const answers = done.stdout.trim().split('\n').map((line) => JSON.parse(line));
 		const rosters = answers.filter((answer) => answer.devices);
 		return { ...Object.fromEntries(answers.map((answer) => [ answer.cmd, answer ])), rosters };
 	}).catch(function(error) {
-		return { trouble: String(error.message || error) };
+		return { trouble: String(error.message || error), isFromScript: Boolean(error.isFromScript) };
 	});
 }
 
@@ -93,24 +94,33 @@ function pair(status) {
 
 /** Shows the code, and then the outcome. @type {() => Promise<void>} */
 async function followPairing() {
-	const command = copyable('');
+	const command = copyable(''), reach = E('div', {}, []);
 	let isCancelled = false;
 	ui.showModal([ _('Pair a device') ], [
-		paragraph(_('Type this on the other device. The code works once, for ten minutes.')), command,
+		paragraph(_('Type this on the other device. The code works once, for ten minutes.')), command, reach,
 		bar(button(_('Cancel'), () => { isCancelled = true; return run('cancel').then(ui.hideModal); }))
 	]);
 	for (;;) {
 		await new Promise((resolve) => setTimeout(resolve, 1000));
-		const [ state, ...said ] = (await run('pairing')).stdout.split('\n');
-		/* Two lines for a terminal follow the code. If another network needs an option, a command with that comes first. */
-		const at = said.findIndex((line) => /^\w{4}(-\w{4})+$/.test(line));
+		const { stdout, stderr } = await run('pairing');
+		/* The last piece is empty, or a line that is still being written. */
+		const [ state, ...printed ] = stdout.split('\n').slice(0, -1);
+		const [ opened, outcome ] = printed.map((line) => JSON.parse(line));
 		if (isCancelled)
 			return;
 		if (state === 'ended')
-			return dialog(_('Pair a device'), [ paragraph(said.slice(at < 0 ? 0 : at + 3).join('\n')) ]);
-		if (at >= 0 && !command.textContent)
-			command.textContent = said.join('\n').match(/warren pair .*/)[0];
+			return dialog(_('Pair a device'), [ paragraph(outcome?.message || stderr || _('The pairing has ended.')) ]);
+		if (opened?.code && !command.textContent) {
+			/* The options lead a device in another network to this node. A node of 0.5 does not report them. */
+			command.replaceChildren([ 'warren pair', opened.code, ...(opened.options || []) ].join(' '));
+			reach.replaceChildren(...reachWarnings(opened.options?.length === 0));
+		}
 	}
+}
+
+/** Warns if a pairing code or an invitation is of no use in another network. @type {(isLocalOnly: boolean) => Element[]} */
+function reachWarnings(isLocalOnly) {
+	return isLocalOnly ? [ warning(_('This works only in the network of this router. For other networks, set a relay or the DHT under Advanced.')) ] : [];
 }
 
 /** @type {(text: string) => Promise<Element>} */
@@ -121,14 +131,23 @@ function qrCode(text) {
 	}, []) ]), () => paragraph(_('For a QR code, install the package luci-lib-uqr under System, Software.')));
 }
 
+/** A phone can open only a link to the member page, so there is no QR code without one. @type {(answer: Answer) => Promise<Element[]>} */
+async function showForPhone({ link }) {
+	if (!link)
+		return [ paragraph(_('There is no link for a phone. That needs the full package warren, with its web page set to an address in the LAN under Advanced.')) ];
+	return [ paragraph(_('A phone in this network scans the code, or opens the link.')), await qrCode(link), copyable(link) ];
+}
+
 /** @type {(status: Answer) => void} */
 function invite(status) {
 	const [ room, name ] = [ status.privateRooms?.[0] || 'family', '' ].map((value) => E('input', { 'type': 'text', value }, []));
 	const fields = [ field(_('Private room, which is made if it is new'), room), field(_('Name of the guest'), name) ];
 	dialog(_('Invite to a room'), fields, button(_('Show the invitation'), async function() {
 		const done = await run('invite', room.value.trim(), name.value.trim());
+		const answer = JSON.parse(done.stdout);
 		dialog(_('Invite to a room'), [ paragraph(_('This admits one device within seven days. Show it only to your guest.')),
-			await qrCode(done.stdout.trim()), copyable(done.stdout.trim()), paragraph(done.stderr || '') ]);
+			...await showForPhone(answer), paragraph(_('On a computer, give this invitation to "warren up".')), copyable(answer.invitation),
+			...reachWarnings(answer.localOnly), ...(answer.notes || []).map(paragraph), paragraph(done.stderr || '') ]);
 	}, 'positive'));
 }
 
@@ -227,9 +246,15 @@ function since(ms) {
 const VERDICTS = {
 	reachable: _('Peers can dial this node.'),
 	partly: _('Peers can dial this node by IPv6 only.'),
-	unreachable: _('Peers cannot dial this node. They reach it through relays.'),
+	unreachable: _('Peers cannot dial this node.'),
 	unknown: _('It is not known yet whether peers can dial this node.')
 };
+
+/** @type {(nat: Answer) => string} */
+function showVerdict({ verdict, relays }) {
+	const text = VERDICTS[verdict] || verdict;
+	return verdict === 'unreachable' && relays.length ? `${text} ${_('They reach it through relays.')}` : text;
+}
 
 function showMainline(status) {
 	if (status.mainline === 'silent')
@@ -288,11 +313,13 @@ function show(answers) {
 		return [ paragraph(_('warren is off.')), bar(button(_('Switch on'), () => run('on'), 'positive')) ];
 	const switches = bar(button(_('Restart'), () => run('restart')),
 		graveButton(_('Switch off'), _('Nobody can reach this router through warren until you switch it on again.'), [ [ 'off' ] ]));
+	if (answers.trouble && !answers.isFromScript)
+		return [ warning(_('The state of warren is unknown, because this page gets no answer from the router.')) ];
 	if (answers.trouble)
 		return [ warning(_('The node does not answer. A start takes a few seconds; after that, see the system log.')), switches ];
 	const { status, nat } = answers, faults = (status.faults || []).map((fault) => fault.message);
 	return [
-		paragraph(`${_('warren runs as %s.').format(status.nick)} ${VERDICTS[nat.verdict] || nat.verdict}`),
+		paragraph(`${_('warren runs as %s.').format(status.nick)} ${showVerdict(nat)}`),
 		...faults.map(warning), paragraph(faults.includes(status.advice) ? '' : _('Advice: %s').format(status.advice)),
 		switches, showAccess(answers)
 	];
