@@ -24,6 +24,7 @@ use crate::{
         api::{Answer, Command, Refusal, SendMode, limits::SEND_BYTES},
         rooms::limits::BATCH_LINES,
     },
+    net::gossip::limits::PUBLISH_PATIENCE,
 };
 
 /// A room that the node is in, from [`Warren::join`] or [`Warren::create_private`]. Clones are cheap. Dropping it does not
@@ -279,8 +280,9 @@ impl Room {
             self.send(first).await?;
             let short = std::iter::from_fn(|| all.next_if(|line| line.size() <= SEND_BYTES));
             let lines: Vec<_> = short.take(BATCH_LINES).collect();
+            let mode = self.mode_after(Duration::ZERO);
             let Answer::SentLines { ids, refusal, .. } = self
-                .ask(self.mode.apply(Command::SendLines { room: Some(self.id()), lines: lines.clone() }))
+                .ask(mode.apply(Command::SendLines { room: Some(self.id()), lines: lines.clone() }))
                 .await?
             else {
                 return Err(Error::unexpected());
@@ -298,6 +300,11 @@ impl Room {
         Ok(())
     }
 
+    /// The mode for a message that has waited so long. The node must not hold the message beyond this handle's patience.
+    fn mode_after(&self, waited: Duration) -> SendMode {
+        SendMode { is_impatient: self.patience.saturating_sub(waited) < PUBLISH_PATIENCE, ..self.mode }
+    }
+
     fn count(&self, sent: u32) {
         // It cannot fail.
         let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_add(sent)));
@@ -309,11 +316,12 @@ impl Room {
             self.check_joined()?;
             let tried = Instant::now();
             let command = Command::Send { room: Some(self.id()), content: content.clone() };
-            match self.client.ask(self.mode.apply(command)).await {
+            match self.client.ask(self.mode_after(began.elapsed()).apply(command)).await {
                 Ok(_) => break,
                 Err(Refusal::NoPeers(_) | Refusal::Closed(_)) if began.elapsed() < self.patience => {
                     // Each try of a large value keeps the node busy.
-                    Delay::new(limits::PUBLISH_RETRY + 2 * tried.elapsed()).await;
+                    let pause = limits::PUBLISH_RETRY + 2 * tried.elapsed();
+                    Delay::new(pause.min(self.patience.saturating_sub(began.elapsed()))).await;
                 }
                 Err(refusal) => return Err(refusal.into()),
             }

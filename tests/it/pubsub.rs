@@ -1,6 +1,9 @@
 //! `warren pub` and `warren sub`, and what the clients of one node see of each other.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use rustix::process::Signal;
 
@@ -43,6 +46,29 @@ fn clients_of_one_node_receive_what_the_others_send_and_not_their_own() {
     own.line_with("from the pipe");
     assert_eq!(others.line_soon(), None, "a script that answers what it reads must not answer itself");
     assert!(node.other_messages().is_empty());
+}
+
+#[test]
+fn pub_gives_up_in_time_when_the_only_member_has_just_crashed() {
+    let dir = Dir::new();
+    let (_node, control, addr) = service(&dir);
+    let mut bob = Node::start("bob", &["--bootstrap", &addr]);
+    bob.until_mesh(1);
+    assert_eq!(finish(&dir, &["pub", "--control", &control, "lobby/x", "first"]).code, Some(0));
+    bob.program.signal(Signal::KILL);
+    until("bob is gone", || ctl(&control, &["peers"]).stdout.contains("nobody").then_some(()));
+    let began = Instant::now();
+    let large = dir.file("large", [0; 20_000], 0o600);
+    let words = ["pub", "--control", &control, "--wait", "1", "lobby/x"];
+    let mut publishers = [&["one"][..], &["--file", &large], &[]]
+        .map(|more| Program::start("pub", &dir, &[&words, more].concat()));
+    publishers[2].write("one\ntwo\nthree\n");
+    publishers[2].close_input();
+    for publisher in &mut publishers {
+        assert_eq!(publisher.ends_within(PATIENCE), Some(1), "{}", publisher.log());
+    }
+    // Left to itself, the node waits 20 s for the member.
+    assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
 }
 
 #[test]

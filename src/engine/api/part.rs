@@ -22,6 +22,7 @@ pub(crate) struct Upload {
     pub(crate) media_type: String,
     pub(crate) name: String,
     pub(crate) is_queued: bool,
+    pub(crate) is_impatient: bool,
     /// Bytes that it will have.
     pub(crate) size: usize,
 }

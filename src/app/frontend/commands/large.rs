@@ -19,6 +19,7 @@ pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {
         name: name.unwrap_or_default().into(),
         room,
         is_queued: fields.mode().is_queued,
+        is_impatient: fields.mode().is_impatient,
         size,
     })))
 }

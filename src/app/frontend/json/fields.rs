@@ -237,6 +237,7 @@ impl Fields {
             is_queued: self.flag_if_any("queue") == Some(true),
             is_chained: false,
             is_brief: false,
+            is_impatient: self.flag_if_any("impatient") == Some(true),
             reply: None,
             is_kept: self.flag_if_any("outbox") == Some(true),
         }

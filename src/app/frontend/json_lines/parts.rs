@@ -71,9 +71,9 @@ impl<'a> Parts<'a> {
             }
         };
         match self.upload.take_if(|upload| upload.data.bytes.len() == upload.size) {
-            Some(Upload { room, data, media_type, name: file, is_queued, .. }) => {
+            Some(Upload { room, data, media_type, name: file, is_queued, is_impatient, .. }) => {
                 let command = Command::SendLarge { room, data, media_type, name: file };
-                let command = SendMode { is_queued, ..SendMode::default() }.apply(command);
+                let command = SendMode { is_queued, is_impatient, ..SendMode::default() }.apply(command);
                 Step::Give(Parsed { command, name, id, typed: None, warning: None })
             }
             None => Step::Answer(json::answer_line(name, id.as_deref(), &result)),

@@ -12,6 +12,8 @@ pub(crate) struct SendMode {
     pub(crate) is_chained: bool,
     /// For [`Command::SendLines`]: the client wants to know how many were sent, and not their IDs.
     pub(crate) is_brief: bool,
+    /// The node does not wait for a peer that has just gone, since the client has a deadline and retries until then.
+    pub(crate) is_impatient: bool,
     /// The line that they answer.
     pub(crate) reply: Option<LineRef>,
     /// A person has typed them, so the outbox keeps them until another member has them.

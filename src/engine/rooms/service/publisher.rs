@@ -98,6 +98,8 @@ pub(super) struct Batch {
     pub(super) client: u32,
     /// The messages are accepted even if no receiver is online. Members fetch them from the history later.
     pub(super) is_queued: bool,
+    /// The messages do not wait for a peer that is expected back.
+    pub(super) is_impatient: bool,
     /// The client wants no IDs.
     pub(super) is_brief: bool,
     /// The batch holds the line that the outbox is sending.

@@ -143,6 +143,7 @@ impl Sending {
             is_queued: mode.is_queued || shared.membership.leaf(&room).is_some_and(|leaf| leaf.is_linked),
             room,
             client,
+            is_impatient: mode.is_impatient,
             is_brief: mode.is_brief,
             is_kept: false,
             began: shared.clocks.now(),
@@ -277,7 +278,7 @@ impl Sending {
                 // The outbox has a copy of its own lines.
                 queue(room, (*is_queued && !*is_kept).then_some(*client), &outgoing, shared)
             }
-            Err(SendError::Busy | SendError::Away) if shared.clocks.now() < outgoing.give_up => {
+            Err(error) if may_wait(&error, batch.is_impatient) && shared.clocks.now() < outgoing.give_up => {
                 *kept = Some(outgoing);
                 return Ok(());
             }
@@ -534,6 +535,11 @@ fn is_for_leaves(room: &Room, body: &Body, shared: &Shared) -> bool {
     let crossings = shared.log.crossings(room).filter(|all| features::LEAVES.is_built && all.has_leaves());
     let (Some(crossings), Body::Said(Content::Data(data))) = (crossings, body) else { return false };
     data.values().all(|value| crossings.has_leaf_for(value.subject))
+}
+
+/// Whether a message that gossip has refused waits for another try.
+fn may_wait(error: &SendError, is_impatient: bool) -> bool {
+    matches!(error, SendError::Busy) || matches!(error, SendError::Away) && !is_impatient
 }
 
 /// Whether a message that gossip has refused is accepted anyway, for members to fetch from the history.

@@ -240,6 +240,7 @@ impl Sending {
             room,
             client: line.client.unwrap_or(NO_CLIENT),
             is_queued: true,
+            is_impatient: false,
             is_brief: false,
             is_kept: true,
             lines: [(line.content.clone(), None)].into(),
