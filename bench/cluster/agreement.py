@@ -19,6 +19,18 @@ def load(path):
         return list(yaml.safe_load_all(file))
 
 
+def selects(selector, labels):
+    """Whether a label selector of Kubernetes matches the labels of a pod."""
+    def holds(term):
+        value = labels.get(term["key"])
+        is_listed = value in term.get("values", [])
+        return {"In": is_listed, "NotIn": not is_listed, "Exists": value is not None,
+                "DoesNotExist": value is None}[term["operator"]]
+
+    terms = selector.get("matchExpressions", [])
+    return selector.get("matchLabels", {}).items() <= labels.items() and all(map(holds, terms))
+
+
 def main():
     resources = {(one["kind"], one["metadata"]["name"]): one for one in load(pathlib.Path(sys.argv[1]).resolve())}
     nodes, service = resources["StatefulSet", "warren"], resources["Service", "warren"]
@@ -39,7 +51,14 @@ def main():
     provider = load("grafana/dashboards.yml")[0]["providers"][0]
     source = load("grafana/datasource.yml")[0]["datasources"][0]
     dashboard = json.loads((HERE / "grafana/warren.json").read_text(encoding="utf-8"))
+    budgets = [one["spec"] for (kind, _), one in resources.items() if kind == "PodDisruptionBudget"]
     claims = {
+        "one disruption budget has the nodes, and no waiting worker can use one up":
+            [sum(selects(budget["selector"], one["metadata"]["labels"]) for budget in budgets)
+             for one in (pod, worker)] == [1, 0],
+        "a drain may evict a single node, and any that is not ready":
+            all(budget.get("maxUnavailable") == 1 and budget.get("unhealthyPodEvictionPolicy") == "AlwaysAllow"
+                for budget in budgets),
         "the study has 67 nodes on 7 agents": (nodes["spec"]["replicas"], cluster["agents"]) == (67, 7),
         "nodes meet at the first pod and at the service": bootstraps == {f"warren-0.{domain}", domain},
         "workers have the nodes' labels": pod["metadata"]["labels"].items() < worker["metadata"]["labels"].items(),

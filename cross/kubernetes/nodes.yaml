@@ -107,12 +107,17 @@ spec:
         resources:
           requests: {storage: 16Mi}
 ---
-# One node at a time is moved when machines are drained, so that others have the room's key and history.
+# If the StatefulSet has several pods, a drain moves one at a time, so that the others have the room's key and history.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: warren
 spec:
   maxUnavailable: 1
+  # A pod that is not ready must not hold up a drain.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {app.kubernetes.io/name: warren}
+    # Workers have no budget. One that waits for its Secret, for warren-0 or for a machine would use it up for good.
+    matchExpressions:
+      - {key: app.kubernetes.io/component, operator: NotIn, values: [worker]}
