@@ -77,12 +77,13 @@ groups:
           summary: "{{ $labels.instance }} is about to run out of file descriptors"
 
       - alert: WarrenLarge
-        expr: process_resident_memory_bytes{job="warren"} > 64 * 1024 * 1024
+        # The budget leaves out the program's code, which is resident, too.
+        expr: process_resident_memory_bytes{job="warren"} > (warren_memory_budget_bytes > 0) + 16 * 1024 * 1024
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} holds {{ $value | humanize1024 }}B of memory"
+          summary: "{{ $labels.instance }} holds {{ $value | humanize1024 }}B of memory, more than its budget"
 
       - alert: WarrenRestarts
         # A clock that is set moves the start as well, but nothing else gives CPU time back.
