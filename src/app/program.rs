@@ -254,7 +254,7 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     }
     logs::set(config.log);
     on_thread::start_reactor().map_err(Fault::Threads)?;
-    if features::HAS_TUNNELS {
+    if features::HAS_TUNNELS || features::RELAY_SERVER.is_built {
         ports::raise_file_limit();
     }
 

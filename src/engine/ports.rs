@@ -26,7 +26,11 @@ use crate::{
         limits,
         settings::{Port, Service},
     },
-    net::transport::{limits::TCP_ACCEPT_PAUSE, readiness::PolledSocket},
+    net::{
+        limits::{PENDING_INBOUND, PENDING_OUTBOUND},
+        relay::limits::CONNECTIONS,
+        transport::{limits::TCP_ACCEPT_PAUSE, readiness::PolledSocket},
+    },
 };
 
 type Answers = Receiver<Result<Answer, Refusal>>;
@@ -84,12 +88,27 @@ pub(crate) fn bind(port: &mut Port, is_localhost: bool) -> Result<Vec<Socket>, R
     Ok(sockets)
 }
 
-/// Lets this process open as many files as its channels need, as far as its hard limit allows.
+/// Lets this process open as many files as its channels and peers need, as far as its hard limit allows.
 pub(crate) fn raise_file_limit() {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let wanted = maximum.unwrap_or(u64::MAX).min(limits::FILES_WANTED);
+    let limit = getrlimit(Resource::Nofile);
     // If this fails, clients wait sooner.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: current.map(|now| now.max(wanted)), maximum });
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(raised(limit)), ..limit });
+}
+
+/// How many peers a relay or a hub can serve beside the connections of any node. Each needs a descriptor if it uses TCP.
+pub(crate) fn most_served_peers() -> usize {
+    served_peers_within(raised(getrlimit(Resource::Nofile)))
+}
+
+/// Returns [`most_served_peers`] for a limit of open files.
+pub(crate) fn served_peers_within(files: u64) -> usize {
+    let others = limits::FILES_RESERVED + u64::from(CONNECTIONS + PENDING_INBOUND + PENDING_OUTBOUND);
+    usize::try_from(files.saturating_sub(others)).unwrap_or(usize::MAX)
+}
+
+/// The limit of open files after [`raise_file_limit`].
+fn raised(Rlimit { current, maximum }: Rlimit) -> u64 {
+    maximum.unwrap_or(u64::MAX).min(limits::FILES_WANTED).max(current.unwrap_or(u64::MAX))
 }
 
 /// About how many more files channels may open. A new file gets the lowest free number, so 0 is exact.

@@ -5,8 +5,11 @@ use std::time::Duration;
 use super::{check_node, number};
 use crate::{
     app::cli,
-    base::{features, memory::machine::Machine, model::spelling},
-    engine::settings::{Config, ConfigError, addresses},
+    base::{features, memory::machine::Machine, model::spelling, standard_streams::print_error},
+    engine::{
+        ports,
+        settings::{Config, ConfigError, addresses},
+    },
     net::relay::{RelayLimits, limits},
 };
 use libp2p::{Multiaddr, multiaddr::Protocol};
@@ -73,7 +76,8 @@ fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> 
         let whole = amount.filter(|amount| amount % unit == 0).map(|amount| amount / unit);
         whole.filter(|whole| (1..=most).contains(whole)).map_or_else(|| number(option, value, 1, most), Ok)
     };
-    let usual = RelayLimits::within(Machine::this().budget(0));
+    let most_peers = ports::most_served_peers();
+    let usual = RelayLimits::within(Machine::this().budget(0), most_peers);
     let reservations = given(
         "max-reservations",
         &options.max_reservations,
@@ -82,6 +86,13 @@ fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> 
     )?;
     let circuits =
         given("max-circuits", &options.max_circuits, usual.circuits as u64, limits::RELAY_CIRCUITS_MOST)?;
+    let is_named = options.max_reservations.is_some() || options.max_circuits.is_some();
+    if is_named && reservations + circuits > most_peers as u64 {
+        print_error(&format!(
+            "the limit of open files allows {most_peers} peers on TCP, fewer than {reservations} reservations and {circuits} \
+             circuits; raise it with LimitNOFILE= or 'ulimit -n'"
+        ));
+    }
     let per_peer = given(
         "max-circuits-per-peer",
         &options.max_circuits_per_peer,
@@ -119,6 +130,25 @@ fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_defaults_fit_the_limit_of_open_files() {
+        for files in [512, 1024, 2048, 4096] {
+            let planned = RelayLimits::within(usize::MAX, ports::served_peers_within(files));
+            let left = files.checked_sub(planned.connections().into());
+            assert!(matches!(left, Some(200..250)) && planned.circuits > 0, "{files}: {planned:?}");
+        }
+    }
+
+    /// Without a memory cgroup, as on Raspberry Pi OS, the relay plans by the memory of the whole machine.
+    #[test]
+    fn the_unit_has_descriptors_for_the_largest_defaults() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/cross/debian/warren-relay.service");
+        let unit = std::fs::read_to_string(path).expect("the unit");
+        let files = unit.lines().find_map(|line| line.strip_prefix("LimitNOFILE=")?.parse().ok());
+        let most_peers = ports::served_peers_within(files.expect("a limit"));
+        assert_eq!(RelayLimits::within(usize::MAX, most_peers), RelayLimits::within(usize::MAX, usize::MAX));
+    }
 
     #[test]
     fn a_wrong_address_of_a_proxy_gets_its_own_reason() {

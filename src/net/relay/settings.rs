@@ -46,12 +46,19 @@ impl RelayLimits {
         network_bytes: (limits::MEMBER_NETWORK_MIB << 20) / limits::RELAY_MEMBER_PART as u64,
     };
 
-    /// The defaults for a memory budget in bytes.
-    pub(crate) fn within(budget: usize) -> Self {
+    /// The defaults for a memory budget in bytes, and for the number of peers for which the process has descriptors.
+    pub(crate) fn within(budget: usize, most_peers: usize) -> Self {
         let least = Self::default();
         let times = (budget / limits::RELAY_BUDGET_BYTES)
             .clamp(1, limits::RELAY_RESERVATIONS_MOST as usize / least.reservations);
-        Self { reservations: times * least.reservations, circuits: times * least.circuits, ..least }
+        let unit = least.reservations + least.circuits;
+        // Even a relay with hardly any descriptors serves some peers, since QUIC needs none.
+        let peers = (times * unit).min(most_peers.max(limits::MEMBER_RESERVATIONS + limits::MEMBER_CIRCUITS));
+        Self {
+            reservations: peers * least.reservations / unit,
+            circuits: peers * least.circuits / unit,
+            ..least
+        }
     }
 
     /// The duration after which a circuit is cut, if any.
@@ -77,8 +84,8 @@ mod tests {
 
     #[test]
     fn the_defaults_follow_the_memory_of_the_machine() {
-        let limits = [58, 430, 8000]
-            .map(|mib: u64| RelayLimits::within(Machine { total: mib << 20, limit: u64::MAX }.budget(0)));
+        let budget = |mib: u64| Machine { total: mib << 20, limit: u64::MAX }.budget(0);
+        let limits = [58, 430, 8000].map(|mib| RelayLimits::within(budget(mib), usize::MAX));
         assert_eq!(
             limits.map(|one| (one.reservations, one.circuits)),
             [(256, 64), (1280, 320), (4096, 1024)]
