@@ -167,7 +167,9 @@ impl Node {
     pub(super) fn found(&mut self, room: Room, answer: Reply) {
         match self.in_rooms(|rooms, cx| rooms.found(&room, cx)) {
             Ok(()) => {
+                self.on_chosen(&room);
                 let joined = self.joined(room);
+                let answer = self.after_paired_rooms(answer);
                 self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, Ok(joined), answer);
             }
             Err(refusal) => reply(&answer, Err(refusal)),
@@ -219,12 +221,11 @@ impl Node {
         }
     }
 
-    /// See [`PairedRooms::after_writes`](super::PairedRooms::after_writes).
-    pub(super) fn after_paired_rooms(&self, answer: Reply) -> Reply {
-        match self.paired_rooms.get() {
-            Some(paired) => paired.after_writes(Default::default(), answer),
-            None => answer,
-        }
+    /// Returns a sender whose answer reaches the client when all files are written by which a restart finds the rooms.
+    pub(super) fn after_paired_rooms(&mut self, answer: Reply) -> Reply {
+        let Some(paired) = self.paired_rooms.get() else { return answer };
+        let others = [Some(self.remembered.file.written()), self.rooms.membership_mut().keys_written()];
+        paired.after_writes(others, answer)
     }
 
     /// Joins a room by its name, as the user has asked.
@@ -234,7 +235,7 @@ impl Node {
         Ok(self.joined(room))
     }
 
-    /// The user has joined a room by a command.
+    /// Remembers a room that the user has joined or created by a command. Every such command has to call this.
     pub(super) fn on_chosen(&mut self, room: &Room) {
         // A room that the options name is left to them, so that deleting its line still takes the node out of it.
         if self.rooms.membership().is_private(room) && !self.reloads.now.rooms.contains(room) {
@@ -359,12 +360,9 @@ impl Node {
         let dropped = self.rooms.only_copies(room);
         let result =
             self.leave(room).map(|()| if dropped > 0 { Answer::Left(dropped) } else { Answer::Done });
-        let Some(paired) = self.paired_rooms.get_mut() else { return reply(&answer, result) };
-        if !paired.remove(room) {
-            return reply(&answer, result);
-        }
-        let others = [Some(self.remembered.file.written()), self.rooms.membership_mut().keys_written()];
-        reply(&paired.after_writes(others, answer), result);
+        let was_paired = self.paired_rooms.get_mut().is_some_and(|paired| paired.remove(room));
+        let answer = if was_paired { self.after_paired_rooms(answer) } else { answer };
+        reply(&answer, result);
     }
 
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {
