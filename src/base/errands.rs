@@ -32,6 +32,14 @@ struct Queue {
     has_thread: bool,
 }
 
+/// Runs work that may hang with a disk. Returns `None` if it has outlasted the patience; it then ends on its own thread.
+pub(crate) fn within<T: Send + 'static>(
+    patience: Duration,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    Errands::new(patience).fetch(work).try_recv().ok().flatten()
+}
+
 impl Errands {
     pub(crate) fn new(patience: Duration) -> Arc<Self> {
         Arc::new(Errands { patience: Some(patience), queue: Mutex::default(), changed: Condvar::new() })

@@ -75,9 +75,10 @@ pub fn read_any(path: &Path, most: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// A file of `/proc` or `/sys`; empty if the system has none or hides it.
+/// A file of `/proc` or `/sys`; empty if the system has none or hides it. Names in such files need not be UTF-8, so both the
+/// path and the result are [`os_text`].
 pub(crate) fn system_text(path: &str) -> String {
-    fs::read_to_string(path).unwrap_or_default()
+    os_text::with_mark(&fs::read(os_text::decode(path)).unwrap_or_default(), os_text::MARK)
 }
 
 /// The path of this program, as a word of a command line.
@@ -92,7 +93,7 @@ pub(crate) fn host_name() -> Option<String> {
         .split('.')
         .next()
         .filter(|name| !name.is_empty())
-        .map(Into::into)
+        .map(os_text::shown)
 }
 
 /// The word behind a name in a file of `/proc` or `/sys`.

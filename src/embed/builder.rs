@@ -12,7 +12,8 @@ use libp2p::identity::{KeyType, Keypair};
 use super::{Error, ErrorKind, Host, Result, Warren, error::of_setting, warren::Ending};
 use crate::{
     base::{
-        features, files, identity,
+        errands, features, files, identity,
+        limits::DISK_SILENCE,
         model::{DiskKeep, Keep},
         on_thread,
     },
@@ -215,7 +216,10 @@ impl Builder {
         let mut config = self.config()?;
         if let Some(dir) = &self.history_dir {
             // The program only warns, since it has a terminal or a log.
-            files::make_private_dir(dir).map_err(|why| {
+            let owned = dir.clone();
+            let made = errands::within(DISK_SILENCE, move || files::make_private_dir(&owned));
+            // The node starts without a disk that hangs, and reports a fault.
+            made.unwrap_or(Ok(())).map_err(|why| {
                 let dir = dir.display();
                 Error::new(
                     ErrorKind::Storage,

@@ -134,9 +134,8 @@ impl Blobs {
         faults: &FaultList,
     ) -> Self {
         let folder = history.filter(|_| budget > 0).map(|history| Folder::new(history, faults));
-        let survey = folder.as_ref().map(|folder| smol::block_on(folder.survey(true)));
         let all = if folder.is_some() { limits::BODY_DISK_BYTES } else { budget };
-        let mut blobs = Blobs {
+        Blobs {
             failure: String::new(),
             is_lazy,
             surveys: Surveys::new(now),
@@ -161,9 +160,15 @@ impl Blobs {
             losses: Losses::default(),
             faults: faults.clone(),
             due: Some(now),
-        };
-        survey.into_iter().for_each(|survey| blobs.on_surveyed(survey, now));
-        blobs
+        }
+    }
+
+    /// Finds the bodies of earlier starts, and blocks until that has ended or the disk counts as silent.
+    pub(crate) fn survey_at_start(&mut self, now: Instant) {
+        if let Some(folder) = &self.folder {
+            let survey = smol::block_on(folder.survey(true));
+            self.on_surveyed(survey, now);
+        }
     }
 
     /// Bytes of the largest body that a client may publish. It is in memory then.

@@ -230,7 +230,7 @@ impl Node {
         let tunnels = Optional::new(|| Tunnels::new(&config.tunnels, local, &streams, side.as_ref(), faults));
         let rooms =
             Rooms::from_settings(&settings::rooms(config), &key, nick, &streams, event_bus.clone(), now);
-        let large = LargeValues::new(config, &streams, now);
+        let large = LargeValues::new(config, &rooms, &streams, now);
         let handle = handle.with_largest_body(large.largest());
         let (of_peers, given_up) = (settings::connections(config), outbound.given_up.clone());
         let bootstrap = others(&config.bootstrap, local);
@@ -308,7 +308,7 @@ impl Node {
         self.browsers.handshakes()
     }
 
-    /// If the history's disk is missing, a channel that closes when it has come.
+    /// If the history's disk is missing or silent, a channel that closes when it has come.
     pub(crate) fn missing_disk(&self) -> Option<async_channel::Receiver<()>> {
         self.rooms.log().missing_disk()
     }

@@ -36,7 +36,7 @@ pub(crate) fn open_directory(
     // A start that hangs here names its disk, and a signal still ends it.
     let watch = |path: &Path| Watch::new(path, faults!(config.faults, Kind::Unavailable));
     let notes = NameNotes::dir();
-    for path in config.history.iter().chain(&notes).chain(config.kept.as_ref().map(|kept| &kept.clock)) {
+    for path in notes.iter().chain(config.kept.as_ref().map(|kept| &kept.clock)) {
         let _watch = watch(path);
         Disk::of(path);
     }

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use crate::{
-    base::{files::mounts::Mount, memory::machine::Machine},
+    base::{files::mounts::MountTable, memory::machine::Machine},
     net::{
         connections::address_book::file,
         fuzzing::{round_trip, script, texts},
@@ -44,13 +44,14 @@ pub(super) fn nat64_options() -> Vec<Vec<u8>> {
 /// Reads the input as the list of mounts, and as each file that tells the limits of memory.
 pub(super) fn machine(input: &[u8]) -> bool {
     let text = String::from_utf8_lossy(input);
-    Machine::read(&|_| text.to_string()).total > 0 || Mount::find("/mnt/usb disk".as_ref(), &text).is_some()
+    Machine::read(&|_| text.to_string()).total > 0
+        || MountTable::parse(&text).disk("/mnt/usb disk".as_ref()).is_some()
 }
 
 pub(super) fn machines() -> Vec<Vec<u8>> {
     texts(&[
         "MemTotal: 65536 kB\nMax data size 8192 8192 bytes\n0::/a/b\n",
-        "/dev/sda1 /mnt/usb\\040disk vfat rw 0 0\n",
+        "21 20 8:1 / /mnt/usb\\040disk rw - vfat /dev/sda1 rw\n",
     ])
 }
 

@@ -13,9 +13,10 @@ use super::Fault;
 use crate::{
     app::config::reload::ReadOptions,
     base::{
-        features,
+        errands, features,
         files::{durable::dir_of, mounts::Mount, os_text},
         identity::{self, IdentityError},
+        limits::DISK_SILENCE,
         model::Timestamp,
         standard_streams::print_error,
         store,
@@ -26,6 +27,8 @@ use crate::{
         state_dir,
     },
 };
+
+const INBOX: &str = "the directory for received files";
 
 /// What is wrong with the paths that the node needs.
 #[derive(Default)]
@@ -50,10 +53,7 @@ pub(super) fn paths(config: &Config) -> Result<(), Fault> {
         findings.note("--control", path, usable, matches!(config.control, ControlSocket::At(_)));
     }
     for dir in config.file_rules.iter().filter_map(|rule| rule.dir.as_ref()).map(os_text::decode) {
-        let usable = directory(&dir);
-        // Root may still make it before a file arrives, as Debian's service does.
-        let may_come = !store::exists(&dir) && usable.as_ref().is_err_and(is_denied);
-        findings.note("the directory for received files", &dir, usable, !may_come);
+        findings.on_optional_disk(INBOX, &dir, Findings::inbox);
     }
     let Some(why) = findings.0.pop() else { return Ok(()) };
     findings.0.iter().for_each(|why| print_error(why));
@@ -101,23 +101,71 @@ impl Findings {
         let kept = config.kept.as_ref();
         let conversation = kept.filter(|_| config.remembers).map(|kept| kept.named("conversation"));
         let Some(dir) = config.history.as_ref().or(conversation.as_ref()) else { return };
-        // An earlier release has left its typed lines under this name, and a start moves them away.
-        let is_typed = kept.is_some_and(|kept| kept.history == *dir) && dir.is_file();
-        if is_typed || !self.note("--history", dir, directory(dir), true) {
+        let may_be_typed = kept.is_some_and(|kept| kept.history == *dir);
+        let has_journal = config.mqtt.is_some();
+        let has_answered = self.on_optional_disk("--history", dir, move |findings, dir| {
+            // An earlier release has left its typed lines under this name, and a start moves them away.
+            if !may_be_typed || !dir.is_file() {
+                findings.history_files(dir, has_journal);
+            }
+        });
+        if !has_answered || !self.0.is_empty() {
             return;
         }
-        let journal = config.mqtt.as_ref().map(|_| "mqtt-journal");
+        let now = Timestamp::from_wall(SystemTime::now());
+        let keep = config.disk;
+        let owned = dir.clone();
+        match errands::within(DISK_SILENCE, move || database::check_keep(&owned, keep, now)) {
+            Some(Some(warning)) => print_error(&warning),
+            Some(None) => {}
+            None => print_error(&format!(
+                "the history in '{}' was not read in time, so it is not known how much --keep would delete",
+                dir.display()
+            )),
+        }
+    }
+
+    fn history_files(&mut self, dir: &Path, has_journal: bool) {
+        if !self.note("--history", dir, directory(dir), true) {
+            return;
+        }
+        let journal = has_journal.then_some("mqtt-journal");
         for path in ["history.db", "history.db-wal"].into_iter().chain(journal).map(|name| dir.join(name)) {
             self.note("the history's file", &path, file(&path, Access::READ_OK | Access::WRITE_OK), true);
         }
         let bodies = dir.join("bodies");
         self.note("the history's directory", &bodies, directory(&bodies), true);
-        let now = Timestamp::from_wall(SystemTime::now());
-        if self.0.is_empty()
-            && let Some(warning) = database::check_keep(dir, config.disk, now)
-        {
-            print_error(&warning);
-        }
+    }
+
+    fn inbox(&mut self, dir: &Path) {
+        let usable = directory(dir);
+        // Root may still make it before a file arrives, as Debian's service does.
+        let may_come = !store::exists(dir) && usable.as_ref().is_err_and(is_denied);
+        self.note(INBOX, dir, usable, !may_come);
+    }
+
+    /// Examines a directory on a thread, since a service checks its options before it starts, and must start while that disk
+    /// hangs. Returns whether the disk has answered.
+    fn on_optional_disk(
+        &mut self,
+        what: &str,
+        dir: &Path,
+        examine: impl FnOnce(&mut Findings, &Path) + Send + 'static,
+    ) -> bool {
+        let owned = dir.to_owned();
+        let found = errands::within(DISK_SILENCE, move || {
+            let mut findings = Findings::default();
+            examine(&mut findings, &owned);
+            findings.0
+        });
+        let has_answered = found.is_some();
+        self.0.extend(found.unwrap_or_else(|| {
+            vec![format!(
+                "{what} '{}' cannot be used: its disk does not answer; check that disk",
+                dir.display()
+            )]
+        }));
+        has_answered
     }
 
     /// Returns whether the path is usable.

@@ -2,38 +2,57 @@
 //! disk comes. A directory on the note's own disk has no entry, or one with an empty mount point.
 //!
 //! ```text
-//! note = "warren disks 1\n", (directory, NUL, mount point, NUL)*
+//! note = "warren disks 1\n", (directory, NUL, mount point, NUL, ["disk:", directory, NUL, mount point, NUL])*
 //! ```
+//!
+//! The second pair confirms that a disk was mounted at the point. Version 0.5 also noted directories that were only bound onto
+//! themselves. It takes the second pair for the entry of a directory that it never uses.
 
 use std::{
+    ffi::OsStr,
     io,
+    os::unix::ffi::OsStrExt,
     path::{self, Path, PathBuf},
 };
 
 use super::file::is_missing;
 use crate::base::{
     faults::{FaultList, Kind, faults},
-    files::{self, mounts::Mount},
+    files::{
+        self,
+        mounts::{Mount, MountTable, nearest_existing},
+    },
     flat::FlatMap,
     limits, logs,
 };
 
 const FIRST_LINE: &str = "warren disks 1\n";
 
+/// Begins the first word of a pair that confirms an entry. No absolute path begins like this.
+const CONFIRMATION: &str = "disk:";
+
 /// All methods block.
+#[derive(Clone)]
 pub(crate) struct MountNote {
     /// `None`: the note is in memory only.
     path: Option<PathBuf>,
-    points: FlatMap<String, String>,
+    entries: FlatMap<String, Entry>,
     /// The file could be read, or there is none. Until then it is not written.
     is_read: bool,
     /// The file had no valid beginning. The next update reports that, and the next change replaces it.
     pub(crate) is_damaged: bool,
 }
 
+#[derive(Clone, PartialEq)]
+struct Entry {
+    point: PathBuf,
+    /// The point is known to have had a disk, and not only a directory that was bound onto itself.
+    is_confirmed: bool,
+}
+
 impl MountNote {
     pub(crate) fn read(path: Option<PathBuf>) -> Self {
-        let mut note = MountNote { path, points: FlatMap::default(), is_read: false, is_damaged: false };
+        let mut note = MountNote { path, entries: FlatMap::default(), is_read: false, is_damaged: false };
         // `check_readable` is called again where a failure matters.
         let _ = note.check_readable();
         note
@@ -53,32 +72,39 @@ impl MountNote {
             }
             Ok(bytes) => bytes,
         };
-        let text = String::from_utf8_lossy(&bytes);
-        let entries = text.strip_prefix(FIRST_LINE).unwrap_or_else(|| {
+        let pairs = bytes.strip_prefix(FIRST_LINE.as_bytes()).unwrap_or_else(|| {
             self.is_damaged = true;
             logs::warn!("'{name}' is damaged, so a disk that is missing now is taken for a new one");
-            ""
+            &[]
         });
-        let mut words = entries.split('\0');
-        while let Some((dir, point)) = words.next().zip(words.next()) {
-            self.points.insert(dir.into(), point.into());
-        }
+        self.entries = parse(pairs);
         self.is_read = true;
         Ok(())
     }
 
-    /// The mount point that a directory has had, if nothing is mounted there now.
-    pub(crate) fn missing_disk(&mut self, dir: &Path) -> io::Result<Option<&String>> {
+    /// Returns the mount point that a directory has had, if no disk is mounted there now. For a caller that misses a file.
+    pub(crate) fn missing_disk(&mut self, dir: &Path) -> io::Result<Option<&Path>> {
+        let entry = self.entry(dir)?.filter(|entry| entry.lacks_disk(&MountTable::read()));
+        Ok(entry.map(|entry| &*entry.point))
+    }
+
+    /// Like [`Self::missing_disk`], for a directory that may well be empty. Any mount satisfies an entry of 0.5, which may never
+    /// have had a disk.
+    pub(crate) fn surely_missing_disk(&mut self, dir: &Path) -> io::Result<Option<&Path>> {
+        let entry = self.entry(dir)?.filter(|entry| entry.surely_lacks_disk(&MountTable::read()));
+        Ok(entry.map(|entry| &*entry.point))
+    }
+
+    /// Returns the entry of a directory that has been on another disk than the note.
+    fn entry(&mut self, dir: &Path) -> io::Result<Option<&Entry>> {
         self.check_readable()?;
-        let by_link = || self.points.get(&name_of(&resolved(dir)?));
-        let is_bare = |point: &&String| {
-            !point.is_empty() && mount_point(Path::new(point)).is_some_and(|now| now != **point)
-        };
-        Ok(self.points.get(&name_of(dir)).or_else(by_link).filter(is_bare))
+        let by_link = || self.entries.get(&name_of(&resolved(dir)?));
+        let entry = self.entries.get(&name_of(dir)).or_else(by_link);
+        Ok(entry.filter(|entry| !entry.point.as_os_str().is_empty()))
     }
 
     pub(crate) fn has(&self, dir: &Path) -> bool {
-        self.points.contains_key(&name_of(dir))
+        self.entries.contains_key(&name_of(dir))
     }
 
     /// The directory is on its disk now.
@@ -91,12 +117,12 @@ impl MountNote {
         self.set(dir, Some(self.other_disk(dir).unwrap_or_default()), faults);
     }
 
-    fn other_disk(&self, dir: &Path) -> Option<String> {
+    fn other_disk(&self, dir: &Path) -> Option<PathBuf> {
         let own = self.path.as_deref().and_then(mount_point);
         mount_point(dir).filter(|point| Some(point) != own.as_ref())
     }
 
-    fn set(&mut self, dir: &Path, point: Option<String>, faults: &FaultList) {
+    fn set(&mut self, dir: &Path, point: Option<PathBuf>, faults: &FaultList) {
         if self.check_readable().is_err() {
             return;
         }
@@ -111,22 +137,76 @@ impl MountNote {
             faults!(faults, Kind::Damaged).occur(&name, message);
         }
 
-        let bytes: usize = self.points.iter().map(|(dir, point)| dir.len() + point.len() + 2).sum();
         // Scripts may use a new directory each time.
-        if bytes as u64 > limits::MOUNT_NOTE_BYTES / 2 {
-            self.points.retain(|dir, _| Path::new(dir).exists());
+        if encode(&self.entries).len() as u64 > limits::MOUNT_NOTE_BYTES / 2 {
+            self.entries.retain(|dir, _| Path::new(dir).exists());
         }
-        let earlier = self.points.remove(&name_of(dir));
-        if let Some(point) = &point {
-            self.points.insert(name_of(dir), point.clone());
+        let entry = point.map(|point| Entry { is_confirmed: !point.as_os_str().is_empty(), point });
+        let earlier = self.entries.remove(&name_of(dir));
+        if let Some(entry) = &entry {
+            self.entries.insert(name_of(dir), entry.clone());
         }
-        let Some(path) = self.path.as_ref().filter(|_| earlier != point) else { return };
-        let entries: String = self.points.iter().flat_map(|(dir, point)| [dir, "\0", point, "\0"]).collect();
-        if let Err(e) = files::write_atomically(path, [FIRST_LINE, &entries].concat().as_bytes()) {
+        if earlier != entry
+            && let Some(path) = &self.path
+            && let Err(e) = files::write_atomically(path, &encode(&self.entries))
+        {
             let name = path.display();
             faults!(faults, Kind::NotCached).occur(&name, format!("'{name}' cannot be written: {e}"));
         }
     }
+}
+
+impl Entry {
+    fn lacks_disk(&self, mounts: &MountTable) -> bool {
+        self.is_elsewhere(nearest_existing(&self.point).and_then(|path| mounts.disk(&path)))
+    }
+
+    fn surely_lacks_disk(&self, mounts: &MountTable) -> bool {
+        if self.is_confirmed {
+            return self.lacks_disk(mounts);
+        }
+        self.is_elsewhere(nearest_existing(&self.point).and_then(|path| mounts.top(&path)))
+    }
+
+    /// Whether a mount has another point than this entry. Without `/proc` there is no mount, and nothing is known.
+    fn is_elsewhere(&self, mount: Option<&Mount>) -> bool {
+        mount.is_some_and(|mount| mount.point != self.point)
+    }
+}
+
+/// Reads the pairs behind the first line. A confirmation counts only for the point that it repeats, since 0.5 may have changed
+/// the entry after a downgrade.
+fn parse(pairs: &[u8]) -> FlatMap<String, Entry> {
+    let mut entries = FlatMap::default();
+    let mut confirmations = Vec::new();
+    let mut words = pairs.split(|byte| *byte == 0);
+    while let Some((dir, point)) = words.next().zip(words.next()) {
+        let dir = String::from_utf8_lossy(dir);
+        let point = Path::new(OsStr::from_bytes(point));
+        match dir.strip_prefix(CONFIRMATION) {
+            Some(dir) => confirmations.push((dir.to_owned(), point)),
+            None => _ = entries.insert(dir.into_owned(), Entry { point: point.into(), is_confirmed: false }),
+        }
+    }
+    for (dir, point) in confirmations {
+        if let Some(entry) = entries.get_mut(&dir) {
+            entry.is_confirmed = entry.point == point;
+        }
+    }
+    entries
+}
+
+fn encode(entries: &FlatMap<String, Entry>) -> Vec<u8> {
+    let mut bytes = Vec::from(FIRST_LINE);
+    for (dir, entry) in entries.iter() {
+        let pair = [dir.as_bytes(), b"\0", entry.point.as_os_str().as_bytes(), b"\0"].concat();
+        bytes.extend_from_slice(&pair);
+        if entry.is_confirmed {
+            bytes.extend_from_slice(CONFIRMATION.as_bytes());
+            bytes.extend_from_slice(&pair);
+        }
+    }
+    bytes
 }
 
 fn name_of(dir: &Path) -> String {
@@ -139,6 +219,47 @@ fn resolved(dir: &Path) -> Option<PathBuf> {
     dir.ancestors().find_map(|part| Some(part.canonicalize().ok()?.join(dir.strip_prefix(part).ok()?)))
 }
 
-fn mount_point(path: &Path) -> Option<String> {
+fn mount_point(path: &Path) -> Option<PathBuf> {
     Mount::of(path).map(|mount| mount.point)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::files::TestDir;
+
+    #[test]
+    fn a_directory_that_is_bound_onto_itself_satisfies_only_an_inbox_of_0_5() {
+        let dir = TestDir::new();
+        let point = dir.0.canonicalize().expect("a directory");
+        let name = point.display();
+        let of_0_5 = format!("/inbox\0{name}\0");
+        let confirmed = format!("{of_0_5}disk:{of_0_5}");
+        let changed_by_0_5 = format!("{of_0_5}disk:/inbox\0/other\0");
+        let bound = format!("2 1 8:1 {name} {name} rw - ext4 a rw");
+        let disk = format!("2 1 8:33 / {name} rw - ext4 b rw");
+        for (note, mount, expected) in [
+            (&of_0_5, "", [true, true]),
+            (&of_0_5, &bound, [true, false]),
+            (&of_0_5, &disk, [false, false]),
+            (&confirmed, &bound, [true, true]),
+            (&confirmed, &disk, [false, false]),
+            (&changed_by_0_5, &bound, [true, false]),
+        ] {
+            let mounts = MountTable::parse(&format!("1 0 8:1 / / rw - ext4 a rw\n{mount}"));
+            let entries = parse(note.as_bytes());
+            let entry = entries.get(&"/inbox".to_owned()).expect("an entry");
+            assert_eq!(
+                [entry.lacks_disk(&mounts), entry.surely_lacks_disk(&mounts)],
+                expected,
+                "{note} {mount}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_note_keeps_its_confirmations_and_the_bytes_of_its_points() {
+        let pairs = b"/a\0/caf\xE9\0disk:/a\0/caf\xE9\0/b\0\0/c\0/srv\0";
+        assert_eq!(encode(&parse(pairs)), [FIRST_LINE.as_bytes(), pairs].concat());
+    }
 }

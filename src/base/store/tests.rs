@@ -144,5 +144,5 @@ fn an_unreadable_note_of_disks_is_not_taken_for_an_empty_one() {
     note.enter(dir, &FaultList::default());
     assert!(path.is_symlink());
     fs::rename(dir.join("good"), &path).expect("a file");
-    assert_eq!(note.missing_disk(place).expect("a note").expect("a disk"), "/stick");
+    assert_eq!(note.missing_disk(place).expect("a note").expect("a disk"), Path::new("/stick"));
 }

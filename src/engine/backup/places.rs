@@ -13,8 +13,10 @@ use std::{
 use super::{limits, names};
 use crate::{
     base::{
+        errands,
         faults::FaultList,
         files::durable,
+        limits::DISK_PATIENCE,
         store::{self, StateFile},
     },
     engine::settings::{IdentitySource, Kept},
@@ -37,7 +39,7 @@ pub(crate) fn note(
     faults: &FaultList,
 ) -> Option<StateFile> {
     let (IdentitySource::File(key) | IdentitySource::State(key)) = identity else { return None };
-    let outside = |path: &Path| path::absolute(path).ok().filter(|path| !is_among(kept, path));
+    let outside = |path: &Path| path::absolute(path).ok().filter(|path| !is_history_among(kept, path));
     let has_usual_key = *key == kept.named(names::KEY) || store::with_suffix(key, ".peers") == kept.peers;
     let old = Places::read(kept);
     let new = Places {
@@ -50,6 +52,16 @@ pub(crate) fn note(
             StateFile::open_cache(Some(&kept.named(names::PLACES)), limits::PLACES_FILE_BYTES, faults);
         file.write_now([FIRST_LINE, key.as_bytes(), b"\0", history.as_bytes()].concat());
         file
+    })
+}
+
+/// Like [`is_among`], but goes by the absolute path alone if the history's disk does not answer.
+fn is_history_among(kept: &Kept, history: &Path) -> bool {
+    let owned = (kept.clone(), history.to_owned());
+    errands::within(DISK_PATIENCE, move || is_among(&owned.0, &owned.1)).unwrap_or_else(|| {
+        let (dir, prefix) = directory(kept);
+        let rest = path::absolute(dir).ok().and_then(|dir| history.strip_prefix(dir).ok());
+        rest.is_some_and(|rest| rest.as_os_str().as_bytes().starts_with(prefix))
     })
 }
 

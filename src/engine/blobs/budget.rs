@@ -54,7 +54,10 @@ impl Blobs {
 
     pub(super) fn poll_budget(&mut self, view: &View<'_>) {
         let Some(folder) = &self.folder else { return };
-        if let Some(survey) = self.surveys.begin(view.now).map(|lists| folder.survey(lists)) {
+        // A survey that hangs would delay the end of the node. The history notices when its disk has come.
+        if view.rooms.log().missing_disk().is_none()
+            && let Some(survey) = self.surveys.begin(view.now).map(|lists| folder.survey(lists))
+        {
             self.protocol.spawn(async { Outcome::Surveyed(survey.await) });
         }
         self.surveys.due().into_iter().for_each(|due| self.wake_at(due));

@@ -39,17 +39,16 @@ pub(super) struct Publication {
 }
 
 impl LargeValues {
-    pub(super) fn new(config: &Config, streams: &Streams, now: Instant) -> Self {
+    pub(super) fn new(config: &Config, rooms: &Rooms, streams: &Streams, now: Instant) -> Self {
         let budget = if config.plain { 0 } else { config.keep.bytes };
         let bodies = Optional::new(|| {
-            Blobs::new(
-                budget,
-                config.history.as_deref(),
-                settings::disk(config).is_lazy,
-                streams,
-                now,
-                &config.faults,
-            )
+            let is_lazy = settings::disk(config).is_lazy;
+            let mut bodies =
+                Blobs::new(budget, config.history.as_deref(), is_lazy, streams, now, &config.faults);
+            if rooms.log().missing_disk().is_none() {
+                bodies.survey_at_start(now);
+            }
+            bodies
         });
         LargeValues { bodies, quit: None }
     }

@@ -1,9 +1,12 @@
 //! Reads `--sync`, and chooses its default by the file system of the history.
 
-use std::path::Path;
+use std::path::{self, Path};
 
 use super::ConfigError;
-use crate::base::{files::mounts::Mount, model::spelling};
+use crate::base::{
+    files::mounts::{Mount, MountTable},
+    model::spelling,
+};
 
 /// From `--sync`.
 pub(crate) fn is_lazy(value: &str) -> Result<bool, ConfigError> {
@@ -17,14 +20,16 @@ pub(crate) fn is_lazy(value: &str) -> Result<bool, ConfigError> {
     }
 }
 
-/// Whether a directory, which need not exist yet, is on raw flash or on a router's overlay.
+/// Whether a directory, which need not exist yet, is on raw flash or on a router's overlay. Other disks are not touched,
+/// since they may hang.
 pub(crate) fn wears_flash(dir: &Path) -> bool {
-    Mount::of(dir).is_some_and(is_flash)
+    let mounts = MountTable::read();
+    path::absolute(dir).is_ok_and(|dir| mounts.disk(&mounts.resolve(&dir, is_flash)).is_some_and(is_flash))
 }
 
-fn is_flash(Mount { point, kind, options }: Mount) -> bool {
+fn is_flash(Mount { point, kind, options, .. }: &Mount) -> bool {
     // Containers have overlays, too, but only OpenWrt writes its own to /overlay.
-    let is_overlay = point == "/overlay" || options.contains("upperdir=/overlay/");
+    let is_overlay = point == Path::new("/overlay") || options.contains("upperdir=/overlay/");
     is_overlay || matches!(kind.as_str(), "jffs2" | "ubifs" | "yaffs" | "yaffs2")
 }
 
@@ -34,11 +39,11 @@ mod tests {
 
     #[test]
     fn a_routers_flash_is_spared_but_not_its_stick_or_a_container() {
-        let router = "rootfs / rootfs rw 0 0\n/dev/loop0 /overlay f2fs rw 0 0\n\
-            overlayfs:/overlay / overlay rw,lowerdir=/,upperdir=/overlay/upper 0 0\n\
-            /dev/sda1 /mnt/my\\040stick vfat rw 0 0\n";
-        let container = "overlay / overlay rw,upperdir=/var/lib/containers/storage/overlay/1/diff 0 0\n\
-            ubi0:data /data ubifs rw 0 0\n";
+        let router = "2 1 7:0 / /overlay rw - f2fs /dev/loop0 rw\n\
+            1 0 0:9 / / rw - overlay overlayfs:/overlay rw,lowerdir=/,upperdir=/overlay/upper\n\
+            3 1 8:1 / /mnt/my\\040stick rw - vfat /dev/sda1 rw\n";
+        let container = "1 0 0:9 / / rw - overlay overlay rw,upperdir=/var/lib/containers/storage/overlay/1/diff\n\
+            2 1 0:8 / /data rw - ubifs ubi0:data rw\n";
         for (mounts, dir, expected) in [
             (router, "/etc/warren", true),
             (router, "/overlay/warren", true),
@@ -47,7 +52,11 @@ mod tests {
             (container, "/data/warren", true),
             ("", "/etc/warren", false),
         ] {
-            assert_eq!(Mount::find(Path::new(dir), mounts).is_some_and(is_flash), expected, "{dir}");
+            assert_eq!(
+                MountTable::parse(mounts).disk(Path::new(dir)).is_some_and(is_flash),
+                expected,
+                "{dir}"
+            );
         }
     }
 }

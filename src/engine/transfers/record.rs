@@ -18,7 +18,7 @@ use crate::{
             traits::{Kind, Traits},
         },
         limits,
-        store::{self, StateFile},
+        store::{self, StateFile, Watch},
     },
     engine::api::{Transfer, TransferState as State, obstacle},
 };
@@ -71,13 +71,28 @@ impl Record {
             return None;
         };
         files::remove_leftovers(&path);
-        let Transfer { state, is_inbound, size, .. } = record.transfer;
-        if state == State::Running || is_inbound && record.has_arrived() && !record.is_in_place() {
+        if record.transfer.state == State::Running {
             record.set(State::Waiting, "");
-        } else if record.has_arrived() {
-            record.transfer.offset = size;
+        } else if record.has_arrived() && !record.transfer.is_inbound {
+            record.transfer.offset = record.transfer.size;
         }
         Some(record)
+    }
+
+    /// Whether a restored record needs [`Self::check_arrival`].
+    pub(super) fn claims_arrival(&self) -> bool {
+        self.transfer.is_inbound && self.has_arrived()
+    }
+
+    /// Resumes the transfer of a received file that has not got its name before the node ended. Blocks on the inbox's disk.
+    pub(super) fn check_arrival(&mut self) {
+        let _watch =
+            Watch::new(&os_text::decode(self.dir()), faults!(self.faults, faults::Kind::Unavailable));
+        if self.is_in_place() {
+            self.transfer.offset = self.transfer.size;
+        } else {
+            self.set(State::Waiting, "");
+        }
     }
 
     /// Whether the node, which has saved the record of a complete file, also got as far as giving that its name on the disk.
@@ -157,7 +172,7 @@ impl Record {
         }
         let (faults, name) = (faults!(self.faults, faults::Kind::NotCached), os_text::shown(&self.file));
         let path = os_text::decode(&self.file);
-        let _watch = store::Watch::new(&path, faults!(self.faults, faults::Kind::Unavailable));
+        let _watch = Watch::new(&path, faults!(self.faults, faults::Kind::Unavailable));
         let written = check_state(&path).and_then(|()| files::write_atomically(&path, &bytes));
         let e = written.inspect(|()| faults.end(&name)).err()?;
         let why = format!("cannot save the transfer in '{name}', so a restart forgets it: {e}");

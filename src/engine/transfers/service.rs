@@ -122,7 +122,13 @@ impl Transfers {
 
     /// Applies the rules, also to running transfers, and reports their directories that cannot be written.
     pub(crate) fn configure(&mut self, rules: &[FileRule], rooms: &Rooms) {
-        self.rules = rules.to_vec();
+        for old in std::mem::replace(&mut self.rules, rules.to_vec()) {
+            if let Some(dir) = &old.dir
+                && rules.iter().all(|rule| rule.dir != old.dir)
+            {
+                self.inboxes.forget(&os_text::decode(dir));
+            }
+        }
         for (protocol, _) in &mut self.protocols {
             protocol.offer(features::PAIRING.is_built || !rules.is_empty());
         }
@@ -168,8 +174,12 @@ impl Transfers {
     }
 
     pub(crate) async fn next(&mut self) -> Event {
-        let Self { protocols: [one, two, three], slots, callers, reports, .. } = self;
+        let Self { protocols: [one, two, three], slots, spared, callers, reports, .. } = self;
         let step = future::poll_fn(|cx| {
+            if let Some(slot) = spared.poll_checked(slots, cx) {
+                slots.push(slot);
+                return Poll::Ready(Event::Changed);
+            }
             for slot in &mut *slots {
                 if slot.next_save.take_if(|due| due.poll_unpin(cx).is_ready()).is_some() {
                     slot.is_unsaved = true;
@@ -256,6 +266,9 @@ impl Transfers {
                 *token == offer.token && transfer.size == offer.size && transfer.name == offer.name;
             transfer.is_inbound && transfer.peer == peer && is_same_file
         };
+        if self.spared.is_checking(peer, offer.token) {
+            return Err(OfferStatus::Busy);
+        }
         let known = self.slots.iter().position(is_meant);
         if offer.is_withdrawn {
             if let Some(index) = known {

@@ -142,7 +142,8 @@ fn check_disk(path: &Path) -> io::Result<()> {
         && let Some(point) = note.missing_disk(dir)?
     {
         return Err(io::Error::other(format!(
-            "its disk is missing; mount that at '{point}', or make an empty file of that name to begin anew"
+            "its disk is missing; mount that at '{}', or make an empty file of that name to begin anew",
+            point.display()
         )));
     }
     if note.is_damaged && !store::exists(path) {

@@ -6,11 +6,11 @@
 //! meanwhile. That is beside the history, which may be on a disk that bears more writes. Sessions leave one file only when the other
 //! has them, and this one counts if both do.
 //!
-//! While the history's disk is missing after a start, or a file cannot be read, persistent clients are refused. A new session would
+//! While the history's disk is missing or silent after a start, or a file cannot be read, persistent clients are refused. A new session would
 //! take the place of the stored one, with its subscriptions and its messages.
 
 use std::{
-    path::PathBuf,
+    path::{Path, PathBuf},
     pin::Pin,
     task::{Context, Poll},
 };
@@ -26,7 +26,9 @@ use super::{
 };
 use crate::{
     app::frontend::limits,
-    base::{faults::FaultList, features, files, logs, on_thread, store::StateFile},
+    base::{
+        errands, faults::FaultList, features, files, limits::DISK_SILENCE, logs, on_thread, store::StateFile,
+    },
     engine::{node, rooms::private::sealed, settings::Config},
 };
 
@@ -47,6 +49,8 @@ pub(crate) struct SessionFile {
     budget: usize,
     /// Without it, there is no journal, and large payloads are not on disk.
     history: Option<PathBuf>,
+    /// The history's disk is missing or silent, and the sessions can do without the journal there.
+    skips_journal: bool,
     /// The files, when the history's disk has come or one of them has become readable. A thread reads them.
     late: Option<Pin<Box<dyn Future<Output = Files> + Send + Sync>>>,
 }
@@ -85,15 +89,22 @@ impl SessionFile {
             key: key.clone(),
             budget,
             history: config.history.clone(),
+            skips_journal: false,
             late: None,
             is_begun: false,
         }
     }
 
-    /// Has the sessions wait for the history's disk, if they need the journal there.
+    /// Has the sessions wait for the history's disk, if they need a file there.
     pub(crate) fn awaiting(mut self, missing_disk: Option<Receiver<()>>, faults: &FaultList) -> Self {
-        if missing_disk.is_some() && self.syncs() {
+        if missing_disk.is_none() {
+            return self;
+        }
+        let is_beside_history = self.path.as_deref().and_then(Path::parent) == self.history.as_deref();
+        if self.syncs() || is_beside_history {
             self.read_late(missing_disk, faults);
+        } else {
+            self.skips_journal = true;
         }
         self
     }
@@ -109,8 +120,10 @@ impl SessionFile {
 
     /// Returns the work of reading both files, which blocks.
     fn reader(&self, faults: &FaultList) -> impl FnOnce() -> Files + Clone + use<> {
-        let (path, history, key, faults) =
-            (self.path.clone(), self.history.clone(), self.key.clone(), faults.clone());
+        let path = self.path.clone();
+        let history = if self.skips_journal { None } else { self.history.clone() };
+        let key = self.key.clone();
+        let faults = faults.clone();
         move || {
             path.iter().for_each(|path| files::remove_leftovers(path));
             Files {
@@ -159,15 +172,15 @@ impl SessionFile {
         self.file.is_on_disk()
     }
 
-    /// The first call restores the sessions, unless they come late. It waits for the disk, as the node's start does.
+    /// The first call restores the sessions, unless they come late. They also do if the disk does not answer.
     pub(super) fn load(&mut self, broker: &mut Broker, room: &mut RoomLink) {
         if std::mem::replace(&mut self.is_begun, true) || self.path.is_none() {
             return;
         }
-        let files = self.reader(&room.faults)();
-        if files.unreadable(self.syncs()).is_some() {
+        let files = errands::within(DISK_SILENCE, self.reader(&room.faults));
+        let Some(files) = files.filter(|files| files.unreadable(self.syncs()).is_none()) else {
             return self.read_late(None, &room.faults);
-        }
+        };
         self.restore(files, broker, room);
         if let Some(journal) = &mut self.journal {
             if !broker.commits.is_on || room.cursor.is_none() {

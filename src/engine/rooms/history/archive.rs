@@ -381,11 +381,7 @@ impl<A, W> Archive<A, W> {
         let Some(Done { outcome, failure, is_due, may_pass, extents }) = done else {
             self.was_away = true;
             self.news.extend(self.askers.drain(..).map(|asker| News::Found(asker, None)));
-            let dir = self.dir.display();
-            return self.fail(
-                format!("the disk of the history '{dir}' does not answer; check the disk and its cable"),
-                now,
-            );
+            return self.fail(opener::silence(&self.dir).to_string(), now);
         };
         self.extents = extents;
         self.was_away |= may_pass;

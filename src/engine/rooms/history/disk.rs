@@ -263,6 +263,12 @@ impl Disk {
     }
 }
 
+/// Whether a directory has a file that is named like those of 0.2 and 0.3.
+pub(crate) fn has_numbered_files(dir: &Path) -> bool {
+    let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.any(|entry| entry.file_name().to_str().and_then(number_of).is_some())
+}
+
 /// The numbers of warren's files in a directory, in ascending order. Removes what interrupted writes have left.
 pub(crate) fn own_files(dir: &Path, faults: &FaultList) -> io::Result<Vec<u32>> {
     let mut numbers = Vec::new();

@@ -1,52 +1,124 @@
 //! Reads the transfers of earlier runs.
 
+use std::{
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures::{FutureExt, channel::oneshot};
+use libp2p::PeerId;
+
 use super::{Record, Slot, State, limits};
 use crate::base::{
+    errands::Errands,
     faults::FaultList,
     files::os_text,
     store::{self, StateFile},
 };
 
-/// The files that this node could neither read nor set aside, with their numbers and paths. No slot gets one of them.
-#[derive(Default)]
-pub(super) struct Spared(Vec<(usize, String, StateFile)>);
+/// How long a start waits for the disk of a received file. After that, its transfer is listed when the disk has answered.
+const INBOX_PATIENCE: Duration = Duration::from_secs(3);
+
+/// The records that are not in use yet. No slot gets the file of one of them.
+pub(super) struct Spared {
+    /// The files that this node could neither read nor set aside, with their numbers and paths.
+    unreadable: Vec<(usize, String, StateFile)>,
+    unchecked: Vec<Unchecked>,
+    errands: Arc<Errands>,
+}
+
+/// The record of a received file whose disk has not answered yet.
+struct Unchecked {
+    /// The number of the record's file.
+    number: usize,
+    peer: PeerId,
+    token: u64,
+    checked: oneshot::Receiver<Record>,
+}
 
 pub(super) fn read(dir: &str, faults: &FaultList) -> (Vec<Slot>, Spared) {
-    let (mut slots, mut spared) = (Vec::new(), Vec::new());
+    let mut slots = Vec::new();
+    let mut spared = Spared::default();
     if os_text::decode(dir).exists() {
         for number in 0..limits::TRANSFERS {
             let path = format!("{dir}/{number}");
             match Record::load(path.clone(), faults) {
-                Ok(record) => slots.push(slot_of(record)),
-                Err(file) if store::exists(&os_text::decode(&path)) => spared.push((number, path, file)),
+                Ok(record) => slots.extend(spared.check(number, record).map(slot_of)),
+                Err(file) if store::exists(&os_text::decode(&path)) => {
+                    spared.unreadable.push((number, path, file));
+                }
                 Err(_) => {}
             }
         }
     }
-    (slots, Spared(spared))
+    (slots, spared)
+}
+
+impl Default for Spared {
+    fn default() -> Self {
+        Spared { unreadable: Vec::new(), unchecked: Vec::new(), errands: Errands::new(INBOX_PATIENCE) }
+    }
 }
 
 impl Spared {
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.unreadable.len() + self.unchecked.len()
     }
 
     pub(super) fn has(&self, number: usize) -> bool {
-        self.0.iter().any(|(other, ..)| *other == number)
+        self.unreadable.iter().any(|(other, ..)| *other == number)
+            || self.unchecked.iter().any(|record| record.number == number)
     }
 
-    /// A transfer whose file has become readable. It gets a new number if one of the `others` has taken its own.
+    /// Whether an offer repeats a transfer that waits for its disk. A new transfer would store the file twice.
+    pub(super) fn is_checking(&self, peer: PeerId, token: u64) -> bool {
+        self.unchecked.iter().any(|record| record.peer == peer && record.token == token)
+    }
+
+    /// Returns a transfer whose file has become readable.
     pub(super) fn take_returned(&mut self, others: &[Slot], faults: &FaultList) -> Option<Slot> {
-        let (at, mut record) = self.0.iter().enumerate().find_map(|(at, (_, path, file))| {
+        let (at, record) = self.unreadable.iter().enumerate().find_map(|(at, (_, path, file))| {
             Some((at, Record::restore(&file.take_returned()??, file, path.clone(), faults)?))
         })?;
-        self.0.remove(at);
-        let numbers = || others.iter().map(|slot| slot.record.transfer.number);
-        if numbers().any(|number| number == record.transfer.number) {
-            record.transfer.number = numbers().max()?.saturating_add(1);
-        }
-        Some(slot_of(record))
+        let (number, ..) = self.unreadable.remove(at);
+        self.check(number, record).map(|record| late_slot(record, others))
     }
+
+    /// Returns a transfer whose disk has answered.
+    pub(super) fn poll_checked(&mut self, others: &[Slot], cx: &mut Context<'_>) -> Option<Slot> {
+        // The errands end in their order.
+        let Poll::Ready(Ok(record)) = self.unchecked.first_mut()?.checked.poll_unpin(cx) else { return None };
+        self.unchecked.remove(0);
+        Some(late_slot(record, others))
+    }
+
+    /// Returns a restored record, unless it has to wait for the disk of its received file.
+    fn check(&mut self, number: usize, mut record: Record) -> Option<Record> {
+        if !record.claims_arrival() {
+            return Some(record);
+        }
+        let peer = record.transfer.peer;
+        let token = record.token;
+        let mut checked = self.errands.fetch(move || {
+            record.check_arrival();
+            record
+        });
+        let record = checked.try_recv().ok()?;
+        if record.is_none() {
+            self.unchecked.push(Unchecked { number, peer, token, checked });
+        }
+        record
+    }
+}
+
+/// Makes the slot of a record that comes after the start. It gets a new number if one of the `others` has taken its own.
+fn late_slot(mut record: Record, others: &[Slot]) -> Slot {
+    let numbers = || others.iter().map(|slot| slot.record.transfer.number);
+    if numbers().any(|number| number == record.transfer.number) {
+        record.transfer.number = numbers().max().unwrap_or_default().saturating_add(1);
+    }
+    slot_of(record)
 }
 
 fn slot_of(record: Record) -> Slot {

@@ -1,22 +1,22 @@
 //! Addresses and gateways without netlink: from `/proc/net`, and from the source addresses that the kernel selects.
 
 use std::{
-    fs, io,
+    io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
 };
 
 use rustix::net::netdevice::name_to_index;
 
 use super::values::{Assignment, Gateway};
-use crate::net::connect_udp;
+use crate::{base::files::system_text, net::connect_udp};
 
 /// The addresses of this machine, each with its flags (`IFA_F_...` in linux/if_addr.h). `None`: nothing is known, not even
 /// one of them.
 pub(super) fn addresses() -> Option<Vec<(Assignment, u8)>> {
-    let [v4, v6] = ["/proc/net/route", "/proc/net/if_inet6"].map(|path| fs::read_to_string(path).ok());
-    let networks = v4.iter().flat_map(|table| table.lines().filter_map(Route::v4));
+    let [v4, v6] = ["/proc/net/route", "/proc/net/if_inet6"].map(system_text);
+    let networks = v4.lines().filter_map(Route::v4);
     let mut found: Vec<_> = networks.filter_map(|route| Some((route.own_address()?, 0))).collect();
-    found.extend(v6.iter().flat_map(|list| list.lines().filter_map(v6_address)));
+    found.extend(v6.lines().filter_map(v6_address));
     // The route of the loopback is in another table.
     let loopback = (Ipv4Addr::LOCALHOST.into(), 8);
     // Without `/proc`, the address for the Internet is known at least, but not its network.
@@ -33,9 +33,13 @@ pub(super) fn addresses() -> Option<Vec<(Assignment, u8)>> {
 
 /// See [`gateways`](super::routes::gateways).
 pub(super) fn gateways() -> Option<[Option<Gateway>; 2]> {
-    let v4 = fs::read_to_string("/proc/net/route").ok()?;
+    let v4 = system_text("/proc/net/route");
+    // An empty table still has its heading.
+    if v4.is_empty() {
+        return None;
+    }
     // Without IPv6 there is no such file.
-    let v6 = fs::read_to_string("/proc/net/ipv6_route").unwrap_or_default();
+    let v6 = system_text("/proc/net/ipv6_route");
     Some([best(v4.lines().filter_map(Route::v4)), best(v6.lines().filter_map(Route::v6))])
 }
 

@@ -12,7 +12,13 @@ use rustix::fs::OFlags;
 
 use crate::{
     app::frontend::limits,
-    base::{errands::Errands, files, limits::DISK_PATIENCE, logs, model::Invitation},
+    base::{
+        errands::{self, Errands},
+        files,
+        limits::DISK_PATIENCE,
+        logs,
+        model::Invitation,
+    },
     engine::api::{Event, Handle, Item},
 };
 
@@ -26,8 +32,12 @@ pub(crate) fn history_file(former: PathBuf) -> PathBuf {
     path.push(".typed");
     let path = PathBuf::from(path);
     files::remove_leftovers(&path);
-    // After a downgrade there are both, and neither may replace the other. A link to /dev/null keeps its effect.
-    let is_taken_over = fs::metadata(&former).is_ok_and(|there| !there.is_dir()) && !path.exists();
+    // The directory of `--history` may be on a disk of its own that hangs. A link to /dev/null keeps its effect.
+    let examined = former.clone();
+    let is_file =
+        errands::within(DISK_PATIENCE, move || fs::metadata(examined).is_ok_and(|there| !there.is_dir()));
+    // After a downgrade there are both, and neither may replace the other.
+    let is_taken_over = is_file == Some(true) && !path.exists();
     if is_taken_over && files::durable::rename(&former, &path).is_err() && !path.exists() {
         former
     } else {

@@ -3,6 +3,7 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
+    sync::mpsc::{self, Receiver, RecvTimeoutError, TryRecvError},
     time::{Duration, Instant},
 };
 
@@ -10,13 +11,15 @@ use crate::{
     base::{
         faults::FaultList,
         files::{self, mounts::Mount},
+        limits::DISK_SILENCE,
         logs,
         model::{DiskKeep, Room, Timestamp},
+        on_thread,
         store::{self, MountNote},
     },
     engine::rooms::history::{
         database::Database,
-        limits,
+        disk, limits,
         record::{Identify, Import, Opened},
     },
 };
@@ -31,6 +34,16 @@ pub(crate) struct Opener {
     has_opened: bool,
     /// When the latest rebuild has ended, and the pause before the next.
     rebuilt: (Instant, Duration),
+    /// The attempt that the start has stopped waiting for. Nothing else touches the disk until it has ended.
+    unanswered: Option<Receiver<Attempt>>,
+}
+
+/// The outcome of opening the database on a thread of its own.
+struct Attempt {
+    /// The thread's copy of the opener.
+    opener: Box<Opener>,
+    /// `None`: the database needs an import or a rebuild, for which only the node's loop has the keys.
+    result: Option<io::Result<(Database, Opened)>>,
 }
 
 impl Opener {
@@ -42,15 +55,103 @@ impl Opener {
             note: MountNote::read(note),
             has_opened: false,
             rebuilt: (Instant::now(), Duration::ZERO),
+            unanswered: None,
         }
     }
 
+    /// Opens the database for a node that starts. Fails with `TimedOut` if the disk does not answer, so that the node can
+    /// start without it. [`Self::open`] takes the database once the disk has answered.
+    pub(crate) fn open_at_start(
+        &mut self,
+        now: Timestamp,
+        describe: &mut dyn FnMut(&Room, &[u8]) -> Import,
+        identify: Identify<'_>,
+    ) -> io::Result<(Database, Opened)> {
+        // If the system refuses a thread, the node waits for the disk itself.
+        if let Ok(receiver) = self.begin_attempt(now) {
+            match receiver.recv_timeout(DISK_SILENCE) {
+                Ok(Attempt { opener, result }) => {
+                    *self = *opener;
+                    if let Some(result) = result {
+                        return result;
+                    }
+                }
+                Err(RecvTimeoutError::Timeout) => {
+                    self.unanswered = Some(receiver);
+                    return Err(silence(&self.dir));
+                }
+                Err(RecvTimeoutError::Disconnected) => {}
+            }
+        }
+        self.open(now, describe, Some(identify))
+    }
+
+    /// Whether the disk has yet to answer the attempt of the start.
+    pub(super) fn is_unanswered(&self) -> bool {
+        self.unanswered.is_some()
+    }
+
     /// See [`Database::open`]. A database that shows damage is rebuilt.
-    pub(crate) fn open(
+    pub(super) fn open(
         &mut self,
         now: Timestamp,
         describe: &mut dyn FnMut(&Room, &[u8]) -> Import,
         identify: Option<Identify<'_>>,
+    ) -> io::Result<(Database, Opened)> {
+        match self.unanswered.as_ref().map(Receiver::try_recv) {
+            Some(Err(TryRecvError::Empty)) => return Err(silence(&self.dir)),
+            Some(Ok(Attempt { opener, result })) => {
+                *self = *opener;
+                if let Some(Ok(opened)) = result {
+                    return Ok(opened);
+                }
+            }
+            Some(Err(TryRecvError::Disconnected)) | None => self.unanswered = None,
+        }
+        match self.open_without_rebuild(now, describe) {
+            Err(e) if self.needs_rebuild(&e) => {
+                self.rebuild(identify)?;
+                let opened = Database::open(&self.dir, self.keep, now, describe, &self.faults)?;
+                self.on_opened();
+                Ok(opened)
+            }
+            result => result,
+        }
+    }
+
+    fn begin_attempt(&self, now: Timestamp) -> io::Result<Receiver<Attempt>> {
+        let mut opener = Box::new(Opener {
+            dir: self.dir.clone(),
+            faults: self.faults.clone(),
+            note: self.note.clone(),
+            unanswered: None,
+            ..*self
+        });
+        let (sender, receiver) = mpsc::channel();
+        let attempt = move || {
+            let result = opener.open_without_keys(now);
+            // The node may have ended.
+            let _ = sender.send(Attempt { opener, result });
+        };
+        on_thread::start(Box::new(attempt), limits::DATABASE_STACK_BYTES)?;
+        Ok(receiver)
+    }
+
+    /// Returns [`Attempt::result`].
+    fn open_without_keys(&mut self, now: Timestamp) -> Option<io::Result<(Database, Opened)>> {
+        if disk::has_numbered_files(&self.dir) {
+            return None;
+        }
+        match self.open_without_rebuild(now, &mut |_, _| Import::Later) {
+            Err(e) if self.needs_rebuild(&e) => None,
+            result => Some(result),
+        }
+    }
+
+    fn open_without_rebuild(
+        &mut self,
+        now: Timestamp,
+        describe: &mut dyn FnMut(&Room, &[u8]) -> Import,
     ) -> io::Result<(Database, Opened)> {
         self.check_place()?;
         let path = self.dir.join("history.db");
@@ -66,10 +167,6 @@ impl Opener {
         }
         let is_new = !store::exists(&path);
         let opened = match Database::open(&self.dir, self.keep, now, describe, &self.faults) {
-            Err(e) if e.kind() == io::ErrorKind::InvalidData && self.may_rebuild() => {
-                self.rebuild(identify)?;
-                Database::open(&self.dir, self.keep, now, describe, &self.faults)?
-            }
             Err(e) if is_new && is_empty(&path) => {
                 // If the file stays, the next attempt takes it for a damaged one.
                 let _ = fs::remove_file(&path);
@@ -77,9 +174,17 @@ impl Opener {
             }
             result => result?,
         };
+        self.on_opened();
+        Ok(opened)
+    }
+
+    fn on_opened(&mut self) {
         self.has_opened = true;
         self.note.enter(&self.dir, &self.faults);
-        Ok(opened)
+    }
+
+    fn needs_rebuild(&self, error: &io::Error) -> bool {
+        error.kind() == io::ErrorKind::InvalidData && self.may_rebuild()
     }
 
     pub(super) fn may_rebuild(&self) -> bool {
@@ -100,7 +205,7 @@ impl Opener {
         }
         let remedy = match self.note.missing_disk(&self.dir)? {
             Some(point) => {
-                format!("mount its disk at '{point}'")
+                format!("mount its disk at '{}'", point.display())
             }
             _ if self.has_opened && !store::exists(&self.dir) => "put its directory back".into(),
             _ => return Ok(()),
@@ -111,6 +216,13 @@ impl Opener {
         );
         Err(io::Error::new(io::ErrorKind::NotFound, why))
     }
+}
+
+/// The error for a history whose disk hangs.
+pub(super) fn silence(dir: &Path) -> io::Error {
+    let why =
+        format!("the disk of the history '{}' does not answer; check the disk and its cable", dir.display());
+    io::Error::new(io::ErrorKind::TimedOut, why)
 }
 
 /// Whether a directory is empty after each boot.

@@ -119,6 +119,7 @@ impl Worker {
             }
             Job::Resume { is_urgent } => {
                 if is_urgent
+                    || self.opener.is_unanswered()
                     || self.attempted.elapsed() >= STORE_RETRY_FULL
                     || Disk::of(&self.opener.dir).is_none_or(|disk| disk.free > 0)
                 {

@@ -23,7 +23,7 @@ impl RoomLog {
         self.store().is_some_and(|store| store.archive.has_failed())
     }
 
-    /// If the disk has been missing since the start, a channel that closes when the node has its database.
+    /// If the disk has been missing or silent since the start, a channel that closes when the node has its database.
     pub(crate) fn missing_disk(&self) -> Option<Receiver<()>> {
         Some(self.store()?.missing.as_ref()?.1.clone())
     }

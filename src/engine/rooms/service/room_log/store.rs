@@ -106,15 +106,17 @@ impl Store {
             describe(privacy, room, data, &mut |data| imported.push((room.clone(), data.to_vec())))
         };
         let mut opener = Opener::new(dir, settings.disk_file.clone(), settings.disk, &settings.faults);
-        let (database, opened) = match opener.open(time, &mut import, Some(&|data| identify(privacy, data))) {
-            Ok((database, opened)) => (Ok(database), opened),
-            Err(e) => (Err(e), Opened { age: settings.keep.age, ..Opened::default() }),
-        };
+        let (database, opened) =
+            match opener.open_at_start(time, &mut import, &|data| identify(privacy, data)) {
+                Ok((database, opened)) => (Ok(database), opened),
+                Err(e) => (Err(e), Opened { age: settings.keep.age, ..Opened::default() }),
+            };
         history.set_age(opened.age);
-        if database.is_err() {
+        let failure = database.as_ref().err().map(io::Error::kind);
+        if failure.is_some_and(|kind| kind != io::ErrorKind::TimedOut) {
             read_unimported(dir, privacy, settings.deny, history, &settings.faults);
         }
-        let is_missing = database.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::NotFound);
+        let is_missing = matches!(failure, Some(io::ErrorKind::NotFound | io::ErrorKind::TimedOut));
         let mut store = Store {
             missing: is_missing.then(|| async_channel::bounded(1)),
             archive: Archive::new(opener, database, &opened, now),
