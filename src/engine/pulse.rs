@@ -5,6 +5,11 @@
 //! A member may have failed together with its watchers, so a watcher that misses a beat also pings its other neighbours.
 //! If all nodes did that, the pings of a large room would make its beats late.
 //!
+//! A node that can send but not receive keeps beating, so its watchers notice nothing. But it misses beats itself, and asks the
+//! room for their senders, which then ping it. For that each node has to get beats: one that no neighbour has chosen as a
+//! watcher requests them from one of its own watchers. A watcher also pings a neighbour that ends its beats, since a node does
+//! that when it has given all others up.
+//!
 //! No connection is closed here. A node that was only slow comes back without a handshake.
 
 mod patience;
@@ -29,6 +34,9 @@ use crate::{
 
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/pulse/1.0.0");
 
+/// The byte before a beat with which its sender requests beats in return. It is no valid patience, so 0.5 takes it for a beat.
+const BEAT_REQUEST: u8 = 0;
+
 pub(crate) struct Pulse {
     /// `None` without the option.
     patience: Option<Patience>,
@@ -36,6 +44,10 @@ pub(crate) struct Pulse {
     streams: Streams,
     /// The watchers for which a task runs.
     watchers: FlatSet<PeerId>,
+    /// The neighbours that are watchers because they have requested it.
+    requesters: FlatSet<PeerId>,
+    /// When this node last had a peer to watch, or had no watcher to request beats from.
+    last_watching: Instant,
     /// The neighbours with a pulse at the latest look.
     known: FlatSet<PeerId>,
     /// The peers for which a ping is under way. A second one would displace the stream of their regular pings.
@@ -53,13 +65,16 @@ pub(crate) enum PulseResult {
     Missed(Caller, Box<Stream>, OfflineAfter),
     /// The beat has come after all.
     Recovered(Caller, Box<Stream>, OfflineAfter),
+    /// The sender of beats requests beats in return.
+    Requested(Caller, Box<Stream>, OfflineAfter),
+    /// A peer has ended its beats.
+    Ended(PeerId),
     /// How long a ping has taken.
     Pinged(PeerId, Duration),
     /// A ping has had no answer in the time that this patience allows.
     Unanswered(PeerId, OfflineAfter),
     /// The stream of a ping has failed, which says nothing about the member.
     NotPinged(PeerId),
-    Nothing,
 }
 
 impl Pulse {
@@ -72,6 +87,8 @@ impl Pulse {
             protocol,
             streams: streams.clone(),
             watchers: FlatSet::default(),
+            requesters: FlatSet::default(),
+            last_watching: now,
             due: now,
             next_pings: now,
         }
@@ -115,10 +132,15 @@ impl Pulse {
                 }
             }
             self.known = neighbours;
-            for peer in successors(rooms, limits::WATCHERS).iter().copied() {
+            if self.protocol.is_serving() || self.watchers.is_empty() {
+                self.last_watching = now;
+            }
+            for peer in self.wanted_watchers(rooms).iter().copied() {
                 if self.watchers.insert(peer) {
                     let stream = self.protocol.open(peer);
-                    self.spawn(async move { beat(peer, stream.await.ok().map(Box::new), own).await }.boxed());
+                    self.spawn(
+                        async move { beat(peer, stream.await.ok().map(Box::new), own, false).await }.boxed(),
+                    );
                 }
             }
         }
@@ -172,18 +194,54 @@ impl Pulse {
             StreamEvent::Done(PulseResult::Unanswered(peer, _)) => {
                 rooms.membership_mut().on_silent(&peer, now)
             }
-            StreamEvent::Done(PulseResult::Beaten(peer, stream)) => match stream {
-                Some(_) if successors(rooms, limits::WATCHERS).contains(&peer) => {
-                    self.spawn(beat(peer, stream, own).boxed())
+            StreamEvent::Done(PulseResult::Requested(caller, stream, time)) => {
+                if self.known.contains(&caller.peer) {
+                    self.requesters.insert(caller.peer);
                 }
-                // The end of the stream relieves the watcher.
-                _ => {
-                    self.watchers.remove(&peer);
-                    self.due = now;
+                self.watch(caller, stream, time, false);
+            }
+            StreamEvent::Done(PulseResult::Ended(peer)) => {
+                self.requesters.remove(&peer);
+                if self.known.contains(&peer) && !has_grown {
+                    self.ping(peer, Duration::ZERO, own);
                 }
-            },
-            StreamEvent::Done(PulseResult::NotPinged(_) | PulseResult::Nothing) => {}
+            }
+            StreamEvent::Done(PulseResult::Beaten(peer, stream)) => {
+                self.on_beaten(peer, stream, own, rooms, now)
+            }
+            StreamEvent::Done(PulseResult::NotPinged(_)) => {}
         }
+    }
+
+    /// Sends a watcher its next beat, or ends the stream, which relieves the watcher.
+    fn on_beaten(
+        &mut self,
+        peer: PeerId,
+        stream: Option<Box<Stream>>,
+        own: OfflineAfter,
+        rooms: &Rooms,
+        now: Instant,
+    ) {
+        if stream.is_none() || !self.wanted_watchers(rooms).contains(&peer) {
+            self.watchers.remove(&peer);
+            self.due = now;
+            return;
+        }
+        // The neighbours of a newcomer need a moment to choose it as a watcher by themselves.
+        let requests_beats = now >= self.last_watching + 2 * own.silence();
+        if requests_beats {
+            self.last_watching = now;
+        }
+        self.spawn(beat(peer, stream, own, requests_beats).boxed());
+    }
+
+    /// The neighbours that have to get this node's beats.
+    fn wanted_watchers(&self, rooms: &Rooms) -> FlatSet<PeerId> {
+        let mut wanted = successors(rooms, limits::WATCHERS);
+        for peer in self.requesters.iter().filter(|peer| self.known.contains(peer)) {
+            wanted.insert(*peer);
+        }
+        wanted
     }
 
     fn ping(&mut self, peer: PeerId, delay: Duration, own: OfflineAfter) {
@@ -226,17 +284,20 @@ impl Pulse {
                             OfflineAfter::new(byte[0].into()).unwrap_or(time),
                         );
                     }
+                    Some(Ok(())) if byte[0] == BEAT_REQUEST => {
+                        return PulseResult::Requested(caller, stream, time);
+                    }
                     Some(Ok(())) => {
                         (time, is_late) = (OfflineAfter::new(byte[0].into()).unwrap_or(time), false)
                     }
-                    Some(Err(_)) => return PulseResult::Nothing,
+                    Some(Err(_)) => return PulseResult::Ended(caller.peer),
                     None if is_late => return PulseResult::Missed(caller, stream, time),
                     // This node may have stood still itself, with the beat in its socket.
                     None => is_late = true,
                 }
             }
         };
-        self.protocol.serve(caller, watch, PulseResult::Nothing);
+        self.protocol.serve(caller, watch, PulseResult::Ended(caller.peer));
     }
 }
 
@@ -254,9 +315,16 @@ async fn timeout_awake<T>(limit: Duration, own: OfflineAfter, work: impl Future<
 }
 
 /// Sends a beat, and waits until the next one is due.
-async fn beat(peer: PeerId, mut stream: Option<Box<Stream>>, own: OfflineAfter) -> PulseResult {
+async fn beat(
+    peer: PeerId,
+    mut stream: Option<Box<Stream>>,
+    own: OfflineAfter,
+    requests_beats: bool,
+) -> PulseResult {
+    let bytes = [BEAT_REQUEST, own.seconds()];
+    let bytes = if requests_beats { &bytes[..] } else { &bytes[1..] };
     if let Some(open) = &mut stream
-        && (open.write_all(&[own.seconds()]).await.is_err() || open.flush().await.is_err())
+        && (open.write_all(bytes).await.is_err() || open.flush().await.is_err())
     {
         stream = None;
     }

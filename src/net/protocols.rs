@@ -175,6 +175,11 @@ impl<T: Send + 'static> Protocol<T> {
         self.0.is_idle()
     }
 
+    /// Whether a task of [`Self::serve`] is running.
+    pub(crate) fn is_serving(&self) -> bool {
+        !self.0.serving.is_empty()
+    }
+
     /// Runs a task that this node begins. Its result is a [`StreamEvent::Done`].
     pub(crate) fn spawn(&mut self, task: impl Future<Output = T> + Send + 'static) {
         self.0.spawn(Box::pin(task.map(erase)));

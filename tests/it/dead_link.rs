@@ -22,6 +22,8 @@ struct Link {
 struct State {
     /// What is sent into it gets nowhere, and nobody notices.
     is_dead: AtomicBool,
+    /// Only the bytes to the dialler get nowhere.
+    is_dialler_deaf: AtomicBool,
     /// Bytes that got nowhere, from the dialler and to it.
     swallowed: [AtomicUsize; 2],
     /// Bytes from the dialler.
@@ -49,7 +51,9 @@ impl Link {
                         let mut buf = [0; 4096];
                         while let Ok(count @ 1..) = from.read(&mut buf) {
                             state.sent.fetch_add(if way == 0 { count } else { 0 }, Ordering::SeqCst);
-                            if state.is_dead.load(Ordering::SeqCst) {
+                            if state.is_dead.load(Ordering::SeqCst)
+                                || way == 1 && state.is_dialler_deaf.load(Ordering::SeqCst)
+                            {
                                 state.swallowed[way].fetch_add(count, Ordering::SeqCst);
                             } else if to.write_all(&buf[..count]).is_err() {
                                 return;
@@ -82,8 +86,8 @@ impl Link {
 }
 
 /// ada, and bob, who has dialled her through the link.
-fn linked() -> (Node, Node, Link) {
-    let quiet = ["--tcp-only", "--no-discovery"];
+fn linked(options: &[&str]) -> (Node, Node, Link) {
+    let quiet = [&["--tcp-only", "--no-discovery"], options].concat();
     let mut ada = Node::start("ada", &quiet);
     let port = ada.addr.split('/').nth(4).and_then(|port| port.parse().ok()).expect("/ip4/IP/tcp/PORT");
     let link = Link::new(port);
@@ -96,8 +100,22 @@ fn linked() -> (Node, Node, Link) {
 }
 
 #[test]
+#[cfg(feature = "default")]
+fn a_member_that_sends_but_receives_nothing_has_failed_and_its_lines_do_not_bring_it_back() {
+    let (mut ada, mut bob, link) = linked(&["--offline-after", "2s"]);
+    ada.learn_nick_of(&bob.peer);
+    bob.learn_nick_of(&ada.peer);
+    link.state.is_dialler_deaf.store(true, Ordering::SeqCst);
+    assert_eq!(ada.event_of("member_left", &bob.peer).text("reason"), "failure");
+    assert!(ada.peers().contains(&bob.peer), "the connection has not ended yet");
+    bob.say("still sending");
+    ada.hear("still sending");
+    assert!(ada.done("rooms", &[]).list("rooms")[0].list("members").is_empty());
+}
+
+#[test]
 fn messages_lost_in_a_dead_connection_are_recovered() {
-    let (mut ada, mut bob, link) = linked();
+    let (mut ada, mut bob, link) = linked(&[]);
     ada.say("before");
     bob.hear("before");
 
@@ -116,7 +134,7 @@ fn messages_lost_in_a_dead_connection_are_recovered() {
 #[test]
 #[cfg(feature = "private")]
 fn private_lines_are_abridged_also_under_a_new_key_and_on_a_new_connection() {
-    let (mut ada, mut bob, link) = linked();
+    let (mut ada, mut bob, link) = linked(&[]);
     let invited = ada.done("invite", &[("room", "den"), ("role", "member")]);
     // Her addresses would lead around the link.
     let (_, secret) = invited.text("invitation").split_once('#').expect("a secret");

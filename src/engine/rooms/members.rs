@@ -435,12 +435,29 @@ mod tests {
         for peer in peers {
             members.subscribed(peer, now);
             members.set_older(&peer, peer == older);
-            members.on_asked(&peer, Some(time), now);
+            members.on_asked(&peer, Some((PeerId::random(), time)), now);
         }
         members.announced(&alive, Some(time), Some(patience));
         let end = now + patience.answer();
         members.take_missing(end);
         assert_eq!([members.next_gone(end), members.next_gone(end)], [Some(dead), None]);
+    }
+
+    #[test]
+    fn the_needless_questions_of_one_member_count_once() {
+        let mut members = Members::default();
+        let now = Instant::now();
+        let patience = OfflineAfter::new(5);
+        let [deaf, other] = [(); 2].map(|()| PeerId::random());
+        let counts = [deaf, deaf, deaf, other].map(|asker| {
+            let alive = PeerId::random();
+            members.subscribed(alive, now);
+            members.announced(&alive, Some(Timestamp::from_bits(1)), patience);
+            members.on_asked(&alive, Some((asker, Timestamp::from_bits(2))), now);
+            members.announced(&alive, Some(Timestamp::from_bits(3)), patience);
+            members.take_needless_doubts()
+        });
+        assert_eq!(counts, [1, 0, 0, 1]);
     }
 
     #[test]

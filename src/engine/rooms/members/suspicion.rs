@@ -5,6 +5,9 @@
 //! answer: only their own neighbours doubt them, and only in a small room.
 //!
 //! A member with a [pulse](crate::engine::pulse) has less time, and is doubted even while it is connected.
+//!
+//! A member that can send but not receive misses beats, and so asks the room for living neighbours. Each of those pings it in
+//! return, and doubts it if the ping gets no answer.
 
 use std::time::{Duration, Instant};
 
@@ -16,6 +19,13 @@ use crate::{
     engine::{limits::PRESENCE_ADDRESSES, rooms::limits},
     net::gossip::limits::DEAD_LINK,
 };
+
+/// How long the lines of a failed member do not bring it back. A node that receives nothing can go on sending until its
+/// connections time out.
+const FAILURE_MEMORY: Duration = DEAD_LINK;
+
+/// The most failed members that are remembered for that, which bounds the memory that made-up members can take.
+const FAILURES_REMEMBERED: usize = 32;
 
 #[derive(Default)]
 pub(super) struct Suspicions {
@@ -30,6 +40,10 @@ pub(super) struct Suspicions {
     needless: u8,
     /// Only neighbours with a pulse are ever in doubt.
     to_ping: Vec<PeerId>,
+    /// The author of the latest needless question, unless that was this node.
+    needless_asker: Option<PeerId>,
+    /// The members with a pulse that have failed lately, each with the time of its failure. The oldest comes first.
+    failed: Vec<(PeerId, Instant)>,
 }
 
 struct Suspicion {
@@ -41,6 +55,8 @@ struct Suspicion {
     ask: Option<Instant>,
     /// Somebody has asked for it, so the end is fixed.
     is_asked: bool,
+    /// The member that has asked first, unless that was this node.
+    asker: Option<PeerId>,
 }
 
 impl Member {
@@ -83,15 +99,24 @@ impl Members {
     /// A member has announced itself. `time`: none for one that does not answer.
     pub(crate) fn announced(&mut self, peer: &PeerId, time: Option<Timestamp>, pulse: Option<OfflineAfter>) {
         if let Some(member) = self.all.get_mut(peer) {
-            let is_asked = self
+            self.doubts.failed.retain(|(failed, _)| failed != peer);
+            let answered = self
                 .doubts
                 .all
                 .iter()
-                .any(|doubt| doubt.peer == *peer && doubt.is_asked && doubt.holds(member));
+                .find(|doubt| doubt.peer == *peer && doubt.is_asked && doubt.holds(member));
+            let is_asked = answered.is_some();
+            // A member that receives nothing asks for all others. That is no sign of a strained room, so it counts once.
+            let asker = answered.and_then(|doubt| doubt.asker);
+            let is_repeated = asker.is_some() && asker == self.doubts.needless_asker;
+            if is_asked {
+                self.doubts.needless_asker = asker;
+            }
             // A newcomer just after a failure is most likely the member that was given up.
             let is_back =
                 !member.answers() && self.doubts.dropped.is_some_and(|time| member.joined < time + DEAD_LINK);
-            self.doubts.needless = self.doubts.needless.saturating_add((is_asked || is_back).into());
+            self.doubts.needless =
+                self.doubts.needless.saturating_add((is_asked && !is_repeated || is_back).into());
             // While late answers keep coming in a strained room, the other members' answers may be behind them.
             if is_asked && member.pulse.is_some() && self.doubts.patience > member.pulse {
                 let end = member.last_message + member.wait(self.doubts.patience);
@@ -123,6 +148,19 @@ impl Members {
         self.doubts.all.retain(|doubt| doubt.peer != *peer);
     }
 
+    /// A member has asked the room for this node, and so may be unable to receive. If it is a neighbour, a ping will show that.
+    pub(crate) fn on_missed_by(&mut self, asker: &PeerId) {
+        if self.is_neighbour(asker) && self.has_pulse(asker) && !self.doubts.to_ping.contains(asker) {
+            self.doubts.to_ping.push(*asker);
+        }
+    }
+
+    /// Whether a peer has failed so recently that only an announcement brings it back. A line does not show that it receives.
+    pub(crate) fn has_just_failed(&self, peer: &PeerId, now: Instant) -> bool {
+        self.doubts.failed.iter().any(|(failed, time)| failed == peer && now < *time + FAILURE_MEMORY)
+            && self.member(peer).is_none()
+    }
+
     pub(crate) fn take_needless_doubts(&mut self) -> u8 {
         std::mem::take(&mut self.doubts.needless)
     }
@@ -141,7 +179,8 @@ impl Members {
             .for_each(|doubt| doubt.end += patience.answer().saturating_sub(before.answer()));
     }
 
-    /// The neighbours for which the room was asked since the last call. A ping may end the doubt sooner than gossip.
+    /// The neighbours to ping since the last call: those for which the room was asked, since a ping may end the doubt sooner
+    /// than gossip, and those that have asked for this node.
     pub(crate) fn take_doubted_neighbours(&mut self) -> Vec<PeerId> {
         std::mem::take(&mut self.doubts.to_ping)
     }
@@ -165,8 +204,10 @@ impl Members {
         }
     }
 
-    /// The room was asked for a member. `time`: that of another member's question, which a later announcement has answered.
-    pub(crate) fn on_asked(&mut self, peer: &PeerId, time: Option<Timestamp>, now: Instant) {
+    /// The room was asked for a member. `question`: the author and the time of another member's question, which a later
+    /// announcement has answered.
+    pub(crate) fn on_asked(&mut self, peer: &PeerId, question: Option<(PeerId, Timestamp)>, now: Instant) {
+        let (asker, time) = question.unzip();
         // A neighbour's announcement may never have come this far. The one who asks has had it.
         if let Some(member) = self.all.get_mut(peer).filter(|member| !member.answers() && !member.is_older) {
             member.pulse = self.doubts.patience;
@@ -176,6 +217,7 @@ impl Members {
         let wait = member.wait(self.doubts.patience);
         let Some(doubt) = self.doubts.add(peer, member, now, false) else { return };
         if !std::mem::replace(&mut doubt.is_asked, true) {
+            doubt.asker = asker;
             doubt.end = now + wait;
             doubt.ask = time.is_none().then_some(now + wait / 2);
             self.doubts.to_ping.extend(member.neighbour.then_some(*peer));
@@ -213,7 +255,19 @@ impl Members {
         let at = doubts.all.iter().position(|doubt| doubt.end <= now)?;
         doubts.dropped = Some(now);
         doubts.was_cut_off |= self.neighbours == 0;
-        Some(doubts.all.swap_remove(at).peer)
+        let peer = doubts.all.swap_remove(at).peer;
+        if self.has_pulse(&peer) {
+            if self.doubts.failed.len() >= FAILURES_REMEMBERED {
+                self.doubts.failed.remove(0);
+            }
+            self.doubts.failed.push((peer, now));
+        }
+        Some(peer)
+    }
+
+    /// Has this node ask all members to announce themselves, after its own next announcement.
+    pub(crate) fn set_cut_off(&mut self) {
+        self.doubts.was_cut_off = true;
     }
 
     /// Whether this node may have dropped members only because it was cut off itself. True once.
@@ -228,7 +282,14 @@ impl Suspicions {
         self.all.retain(|doubt| doubt.peer != *peer || doubt.holds(member));
         if member.may_be_doubted() && self.all.iter().all(|doubt| doubt.peer != *peer) {
             let (end, ask) = (since + member.wait(self.patience), asks.then_some(since));
-            self.all.push(Suspicion { peer: *peer, announced: member.announced, end, ask, is_asked: false });
+            self.all.push(Suspicion {
+                peer: *peer,
+                announced: member.announced,
+                end,
+                ask,
+                is_asked: false,
+                asker: None,
+            });
         }
         self.all.iter_mut().find(|doubt| doubt.peer == *peer)
     }

@@ -201,6 +201,10 @@ impl Membership {
     ) -> bool {
         let Envelope { author, room, nick, body, .. } = envelope;
         match body {
+            Body::Said(_)
+                if self
+                    .members(room)
+                    .is_some_and(|members| members.has_just_failed(author, clocks.now())) => {}
             Body::Said(_) | Body::Here(..) => {
                 self.on_member(room, *author, Sign { nick, is_chat: body.is_said(), from }, clocks);
                 self.privacy.keys.on_heard(room, author, nick);
@@ -335,8 +339,9 @@ impl Membership {
         for peer in missing {
             if *peer == self.local {
                 state.announcer.hurry(now, state.members.answer_pause());
+                state.members.on_missed_by(author);
             } else if is_believed {
-                state.members.on_asked(peer, Some(time), now);
+                state.members.on_asked(peer, Some((*author, time)), now);
             }
         }
         // A mark that names nobody asks all members: its author was cut off.
@@ -386,11 +391,20 @@ impl Membership {
     /// This node has asked a room for some members. Those that have not answered an earlier question are removed.
     pub(crate) fn on_asked(&mut self, room: &Room, peers: &[PeerId], clocks: &Clocks) {
         let now = clocks.now();
+        let has_pulse = self.joined.offline_after.is_some();
         if let Some(state) = self.joined.get_mut(room) {
             peers.iter().for_each(|peer| state.members.on_asked(peer, None, now));
         }
         while let Some(peer) = self.joined.get_mut(room).and_then(|state| state.members.next_gone(now)) {
             self.remove_member(room.clone(), peer, Departure::Failure, clocks);
+            // If all have failed, this node may be the one that receives nothing. An announcement would make it seem online
+            // again, so the next one waits until a member is heard.
+            if let Some(state) = self.joined.get_mut(room)
+                && has_pulse
+                && state.members.is_empty()
+            {
+                state.announcer.postpone(now);
+            }
         }
     }
 
