@@ -114,7 +114,7 @@ test("a peer without a private room's key learns nothing of its bodies, and is t
   await settle(ada.backend.upload(file(), () => {}));
   assert.equal(await settle(wire.get(toEve, ada.room, new Body(id), () => {})), wire.HOLDS);
   for (const { room } of [eve, ada]) {
-    room.access = { proof: () => random(64), accepts: () => false };
+    room.access = { proof: () => random(64), accepts: () => false, sharesWith: () => false };
     await assert.rejects(settle(wire.get(toEve, ada.room, new Body(id), assert.fail)), room === eve.room ? /closed/ : /no member/);
     room.access = undefined;
   }

@@ -6,6 +6,7 @@ import { Client } from "./src/client.js";
 import { Events } from "./src/face/events.js";
 import { agreement, cipher, derive, hash, identity, signer } from "./src/keys.js";
 import * as limits from "./src/limits.js";
+import * as envelope from "./src/rooms/envelope.js";
 import { PROTOCOL, answer } from "./src/rooms/notices.js";
 import { Store } from "./src/storage.js";
 
@@ -24,11 +25,12 @@ function link(kind, from, to, number = 0, room = ROOM) {
 }
 
 /** It lists ada as an owner, bob and eve, and has a box for bob's invitation. */
-function noticeOf(owner, epoch, removed, past = []) {
+function noticeOf(owner, epoch, removed, past = [], invitations = EMPTY) {
   const key = secretOf(owner, epoch), sender = agreement(hash(key)), invited = agreement(derive("warren-party", SEED, "seal")).key;
   const entry = (one) =>
     field(2, field(1, fromBase58(one.peer)), field(2, invited), [32, +(one === ada), 41], littleEndian(1, 8), [48, +(one === removed)]);
-  const state = concat(...[ada, bob, eve].map(entry), ...past.map((epoch) => field(4, secretOf(owner, epoch))), field(5, sender.key));
+  const members = concat(...[ada, bob, eve].map(entry));
+  const state = concat(members, invitations, ...past.map((epoch) => field(4, secretOf(owner, epoch))), field(5, sender.key));
   const box = derive("warren-box", sender.shared(invited), concat([0], sender.key, invited), 40);
   const boxes = field(6, box.slice(0, 8), cipher(box.slice(8)).encrypt(key));
   const sealed = field(7, cipher(derive("warren-epoch", key, concat("state", sender.key))).encrypt(state));
@@ -202,4 +204,27 @@ test("a held page publishes nothing, and gives its fork to members and old owner
   assert.deepEqual([await given(eve, SEED), await given(eve, EMPTY)], [[0, false], [0, false]]);
   hear(noticeOf(first, 4, eve, [3, 2, 1]));
   assert.deepEqual([speak(), access.forks], [3, []]);
+});
+
+test("the holder of an ephemeral invitation is no member once that has expired, and gets no history", (context) => {
+  context.mock.timers.enable({ apis: ["Date"], now: Date.now() });
+  const [key, seal] = [signer(derive("warren-party", SEED, "sign")), agreement(derive("warren-party", SEED, "seal"))].map((one) => one.key);
+  const invitation = field(3, field(1, key), field(2, seal), [29], littleEndian(Math.floor(Date.now() / 1000) + 60, 4), [32, 1, 80, 1]);
+  const [member, pod] = [bob, identity(hash([9]))].map((own) => {
+    const room = new Client(own.secret, () => {}).join(invitationBy(first));
+    room.onNews({ notice: noticeOf(first, 1, undefined, [], invitation), lineage: EMPTY });
+    return { own, peer: own.peer, room, access: room.access };
+  });
+  const time = BigInt(Date.now()) << 16n;
+  const line = envelope.seal(pod.own, { topic: pod.room.topic, time, nick: "pod", text: "hello" });
+  member.access.open(pod.access.seal(line, time, true), Date.now());
+  const standing = () => [
+    !member.access.isRemoved(pod.peer),
+    member.access.newcomers.some(({ peer }) => peer === pod.peer),
+    member.access.sharesWith(pod.peer, pod.access.proof(member.peer)),
+  ];
+  assert.deepEqual(standing(), [true, true, true]);
+  context.mock.timers.tick(60_000);
+  assert.deepEqual(standing(), [false, false, false]);
+  assert.ok(pod.access.sharesWith(member.peer, member.access.proof(pod.peer)), "a listed member still gets the history");
 });

@@ -139,7 +139,7 @@ export function offer(connection, room, bodies) {
 export async function answer(stream, connection, rooms, holder) {
   const hello = new Cursor(await receive(stream)), topic = text(readShort(hello));
   const room = rooms.find((room) => room.topic === topic), proof = readShort(hello);
-  if (!room || (room.access && !room.access.accepts(connection.peer, proof))) return;
+  if (!room || (room.access && !room.access.sharesWith(connection.peer, proof))) return;
   send(stream, room.access?.proof(connection.peer) ?? EMPTY);
   const question = new Cursor(await receive(stream)), [kind] = question.take(1);
   if (kind === OFFER) {

@@ -1,4 +1,5 @@
 // The answer to `members`: a private room's roster, with what this page has seen of each device.
+import { hasLapsed } from "../rooms/access.js";
 import { isNick, shownMs } from "../rooms/envelope.js";
 import { KEEPER, MEMBER, OWNER } from "../rooms/invitation.js";
 import { refuseUnless } from "../tasks.js";
@@ -64,7 +65,7 @@ export function rosterOf(room, own) {
     trouble: room.whyHeld,
     devices: [...devices(false), ...room.keepers.map((peerId) => ({ peerId, role: "keeper", online: true }))],
     removed: devices(true),
-    invitations: invitations.filter(({ isClosed }) => !isClosed)
+    invitations: invitations.filter((invited) => !invited.isClosed && !hasLapsed(invited, Date.now()))
       .map(({ role, name, expires, isOnce }) =>
         ({ role: ROLES[role], name: naming(name).name, expiresMs: expires * 1000 || undefined, ...(isOnce && { once: true }) })),
   };

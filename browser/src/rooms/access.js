@@ -11,6 +11,9 @@ import { entryOf, numberOf, review } from "./forks.js";
 import { KEEPER, OWNER } from "./invitation.js";
 import { Lineage } from "./lineage.js";
 
+/** Whether an ephemeral invitation has expired at a time in milliseconds. Its holders are no members from then on. */
+export const hasLapsed = (invited, ms) => Boolean(invited?.isEphemeral && invited.expires) && ms >= invited.expires * 1000;
+
 const BOX_BYTES = 56, TAG_BYTES = 8, EPOCH_BOX = 0, SALT_BYTES = 16, KEY_BYTES = 32;
 /** The longest digest of a peer ID, by the code of its multihash: the key itself, or SHA-256. */
 const PEER_DIGEST_BYTES = { 0: 42, 18: 64 };
@@ -44,6 +47,7 @@ const Invited = message({
   isClosed: [6, bool],
   name: [7, string],
   isOnce: [8, bool],
+  isEphemeral: [10, bool],
 });
 const State = message({
   members: [2, repeated(Member)],
@@ -195,6 +199,7 @@ export class Access {
     const own = this.isListed ? [] : [[this.#own.peer, party(this.secret.seed).signer.key]];
     return [...this.#admitted, ...own].flatMap(([peer, key]) => {
       const invited = this.#openInvitation(key);
+      if (hasLapsed(invited, Date.now())) return [];
       return invited && !this.#listed(peer) ? { peer, name: invited.name, isOwner: invited.role === OWNER, isRemoved: false } : [];
     });
   }
@@ -357,7 +362,9 @@ export class Access {
   }
 
   isRemoved(peer) {
-    return !this.#epoch || this.#listed(peer)?.isRemoved;
+    if (!this.#epoch) return true;
+    const listed = this.#listed(peer), key = this.#admitted.get(peer);
+    return listed ? listed.isRemoved : key && hasLapsed(this.roster.invitations.find((one) => equal(one.key, key)), Date.now());
   }
 
   /** @param {string} peer */
@@ -374,6 +381,13 @@ export class Access {
   accepts(peer, proof) {
     if (!this.#epoch || !proof.length) return false;
     return isSigned(this.#epoch.key, this.#pass(peer, this.#own.peer), proof) || this.isKeeper(peer, proof);
+  }
+
+  /** Whether a peer may fetch lines and large values. An expired invitation yields the key until an owner has closed it. */
+  sharesWith(peer, proof) {
+    if (!this.accepts(peer, proof)) return false;
+    if (!this.roster.invitations.some((invited) => !invited.isClosed && hasLapsed(invited, Date.now()))) return true;
+    return Boolean(this.member(peer)) || this.newcomers.some((one) => one.peer === peer) || this.isKeeper(peer, proof);
   }
 
   isKeeper(peer, proof) {
@@ -408,6 +422,7 @@ export class Access {
     const isNamed = ({ key, role }) => role !== KEEPER && numberOf(key) === admission?.invitation;
     const invitations = this.roster.invitations.filter(isNamed).filter(isOpen);
     const invited = invitations.find(({ key }) => isSigned(key, this.#signedAdmission(admission.seal, author), admission.signature));
+    if (hasLapsed(invited, Date.now()) && hasLapsed(invited, Number(time >> 16n))) return false;
     if (invited && now && author !== this.#own.peer) remember(this.#admitted, limits.MEMBERS, author, invited.key);
     return Boolean(invited);
   }

@@ -6,7 +6,8 @@ import * as limits from "../limits.js";
 /**
  * @typedef {{ peer: string, seal: string, via: number, isOwner: boolean, changed: bigint, isRemoved: boolean, name: string,
  *   named: bigint, pardoned: number }} Member
- * @typedef {{ key: Uint8Array, expires: number, role: number, changed: bigint, isClosed: boolean, name: string, isOnce: boolean }} Invited
+ * @typedef {{ key: Uint8Array, expires: number, role: number, changed: bigint, isClosed: boolean, name: string, isOnce: boolean,
+ *   isEphemeral: boolean }} Invited
  * @typedef {{ members: Member[], invitations: Invited[], past: string[], sender: Uint8Array, forgotten: bigint, code: string,
  *   lineage: Uint8Array }} State
  * @typedef {{ data: Uint8Array, owner: string, secret: string, state: State }} Opened A notice, with the secret of its epoch.
@@ -50,7 +51,7 @@ export function review({ owner, secret, state }, all, lineage) {
  */
 const gistOf = ({ members, invitations, past }) => JSON.stringify([
   members.map(({ peer, seal, name, isOwner, isRemoved }) => [peer, seal, name, isOwner, isRemoved]),
-  invitations.map(({ name, isClosed, isOnce }) => [name, isClosed, isOnce && !isClosed]),
+  invitations.map(({ name, isClosed, isOnce, isEphemeral }) => [name, isClosed, isOnce && !isClosed, isEphemeral && !isClosed]),
   past,
 ]);
 
@@ -130,6 +131,7 @@ function mergeInvitations(roster, fork) {
     const other = fork.invitations.find(({ key }) => equal(key, invited.key));
     if (!other || invited.isClosed) continue;
     invited.isOnce ||= other.isOnce;
+    invited.isEphemeral ||= other.isEphemeral;
     if (other.isClosed) Object.assign(invited, { isClosed: true, changed: behind(invited, other.changed) });
     invited.name ||= other.name;
   }

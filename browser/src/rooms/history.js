@@ -30,7 +30,7 @@ const hello = (room, peer, since = 0) => ({
   proof: room.access?.proof(peer),
   window: since ? windowFrom(since) : EMPTY,
 });
-const mayRead = (room, peer, { proof }) => !room.access || room.access.accepts(peer, proof);
+const mayRead = (room, peer, { proof }) => !room.access || room.access.sharesWith(peer, proof);
 
 /** The messages of this page under the IDs of one exchange, and those that it has received. */
 class Side {

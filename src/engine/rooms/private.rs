@@ -14,6 +14,7 @@ mod access;
 mod admission;
 mod boxes;
 mod epoch;
+mod expiries;
 mod frame;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -40,6 +41,7 @@ pub use self::{
 pub(crate) use self::{
     access::{Amendment, Hold},
     admission::invitation_id,
+    expiries::ClockReading,
     ownership::OwnershipChange,
     stored::is_damaged,
 };

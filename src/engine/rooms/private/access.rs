@@ -9,7 +9,10 @@ mod roster;
 
 use std::{sync::Arc, time::Duration};
 
-use libp2p::{PeerId, identity::Keypair};
+use libp2p::{
+    PeerId,
+    identity::{Keypair, PublicKey},
+};
 use prost::Message as _;
 use zeroize::Zeroizing;
 
@@ -20,6 +23,7 @@ use super::{
     Admission, FrameError,
     boxes::BoxContent,
     epoch::{Epoch, topic_of},
+    expiries::Expiries,
     frame::{Frame, public_key, verifier},
     key_ring::KeyRing,
     keys::{self, Identity, Party, public, random, signer},
@@ -52,6 +56,7 @@ pub struct Access {
     ticket: Option<Ticket>,
     /// Of a further invitation, which a later notice may know.
     pub(super) spare: Option<Ticket>,
+    pub(super) expiries: Expiries,
     keys: Keys,
 }
 
@@ -202,6 +207,7 @@ impl Access {
                 notice: data,
                 ticket,
                 spare: None,
+                expiries: Expiries::default(),
                 keys,
             });
         }
@@ -238,7 +244,17 @@ impl Access {
             code_seal,
         };
         let keys = Keys::Member(Box::new(keys));
-        Ok(Access { id, lineage, owner: owner_key, revision, notice: data, ticket, spare: None, keys })
+        Ok(Access {
+            id,
+            lineage,
+            owner: owner_key,
+            revision,
+            notice: data,
+            ticket,
+            spare: None,
+            expiries: Expiries::default(),
+            keys,
+        })
     }
 
     /// The topic of the room now.
@@ -319,6 +335,10 @@ impl Access {
             (Ok(usual), Ok(better)) if better.is_owner() && !usual.is_owner() || usual.is_keeper() => {
                 Ok(better)
             }
+            // An ephemeral member moves to an invitation that lasts longer, since no owner may be there when its own expires.
+            (Ok(usual), Ok(better)) if usual.is_ephemeral() && better.own_expiry() > usual.own_expiry() => {
+                Ok(better)
+            }
             (Ok(usual), _) => Ok(Access { spare: Some(spare), ..usual }),
             (Err(_), better) => better,
         }
@@ -381,6 +401,7 @@ impl Access {
             }
             _ => {}
         }
+        new.expiries = std::mem::take(&mut self.expiries);
         *self = Access { lineage: std::mem::take(&mut self.lineage), ..new };
         self.review();
         if let Keys::Member(keys) = &mut self.keys {
@@ -470,13 +491,31 @@ impl Access {
 
     /// How this node and a peer show each other that they may have the room's messages.
     pub fn pass(&self, own: &PeerId, peer: &PeerId) -> Pass {
+        self.pass_by(public_key(self.topic()), own, peer)
+    }
+
+    /// The pass for the room's history and large values.
+    ///
+    /// The holders of an expired invitation can get the room's key until an owner changes it, also under a new peer ID. Until
+    /// then the key alone proves nothing, and the peer also has to be a known member or a keeper.
+    pub(crate) fn pass_for_content(&self, own: &PeerId, peer: &PeerId) -> Pass {
+        let is_known = self.includes(peer) || self.is_lasting_member(peer);
+        if is_known || !self.expiries.has_any_expired() {
+            self.pass(own, peer)
+        } else {
+            self.pass_by(None, own, peer)
+        }
+    }
+
+    /// Builds a pass that accepts the proofs of keepers, and those by `room_key`.
+    fn pass_by(&self, room_key: Option<PublicKey>, own: &PeerId, peer: &PeerId) -> Pass {
         let (to_peer, from_peer) = (self.passed(own, peer), self.passed(peer, own));
         let proof = match &self.keys {
             Keys::Member(keys) => keys.ring.present().sign(&to_peer),
             Keys::Keeper(keys) => keys.signer.sign(&to_peer).map_err(FrameError::from),
         };
         let keepers = self.keepers().filter_map(|keeper| verifier(&keeper.sign));
-        let keys: Vec<_> = public_key(self.topic()).into_iter().chain(keepers).collect();
+        let keys: Vec<_> = room_key.into_iter().chain(keepers).collect();
         let accepts = move |proof: &[u8]| keys.iter().any(|key| key.verify(&from_peer, proof));
         Pass::new(proof.unwrap_or_default(), accepts)
     }

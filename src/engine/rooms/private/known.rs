@@ -6,6 +6,7 @@ use libp2p::PeerId;
 
 use super::{
     Access,
+    expiries::StoredExpiry,
     keys::CodeKeys,
     notice::Revision,
     sightings::{Sighting, Sightings},
@@ -284,4 +285,7 @@ pub(super) struct StoredRoom {
     /// See [`Lock::notice`].
     #[prost(bytes = "vec", tag = "14")]
     pub(super) refused: Vec<u8>,
+    /// The ephemeral invitations that have expired, and that no owner has closed yet.
+    #[prost(message, repeated, tag = "15")]
+    pub(super) expired: Vec<StoredExpiry>,
 }

@@ -61,6 +61,10 @@ impl KnownRooms {
         self.0.iter()
     }
 
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&Room, &mut Known)> {
+        self.0.iter_mut()
+    }
+
     /// The rooms that this node is in now.
     pub(super) fn joined(&self) -> impl Iterator<Item = (&Room, &Known)> {
         self.iter().filter(|(_, known)| known.is_joined)

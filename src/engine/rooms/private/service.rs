@@ -72,6 +72,8 @@ pub struct PrivateRooms {
     is_untidy: bool,
     /// Time at which this node updates its notices.
     tidy: Option<Instant>,
+    /// When the next ephemeral invitation expires.
+    next_expiry: Option<Instant>,
     events: VecDeque<(Room, PrivateEvent)>,
     /// Changes of owners of which the user has not been told.
     ownership_changes: VecDeque<(Room, OwnershipChange)>,
@@ -108,6 +110,7 @@ impl PrivateRooms {
             pause: Duration::ZERO,
             is_untidy: false,
             tidy: None,
+            next_expiry: None,
             events: VecDeque::new(),
             ownership_changes: VecDeque::new(),
             seconds: 0,
@@ -281,8 +284,24 @@ impl PrivateRooms {
             let name = name.clone();
             known.choose(secret);
             match &mut known.entrance {
+                Entrance::Open(access) if is_expired && access.would_gain(secret.role, time) => {
+                    return Err(Refusal::Expired(name));
+                }
                 Entrance::Open(_) if is_expired => return Ok(name),
-                Entrance::Open(access) => access.add_ticket(secret.ticket(), &self.own),
+                Entrance::Open(access)
+                    if access.would_gain(secret.role, time) && access.has_closed(secret) =>
+                {
+                    return Err(Refusal::NotAdmitted(format!(
+                        "the invitation to '{name}' was revoked or is used up; ask for a new one"
+                    )));
+                }
+                Entrance::Open(access) => {
+                    let before = access.own_invitation();
+                    access.add_ticket(secret.ticket(), &self.own);
+                    if before.is_some() && access.own_invitation() != before {
+                        self.events.push_back((name.clone(), PrivateEvent::Changed));
+                    }
+                }
                 // The texts are compared, since the stored secret has no lifetime.
                 Entrance::Closed(lock) if lock.secret.to_string() == secret.to_string() => return Ok(name),
                 Entrance::Closed(_) if is_expired => return Err(Refusal::Expired(name)),
@@ -470,7 +489,7 @@ impl PrivateRooms {
         }
         let question = self.questions.next_timeout(now).filter(|_| self.exchanges.has_room());
         let settled = self.rooms.iter().filter_map(|(name, known)| self.questions.settled(name, known)).min();
-        [question, settled, self.retry, self.tidy].into_iter().flatten().min()
+        [question, settled, self.retry, self.tidy, self.next_expiry].into_iter().flatten().min()
     }
 
     /// Does what is due.

@@ -4,6 +4,7 @@ use prost::Message as _;
 
 use super::{
     Access, Identity,
+    expiries::Expiries,
     known::{Entrance, Known, Lock, StoredRoom},
     known_rooms::KnownRooms,
     limits,
@@ -87,6 +88,7 @@ fn access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
     let role = Role::ALL.into_iter().find(|role| *role as u32 == room.role);
     let ticket = seed.zip(role).map(|(seed, role)| Ticket { role, seed });
     let mut access = Access::open(&room.notice, own, ticket).ok()?;
+    access.expiries = Expiries::decode(&room.expired);
     access.restore_secrets(&room.old_secrets);
     access.restore(Lineage::read(&room.lineage), &room.forks, own);
     Some(Box::new(access))
@@ -100,6 +102,7 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
         if let Some(access) = known.last_access() {
             (room.notice, room.old_secrets) = (access.notice().to_vec(), access.old_secrets());
             (room.lineage, room.forks) = (access.lineage.encode_under(access.owner()), access.encode_forks());
+            room.expired = access.expiries.encode();
             if let Some(ticket) = access.ticket() {
                 (room.role, room.seed) = (ticket.role as u32, ticket.seed.to_vec());
             }

@@ -49,6 +49,8 @@ pub(super) struct JoinedRoom {
     pub(super) typed: Option<Instant>,
     /// Since when this node holds the private room.
     pub(super) held: Option<Instant>,
+    /// The number of the invitation by which this node has spoken in the private room so far.
+    pub(super) own_invitation: Option<u32>,
     /// The neighbours that only send, and some that have left since the latest one came.
     pub(super) senders: Vec<PeerId>,
 }
@@ -213,6 +215,7 @@ impl JoinedRoom {
             announcer: Announcer::new(now),
             typed: None,
             held: None,
+            own_invitation: None,
             senders: Vec::new(),
         }
     }

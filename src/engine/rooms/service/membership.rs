@@ -353,7 +353,10 @@ impl Membership {
 
     /// This node's proof for a peer that it may share a room's messages, and the test for the peer's proof.
     pub(crate) fn pass(&self, room: &Room, peer: &PeerId) -> Pass {
-        self.privacy.keys.get(room).map_or_else(Pass::default, |access| access.pass(&self.local, peer))
+        self.privacy
+            .keys
+            .get(room)
+            .map_or_else(Pass::default, |access| access.pass_for_content(&self.local, peer))
     }
 
     /// Whether a text has a recovery code.

@@ -7,6 +7,8 @@
 mod ages;
 mod clients;
 mod clocks;
+#[cfg(feature = "private")]
+mod ephemeral;
 mod examples;
 #[cfg(feature = "private")]
 mod forks;

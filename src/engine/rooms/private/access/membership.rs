@@ -4,9 +4,11 @@ use libp2p::PeerId;
 
 use super::{Access, Keys, MemberKeys, seconds};
 use crate::{
-    base::model::{Role, Timestamp},
+    base::model::{Role, Secret, Timestamp},
     engine::rooms::private::{
-        Admission, limits,
+        Admission, ClockReading,
+        expiries::Review,
+        invitation_id, limits,
         notice::{Invited, Member},
     },
 };
@@ -17,11 +19,19 @@ impl Access {
         let Keys::Member(keys) = &mut self.keys else { return false };
         let listed = keys.roster().present(peer);
         let is_owner = listed.is_some_and(|listed| listed.is_owner);
-        let Some(admission) = admission.filter(|_| !is_owner && !keys.newcomers.contains_key(peer)) else {
-            return listed.is_some() || keys.newcomers.contains_key(peer);
+        let is_newcomer = keys.newcomers.contains_key(peer);
+        let is_admitted = listed.is_some() || is_newcomer;
+        // An ephemeral member may have moved to another invitation.
+        let is_news = |admission: &&Admission| {
+            !is_owner && !is_newcomer
+                || keys.ephemeral(peer).is_some_and(|known| known.via != admission.invitation)
         };
+        let Some(admission) = admission.filter(is_news) else { return is_admitted };
         let is_full = listed.is_none() && keys.is_full();
-        let is_open = |invited: &&Invited| !invited.is_closed && !invited.has_expired(seconds(now));
+        let is_open = |invited: &&Invited| {
+            let has_expired = self.expiries.has_expired(invited.number());
+            !invited.is_closed && !has_expired.unwrap_or_else(|| invited.has_expired(seconds(now)))
+        };
         let invited = admission.invitation(&self.id, peer, keys.roster()).filter(is_open);
         if let Some(invited) =
             invited.filter(|invited| invited.is_ephemeral || !is_full && !keys.is_promised(invited))
@@ -40,7 +50,43 @@ impl Access {
             }
             return true;
         }
-        listed.is_some()
+        is_admitted
+    }
+
+    /// Whether [`Self::review_expiries`] has anything to do.
+    pub(in crate::engine::rooms::private) fn has_expiries(&self) -> bool {
+        !self.expiries.is_empty()
+            || self
+                .member()
+                .is_some_and(|keys| keys.roster().open_invitations().any(|invited| invited.is_ephemeral))
+    }
+
+    /// Checks which ephemeral invitations have expired, and forgets their holders. Returns those, too.
+    pub(in crate::engine::rooms::private) fn review_expiries(
+        &mut self,
+        clock: ClockReading,
+    ) -> (Review, Vec<PeerId>) {
+        let Keys::Member(keys) = &mut self.keys else { return Default::default() };
+        let review = self.expiries.review(keys.roster(), clock);
+        let mut expired = Vec::new();
+        if review.has_changed {
+            let has_expired = |new: &Member| self.expiries.has_expired(new.via) == Some(true);
+            expired.extend(keys.newcomers.iter().filter(|(_, new)| has_expired(new)).map(|(peer, _)| *peer));
+            keys.newcomers.retain(|_, new| !has_expired(new));
+            keys.index_names();
+        }
+        (review, expired)
+    }
+
+    /// The number of the invitation by which this node speaks, unless the node is listed.
+    pub(crate) fn own_invitation(&self) -> Option<u32> {
+        Some(self.member()?.admission.as_ref()?.invitation)
+    }
+
+    /// When the invitation by which this node speaks expires, in seconds since 1970.
+    pub(super) fn own_expiry(&self) -> Option<u32> {
+        let own = self.own_invitation()?;
+        Some(self.member()?.state.open_invitations().find(|invited| invited.number() == own)?.expires)
     }
 
     /// Whether a proof names an invitation that makes an owner.
@@ -58,7 +104,24 @@ impl Access {
     pub(crate) fn has_invitation_expired(&self, now: Timestamp) -> bool {
         let Some(MemberKeys { admission: Some(admission), state, .. }) = self.member() else { return false };
         let mut own = state.invitations.iter().filter(|invited| invited.number() == admission.invitation);
-        own.any(|invited| invited.has_expired(seconds(now)))
+        let has_expired = self.expiries.has_expired(admission.invitation);
+        has_expired.unwrap_or_else(|| own.any(|invited| invited.has_expired(seconds(now))))
+    }
+
+    /// Whether an invitation for `role` would make this node more than it is now.
+    pub(in crate::engine::rooms::private) fn would_gain(&self, role: Role, now: Timestamp) -> bool {
+        match role {
+            Role::Owner => !self.is_owner(),
+            Role::Member => self.is_keeper() || self.awaits_listing() && self.has_invitation_expired(now),
+            Role::Keeper => false,
+        }
+    }
+
+    /// Whether the roster lists the invitation with this secret as closed.
+    pub(in crate::engine::rooms::private) fn has_closed(&self, secret: &Secret) -> bool {
+        let Some(keys) = self.member() else { return false };
+        let Ok(id) = invitation_id(secret) else { return false };
+        keys.roster().invitations.iter().any(|invited| invited.is_closed && invited.number() == id.0)
     }
 
     /// Whether the chosen lifetime of an open invitation ends between two times, in seconds since 1970.
@@ -88,12 +151,17 @@ impl Access {
     /// Whether a peer could speak at a time.
     pub fn admitted(&self, peer: &PeerId, admission: Option<&Admission>, time: Timestamp) -> bool {
         let Some(keys) = self.member() else { return false };
+        let was_over = |invited: &Invited| {
+            let is_over = invited.is_closed || self.expiries.has_expired(invited.number()) == Some(true);
+            invited.is_ephemeral && is_over && invited.has_expired(seconds(time))
+        };
         match keys.roster().member(peer) {
             Some(listed) => !listed.is_removed || time.bits() < listed.changed,
             None => {
                 keys.newcomers.contains_key(peer)
                     || admission
-                        .is_some_and(|proof| proof.invitation(&self.id, peer, keys.roster()).is_some())
+                        .and_then(|proof| proof.invitation(&self.id, peer, keys.roster()))
+                        .is_some_and(|invited| !was_over(invited))
             }
         }
     }
@@ -170,7 +238,7 @@ impl Access {
     }
 
     /// Whether a peer has the rights of a member. An owner gives them to a newcomer at once, since it is about to list it.
-    /// Other members wait for that: only an owner's node decides that an invitation has expired.
+    /// Other members wait for that, unless the newcomer is ephemeral and so is never listed.
     pub(crate) fn grants(&self, peer: &PeerId) -> bool {
         self.member().filter(|keys| keys.is_undisputed()).is_some_and(|keys| {
             self.includes(peer) || keys.owner.is_some() && keys.newcomers.contains_key(peer)

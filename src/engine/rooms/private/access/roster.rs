@@ -12,7 +12,7 @@ use crate::{
         api::roster::{Device, OpenInvitation, RecoveryKey, Roster},
         rooms::private::{
             lineage::is_signed,
-            notice::{Member, State},
+            notice::{Invited, Member, State},
             ownership::Ownership,
             sightings::Sightings,
         },
@@ -72,7 +72,10 @@ impl Access {
         }
         let keepers = self.keepers().flat_map(|invited| seen.keepers(invited.number()));
         devices.extend(keepers.map(|peer| seen.device(peer, Role::Keeper)));
-        let invitations = state.open_invitations().map(|invited| OpenInvitation {
+        // An owner lists an expired invitation until it has closed it, so that it can be revoked.
+        let is_shown =
+            |invited: &&Invited| self.is_owner() || self.expiries.has_expired(invited.number()) != Some(true);
+        let invitations = state.open_invitations().filter(is_shown).map(|invited| OpenInvitation {
             id: InvitationId(invited.number()),
             is_once: invited.is_once,
             is_ephemeral: invited.is_ephemeral,

@@ -1,7 +1,9 @@
-//! The methods with which an owner makes invitations and ends the expired ones. The *terms* of an invitation are its lifetime
-//! and whether it works only once.
+//! The methods that make invitations and end the expired ones. The *terms* of an invitation are its lifetime and whether it
+//! works only once.
 
-use super::PrivateRooms;
+use std::time::Instant;
+
+use super::{PrivateEvent, PrivateRooms};
 use crate::{
     base::{
         features, logs,
@@ -10,7 +12,7 @@ use crate::{
     engine::{
         api::{Refusal, roster::Device},
         rooms::private::{
-            Change,
+            Change, ClockReading,
             access::{News, seconds},
             invitation_id,
             known::{Entrance, Known},
@@ -65,6 +67,36 @@ impl PrivateRooms {
         {
             access.release(is_online).iter().for_each(|peer| sightings.forget(peer));
         }
+    }
+
+    /// Ends the membership of those whose ephemeral invitation has expired. Returns the rooms in which a corrected clock has
+    /// made such an invitation valid again. `read_clock` is called only for rooms that have ephemeral invitations.
+    pub(crate) fn review_expiries(
+        &mut self,
+        read_clock: &dyn Fn() -> ClockReading,
+        now: Instant,
+    ) -> Vec<Room> {
+        let mut resumed = Vec::new();
+        self.next_expiry = None;
+        for (name, Known { entrance, sightings, .. }) in self.rooms.iter_mut() {
+            let Entrance::Open(access) = entrance else { continue };
+            if !access.has_expiries() {
+                continue;
+            }
+            let (review, expired) = access.review_expiries(read_clock());
+            for peer in &expired {
+                sightings.forget(peer);
+            }
+            if review.has_changed {
+                self.file.on_change();
+                self.events.push_back((name.clone(), PrivateEvent::Changed));
+            }
+            if review.has_resumed {
+                resumed.push(name.clone());
+            }
+            self.next_expiry = self.next_expiry.into_iter().chain(review.next.map(|left| now + left)).min();
+        }
+        resumed
     }
 
     /// The other owners that this node has not seen with a release that honours the terms of invitations.

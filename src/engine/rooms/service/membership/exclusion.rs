@@ -1,6 +1,8 @@
 //! Decides whether a private room admits an author, and explains to the user why this node itself may not write in a room. The
 //! intake asks the first question for each message, and sending asks the second.
 
+use std::time::Duration;
+
 use libp2p::PeerId;
 
 use super::Membership;
@@ -13,7 +15,7 @@ use crate::{
     engine::{
         api::{Event, Refusal},
         rooms::{
-            private::{Admission, Hold, limits},
+            private::{Admission, ClockReading, Hold, limits},
             service::clocks::Clocks,
         },
     },
@@ -24,6 +26,8 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exclusion {
     Expired,
+    /// This node was an ephemeral member, and its invitation has expired.
+    EphemeralExpired,
     Full,
     /// Only the places of removed members are free. Members that run 0.2 or 0.3 count those as taken.
     AwaitsOwner,
@@ -54,6 +58,10 @@ impl Exclusion {
             Exclusion::Expired => format!(
                 "the invitation to '{room}' expired, and no owner has listed this node; ask for a new one, or set \
                  the clock if it is wrong"
+            ),
+            Exclusion::EphemeralExpired => format!(
+                "the ephemeral invitation to '{room}' has expired, so this node is no longer a member and has no permissions \
+                 there; join with a new invitation, or set the clock if it is wrong"
             ),
             Exclusion::Full => format!(
                 "the private room '{room}' is full with {} members, and does not admit this node; ask an owner to \
@@ -111,7 +119,7 @@ impl Membership {
         let access = self.privacy.keys.get(room).filter(|access| access.awaits_listing())?;
         let (present, removed) = access.entries();
         if access.has_invitation_expired(self.time_as_guest(access.id(), clocks)) {
-            Some(Exclusion::Expired)
+            Some(if access.is_ephemeral() { Exclusion::EphemeralExpired } else { Exclusion::Expired })
         } else if access.is_ephemeral() {
             None
         } else if present >= limits::PRIVATE_MEMBERS {
@@ -152,7 +160,10 @@ impl Membership {
             if self.is_keyless(room) || self.privacy.keys.why_refused(room).is_some() {
                 closed.push((room.to_string(), self.privacy.why_closed(room).to_string()));
             } else if let Some(exclusion) = self.exclusion(room, clocks) {
-                let list = if matches!(exclusion, Exclusion::Expired | Exclusion::Held(_)) {
+                let list = if matches!(
+                    exclusion,
+                    Exclusion::Expired | Exclusion::EphemeralExpired | Exclusion::Held(_)
+                ) {
                     &mut closed
                 } else {
                     &mut full
@@ -201,6 +212,36 @@ impl Membership {
     pub(crate) fn take_revived_invitations(&mut self, clocks: &Clocks) -> Vec<(Room, Secret)> {
         let is_needed = |room: &Room| self.joined.contains_key(room) && self.privacy.keys.get(room).is_none();
         self.expiry.take_valid(clocks.time(), &is_needed)
+    }
+
+    /// Enforces the ends of ephemeral invitations.
+    pub(crate) fn review_expiries(&mut self, clocks: &Clocks) {
+        if !features::PRIVATE.is_built {
+            return;
+        }
+        let read_clock = || ClockReading {
+            time: clocks.time(),
+            latest: clocks.hybrid().now(),
+            is_confirmed: clocks.hybrid().is_confirmed(),
+            steady: clocks.steady(),
+        };
+        for room in self.privacy.keys.review_expiries(&read_clock, clocks.now()) {
+            // This node has forgotten the holders, and learns of them only from their next messages.
+            if let Some(state) = self.joined.get_mut(&room) {
+                state.members.set_cut_off();
+                state.announcer.hurry(clocks.now(), Duration::ZERO);
+            }
+        }
+    }
+
+    /// Announces this node at once if it has moved to another invitation, so that members know before the old one expires.
+    pub(super) fn announce_new_invitation(&mut self, room: &Room, clocks: &Clocks) {
+        let own = self.privacy.keys.get(room).and_then(|access| access.own_invitation());
+        let Some(state) = self.joined.get_mut(room) else { return };
+        let before = std::mem::replace(&mut state.own_invitation, own);
+        if before.zip(own).is_some_and(|(before, own)| before != own) {
+            state.announcer.hurry(clocks.now(), Duration::ZERO);
+        }
     }
 
     /// In the rooms that this node owns, lists newcomers, and ends or shortens invitations.

@@ -65,6 +65,7 @@ impl Membership {
 
     /// Does what is due in the private rooms. [`Self::take_private_event`] handles what follows from that.
     pub(crate) fn poll_private(&mut self, now: Instant, mesh: &mut Router, clocks: &Clocks) {
+        self.review_expiries(clocks);
         self.privacy.keys.poll(clocks.time(), now);
         self.tell_of_owners();
         for state in self.joined.values_mut() {
@@ -81,6 +82,7 @@ impl Membership {
         self.introduce_self(&room);
         self.events.push_back(MemberEvent::NewNotice(room.clone()));
         self.review_hold(&room, clocks);
+        self.announce_new_invitation(&room, clocks);
         self.show_own_names();
         match event {
             PrivateEvent::Opened => {

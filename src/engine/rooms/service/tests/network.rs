@@ -295,6 +295,23 @@ impl Network {
         self.machines[at].node.in_rooms(|rooms, cx| rooms.join_room(room(), cx)).expect("a room");
     }
 
+    /// Adds a machine that joins by an invitation, and is linked to `host`. Returns its index.
+    #[cfg(feature = "private")]
+    pub(super) fn add_guest(
+        &mut self,
+        mut machine: Machine,
+        secret: &crate::base::model::Secret,
+        host: usize,
+    ) -> usize {
+        let at = self.machines.len();
+        machine.node.set_clocks(machine.wall(self.elapsed()), self.now);
+        machine.node.in_rooms(|rooms, cx| rooms.accept_secret(&room(), secret, cx)).expect("an invitation");
+        machine.join();
+        self.machines.push(machine);
+        self.links.push(Link { ends: [host, at], delay: TICK, rate: FAST, cuts: 0, dial: None });
+        at
+    }
+
     fn invitation(&mut self) -> crate::base::model::Secret {
         let role = Some(crate::base::model::Role::Member);
         let secret = self.machines[0].node.in_rooms(|rooms, cx| rooms.invite_to(&room(), role, cx));

@@ -1,7 +1,10 @@
 //! The terms of invitations among several owners.
 
 use super::*;
-use crate::base::model::{Invitation, invitation::terms::Terms, limits::INVITATION_AGE};
+use crate::{
+    base::model::{Invitation, invitation::terms::Terms, limits::INVITATION_AGE},
+    engine::rooms::private::ClockReading,
+};
 
 fn invite(family: &mut Family, terms: Terms) -> Secret {
     let time = family.time(LAPTOP);
@@ -50,4 +53,28 @@ fn an_owner_counts_as_older_until_it_has_shown_that_it_knows_terms() {
     assert!(family.nodes[LAPTOP].owners_without_terms(&room()).is_empty());
     family.nodes[LAPTOP].on_seen(&room(), &pi, &Message::default());
     assert_eq!(family.nodes[LAPTOP].owners_without_terms(&room())[0].peer, pi);
+}
+
+#[test]
+fn a_member_remembers_over_a_restart_that_an_ephemeral_invitation_has_expired() {
+    let mut family = Family::new(&[Role::Owner, Role::Member]);
+    let secret = invite(&mut family, Terms { is_ephemeral: true, ..Terms::default() });
+    let pod = come(&mut family, &secret, BOB);
+    let peer = family.peer(pod);
+    let frame = family.frame(pod).expect("a member");
+    let admission = family.nodes[BOB].read(&room(), &frame, Source::Topic).expect("the key").admission;
+    let valid = family.time(BOB);
+    let is_admitted_at = |family: &mut Family, time| {
+        let clock = ClockReading { time, latest: time, is_confirmed: true, steady: 0 };
+        family.nodes[BOB].review_expiries(&|| clock, family.now);
+        family.nodes[BOB].admits(&room(), &peer, admission.as_ref(), time)
+    };
+    assert!(is_admitted_at(&mut family, valid));
+    let late = valid.ahead(INVITATION_AGE);
+    assert!(!is_admitted_at(&mut family, late));
+    family.restore(BOB, &family.backup(BOB));
+    assert!(!is_admitted_at(&mut family, valid));
+    let access = family.access(BOB).expect("a member");
+    let is_fetched = |time| access.admitted(&peer, admission.as_ref(), time);
+    assert!(is_fetched(valid) && !is_fetched(late), "only its earlier lines are taken from a history");
 }

@@ -1,0 +1,264 @@
+//! Decides when a room's ephemeral invitations have expired at this node, so that no owner has to be online for it. Pure.
+//!
+//! The system clock may be unset or wrong, and may step in either direction. An invitation therefore ends for good only when
+//! elapsed time or a confirmed clock shows that it is over. A clock that starts or jumps beyond the end merely suspends the
+//! invitation, until that clock is corrected.
+
+use std::time::Duration;
+
+use super::notice::{Invited, State};
+use crate::base::model::{
+    Timestamp,
+    dating::{Steady, millis},
+    invitation::terms::Lifetime,
+};
+
+/// The status of each open ephemeral invitation of one room.
+#[derive(Default)]
+pub(super) struct Expiries(Vec<Tracked>);
+
+/// One reading of this node's clocks.
+#[derive(Clone, Copy)]
+pub(crate) struct ClockReading {
+    /// The time of day, as far as this node knows it.
+    pub(crate) time: Timestamp,
+    /// The later of `time` and this node's latest timestamp. It does not fall back when the system clock loses its time.
+    pub(crate) latest: Timestamp,
+    /// Whether NTP or a neighbour agrees with the system clock.
+    pub(crate) is_confirmed: bool,
+    pub(crate) steady: Steady,
+}
+
+/// The result of [`Expiries::review`].
+#[derive(Default)]
+pub(super) struct Review {
+    /// The status of an invitation has changed, and has to be stored and applied.
+    pub(super) has_changed: bool,
+    /// A suspended invitation is valid again.
+    pub(super) has_resumed: bool,
+    /// The time until the next invitation expires.
+    pub(super) next: Option<Duration>,
+}
+
+/// An expired invitation in the file of private rooms.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct StoredExpiry {
+    #[prost(fixed32, tag = "1")]
+    invitation: u32,
+    #[prost(fixed32, tag = "2")]
+    expires: u32,
+    /// The invitation has ended, and is not merely suspended.
+    #[prost(bool, tag = "3")]
+    is_final: bool,
+}
+
+struct Tracked {
+    invitation: u32,
+    /// The invitation's end, in seconds since 1970.
+    expires: u32,
+    status: Status,
+    /// When the invitation's whole lifetime has passed since this run first saw it.
+    lifetime_end: Option<Steady>,
+    /// When the invitation expires by the latest confirmed reading.
+    confirmed_end: Option<Steady>,
+    /// When the invitation expires by the latest reading, if it was valid then.
+    expected_end: Option<Steady>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Status {
+    Valid,
+    Suspended,
+    Ended,
+}
+
+impl Expiries {
+    pub(super) fn decode(stored: &[StoredExpiry]) -> Self {
+        let restore = |stored: &StoredExpiry| {
+            let status = if stored.is_final { Status::Ended } else { Status::Suspended };
+            Tracked::new(stored.invitation, stored.expires, status)
+        };
+        Expiries(stored.iter().map(restore).collect())
+    }
+
+    pub(super) fn encode(&self) -> Vec<StoredExpiry> {
+        let store = |tracked: &Tracked| StoredExpiry {
+            invitation: tracked.invitation,
+            expires: tracked.expires,
+            is_final: tracked.status == Status::Ended,
+        };
+        self.0.iter().filter(|tracked| tracked.status != Status::Valid).map(store).collect()
+    }
+
+    /// Whether the ephemeral invitation with this number has expired. Returns `None` for any other invitation, and before the
+    /// first review.
+    pub(super) fn has_expired(&self, invitation: u32) -> Option<bool> {
+        let tracked = self.0.iter().find(|tracked| tracked.invitation == invitation)?;
+        Some(tracked.status != Status::Valid)
+    }
+
+    pub(super) fn has_any_expired(&self) -> bool {
+        self.0.iter().any(|tracked| tracked.status != Status::Valid)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Updates the status of each ephemeral invitation that is open in `state`, and forgets all others.
+    pub(super) fn review(&mut self, state: &State, clock: ClockReading) -> Review {
+        let mut review = Review::default();
+        self.0.retain(|tracked| state.is_ephemeral(tracked.invitation));
+        for invited in state.open_invitations().filter(|invited| invited.is_ephemeral) {
+            let known = self.0.iter().position(|tracked| tracked.invitation == invited.number());
+            let index = known.unwrap_or_else(|| {
+                self.0.push(Tracked::new(invited.number(), invited.expires, Status::Valid));
+                self.0.len() - 1
+            });
+            let tracked = &mut self.0[index];
+            let before = tracked.status;
+            tracked.update(invited, clock);
+            review.has_changed |= tracked.status != before;
+            review.has_resumed |= tracked.status == Status::Valid && before != Status::Valid;
+            review.next = review.next.into_iter().chain(tracked.time_left(clock.steady)).min();
+        }
+        review
+    }
+}
+
+impl Tracked {
+    fn new(invitation: u32, expires: u32, status: Status) -> Self {
+        Tracked { invitation, expires, status, lifetime_end: None, confirmed_end: None, expected_end: None }
+    }
+
+    fn update(&mut self, invited: &Invited, clock: ClockReading) {
+        if invited.expires > self.expires {
+            // An owner has signed a later end.
+            *self = Tracked::new(self.invitation, invited.expires, Status::Valid);
+        }
+        self.expires = invited.expires;
+        if self.status == Status::Ended || self.expires == 0 {
+            return;
+        }
+        let lifetime = Lifetime::new(invited.lifetime.into()).unwrap_or_default().seconds();
+        let lifetime = Duration::from_secs(lifetime.into());
+        let end = Timestamp::from_ms(u64::from(self.expires) * 1000);
+        let end_by_clock = clock.steady + end.ms().cast_signed() - clock.time.ms().cast_signed();
+        self.lifetime_end.get_or_insert(clock.steady + millis(lifetime));
+        if clock.is_confirmed {
+            self.confirmed_end = Some(end_by_clock);
+        }
+        let has_passed = |deadline: Option<Steady>| deadline.is_some_and(|deadline| deadline <= clock.steady);
+        let has_run_out = clock.time >= end && has_passed(self.expected_end);
+        self.status = if has_run_out || has_passed(self.lifetime_end) || has_passed(self.confirmed_end) {
+            Status::Ended
+        } else if clock.is_confirmed || (end.back(lifetime)..end).contains(&clock.latest) {
+            Status::Valid
+        } else if clock.latest >= end {
+            Status::Suspended
+        } else {
+            // The clock shows a time before the invitation was made, so it is wrong and decides nothing.
+            self.status
+        };
+        self.expected_end = (self.status == Status::Valid).then_some(end_by_clock);
+    }
+
+    fn time_left(&self, now: Steady) -> Option<Duration> {
+        if self.status == Status::Ended {
+            return None;
+        }
+        let end = [self.lifetime_end, self.confirmed_end, self.expected_end].into_iter().flatten().min()?;
+        Some(Duration::from_millis((end - now).max(1).cast_unsigned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MADE: u64 = 1_800_000_000;
+    const LIFETIME: u64 = 3600;
+    const END: u64 = MADE + LIFETIME;
+    const YEAR: u64 = 365 * 24 * 3600;
+
+    /// Seconds since the node's start, seconds on its system clock, whether that clock is confirmed, and whether the invitation
+    /// has to count as expired then.
+    type Step = (i64, u64, bool, bool);
+
+    fn state(expires: u64) -> State {
+        let invited = Invited {
+            sign: vec![0; 32],
+            expires: expires as u32,
+            lifetime: LIFETIME as u32,
+            is_ephemeral: true,
+            ..Invited::default()
+        };
+        State { invitations: vec![invited], ..State::default() }
+    }
+
+    fn reading(uptime: i64, seconds: u64, is_confirmed: bool) -> ClockReading {
+        let time = Timestamp::from_ms(seconds * 1000);
+        ClockReading { time, latest: time, is_confirmed, steady: uptime * 1000 }
+    }
+
+    /// Plays the runs of a node, which keeps only its file from one run to the next.
+    #[track_caller]
+    fn play(runs: &[&[Step]]) -> Expiries {
+        let mut expiries = Expiries::default();
+        for steps in runs {
+            expiries = Expiries::decode(&expiries.encode());
+            for &(uptime, seconds, is_confirmed, has_expired) in *steps {
+                expiries.review(&state(END), reading(uptime, seconds, is_confirmed));
+                assert_eq!(expiries.has_expired(0), Some(has_expired), "after {uptime} s, at {seconds}");
+            }
+        }
+        expiries
+    }
+
+    #[test]
+    fn no_clock_and_no_restart_revives_an_invitation_that_has_run_out() {
+        for is_confirmed in [false, true] {
+            play(&[
+                &[
+                    (0, END - 9, is_confirmed, false),
+                    (9, END, is_confirmed, true),
+                    (10, END - 60, true, true),
+                ],
+                &[(0, 0, false, true), (1, END - 60, true, true)],
+            ]);
+        }
+    }
+
+    #[test]
+    fn a_clock_that_steps_back_before_the_end_does_not_postpone_it() {
+        play(&[&[(0, END - 9, true, false), (1, MADE, false, false), (9, MADE + 8, false, true)]]);
+    }
+
+    #[test]
+    fn a_clock_that_is_unset_or_slow_admits_for_one_lifetime() {
+        for start in [0, MADE - YEAR] {
+            play(&[&[
+                (0, start, false, false),
+                (3599, start + 3599, false, false),
+                (3600, start + 3600, false, true),
+            ]]);
+        }
+    }
+
+    #[test]
+    fn a_clock_that_jumps_ahead_suspends_the_invitation_until_it_is_corrected() {
+        play(&[
+            &[(0, MADE, true, false), (1, MADE + YEAR, false, true), (2, MADE + 2, false, false)],
+            &[(0, MADE + YEAR, false, true)],
+            &[(0, 0, false, true), (1, MADE + 60, false, false)],
+        ]);
+    }
+
+    #[test]
+    fn a_later_end_that_an_owner_has_signed_counts() {
+        let mut expiries = play(&[&[(0, END, true, true)]]);
+        let review = expiries.review(&state(END + 60), reading(1, END + 1, true));
+        assert!(review.has_resumed && !expiries.has_any_expired());
+        assert_eq!(review.next, Some(Duration::from_secs(59)));
+    }
+}
