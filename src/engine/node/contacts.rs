@@ -140,6 +140,18 @@ impl Node {
                     Grantee::Room(room) if !self.rooms.membership().is_private(room) => {
                         return Err(Refusal::NotPrivate(room.clone()));
                     }
+                    Grantee::Room(room)
+                        if self.rooms.membership().is_kept(room)
+                            || self.rooms.membership().leaf(room).is_some() =>
+                    {
+                        return Err(Refusal::Contact(format!(
+                            "this node does not know the members of '{room}', since it is only a keeper or a leaf there; give \
+                             the permission to a contact or a peer ID"
+                        )));
+                    }
+                    _ if rights.contains(&Right::Files) && !features::TRANSFERS.is_built => {
+                        return Err(Refusal::NotBuilt(features::TRANSFERS.noun));
+                    }
                     _ => self.paired.grant_named(&grantee, &rights, &namings)?,
                 }
                 self.review_named_rights();
@@ -162,10 +174,25 @@ impl Node {
                     self.change_rights();
                     self.transfers.with(|transfers| transfers.cancel(&grantee, false, &self.rooms));
                 }
+                self.check_withdrawn(&word, &grantee, &rights)?;
                 grantee
             }
         };
         Ok(vec![self.holder(grantee)])
+    }
+
+    /// Fails if the configuration still gives a grantee one of the `withdrawn` permissions. An empty list means all of them.
+    fn check_withdrawn(&self, word: &str, grantee: &Grantee, withdrawn: &[Right]) -> Result<(), Refusal> {
+        let is_meant = |right: Right| withdrawn.is_empty() || withdrawn.contains(&right);
+        let mut remaining = self.holder(grantee.clone()).configured;
+        remaining.retain(|right| right.parse().is_ok_and(is_meant));
+        if remaining.is_empty() {
+            return Ok(());
+        }
+        Err(Refusal::Contact(format!(
+            "the configuration still allows '{word}' to use {}; take that out of it, and run 'warren reload'",
+            remaining.join(", ")
+        )))
     }
 
     /// Ends all that is open with a contact. Returns it if the configuration has its peer ID, and so still gives it a right.

@@ -213,6 +213,18 @@ impl Amendment<'_> {
         }
     }
 
+    /// Names a device as [`Self::name`] does, but never replaces the device's part of `name`. Returns whether the device has the
+    /// name now.
+    pub(crate) fn rename(&mut self, peer: &PeerId, name: &RosterName, nick: Option<Nick>) -> bool {
+        let bytes = peer.to_bytes();
+        let is_taken = |other: &Member| other.peer != bytes && name.looks_like(&other.name);
+        if self.state.present(peer).is_none() || self.state.all_present().any(is_taken) {
+            return false;
+        }
+        self.name(peer, name, nick);
+        self.state.present(peer).is_some_and(|member| member.named == self.time.bits())
+    }
+
     /// Gives the room its first recovery code, or replaces the `present` one.
     pub(in crate::engine::rooms::private) fn set_code(
         &mut self,

@@ -162,12 +162,27 @@ impl Membership {
 impl RosterEditor<'_> {
     pub(crate) fn rename(&mut self, room: &Room, peer: &PeerId, name: &RosterName) -> Result<(), Refusal> {
         let roster = self.membership.roster(room, self.clocks)?;
-        let nick = &present(&roster, peer)?.nick;
+        let device = present(&roster, peer)?;
+        if device.is_ephemeral {
+            self.membership.privacy.keys.owned(room)?;
+            return Err(Refusal::Private(format!(
+                "{peer} is an ephemeral member, which has no entry in the roster that could hold the name '{name}'; name all \
+                 holders of an invitation with 'warren invite --ephemeral --as NAME', or invite it as a lasting member"
+            )));
+        }
         self.membership.check_name(room, name, Some(peer))?;
+        let mut is_named = false;
         self.membership.privacy.keys.edit(room, self.clocks.tick(), &mut |amendment| {
-            amendment.name(peer, name, nick.clone());
+            is_named = amendment.rename(peer, name, device.nick.clone());
             Ok(())
-        })
+        })?;
+        if is_named {
+            return Ok(());
+        }
+        Err(Refusal::Private(format!(
+            "{peer} was not named '{name}', since another device has just got that name or its place in the room; see \
+             'warren members {room}'"
+        )))
     }
 
     /// Removes a member of a private room.
@@ -237,6 +252,7 @@ impl RosterEditor<'_> {
         code: &RecoveryCode,
         devices: [&[PeerId]; 2],
     ) -> Result<Roster, Refusal> {
+        check_kept(&self.membership.roster(room, self.clocks)?, devices[1])?;
         let mut roster =
             self.membership.privacy.keys.roster_after_recovery(room, code, devices, self.clocks.tick())?;
         self.membership.add_presence(&mut roster);
@@ -265,6 +281,7 @@ impl RosterEditor<'_> {
         {
             return Err(Refusal::NotAMember(*wrong));
         }
+        check_kept(&roster, keep)?;
         check_versions(&roster, remove, is_forced)?;
         self.membership.privacy.keys.recover(room, code, [remove, keep], renews_code, self.clocks.tick())
     }
@@ -273,6 +290,17 @@ impl RosterEditor<'_> {
 fn present<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
     let is_it = |device: &&Device| device.peer == *peer && !device.is_removed && device.role != Role::Keeper;
     roster.devices.iter().find(is_it).ok_or(Refusal::NotAMember(*peer))
+}
+
+/// Fails if a recovery is asked to keep an ephemeral member, whose invitation every recovery closes.
+fn check_kept(roster: &Roster, kept: &[PeerId]) -> Result<(), Refusal> {
+    match roster.devices.iter().find(|device| device.is_ephemeral && kept.contains(&device.peer)) {
+        Some(Device { peer, .. }) => Err(Refusal::Private(format!(
+            "{peer} is an ephemeral member, which a recovery cannot keep; leave it out of --keep, and give it a new invitation \
+             afterwards"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Fails if remaining devices are too old to follow a new owners' key, unless the change `is_forced`.
