@@ -7,11 +7,7 @@
 mod ages;
 mod clients;
 mod clocks;
-#[cfg(feature = "private")]
-mod ephemeral;
 mod examples;
-#[cfg(feature = "private")]
-mod forks;
 mod gaps;
 #[cfg(feature = "history")]
 mod holes;
@@ -25,6 +21,8 @@ mod overtaking;
 mod parts;
 mod pipe;
 mod presence;
+#[cfg(feature = "private")]
+mod private_rooms;
 mod promise;
 #[cfg(all(feature = "history", feature = "terminal"))]
 mod receipts;

@@ -93,7 +93,7 @@ pub(super) struct Link {
     /// How many faults cut it.
     pub(super) cuts: usize,
     /// When a dial succeeds.
-    dial: Option<Instant>,
+    pub(super) dial: Option<Instant>,
 }
 
 struct Connection {
@@ -295,23 +295,6 @@ impl Network {
         self.machines[at].node.in_rooms(|rooms, cx| rooms.join_room(room(), cx)).expect("a room");
     }
 
-    /// Adds a machine that joins by an invitation, and is linked to `host`. Returns its index.
-    #[cfg(feature = "private")]
-    pub(super) fn add_guest(
-        &mut self,
-        mut machine: Machine,
-        secret: &crate::base::model::Secret,
-        host: usize,
-    ) -> usize {
-        let at = self.machines.len();
-        machine.node.set_clocks(machine.wall(self.elapsed()), self.now);
-        machine.node.in_rooms(|rooms, cx| rooms.accept_secret(&room(), secret, cx)).expect("an invitation");
-        machine.join();
-        self.machines.push(machine);
-        self.links.push(Link { ends: [host, at], delay: TICK, rate: FAST, cuts: 0, dial: None });
-        at
-    }
-
     fn invitation(&mut self) -> crate::base::model::Secret {
         let role = Some(crate::base::model::Role::Member);
         let secret = self.machines[0].node.in_rooms(|rooms, cx| rooms.invite_to(&room(), role, cx));
@@ -475,7 +458,7 @@ impl Machine {
         self.crashes.extend(0..=self.run);
     }
 
-    fn wall(&self, elapsed: Duration) -> SystemTime {
+    pub(super) fn wall(&self, elapsed: Duration) -> SystemTime {
         let (right, error) = (wall(elapsed + self.skew), Duration::from_secs(self.error.unsigned_abs()));
         match self.error {
             _ if self.has_lost_time => SystemTime::UNIX_EPOCH + elapsed,
@@ -484,7 +467,7 @@ impl Machine {
         }
     }
 
-    fn join(&mut self) {
+    pub(super) fn join(&mut self) {
         self.node.in_rooms(|rooms, cx| rooms.join_room(room(), cx)).expect("a room");
         self.listener = Reader::listen(&self.node, LISTENER_BYTES);
         self.follower.follow(&mut self.node);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::network::{Machine, Network, room};
+use super::network::{FAST, Link, Machine, Network, TICK, room};
 use crate::{
     base::model::{Role, Secret, invitation::terms::Terms},
     engine::settings::Grantee,
@@ -33,8 +33,20 @@ fn invite(network: &mut Network, lifetime: &str) -> Secret {
     secret.expect("it is the owner").expect("a private room")
 }
 
+/// Adds a machine that joins by an invitation, and is linked to the member. Returns its index.
+fn add_guest(network: &mut Network, mut machine: Machine, secret: &Secret) -> usize {
+    let at = network.machines.len();
+    machine.node.set_clocks(machine.wall(network.elapsed()), network.now);
+    machine.node.in_rooms(|rooms, cx| rooms.accept_secret(&room(), secret, cx)).expect("an invitation");
+    machine.join();
+    network.machines.push(machine);
+    network.links.push(Link { ends: [MEMBER, at], delay: TICK, rate: FAST, cuts: 0, dial: None });
+    at
+}
+
 fn add_pod(network: &mut Network, secret: &Secret) -> usize {
-    let pod = network.add_guest(Machine::new(1 << 20, network.now), secret, MEMBER);
+    let machine = Machine::new(1 << 20, network.now);
+    let pod = add_guest(network, machine, secret);
     network.run(30 * SECOND);
     pod
 }
@@ -89,7 +101,7 @@ fn a_new_pod_with_a_slow_clock_gets_no_history_by_an_expired_invitation() {
     network.run(15 * SECOND);
     let mut late = Machine::new(1 << 20, network.now);
     late.has_lost_time = true;
-    let late = network.add_guest(late, &short, MEMBER);
+    let late = add_guest(&mut network, late, &short);
     network.run(30 * SECOND);
     assert_eq!(standing(&network, late), [false; 4]);
     assert!(network.machines[late].follower.lines_of(MEMBER).is_empty());

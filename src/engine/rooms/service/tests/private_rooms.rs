@@ -1,0 +1,6 @@
+//! The tests that need private rooms.
+
+mod ephemeral;
+mod forks;
+
+use super::network;
