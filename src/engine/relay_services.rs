@@ -50,7 +50,7 @@ impl RelayServices {
     pub(crate) fn new(streams: &Streams, is_relay: bool) -> Self {
         RelayServices {
             point: RendezvousPoint::new(fastrand::u32(..)),
-            rendezvous: Responder::new(streams, rendezvous::PROTOCOL, is_relay),
+            rendezvous: Responder::new(streams, rendezvous::PROTOCOL, is_relay).keeping_streams(streams),
             dial_backs: Responder::new(streams, v1::PROTOCOL, is_relay),
             refused_dials: 0,
             reviewed: Refusals::default(),

@@ -105,6 +105,8 @@ mod reboot;
 mod relaying;
 #[cfg(feature = "default")]
 mod remembering;
+#[cfg(feature = "default")]
+mod rendezvous;
 mod repl;
 #[cfg(feature = "default")]
 mod retained;
