@@ -9,6 +9,7 @@ pub(crate) mod connections;
 pub(crate) mod discovery;
 #[cfg(any(feature = "dns", feature = "mdns"))]
 pub(crate) mod dns;
+pub(crate) mod external_names;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 pub(crate) mod gossip;

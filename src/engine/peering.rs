@@ -38,7 +38,9 @@ use crate::{
         introduction::Introduction,
         protocols::Streams,
         relay,
+        resolved::Resolution,
         scope::{self, Networks, Prefix, peer_of},
+        server_name::ServerName,
         transport::{egress, tcp},
     },
 };
@@ -359,6 +361,7 @@ impl Connections {
                 }
             }
             RoomEvent::Addresses(room, peer, addrs) => {
+                let addrs = addrs.into_iter().map(|addr| self.table.without_relay_name(addr));
                 self.book.learn(peer, addrs, Source::Member, now);
                 self.hurry_lease(&peer);
                 self.add_candidate(&room, peer, rooms, network, now);
@@ -412,6 +415,7 @@ impl Connections {
         // The swarm refuses connections beyond those that the table has room for.
         let connection = Connection {
             addr: addr.clone(),
+            resolution: None,
             boot_id: None,
             is_identified: false,
             is_alive: true,
@@ -420,7 +424,7 @@ impl Connections {
         let _ = entry.connections.insert(id, connection);
         entry.latest = now;
         entry.is_wanted |= is_wanted;
-        if !is_inbound {
+        if !is_inbound && !entry.dialled.as_ref().is_some_and(is_direct_name) {
             entry.dialled = Some(addr.clone());
         }
         // One of the two ends decides, or each might close the connection that the other one keeps.
@@ -441,6 +445,24 @@ impl Connections {
             (_, true) => Change::Direct,
             (true, false) => Change::None,
             (false, false) => Change::Connected,
+        }
+    }
+
+    /// The connection that was just passed to [`Self::on_established`] was dialled by name. The book keeps the name, too.
+    pub(crate) fn on_resolved(
+        &mut self,
+        peer: PeerId,
+        id: ConnectionId,
+        resolution: Resolution,
+        now: Instant,
+    ) {
+        let Some(entry) = self.table.peers.get_mut(&peer) else { return };
+        self.book.connected(peer, Some(&resolution.named), now);
+        if is_direct_name(&resolution.named) {
+            entry.dialled = Some(resolution.named.clone());
+        }
+        if let Some(connection) = entry.connections.get_mut(&id) {
+            connection.resolution = Some(Box::new(resolution));
         }
     }
 
@@ -540,7 +562,10 @@ impl Connections {
         entry.agent = Some(info.agent_version.chars().take(64).collect());
         entry.is_relay = info.protocols.contains(&relay::HOP);
         entry.recalls = info.protocols.contains(&history::service::PROTOCOL);
-        self.book.learn(peer, info.listen_addrs.iter().cloned(), Source::Identify, now);
+        let by_name = info.listen_addrs.iter().find(|addr| is_direct_name(addr) && scope::is_quic(addr));
+        entry.named_quic_port = by_name.and_then(ServerName::at).map(|server| server.port);
+        let addrs = info.listen_addrs.iter().map(|addr| self.table.without_relay_name(addr.clone()));
+        self.book.learn(peer, addrs, Source::Identify, now);
         self.find_same_key(peer);
     }
 
@@ -566,6 +591,10 @@ impl Connections {
     fn schedule_dials(&mut self, now: Instant) {
         self.due = (!self.is_static).then_some(now);
     }
+}
+
+fn is_direct_name(addr: &Multiaddr) -> bool {
+    scope::has_name(addr) && !scope::is_circuit(addr)
 }
 
 /// Whether a room has more neighbours than it needs.

@@ -249,6 +249,30 @@ pub fn is_transport_address(addr: &Multiaddr) -> bool {
     Shape::read(addr).is_some_and(|shape| kind(shape.target.ip) != AddressKind::Unusable)
 }
 
+/// Whether an address begins with a DNS name.
+pub(crate) fn has_name(addr: &Multiaddr) -> bool {
+    use Protocol::{Dns, Dns4, Dns6, Dnsaddr};
+    matches!(addr.iter().next(), Some(Dns(_) | Dns4(_) | Dns6(_) | Dnsaddr(_)))
+}
+
+/// Whether an address has a well-formed name where [`is_transport_address`] requires an IP address.
+pub(crate) fn is_named_transport_address(addr: &Multiaddr) -> bool {
+    let any_host = Multiaddr::from(Ipv4Addr::LOCALHOST);
+    let (name, resolved) = match addr.iter().next() {
+        Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)) => (name, any_host),
+        Some(Protocol::Dnsaddr(name)) => (name, any_host.with(Protocol::Tcp(1))),
+        _ => return false,
+    };
+    !name.is_empty()
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
+        && is_transport_address(&addr.iter().skip(1).fold(resolved, Multiaddr::with))
+}
+
+/// Appends `/p2p-circuit` and what follows it in `circuit` to another address of the relay.
+pub(crate) fn with_circuit_of(relay: Multiaddr, circuit: &Multiaddr) -> Multiaddr {
+    circuit.iter().skip_while(|part| *part != Protocol::P2pCircuit).fold(relay, Multiaddr::with)
+}
+
 /// Whether an address refers to the same machine everywhere.
 pub fn is_public(ip: IpAddr) -> bool {
     kind(ip.to_canonical()) == AddressKind::Public

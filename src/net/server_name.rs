@@ -45,6 +45,21 @@ impl ServerName {
             _ => None,
         }
     }
+
+    /// Like [`Self::at`], and also for a `/dnsaddr`. Only its records have the ports, so the whole address is kept as the host.
+    pub(crate) fn of_relay(addr: &Multiaddr) -> Option<Self> {
+        match addr.iter().next()? {
+            Protocol::Dnsaddr(_) if !scope::is_circuit(addr) => {
+                Some(ServerName { host: addr.to_string(), port: 0 })
+            }
+            _ => Self::at(addr),
+        }
+    }
+
+    /// The `/dnsaddr` that was given to [`Self::of_relay`].
+    pub(crate) fn dnsaddr(&self) -> Option<Multiaddr> {
+        if self.host.starts_with('/') { self.host.parse().ok() } else { None }
+    }
 }
 
 impl FromStr for ServerName {
@@ -54,7 +69,11 @@ impl FromStr for ServerName {
         let bad_host = || NameError::Host(text.into());
         let plain = spelling::bare(text);
         if plain.starts_with('/') {
-            return spelling::multiaddr(text).ok().as_ref().and_then(ServerName::at).ok_or_else(bad_host);
+            return spelling::multiaddr(text)
+                .ok()
+                .as_ref()
+                .and_then(ServerName::of_relay)
+                .ok_or_else(bad_host);
         }
         // The URI of RFC 7064, unless the host is called so.
         let named = plain.strip_prefix("stun:").filter(|rest| rest.contains('.') && !rest.starts_with('/'));
@@ -74,6 +93,9 @@ impl FromStr for ServerName {
 
 impl fmt::Display for ServerName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(addr) = self.dnsaddr() {
+            return write!(f, "{addr}");
+        }
         match self.host.contains(':') {
             true => write!(f, "[{}]:{}", self.host, self.port),
             false => write!(f, "{}:{}", self.host, self.port),
@@ -97,6 +119,7 @@ mod tests {
             ("[2001:db8::1]:99", "[2001:db8::1]:99"),
             ("/ip6/2001:db8::1/udp/99/quic-v1", "[2001:db8::1]:99"),
             ("/dns4/relay.example.org/tcp/4001", "relay.example.org:4001"),
+            ("/dnsaddr/relay.example.org", "/dnsaddr/relay.example.org"),
         ] {
             let name: ServerName = text.parse().expect(text);
             assert_eq!(name.to_string(), shown);

@@ -207,12 +207,13 @@ pub(crate) fn build_for(
     is_metered: bool,
     outbound: &Outbound,
 ) -> Result<Built, BuildError> {
-    let (relayed, circuits) = circuit::new(key.public().to_peer_id());
+    let local = key.public().to_peer_id();
+    let (relayed, circuits) = circuit::new(local);
     let unread = UNREAD_BYTES.min(memory::budget() / memory::limits::UNREAD_PART);
     let (mut stack, driver, side) = stack(key, transports, Some(relayed), unread, is_metered, outbound)?;
     let traffic = stack.traffic.insert(traffic::Traffic::default()).clone();
     let (handshakes, budget) = (stack.handshakes.clone(), Arc::clone(&stack.budget));
-    let transport = with_quic::prefer(dns::Transport::system(stack, circuits.resolved_names())).boxed();
+    let transport = with_quic::prefer(dns::for_node(stack, circuits.resolved_names(), local)).boxed();
     Ok(Built { transport, driver, circuits, side, handshakes, traffic, budget })
 }
 

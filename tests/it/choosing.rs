@@ -99,7 +99,7 @@ fn a_shell_says_that_an_invitation_is_local_and_asks_only_at_a_terminal() {
     shell.press("n\r");
     shell.shows("works in this network only");
     assert!(!ada.done("mainline", &[]).has("unasked"));
-    let mut open = node(&["--external", "/dns4/home.example.net/tcp/4001"]);
+    let mut open = node(&["--external", "/dns4/home.invalid/tcp/4001"]);
     assert!(!open.done("invite", &[]).has("localOnly"));
 }
 

@@ -179,6 +179,22 @@ fn a_mailbox_hands_over_what_it_cannot_read_when_the_sender_is_gone() {
     until_problem(&mut Node::start("cy", &["--mailbox", &pi.addr]), "--mailbox-for");
 }
 
+#[cfg(feature = "dns")]
+#[test]
+fn a_sender_reaches_a_mailbox_that_its_owner_knows_by_name() {
+    let [adas, bobs, pis] = ["ada", "bob", "pi"].map(Home::new);
+    let owner = bobs.start(&[]).peer.clone();
+    let pi = pis.start(&["--room", "shed", "--mailbox-for", &owner]);
+    let named = pi.addr.replace("/ip4/127.0.0.1/", "/dns4/localhost/");
+    let mut bob = bobs.start(&["--mailbox", &named]);
+    bob.event_of("peer_connected", &pi.peer);
+    let mut ada = adas.start(&["--bootstrap", &bob.addr]);
+    until_named(&mut ada, "bob");
+    drop(bob);
+    write(&mut ada, "bob", "under the pot");
+    until_state(&mut ada, "under the pot", "held");
+}
+
 #[test]
 fn a_mailbox_takes_a_share_from_peers_with_the_token_of_an_owner() {
     let bob = Keypair::generate_secp256k1();

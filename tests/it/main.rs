@@ -41,6 +41,8 @@ mod control;
 mod cursors;
 mod dead_link;
 mod discovery;
+#[cfg(feature = "default")]
+mod dns_names;
 mod docs;
 #[cfg(feature = "default")]
 mod editing;

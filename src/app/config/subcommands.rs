@@ -68,11 +68,13 @@ impl NatConfig {
     /// `warren nat`.
     pub(crate) fn check(options: cli::Nat) -> Result<Self, ConfigError> {
         let mut servers = stun_servers(&options.stun_server)?;
-        let can_be_asked = |addr: &Multiaddr| match ServerName::at(addr) {
+        let can_be_asked = |addr: &Multiaddr| match ServerName::of_relay(addr) {
             Some(_) => Ok(()),
             None => Err("only a relay at an IP address or a name, and at a port, can be asked"),
         };
-        servers.extend(addresses("relay", &options.relay, &can_be_asked)?.iter().filter_map(ServerName::at));
+        servers.extend(
+            addresses("relay", &options.relay, &can_be_asked)?.iter().filter_map(ServerName::of_relay),
+        );
         at_most("stun-server", servers.len(), limits::STUN_SERVER_NAMES)?;
         let port = match &options.udp_port {
             Some(value) => number("udp-port", value, 1, u16::MAX.into())? as u16,

@@ -129,7 +129,7 @@ impl ConnectionTable {
         let info = |(peer, entry): (&PeerId, &ConnectedPeer)| PeerInfo {
             peer: *peer,
             nick: nick(peer),
-            addrs: entry.addresses().cloned().collect(),
+            addrs: entry.connections.values().map(|connection| connection.given_addr().clone()).collect(),
             inbound: entry.inbound,
             is_relayed: entry.is_relayed(),
             rtt: entry.rtt,

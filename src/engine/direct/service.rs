@@ -36,7 +36,10 @@ use crate::{
         },
         settings::MailConfig,
     },
-    net::protocols::{Caller, Protocol, StreamEvent, Streams},
+    net::{
+        protocols::{Caller, Protocol, StreamEvent, Streams},
+        resolved::Resolution,
+    },
 };
 
 pub(crate) struct Mail {
@@ -138,6 +141,17 @@ impl Mail {
             protocol: Protocol::new(streams, wire::PROTOCOL, limits::MAIL_EXCHANGES, !config.is_off),
             streams: streams.clone(),
             event_bus: event_bus.clone(),
+        }
+    }
+
+    /// A dial by name has connected. If it was that of the mailbox, the card gets the IP address: senders look up no name that a
+    /// peer reports.
+    pub(crate) fn on_resolved(&self, resolution: &Resolution, rooms: &mut Rooms, now: Instant) {
+        if self.config.mailbox.as_ref() == Some(&resolution.named)
+            && let Some(card) = Card::new(&self.key, &resolution.answered)
+        {
+            rooms.set_card(card.encode_to_vec());
+            rooms.membership_mut().announce_soon(now);
         }
     }
 

@@ -15,6 +15,7 @@ use crate::{
     engine::settings::Config,
     net::{
         connections::{admission::Admission, table::AGENT, upkeep},
+        external_names::ExternalNames,
         gossip,
         protocols::streams,
         relay::{self, limits},
@@ -53,7 +54,7 @@ impl Behaviour {
         key: &Keypair,
         config: &Config,
         relay_client: relay::client::Behaviour,
-        streams: streams::Behaviour,
+        mut streams: streams::Behaviour,
         handshakes: Handshakes,
     ) -> Self {
         // The number changes with each start, so that peers notice a restart: see `mesh::Router::on_program`.
@@ -66,10 +67,13 @@ impl Behaviour {
         admission.set_access(super::settings::access(config));
         let mut mesh = gossip::Behaviour::new(config.plain).with_mesh_sizes(config.mesh_sizes);
         mesh.set_metered(config.is_metered);
+        let mut upkeep = upkeep::Behaviour::new(&key.public(), &agent, handshakes);
+        upkeep.set_names(ExternalNames::new(&config.external), relay_client.resolved_names());
+        streams.set_resolved_names(relay_client.resolved_names());
         Self {
             admission,
             mesh,
-            upkeep: upkeep::Behaviour::new(&key.public(), &agent, handshakes),
+            upkeep,
             relay_client,
             streams,
             #[cfg(feature = "relay-server")]

@@ -203,7 +203,7 @@ impl Dht {
         now: Instant,
     ) {
         let serves = self.is_on && info.protocols.contains(&kademlia::protocol(self.kademlia.dht));
-        let dialled = connections.table.dialled(&peer);
+        let dialled = connections.table.reached(&peer);
         let (kademlia, mut wires) = Wires::of(self, rooms, swarm, &mut connections.book);
         kademlia.on_identified(peer, serves.then_some(&info.listen_addrs), dialled, &mut wires, now);
     }

@@ -175,8 +175,7 @@ impl Node {
         }
         let was_relayed = self.connections.table.is_relayed(&peer);
         let is_requested = is_inbound && self.traversal.autonat.on_inbound(peer, &addr);
-        let established = Established { peer, id, addr: addr.clone(), is_inbound };
-        let change = self.connections.on_established(established, &self.rooms, &mut self.swarm, now);
+        let change = self.add_connection(Established { peer, id, addr: addr.clone(), is_inbound }, now);
         let is_relayed = scope::is_circuit(&addr);
         let is_punched = if features::MAINLINE.is_built {
             self.forget_punched(peer, &addr, was_relayed)
@@ -218,6 +217,25 @@ impl Node {
             }
             Change::None => {}
         }
+    }
+
+    /// Enters a connection into the table. One that was dialled by name is entered with the IP address that answered, so that
+    /// no subsystem has to tell the two apart.
+    fn add_connection(&mut self, mut established: Established, now: Instant) -> Change {
+        let Established { peer, id, .. } = established;
+        let resolution =
+            self.swarm.behaviour().relay_client.resolved_names().resolution(&established.addr, peer);
+        if let Some(resolution) = &resolution {
+            established.addr = resolution.answered.clone();
+        }
+        let change = self.connections.on_established(established, &self.rooms, &mut self.swarm, now);
+        if features::DNS.is_built
+            && let Some(resolution) = resolution
+        {
+            self.mail.with(|mail| mail.on_resolved(&resolution, &mut self.rooms, now));
+            self.connections.on_resolved(peer, id, resolution, now);
+        }
+        change
     }
 
     /// Ends an approach, and returns whether the connection took a punched path. The address book forgets such a path if
@@ -306,6 +324,8 @@ impl Node {
         self.dht.on_identified(peer, info, &self.rooms, &mut self.swarm, &mut self.connections, now);
         if info.protocols.contains(&relay::HOP) {
             self.on_relay_found(peer, id, info);
+            // It may just have said where it has QUIC.
+            self.ask_peers_for_stun();
         }
     }
 
@@ -513,8 +533,16 @@ impl Node {
         }
     }
 
-    /// The addresses to announce, the best first.
+    /// The addresses for users and their invitations, the best first. The names of `--external` stand for their IP addresses.
     pub(super) fn advertised(&mut self) -> Vec<Multiaddr> {
+        let mut addrs = self.announced();
+        let names = &self.swarm.behaviour().upkeep.external_names;
+        addrs.retain(|addr| !names.has(addr) || self.swarm.listeners().any(|listener| listener == addr));
+        addrs
+    }
+
+    /// The addresses to announce to peers, the best first.
+    pub(super) fn announced(&mut self) -> Vec<Multiaddr> {
         let mut addrs = Vec::new();
         self.traverse(&mut |traversal, view, _, _| addrs = traversal.advertised(view));
         addrs.truncate(limits::PRESENCE_ADDRESSES);
@@ -536,7 +564,8 @@ impl Node {
             let addrs = connections.book.addresses(peer).map(|(addr, _)| addr);
             addrs.filter(move |addr| scope::ip_of(addr) == Some(ip))
         });
-        traversal.stun.ask_peers(connected.chain(&by_ipv4).chain(told));
+        let by_name = connections.table.quic_by_name(is_helpful);
+        traversal.stun.ask_peers(connected.chain(&by_ipv4).chain(told).chain(&by_name));
     }
 
     /// A relay publishes its listen addresses: by running it, its operator says that peers can dial it there.

@@ -188,7 +188,7 @@ impl Node {
             _ => seen,
         };
         let is_dialable = self.is_dialable();
-        let mut addrs = self.advertised();
+        let mut addrs = self.announced();
         match nat.map(Nat::ip) {
             // The ports that the router forwards stay when its address changes.
             Some(ip) if is_dialable => {

@@ -18,7 +18,8 @@ impl Node {
     pub(super) fn on_relay_found(&mut self, peer: PeerId, id: ConnectionId, info: &Introduction) {
         let (behaviour, networks) = (self.swarm.behaviour_mut(), self.connections.book.networks());
         if features::HAS_BROWSERS {
-            behaviour.upkeep.browsers.on_relay(peer, &info.listen_addrs, networks);
+            let dialled = self.connections.table.dialled(&peer);
+            behaviour.upkeep.browsers.on_dialled_relay(peer, &info.listen_addrs, networks, dialled);
         }
         // Each `warren relay` attests, and no member does.
         let is_member = features::PRIVATE.is_built

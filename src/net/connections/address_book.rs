@@ -213,7 +213,6 @@ impl Book {
         let known = self.peers.get_or_insert(peer, KnownPeer::new(now));
         known.connected(now);
         if let Some(addr) = dialled.map(|addr| without_peer(addr.clone(), peer)) {
-            // Domain names are not stored: only the operator uses them, and names them again at every start.
             let keep = is_storable(&addr);
             known.reached(addr, keep, now);
         }
@@ -513,9 +512,11 @@ fn without_peer(mut addr: Multiaddr, peer: PeerId) -> Multiaddr {
     addr
 }
 
-/// Whether an address without its peer ID may be stored.
+/// Whether an address without its peer ID may be stored. Reports of names fail [`Networks::may_dial_peer`], so a stored name is
+/// one that the user has given, and at which this node has reached the peer.
 fn is_storable(addr: &Multiaddr) -> bool {
-    addr.len() <= ADDRESS_BYTES && names_no_other_peer(addr) && scope::is_transport_address(addr)
+    let is_usable = scope::is_transport_address(addr) || scope::is_named_transport_address(addr);
+    addr.len() <= ADDRESS_BYTES && names_no_other_peer(addr) && is_usable
 }
 
 /// Whether an address without its peer ID names no other peer.

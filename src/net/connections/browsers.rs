@@ -73,9 +73,22 @@ impl BrowserAddresses {
 
     /// A relay reports its addresses. A browser is sent only where this node would dial, too.
     pub fn on_relay(&mut self, relay: PeerId, addrs: &[Multiaddr], networks: &Networks) {
+        self.on_dialled_relay(relay, addrs, networks, None);
+    }
+
+    /// Like [`Self::on_relay`], and accepts the host name by which this node has `dialled` the relay.
+    pub(crate) fn on_dialled_relay(
+        &mut self,
+        relay: PeerId,
+        addrs: &[Multiaddr],
+        networks: &Networks,
+        dialled: Option<&Multiaddr>,
+    ) {
         self.forget(&relay);
+        let name = dialled.filter(|addr| !scope::is_circuit(addr)).and_then(name_of);
         let is_fit = |addr: &&Multiaddr| {
-            is_for_browsers(addr) && addr.len() <= ADDRESS_BYTES && networks.may_dial(&native(addr))
+            let is_allowed = networks.may_dial(&native(addr)) || name.is_some() && name_of(addr) == name;
+            is_for_browsers(addr) && addr.len() <= ADDRESS_BYTES && is_allowed
         };
         for addr in addrs.iter().filter(is_fit).take(limits::BROWSER_ADDRESSES) {
             self.relays.push((relay, addr.clone()));
@@ -96,7 +109,32 @@ impl BrowserAddresses {
     }
 }
 
+fn name_of(addr: &Multiaddr) -> Option<String> {
+    match addr.iter().next()? {
+        Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name) => Some(name.into_owned()),
+        _ => None,
+    }
+}
+
 /// The address of TCP or QUIC with which an address begins.
 fn native(addr: &Multiaddr) -> Multiaddr {
     addr.iter().take_while(|part| !is_browser_suffix(part) && !matches!(part, Protocol::P2p(_))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::addr;
+
+    #[test]
+    fn a_browser_is_sent_to_a_relay_only_by_the_name_that_this_node_has_dialled() {
+        let relay = PeerId::random();
+        let reported = ["relay", "other"].map(|host| addr(&format!("/dns4/{host}.example/tcp/443/wss")));
+        let dialled = addr("/dns4/relay.example/tcp/4001");
+        let mut browsers = BrowserAddresses::default();
+        browsers.on_dialled_relay(relay, &reported, &Networks::default(), Some(&dialled));
+        let named = reported[0].clone().with(Protocol::P2p(relay));
+        let expected = Vec::from_iter(features::HAS_BROWSERS.then_some(named));
+        assert_eq!(browsers.all(PeerId::random(), &|_| true), expected);
+    }
 }

@@ -18,9 +18,11 @@ use crate::{
     base::{features, flat::FlatSet},
     net::{
         CircuitLimit,
-        address::Host,
+        address::{Host, quic_multiaddr},
         limits::PENDING_OUTBOUND,
+        resolved::Resolution,
         scope::{self, is_for_browsers},
+        server_name::ServerName,
     },
 };
 
@@ -57,8 +59,10 @@ pub(crate) struct ConnectedPeer {
     pub(crate) is_relay: bool,
     /// What it has announced about them.
     pub(crate) circuit_limit: Option<CircuitLimit>,
-    /// The address of the latest successful dial.
+    /// The address of the latest successful dial. A direct one by name stays, since IP addresses may change.
     pub(crate) dialled: Option<Multiaddr>,
+    /// The port of a QUIC address that the peer has reported by name.
+    pub(crate) named_quic_port: Option<u16>,
     /// A frontend requested this connection.
     pub(crate) is_wanted: bool,
     pub(crate) rtt: Option<Duration>,
@@ -67,7 +71,10 @@ pub(crate) struct ConnectedPeer {
 
 /// One of the connections to a peer.
 pub(crate) struct Connection {
+    /// Has the IP address that answered, if the dial was by name.
     pub(crate) addr: Multiaddr,
+    /// The name that was dialled. Boxed, since few connections have one.
+    pub(crate) resolution: Option<Box<Resolution>>,
     /// The number of the run of the program at the other end, if that is a warren and has identified itself.
     pub(crate) boot_id: Option<u32>,
     /// The peer has identified itself over it. A connection that serves a single purpose, such as the dial-back of
@@ -170,6 +177,48 @@ impl ConnectionTable {
         self.peers.get(peer)?.dialled.as_ref()
     }
 
+    /// Like [`Self::dialled`], with the IP address that answered in place of a name.
+    pub(crate) fn reached(&self, peer: &PeerId) -> Option<&Multiaddr> {
+        let dialled = self.dialled(peer)?;
+        let mut connections = self.peers.get(peer)?.connections.values();
+        Some(connections.find(|one| one.given_addr() == dialled).map_or(dialled, |one| &one.addr))
+    }
+
+    /// Replaces the name in a reported circuit by the address at which this node has reached that relay. Reported names are
+    /// never looked up, and this one need not be.
+    pub(crate) fn without_relay_name(&self, addr: Multiaddr) -> Multiaddr {
+        if scope::has_name(&addr)
+            && let Some(relay) = scope::relay_of(&addr)
+            && let Some(reached) = self.reached(&relay).filter(|reached| !scope::is_circuit(reached))
+            && let Ok(reached) = reached.clone().with_p2p(relay)
+        {
+            return scope::with_circuit_of(reached, &addr);
+        }
+        addr
+    }
+
+    /// The QUIC addresses of selected peers that follow from names, and need no lookup: the port that a peer reports with a
+    /// name, at the IP address of its connection; and the other IP family of a name that this node has dialled.
+    pub(crate) fn quic_by_name(&self, is_selected: impl Fn(&PeerId) -> bool) -> Vec<Multiaddr> {
+        let mut addrs = Vec::new();
+        for (_, peer) in self.peers.iter().filter(|(peer, _)| is_selected(peer)) {
+            for connection in peer.connections.values() {
+                let Some(ip) = scope::ip_of(&connection.addr) else { continue };
+                let Some(ServerName { mut port, .. }) = ServerName::at(&connection.addr) else { continue };
+                if !scope::is_quic(&connection.addr)
+                    && let Some(reported) = peer.named_quic_port
+                {
+                    port = reported;
+                    addrs.push(quic_multiaddr((ip, port).into()));
+                }
+                if let Some(other) = connection.resolution.as_ref().and_then(|found| found.other_family) {
+                    addrs.push(quic_multiaddr((other, port).into()));
+                }
+            }
+        }
+        addrs
+    }
+
     /// All connected peers, for pruning. `worth` is called with each peer, and whether a frontend requested it.
     pub fn links(&self, worth: impl Fn(&PeerId, bool) -> PeerValue) -> Vec<Link> {
         let link = |(peer, link): (&PeerId, &ConnectedPeer)| Link {
@@ -196,6 +245,13 @@ impl ConnectionTable {
     }
 }
 
+impl Connection {
+    /// The address for users, which keeps the name that they gave.
+    pub(crate) fn given_addr(&self) -> &Multiaddr {
+        self.resolution.as_ref().map_or(&self.addr, |resolution| &resolution.named)
+    }
+}
+
 impl ConnectedPeer {
     pub(crate) fn new(inbound: bool, now: Instant) -> Self {
         ConnectedPeer {
@@ -207,6 +263,7 @@ impl ConnectedPeer {
             is_relay: false,
             circuit_limit: None,
             dialled: None,
+            named_quic_port: None,
             is_wanted: false,
             rtt: None,
             agent: None,
@@ -296,7 +353,14 @@ mod tests {
         for (id, (addr, boot_id, is_alive)) in connections.iter().enumerate() {
             let addr = addr.parse().expect("valid");
             let (boot_id, is_alive) = (*boot_id, *is_alive);
-            let connection = Connection { addr, boot_id, is_identified: true, is_alive, is_closing: false };
+            let connection = Connection {
+                addr,
+                resolution: None,
+                boot_id,
+                is_identified: true,
+                is_alive,
+                is_closing: false,
+            };
             assert!(peer.connections.insert(ConnectionId::new_unchecked(id), connection).is_ok());
         }
         peer
@@ -323,6 +387,28 @@ mod tests {
             "it has restarted"
         );
         assert!(peer(&[(TCP, Some(1), true), (QUIC, None, true)]).two_programs().is_none());
+    }
+
+    #[test]
+    fn a_relay_that_was_dialled_by_name_needs_no_further_lookup() {
+        use crate::tests::addr;
+
+        let named = addr("/dns/relay.example/tcp/1");
+        let mut entry = peer(&[(TCP, None, true)]);
+        entry.dialled = Some(named.clone());
+        entry.named_quic_port = Some(2);
+        let resolution = Resolution { named, answered: addr(TCP), other_family: "2001:db8::1".parse().ok() };
+        entry.connections.values_mut().next().expect("one").resolution = Some(Box::new(resolution));
+        let relay = PeerId::random();
+        let mut table = ConnectionTable::default();
+        table.peers.insert(relay, entry);
+
+        let servers = ["/ip4/203.0.113.1/udp/2/quic-v1", "/ip6/2001:db8::1/udp/2/quic-v1"];
+        assert_eq!(table.quic_by_name(|_| true), servers.map(addr));
+        let circuit = |host: &str, relay: PeerId| addr(&format!("{host}/p2p/{relay}/p2p-circuit"));
+        assert_eq!(table.without_relay_name(circuit("/dnsaddr/any.example", relay)), circuit(TCP, relay));
+        let unknown = circuit("/dnsaddr/any.example", PeerId::random());
+        assert_eq!(table.without_relay_name(unknown.clone()), unknown);
     }
 
     #[test]

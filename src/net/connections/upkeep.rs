@@ -40,10 +40,12 @@ use crate::{
     base::{features, logs, mutex::Mutex},
     net::{
         connections::containers::is_of_containers,
+        external_names::{Change, ExternalNames},
         introduction::Introduction,
         outward::OuterAddresses,
         own_addresses::OwnAddresses,
         protocols::preferred::Preferred,
+        resolved::ResolvedNames,
         scope::{Networks, is_circuit, is_for_browsers, is_quic},
         transport::handshakes::Handshakes,
     },
@@ -53,6 +55,9 @@ pub(crate) struct Behaviour {
     own: OwnAddresses,
     outer: OuterAddresses,
     pub(crate) browsers: BrowserAddresses,
+    pub(crate) external_names: ExternalNames,
+    /// For telling a peer that was dialled by name at which IP address it is seen.
+    resolved: ResolvedNames,
     /// The fields of this node's message that never change.
     name: Vec<u8>,
     shared: Shared,
@@ -103,6 +108,8 @@ impl Behaviour {
         let mut behaviour = Behaviour {
             own: OwnAddresses::new(usize::MAX, limits::IDENTIFY_ADDRESS_BYTES),
             browsers: BrowserAddresses::default(),
+            external_names: ExternalNames::default(),
+            resolved: ResolvedNames::default(),
             outer: OuterAddresses::default(),
             name,
             shared: Arc::new(Mutex::new(Facts { handshakes: handshakes.clone(), ..Facts::default() })),
@@ -114,6 +121,12 @@ impl Behaviour {
         };
         behaviour.on_addresses();
         behaviour
+    }
+
+    /// Sets the names of this node, and the record of its dials by name.
+    pub(crate) fn set_names(&mut self, own: ExternalNames, resolved: ResolvedNames) {
+        self.external_names = own;
+        self.resolved = resolved;
     }
 
     /// The networks of this machine.
@@ -221,6 +234,8 @@ impl NetworkBehaviour for Behaviour {
         _: Endpoint,
         _: PortUse,
     ) -> Result<Handler, ConnectionDenied> {
+        let answered = self.resolved.get(addr, peer);
+        let addr = answered.as_ref().unwrap_or(addr);
         let mut remote = addr.clone();
         if matches!(remote.iter().last(), Some(Protocol::P2p(_))) {
             remote.pop();
@@ -262,12 +277,20 @@ impl NetworkBehaviour for Behaviour {
         self.events.push_back(Event { peer, connection, news });
     }
 
-    fn poll(&mut self, _: &mut Context<'_>) -> Poll<ToSwarm<Event, Push>> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, Push>> {
         if let Some(event) = self.events.pop_front() {
             return Poll::Ready(ToSwarm::GenerateEvent(event));
         }
         if let Some(addr) = self.candidates.pop() {
             return Poll::Ready(ToSwarm::NewExternalAddrCandidate(addr));
+        }
+        if features::DNS.is_built
+            && let Poll::Ready(change) = self.external_names.poll(cx)
+        {
+            return Poll::Ready(match change {
+                Change::Publish(addr) => ToSwarm::ExternalAddrConfirmed(addr),
+                Change::Withdraw(addr) => ToSwarm::ExternalAddrExpired(addr),
+            });
         }
         while let Some(peer_id) = self.uninformed.pop() {
             if let Some(id) = self.connections.get(&peer_id) {

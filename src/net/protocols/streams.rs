@@ -35,7 +35,7 @@ use super::{
 };
 use crate::{
     base::{flat::FlatSet, logs, mutex::Mutex},
-    net::{limits, scope::Networks},
+    net::{limits, resolved::ResolvedNames, scope::Networks},
 };
 
 /// Where the result of a request goes.
@@ -165,13 +165,14 @@ pub(crate) struct Behaviour {
     requests: mpsc::Receiver<(StreamTarget, OpenStream)>,
     control: Control,
     connections: Preferred,
+    resolved: ResolvedNames,
 }
 
 impl Default for Behaviour {
     fn default() -> Self {
         let (sender, requests) = mpsc::channel(0);
         let control = Control { requests: sender, offers: Offers::default() };
-        Behaviour { requests, control, connections: Preferred::default() }
+        Behaviour { requests, control, connections: Preferred::default(), resolved: ResolvedNames::default() }
     }
 }
 
@@ -188,6 +189,11 @@ impl Behaviour {
     /// The operator named this connected peer.
     pub(crate) fn on_named(&mut self, peer: PeerId) {
         self.control.offers.lock().named.insert(peer);
+    }
+
+    /// Peers that are dialled by name count for the shares of the networks in which they have answered.
+    pub(crate) fn set_resolved_names(&mut self, resolved: ResolvedNames) {
+        self.resolved = resolved;
     }
 
     /// The networks of this machine.
@@ -225,6 +231,8 @@ impl NetworkBehaviour for Behaviour {
         _: Endpoint,
         _: PortUse,
     ) -> Result<Handler, ConnectionDenied> {
+        let answered = self.resolved.get(addr, peer);
+        let addr = answered.as_ref().unwrap_or(addr);
         Ok(Handler::new(peer, id, Place::new(addr, addr), self.control.offers.clone()))
     }
 

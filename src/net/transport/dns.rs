@@ -16,6 +16,7 @@
 
 mod attempt;
 mod error;
+mod for_node;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod message;
@@ -25,6 +26,7 @@ mod system;
 mod tests;
 
 use std::{
+    convert::Infallible,
     net::IpAddr,
     path::PathBuf,
     pin::Pin,
@@ -43,6 +45,7 @@ use libp2p::{
 };
 
 pub use self::error::{Error, LookupError, ServerError};
+pub(crate) use self::for_node::for_node;
 use self::{
     attempt::{Attempt, has_name},
     resolver::Resolver,
@@ -84,6 +87,14 @@ pub(crate) async fn of_family(name: &str, is_ipv6: bool) -> Vec<IpAddr> {
     Resolver::new(Config::default()).addresses(name, family).await.unwrap_or_default()
 }
 
+/// The addresses without names for which `addr` stands, without dialling them. Never empty.
+///
+/// # Errors
+/// The last failed lookup, if there is no address at all.
+pub(crate) async fn resolve(addr: Multiaddr, config: Config) -> Result<Vec<Multiaddr>, Error<Infallible>> {
+    attempt::resolve(&Resolver::new(config), addr).await
+}
+
 /// Resolves names for the transport `T`. See the [module](crate::net::transport::dns).
 ///
 /// Addresses without a name are passed on unchanged.
@@ -114,6 +125,25 @@ impl<T> Transport<T> {
     }
 }
 
+impl<T> Transport<T>
+where
+    T: libp2p::Transport + Send + 'static,
+    T::Dial: Send,
+    T::Output: Send,
+    T::Error: Send,
+{
+    /// Dials an address with a name. See [`Attempt::run`] for `is_wanted`.
+    fn dial_name(
+        &self,
+        addr: Multiaddr,
+        opts: DialOpts,
+        is_wanted: impl Fn(&Multiaddr, &T::Output) -> bool + Send + 'static,
+    ) -> BoxFuture<'static, Result<T::Output, Error<T::Error>>> {
+        let attempt = Attempt::new(addr, opts, Arc::clone(&self.inner), self.resolver.clone());
+        attempt.run(self.resolved.clone(), is_wanted).boxed()
+    }
+}
+
 impl<T> libp2p::Transport for Transport<T>
 where
     T: libp2p::Transport + Send + Unpin + 'static,
@@ -136,8 +166,7 @@ where
 
     fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<Self::Error>> {
         if has_name(&addr) {
-            let attempt = Attempt::new(addr, opts, Arc::clone(&self.inner), self.resolver.clone());
-            return Ok(attempt.run(self.resolved.clone()).boxed());
+            return Ok(self.dial_name(addr, opts, |_, _| true));
         }
         match self.with_inner(|inner| inner.dial(addr, opts)) {
             Ok(dial) => Ok(dial.map_err(Error::Transport).boxed()),

@@ -76,9 +76,11 @@ impl AddressEntry {
     }
 
     /// An address that the operator named may be in any network. All others are checked, even if they have worked
-    /// before: this machine may be in another network now.
+    /// before: this machine may be in another network now. A name is only ever the operator's, of this run or an earlier one.
     pub(super) fn may_dial(&self, networks: &Networks) -> bool {
-        self.sources.has(Source::Operator) || networks.may_dial_peer(&self.addr)
+        self.sources.has(Source::Operator)
+            || scope::has_name(&self.addr)
+            || networks.may_dial_peer(&self.addr)
     }
 
     /// Whether only third parties report the address.
@@ -100,12 +102,12 @@ impl AddressEntry {
     /// itself.
     pub(super) fn is_worth_saving(&self) -> bool {
         let is_reported_by_peer = self.sources.has(Source::Identify) || self.sources.has(Source::Member);
-        (self.has_been_reached() || is_reported_by_peer) && scope::is_transport_address(&self.addr)
+        (self.has_been_reached() || is_reported_by_peer) && super::is_storable(&self.addr)
     }
 
     /// The order of dialling, the first entry being the least. Credible addresses without failures come before hearsay
     /// without failures, and that before credible addresses with failures, since a peer may have moved. QUIC comes
-    /// before TCP, as in the transport.
+    /// before TCP, as in the transport. A name comes before IP addresses, so that it is among the few that are saved.
     pub(super) fn order(&self) -> impl Ord + use<> {
         let is_in_doubt = self.failures >= limits::BOOK_DEMOTE_AFTER;
         let rank = match self.sources.best() {
@@ -116,12 +118,12 @@ impl AddressEntry {
         let is_quic = scope::is_quic(&self.addr);
         let is_relayed = scope::is_circuit(&self.addr);
         let age = (Reverse(self.reached), Reverse(self.learnt));
-        (is_in_doubt, rank, self.failures, is_relayed, age, !is_quic)
+        (is_in_doubt, rank, self.failures, is_relayed, !scope::has_name(&self.addr), age, !is_quic)
     }
 
     /// The order of replacement in a full table: the least entry is replaced first.
     pub(super) fn value(&self) -> impl Ord + use<> {
-        (self.class(), Reverse(self.failures), self.reached, self.learnt)
+        (self.class(), Reverse(self.failures), scope::has_name(&self.addr), self.reached, self.learnt)
     }
 
     /// Whether `new` may replace this entry in a full table. Hearsay does not replace hearsay without failures, so a

@@ -77,7 +77,7 @@ fn invalid_addresses_and_those_of_other_peers_are_left_out() {
     let wrong = [
         addr("/ip4/203.0.113.1/tcp/1").with(Protocol::P2p(other)),
         addr("/ip4/203.0.113.1/tcp/1/ws"),
-        addr("/dns4/example.com/tcp/1"),
+        addr("/dns4/example.com/udp/1"),
         addr("/ip4/203.0.113.1/tcp/1").with(Protocol::P2p(me)).with(Protocol::P2pCircuit),
         addr("/ip4/203.0.113.1/tcp/1").with(Protocol::P2p(p)).with(Protocol::P2p(p)),
         Multiaddr::empty(),
@@ -111,17 +111,35 @@ fn private_addresses_are_dialled_only_in_their_own_network() {
 }
 
 #[test]
-fn domain_names_are_dialled_only_for_the_operator() {
+fn names_that_peers_report_are_not_dialled() {
     let (mut book, now) = book();
     let name = addr("/dns4/example.com/tcp/1");
-    book.learn(peer(1), [name.clone()], Source::Operator, now);
+    for source in [Source::Dht, Source::Mdns, Source::Member, Source::Identify] {
+        book.learn(peer(1), [name.clone()], source, now);
+    }
+    assert!(book.is_empty(), "{book:?}");
+    book.learn(peer(1), [name], Source::Operator, now);
     assert_eq!(due(&book, peer(1), now), ["/dns4/example.com/tcp/1"]);
-    book.connected(peer(1), Some(&name), now);
-    assert_eq!(book.saved(), [], "the operator names it again");
-    book.connected(peer(2), Some(&name), now);
-    assert_eq!(book.addresses(peer(2)).count(), 0);
-    book.disconnected(peer(2), now, 0.0);
-    assert_eq!(book.len(), 1);
+}
+
+#[test]
+fn a_name_that_has_worked_outlasts_restarts_and_changes_of_its_address() {
+    let circuit = format!("/dnsaddr/example.com/p2p/{}/p2p-circuit", peer(2));
+    for name in ["/dns4/example.com/tcp/1", "/dns/example.com/udp/1/quic-v1", &circuit] {
+        let (mut first, now) = book();
+        first.connected(peer(1), Some(&addr(name)), now);
+        for host in 1..10 {
+            let moved = addr(&format!("/ip4/203.0.113.{host}/tcp/1"));
+            first.connected(peer(1), Some(&moved), now + host * SECOND);
+        }
+        let (mut second, now) = book();
+        second.restore(file::from_text(&file::to_text(&first.saved())).peers, now);
+        assert!(due(&second, peer(1), now).iter().any(|addr| addr == name), "{second:?}");
+    }
+    let (mut book, now) = book();
+    let two_lines = Multiaddr::from(Protocol::Dns4("a\nb".into())).with(Protocol::Tcp(1));
+    book.connected(peer(1), Some(&two_lines), now);
+    assert_eq!(book.saved(), []);
 }
 
 #[test]

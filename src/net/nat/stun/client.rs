@@ -270,7 +270,11 @@ impl Client {
                     self.checks[family as usize].withholds = false;
                     self.emit(Event::Tested(transaction.test(change, true, now)));
                 }
-                Purpose::Server | Purpose::Mapping => self.observe(&transaction, mapped, binding.other, now),
+                Purpose::Server | Purpose::Mapping => {
+                    let other =
+                        binding.other.map(|other| reachable_alternate(transaction.to, binding.origin, other));
+                    self.observe(&transaction, mapped, other, now);
+                }
             },
             _ => self.fail(&transaction, ServerFailure::NoAddress),
         }
@@ -400,6 +404,16 @@ impl Client {
             self.events.pop_front();
         }
         self.events.push_back(event);
+    }
+}
+
+/// Where the client reaches the alternate address that `server` reports. A server behind a NAT that knows its external address
+/// only by name reports private addresses. If its two addresses differ only in the port, both are where the client has reached it.
+fn reachable_alternate(server: SocketAddr, origin: Option<SocketAddr>, other: SocketAddr) -> SocketAddr {
+    if origin.is_some_and(|origin| origin.ip() == other.ip()) {
+        SocketAddr::new(server.ip(), other.port())
+    } else {
+        other
     }
 }
 

@@ -458,6 +458,25 @@ fn a_public_server_cannot_redirect_requests_to_local_addresses() {
 }
 
 #[test]
+fn the_second_port_of_a_server_that_knows_only_its_private_address_is_used() {
+    let now = Instant::now();
+    let mut client = Client::new([1; 32]);
+    client.check(Family::V4, &[Target { server: addr(PLAIN), local: addr(INSIDE) }], Depth::Full, now);
+    let request = client.poll_transmit().expect("a request").bytes;
+    let response = message::success(&message::Success {
+        id: request[8..20].try_into().expect("an id"),
+        mapped: addr(OUTSIDE),
+        origin: Some(addr("10.0.0.2:4001")),
+        other: Some(addr("10.0.0.2:4002")),
+        fingerprint: true,
+    });
+    client.handle_input(addr(PLAIN), &response.expect("short"), now);
+    let next = client.poll_transmit().expect("a test of filtering");
+    assert_eq!(next.to, addr(PLAIN));
+    assert_eq!(message::decode(&next.bytes).expect("valid").change, Some(ChangeRequest::PORT));
+}
+
+#[test]
 fn a_response_from_the_unchanged_address_is_no_test_of_filtering() {
     let now = Instant::now();
     let mut client = Client::new([1; 32]);

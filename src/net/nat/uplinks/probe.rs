@@ -64,11 +64,11 @@ impl Examination {
             while !self.has_answer
                 && let Some(addr) = self.named.pop()
             {
-                let ips = match addr.iter().next() {
-                    Some(Protocol::Dns(name) | Protocol::Dns4(name)) => dns::of_family(&name, false).await,
-                    _ => Vec::from_iter(scope::ip_of(&addr)),
-                };
-                self.add_target(&addr, &ips);
+                let addrs = dns::resolve(addr, dns::Config::default()).await.unwrap_or_default();
+                // Each target goes to the front, so the first record is added last.
+                for addr in addrs.iter().rev() {
+                    self.add_target(addr);
+                }
             }
             if self.targets.iter().all(|target| known.contains(target)) {
                 return self;
@@ -108,10 +108,10 @@ impl Examination {
         }
     }
 
-    fn add_target(&mut self, addr: &Multiaddr, ips: &[IpAddr]) {
-        if let Some(ip) = ips.iter().find(|ip| ip.is_ipv4() && scope::is_public(**ip))
+    fn add_target(&mut self, addr: &Multiaddr) {
+        if let Some(ip) = scope::ip_of(addr).filter(|ip| ip.is_ipv4() && scope::is_public(*ip))
             && let Some(Protocol::Tcp(port) | Protocol::Udp(port)) = addr.iter().nth(1)
-            && let target = (ProbeTarget { addr: SocketAddr::new(*ip, port), is_quic: scope::is_quic(addr) })
+            && let target = (ProbeTarget { addr: SocketAddr::new(ip, port), is_quic: scope::is_quic(addr) })
             && !self.targets.contains(&target)
         {
             self.targets.insert(0, target);

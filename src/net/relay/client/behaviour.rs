@@ -52,8 +52,10 @@ pub struct Behaviour {
     /// Direct connections by peer. Requests use the first one: that over which the peer last identified itself as a relay, or the
     /// oldest. Some later ones serve a single purpose.
     pub(super) connections: HashMap<PeerId, Vec<ConnectionId>>,
-    /// Relays that are being dialled: the dial, and the requests that wait for it. Boxed, since a full table has 4 kB.
-    dialing: Box<LinearMap<PeerId, (ConnectionId, Vec<HopRequest>), { PENDING_OUTBOUND as usize }>>,
+    /// The direct connections that this node has dialled, each with the IP address that answered.
+    reached: Vec<(ConnectionId, Multiaddr)>,
+    /// Relays that are being dialled. Boxed, since a full table has 4 kB.
+    dialing: Box<LinearMap<PeerId, Dialing, { PENDING_OUTBOUND as usize }>>,
     listeners: LinearMap<ListenerId, RelayListener, { limits::CIRCUIT_LISTENERS }>,
     reservations: Reservations,
     resolved: ResolvedNames,
@@ -69,11 +71,22 @@ pub struct Behaviour {
 
 type Action = ToSwarm<Event, HandlerCommand>;
 
+/// The dials of one relay, and the requests that wait for either of them.
+#[derive(Default)]
+struct Dialing {
+    by_ip: Option<ConnectionId>,
+    /// An invitation has both kinds of address. If the relay has moved since, only the name leads to it.
+    by_name: Option<ConnectionId>,
+    requests: Vec<HopRequest>,
+}
+
 /// A listener at a relay, with a reservation or a request for one.
 struct RelayListener {
     relay: Relay,
     /// The connection of the reservation, or of the request for it.
     connection: Option<ConnectionId>,
+    /// Where that connection leads, if the relay's address has a name.
+    resolved: Option<Multiaddr>,
     /// The relay made the reservation, over this connection.
     is_reserved: bool,
     /// The node's addresses at the relay, once they are published.
@@ -93,6 +106,7 @@ impl Behaviour {
             local,
             requests,
             connections: HashMap::new(),
+            reached: Vec::new(),
             dialing: Box::default(),
             listeners: LinearMap::new(),
             reservations: Reservations::default(),
@@ -129,8 +143,25 @@ impl Behaviour {
         {
             ids[..=at].rotate_right(1);
         }
+        if scope::has_name(&addr) {
+            self.adopt_name(peer, &addr);
+        }
         self.reservations.on_relay_found(peer, addr, Instant::now());
         wake(&mut self.waker);
+    }
+
+    /// After a restart, a saved IP address of a relay may connect before its name is resolved. The reservation is then
+    /// published again with the name, so that invitations have it.
+    fn adopt_name(&mut self, relay: PeerId, named: &Multiaddr) {
+        let lacks_name =
+            |entry: &RelayListener| entry.relay.peer == relay && !scope::has_name(&entry.relay.addr);
+        let Some((&listener, entry)) = self.listeners.iter_mut().find(|(_, entry)| lacks_name(entry)) else {
+            return;
+        };
+        entry.relay.addr = named.clone();
+        if entry.is_reserved {
+            self.renew(listener);
+        }
     }
 
     /// See [`Reservations::set_for_members`].
@@ -199,24 +230,35 @@ impl Behaviour {
         };
         if let Some(connection) = connection {
             self.notify_handler(relay.peer, connection, HandlerCommand::Request(request));
-        } else if let Some((_, requests)) = self.dialing.get_mut(&relay.peer) {
-            requests.push(request);
         } else {
-            // Dial even if another dial of this peer is under way, which may take long to fail, or if the peer is
-            // connected through a circuit, over which there are no circuits.
-            let opts = DialOpts::peer_id(relay.peer).addresses(vec![relay.addr.clone()]);
-            let opts = opts.condition(PeerCondition::Always).build();
-            match self.dialing.insert(relay.peer, (opts.connection_id(), vec![request])) {
-                Ok(_) => {
-                    if features::QUIC.is_built && self.begun.len() < PENDING_OUTBOUND as usize {
-                        self.begun.push((opts.connection_id(), relay.addr.clone()));
-                    }
-                    self.actions.push_back(ToSwarm::Dial { opts });
-                }
-                // The swarm would refuse one more.
-                Err((_, (_, requests))) => self.fail_requests(requests, "too many dials are under way"),
-            }
+            self.dial(relay, request);
         }
+    }
+
+    /// Dials a relay for a request, unless it is being dialled at the same kind of address.
+    fn dial(&mut self, relay: &Relay, request: HopRequest) {
+        if !self.dialing.contains_key(&relay.peer) {
+            // A full table is noticed below.
+            let _ = self.dialing.insert(relay.peer, Dialing::default());
+        }
+        let Some(dialing) = self.dialing.get_mut(&relay.peer) else {
+            // The swarm would refuse one more.
+            return self.fail_requests(vec![request], "too many dials are under way");
+        };
+        dialing.requests.push(request);
+        let dial = if scope::has_name(&relay.addr) { &mut dialing.by_name } else { &mut dialing.by_ip };
+        if dial.is_some() {
+            return;
+        }
+        // Dial even if another dial of this peer is under way, which may take long to fail, or if the peer is
+        // connected through a circuit, over which there are no circuits.
+        let opts = DialOpts::peer_id(relay.peer).addresses(vec![relay.addr.clone()]);
+        let opts = opts.condition(PeerCondition::Always).build();
+        *dial = Some(opts.connection_id());
+        if features::QUIC.is_built && self.begun.len() < PENDING_OUTBOUND as usize {
+            self.begun.push((opts.connection_id(), relay.addr.clone()));
+        }
+        self.actions.push_back(ToSwarm::Dial { opts });
     }
 
     fn notify_handler(&mut self, peer_id: PeerId, connection: ConnectionId, command: HandlerCommand) {
@@ -242,6 +284,7 @@ impl Behaviour {
                 let entry = RelayListener {
                     relay: relay.clone(),
                     connection: None,
+                    resolved: None,
                     is_reserved: false,
                     published: Vec::new(),
                     to,
@@ -267,7 +310,9 @@ impl Behaviour {
             HandlerEvent::Circuit { peer, stream, .. } => {
                 let at = |entry: &&mut RelayListener| entry.relay.peer == relay && entry.is_reserved;
                 if let Some(entry) = self.listeners.values_mut().find(at) {
-                    let local_addr = entry.relay.circuit();
+                    // The limits for each network need the relay's IP address.
+                    let relay_addr = entry.resolved.as_ref().unwrap_or(&entry.relay.addr);
+                    let local_addr = relay_addr.clone().with(Protocol::P2pCircuit);
                     // A full queue drops the stream, which the peer notices.
                     let _ = entry.to.try_send(ListenerEvent::Circuit { local_addr, peer, stream });
                 }
@@ -312,9 +357,12 @@ impl Behaviour {
         let is_renewal = std::mem::replace(&mut entry.is_reserved, true);
         self.notify_handlers(peer, || HandlerCommand::AcceptCircuits);
         let Some(entry) = self.listeners.get_mut(&listener) else { return };
-        // The name may lead elsewhere at a renewal.
-        let resolved = self.resolved.get(&entry.relay.addr, peer);
-        let wanted = external(&entry.relay, resolved, &info.addrs, self.local);
+        if scope::has_name(&entry.relay.addr) {
+            // The connection need not be that of the latest dial by name.
+            let reached = self.reached.iter().find(|(id, _)| *id == connection).map(|(_, addr)| addr.clone());
+            entry.resolved = reached.or_else(|| self.resolved.get(&entry.relay.addr, peer));
+        }
+        let wanted = external(&entry.relay, entry.resolved.clone(), &info.addrs, self.local);
         if entry.published.is_empty() {
             let addrs = addresses(&entry.relay, info.addrs);
             let _ = entry.to.clone().try_send(ListenerEvent::Reserved(addrs));
@@ -344,6 +392,14 @@ impl Behaviour {
         self.notify_handlers(entry.relay.peer, || HandlerCommand::Release);
     }
 
+    /// Notes the IP address at which a dial has connected.
+    fn on_dialled(&mut self, peer: PeerId, connection: ConnectionId, addr: &Multiaddr) {
+        let reached = self.resolved.get(addr, peer).or_else(|| addr.clone().with_p2p(peer).ok());
+        if let Some(reached) = reached.filter(scope::is_transport_address) {
+            self.reached.push((connection, reached));
+        }
+    }
+
     fn on_connected(&mut self, peer: PeerId, connection: ConnectionId) {
         if features::QUIC.is_built && !self.connections.contains_key(&peer) {
             self.reservations.on_reached(&peer, Instant::now());
@@ -352,8 +408,7 @@ impl Behaviour {
         if self.listeners.values().any(|entry| entry.relay.peer == peer && entry.is_reserved) {
             self.notify_handler(peer, connection, HandlerCommand::AcceptCircuits);
         }
-        let (_, requests) = self.dialing.remove(&peer).unwrap_or((connection, Vec::new()));
-        for request in requests {
+        for request in self.dialing.remove(&peer).unwrap_or_default().requests {
             if let HopRequest::Reserve(listener) = request
                 && let Some(entry) = self.listeners.get_mut(&listener)
             {
@@ -365,6 +420,7 @@ impl Behaviour {
 
     /// A reservation is lost with its connection. If there is another connection to the relay, request a new one there.
     fn on_connection_closed(&mut self, peer: PeerId, connection: ConnectionId) {
+        self.reached.retain(|(id, _)| *id != connection);
         let Some(ids) = self.connections.get_mut(&peer) else { return };
         ids.retain(|id| *id != connection);
         let other = ids.first().copied();
@@ -386,10 +442,16 @@ impl Behaviour {
     }
 
     fn on_dial_failure(&mut self, connection: ConnectionId, why: &DialError) {
-        let found = self.dialing.iter().find(|(_, (dial, _))| *dial == connection);
-        if let Some((_, requests)) = found.map(|(peer, _)| *peer).and_then(|peer| self.dialing.remove(&peer))
-        {
-            self.fail_requests(requests, &why.to_string());
+        let mut unreachable = None;
+        for (peer, dialing) in self.dialing.iter_mut() {
+            dialing.by_ip.take_if(|dial| *dial == connection);
+            dialing.by_name.take_if(|dial| *dial == connection);
+            if dialing.by_ip.is_none() && dialing.by_name.is_none() {
+                unreachable = Some(*peer);
+            }
+        }
+        if let Some(dialing) = unreachable.and_then(|peer| self.dialing.remove(&peer)) {
+            self.fail_requests(dialing.requests, &why.to_string());
         }
     }
 
@@ -473,7 +535,12 @@ impl NetworkBehaviour for Behaviour {
                 connection_id,
                 endpoint,
                 ..
-            }) if !endpoint.is_relayed() => self.on_connected(peer_id, connection_id),
+            }) if !endpoint.is_relayed() => {
+                if features::DNS.is_built && endpoint.is_dialer() {
+                    self.on_dialled(peer_id, connection_id, endpoint.get_remote_address());
+                }
+                self.on_connected(peer_id, connection_id);
+            }
             FromSwarm::ConnectionClosed(ConnectionClosed { peer_id, connection_id, .. }) => {
                 self.on_connection_closed(peer_id, connection_id);
             }

@@ -2,6 +2,8 @@
 
 use std::{
     collections::VecDeque,
+    convert::Infallible,
+    net::IpAddr,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -23,7 +25,11 @@ use super::{
 };
 use crate::{
     base::{delay::Delay, logs, mutex::Mutex},
-    net::{resolved::ResolvedNames, transport::limits},
+    net::{
+        resolved::{Resolution, ResolvedNames},
+        scope,
+        transport::limits,
+    },
 };
 
 /// Resolves names and dials the results at the same time: an address is dialled as soon as it is known, and while one
@@ -82,7 +88,16 @@ where
     }
 
     /// Dropping the future closes all sockets, also those of the slower dials.
-    pub(super) async fn run(mut self, resolved: ResolvedNames) -> Result<T::Output, Error<T::Error>> {
+    ///
+    /// A connection that is not `is_wanted` for its address is returned only if no other address connects, so that the
+    /// caller can report who is there.
+    pub(super) async fn run(
+        mut self,
+        resolved: ResolvedNames,
+        is_wanted: impl Fn(&Multiaddr, &T::Output) -> bool,
+    ) -> Result<T::Output, Error<T::Error>> {
+        let mut unwanted = None;
+        let mut ips: Vec<IpAddr> = Vec::new();
         loop {
             self.start_lookups();
             self.start_dial();
@@ -90,14 +105,22 @@ where
                 Step::LookedUp(Ok(mut addrs)) => {
                     // QUIC first, as in the whole transport; otherwise in the order of the answer.
                     addrs.sort_by_key(|addr| !addr.iter().any(|part| part == Protocol::QuicV1));
-                    let (names, targets): (Vec<_>, _) = addrs.into_iter().partition(has_name);
+                    let (names, targets): (Vec<_>, Vec<_>) = addrs.into_iter().partition(has_name);
+                    ips.extend(targets.iter().filter_map(scope::ip_of));
                     self.names.extend(names);
                     self.targets.extend(targets);
                 }
                 Step::LookedUp(Err(cause)) => self.causes.push(cause),
-                Step::Dialled(target, Ok(connection)) => {
-                    resolved.insert(self.addr, target);
+                Step::Dialled(answered, Ok(connection)) if is_wanted(&answered, &connection) => {
+                    let is_ipv6 = scope::ip_of(&answered).is_some_and(|ip| ip.is_ipv6());
+                    let other_family = ips.into_iter().find(|ip| ip.is_ipv6() != is_ipv6);
+                    resolved.insert(Resolution { named: self.addr, answered, other_family });
                     return Ok(connection);
+                }
+                Step::Dialled(target, Ok(connection)) => {
+                    logs::debug!("dialling {}: the peer at {target} is not the wanted one", self.addr);
+                    unwanted = Some(connection);
+                    self.head_start = None;
                 }
                 Step::Dialled(_, Err(cause)) => {
                     logs::debug!("dialling {}: {cause}", self.addr);
@@ -106,7 +129,7 @@ where
                 }
                 Step::NextDial => self.head_start = None,
                 Step::Exhausted => {
-                    return Err(Error::Unreachable { addr: self.addr, causes: self.causes });
+                    return unwanted.ok_or(Error::Unreachable { addr: self.addr, causes: self.causes });
                 }
             }
         }
@@ -165,6 +188,28 @@ where
             None => Poll::Ready(Step::NextDial),
         }
     }
+}
+
+/// Resolves all names in an address, one lookup after the other.
+pub(super) async fn resolve(
+    resolver: &Resolver,
+    addr: Multiaddr,
+) -> Result<Vec<Multiaddr>, Error<Infallible>> {
+    let mut names = VecDeque::from([addr.clone()]);
+    let mut found = Vec::new();
+    let mut failure = Error::TooManyLookups { addr };
+    for _ in 0..limits::DNS_LOOKUPS {
+        let Some(name) = names.pop_front() else { break };
+        match look_up(resolver, &name).await {
+            Ok(addrs) => {
+                for addr in addrs {
+                    if has_name(&addr) { names.push_back(addr) } else { found.push(addr) }
+                }
+            }
+            Err(error) => failure = error,
+        }
+    }
+    if found.is_empty() { Err(failure) } else { Ok(found) }
 }
 
 /// Whether an address contains a name to resolve.

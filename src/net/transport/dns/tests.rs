@@ -482,6 +482,21 @@ fn a_dnsaddr_without_the_peer_is_an_error() {
 }
 
 #[test]
+fn a_dnsaddr_is_resolved_without_a_dial() {
+    let server = Server::start(|query| match query.kind {
+        "TXT" => Answer::Records(vec![
+            txt("dnsaddr=/dns4/example.org/udp/1/quic-v1"),
+            txt("dnsaddr=/dns6/example.org/tcp/1"),
+        ]),
+        "A" => Answer::Records(vec![a("192.0.2.1")]),
+        _ => Answer::Code(RCODE::NameError),
+    });
+    let machine = Machine::new(&[&server]);
+    let found = smol::block_on(resolve(crate::tests::addr("/dnsaddr/example.org"), machine.config()));
+    assert_eq!(found.expect("one of the records"), [crate::tests::addr("/ip4/192.0.2.1/udp/1/quic-v1")]);
+}
+
+#[test]
 fn cycles_of_names_end() {
     let server = Server::start(|_| {
         Answer::Records(vec![

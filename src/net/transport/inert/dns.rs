@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use libp2p::{Multiaddr, PeerId};
+
 use crate::net::resolved::ResolvedNames;
 
 #[derive(Clone, Debug, Default)]
@@ -17,6 +19,18 @@ pub async fn addresses(name: &str, _: Config) -> Result<Vec<IpAddr>, LookupError
 
 pub(crate) async fn of_family(_: &str, _: bool) -> Vec<IpAddr> {
     Vec::new()
+}
+
+pub(crate) async fn resolve(addr: Multiaddr, _: Config) -> Result<Vec<Multiaddr>, LookupError> {
+    match crate::net::scope::next_hop(&addr) {
+        Some(_) => Ok(vec![addr]),
+        None => Err(LookupError(addr.to_string())),
+    }
+}
+
+/// Returns the transport as it is.
+pub(crate) fn for_node<T>(inner: T, resolved: ResolvedNames, _: PeerId) -> T {
+    Transport::system(inner, resolved)
 }
 
 pub struct Transport;

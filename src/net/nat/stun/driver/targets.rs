@@ -6,6 +6,7 @@ use std::{
 };
 
 use futures::future::{BoxFuture, FutureExt, join_all};
+use libp2p::Multiaddr;
 
 use super::Config;
 use crate::{
@@ -16,6 +17,7 @@ use crate::{
             limits,
             stun::{Family, ServerName, client::Target},
         },
+        scope,
         transport::{
             dns,
             egress::{Egress, UplinkTable},
@@ -54,6 +56,13 @@ fn of_rank(addrs: &[SocketAddr], rank: usize) -> impl Iterator<Item = SocketAddr
 }
 
 async fn look_up(name: &ServerName, config: &Config) -> Lookup {
+    if let Some(addr) = name.dnsaddr() {
+        let addrs = dns::resolve(addr, config.dns.clone()).await.map_err(|error| {
+            logs::warn!("STUN server: {error}");
+            error.to_string()
+        })?;
+        return Ok(of_records(addrs));
+    }
     let ips = match name.host.parse::<IpAddr>() {
         Ok(ip) => vec![ip],
         Err(_) => dns::addresses(&name.host, config.dns.clone()).await.map_err(|error| {
@@ -63,6 +72,17 @@ async fn look_up(name: &ServerName, config: &Config) -> Lookup {
         })?,
     };
     Ok(ips.into_iter().map(|ip| SocketAddr::new(ip, name.port)).collect())
+}
+
+/// The servers in the records of a `/dnsaddr`: at their QUIC ports or, if there are none, at the numbers of their TCP ports.
+fn of_records(mut addrs: Vec<Multiaddr>) -> Vec<SocketAddr> {
+    if addrs.iter().any(scope::is_quic) {
+        addrs.retain(scope::is_quic);
+    }
+    let server = |addr| Some(SocketAddr::new(scope::ip_of(addr)?, ServerName::at(addr)?.port));
+    let mut servers: Vec<SocketAddr> = addrs.iter().filter_map(server).collect();
+    servers.dedup();
+    servers
 }
 
 /// The local address of a request to `server` that is sent on the socket bound at `bound`: its IP address is that of
@@ -120,6 +140,14 @@ mod tests {
         };
         assert_eq!(of("0.0.0.0:4001", "127.0.0.1:9").as_deref(), Some("127.0.0.1:4001"));
         assert_eq!(of("127.0.0.5:4001", "127.0.0.1:9").as_deref(), Some("127.0.0.5:4001"));
+    }
+
+    #[test]
+    fn the_records_of_a_dnsaddr_name_the_port() {
+        let tcp = crate::tests::addr("/ip4/192.0.2.1/tcp/443");
+        let quic = crate::tests::addr("/ip4/192.0.2.1/udp/4001/quic-v1");
+        assert_eq!(of_records(vec![tcp.clone(), quic]), [SocketAddr::from(([192, 0, 2, 1], 4001))]);
+        assert_eq!(of_records(vec![tcp]), [SocketAddr::from(([192, 0, 2, 1], 443))]);
     }
 
     #[test]
