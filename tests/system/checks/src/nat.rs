@@ -16,6 +16,8 @@
 //! IPv6. Only `public`, `nat64` and the `ipv6-` kinds have IPv6. Before any experiment a plain UDP reflector,
 //! which has two addresses, checks that each NAT does what its name says.
 //!
+//! With `--names`, the relay has its DNS name as `--external`, and each host has that name in a hosts file of its own.
+//!
 //! Each meeting has its own networks and relay. Both nodes say ten lines a second, and each line must be heard once.
 //! The time to a direct connection counts from the first connection of any kind until both nodes call it direct. The
 //! run fails if a pair is direct less often than `nat/kinds.rs` expects, or more often than is possible. Pairs that
@@ -37,7 +39,7 @@ use warren_lab::program::{self, Data, Profile};
 use warren_lab::wait::at_once;
 use warren_lab::{World, home, reflector, verdict};
 
-use self::kinds::{Expected, QUICK, expected};
+use self::kinds::{Expected, QUICK, QUICK_BY_NAME, expected};
 use self::trial::Meetings;
 
 /// Two nodes behind NATs of two kinds, or of each two kinds: do they hear each other, and connect directly?
@@ -55,9 +57,12 @@ pub(crate) struct Args {
     /// one node of each kind, which asks the relay whether it can be dialled, instead of pairs
     #[argh(switch)]
     reachability: bool,
-    /// a few pairs only
+    /// a few pairs only, one of them with --names
     #[argh(switch)]
     quick: bool,
+    /// the homes know the relay as in the guides, by /dns4/NAME/tcp/4001 alone
+    #[argh(switch)]
+    names: bool,
     /// the homes with a block of ports: block-240, block-256, block-1000, block-2048, map-e, exclusive-240,
     /// exclusive-1000, small-table
     #[argh(switch)]
@@ -90,7 +95,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: Args) -> Result<()> {
     let mut pairs = match args.kinds[..] {
-        [] if args.quick => QUICK.to_vec(),
+        [] if args.quick => [&QUICK[..], &[QUICK_BY_NAME]].concat(),
         [] if args.blocks => kinds::with_blocks(),
         [] => KINDS.iter().flat_map(|a| KINDS.iter().filter(move |b| a <= b).map(|b| (*a, *b))).collect(),
         [a, b] => vec![(a.min(b), a.max(b))],
@@ -117,13 +122,14 @@ pub(crate) fn run(args: Args) -> Result<()> {
         args.other.map(|path| program::warren(Some(path), Data::Envelope, Profile::Measured)).transpose()?;
     let meetings = Meetings { world, other, settle };
     if args.reachability {
-        return meetings.reachability();
+        return meetings.reachability(args.names);
     }
     let start = Instant::now();
     // By turns, so that whatever else the machine does hits all pairs alike.
     let all: Vec<(Kind, Kind)> = (0..args.trials).flat_map(|_| pairs.iter().copied()).collect();
     let trials = at_once(&all, args.jobs, |(a, b), number| {
-        let trial = meetings.trial(*a, *b, number);
+        let is_by_name = args.names || args.quick && (*a, *b) == QUICK_BY_NAME;
+        let trial = meetings.trial(*a, *b, number, is_by_name);
         eprintln!("  {}", report::line(&trial));
         trial
     });

@@ -17,6 +17,9 @@ pub(crate) const QUICK: [(Kind, Kind); 7] = [
     (Ipv6Firewall, Ipv6Firewall),
 ];
 
+/// The quick run adds this pair, which knows its relay by name. It becomes direct only with the relay's STUN.
+pub(crate) const QUICK_BY_NAME: (Kind, Kind) = (AddressRestricted, SymmetricRandom);
+
 /// Each kind with a block against itself and against the usual home, and a few mixed pairs.
 pub(crate) fn with_blocks() -> Vec<(Kind, Kind)> {
     let small = Block(Range(240));

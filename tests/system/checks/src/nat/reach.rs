@@ -24,8 +24,8 @@ fn expected(kind: Kind) -> &'static str {
 
 impl Meetings {
     /// Has a node of each kind ask, and prints what it found.
-    pub(super) fn reachability(&self) -> Result<()> {
-        let found = at_once(&KINDS, KINDS.len(), |kind, number| self.ask(*kind, number));
+    pub(super) fn reachability(&self, is_by_name: bool) -> Result<()> {
+        let found = at_once(&KINDS, KINDS.len(), |kind, number| self.ask(*kind, number, is_by_name));
         let mut table = Table::new(&["kind", "expected", "found", "after s", "where"]);
         let mut failures = 0;
         for (kind, found) in KINDS.into_iter().zip(found) {
@@ -39,9 +39,9 @@ impl Meetings {
         Ok(())
     }
 
-    fn ask(&self, kind: Kind, number: usize) -> Result<(String, f64, String)> {
+    fn ask(&self, kind: Kind, number: usize, is_by_name: bool) -> Result<(String, f64, String)> {
         let (public, home) = (self.home(Kind::Public, number, 1)?, self.home(kind, number, 2)?);
-        let (relay, bootstrap) = self.start_relay(&public, number)?;
+        let (relay, bootstrap) = self.start_relay(&public, &[&home], number, is_by_name)?;
         let member = self.world.member(&home.host, &format!("{number}-{kind}"), "nat", 1);
         let mut node = member.with_portmap().bootstrap(bootstrap).start()?;
         let event = node.wait("whether others can dial it", PATIENCE, |event| event.is("reachability"))?;

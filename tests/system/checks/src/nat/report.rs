@@ -19,8 +19,9 @@ pub(super) fn line(trial: &Trial) -> String {
     let [heard, direct] = [trial.to_message_s, trial.to_direct_s].map(|time| number(time, 2));
     let trouble = trial.trouble.as_ref().map(|trouble| format!("; {trouble}")).unwrap_or_default();
     let Trial { number, a, b, outcome, packets, lost, said, repeated, .. } = trial;
+    let by_name = if trial.is_by_name { " by name" } else { "" };
     format!(
-        "{number:>4} {a} x {b}: {outcome:?}, heard after {heard} s, direct after {direct} s, packets {packets:?}, \
+        "{number:>4} {a} x {b}{by_name}: {outcome:?}, heard after {heard} s, direct after {direct} s, packets {packets:?}, \
          {lost} of {said} lines lost, {repeated} twice{trouble}"
     )
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 use warren_lab::home::{Home, INTERFACE};
 use warren_lab::kind::Kind;
 use warren_lab::node::{Node, PROMPTLY};
-use warren_lab::program::Program;
+use warren_lab::program::{PORT, Program};
 use warren_lab::wait::{beside, eventually};
 use warren_lab::{EventLog, World};
 
@@ -38,6 +38,9 @@ const LATE: Duration = Duration::from_secs(8);
 /// Between two looks at what nodes have said.
 const LOOK: Duration = Duration::from_millis(5);
 
+/// The DNS name of each meeting's relay.
+const RELAY_NAME: &str = "relay.lab.test";
+
 /// What a pair needs, made once.
 pub(super) struct Meetings {
     pub(super) world: World,
@@ -55,6 +58,9 @@ pub(super) struct Trial {
     pub(super) b: Kind,
     #[serde(rename = "trial")]
     pub(super) number: usize,
+    /// The homes know the relay by its DNS name.
+    #[serde(rename = "byName")]
+    pub(super) is_by_name: bool,
     expected: String,
     pub(super) outcome: Outcome,
     /// From the start of the later node until the later of the two first heard the other one. Unit: seconds.
@@ -97,8 +103,9 @@ struct Side {
 
 impl Meetings {
     /// `number` tells it from all other trials, by file and network.
-    pub(super) fn trial(&self, a: Kind, b: Kind, number: usize) -> Trial {
-        let mut trial = Trial { a, b, number, expected: expected(a, b).to_string(), ..Trial::default() };
+    pub(super) fn trial(&self, a: Kind, b: Kind, number: usize, is_by_name: bool) -> Trial {
+        let mut trial =
+            Trial { a, b, number, is_by_name, expected: expected(a, b).to_string(), ..Trial::default() };
         if let Err(e) = self.meet(&mut trial) {
             trial.trouble = Some(format!("{e:#}"));
         }
@@ -110,7 +117,7 @@ impl Meetings {
         let mut homes = [self.home(trial.a, number, 2)?, self.home(trial.b, number, 3)?];
         let public = self.home(Kind::Public, number, 1)?;
         let household = Household::new(&homes[1], &public.host, public.public[0])?;
-        let (relay, bootstrap) = self.start_relay(&public, number)?;
+        let (relay, bootstrap) = self.start_relay(&public, &homes.each_ref(), number, trial.is_by_name)?;
         // Who is there first is left to chance.
         let is_swapped = fastrand::bool();
         if is_swapped {
@@ -145,8 +152,25 @@ impl Meetings {
         self.world.home(kind, &format!("{number}-{nth}"), (4 * number + nth) as u16)
     }
 
-    pub(super) fn start_relay(&self, home: &Home, number: usize) -> Result<(Node, [String; 2])> {
-        self.world.place(&home.host, self.world.warren.relay(&format!("{number}r"), 1000)).start_public()
+    /// Starts a relay on the host `public`, and returns the addresses by which `homes` know it.
+    pub(super) fn start_relay(
+        &self,
+        public: &Home,
+        homes: &[&Home],
+        number: usize,
+        is_by_name: bool,
+    ) -> Result<(Node, Vec<String>)> {
+        let relay = self.world.place(&public.host, self.world.warren.relay(&format!("{number}r"), 1000));
+        if !is_by_name {
+            return relay.start_public().map(|(node, addrs)| (node, addrs.into()));
+        }
+        for home in homes.iter().chain([&public]) {
+            self.world.lab.names(&home.host, &format!("{} {RELAY_NAME}\n", public.ip()))?;
+        }
+        let tcp = format!("/dns4/{RELAY_NAME}/tcp/{PORT}");
+        let quic = format!("/dns4/{RELAY_NAME}/udp/{PORT}/quic-v1");
+        let (node, _) = relay.each("--external", [&tcp, &quic]).start_public()?;
+        Ok((node, vec![tcp]))
     }
 
     fn start(&self, home: Home, number: usize, seed: u64, bootstrap: &[String]) -> Result<Side> {
