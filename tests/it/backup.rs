@@ -52,14 +52,18 @@ fn a_summary_warns_of_the_secret_and_lists_no_room_that_was_left() {
     ada.invitation("family");
     ada.done("join", &[("room", "den")]);
     ada.done("join", &[("room", "attic")]);
-    ada.done("leave", &[("room", "attic")]);
+    ada.invitation("cellar");
+    for room in ["attic", "cellar", "family"] {
+        ada.done("leave", &[("room", room)]);
+    }
+    ada.done("join", &[("room", "family")]);
     stop(ada);
     for line in ["backup all", "restore --show all", "restore --state-dir new all"] {
         let summary = done(&dir, line);
         for part in ["family (private)", "den", "the configuration file", "not encrypted"] {
             assert!(summary.contains(part), "{line}: {summary}");
         }
-        assert!(!summary.contains("attic"), "{line}: {summary}");
+        assert!(!summary.contains("attic") && !summary.contains("cellar"), "{line}: {summary}");
     }
     let piped = command(&dir, "backup").output().expect("it runs");
     let warning = String::from_utf8_lossy(&piped.stderr);

@@ -39,6 +39,8 @@ pub(crate) struct Contents {
     pub(crate) private_rooms: Vec<Room>,
     /// The other rooms to which the node returns at its start.
     pub(crate) public_rooms: Vec<Room>,
+    /// The private rooms that were left. Their names stay in the other files, but are not listed.
+    left_rooms: Vec<Room>,
     pub(crate) contacts: Vec<Nick>,
     pub(crate) has_history: bool,
     pub(crate) has_received: bool,
@@ -81,6 +83,10 @@ impl Contents {
                 self.contacts =
                     ContactList::parse(&bytes).0.contacts.iter().map(|one| one.name.clone()).collect();
             }
+            b"state/private-rooms" if features::PRIVATE.is_built => {
+                self.left_rooms = private::left_rooms(&bytes);
+                self.drop_left_rooms();
+            }
             b"state/private-rooms.names" | b"state/remembered" => self.add_rooms(&text_input::decode(&bytes)),
             _ if is_received => self.has_received = true,
             _ => self.has_history |= names::is_of_history(name),
@@ -109,6 +115,13 @@ impl Contents {
             }
         }
         self.public_rooms.retain(|room| !self.private_rooms.contains(room));
+        self.drop_left_rooms();
+    }
+
+    fn drop_left_rooms(&mut self) {
+        for rooms in [&mut self.private_rooms, &mut self.public_rooms] {
+            rooms.retain(|room| !self.left_rooms.contains(room));
+        }
     }
 }
 

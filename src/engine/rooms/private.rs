@@ -43,7 +43,7 @@ pub(crate) use self::{
     admission::invitation_id,
     expiries::ClockReading,
     ownership::OwnershipChange,
-    stored::is_damaged,
+    stored::{is_damaged, left_rooms},
 };
 
 /// The private rooms in the file of a node that this one can read: for tests.

@@ -27,6 +27,8 @@ pub(super) struct Known {
     /// This node, an owner, has tried to get rid of it: it has left it twice, or to another owner. The key stays, since
     /// nothing could bring it back.
     pub(super) is_given_up: bool,
+    /// The user has left the room, and has not joined it since. The key stays, so that the node can return.
+    pub(super) is_left: bool,
     /// A peer has proven that the key is the present one, since this node is there.
     pub(super) is_confirmed: bool,
     /// The same, but this node still waits for other peers, which may know a later key.
@@ -127,6 +129,7 @@ impl Known {
             entrance,
             is_joined: false,
             is_given_up: false,
+            is_left: false,
             is_confirmed: false,
             proven: None,
             sightings: Sightings::default(),
@@ -187,15 +190,14 @@ impl Known {
         }
     }
 
-    /// Marks the room as given up if this node, as an owner, leaves it twice or to another owner. Returns whether that is so.
-    pub(super) fn give_up(&mut self, own: &PeerId, was_joined: bool) -> bool {
+    /// Marks the room as given up if this node, as an owner, leaves it twice or to another owner.
+    pub(super) fn give_up(&mut self, own: &PeerId, was_joined: bool) {
         let gives_up = self.access().is_some_and(|access| {
             access.is_owner()
                 && (!was_joined
                     || access.listed().iter().any(|peer| peer != own && access.is_other_owner(peer)))
         });
         self.is_given_up |= gives_up;
-        gives_up
     }
 
     /// Whether only its name is left.
@@ -288,4 +290,6 @@ pub(super) struct StoredRoom {
     /// The ephemeral invitations that have expired, and that no owner has closed yet.
     #[prost(message, repeated, tag = "15")]
     pub(super) expired: Vec<StoredExpiry>,
+    #[prost(bool, tag = "16")]
+    pub(super) is_left: bool,
 }

@@ -367,7 +367,9 @@ impl PrivateRooms {
         }
         let Some(known) = self.rooms.get_mut(name) else { return };
         known.is_joined = true;
-        if std::mem::take(&mut known.is_given_up) {
+        if known.is_given_up || known.is_left {
+            known.is_given_up = false;
+            known.is_left = false;
             self.file.on_change();
         }
         if let Some(why) = self.why_refused(name) {
@@ -396,10 +398,11 @@ impl PrivateRooms {
         let is_forgotten = known.may_forget(was_joined);
         if is_forgotten {
             self.rooms.remove(name);
-            self.file.on_change();
-        } else if known.give_up(&self.own.peer, was_joined) {
-            self.file.on_change();
+        } else {
+            known.is_left = true;
+            known.give_up(&self.own.peer, was_joined);
         }
+        self.file.on_change();
         is_forgotten
     }
 

@@ -48,11 +48,12 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<
             continue;
         };
         let (is_given_up, sightings) = (room.is_given_up, Sightings::decode(&room.sightings));
+        let is_left = room.is_left;
         let entrance = entrance(&room, own).unwrap_or_else(|| {
             logs::info!("the file of private rooms has no key of this node for the room '{name}'");
             Entrance::Closed(Lock::lost(room))
         });
-        rooms.insert(name, Known { is_given_up, sightings, ..Known::new(entrance) });
+        rooms.insert(name, Known { is_given_up, is_left, sightings, ..Known::new(entrance) });
     }
     (rooms, is_whole, cut)
 }
@@ -60,6 +61,14 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<
 /// Whether the structure of a file is broken. That needs no key.
 pub(crate) fn is_damaged(bytes: &[u8]) -> bool {
     bytes.strip_prefix(MAGIC).is_none_or(|mut bytes| Stored::default().merge(&mut bytes).is_err())
+}
+
+/// The rooms in a file that the user has left. That needs no key.
+pub(crate) fn left_rooms(bytes: &[u8]) -> Vec<Room> {
+    let mut stored = Stored::default();
+    // The rooms before any damage are still read.
+    let _ = stored.merge(bytes.strip_prefix(MAGIC).unwrap_or_default());
+    stored.rooms.iter().filter(|room| room.is_left).filter_map(|room| room.name.parse().ok()).collect()
 }
 
 /// The name of a room of which the beginning is left, from its length on.
@@ -116,6 +125,7 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
             }
             Entrance::Open(_) => room.is_given_up = known.is_given_up,
         }
+        room.is_left = known.is_left;
         room
     };
     let mut bytes = MAGIC.to_vec();
