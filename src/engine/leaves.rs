@@ -10,14 +10,19 @@ mod leaf;
 mod limits;
 mod link;
 mod links;
+mod lookup;
 mod pump;
 mod registry;
+mod storing;
+#[cfg(test)]
+mod tests;
+mod transit;
 mod uplink;
 mod wire;
 
 use std::{io, sync::Arc, time::Instant};
 
-use async_channel::Receiver;
+use async_channel::{Receiver, Sender};
 use futures::AsyncReadExt;
 use libp2p::{PeerId, Stream, identity::Keypair};
 use smol::future;
@@ -26,16 +31,22 @@ pub(crate) use self::{
     hub::Hub,
     leaf::Leaf,
     links::{LinkOutput, Links},
+    lookup::Match,
     registry::Registry,
     uplink::{Uplink, hub_of},
 };
 use self::{
     pump::{Input, Pumps},
+    storing::{Call, HeldCalls},
     wire::Greeting,
 };
 use crate::{
-    base::{faults::FaultList, files, logs, timeout::io_timeout},
-    engine::{api::Handle, rooms::Rooms, settings::Kept},
+    base::{faults::FaultList, files, logs, store::Written, timeout::io_timeout},
+    engine::{
+        api::{Answer, Handle, Refusal, reply},
+        rooms::Rooms,
+        settings::Kept,
+    },
     net::protocols::{Caller, Protocol, StreamEvent, Streams, frame},
 };
 
@@ -49,7 +60,8 @@ pub(crate) struct Leaves {
     inputs: Receiver<Box<Input>>,
     /// The hub is connected, and has no link.
     may_call: bool,
-    /// When to write the latest enrolments. A leaf that a crash makes the hub forget enrols again.
+    held: HeldCalls,
+    /// When to write the changes for which nobody waits, such as a leaf's new version.
     save_due: Option<Instant>,
 }
 
@@ -57,6 +69,8 @@ pub(crate) struct Leaves {
 pub(crate) enum Event {
     Stream(Box<StreamEvent<Greeted>>),
     Input(Box<Input>),
+    /// A write for the held calls has ended. It has stored the enrolments up to this number.
+    Written(io::Result<u64>),
 }
 
 /// The result of a task that waits for a greeting.
@@ -87,6 +101,7 @@ impl Leaves {
             pumps: Pumps::new(node.internal(), sender),
             inputs,
             may_call: false,
+            held: HeldCalls::default(),
             save_due: None,
         }
     }
@@ -98,18 +113,35 @@ impl Leaves {
                 Err(_) => future::pending().await,
             }
         };
-        future::or(async { Event::Stream(Box::new(self.protocol.next().await)) }, input).await
+        let written = async { Event::Written(self.held.written().await) };
+        let stream = async { Event::Stream(Box::new(self.protocol.next().await)) };
+        future::or(written, future::or(stream, input)).await
     }
 
-    /// Returns a leaf that has just got its link.
-    pub(crate) fn on_event(&mut self, event: Event, rooms: &mut Rooms, now: Instant) -> Option<PeerId> {
-        let event = match event {
-            Event::Stream(event) => *event,
+    /// Returns the leaves that have just got their links.
+    pub(crate) fn on_event(&mut self, event: Event, rooms: &mut Rooms, now: Instant) -> Vec<PeerId> {
+        match event {
+            Event::Stream(event) => return Vec::from_iter(self.on_stream(*event, rooms, now)),
             Event::Input(input) => {
-                self.links.on_frame(input.peer, input.number, input.frame, &mut rooms.bridge()?);
-                return None;
+                if let Some(mut bridge) = rooms.bridge() {
+                    self.links.on_frame(input.peer, input.number, input.frame, &mut bridge);
+                }
             }
-        };
+            Event::Written(Ok(enrolments)) => {
+                self.hub.registry.on_stored(enrolments);
+                return self.held.take().into_iter().filter_map(|call| self.on_call(call, rooms)).collect();
+            }
+            // The store reports the cause as a fault, and tries again.
+            Event::Written(Err(_)) => {
+                for call in self.held.take() {
+                    self.refuse(call, "the hub cannot store the enrolment; see 'warren status' there".into());
+                }
+            }
+        }
+        Vec::new()
+    }
+
+    fn on_stream(&mut self, event: StreamEvent<Greeted>, rooms: &mut Rooms, now: Instant) -> Option<PeerId> {
         match event {
             StreamEvent::Inbound(caller, mut stream) => {
                 let greeted = async move {
@@ -120,7 +152,7 @@ impl Leaves {
                 self.protocol.serve(caller, greeted, Greeted::Not);
             }
             StreamEvent::Done(Greeted::ByLeaf(caller, stream, greeting)) => {
-                return self.on_call(caller, stream, greeting, rooms);
+                return self.on_call(Call { caller, stream, greeting }, rooms);
             }
             StreamEvent::Done(Greeted::ByHub(hub, result)) => {
                 let (stream, answer) =
@@ -133,37 +165,57 @@ impl Leaves {
         None
     }
 
-    fn on_call(
-        &mut self,
-        caller: Caller,
-        mut stream: Stream,
-        greeting: Greeting,
-        rooms: &mut Rooms,
-    ) -> Option<PeerId> {
+    fn on_call(&mut self, call: Call, rooms: &mut Rooms) -> Option<PeerId> {
+        let peer = call.caller.peer;
         let answer = match self.leaf.hub() {
-            Some((hub, _)) if *hub == caller.peer => Err("two nodes cannot be each other's leaves".into()),
-            _ => self.hub.on_call(caller.peer, &greeting, rooms, &mut self.links),
+            Some((hub, _)) if *hub == peer => Err("two nodes cannot be each other's leaves".into()),
+            _ => self.hub.on_call(peer, &call.greeting, rooms, &mut self.links),
         };
-        match answer.transpose()? {
-            Ok((own, output)) => {
-                self.spawn(caller.peer, stream, output, Some([greeting, own]));
-                Some(caller.peer)
+        match answer {
+            Ok(Some((own, output))) => {
+                self.spawn(peer, call.stream, output, Some([call.greeting, own]));
+                return Some(peer);
             }
-            Err(refusal) => {
-                logs::info!("the board {} is refused: {refusal}", caller.peer);
-                let refuse = async move {
-                    frame::write(&mut stream, &Greeting { refusal, ..Greeting::default() }).await?;
-                    // A reset could overtake the refusal, so this waits for the leaf's end.
-                    stream.read(&mut [0]).await.map(|_| Greeted::Not)
-                };
-                self.protocol.serve(
-                    caller,
-                    async { io_timeout(limits::PATIENCE, refuse).await.unwrap_or(Greeted::Not) },
-                    Greeted::Not,
-                );
-                None
-            }
+            Ok(None) if self.hub.registry.is_unstored(&peer) => self.held.hold(call),
+            // The stream ends, and the leaf calls again.
+            Ok(None) => {}
+            Err(refusal) => self.refuse(call, refusal),
         }
+        None
+    }
+
+    fn refuse(&mut self, Call { caller, mut stream, .. }: Call, refusal: String) {
+        logs::info!("the board {} is refused: {refusal}", caller.peer);
+        let refuse = async move {
+            frame::write(&mut stream, &Greeting { refusal, ..Greeting::default() }).await?;
+            // A reset could overtake the refusal, so this waits for the leaf's end.
+            stream.read(&mut [0]).await.map(|_| Greeted::Not)
+        };
+        self.protocol.serve(
+            caller,
+            async { io_timeout(limits::PATIENCE, refuse).await.unwrap_or(Greeted::Not) },
+            Greeted::Not,
+        );
+    }
+
+    /// Passes the result of a command on to its client when some writes have ended. A failed write turns success into failure.
+    pub(crate) fn reply_when_written(
+        &self,
+        result: Receiver<Result<Answer, Refusal>>,
+        writes: Vec<Written>,
+        client: Sender<Result<Answer, Refusal>>,
+    ) {
+        self.streams.spawn(async move {
+            let mut result = result.recv().await.unwrap_or(Err(Refusal::Ended));
+            for written in writes {
+                result = match (result, written.await) {
+                    (Ok(_), Ok(Err(e))) => Err(Refusal::NotStored(e.to_string())),
+                    (Ok(_), Err(_)) => Err(Refusal::Ended),
+                    (result, _) => result,
+                };
+            }
+            reply(&client, result);
+        });
     }
 
     fn spawn(&self, peer: PeerId, stream: Stream, output: LinkOutput, greetings: Option<[Greeting; 2]>) {
@@ -186,6 +238,7 @@ impl Leaves {
     ) -> Option<()> {
         // A restored node may not know that it has leaves.
         self.protocol.offer(self.hub.is_used() || rooms.log().has_disk());
+        self.held.poll(&mut self.hub.registry);
         if self.save_due.take_if(|due| *due <= now).is_some() {
             self.hub.save();
         } else if self.hub.registry.is_unsaved() {

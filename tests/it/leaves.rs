@@ -307,3 +307,94 @@ fn a_restored_hub_gives_its_leaves_a_gap_and_its_own_values_and_can_repeat_a_rem
     let roster = hub.machine.node.done("members", &[]);
     assert_eq!(["waiting", "removed"].map(|list| roster.list(list).len()), [0, 1]);
 }
+
+/// The end of a peer ID, as `members` prints it.
+fn short_id(machine: &Machine) -> String {
+    format!("…{}", &machine.node.peer[machine.node.peer.len() - 6..])
+}
+
+#[test]
+fn a_removed_or_replaced_leaf_loses_its_stored_permissions_and_the_others_are_named() {
+    let mut hub = Hub::start(&[]);
+    let cellar = hub.leaf("cellar", &[]);
+    let attic = hub.leaf("attic", &[]);
+    hub.machine.stop();
+    let configured = format!("7023 from {}", attic.node.peer);
+    hub.machine =
+        start(&hub.machine.dir, "office", &["--listen", &hub.listen, "--allow-forward", &configured]);
+    for leaf in [&cellar, &attic] {
+        ok(&hub.machine, &format!("allow {} 7022 operator files", leaf.node.peer));
+    }
+    ok(&cellar, "pub plant/cellar/t back");
+    ok(&cellar, "ctl --peer hub status");
+    let mut spare = hub.board("cellar", &[]);
+    fault(&mut spare.node, "unavailable", "hub");
+    let approved = hub.machine.node.done("approve", &[("nick", &short_id(&spare))]);
+    assert_eq!(approved.texts("endedRights"), ["7022", "operator", "files"]);
+    assert!(!approved.has("hasRights"));
+    let notes = run(&hub.machine, &format!("remove {}", short_id(&attic))).stderr;
+    assert!(notes.contains("7022, operator, files") && notes.contains("configuration file: 7023"), "{notes}");
+    hub.machine.node.program.signal(Signal::KILL);
+    hub.machine.node.program.ends_within(PATIENCE);
+    hub.restart();
+    assert!(!ok(&hub.machine, "allow").contains("7022"));
+}
+
+#[test]
+fn a_hub_that_cannot_write_its_file_confirms_nothing() {
+    let hub = Hub::start(&[]);
+    let cellar = hub.leaf("cellar", &[]);
+    let path = hub.machine.block("leaves");
+    let mut attic = hub.board("attic", &[]);
+    assert!(fault(&mut attic.node, "unavailable", "hub").contains("cannot store"));
+    ok(&cellar, "pub plant/cellar/t served");
+    for line in ["invite --revoke plant", "remove cellar"] {
+        for _ in 0..2 {
+            let ended = run(&hub.machine, line);
+            assert!(ended.code == Some(1) && ended.stderr.contains("not stored"), "{line}: {ended:?}");
+        }
+    }
+    fs::remove_dir(path).expect("a directory");
+    ok(&hub.machine, "remove cellar");
+    ok(&attic, "pub plant/attic/t enrolled");
+    ok(&hub.machine, &format!("allow {} 7022", attic.node.peer));
+    hub.machine.block("contacts");
+    assert!(run(&hub.machine, "remove attic").stderr.contains("not stored"));
+}
+
+#[test]
+fn a_leaf_and_a_member_do_not_share_a_name_whichever_came_first() {
+    let hub = Hub::start(&[]);
+    let cellar = hub.leaf("cellar", &[]);
+    ok(&hub.machine, "rename office Jos\u{e9}/K\u{fc}che");
+    let mut twin = hub.board("K\u{dc}CHE", &[]);
+    assert!(fault(&mut twin.node, "unavailable", "hub").contains("a member is called"));
+    for line in ["rename office ada/\u{441}ellar", "invite --as CELLAR plant"] {
+        assert!(run(&hub.machine, line).stderr.contains("looks like the leaf cellar"), "{line}");
+    }
+    let invitation = ok(&hub.machine, "invite plant");
+    let member = start(&Arc::new(Dir::new()), "ce11ar", &["--room", invitation.trim()]);
+    hub.until("members", "ce11ar");
+    let refused = run(&hub.machine, "remove cellar");
+    assert!(refused.code == Some(1) && refused.stderr.contains("and a member"), "{refused:?}");
+    for device in [&cellar, &member] {
+        assert!(ok(&hub.machine, &format!("ctl whois {}", short_id(device))).contains(&device.node.peer));
+    }
+}
+
+#[test]
+fn a_name_under_which_members_publish_waits_for_approval() {
+    let mut hub = Hub::start(&[]);
+    for line in ["pub --queue plant/config/mode safe", "pub --queue plant/to/shed/do early"] {
+        ok(&hub.machine, line);
+    }
+    hub.machine.stop();
+    hub.restart();
+    let _shed = hub.leaf("shed", &[]);
+    let mut config = hub.board("config", &[]);
+    let why = fault(&mut config.node, "unavailable", "hub");
+    assert!(why.contains("prefix 'config'") && why.contains("warren approve config"), "{why}");
+    assert!(ok(&hub.machine, "members").contains("prefix 'config'"));
+    ok(&hub.machine, "approve config");
+    ok(&config, "pub plant/config/mode open");
+}

@@ -2,8 +2,8 @@
 
 use super::text;
 use crate::{
-    base::model::{Role, invitation::terms::InvitationId},
-    engine::api::roster::{Device, Issue, OpenInvitation, OtherRoom, RemovalEffects, Roster},
+    base::model::{Nick, Role, invitation::terms::InvitationId},
+    engine::api::roster::{Device, Issue, LeafAccess, OpenInvitation, OtherRoom, RemovalEffects, Roster},
 };
 
 const EPHEMERAL: &str = "all holders of an ephemeral invitation are shut out when it expires or is closed";
@@ -39,11 +39,35 @@ pub(super) fn of_issue(Issue { role, terms, older_owners, .. }: &Issue) -> Vec<S
     notes
 }
 
-/// What it means that the removal of a leaf has closed its invitation.
-pub(super) fn of_closed(id: InvitationId) -> String {
-    format!(
-        "closed the invitation {id}, which the leaf's card has; further boards with it wait for 'warren approve'"
-    )
+/// Describes what the removal of leaves has ended, and what remains. `closed`: the invitation that it has closed.
+pub(super) fn of_leaves(closed: Option<InvitationId>, access: &LeafAccess) -> Vec<String> {
+    let mut notes = Vec::new();
+    if let Some(id) = closed {
+        notes.push(format!(
+            "closed the invitation {id}, which the leaf's card has; further boards with it wait for 'warren approve'"
+        ));
+    }
+    if !access.revoked.is_empty() {
+        notes.push(format!("revoked these permissions of the removed leaf: {}", access.revoked.join(", ")));
+    }
+    if !access.services.is_empty() {
+        notes.push(format!(
+            "revoked its permission for these services until this node restarts: {}; take it out of their --from",
+            access.services.join(", ")
+        ));
+    }
+    for holder in &access.holders {
+        notes.extend(holder.name.as_ref().map(of_contact));
+        if !holder.configured.is_empty() {
+            notes.push(format!(
+                "{} keeps these permissions until you take them out of this node's options or configuration file: {}",
+                holder.grantee,
+                holder.configured.join(", ")
+            ));
+        }
+    }
+    notes.extend(access.rooms.iter().map(of_other_room));
+    notes
 }
 
 /// What a removal has ended, and what remains. `roster`: the one after the removal.
@@ -65,22 +89,26 @@ pub(super) fn of_removal(roster: &Roster, effects: &RemovalEffects) -> Vec<Strin
         }
     }
     for holder in &effects.holders {
-        if let Some(name) = &holder.name {
-            notes.push(format!("{name} stays a contact until 'warren contacts remove {name}'"));
-        }
+        notes.extend(holder.name.as_ref().map(of_contact));
         let rights = [&holder.rights[..], &holder.configured].concat().join(", ");
         if !rights.is_empty() {
             notes.push(format!("{} keeps these rights at this node: {rights}", holder.grantee));
         }
     }
-    for OtherRoom { room, devices, has_rights } in &effects.other_rooms {
-        let rights = if *has_rights { ", whose members have rights at this node" } else { "" };
-        notes.push(format!(
-            "still in {room}{rights}: {}; an owner ends that with 'warren remove --room {room} NAME'",
-            labels(devices)
-        ));
-    }
+    notes.extend(effects.other_rooms.iter().map(of_other_room));
     notes
+}
+
+fn of_contact(name: &Nick) -> String {
+    format!("{name} stays a contact until 'warren contacts remove {name}'")
+}
+
+fn of_other_room(OtherRoom { room, devices, has_rights }: &OtherRoom) -> String {
+    let rights = if *has_rights { ", whose members have rights at this node" } else { "" };
+    format!(
+        "still in {room}{rights}: {}; an owner ends that with 'warren remove --room {room} NAME'",
+        labels(devices)
+    )
 }
 
 /// As `3fa2c01b for bob, 77d0e5a9 for anybody`. That of a keeper lets nobody read, and is left out.

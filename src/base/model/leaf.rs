@@ -1,6 +1,9 @@
 //! The subjects of a room that has leaves. Pure.
 
-use super::{Content, Message, Nick, Room};
+use std::time::Duration;
+
+use super::{Content, Message, Nick, Room, roster_name};
+use crate::base::hash::sha256;
 
 /// The first level of the subjects that go down to all leaves.
 pub(crate) const ALL: &str = "all";
@@ -16,6 +19,10 @@ pub(crate) const HUB: &str = "hub";
 
 /// The group of leaves whose invitation names none.
 pub(crate) const GROUP: &str = "leaf";
+
+/// The age at which an unretained message with QoS 0 is dropped on its way to a leaf. Members' brokers allow as much, which
+/// is long enough to replace a connection.
+pub(crate) const COMMAND_LIFETIME: Duration = Duration::from_secs(15);
 
 /// The levels of a subject that say which leaves it concerns: `all`, `to/NAME`, or `NAME`.
 pub(crate) fn scope(subject: &str) -> &str {
@@ -33,14 +40,29 @@ pub(crate) fn is_downward(subject: &str) -> bool {
     matches!(subject.split('/').next(), Some(ALL | TO))
 }
 
+/// Whether a word can be the first level of a leaf's subjects.
+pub(crate) fn is_name(word: &str) -> bool {
+    !is_downward(word) && !word.contains(|c: char| c.is_whitespace() || "/+#$@:\"\\".contains(c))
+}
+
 /// Fails with the reason if no leaf can have a name.
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
-    if is_downward(name) || name.contains(|c: char| c.is_whitespace() || "/+#$@:\"\\".contains(c)) {
+    if !is_name(name) {
         return Err(format!(
             "'{name}' is no name for a leaf; give --nick one word other than all and to, without any of / + # $ @ : \" \\"
         ));
     }
     Ok(())
+}
+
+/// Hashes a name or a subject prefix, so that names which look alike get one key. The keys are stored.
+pub(crate) fn name_key(name: &str) -> u64 {
+    sha256(roster_name::canonical(name)).first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+/// Whether a name looks like a prefix of the subjects that go down to leaves.
+pub(crate) fn looks_reserved(name: &str) -> bool {
+    [ALL, TO].iter().any(|prefix| roster_name::are_alike(prefix, name))
 }
 
 /// The room in which this node is a leaf.

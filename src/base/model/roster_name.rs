@@ -52,7 +52,12 @@ impl RosterName {
 
 /// Whether two words are one name in a roster.
 pub(crate) fn are_alike(one: &str, other: &str) -> bool {
-    look(&composed(one)) == look(&composed(other))
+    canonical(one) == canonical(other)
+}
+
+/// The form that all spellings of one name share.
+pub(crate) fn canonical(word: &str) -> String {
+    look(&composed(word))
 }
 
 /// A word in Unicode's form NFC, in which `e` and a combining accent are `é`. A look ignores combining accents, so the

@@ -12,7 +12,7 @@ use crate::base::{
         invitation::terms::{InvitationId, Terms},
         label,
         recovery_code::RecoveryCode,
-        roster_name::RosterName,
+        roster_name::{RosterName, are_alike},
     },
 };
 
@@ -74,6 +74,8 @@ pub(crate) struct LeafDevice {
     pub(crate) awaits_commands: bool,
     /// For [`RosterCommand::Rollout`], if the value is meant for this leaf.
     pub(crate) has_value: Option<bool>,
+    /// Why the device waits for approval.
+    pub(crate) reason: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,12 +87,19 @@ pub(crate) enum LeafState {
 }
 
 impl Roster {
-    /// Whether a word is the person, the device or the nickname of a present member.
+    /// Whether a word looks like a given name, or like the nickname of a present member.
     pub(crate) fn has_name(&self, word: &str) -> bool {
-        self.devices.iter().filter(|device| !device.is_removed).any(|Device { name, nick, .. }| {
-            let given = name.iter().flat_map(|name| name.whole().as_str().split('/'));
-            given.chain(nick.as_ref().map(Nick::as_str)).any(|own| own.eq_ignore_ascii_case(word))
-        })
+        let present = self.devices.iter().filter(|device| !device.is_removed);
+        self.has_given_name(word)
+            || present.filter_map(|device| device.nick.as_ref()).any(|nick| are_alike(nick.as_str(), word))
+    }
+
+    /// Whether a word looks like the person or the device in the name of a present member or of an open invitation.
+    pub(crate) fn has_given_name(&self, word: &str) -> bool {
+        let present = self.devices.iter().filter(|device| !device.is_removed).map(|device| &device.name);
+        let invited = self.invitations.iter().map(|invitation| &invitation.name);
+        let names = present.chain(invited).flatten();
+        names.flat_map(|name| name.whole().as_str().split('/')).any(|part| are_alike(part, word))
     }
 }
 
@@ -216,6 +225,19 @@ pub(crate) struct RemovalEffects {
     pub(crate) other_rooms: Vec<OtherRoom>,
 }
 
+/// The access that removed leaves have lost at this node, and the access that they keep.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LeafAccess {
+    /// The stored permissions that were revoked.
+    pub(crate) revoked: Vec<String>,
+    /// The services of running clients that had named one of the leaves.
+    pub(crate) services: Vec<String>,
+    /// The leaves that are still contacts, or have permissions in the configuration.
+    pub(crate) holders: Vec<Holder>,
+    /// The private rooms of which one of the leaves is a member.
+    pub(crate) rooms: Vec<OtherRoom>,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct OtherRoom {
     pub(crate) room: Room,
@@ -241,6 +263,7 @@ pub(crate) enum RosterChange {
         approved: Option<PeerId>,
         removed: Vec<PeerId>,
         closed: Option<InvitationId>,
+        access: Box<LeafAccess>,
     },
     /// What the names of a recovery mean.
     Planned {

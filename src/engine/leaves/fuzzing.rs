@@ -5,7 +5,7 @@ use prost::Message;
 use super::{
     Registry, Uplink,
     link::Link,
-    registry::hash_of,
+    registry::{NameUse, hash_of},
     wire::{Frame, Greeting},
 };
 use crate::{
@@ -34,7 +34,9 @@ pub(crate) fn files() -> Vec<Vec<u8>> {
 pub(crate) fn stream(input: &[u8]) -> bool {
     let mut registry = Registry::default();
     registry.read(&files()[0]);
-    let admit = |greeting| registry.admit(key(2).public().to_peer_id(), &greeting, 0, &|_| false).ok();
+    let admit = |greeting| {
+        registry.admit(key(2).public().to_peer_id(), &greeting, 0, &mut |_| NameUse::Unused).ok().flatten()
+    };
     let is_enrolled = Greeting::decode(input).ok().and_then(admit).is_some();
     assert!(Registry::default().read(registry.text().as_bytes()), "an enrolment spoils the file");
     let (Ok(frame), Ok(room)) = (Frame::decode(input), "den".parse()) else { return is_enrolled };

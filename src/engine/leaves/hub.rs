@@ -5,11 +5,13 @@ use libp2p::{PeerId, identity::Keypair};
 use super::{
     limits,
     links::{LinkOutput, Links},
-    registry::{self, Enrolment, LeafInvitation, Registry},
+    lookup::{Match, Matches},
+    registry::{self, Enrolment, LeafInvitation, NameUse, Registry},
     wire::Greeting,
 };
 use crate::{
     base::{
+        logs,
         model::{
             Nick, PeerName, Role, Room, Secret, Subject,
             cursor::author_of,
@@ -17,7 +19,7 @@ use crate::{
                 secret::Seed,
                 terms::{InvitationId, Terms},
             },
-            leaf,
+            label, leaf,
             roster_name::RosterName,
         },
         random,
@@ -66,7 +68,7 @@ impl Hub {
         self.registry.file.obstacle().map_or(Ok(()), |why| Err(Refusal::Private(why)))
     }
 
-    /// Answers a caller's greeting. `Ok(None)`: the caller should try again in a moment.
+    /// Answers a caller's greeting. `Ok(None)`: there is no answer yet, for example because the enrolment is not on disk.
     pub(crate) fn on_call(
         &mut self,
         peer: PeerId,
@@ -85,8 +87,18 @@ impl Hub {
         if let Some(why) = rooms.bridge().and_then(|mut bridge| bridge.obstacle(&room)) {
             return Err(format!("at the hub, {why}"));
         }
-        let is_member = |word: &str| rooms.roster(&room).is_ok_and(|roster| roster.has_name(word));
-        let name = self.registry.admit(peer, greeting, seconds(rooms), &is_member)?;
+        if let Some(mut bridge) = rooms.bridge() {
+            bridge.track_prefixes(&room);
+        }
+        let time = seconds(rooms);
+        let use_of = &mut |name: &str| name_use(name, &room, rooms);
+        let Some(name) = self.registry.admit(peer, greeting, time, use_of)? else {
+            logs::info!("the board {peer} waits until the history of '{room}' is searched for its name");
+            return Ok(None);
+        };
+        if self.registry.is_unstored(&peer) {
+            return Ok(None);
+        }
         let far = FarEnd::leaf(room, author_of(&peer), name.as_str());
         Ok(rooms.bridge().and_then(|ref mut bridge| {
             Some((links.greeting(&peer, &far, bridge)?, links.open(peer, far, greeting, bridge)?))
@@ -169,25 +181,39 @@ impl Hub {
         !self.registry.close_invitations(&|one| one.fleet == fleet).is_empty()
     }
 
-    /// The leaf that a name means, in one room or in any, with its room.
+    /// Finds the devices in one of some `states` that a name can mean, in one room or in any.
     pub(crate) fn find(
         &self,
         name: &PeerName,
         room: Option<&Room>,
+        states: &[LeafState],
         rooms: &Rooms,
-    ) -> Result<Option<(PeerId, Room)>, Refusal> {
-        let present = self.registry.leaves.iter().filter(|(_, one)| !one.is_removed);
-        find(&mut present.map(|(peer, one)| (peer, &**one)), name, room, rooms)
+    ) -> Matches {
+        let room_of = |fleet: &Room| room_of(fleet, rooms).filter(|own| room.is_none_or(|room| room == own));
+        Matches::find(&self.registry, name, states, &room_of)
     }
 
-    /// The same among the boards that wait.
-    pub(crate) fn find_waiting(
+    /// Refuses a name for a member if its person or its device looks like a leaf of the room. A name that the roster has
+    /// already makes no new twin.
+    pub(crate) fn check_member_name(
         &self,
-        name: &PeerName,
-        room: Option<&Room>,
+        name: &RosterName,
+        room: &Room,
         rooms: &Rooms,
-    ) -> Result<Option<(PeerId, Room)>, Refusal> {
-        find(&mut self.registry.waiting.iter().map(|(peer, one)| (peer, one)), name, room, rooms)
+    ) -> Result<(), Refusal> {
+        let Ok(roster) = rooms.roster(room) else { return Ok(()) };
+        let fleet = rooms.membership().meeting_point(room);
+        for part in name.whole().as_str().split('/').filter(|part| !roster.has_given_name(part)) {
+            let key = leaf::name_key(part);
+            let mut leaves = self.registry.leaves.iter().filter(|(_, one)| !one.is_removed);
+            if let Some((peer, twin)) = leaves.find(|(_, one)| one.key == key && one.fleet == fleet) {
+                return Err(Refusal::Private(format!(
+                    "'{part}' looks like the leaf {}; choose another name, or remove that leaf first",
+                    label::device(peer, twin.name.as_str(), "")
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Removes a leaf. Returns its invitation if that was closed now.
@@ -215,14 +241,27 @@ impl Hub {
         rooms: &mut Rooms,
         links: &mut Links,
     ) -> Result<(Room, PeerId, Vec<PeerId>), Refusal> {
-        let found = self.find_waiting(name, room, rooms)?.and_then(|(peer, room)| {
-            Some((self.registry.waiting.iter().find(|(other, _)| *other == peer)?.1.clone(), peer, room))
-        });
-        let (new, peer, room) = found.ok_or_else(|| {
-            Refusal::Private(format!("no board '{name}' waits; 'warren members' lists those that do"))
-        })?;
-        let mut replaced = self.registry.namesakes(&new);
-        replaced.retain(|old| self.has(old));
+        let found = self.find(name, room, &[LeafState::Waiting], rooms).only(name)?;
+        let applicant = found.as_ref().and_then(|found| self.registry.applicant(&found.peer));
+        let Some((Match { peer, room, .. }, applicant)) = found.zip(applicant) else {
+            return Err(Refusal::Private(format!(
+                "no board '{name}' waits; 'warren members' lists those that do"
+            )));
+        };
+        let new = applicant.enrolment.clone();
+        if rooms.roster(&room)?.has_name(new.name.as_str()) {
+            return Err(Refusal::Private(format!(
+                "a member is called '{}' by now, or looks like it; give the board another --nick",
+                new.name
+            )));
+        }
+        let replaced = self.registry.predecessors(&new);
+        if let [one, other, ..] = &replaced[..] {
+            return Err(Refusal::Private(format!(
+                "several leaves look like '{}', such as {one} and {other}; remove them first, or give the board another --nick",
+                new.name
+            )));
+        }
         self.registry.enrol(peer, new).map_err(Refusal::Private)?;
         for old in &replaced {
             self.remove(*old, true, rooms, links);
@@ -259,14 +298,15 @@ impl Hub {
                 backlog: crossing.backlog,
                 awaits_commands: crossing.due.is_some(),
                 has_value: meant.map(|(_, end)| crossing.passed >= end && !crossing.missed.contains(&end)),
+                reason: match state {
+                    LeafState::Waiting => self.registry.applicant(peer).map(|waiting| waiting.reason.clone()),
+                    _ => None,
+                },
             }
         };
-        let enrolled = self.registry.leaves.iter().map(|(peer, one)| {
-            (peer, &**one, if one.is_removed { LeafState::Removed } else { LeafState::Enrolled })
-        });
-        let all =
-            enrolled.chain(self.registry.waiting.iter().map(|(peer, one)| (peer, one, LeafState::Waiting)));
-        let mut leaves: Vec<LeafDevice> = all
+        let mut leaves: Vec<LeafDevice> = self
+            .registry
+            .devices()
             .filter(|(_, one, _)| one.fleet == fleet)
             .map(|(peer, one, state)| device(peer, one, state))
             .collect();
@@ -285,27 +325,14 @@ impl Hub {
     }
 }
 
-/// The one of some boards that a name means: its peer ID, `NAME` or `GROUP/NAME`.
-fn find(
-    boards: &mut dyn Iterator<Item = (&PeerId, &Enrolment)>,
-    name: &PeerName,
-    room: Option<&Room>,
-    rooms: &Rooms,
-) -> Result<Option<(PeerId, Room)>, Refusal> {
-    let is_called = |(peer, one): &(&PeerId, &Enrolment)| match name {
-        PeerName::Id(id) => id == *peer,
-        PeerName::Word(word) => {
-            word.as_str().split_once('/').unwrap_or((one.group.as_str(), word.as_str()))
-                == (one.group.as_str(), one.name.as_str())
-        }
-    };
-    let found = boards.filter(is_called).filter_map(|(peer, one)| Some((*peer, room_of(&one.fleet, rooms)?)));
-    let mut found = found.filter(|(_, own)| room.is_none_or(|room| room == own));
-    match (found.next(), found.next()) {
-        (Some((one, _)), Some((other, _))) => Err(Refusal::Contact(format!(
-            "several boards are called '{name}'; give a peer ID, as {one} or {other}"
-        ))),
-        (first, _) => Ok(first),
+fn name_use(name: &str, room: &Room, rooms: &mut Rooms) -> NameUse {
+    if rooms.roster(room).is_ok_and(|roster| roster.has_name(name)) {
+        return NameUse::Member;
+    }
+    match rooms.bridge().and_then(|mut bridge| bridge.is_prefix_used(room, name)) {
+        Some(true) => NameUse::Prefix,
+        Some(false) => NameUse::Unused,
+        None => NameUse::Unknown,
     }
 }
 

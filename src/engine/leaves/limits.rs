@@ -86,3 +86,7 @@ pub(super) const MISSED: usize = 4;
 
 /// Random bytes in the seed of an invitation. They only tell a hub's invitations apart; the other 12 prove who has made it.
 pub(super) const NONCE_BYTES: usize = 4;
+
+/// A hub sends its clock to an idle leaf after at least this long, and at most twice as long. The allowance for drift then hides
+/// less than 4 s of a frame's delay.
+pub(super) const CLOCK_INTERVAL: Duration = Duration::from_secs(30 * 60);

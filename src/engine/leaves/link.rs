@@ -4,9 +4,16 @@ use std::{collections::VecDeque, mem, time::Instant};
 
 use async_channel::Sender;
 
-use super::{limits, wire::Frame};
+use super::{limits, transit::Transit, wire::Frame};
 use crate::{
-    base::model::{Subject, cursor::Mark, limits::TEXT_BYTES},
+    base::logs,
+    base::model::{
+        Subject,
+        cursor::Mark,
+        dating::{self, Steady, millis},
+        leaf,
+        limits::TEXT_BYTES,
+    },
     engine::{
         api::Body,
         rooms::{Arrival, Bridge, BridgedLine, FarEnd, Progress, Read},
@@ -28,6 +35,10 @@ struct Sent {
     offset: u64,
     /// Lines that are read, and wait for the window.
     unsent: VecDeque<BridgedLine>,
+    /// When the `unsent` lines were read. Their ages are those of that time.
+    read_at: Steady,
+    /// When a hub has last sent its clock.
+    clock_at: Steady,
     /// The `end` and the cost of each line that is not acknowledged.
     in_flight: VecDeque<(u64, usize)>,
     /// A client waits until the lines before this offset are acknowledged.
@@ -41,8 +52,12 @@ struct Received {
     /// The ID of the far end's log.
     log: u64,
     /// Lines that wait for a round, and what they cost.
-    lines: Vec<Arrival>,
+    lines: Vec<Waiting>,
     cost: usize,
+    /// At a leaf whose hub sends its clock: the measure for the delays of frames.
+    transit: Option<Transit>,
+    /// A frame has seemed so late that its commands were stale.
+    has_late_frame: bool,
     /// The bodies of large values, which the node must not drop before it has their lines.
     bodies: Vec<Body>,
     /// Lines in the round that is under way, and stored ones that are not acknowledged yet.
@@ -56,6 +71,13 @@ struct Received {
     missed: Vec<u64>,
 }
 
+/// A received line that waits for a round.
+struct Waiting {
+    arrival: Arrival,
+    /// The time of this node's steady clock for which the line's `age_ms` holds.
+    dated: Steady,
+}
+
 impl Link {
     /// `log`: the ID of the far end's log. `offset`: where to begin in this node's log.
     pub(super) fn new(far: FarEnd, number: u32, output: Sender<Box<Frame>>, log: u64, offset: u64) -> Self {
@@ -66,6 +88,21 @@ impl Link {
             sent: Sent { offset, ..Sent::default() },
             received: Received { log, ..Received::default() },
         }
+    }
+
+    /// Notes this node's steady clock at the greetings, and the clock in the far end's greeting.
+    pub(super) fn set_clocks(&mut self, own: Steady, far: Option<Steady>) {
+        self.sent.read_at = own;
+        self.sent.clock_at = own;
+        if self.far.is_hub() {
+            self.received.transit = far.map(|sent| Transit::new(sent, own));
+        }
+    }
+
+    /// Whether the link should make way for a new one, whose greetings compare the clocks again. A frame also seems late if
+    /// the hub's clock has stood still, and then all further frames would seem late, too.
+    pub(super) fn needs_new_greeting(&self) -> bool {
+        self.received.has_late_frame && self.received.lines.is_empty() && self.received.staged == 0
     }
 
     pub(super) fn begin_with_gap(&mut self, cut_run: u64) {
@@ -114,6 +151,7 @@ impl Link {
         bodies: Vec<Body>,
         bridge: &mut Bridge<'_>,
     ) -> Option<()> {
+        let now = bridge.steady();
         let (time_ms, crossing) = (bridge.time_ms(), bridge.crossing(&self.far)?);
         crossing.backlog = frame.backlog;
         if let Some(last) = (frame.stored as usize).checked_sub(1) {
@@ -126,11 +164,20 @@ impl Link {
             bridge.pass(&self.far, self.sent.in_flight.get(last)?.0);
             self.sent.in_flight.drain(..=last);
         }
-        for line in frame.lines {
+        let delay_ms = match (&mut self.received.transit, frame.clock_ms) {
+            (Some(transit), Some(sent)) => transit.delay_ms(sent, now),
+            _ => 0,
+        };
+        self.received.has_late_frame |= u128::from(delay_ms) >= leaf::COMMAND_LIFETIME.as_millis();
+        for mut line in frame.lines {
+            // The delay includes the download of a large payload, which must be possible on a slow link.
+            if line.large.is_empty() {
+                line.age_ms = line.age_ms.saturating_add(delay_ms);
+            }
             let taken_ms = time_ms.saturating_sub(line.age_ms);
             self.received.cost += line.cost();
             let line = self.for_room(line)?;
-            self.received.lines.push((line, taken_ms));
+            self.received.lines.push(Waiting { arrival: (line, taken_ms), dated: now });
         }
         self.received.bodies.extend(bodies);
         self.received.is_urgent |= frame.is_urgent;
@@ -163,14 +210,22 @@ impl Link {
         })
     }
 
-    /// The lines for a round, and the mark behind them.
-    pub(super) fn take_lines(&mut self) -> Option<(Vec<Arrival>, Progress)> {
-        let mark = Mark { log: self.received.log, offset: self.received.lines.last()?.0.end };
-        (self.received.staged, self.received.cost) = (self.received.lines.len() as u32, 0);
-        Some((
-            mem::take(&mut self.received.lines),
-            Progress { peer: self.far.peer, mark, missed: self.received.missed.clone() },
-        ))
+    /// The lines for a round, and the mark behind them. A leaf leaves out stale commands, and only acknowledges them.
+    pub(super) fn take_lines(&mut self, now: Steady) -> Option<(Vec<Arrival>, Progress)> {
+        let received = &mut self.received;
+        let mark = Mark { log: received.log, offset: received.lines.last()?.arrival.0.end };
+        received.staged = received.lines.len() as u32;
+        received.cost = 0;
+        let mut lines = Vec::new();
+        for Waiting { arrival: (mut line, taken_ms), dated } in mem::take(&mut received.lines) {
+            line.age_ms = line.age_ms.saturating_add(dating::age(dated, now));
+            if self.far.is_hub() && line.is_stale() {
+                logs::debug!("a command for '{}' is dropped, since it has QoS 0 and is late", line.subject);
+            } else {
+                lines.push((line, taken_ms));
+            }
+        }
+        Some((lines, Progress { peer: self.far.peer, mark, missed: received.missed.clone() }))
     }
 
     /// The lines of the round are stored.
@@ -202,6 +257,12 @@ impl Link {
             }
         }
         received.is_urgent &= received.staged > 0 || !received.lines.is_empty();
+        let steady = bridge.steady();
+        let is_clock_due = steady - sent.clock_at >= millis(limits::CLOCK_INTERVAL);
+        if !far.is_hub() && (is_clock_due || frame.lines.iter().any(BridgedLine::is_perishable)) {
+            frame.clock_ms = Some(steady);
+            sent.clock_at = steady;
+        }
         if frame != Frame::default() {
             if far.is_hub() && !sent.unsent.is_empty() {
                 frame.backlog =
@@ -225,8 +286,12 @@ impl Link {
         let mut cost: usize = sent.in_flight.iter().map(|(_, cost)| cost).sum();
         for _ in 0..limits::READS_PER_TURN {
             while cost < limits::WINDOW_BYTES
-                && let Some(line) = sent.unsent.pop_front()
+                && let Some(mut line) = sent.unsent.pop_front()
             {
+                line.age_ms += dating::age(sent.read_at, bridge.steady());
+                if !far.is_hub() && line.is_stale() {
+                    continue;
+                }
                 cost += line.cost();
                 frame.is_urgent |= !far.is_hub()
                     || cost >= limits::WINDOW_BYTES / 2
@@ -238,6 +303,7 @@ impl Link {
                 return Read::End;
             }
             sent.unsent = VecDeque::new();
+            sent.read_at = bridge.steady();
             match bridge.read(far, sent.offset, &mut sent.unsent) {
                 Read::Until(offset) => sent.offset = offset,
                 other => return other,

@@ -43,6 +43,8 @@ pub(crate) struct Links {
     round_ended: Instant,
     round_due: Option<Instant>,
     sweep_due: Option<Instant>,
+    /// When a hub looks for links that are owed its clock.
+    clock_due: Option<Instant>,
     /// When to poll again, unless the rooms wake the node.
     due: Option<Instant>,
     /// For [`limits::RATE`]. A bucket outlasts its link.
@@ -71,6 +73,7 @@ impl Links {
             round_ended: now,
             round_due: None,
             sweep_due: None,
+            clock_due: None,
             due: None,
             rates: FlatMap::default(),
             faults: faults.clone(),
@@ -100,6 +103,7 @@ impl Links {
             stored_offset: mark.offset,
             name: far.name.clone(),
             missed: bridge.crossing(far)?.missed.clone(),
+            clock_ms: (!far.is_hub()).then(|| bridge.steady()),
             ..Greeting::default()
         };
         (!self.round.contains(peer)).then_some(greeting)
@@ -137,6 +141,7 @@ impl Links {
         self.number = self.number.wrapping_add(1);
         self.ends.get_or_insert(room.clone(), (false, 0)).0 = far.is_hub();
         let mut link = Box::new(Link::new(far, self.number, output, greeting.log, offset));
+        link.set_clocks(bridge.steady(), greeting.clock_ms);
         if let Some(cut_run) = gap {
             link.begin_with_gap(cut_run);
         }
@@ -193,7 +198,8 @@ impl Links {
             has_grown |= std::mem::replace(end, bridge.end(room, *is_leaf)) != *end;
             bridge.obstacle(room).inspect(|_| self.links.retain(|_, link| link.far.room != *room)).is_none()
         });
-        if self.sweep_due.take_if(|due| *due <= now).is_some() || has_grown {
+        let is_clock_due = self.clock_due.take_if(|due| *due <= now).is_some();
+        if self.sweep_due.take_if(|due| *due <= now).is_some() || has_grown || is_clock_due {
             self.ready = self.links.keys().copied().collect();
         }
         self.poll_links(bridge, now);
@@ -205,7 +211,8 @@ impl Links {
         let has_work =
             has_ended || !self.ready.is_empty() || !self.readers.is_empty() && !bridge.awaits_page();
         let round = if bridge.can_stage() { self.round_due } else { None };
-        self.due = [has_work.then_some(now), round, self.sweep_due].into_iter().flatten().min();
+        self.due =
+            [has_work.then_some(now), round, self.sweep_due, self.clock_due].into_iter().flatten().min();
     }
 
     /// All readers try the present page before the first of them asks for another.
@@ -213,6 +220,13 @@ impl Links {
         let readers = if bridge.awaits_page() { VecDeque::new() } else { std::mem::take(&mut self.readers) };
         for peer in readers.iter().chain(std::mem::take(&mut self.ready).iter()) {
             let Some(link) = self.links.get_mut(peer) else { continue };
+            if link.needs_new_greeting() {
+                self.close(peer);
+                continue;
+            }
+            if !link.far.is_hub() {
+                self.clock_due.get_or_insert(now + limits::CLOCK_INTERVAL);
+            }
             match link.poll(bridge, now) {
                 Read::Until(_) => _ = self.ready.insert(*peer),
                 Read::Page if !self.readers.contains(peer) => self.readers.push_back(*peer),
@@ -246,7 +260,13 @@ impl Links {
                 continue;
             }
             cost += link.waiting_cost();
-            let Some((mut own, mark)) = link.take_lines() else { continue };
+            let Some((mut own, mark)) = link.take_lines(bridge.steady()) else { continue };
+            // All were stale. If a later link brings them again, they are dropped again.
+            if own.is_empty() {
+                link.on_stored(now);
+                self.ready.insert(peer);
+                continue;
+            }
             rate_limit::store(&mut self.rates, limits::LEAVES, peer, bucket);
             if !link.far.is_hub() {
                 limit_retained(&mut own, &link.far, bridge, &self.faults);

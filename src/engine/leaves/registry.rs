@@ -20,9 +20,10 @@ use crate::base::{
     hash::sha256,
     memory,
     model::{Nick, Room, invitation::terms::InvitationId, label, leaf, limits::PEER_ID_CHARS},
-    store::StateFile,
+    store::{StateFile, Written},
     text_input,
 };
+use crate::engine::api::roster::LeafState;
 
 const HEADER: &str = "warren leaves 1";
 
@@ -34,8 +35,32 @@ pub(crate) struct Registry {
     /// Also the removed ones.
     pub(super) leaves: FlatMap<PeerId, Box<Enrolment>>,
     /// Boards that need the operator's approval. They are not stored, since they ask again.
-    pub(super) waiting: VecDeque<(PeerId, Enrolment)>,
+    pub(super) waiting: VecDeque<Applicant>,
     is_unsaved: bool,
+    /// The number of enrolments since the start.
+    enrolments: u64,
+    /// The leaves whose enrolments may not be on disk yet, with the numbers of those enrolments.
+    unstored: FlatMap<PeerId, u64>,
+}
+
+/// A device that waits for approval.
+pub(super) struct Applicant {
+    pub(super) peer: PeerId,
+    pub(super) enrolment: Enrolment,
+    /// Why the device waits, as the operator reads it at both ends.
+    pub(super) reason: String,
+}
+
+/// How the members of a room use a name that a new leaf asks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NameUse {
+    Unused,
+    /// A member or a person has the name.
+    Member,
+    /// Members publish under the name.
+    Prefix,
+    /// The hub is still searching its history.
+    Unknown,
 }
 
 pub(super) struct LeafInvitation {
@@ -56,6 +81,8 @@ pub(super) struct Enrolment {
     pub(super) invitation: InvitationId,
     pub(super) group: Nick,
     pub(super) name: Nick,
+    /// The [`leaf::name_key`] of `name`.
+    pub(super) key: u64,
     pub(super) version: String,
     pub(super) is_removed: bool,
 }
@@ -98,11 +125,16 @@ impl Registry {
                 expires: third.parse().ok()?,
             }),
             ("leaf" | "removed", name) if second.len() <= PEER_ID_CHARS && leaf::check_name(name).is_ok() => {
-                let (name, version, is_removed) = (name.parse().ok()?, version(third), kind == "removed");
-                self.leaves.insert(
-                    second.parse().ok()?,
-                    Box::new(Enrolment { fleet, invitation: id, group, name, version, is_removed }),
-                );
+                let enrolment = Enrolment {
+                    fleet,
+                    invitation: id,
+                    group,
+                    name: name.parse().ok()?,
+                    key: leaf::name_key(name),
+                    version: version(third),
+                    is_removed: kind == "removed",
+                };
+                self.leaves.insert(second.parse().ok()?, Box::new(enrolment));
             }
             _ => return None,
         }
@@ -121,7 +153,7 @@ impl Registry {
             let _ = writeln!(text, "invitation {fleet} {id} {group} {state} {hash} {expires}");
         }
         for (peer, enrolment) in self.leaves.iter() {
-            let Enrolment { fleet, invitation, group, name, version, is_removed } = &**enrolment;
+            let Enrolment { fleet, invitation, group, name, version, is_removed, .. } = &**enrolment;
             let kind = if *is_removed { "removed" } else { "leaf" };
             let _ = writeln!(text, "{kind} {fleet} {invitation} {group} {name} {peer} {version}");
         }
@@ -138,6 +170,21 @@ impl Registry {
             self.file.write(self.text().into_bytes());
         }
         &self.file
+    }
+
+    /// Begins to store all enrolments so far. Returns the number to give to [`Self::on_stored`] if the write succeeds.
+    pub(super) fn store_enrolments(&mut self) -> (u64, Written) {
+        (self.enrolments, self.save().written())
+    }
+
+    /// Notes that the enrolments up to a number are on disk.
+    pub(super) fn on_stored(&mut self, enrolments: u64) {
+        self.unstored.retain(|_, number| *number > enrolments);
+    }
+
+    /// Whether a crash could make the hub forget the enrolment of a leaf.
+    pub(super) fn is_unstored(&self, peer: &PeerId) -> bool {
+        self.unstored.contains_key(peer)
     }
 
     /// The enrolment of a leaf that is not removed.
@@ -181,50 +228,109 @@ impl Registry {
         }
     }
 
-    /// Returns the name of a leaf, and enrols it first if it is new. `is_member`: whether a member has a name.
+    /// Returns the name of a leaf, and enrols it first if it is new. `Ok(None)`: it is not known yet whether the name is free.
     pub(super) fn admit(
         &mut self,
         peer: PeerId,
         greeting: &Greeting,
         seconds: u32,
-        is_member: &dyn Fn(&str) -> bool,
-    ) -> Result<Nick, String> {
+        use_of: &mut dyn FnMut(&str) -> NameUse,
+    ) -> Result<Option<Nick>, String> {
         let (fleet, version) = (self.fleet_of(&peer, greeting)?.clone(), version(&greeting.version));
         if let Some(known) = self.leaves.get_mut(&peer).filter(|known| known.fleet == fleet) {
             self.is_unsaved |= std::mem::replace(&mut known.version, version) != known.version;
-            return Ok(known.name.clone());
+            return Ok(Some(known.name.clone()));
         }
         let name: Nick = greeting.name.parse().map_err(|_| "that is no nickname")?;
         leaf::check_name(name.as_str())?;
-        if is_member(name.as_str()) {
-            return Err(format!("a member is called '{name}'; give this node another --nick"));
+        let name_use = use_of(name.as_str());
+        if name_use == NameUse::Member {
+            return Err(format!(
+                "a member is called '{name}', or looks like it; give this node another --nick"
+            ));
         }
         let invitation = self.invitation(greeting).ok_or("there is no such invitation")?;
-        let (id, group) = (invitation.id, invitation.group.clone());
-        let new = Enrolment { fleet, invitation: id, group, name: name.clone(), version, is_removed: false };
-        let obstacle = match self.namesakes(&new).is_empty() {
-            _ if !invitation.admits(seconds) => "its invitation has expired or is closed",
-            false => "another leaf has or had its name, which --nick sets",
-            true => {
-                self.enrol(peer, new)?;
-                self.close_invitations(&|one| one.id == id && one.is_once);
-                return Ok(name);
-            }
+        let new = Enrolment {
+            fleet,
+            invitation: invitation.id,
+            group: invitation.group.clone(),
+            name: name.clone(),
+            key: leaf::name_key(name.as_str()),
+            version,
+            is_removed: false,
         };
-        self.waiting.retain(|(other, _)| *other != peer);
+        let mut reasons = self.objections(&new, name_use);
+        if !invitation.admits(seconds) {
+            reasons.insert(0, "its invitation has expired or is closed".into());
+        }
+        if !reasons.is_empty() {
+            return Err(self.add_applicant(Applicant {
+                peer,
+                enrolment: new,
+                reason: reasons.join(", and "),
+            }));
+        }
+        if name_use == NameUse::Unknown {
+            return Ok(None);
+        }
+        self.enrol(peer, new)?;
+        Ok(Some(name))
+    }
+
+    /// The reasons why the name of a new leaf needs approval.
+    fn objections(&self, new: &Enrolment, name_use: NameUse) -> Vec<String> {
+        let mut reasons = Vec::new();
+        if self.namesakes(new).any(|(_, old)| old.name == new.name) {
+            reasons.push("another leaf has or had its name".into());
+        } else if let Some((peer, old)) = self.namesakes(new).next() {
+            let other = label::device(peer, old.name.as_str(), "");
+            reasons.push(format!("its name looks like that of the leaf {other}"));
+        }
+        if leaf::looks_reserved(new.name.as_str()) {
+            reasons.push("its name looks like the reserved subject prefix 'all' or 'to'".into());
+        }
+        if name_use == NameUse::Prefix {
+            let prefix = label::name(new.name.as_str());
+            reasons.push(format!(
+                "members already use the subject prefix '{prefix}', under which it could write"
+            ));
+        }
+        reasons
+    }
+
+    /// Lists a device as waiting, and returns the refusal that it gets.
+    fn add_applicant(&mut self, applicant: Applicant) -> String {
+        let name = applicant.enrolment.name.as_str();
+        let is_easy_to_type =
+            !name.starts_with('-') && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+        let target = if is_easy_to_type { name.into() } else { label::short(&applicant.peer) };
+        let refusal = format!(
+            "{}; it waits for 'warren approve {target}' at the hub, and --nick sets its name",
+            applicant.reason
+        );
+        self.waiting.retain(|other| other.peer != applicant.peer);
         self.waiting.truncate(limits::WAITING - 1);
-        self.waiting.push_front((peer, new));
-        Err(format!("{obstacle}; it waits for 'warren approve {name}' at the hub"))
+        self.waiting.push_front(applicant);
+        refusal
     }
 
-    /// The present and removed leaves that have the name of a new one.
-    pub(super) fn namesakes(&self, new: &Enrolment) -> Vec<PeerId> {
-        let same = self.leaves.iter().filter(|(_, old)| {
-            old.fleet == new.fleet && old.name.as_str().eq_ignore_ascii_case(new.name.as_str())
-        });
-        same.map(|(peer, _)| *peer).collect()
+    /// The present and removed leaves whose names look like that of a new leaf.
+    fn namesakes(&self, new: &Enrolment) -> impl Iterator<Item = (&PeerId, &Enrolment)> {
+        let all = self.leaves.iter().map(|(peer, old)| (peer, &**old));
+        all.filter(move |(_, old)| old.key == new.key && old.fleet == new.fleet)
     }
 
+    /// The leaves that have to make way if a device is approved. Version 0.5 has enrolled names that look alike, so there can
+    /// be several. A leaf with exactly the device's name is then the only one.
+    pub(super) fn predecessors(&self, new: &Enrolment) -> Vec<PeerId> {
+        let mut present: Vec<_> = self.namesakes(new).filter(|(_, old)| !old.is_removed).collect();
+        if present.iter().any(|(_, old)| old.name == new.name) {
+            present.retain(|(_, old)| old.name == new.name);
+        }
+        present.into_iter().map(|(peer, _)| *peer).collect()
+    }
+
+    /// Makes a device a leaf. That uses up an invitation for one device.
     pub(super) fn enrol(&mut self, peer: PeerId, new: Enrolment) -> Result<(), String> {
         let most = limits::LEAVES.min(memory::budget() / limits::LEAF_BYTES);
         if self.leaves.values().filter(|one| !one.is_removed).count() >= most
@@ -232,23 +338,40 @@ impl Registry {
         {
             return Err(format!("the hub is full with up to {most} leaves; remove some, or use another hub"));
         }
-        self.waiting.retain(|(other, _)| *other != peer);
+        self.waiting.retain(|other| other.peer != peer);
+        self.close_invitations(&|one| one.id == new.invitation && one.is_once);
         self.leaves.insert(peer, Box::new(new));
         self.is_unsaved = true;
+        if self.file.is_on_disk() {
+            self.enrolments += 1;
+            self.unstored.insert(peer, self.enrolments);
+        }
         Ok(())
     }
 
     /// Removes a leaf, or a board that waits.
     pub(super) fn remove(&mut self, peer: &PeerId) -> Option<&Enrolment> {
-        if let Some(at) = self.waiting.iter().position(|(other, _)| other == peer)
+        if let Some(at) = self.waiting.iter().position(|other| other.peer == *peer)
             && self.leaves.len() < limits::RECORDS
         {
-            let (_, board) = self.waiting.remove(at)?;
-            self.leaves.insert(*peer, Box::new(board));
+            let applicant = self.waiting.remove(at)?;
+            self.leaves.insert(*peer, Box::new(applicant.enrolment));
         }
         let removed = self.leaves.get_mut(peer)?;
         (removed.is_removed, self.is_unsaved) = (true, true);
         Some(removed)
+    }
+
+    /// All leaves, removed leaves and waiting devices.
+    pub(super) fn devices(&self) -> impl Iterator<Item = (&PeerId, &Enrolment, LeafState)> + Clone {
+        let enrolled = self.leaves.iter().map(|(peer, one)| {
+            (peer, &**one, if one.is_removed { LeafState::Removed } else { LeafState::Enrolled })
+        });
+        enrolled.chain(self.waiting.iter().map(|one| (&one.peer, &one.enrolment, LeafState::Waiting)))
+    }
+
+    pub(super) fn applicant(&self, peer: &PeerId) -> Option<&Applicant> {
+        self.waiting.iter().find(|applicant| applicant.peer == *peer)
     }
 
     pub(super) fn invitation(&self, greeting: &Greeting) -> Option<&LeafInvitation> {

@@ -40,6 +40,9 @@ pub(crate) struct Greeting {
     /// See [`Frame::missed`].
     #[prost(uint64, repeated, tag = "11")]
     pub(super) missed: Vec<u64>,
+    /// See [`Frame::clock_ms`].
+    #[prost(sint64, optional, tag = "12")]
+    pub(super) clock_ms: Option<i64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -58,6 +61,10 @@ pub(crate) struct Frame {
     /// With a leaf's acknowledgement: the `end` of each large value for which it has only a gap.
     #[prost(uint64, repeated, tag = "5")]
     pub(super) missed: Vec<u64>,
+    /// The hub's steady clock when it sent the frame, from which the leaf learns how long the frame was on its way. A hub
+    /// sends it with each command of QoS 0, and now and then in between. Version 0.5 neither sends nor reads it.
+    #[prost(sint64, optional, tag = "6")]
+    pub(super) clock_ms: Option<i64>,
 }
 
 /// A part of a large value in the clear. One without bytes says that the hub cannot send the value.

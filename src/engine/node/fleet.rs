@@ -4,14 +4,14 @@ use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, others};
+use super::{Node, others, paired_rooms::Reply};
 use crate::{
     base::{
         faults::{Kind, faults},
         features,
         model::{
-            Invitation, Nick, PeerName, Role, Room, Secret, Subject, invitation::terms::Terms, leaf, limits,
-            roster_name::RosterName,
+            Invitation, MuteError, Nick, PeerName, PeerNameError, Role, Room, Secret, Subject,
+            invitation::terms::Terms, leaf, limits, roster_name::RosterName,
         },
         random,
     },
@@ -19,10 +19,13 @@ use crate::{
         api::{
             Answer, Command, Refusal, Request, TunnelCommand,
             advice::NOTHING_TO_DO,
-            reply, reply_when_stored,
-            roster::{Fleet, Issue, LeafState, RosterAnswer, RosterChange, RosterCommand, if_private},
+            reply,
+            roster::{
+                Fleet, Issue, LeafAccess, LeafState, OtherRoom, Roster, RosterAnswer, RosterChange,
+                RosterCommand, if_private,
+            },
         },
-        leaves::{self, Leaves, hub_of},
+        leaves::{self, Leaves, Match, hub_of},
         rooms::{Rooms, private::invitation_id},
         settings::{Config, Grantee},
     },
@@ -101,8 +104,9 @@ impl Node {
     }
 
     pub(super) fn on_leaves(&mut self, event: leaves::Event) -> Option<()> {
-        let leaf = self.leaves.get_mut()?.on_event(event, &mut self.rooms, Instant::now())?;
-        self.welcome_if_leaf(leaf);
+        for leaf in self.leaves.get_mut()?.on_event(event, &mut self.rooms, Instant::now()) {
+            self.welcome_if_leaf(leaf);
+        }
         Some(())
     }
 
@@ -269,16 +273,78 @@ impl Node {
                 Err(Refusal::Tunnel("the leaf is not connected to this hub".into()))
             }
             Command::Tunnel(TunnelCommand::Fleet { or_members }) => self.whole_fleet(*or_members),
+            Command::Accept(Invitation { secret: Some(Secret { is_leaf: true, .. }), .. }) => {
+                return self.join_hub(request);
+            }
+            Command::Revoke { room, keepers: false } => match self.revoke_leaf_invitations(room.clone()) {
+                Ok(is_done) => return self.finish_revocation(request, is_done),
+                Err(refusal) => Err(refusal),
+            },
             command => match self.change_fleet(command) {
-                Ok(Some(answer)) => {
-                    reply_when_stored(request.answer, answer, self.leaves.get_mut()?.hub.save());
-                    return None;
-                }
+                Ok(Some(answer)) => return self.confirm_change(answer, request.answer),
                 other => other,
             },
         };
         let Some(result) = result.transpose() else { return Some(request) };
         reply(&request.answer, result);
+        None
+    }
+
+    /// Joins with a leaf's invitation. The answer waits until the hub is stored, and a former hub's permissions are gone.
+    fn join_hub(&mut self, request: Request) -> Option<Request> {
+        let (sender, result) = async_channel::bounded(1);
+        self.change_stored(request.command, request.client, sender);
+        let leaves = self.leaves.get()?;
+        let writes = vec![leaves.leaf.file().written(), self.paired.file().written()];
+        leaves.reply_when_written(result, writes, request.answer);
+        None
+    }
+
+    /// Closes the invitations of leaves to a room. Returns whether that is all, since this node cannot close those of members.
+    fn revoke_leaf_invitations(&mut self, room: Option<Room>) -> Result<bool, Refusal> {
+        let (leaves, rooms) = self.leaves_and_rooms()?;
+        leaves.hub.check_file()?;
+        let Ok(room) = rooms.membership().named(room) else { return Ok(false) };
+        if !leaves.hub.revoke_all(&room, rooms) {
+            return Ok(false);
+        }
+        Ok(!rooms.roster(&room)?.devices.iter().any(|one| one.is_local && one.role == Role::Owner))
+    }
+
+    /// Goes on with the invitations of members unless `is_done`. The answer waits for the hub's file even if no invitation was
+    /// open, because an earlier attempt may have failed to write it.
+    fn finish_revocation(&mut self, mut request: Request, is_done: bool) -> Option<Request> {
+        let leaves = self.leaves.get_mut()?;
+        let (sender, result) = async_channel::bounded(1);
+        let written = leaves.hub.save().written();
+        leaves.reply_when_written(result, vec![written], std::mem::replace(&mut request.answer, sender));
+        if is_done {
+            reply(&request.answer, Ok(Answer::Done));
+            return None;
+        }
+        Some(request)
+    }
+
+    /// Sends the answer of [`Self::change_fleet`] when all files that the command has changed are on disk.
+    fn confirm_change(&mut self, answer: Answer, client: Reply) -> Option<Request> {
+        let mut writes = vec![self.leaves.get_mut()?.hub.save().written()];
+        let (mut sender, result) = async_channel::bounded(1);
+        match &answer {
+            Answer::Invitation { .. } => {
+                writes.extend(self.rooms.membership_mut().keys_written());
+                sender = self.after_paired_rooms(sender);
+            }
+            Answer::Roster(roster) => {
+                if let RosterChange::Leaves { removed, .. } = &roster.get()?.change
+                    && !removed.is_empty()
+                {
+                    writes.push(self.paired.file().written());
+                }
+            }
+            _ => {}
+        }
+        reply(&sender, Ok(answer));
+        self.leaves.get()?.reply_when_written(result, writes, client);
         None
     }
 
@@ -290,21 +356,11 @@ impl Node {
                 return self.invite_leaves(room.clone(), name.as_ref(), *terms).map(Some);
             }
             Command::Remove { room, peer, .. } => return self.remove_leaf(peer, room.as_ref(), false),
-            Command::Revoke { room, keepers: false } => {
-                leaves.hub.check_file()?;
-                let Some(room) = rooms
-                    .membership()
-                    .named(room.clone())
-                    .ok()
-                    .filter(|room| leaves.hub.revoke_all(room, rooms))
-                else {
-                    return Ok(None);
-                };
-                leaves.hub.save();
-                // An owner goes on with the invitations of members.
-                let is_owner =
-                    rooms.roster(&room)?.devices.iter().any(|one| one.is_local && one.role == Role::Owner);
-                return Ok((!is_owner).then_some(Answer::Done));
+            Command::Invite { room, name: Some(name), .. } => {
+                if let Ok(room) = rooms.membership().named(room.clone()) {
+                    leaves.hub.check_member_name(name, &room, rooms)?;
+                }
+                return Ok(None);
             }
             Command::Roster(room, command) => (room.as_ref(), command.get().ok_or(NOT_BUILT)?),
             _ => return Ok(None),
@@ -318,9 +374,17 @@ impl Node {
             RosterCommand::RemoveLeaf(name) => self.remove_leaf(name, room, true),
             RosterCommand::Approve(name) => {
                 let (room, peer, removed) = leaves.hub.approve(name, room, rooms, &mut leaves.links)?;
-                removed.iter().for_each(|old| self.drop_leaf(*old));
-                self.fleet_answer(&room, RosterChange::Leaves { approved: Some(peer), removed, closed: None })
-                    .map(Some)
+                let access = self.end_access(&removed);
+                let change = RosterChange::Leaves { approved: Some(peer), removed, closed: None, access };
+                self.fleet_answer(&room, change).map(Some)
+            }
+            RosterCommand::Rename(_, name) => {
+                let membership = rooms.membership();
+                let first_private = membership.order().iter().find(|room| membership.is_private(room));
+                if let Some(room) = room.or(first_private) {
+                    leaves.hub.check_member_name(name, room, rooms)?;
+                }
+                Ok(None)
             }
             _ => Ok(None),
         }
@@ -358,12 +422,13 @@ impl Node {
         }
         let is_old = membership.is_founded(&room);
         self.in_rooms(|rooms, cx| rooms.found(&room, cx))?;
-        self.remembered.on_joined(&room, self.rooms.membership().order());
+        self.on_chosen(&room);
         self.rooms.membership_mut().introduce_self(&room);
         let group: Nick =
             group.map_or(leaf::GROUP, |name| name.whole().as_str()).parse().map_err(|_| NOT_BUILT)?;
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let secret = leaves.hub.invite(&room, group, terms, rooms)?;
+        rooms.bridge().ok_or(NOT_BUILT)?.track_prefixes(&room);
         let issue = invitation_id(&secret)
             .ok()
             .map(|id| if_private(Issue { id, role: secret.role, terms, older_owners: Vec::new() }));
@@ -375,46 +440,117 @@ impl Node {
         })
     }
 
-    /// The leaf that a name means. Contacts and the names in rosters come first, since a board chooses its own name.
+    /// Finds the leaf in one of some `states` that a name means. Contacts and the names in other rooms come first, since a
+    /// board chooses its own name. A name that also means a member of the leaf's room is refused.
     fn find_leaf(
         &mut self,
         name: &PeerName,
         room: Option<&Room>,
-        may_wait: bool,
-    ) -> Result<Option<(PeerId, Room)>, Refusal> {
+        states: &[LeafState],
+    ) -> Result<Option<Match>, Refusal> {
         let (leaves, rooms) = self.leaves_and_rooms()?;
-        let found = match leaves.hub.find(name, room, rooms)? {
-            None if may_wait => leaves.hub.find_waiting(name, room, rooms)?,
-            found => found,
+        let matches = leaves.hub.find(name, room, states, rooms);
+        let Some(first) = matches.all.first() else { return Ok(None) };
+        let is_other_peer = match name {
+            PeerName::Id(peer) => !matches.is_exact && rooms.membership().lists(peer),
+            PeerName::Word(word) if rooms.membership().contact_called(word).is_some() => true,
+            PeerName::Word(_) if matches.is_exact => {
+                self.refuse_namesake(name, first)?;
+                self.directory().device(name) != Ok(None)
+            }
+            PeerName::Word(_) => {
+                !matches!(self.directory().recipient(name), Err(Refusal::PeerName(PeerNameError::Unknown(_))))
+            }
         };
-        let is_contact =
-            matches!(name, PeerName::Word(word) if rooms.membership().contact_called(word).is_some());
-        Ok(found.filter(|_| !is_contact && self.directory().device(name) == Ok(None)))
+        if is_other_peer { Ok(None) } else { matches.only(name) }
+    }
+
+    /// Fails if the name of a leaf also means a member of its room. A member that came later can have any name, because
+    /// only the hub knows the leaves.
+    fn refuse_namesake(&mut self, name: &PeerName, leaf: &Match) -> Result<(), Refusal> {
+        let roster = self.rooms.roster(&leaf.room)?;
+        let is_ambiguous = match self.directory().in_roster(&roster, name, &[false]) {
+            Ok(members) => members.iter().any(|member| *member != leaf.peer),
+            Err(refusal) => matches!(refusal, Refusal::Mute(MuteError::Name(PeerNameError::Several(..)))),
+        };
+        if is_ambiguous {
+            return Err(Refusal::Contact(format!(
+                "'{name}' means the leaf {} and a member of '{}'; give the ID that 'warren members' prints",
+                leaf.peer, leaf.room
+            )));
+        }
+        Ok(())
     }
 
     fn resolve_leaf(&mut self, name: &PeerName) -> Result<Option<Answer>, Refusal> {
-        let nick = if let PeerName::Word(word) = name { Some(word.clone()) } else { None };
-        Ok(self.find_leaf(name, None, false)?.map(|(peer, _)| Answer::Peer(peer, nick)))
+        let Some(leaf) = self.find_leaf(name, None, &[LeafState::Enrolled])? else { return Ok(None) };
+        let nick = match name {
+            PeerName::Id(_) => None,
+            PeerName::Word(word) if word.as_str().contains('/') => Some(word.clone()),
+            PeerName::Word(_) => Some(leaf.name),
+        };
+        Ok(Some(Answer::Peer(leaf.peer, nick)))
     }
 
+    /// Removes a leaf or a waiting device. A removal can be repeated, since its first attempt may not have reached the disk.
     fn remove_leaf(
         &mut self,
         name: &PeerName,
         room: Option<&Room>,
         keeps_invitation: bool,
     ) -> Result<Option<Answer>, Refusal> {
-        let Some((peer, room)) = self.find_leaf(name, room, true)? else { return Ok(None) };
+        let states = [LeafState::Enrolled, LeafState::Waiting, LeafState::Removed];
+        let Some(Match { peer, room, .. }) = self.find_leaf(name, room, &states)? else { return Ok(None) };
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let closed = leaves.hub.remove(peer, keeps_invitation, rooms, &mut leaves.links);
-        self.drop_leaf(peer);
-        self.fleet_answer(&room, RosterChange::Leaves { approved: None, removed: vec![peer], closed })
+        let access = self.end_access(&[peer]);
+        self.fleet_answer(&room, RosterChange::Leaves { approved: None, removed: vec![peer], closed, access })
             .map(Some)
     }
 
-    fn drop_leaf(&mut self, peer: PeerId) {
-        self.tunnels.with(|tunnels| tunnels.forget(peer));
-        // It may not be connected.
-        let _ = self.swarm.disconnect_peer_id(peer);
+    /// Revokes the permissions of removed leaves, closes all that is open with them, and finds what remains.
+    fn end_access(&mut self, removed: &[PeerId]) -> Box<LeafAccess> {
+        let mut access = Box::<LeafAccess>::default();
+        for &peer in removed {
+            self.revoke_permissions(peer, &mut access);
+            let mut holder = self.holder(Grantee::Peer(peer));
+            let config = &self.reloads.now;
+            for (list, permission) in [(&config.allow, "connections"), (&config.mail.owners, "mailbox")] {
+                if list.contains(&peer) {
+                    holder.configured.push(permission.into());
+                }
+            }
+            if holder.name.is_some() || !holder.configured.is_empty() {
+                access.holders.push(holder);
+            }
+            // It may not be connected.
+            let _ = self.swarm.disconnect_peer_id(peer);
+        }
+        for Roster { room, mut devices, .. } in self.rooms.rosters() {
+            devices.retain(|device| !device.is_removed && removed.contains(&device.peer));
+            if !devices.is_empty() {
+                let has_rights = self.has_rights(&Grantee::Room(room.clone()));
+                access.rooms.push(OtherRoom { room, devices, has_rights });
+            }
+        }
+        access
+    }
+
+    /// Revokes all permissions of a peer that do not come from the configuration, and ends its tunnels and transfers.
+    fn revoke_permissions(&mut self, peer: PeerId, access: &mut LeafAccess) {
+        let grantee = Grantee::Peer(peer);
+        access.revoked.extend(self.paired.list().grants_to(&grantee).map(|grant| grant.right.to_string()));
+        // A file that cannot be read now may have permissions, too.
+        if self.paired.names(&grantee) || self.paired.file().obstacle().is_some() {
+            self.paired.withdraw(&grantee, &[]);
+            self.change_rights();
+        }
+        if let Some(tunnels) = self.tunnels.get_mut() {
+            access.services.extend(tunnels.served_to(&grantee).map(ToString::to_string));
+            tunnels.forget(peer);
+        }
+        self.transfers.with(|transfers| transfers.cancel(&grantee, true, &self.rooms));
+        self.seen.unaddress(&peer);
     }
 
     /// The nodes of `--fleet`, with the leaves of its rooms.

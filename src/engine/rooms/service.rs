@@ -305,6 +305,9 @@ impl Rooms {
                 }
                 Asker::Lookup(lookup) => lookup::on_lookup(room, lookup, &found, &mut self.shared),
                 Asker::Bridge(page) => self.outbound.with(|outbound| outbound.on_page(*page, found)),
+                Asker::Prefixes(offset) => self
+                    .outbound
+                    .with(|outbound| _ = outbound.prefixes.on_page(room, offset, &found, &mut self.shared)),
                 Asker::StrayEdits => self.stray_edits.on_page(room, &found, &self.shared),
                 Asker::Ledger | Asker::Input(_) => {}
             }
@@ -545,6 +548,8 @@ pub(crate) enum Asker {
     Exchange(Box<Errand>, Checkpoint),
     Reader(Page),
     Bridge(Box<BridgePage>),
+    /// A hub's search for the subject prefixes of members, which has got to this offset.
+    Prefixes(u64),
     Search(Box<Search>, Sender<Result<Answer, Refusal>>),
     Lookup(Box<Lookup>),
     StrayEdits,

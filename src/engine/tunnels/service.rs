@@ -126,6 +126,13 @@ impl Tunnels {
             || self.served.iter().any(|served| served.calls.is_used() && served.from.contains(grantee))
     }
 
+    /// The services that running frontends offer to exactly this grantee.
+    pub(crate) fn served_to<'a>(&'a self, grantee: &'a Grantee) -> impl Iterator<Item = &'a Service> {
+        let served =
+            self.served.iter().filter(|served| served.calls.is_used() && served.from.contains(grantee));
+        served.map(|served| &served.service)
+    }
+
     pub(crate) fn on_command(
         &mut self,
         command: TunnelCommand,

@@ -226,6 +226,9 @@ pub(super) fn entry(one: &JsonValue) -> String {
         state += &format!(", backlog {backlog}");
         state += if one.has("awaitsCommands") { ", commands wait" } else { "" };
     }
+    if one.has("reason") {
+        state += &format!("; {}", text::one_line(one.text("reason")));
+    }
     format!("  {who:<30} {:<7} {when}{old}{kind}{id}{state}", one.text("role"))
 }
 

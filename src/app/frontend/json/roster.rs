@@ -19,12 +19,16 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
         fleet.leaves.iter().filter(|one| features::LEAVES.is_built && is_meant(one)).map(leaf).collect()
     };
     let ok = match change {
-        RosterChange::Leaves { approved, removed, closed } => {
+        RosterChange::Leaves { .. } if !features::LEAVES.is_built => return ok,
+        RosterChange::Leaves { approved, removed, closed, access } => {
             let ok = ok
                 .show("room", &roster.room)
                 .maybe("peerId", approved.as_ref().or(removed.first()))
                 .maybe("invitationId", closed.as_ref());
-            return with_notes(ok, &Vec::from_iter(closed.map(notes::of_closed)))
+            return with_notes(ok, &notes::of_leaves(*closed, access))
+                .array("endedRights", access.revoked.iter().map(|right| string(right)))
+                .flag_if("hasRights", access.holders.iter().any(|holder| !holder.configured.is_empty()))
+                .array("otherRooms", access.rooms.iter().map(|other| string(other.room.as_str())))
                 .array("approved", leaves(&|one| Some(one.peer) == *approved).into_iter())
                 .array("removed", leaves(&|one| removed.contains(&one.peer)).into_iter());
         }
@@ -119,6 +123,7 @@ fn leaf(leaf: &LeafDevice) -> String {
         .show("nick", &leaf.name)
         .flag_if("online", leaf.is_online)
         .flag_if("waiting", leaf.state == LeafState::Waiting)
+        .maybe("reason", leaf.reason.as_ref())
         .text("version", &leaf.version)
         .maybe_number("backlog", (leaf.state == LeafState::Enrolled).then_some(leaf.backlog as f64))
         .flag_if("awaitsCommands", leaf.awaits_commands);

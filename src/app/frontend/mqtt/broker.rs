@@ -37,7 +37,10 @@ use crate::{
     app::frontend::limits,
     base::{
         logs,
-        model::{Message, leaf::LeafRoom},
+        model::{
+            Message,
+            leaf::{self, LeafRoom},
+        },
     },
     engine::{
         api::WholeEnvelope,
@@ -455,7 +458,10 @@ impl Broker {
                 self.report(format_args!("a message of a member is not valid in MQTT"));
                 continue;
             }
-            if value.qos == 0 && !data.is_retained && age >= limits::MQTT_STALE {
+            // A leaf's link drops stale commands, but the leaf cannot tell the age of one that it stored before a restart.
+            let is_old_command =
+                arrival == Provenance::Missed && taken_ms.is_some() && leaf::is_downward(value.subject);
+            if value.qos == 0 && !data.is_retained && (age >= limits::MQTT_STALE || is_old_command) {
                 self.losses.add(Loss::Stale, usize::from(arrival != Provenance::Missed), value.subject);
                 continue;
             }

@@ -3,6 +3,7 @@
 
 mod index;
 mod outbound;
+mod prefixes;
 
 use std::collections::VecDeque;
 
@@ -17,6 +18,7 @@ use crate::{
     base::model::{
         Room,
         cursor::{Author, Mark},
+        dating::Steady,
         large::Large,
         leaf,
     },
@@ -101,6 +103,21 @@ impl Bridge<'_> {
     /// The time in milliseconds since 1970.
     pub(crate) fn time_ms(&self) -> u64 {
         self.shared.clocks.time().ms()
+    }
+
+    /// The time of a clock that nobody can set, and that also runs while the machine sleeps.
+    pub(crate) fn steady(&self) -> Steady {
+        self.shared.clocks.steady()
+    }
+
+    /// Makes sure that this hub learns which subject prefixes the members of a room use.
+    pub(crate) fn track_prefixes(&mut self, room: &Room) {
+        self.outbound.prefixes.track(room, self.shared);
+    }
+
+    /// Whether members publish under a prefix that looks like a name. `None`: the history is still being searched.
+    pub(crate) fn is_prefix_used(&mut self, room: &Room, name: &str) -> Option<bool> {
+        self.outbound.prefixes.is_used(room, name, self.shared)
     }
 
     /// Why no line can cross for a room now.

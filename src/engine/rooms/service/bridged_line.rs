@@ -1,7 +1,7 @@
 //! A line between a hub and a leaf. It has no signature, since the connection proves its sender. Pure.
 
 use crate::{
-    base::model::{Data, large::reference_in},
+    base::model::{Data, large::reference_in, leaf},
     engine::rooms::series::Value,
 };
 
@@ -71,6 +71,16 @@ impl BridgedLine {
             properties: &self.properties,
             bytes: &self.bytes,
         }
+    }
+
+    /// Whether the line has QoS 0 and is not retained. Such a command must not be carried out late.
+    pub(crate) fn is_perishable(&self) -> bool {
+        self.qos == Some(0) && !self.is_retained && self.lost.is_none()
+    }
+
+    /// Whether the line is too old to go down to a leaf.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.is_perishable() && u128::from(self.age_ms) >= leaf::COMMAND_LIFETIME.as_millis()
     }
 
     /// Whether the line cannot share an envelope.

@@ -167,6 +167,22 @@ fn only_restored_sessions_get_what_was_said_meanwhile_and_a_retained_value_once(
 }
 
 #[test]
+fn a_restarted_leaf_drops_a_stored_command_with_qos_0_but_a_hub_keeps_a_reading() {
+    for (topic, is_kept) in [("to/gate/door", false), ("all/door", false), ("gate/temp", true)] {
+        let before = &mut broker(1);
+        let client = &mut connect(before, &[hello("a"), subscribe(topic)]);
+        let after = &mut restored(&record(before, &mut [client], usize::MAX), 60);
+        let client = &mut connect(after, &[hello("a")]);
+        let far = &mut broker(2);
+        connect(far, &[hello("p"), publish(0, topic, b"1")]);
+        let message = Message { taken_ms: Some([0].into()), ..store(far, 0) };
+        arrive(after, &message, Duration::ZERO, true);
+        let expected = if is_kept { publish(0, topic, b"1") } else { Vec::new() };
+        assert_eq!(talk(after, client, &[]), Ok(expected), "{topic}");
+    }
+}
+
+#[test]
 fn of_a_late_envelope_only_qos_0_that_is_not_retained_is_dropped() {
     let far = &mut broker(2);
     let (command, event, value) =

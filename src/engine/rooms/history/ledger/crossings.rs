@@ -1,5 +1,6 @@
 //! How far lines have crossed between a hub and its leaves. The ledger has this, so that a commit stores it with the lines.
 
+use super::prefixes::UsedPrefixes;
 use crate::base::{
     hash::sha256,
     model::{
@@ -16,6 +17,9 @@ pub(crate) struct Crossings {
     /// Sealed envelopes with received lines that are not in the log yet. A start after a crash publishes them.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub(crate) staged: Vec<Vec<u8>>,
+    /// At a hub: the subject prefixes that members use. `None`: the hub has not begun to track them.
+    #[prost(message, optional, tag = "3")]
+    pub(crate) prefixes: Option<UsedPrefixes>,
 }
 
 /// This node's positions towards one other end.

@@ -123,6 +123,9 @@ impl Ledger {
         self.queued += later.queued;
         // No link runs without the disk, so the later lines were never searched for commands.
         self.crossings.on_command(length, None);
+        if let Some(prefixes) = &mut self.crossings.prefixes {
+            prefixes.require_search(length..self.counts.length);
+        }
         self.queued_since = self.queued_since.or(later.queued_since);
         self.joined = self.joined.or(later.joined);
         self.unsearched_ms = self.unsearched_ms.into_iter().chain(later.unsearched_ms).min();

@@ -1,8 +1,17 @@
 //! Where a room's log has something for a leaf, so that a hub need not read the readings of all leaves for each. Pure.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use crate::engine::rooms::limits;
+use crate::{
+    base::model::{
+        dating::{Steady, millis},
+        leaf,
+    },
+    engine::rooms::limits,
+};
+
+/// The shortest delay of a command that is noted. Shorter delays are ordinary, and hardly change whether it is stale.
+const LEAST_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Index {
@@ -16,6 +25,8 @@ pub(super) struct Index {
     values: BTreeMap<(u32, u64), u32>,
     /// The number of values after they were last pruned.
     pruned: usize,
+    /// For recent commands that reached the hub late, by offset: their time of arrival, and their delay.
+    delays: BTreeMap<u64, (Steady, Duration)>,
 }
 
 impl Index {
@@ -39,6 +50,22 @@ impl Index {
             return Some(offset);
         }
         self.commands.range((scope, offset)..=(scope, u64::MAX)).next().map(|((_, first), _)| *first)
+    }
+
+    /// Notes that the command at an offset has arrived late. The note lasts until the command is stale anyway.
+    pub(super) fn add_delay(&mut self, offset: u64, delay: Duration, now: Steady) {
+        while let Some(oldest) = self.delays.first_entry()
+            && now - oldest.get().0 >= millis(leaf::COMMAND_LIFETIME)
+        {
+            oldest.remove();
+        }
+        if delay >= LEAST_DELAY && self.delays.len() < limits::INDEXED_COMMANDS {
+            self.delays.insert(offset, (now, delay));
+        }
+    }
+
+    pub(super) fn delay_ms(&self, offset: u64) -> u64 {
+        self.delays.get(&offset).map_or(0, |(_, delay)| delay.as_millis() as u64)
     }
 
     /// Notes a retained value. One without bytes is a deletion. `is_retained`: whether the history has a value of a subject.
@@ -67,6 +94,16 @@ impl Index {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_delay_is_remembered_until_its_command_is_stale() {
+        let mut index = Index::new(0, 0);
+        index.add_delay(1, Duration::from_secs(20), 0);
+        index.add_delay(2, Duration::from_secs(3), millis(leaf::COMMAND_LIFETIME) - 1);
+        assert_eq!([1, 2].map(|offset| index.delay_ms(offset)), [20_000, 3000]);
+        index.add_delay(3, Duration::ZERO, millis(leaf::COMMAND_LIFETIME));
+        assert_eq!([1, 2, 3].map(|offset| index.delay_ms(offset)), [0, 3000, 0]);
+    }
 
     #[test]
     fn a_full_index_skips_no_command() {

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use super::{BridgedLine, FarEnd, index::Index};
+use super::{BridgedLine, FarEnd, index::Index, prefixes::PrefixTracker};
 use crate::{
     base::{
         flat::FlatMap,
@@ -28,6 +28,7 @@ pub(crate) struct Outbound {
     /// All leaves share one page, since most often they wait for the same command.
     page: Option<BridgePage>,
     is_asking: bool,
+    pub(crate) prefixes: PrefixTracker,
 }
 
 /// All entries that a log has at some offsets.
@@ -76,8 +77,10 @@ impl Outbound {
         shared: &mut Shared,
     ) -> Option<()> {
         let (post, lost, offset) = (&appended.post, appended.lost_offsets(), appended.offset.unwrap_or(end));
+        self.prefixes.on_appended(room, post, shared);
         let index = self.index(room, offset.saturating_sub(lost.into()), shared)?;
         add_value(index, room, post, shared);
+        note_delay(index, room, post, offset, shared);
         let ledger = shared.log.ledger_mut(room)?;
         if ledger.is_ending || ledger.crossings.get(Crossing::HUB).is_some() {
             return None;
@@ -133,7 +136,15 @@ impl Outbound {
         };
         let next = page.entries.get(page.entries.partition_point(|entry| entry.offsets().end <= offset));
         if let Some(entry) = next.filter(|entry| entry.offsets().start <= offset) {
-            lines.extend(lines_of(far, entry, shared).into_iter().filter(|line| line.end > offset));
+            let delay_ms =
+                self.indexes.get(&far.room).map_or(0, |index| index.delay_ms(entry.offsets().start));
+            for mut line in lines_of(far, entry, shared).into_iter().filter(|line| line.end > offset) {
+                line.age_ms += delay_ms;
+                // After a restart, nothing proves for how long the node was off.
+                if far.is_hub() || entry.said.is_exact || !line.is_perishable() {
+                    lines.push_back(line);
+                }
+            }
             return Read::Until(entry.offsets().end);
         }
         let hole = offset..next.map_or(page.offsets.end, |entry| entry.offsets().start).min(offsets.end);
@@ -229,6 +240,17 @@ fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
             if data.bytes.is_empty() { 0 } else { data.bytes.len() + data.series.len() },
             &is_retained,
         );
+    }
+}
+
+/// Notes for how long a command with QoS 0 was on its way from its author to this hub.
+fn note_delay(index: &mut Index, room: &Room, post: &Post, offset: u64, shared: &Shared) {
+    let data = post.message.as_ref().and_then(|message| message.content.data());
+    if data.is_some_and(|data| data.values().any(|value| value.qos == 0 && leaf::is_downward(value.subject)))
+    {
+        let now = shared.clocks.steady();
+        let delay = shared.log.age_of(room, post, &shared.clocks).saturating_sub(post.said.age(now));
+        index.add_delay(offset, delay, now);
     }
 }
 

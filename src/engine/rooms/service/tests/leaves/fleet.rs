@@ -16,6 +16,7 @@ use crate::{
     engine::{
         api::{Answer, Refusal, SendMode},
         leaves::{Hub, Leaf, LinkOutput, Links, Registry, Uplink},
+        rooms::series::Value,
     },
 };
 
@@ -40,6 +41,8 @@ pub(super) struct End {
     /// What a leaf and its hub send to each other.
     stream: Option<[LinkOutput; 2]>,
     pub(super) is_cut: bool,
+    /// The stream stays open, but its frames wait.
+    pub(super) is_stalled: bool,
 }
 
 /// Numbered lines of one machine under one subject. Readers take the source's position for their author.
@@ -63,6 +66,7 @@ impl Fleet {
             leaf: Leaf::new(Uplink::default(), &node.faults, node.now),
             stream: None,
             is_cut: false,
+            is_stalled: false,
         };
         let ends = network.machines.iter().map(end).collect();
         let sources = subjects.map(|(at, subject)| Source { at, subject, answers: Vec::new() }).collect();
@@ -123,6 +127,27 @@ impl Fleet {
         }
     }
 
+    /// Publishes one message as an MQTT client does, and waits until the node has it.
+    pub(super) fn publish(&mut self, at: usize, value: Value<'_>, is_retained: bool) {
+        let mut data = Data::new(value.subject.parse().expect("a subject"), value.bytes.into(), is_retained);
+        data.series = value.unnumbered_series();
+        let (asker, answer) = async_channel::bounded(1);
+        let mode = SendMode { is_queued: true, ..SendMode::default() };
+        while self.network.machines[at].node.rooms.is_blocked() {
+            self.run(TICK, 0.0);
+        }
+        self.network.machines[at].node.in_rooms(|rooms, cx| {
+            rooms.send_lines(None, vec![(Content::Data(data), Some(asker))], mode, (SPEAKER, None), cx)
+        });
+        for _ in 0..100 {
+            if let Ok(result) = answer.try_recv() {
+                return assert!(result.is_ok(), "{result:?}");
+            }
+            self.run(TICK, 0.0);
+        }
+        panic!("the node {at} does not take '{}'", value.subject);
+    }
+
     fn say(&mut self, number: usize) {
         let Source { at, subject, answers } = &mut self.sources[number];
         let Machine { node, state, .. } = &mut self.network.machines[*at];
@@ -159,8 +184,9 @@ impl Fleet {
         };
         let is_up = is_up && stream.iter().all(|output| !output.frames.is_closed());
         for (side, from, to) in [(0, at, HUB), (1, HUB, at)] {
-            let frame =
-                (is_up && fastrand::u8(..4) == 0).then(|| stream[side].frames.try_recv().ok()).flatten();
+            let frame = (is_up && !self.ends[at].is_stalled && fastrand::u8(..4) == 0)
+                .then(|| stream[side].frames.try_recv().ok())
+                .flatten();
             if frame.is_some() || !is_up && to == at {
                 let (peer, frame) = (self.network.machines[from].id, frame.map(|frame| (*frame, Vec::new())));
                 let bridge = &mut self.network.machines[to].node.rooms.bridge().expect("leaves");

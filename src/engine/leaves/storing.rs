@@ -1,0 +1,51 @@
+//! Holds the calls of new leaves until their enrolments are on disk. One write serves all calls that came before it.
+
+use std::{io, mem};
+
+use libp2p::Stream;
+use smol::future;
+
+use super::{registry::Registry, wire::Greeting};
+use crate::{base::store::Written, net::protocols::Caller};
+
+/// A leaf's greeting, and the stream on which it waits for the answer.
+pub(crate) struct Call {
+    pub(super) caller: Caller,
+    pub(super) stream: Stream,
+    pub(super) greeting: Greeting,
+}
+
+#[derive(Default)]
+pub(super) struct HeldCalls {
+    /// At most one for each enrolled leaf.
+    calls: Vec<Call>,
+    /// The write that is under way, and the number of the latest enrolment in it.
+    write: Option<(u64, Written)>,
+}
+
+impl HeldCalls {
+    pub(super) fn hold(&mut self, call: Call) {
+        self.calls.retain(|earlier| earlier.caller.peer != call.caller.peer);
+        self.calls.push(call);
+    }
+
+    /// Begins a write if calls wait for one.
+    pub(super) fn poll(&mut self, registry: &mut Registry) {
+        if self.write.is_none() && !self.calls.is_empty() {
+            self.write = Some(registry.store_enrolments());
+        }
+    }
+
+    /// Waits for the end of the write, and returns the number of the latest enrolment that it has stored.
+    pub(super) async fn written(&mut self) -> io::Result<u64> {
+        let Some((enrolments, written)) = &mut self.write else { return future::pending().await };
+        let enrolments = *enrolments;
+        let result = written.await.unwrap_or_else(|cancelled| Err(io::Error::other(cancelled)));
+        self.write = None;
+        result.map(|()| enrolments)
+    }
+
+    pub(super) fn take(&mut self) -> Vec<Call> {
+        mem::take(&mut self.calls)
+    }
+}

@@ -1,0 +1,58 @@
+//! Measures how long a hub's frames were on their way, for example in the buffers of a link that was down. It compares the
+//! steady clocks of both ends, so a wrong time of day does not matter. Pure.
+
+use crate::base::model::dating::Steady;
+
+/// The two clocks drift apart by at most one part in so many. Crystals are ten times better, and NTP slews by half of it.
+const DRIFT_PARTS: i64 = 1000;
+
+/// The quickest frame so far, which counts as having taken no time.
+#[derive(Clone, Copy)]
+pub(super) struct Transit {
+    /// The leaf's clock at the arrival of that frame, less the hub's clock at its departure.
+    offset: i64,
+    arrived: Steady,
+}
+
+impl Transit {
+    pub(super) fn new(sent: Steady, arrived: Steady) -> Self {
+        Transit { offset: arrived.saturating_sub(sent), arrived }
+    }
+
+    /// Returns the milliseconds by which a frame was certainly slower than the quickest one.
+    pub(super) fn delay_ms(&mut self, sent: Steady, arrived: Steady) -> u64 {
+        let frame = Transit::new(sent, arrived);
+        let drift = (arrived - self.arrived) / DRIFT_PARTS;
+        let delay = frame.offset.saturating_sub(self.offset).saturating_sub(drift);
+        if delay <= 0 {
+            *self = frame;
+        }
+        delay.max(0).cast_unsigned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_month_of_drift_is_no_delay_but_an_outage_is() {
+        const HOUR: i64 = 3_600_000;
+        for ppm in [-500, 0, 500] {
+            let at_leaf = |at_hub: i64| 777 + at_hub + at_hub * ppm / 1_000_000;
+            let mut transit = Transit::new(0, at_leaf(0));
+            for hour in 1..=720 {
+                assert_eq!(transit.delay_ms(hour * HOUR, at_leaf(hour * HOUR)), 0, "{ppm} ppm");
+            }
+            let sent = 720 * HOUR + 1000;
+            assert!((19_900..=20_000).contains(&transit.delay_ms(sent, at_leaf(sent + 20_000))), "{ppm} ppm");
+            assert_eq!(transit.delay_ms(sent + 21_000, at_leaf(sent + 21_000)), 0, "{ppm} ppm");
+        }
+    }
+
+    #[test]
+    fn any_reading_of_the_hub_is_safe() {
+        let mut transit = Transit::new(i64::MAX, 0);
+        assert!(transit.delay_ms(i64::MIN, 1) > 0);
+    }
+}

@@ -1,0 +1,86 @@
+//! The first levels of the subjects under which members have published. A hub admits no leaf of such a name by itself. The
+//! ledger stores them, so that a large history is searched only once. Pure.
+
+use std::ops::Range;
+
+/// Prefixes that a hub remembers for each room. Each commit stores 4 bytes for each, and a home uses about ten.
+const PREFIXES: usize = 4096;
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct UsedPrefixes {
+    /// The lower halves of the [keys](crate::base::model::leaf::name_key), with the most recently used one last. A collision
+    /// only makes a leaf wait for approval.
+    #[prost(fixed32, repeated, tag = "1")]
+    keys: Vec<u32>,
+    /// The offsets of the log that have yet to be searched.
+    #[prost(uint64, tag = "2")]
+    search_from: u64,
+    #[prost(uint64, tag = "3")]
+    search_end: u64,
+}
+
+impl UsedPrefixes {
+    /// Adds a prefix. In a full list, it replaces the prefix that has been unused for longest.
+    pub(crate) fn add(&mut self, key: u64) {
+        if let Some(at) = self.keys.iter().rposition(|known| *known == key as u32) {
+            self.keys.remove(at);
+        } else if self.is_full() {
+            self.keys.remove(0);
+        }
+        self.keys.push(key as u32);
+    }
+
+    pub(crate) fn contains(&self, key: u64) -> bool {
+        self.keys.contains(&(key as u32))
+    }
+
+    /// Whether prefixes may have been dropped.
+    pub(crate) fn is_full(&self) -> bool {
+        self.keys.len() >= PREFIXES
+    }
+
+    /// Notes that the messages at some offsets have entered the log unseen.
+    pub(crate) fn require_search(&mut self, offsets: Range<u64>) {
+        self.search_from = self.next_to_search().map_or(offsets.start, |next| next.min(offsets.start));
+        self.search_end = self.search_end.max(offsets.end);
+    }
+
+    /// The offset at which the search goes on. `None`: the search is complete.
+    pub(crate) fn next_to_search(&self) -> Option<u64> {
+        (self.search_from < self.search_end).then_some(self.search_from)
+    }
+
+    /// Notes that the log has been searched up to an offset, or else to its end.
+    pub(crate) fn on_searched(&mut self, until: Option<u64>) {
+        self.search_from = until.unwrap_or(self.search_end);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_list_keeps_the_prefixes_that_are_in_use() {
+        let mut prefixes = UsedPrefixes::default();
+        for key in 1..=PREFIXES as u64 {
+            prefixes.add(key);
+            prefixes.add(0);
+        }
+        assert!(prefixes.is_full());
+        assert_eq!([0, 1, 2].map(|key| prefixes.contains(key)), [true, false, true]);
+    }
+
+    #[test]
+    fn further_offsets_extend_an_unfinished_search() {
+        let mut prefixes = UsedPrefixes::default();
+        prefixes.require_search(0..10);
+        prefixes.on_searched(Some(4));
+        prefixes.require_search(20..30);
+        assert_eq!(prefixes.next_to_search(), Some(4));
+        prefixes.on_searched(None);
+        assert_eq!(prefixes.next_to_search(), None);
+        prefixes.require_search(40..50);
+        assert_eq!(prefixes.next_to_search(), Some(40));
+    }
+}

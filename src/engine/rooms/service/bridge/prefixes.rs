@@ -1,0 +1,133 @@
+//! Keeps a hub's [`UsedPrefixes`] up to date: from each new message, and by one search of the messages from before.
+
+use crate::{
+    base::{
+        flat::FlatSet,
+        model::{
+            Room, leaf,
+            post::{Origin, Post},
+        },
+    },
+    engine::rooms::{
+        history::{
+            Entry,
+            ledger::prefixes::UsedPrefixes,
+            query::{Found, Query},
+        },
+        limits,
+        service::{Asker, privacy::recall_post, shared::Shared},
+    },
+};
+
+#[derive(Default)]
+pub(crate) struct PrefixTracker {
+    /// The rooms whose search waits for a page from the disk.
+    asking: FlatSet<Room>,
+    /// The latest prefix and its key, since most messages have the prefix of the message before them.
+    latest: (String, u64),
+}
+
+impl PrefixTracker {
+    /// Begins to track the prefixes of a room, or goes on with an unfinished search.
+    pub(super) fn track(&mut self, room: &Room, shared: &mut Shared) -> Option<()> {
+        if used(room, shared).is_none() {
+            // Old retained messages have no offsets of their own, so the search could miss them.
+            let retained = self.keys_in(room, &mut shared.log.history().retained(room), shared);
+            let ledger = shared.log.ledger_mut(room)?;
+            let prefixes = ledger.crossings.prefixes.insert(UsedPrefixes::default());
+            prefixes.require_search(0..ledger.counts.length);
+            for key in retained {
+                prefixes.add(key);
+            }
+        }
+        let offset = used(room, shared)?.next_to_search()?;
+        if is_readable(shared) && self.asking.insert(room.clone()) {
+            shared.log.query(room, Query::FromOffset(offset), Asker::Prefixes(offset));
+        }
+        Some(())
+    }
+
+    /// Whether members use a prefix that looks like a name. `None`: that is not known yet.
+    pub(super) fn is_used(&mut self, room: &Room, name: &str, shared: &Shared) -> Option<bool> {
+        let prefixes = used(room, shared)?;
+        let key = leaf::name_key(name);
+        let is_used = prefixes.contains(key)
+            || prefixes.is_full()
+                && self.keys_in(room, &mut shared.log.history().retained(room), shared).contains(&key);
+        (is_used || prefixes.next_to_search().is_none()).then_some(is_used)
+    }
+
+    pub(crate) fn on_appended(&mut self, room: &Room, post: &Post, shared: &mut Shared) -> Option<()> {
+        let prefixes = shared.log.ledger_mut(room)?.crossings.prefixes.as_mut()?;
+        for prefix in prefixes_of(post) {
+            prefixes.add(self.key_of(prefix));
+        }
+        Some(())
+    }
+
+    /// Takes the page of the log that begins at `offset`, and asks for the next page.
+    pub(crate) fn on_page(
+        &mut self,
+        room: &Room,
+        offset: u64,
+        found: &Found,
+        shared: &mut Shared,
+    ) -> Option<()> {
+        self.asking.remove(room);
+        // The memory answers for a disk that fails, and it lacks most messages.
+        if used(room, shared)?.next_to_search() == Some(offset) && is_readable(shared) {
+            let keys = self.keys_in(room, &mut found.entries.iter(), shared);
+            let prefixes = shared.log.ledger_mut(room)?.crossings.prefixes.as_mut()?;
+            for key in keys {
+                prefixes.add(key);
+            }
+            prefixes.on_searched(found.next.and(found.entries.last()).map(|last| last.offsets().end));
+            shared.log.commit_ledger(room, shared.clocks.now() + limits::CROSSINGS_SAVE);
+        }
+        self.track(room, shared)
+    }
+
+    fn keys_in(
+        &mut self,
+        room: &Room,
+        entries: &mut dyn Iterator<Item = &Entry>,
+        shared: &Shared,
+    ) -> Vec<u64> {
+        let mut keys = Vec::new();
+        let private = &shared.membership.privacy().keys;
+        for post in entries.filter_map(|entry| recall_post(private, room, entry, Origin::Earlier)) {
+            keys.extend(prefixes_of(&post).map(|prefix| self.key_of(prefix)));
+        }
+        keys
+    }
+
+    fn key_of(&mut self, prefix: &str) -> u64 {
+        if self.latest.0 != prefix {
+            self.latest = (prefix.into(), leaf::name_key(prefix));
+        }
+        self.latest.1
+    }
+}
+
+fn used<'a>(room: &Room, shared: &'a Shared) -> Option<&'a UsedPrefixes> {
+    shared.log.crossings(room)?.prefixes.as_ref()
+}
+
+fn is_readable(shared: &Shared) -> bool {
+    !shared.log.is_away() && !shared.log.has_failed()
+}
+
+/// The prefixes that a member's post uses, and that a leaf could have as its name. Chat, the messages of leaves and the
+/// deletion of a retained message use none.
+fn prefixes_of(post: &Post) -> impl Iterator<Item = &str> {
+    let message =
+        post.message.as_ref().filter(|message| message.taken_ms.is_none() && !message.content.is_chat());
+    let data = message.and_then(|message| message.content.data());
+    let values = data
+        .filter(|data| !data.is_retained || !data.bytes.is_empty())
+        .into_iter()
+        .flat_map(|data| data.values());
+    values
+        .map(|value| leaf::scope(value.subject))
+        .filter(|prefix| !prefix.is_empty() && leaf::is_name(prefix))
+}
