@@ -39,7 +39,12 @@ fn certificate(dir: &Dir, name: &str, kind: &str) -> [String; 2] {
 fn connect(site: &Site, certificate: &str) -> io::Result<Stream> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(certificate).expect("a certificate")).expect("a root");
-    let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     let session = ClientConnection::new(Arc::new(config), "localhost".try_into().expect("a name"));
     let socket = until("the server", || TcpStream::connect(&site.addr).ok());
     socket.set_read_timeout(Some(PATIENCE))?;

@@ -58,8 +58,12 @@ impl ServerCertVerifier for AnyServer {
 
 /// Why a listener refuses a client without a certificate, which fills a unidirectional stream and then sends `streams`.
 fn refusal(alpn: &[u8], streams: &[&[u8]]) -> String {
-    let tls =
-        rustls::ClientConfig::builder().dangerous().with_custom_certificate_verifier(Arc::new(AnyServer));
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let tls = rustls::ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(AnyServer));
     let mut tls = tls.with_no_client_auth();
     tls.alpn_protocols = vec![alpn.to_vec()];
     let config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).expect("TLS 1.3")));

@@ -7,7 +7,7 @@ use rustls::{
     AlertDescription, ClientConfig, Error, HandshakeKind, ProtocolVersion, ServerConfig, SignatureScheme,
     client::ResolvesClientCert,
     pki_types::CertificateDer,
-    quic::{ClientConnection, Connection, ServerConnection, Version},
+    quic::{ClientConnection, Connection, KeyChange, ServerConnection, Space, Version},
     sign::CertifiedKey,
 };
 
@@ -48,9 +48,11 @@ impl Pair {
 
     /// Runs until neither side has anything to send.
     fn run(mut self) -> Result<Self, Failure> {
+        let mut client_space = Space::Initial;
+        let mut server_space = Space::Initial;
         loop {
-            let sent = send(&mut self.client, &mut self.server, "server")?
-                | send(&mut self.server, &mut self.client, "client")?;
+            let sent = send(&mut self.client, &mut client_space, &mut self.server, "server")?
+                | send(&mut self.server, &mut server_space, &mut self.client, "client")?;
             if !sent {
                 return Ok(self);
             }
@@ -58,15 +60,30 @@ impl Pair {
     }
 }
 
-fn send(from: &mut Connection, to: &mut Connection, side: &'static str) -> Result<bool, Failure> {
+/// Passes on all that `from` has to send. `space` is the packet number space in which it writes.
+fn send(
+    from: &mut Connection,
+    space: &mut Space,
+    to: &mut Connection,
+    side: &'static str,
+) -> Result<bool, Failure> {
     let mut sent = false;
     loop {
         let mut bytes = Vec::new();
         let change = from.write_hs(&mut bytes);
-        to.read_hs(&bytes).map_err(|error| Failure { side, error, alert: to.alert() })?;
-        sent |= !bytes.is_empty();
-        if change.is_none() && bytes.is_empty() {
-            return Ok(sent);
+        if !bytes.is_empty() {
+            to.read_hs_in_space(&bytes, *space).map_err(|error| Failure {
+                side,
+                error,
+                alert: to.alert(),
+            })?;
+            sent = true;
+        }
+        match change {
+            Some(KeyChange::Handshake { .. }) => *space = Space::Handshake,
+            Some(KeyChange::OneRtt { .. }) => *space = Space::ApplicationData,
+            None if bytes.is_empty() => return Ok(sent),
+            None => {}
         }
     }
 }
