@@ -85,7 +85,7 @@ fn the_command_for_the_other_machine_says_where_to_meet() {
     assert!(host.line_with("type:").ends_with(&format!("warren pair {code} --mainline-node {dht}")));
 
     let dir = Dir::new();
-    let addr = "/dns4/home.example.net/tcp/4001";
+    let addr = "/dns4/home.invalid/tcp/4001";
     let control = dir.path("control");
     let mut service = Node::start("service", &["--control", &control, "--external", addr]);
     assert_eq!(service.done("pair", &[]).texts("options"), [format!("--bootstrap {addr}")]);
