@@ -390,6 +390,7 @@ impl Node {
         if self.timer.has_slept(now, wall) {
             self.connections.on_wake(now);
             self.rooms.on_wake(now);
+            self.rooms.review_expiries();
             self.traversal.port_mapping.on_wake();
         }
     }

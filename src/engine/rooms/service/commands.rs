@@ -84,6 +84,11 @@ impl Rooms {
         self.shared.membership.review_faults(&self.shared.clocks, faults);
     }
 
+    /// Enforces the ends of ephemeral invitations now, and not only at the next poll.
+    pub(crate) fn review_expiries(&mut self) {
+        self.shared.membership.review_expiries(&self.shared.clocks);
+    }
+
     /// A pairing has just given a peer an invitation to a room of this node.
     pub(crate) fn on_guest_paired(&mut self, room: &Room, guest: PeerId) {
         self.shared.membership.on_guest_paired(room, guest, &self.shared.clocks);
