@@ -426,7 +426,7 @@ impl Node {
         }
         let addrs = match self.rooms.membership().is_announcement_due(now) {
             true => {
-                let addrs = self.advertised();
+                let addrs = self.announced();
                 self.browsers.announced(addrs)
             }
             false => Vec::new(),
