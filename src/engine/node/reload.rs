@@ -1,5 +1,7 @@
 //! Reads the configuration file again. The node applies the options that can change while it runs, and names the others.
 
+mod executable;
+
 use std::time::Instant;
 
 use async_channel::Sender;
@@ -7,6 +9,7 @@ use futures::channel::oneshot::Receiver;
 use libp2p::PeerId;
 use smol::future;
 
+use self::executable::Executable;
 use super::{Node, nick_of, settings};
 use crate::{
     base::{
@@ -30,6 +33,8 @@ pub(super) struct Reloads {
     pub(super) now: Config,
     /// The options at the start, some of which cannot change.
     start: ConfigSource,
+    /// The program at the start, which cannot change either.
+    pub(super) executable: Executable,
     /// The file is being read.
     reading: Option<Receiver<Reread>>,
     /// The channel for the answer to the command that requested it.
@@ -39,7 +44,13 @@ pub(super) struct Reloads {
 impl Reloads {
     pub(super) fn new(config: &Config) -> Self {
         report_skipped(&[], config);
-        Reloads { now: config.clone(), start: config.source.clone(), reading: None, asker: None }
+        Reloads {
+            now: config.clone(),
+            start: config.source.clone(),
+            executable: Executable::new(config),
+            reading: None,
+            asker: None,
+        }
     }
 
     /// Waits for the file.

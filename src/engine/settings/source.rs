@@ -4,6 +4,9 @@ use std::{any::Any, fmt, panic::RefUnwindSafe, sync::Arc};
 
 use super::{Config, ConfigError, Grantee, Service, contacts::ContactList};
 
+/// The subject of the fault of a node whose program was replaced or deleted since its start.
+pub(crate) const REPLACED_PROGRAM: &str = "program";
+
 /// What a node needs to know about the options of its `Config`. The default is for a node within another program.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigSource {

@@ -1,0 +1,87 @@
+//! Notices that the file of the running program was replaced or deleted, as by an upgrade that has not restarted the node.
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
+
+use crate::{
+    base::{
+        faults::{FaultList, Kind, faults},
+        features, files,
+    },
+    engine::settings::{Config, source::REPLACED_PROGRAM},
+};
+
+/// The path that the program had at its start. `None`: nothing is watched, or the fault has begun.
+pub(in crate::engine::node) struct Executable(Option<PathBuf>);
+
+impl Executable {
+    /// Watches the `warren` program, but not another program that has a node within it.
+    pub(super) fn new(config: &Config) -> Self {
+        let is_watched = features::CONTROL.is_built && config.source.options.is_some();
+        Executable(if is_watched { env::current_exe().ok() } else { None })
+    }
+
+    /// Begins the fault if the path no longer leads to the running program.
+    ///
+    /// The kernel's link to the program follows a rename, and gets a suffix when the file is unlinked. Reading that link touches
+    /// no disk. Comparing inodes would, and would raise false alarms on the overlay file system of a container.
+    pub(in crate::engine::node) fn review(&mut self, faults: &FaultList) {
+        if !features::CONTROL.is_built {
+            return;
+        }
+        if let Some(path) = self.0.take_if(|path| env::current_exe().is_ok_and(|now| now != *path)) {
+            let message = format!(
+                "'{}' was replaced or deleted, and this node still runs the old program; {}",
+                path.display(),
+                remedy()
+            );
+            faults!(faults, Kind::Configuration).begin(&REPLACED_PROGRAM, message);
+        }
+    }
+}
+
+fn remedy() -> String {
+    // A node that was started by hand is in a service's control group too, such as that of cron.
+    let is_unit = env::var_os("NOTIFY_SOCKET").is_some();
+    let command = if is_unit {
+        systemctl(&files::system_text("/proc/self/cgroup"))
+    } else {
+        let is_of_procd = files::system_text("/proc/self/cgroup").contains("/services/warren/");
+        is_of_procd.then(|| "service warren restart".into())
+    };
+    match command {
+        Some(command) => format!("to use the new one, type: {command}"),
+        None => "restart the node to use the new one".into(),
+    }
+}
+
+/// Returns the command that restarts the unit in the text of `/proc/self/cgroup`.
+fn systemctl(groups: &str) -> Option<String> {
+    let group = groups.lines().rfind(|line| line.ends_with(".service"))?;
+    let unit = Path::new(group).file_stem()?.display();
+    Some(match group.contains("/user@") {
+        true => format!("systemctl --user restart {unit}"),
+        false => format!("sudo systemctl restart {unit}"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_remedy_names_the_unit_and_its_manager() {
+        for (groups, command) in [
+            ("0::/system.slice/warren-relay.service\n", Some("sudo systemctl restart warren-relay")),
+            (
+                "2:cpu:/\n0::/user.slice/user-1000.slice/user@1000.service/app.slice/warren.service\n",
+                Some("systemctl --user restart warren"),
+            ),
+            ("0::/\n", None),
+        ] {
+            assert_eq!(systemctl(groups).as_deref(), command);
+        }
+    }
+}
