@@ -104,7 +104,7 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (Serve::GRAMMAR, |given, process| clients::serve(Serve::new(&given.own), process.spawn)),
     (Ask::GRAMMAR, |given, process| clients::ask(Ask::new(&process.sharing(given).own))),
     (CTL, |given, process| clients::ctl(process.sharing(given))),
-    (Id::GRAMMAR, |given, _| program::show_id(Id::new(&given.own))),
+    (Id::GRAMMAR, |given, _| clients::id(Id::new(&given.own))),
     (cli::Backup::GRAMMAR, |given, _| match features::HAS_BACKUPS {
         true => program::backup::take(cli::Backup::new(&given.own)),
         false => Ok(()),

@@ -78,8 +78,16 @@ impl Drop for Dir {
 /// The program, with an environment that says nothing and a state directory of its own.
 pub(crate) fn warren(dir: &Dir) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_warren"));
-    let foreign =
-        ["RUST_LOG", "NO_COLOR", "RUST_BACKTRACE", "JOURNAL_STREAM", "RUNTIME_DIRECTORY", "WARREN_CONTROL"];
+    let foreign = [
+        "RUST_LOG",
+        "NO_COLOR",
+        "RUST_BACKTRACE",
+        "JOURNAL_STREAM",
+        "RUNTIME_DIRECTORY",
+        "WARREN_CONTROL",
+        "SUDO_USER",
+        "DOAS_USER",
+    ];
     for name in foreign {
         command.env_remove(name);
     }

@@ -1,8 +1,11 @@
-//! `warren up` and `warren down` where no service manager runs. cross/debian/homes tries them under systemd.
+//! `warren up` and `warren down` where no service manager runs, and other commands beside a service. `installed` and `homes`
+//! in cross/debian try them under systemd.
 
 use std::{fs, process::Command, sync::Arc};
 
-use crate::net::{Dir, Ended, LOOPBACK, Node, PATIENCE, finish_command, warren};
+use crate::net::{
+    Dir, Ended, Json, LOOPBACK, Node, PATIENCE, Program, finish, finish_command, quiet, warren,
+};
 
 /// Runs a command on a host called `attic`, whose `/run` shows no systemd.
 fn on_host(dir: &Dir, words: &[&str]) -> Ended {
@@ -70,5 +73,134 @@ fn up_changes_nothing_for_wrong_words() {
     ] {
         assert_eq!(on_host(&dir, &["up", word]).code, Some(2), "{word}");
         assert_eq!(fs::read_to_string(&file).expect("a file"), own_lines());
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn up_prints_the_name_that_the_roster_gives() {
+    let mut owner = Node::called("desk", &[]);
+    let answer = owner.done("invite", &[("room", "home"), ("role", "member"), ("as", "ines")]);
+    let mut names = Vec::new();
+    // The same machine, installed twice.
+    for _ in 0..2 {
+        let dir = Dir::new();
+        dir.configure(own_lines());
+        let up = on_host(&dir, &["up", answer.text("invitation")]);
+        let peer = finish(&dir, &["id", "--short"]).stdout;
+        let devices = owner.done("members", &[("room", "home")]).list("devices");
+        let device = devices.iter().find(|device| device.text("peerId") == peer.trim()).expect("a member");
+        assert!(up.stdout.contains(&format!("is called {} in 'home'", device.text("name"))), "{up:?}");
+        assert!(!up.stdout.contains("is called attic"), "{up:?}");
+        names.push(device.text("name").to_owned());
+    }
+    assert!(names[0] == "ines/attic" && names[1] != names[0], "{names:?}");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn up_applies_changes_to_the_running_node_wherever_its_socket_is() {
+    let dir = Arc::new(Dir::new());
+    let lines = format!("{}\nremember\ncontrol {}\nroom den\n", own_lines(), dir.path("socket"));
+    dir.configure(&lines);
+    let mut node = Node::start_in(dir.clone(), "attic", &["run"]);
+    assert!(finish(&dir, &["status"]).stdout.contains(&node.peer));
+    assert!(!on_host(&dir, &["up"]).stdout.contains("has applied"));
+
+    dir.configure(format!("{lines}room cellar\n"));
+    let other = Node::start("other", &[]);
+    let up = on_host(&dir, &["up", "--bootstrap", &other.addr]);
+    assert!(up.stdout.contains("has applied: room, bootstrap"), "{up:?}");
+    assert_eq!(node.done("whoami", &[]).texts("rooms"), ["den", "cellar"]);
+    node.event_of("peer_connected", &other.peer);
+
+    dir.configure(format!("{lines}metered\n"));
+    assert!(on_host(&dir, &["up"]).stderr.contains("needs a restart"));
+
+    dir.configure(format!("{lines}state-dir {}\n", dir.path("elsewhere")));
+    let up = on_host(&dir, &["up"]);
+    assert!(up.code == Some(1) && up.stderr.contains("another key"), "{up:?}");
+}
+
+/// Runs a script as root on a machine that has only loopback and the user `ada`. `try WORDS` prints the exit code and the
+/// error of a command.
+fn beside_ada(script: &str) -> Ended {
+    let setup = r#"
+        ip link set lo up; mount -t tmpfs none /run; cp "$0" /run/program; mount -t tmpfs none /var/lib; cd /run
+        mkdir ada admin; chown 1234 ada; echo ada:x:1234:1234::/run/ada:/bin/sh >passwd; mount --bind passwd /etc/passwd
+        ada='setpriv --reuid 1234 --regid 1234 --clear-groups env HOME=/run/ada'
+        try() { error=$("$@" 2>&1 >/dev/null); echo $? $error; }
+    "#;
+    let mut command = Command::new("unshare");
+    command.args(["-mn", "sh", "-c", &[setup, script].concat(), env!("CARGO_BIN_EXE_warren")]);
+    command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").env("HOME", "/run/admin");
+    finish_command(&Dir::new(), command)
+}
+
+fn assert_refusals(ended: &Ended, advice: &[&str]) {
+    assert_eq!(ended.stdout.lines().count(), advice.len(), "{ended:?}");
+    for (line, advice) in ended.stdout.lines().zip(advice) {
+        assert!(line.starts_with("1 ") && line.contains(advice), "{advice}: {ended:?}");
+    }
+}
+
+#[test]
+#[ignore = "needs root, for mount and network namespaces"]
+fn sudo_beside_a_users_node_makes_no_second_one() {
+    let ended = beside_ada(
+        r#"
+        $ada ./program up >&2
+        $ada ./program run --no-stdin >&2 &
+        until $ada ./program invite --private family >&2; do kill -0 $! || exit; sleep 0.1; done
+        export SUDO_USER=ada
+        for words in pair 'pub family hello' 'allow 16Uiu2HAmDC3CiYS6QZJhYG1yLWEJRjVJeFq9yqC8AZ2UPCsNsPuT 22' id; do
+            try ./program $words
+        done
+        kill $!; wait
+        try ./program up
+        find admin -name identity.key
+        # A key from an earlier mistake makes root's node no better.
+        env -u SUDO_USER ./program id >&2
+        try ./program pair"#,
+    );
+    assert_refusals(&ended, &["leave out sudo"; 6]);
+}
+
+#[test]
+#[ignore = "needs root, for mount and network namespaces"]
+fn a_stopped_system_service_is_not_replaced_by_a_new_node() {
+    let ended = beside_ada(
+        r#"
+        service=$(./program id --short --state-dir /var/lib/warren)
+        try ./program pair; try ./program contacts
+        try $ada ./program pair; try $ada ./program forward --stdio "$service:22"
+        [ "$(./program id --short)" = "$service" ] || echo 'id shows another key'
+        find admin ada -name identity.key
+        $ada ./program id >&2 && $ada ./program contacts >&2 || echo 'a user cannot choose a second node'"#,
+    );
+    assert_refusals(&ended, &["systemctl start warren", "systemctl start warren", "use sudo", "use sudo"]);
+}
+
+#[test]
+fn a_node_whose_program_was_replaced_says_so() {
+    for is_moved_aside in [false, true] {
+        let dir = Dir::new();
+        let program = dir.path("warren");
+        fs::hard_link(env!("CARGO_BIN_EXE_warren"), &program).expect("a link");
+        let mut command = Command::new(&program);
+        command.env_clear().env("HOME", dir.path("")).stdin(std::process::Stdio::piped());
+        command.args(quiet(&["run", "--json", "--listen", LOOPBACK]));
+        let mut node = Program::spawn("node", command, &dir);
+        let mut faults = || {
+            node.write("{\"cmd\":\"status\"}\n");
+            Json::parse(&node.line_with("\"faults\"")).list("faults")
+        };
+        assert!(faults().iter().all(|fault| fault.text("subject") != "program"));
+        if is_moved_aside {
+            fs::rename(&program, dir.path("warren.old")).expect("moves");
+        }
+        fs::rename(dir.file("new", "", 0o755), &program).expect("replaces");
+        let fault = faults().into_iter().find(|fault| fault.text("subject") == "program").expect("a fault");
+        assert!(fault.text("message").contains("restart the node"), "{}", fault.text("message"));
     }
 }

@@ -13,7 +13,10 @@ use crate::{
     app::{
         cli::{Needs, NodeOptions},
         config::{file, reload::ReadOptions},
-        frontend::terminal::{self, Attached},
+        frontend::{
+            ctl::sockets::other_node::{self, OtherNode},
+            terminal::{self, Attached},
+        },
     },
     base::{
         identity, on_thread,
@@ -36,6 +39,7 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
     let given = &ReadOptions::of(&config.source).given;
     let is_chat = config.is_interactive && !config.is_relay && !given.plain && given.publish.is_empty();
     if !is_chat || given.control.as_deref() == Some("off") {
+        other_node::warn(config);
         return Ok(false);
     }
     let is_in_use = |key: &PathBuf| key.is_file() && store::lock(key, Duration::ZERO).is_err();
@@ -44,10 +48,15 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
     let services = if is_usual && !key.exists() { &SERVICE_STATE_DIRS[..] } else { &[] };
     let of_services = services.iter().map(|dir| Path::new(dir).join("identity.key"));
     let Some(key) = &[key.clone()].into_iter().chain(of_services).find(is_in_use) else {
-        if is_usual && Path::new(SERVICE_SOCKETS[0]).exists() {
-            print_error(
-                "this is not the node of the machine's service; for that one: sudo warren run --state-dir /var/lib/warren",
-            );
+        match other_node::check(config) {
+            // A user may well chat under a key of their own.
+            Ok(()) | Err(OtherNode::NeedsSudo) if is_usual && Path::new(SERVICE_SOCKETS[0]).exists() => {
+                print_error(
+                    "this is not the node of the machine's service; for that one: sudo warren run --state-dir /var/lib/warren",
+                )
+            }
+            Ok(()) | Err(OtherNode::NeedsSudo) => other_node::warn(config),
+            Err(other) => return Err(Fault::Ctl { code: 1, why: other.to_string() }),
         }
         return Ok(false);
     };

@@ -105,6 +105,9 @@ pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
             .map_err(Fault::Stdio);
     }
     if args.state_dir.is_none() {
+        if let Err(other) = ctl::sockets::other_node::check_user() {
+            print_error(&format!("this makes a second node; {other}"));
+        }
         let [None, state_dir, history] = configured()? else {
             return Err(usage(
                 "the configuration file has 'identity', but a restore puts the key into a state directory; remove that line, or give --state-dir",

@@ -14,7 +14,10 @@ use crate::{
         cli,
         frontend::{
             control::{self, Control},
-            ctl::{self, CtlError, OwnNode},
+            ctl::{
+                self, CtlError, OwnNode,
+                sockets::other_node::{self, OtherNode},
+            },
         },
     },
     base::{
@@ -26,7 +29,7 @@ use crate::{
         mutex::Mutex,
         on_thread,
         signals::Signals,
-        standard_streams::print,
+        standard_streams::{print, print_error},
     },
     embed::Host,
     engine::{
@@ -47,6 +50,22 @@ pub(crate) fn ctl(given: &cli::Given) -> Result<(), Fault> {
     client(features::CONTROL, || {
         ctl::run_command(&cli::Ctl::new(&given.shared), name, &given.own, users_node)
     })
+}
+
+/// `warren id`. It is also how a user asks for a second key beside the system service.
+pub(crate) fn id(mut args: cli::Id) -> Result<(), Fault> {
+    let is_usual = args.identity.is_none() && args.state_dir.is_none() && args.secret_key_seed.is_none();
+    if features::CONTROL.is_built && is_usual {
+        match other_node::check_user() {
+            Ok(()) => {}
+            Err(OtherNode::System { dir, .. }) => args.state_dir = Some(dir.into()),
+            Err(OtherNode::NeedsSudo) => {
+                print_error("this is a new key of your own; the system service has another: sudo warren id")
+            }
+            Err(other) => return Err(Fault::Ctl { code: 1, why: other.to_string() }),
+        }
+    }
+    super::show_id(args)
 }
 
 /// `warren invite`.
@@ -209,6 +228,9 @@ fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
         ..args
     };
     let mut config = Config::new(args).map_err(|e| e.to_string())?;
+    if is_user {
+        other_node::check(&config).map_err(|other| other.to_string())?;
+    }
     (config.rooms, config.publish, config.inviters) = Default::default();
     config.drop_forwards();
     // It has the user's nickname, and a room to which a pairing admits it is there for `warren run`.

@@ -15,7 +15,7 @@ use crate::{
         cli::{NodeOptions, Pair},
         frontend::{
             control,
-            ctl::{self, CtlError},
+            ctl::{self, CtlError, sockets::other_node},
         },
     },
     base::on_thread,
@@ -38,6 +38,7 @@ pub(crate) fn pair(args: Pair, trim: Option<fn()>) -> Result<(), Fault> {
         no_stdin: !io::stdin().is_terminal(),
         ..NodeOptions::default()
     })?;
+    other_node::check_lasting(&config).map_err(|other| fault(CtlError::Failed(other.to_string())))?;
     // Nobody has asked for the public room that is the default.
     if !config.source.names_rooms {
         config.rooms.clear();

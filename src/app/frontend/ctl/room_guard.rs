@@ -18,7 +18,7 @@ use super::{
     client::ControlClient,
     existing_sockets,
     own_node::{self, OwnNode, Start},
-    sockets,
+    sockets::{self, other_node},
 };
 use crate::{
     app::{
@@ -92,7 +92,9 @@ pub(super) fn open(
         visit_private(&mut client, room)?;
     } else if is_own {
         let users = settings::user_file();
-        let mut files = users.as_deref().into_iter().chain(services.iter().copied());
+        let sudo_users = if services.is_empty() { None } else { other_node::sudo_users_dirs() };
+        let sudo_users = sudo_users.map(|dirs| os_text::encode(dirs.config_file()));
+        let mut files = users.iter().chain(&sudo_users).map(String::as_str).chain(services.iter().copied());
         if let Some(file) =
             files.find(|file| forbids_public_rooms(&in_own_format(&read(&os_text::decode(file)))))
         {
@@ -205,6 +207,10 @@ impl Findings<'_> {
         for file in settings::user_file().as_deref().into_iter().chain(SERVICE_FILES) {
             self.read_configuration(&os_text::decode(file));
         }
+        if let Some(dirs) = other_node::sudo_users_dirs() {
+            self.read_state(&dirs.node_files().kept.private_rooms);
+            self.read_invitations(&dirs.config_file());
+        }
         let has_note = |socket: &Path| store::exists(&NameNotes::beside(socket));
         let doubt = self.doubt.clone();
         SERVICE_STATE_DIRS.iter().for_each(|dir| self.read_state(&Path::new(dir).join("private-rooms")));
@@ -277,9 +283,10 @@ impl Findings<'_> {
             None => ("may be", self.doubt.clone()?),
         };
         Some(CtlError::Failed(format!(
-            "'{}' {verb} a private room of a node that this command does not reach ({source}); start that node, use sudo, or \
+            "'{}' {verb} a private room of a node that this command does not reach ({source}); start that node, {} sudo, or \
              name its socket with --control. For the public room of that name, give --identity with a new file",
-            self.room
+            self.room,
+            if other_node::check_sudo().is_ok() { "use" } else { "leave out" }
         )))
     }
 }

@@ -1,29 +1,47 @@
 //! The service that keeps a node running, and the commands of its manager.
 
+mod user_unit;
+
 use std::{
-    env, fs, io,
-    os::fd::{AsFd, BorrowedFd},
+    env, fs,
+    io::{self, Read},
+    os::{
+        fd::{AsFd, BorrowedFd},
+        unix::net::UnixStream,
+    },
     path::{Path, PathBuf},
     thread,
     time::{Duration, Instant},
 };
 
-use rustix::process::{WaitOptions, geteuid, waitpid};
+use rustix::process::{Pid, WaitOptions, geteuid, waitpid};
 
-use super::{CtlError, Spawn, limits};
+use self::user_unit::{PACKAGED_PROGRAM, UserUnit};
+use super::{
+    CtlError, Spawn, limits,
+    sockets::{
+        other_node::{self, OtherNode},
+        user_dirs::{UserDirs, Variables, read},
+    },
+};
 use crate::{
-    base::{files, standard_streams::print_error},
+    base::{features, files, standard_streams::print_error},
     engine::settings::{
+        Config,
         name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
-        user_file_path, usual_state_dir,
+        user_file_path,
     },
 };
 
 pub(super) const INIT_SCRIPT: &str = "/etc/init.d/warren";
 
-/// Where Debian's package has the options of its service, and the program.
+/// The files in which Debian's package has the options of its service.
 const SYSTEM_FILE: &str = "/etc/warren/warren.conf";
-const PACKAGED_PROGRAM: &str = "/usr/bin/warren";
+const SYSTEM_VARIABLES: &str = "/etc/warren/warren.env";
+
+/// The same service and its program, as `install.sh` installs them.
+const LOCAL_UNIT: &str = "/usr/local/lib/systemd/system/warren.service";
+const LOCAL_PROGRAM: &str = "/usr/local/bin/warren";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -46,11 +64,16 @@ impl Service {
     /// The service that this user can have on this machine.
     pub(super) fn find(spawn: Spawn) -> Self {
         let has = |path| Path::new(path).exists();
+        // Up to 0.5, `up` gave root a user's service beside that of `install.sh`.
+        let has_own_node = || UserDirs::of_process().is_some_and(|dirs| dirs.config_file().exists());
         let kind = if has("/sbin/procd") && has(INIT_SCRIPT) {
             Kind::Procd
         } else if !has("/run/systemd/system") {
             Kind::None
-        } else if geteuid().is_root() && has(SYSTEM_FILE) && has(PACKAGED_PROGRAM) {
+        } else if geteuid().is_root()
+            && has(SYSTEM_FILE)
+            && (has(PACKAGED_PROGRAM) || has(LOCAL_UNIT) && !has_own_node())
+        {
             Kind::System
         } else {
             Kind::User
@@ -64,25 +87,31 @@ impl Service {
     }
 
     /// Fails if sudo, or the lack of it, would make a second node beside the one that the user has.
-    pub(super) fn check_owner(&self) -> Result<(), CtlError> {
-        let own = match self.kind {
-            Kind::System => Some(SERVICE_STATE_DIRS[0].into()),
-            Kind::User => usual_state_dir(),
-            _ => return Ok(()),
+    pub(super) fn check_owner(&self, config: &Config) -> Result<(), CtlError> {
+        match self.kind {
+            Kind::Procd => Ok(()),
+            Kind::System if Path::new(SERVICE_STATE_DIRS[0]).join("identity.key").exists() => Ok(()),
+            Kind::System => other_node::check_sudo(),
+            Kind::User | Kind::None => match other_node::check_lasting(config) {
+                // `down` stops the service wherever its files are, and `up` checks them with the unit.
+                Err(OtherNode::Moved(_)) if self.kind == Kind::User => Ok(()),
+                checked => checked,
+            },
+        }
+        .map_err(|other| CtlError::Failed(other.to_string()))
+    }
+
+    /// Makes the service's working directory that of this process, so that a relative path in the configuration means one file.
+    pub(super) fn enter_directory(&self) {
+        let dir = match self.kind {
+            Kind::System => Some("/".into()),
+            Kind::User => env::home_dir(),
+            Kind::Procd | Kind::None => None,
         };
-        let is_used = |dir: PathBuf| ["contacts", "remembered"].iter().any(|name| dir.join(name).exists());
-        let why = if own.is_some_and(|dir| dir.join("identity.key").exists()) {
-            return Ok(());
-        } else if geteuid().is_root()
-            && sudo_users_home().is_some_and(|home| is_used(home.join(".local/state/warren")))
-        {
-            "you have a node of your own, so leave out sudo; for a second one, run this in root's own login, as by 'sudo su -'"
-        } else if self.is_beside_system() {
-            "the machine's service runs here, so use sudo; for a second node of your own, run 'warren id' first"
-        } else {
-            return Ok(());
-        };
-        Err(CtlError::Failed(why.into()))
+        if let Some(dir) = dir {
+            // Without a home directory, there is no configuration either.
+            let _ = env::set_current_dir(dir);
+        }
     }
 
     /// Whether this is a user's service, and the machine's runs too.
@@ -110,28 +139,54 @@ impl Service {
         }
     }
 
-    /// Writes a user's unit for a program that no package has installed. Returns its path, unless there is one already.
-    pub(super) fn install(&self) -> Result<Option<PathBuf>, CtlError> {
-        let (program, mut unit) = (files::own_program(), self.file()?);
-        unit.pop();
-        unit.set_file_name("systemd/user/warren.service");
-        let is_packaged =
-            program == PACKAGED_PROGRAM && Path::new("/usr/lib/systemd/user/warren.service").exists();
-        if self.kind != Kind::User || is_packaged || unit.exists() {
+    /// Returns the user's unit, after checking that it can run the node of this shell.
+    pub(super) fn user_unit(&self) -> Result<Option<Installation>, CtlError> {
+        // A build without the history reads no user's configuration, so `up` has failed there already.
+        if !features::HISTORY.is_built || self.kind != Kind::User {
             return Ok(None);
         }
-        if program.contains(|c: char| !c.is_alphanumeric() && !"/.-_+@".contains(c)) {
-            return Err(CtlError::Failed(format!(
-                "a unit cannot name '{program}'; move the program to /usr/local/bin"
-            )));
+        self.linger();
+        let no_home = || CtlError::Failed("there is no place for the service's unit; set $HOME".into());
+        let manager = Variables::of_manager(&self.query(&["show-environment"])?);
+        let manager = manager.or_home(&env::home_dir().ok_or_else(no_home)?);
+        let home = manager.path("HOME").ok_or_else(no_home)?;
+        let dirs = Variables::of_process().or_home(home).dirs().ok_or_else(no_home)?;
+        let unit_path = self.query(&["show", "--value", "--property=UnitPath"])?;
+        let unit = UserUnit::new(manager, &unit_path).ok_or_else(no_home)?;
+        unit.check_move(&dirs)?;
+        let program = files::own_program();
+        // A path that no unit can name is refused before anything is written.
+        unit.unit(&program)?;
+        unit.drop_in(&dirs, runtime_dir().as_ref())?;
+        Ok(Some(Installation { unit, dirs, program }))
+    }
+
+    /// Warns if the system service runs another program than this one, which may be of another version.
+    pub(super) fn warn_of_other_program(&self) {
+        let program = if Path::new(LOCAL_UNIT).exists() { LOCAL_PROGRAM } else { PACKAGED_PROGRAM };
+        if self.kind == Kind::System && fs::canonicalize(program).ok() != env::current_exe().ok() {
+            print_error(&format!("the machine's service runs '{program}', and not this program"));
         }
-        let text = include_str!("warren.service").replace(PACKAGED_PROGRAM, &program);
-        files::write_atomically(&unit, text.as_bytes()).map_err(|e| cannot_write(&unit, e))?;
-        Ok(Some(unit))
+    }
+
+    /// Returns whether the running service has a program or variables that a new start would not give it.
+    pub(super) fn is_outdated(&self) -> Result<bool, CtlError> {
+        let pid = self.query(&["show", "--value", "--property=MainPID", "warren.service"])?;
+        let process = Path::new("/proc").join(pid.trim());
+        // A node up to 0.5 does not report this itself.
+        if fs::read_link(process.join("exe")).is_ok_and(|path| path.to_string_lossy().ends_with(" (deleted)"))
+        {
+            return Ok(true);
+        }
+        let (Kind::System, Ok(variables)) = (self.kind, fs::read(process.join("environ"))) else {
+            return Ok(false);
+        };
+        let running = options_in(&String::from_utf8_lossy(&variables).replace('\0', "\n"));
+        Ok(running != options_in(&read(SYSTEM_VARIABLES.as_ref())))
     }
 
     /// Has the user's systemd run from each boot on, and waits until it answers.
-    pub(super) fn linger(&self) {
+    fn linger(&self) {
         let user = geteuid().as_raw().to_string();
         match self.run(&["loginctl", "--no-ask-password", "enable-linger", &user], io::stderr().as_fd()) {
             Ok(()) => {
@@ -143,38 +198,89 @@ impl Service {
         }
     }
 
+    /// Runs a command of `systemctl` for the unit.
     pub(super) fn systemctl(&self, verb: &str) -> Result<(), CtlError> {
+        self.run(&self.systemctl_with(&[verb, "warren.service"]), io::stderr().as_fd())
+    }
+
+    /// Runs `systemctl`, and returns its output.
+    fn query(&self, arguments: &[&str]) -> Result<String, CtlError> {
+        let words = self.systemctl_with(arguments);
+        let (mut ours, theirs) = UnixStream::pair().map_err(CtlError::Stdio)?;
+        let child = self.start(&words, theirs.as_fd())?;
+        drop(theirs);
+        let mut output = Vec::new();
+        ours.read_to_end(&mut output).map_err(CtlError::Stdio)?;
+        wait(child, &words)?;
+        Ok(String::from_utf8_lossy(&output).into())
+    }
+
+    fn systemctl_with<'a>(&self, arguments: &[&'a str]) -> Vec<&'a str> {
         let scope = if self.kind == Kind::User { "--user" } else { "--system" };
-        self.run(
-            &["systemctl", scope, "--quiet", "--no-ask-password", verb, "warren.service"],
-            io::stderr().as_fd(),
-        )
+        [&["systemctl", scope, "--quiet", "--no-ask-password"], arguments].concat()
     }
 
     /// Runs a program to its end. It has no input, and prints its own errors.
     pub(super) fn run(&self, words: &[&str], output: BorrowedFd<'_>) -> Result<(), CtlError> {
+        wait(self.start(words, output)?, words)
+    }
+
+    fn start(&self, words: &[&str], output: BorrowedFd<'_>) -> Result<Pid, CtlError> {
         // sudo, su and cron leave out the variable by which systemctl finds the user's systemd.
-        let (variable, command) = (
-            format!("XDG_RUNTIME_DIR={}", runtime_dir()),
-            Vec::from_iter(words.iter().map(|word| word.to_string())),
-        );
-        let child = fs::File::open("/dev/null")
+        let variable = format!("XDG_RUNTIME_DIR={}", runtime_dir());
+        let command = Vec::from_iter(words.iter().map(|word| word.to_string()));
+        fs::File::open("/dev/null")
             .and_then(|null| (self.spawn)(&command, &variable, [null.as_fd(), output]))
-            .map_err(|e| CtlError::Failed(format!("cannot run '{}': {e}", words[0])))?;
-        match waitpid(Some(child), WaitOptions::empty()) {
-            Ok(Some((_, status))) if status.exit_status() == Some(0) => Ok(()),
-            _ => Err(CtlError::Failed(format!(
-                "'{}' has failed; mend that, and repeat this command",
-                words.join(" ")
-            ))),
-        }
+            .map_err(|e| CtlError::Failed(format!("cannot run '{}': {e}", words[0])))
     }
 }
 
-/// The home directory of the user who has typed `sudo`.
-fn sudo_users_home() -> Option<PathBuf> {
-    let (user, users) = (env::var("SUDO_USER").ok()? + ":", fs::read_to_string("/etc/passwd").ok()?);
-    users.lines().find(|line| line.starts_with(user.as_str()))?.split(':').nth(5).map(PathBuf::from)
+/// A user's unit, with the program and the directories that it is to have.
+pub(super) struct Installation {
+    unit: UserUnit,
+    dirs: UserDirs,
+    program: String,
+}
+
+impl Installation {
+    /// Writes the unit and its drop-in where they differ, and returns the paths of the written files.
+    pub(super) fn write(&self, service: &Service) -> Result<Vec<PathBuf>, CtlError> {
+        let Installation { unit, dirs, program } = self;
+        let mut written = Vec::new();
+        // The drop-in comes first, so that an interruption leaves no unit that starts without it.
+        for (path, text) in unit.drop_in(dirs, runtime_dir().as_ref())?.into_iter().chain(unit.unit(program)?)
+        {
+            files::write_atomically(&path, text.as_bytes()).map_err(|e| cannot_write(&path, e))?;
+            written.push(path);
+        }
+        if !written.is_empty() {
+            service.query(&["daemon-reload"])?;
+        }
+        if let Some(path) = unit.foreign_unit(program) {
+            print_error(&format!(
+                "'{}' has a command of your own, which stays; to run '{program}', delete it and repeat this command",
+                path.display()
+            ));
+        }
+        Ok(written)
+    }
+}
+
+fn wait(child: Pid, words: &[&str]) -> Result<(), CtlError> {
+    match waitpid(Some(child), WaitOptions::empty()) {
+        Ok(Some((_, status))) if status.exit_status() == Some(0) => Ok(()),
+        _ => Err(CtlError::Failed(format!(
+            "'{}' has failed; mend that, and repeat this command",
+            words.join(" ")
+        ))),
+    }
+}
+
+/// Returns the words of `WARREN_OPTIONS` in lines of the form `NAME=VALUE`, without any quotes.
+fn options_in(variables: &str) -> String {
+    let joined = variables.replace("\\\n", "");
+    let value = joined.lines().filter_map(|line| line.trim().strip_prefix("WARREN_OPTIONS=")).next_back();
+    value.unwrap_or_default().trim().replace(['"', '\'', '\\'], "")
 }
 
 pub(super) fn cannot_write(path: &Path, why: io::Error) -> CtlError {

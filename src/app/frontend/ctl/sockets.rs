@@ -1,12 +1,20 @@
 //! Finds the control socket of the node that a command means.
 
-use std::{env, fs, io, path::PathBuf, sync::OnceLock};
+pub(crate) mod other_node;
+pub(crate) mod user_dirs;
 
+use std::{
+    env, fs, io,
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
+
+use self::user_dirs::UserDirs;
 use super::{CtlError, client::ControlClient};
 use crate::{
     app::frontend::json::{Object, Reading},
     base::{features, files::os_text, identity},
-    engine::settings,
+    engine::settings::{self, name_notes::SERVICE_SOCKETS},
 };
 
 /// The value of `--state-dir`. A process runs one command, so it holds for the process, as `$WARREN_CONTROL` does.
@@ -65,7 +73,30 @@ pub(super) fn existing_sockets(word: Option<String>) -> Result<Vec<PathBuf>, Ctl
             Err(_) => {}
         }
     }
+    if found.iter().all(|path| SERVICE_SOCKETS.iter().any(|socket| path == Path::new(socket))) {
+        found.splice(..0, moved_socket());
+    }
     Ok(found)
+}
+
+/// Returns the socket of this user's node if that is in none of the usual places. The configuration may have moved it, and the
+/// service does not follow a shell's `XDG_RUNTIME_DIR`.
+fn moved_socket() -> Option<PathBuf> {
+    if !features::HISTORY.is_built {
+        return None;
+    }
+    let files = UserDirs::of_process()?.node_files();
+    let of_service = format!("/run/user/{}/warren/control", rustix::process::geteuid().as_raw());
+    let candidates = files.control.into_iter().chain([files.kept.named("control"), of_service.into()]);
+    candidates.filter(|socket| socket.exists()).find(|socket| has_key(socket, &files.key))
+}
+
+/// Returns whether a node with the key in this file listens at a socket.
+fn has_key(socket: &Path, key: &Path) -> bool {
+    let Ok(key) = identity::load(key) else { return false };
+    let me =
+        ControlClient::connect(socket.into()).and_then(|mut client| client.ask(&Object::command("whoami")));
+    me.is_ok_and(|me| me.value.text("peerId") == key.public().to_peer_id().to_base58())
 }
 
 /// The usual socket whose node has the key of a state directory, or else the socket in that directory.
@@ -76,17 +107,13 @@ pub(super) fn of_state(dir: PathBuf) -> Result<PathBuf, CtlError> {
             dir.display()
         )));
     }
-    let peer = identity::load(&dir.join("identity.key")).map(|key| key.public().to_peer_id().to_base58());
-    let has_key = |path: &PathBuf| {
-        let me = ControlClient::connect(path.clone())
-            .and_then(|mut client| client.ask(&Object::command("whoami")));
-        matches!((me, &peer), (Ok(me), Ok(peer)) if me.value.text("peerId") == peer)
-    };
+    let key = dir.join("identity.key");
     let usual = settings::control_dirs().chain(["/run/warren-relay".into()]).map(|dir| dir.join("control"));
     Ok(env::var_os("WARREN_CONTROL")
         .map(PathBuf::from)
         .into_iter()
         .chain(usual)
-        .find(has_key)
+        .chain(moved_socket())
+        .find(|socket| socket.exists() && has_key(socket, &key))
         .unwrap_or(dir.join("control")))
 }

@@ -1,23 +1,28 @@
 //! `warren up` and `warren down`. The options of a lasting node go into its configuration. Its name, rooms and contacts go to the
 //! running node, which remembers them, so that no secret is in a file that others may read.
 
+mod changes;
+mod names;
+
 use std::{
     fs::{self, File},
     io::{self, Write},
     os::{fd::AsFd, unix::net::UnixStream},
     path::{self, Path, PathBuf},
+    time::Duration,
 };
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tinyjson::JsonValue;
 
+use self::changes::Reload;
 use super::{
     CtlError, Spawn, address,
     client::ControlClient,
     limits, mainline, orders, pair_running_node, print_json, print_progress,
     service::{INIT_SCRIPT, Kind, Service, cannot_write, until},
-    sockets::of_state,
+    sockets::{self, of_state},
 };
 use crate::{
     app::{
@@ -36,11 +41,17 @@ use crate::{
         text_input,
     },
     engine::{
-        settings::{Config, ControlSocket, IdentitySource, Kept},
+        settings::{
+            Config, ControlSocket, IdentitySource, Kept, name_notes::SERVICE_STATE_DIRS,
+            source::REPLACED_PROGRAM,
+        },
         state_dir::TEMPORARY_KEY,
     },
     net::scope,
 };
+
+/// How long `up` waits for an owner to list the node, after it has reached a member. An owner that is online takes a moment.
+const LISTING_WAIT: Duration = Duration::from_secs(10);
 
 /// A run of `warren up` or `warren down`.
 struct Setup {
@@ -58,10 +69,11 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
     let invitation = read_invitation(&args.invitation)?;
     invitation.iter().for_each(|invitation| args.bootstrap.extend(relays(invitation)));
     let setup = Setup::new(args, spawn)?;
-    let socket = if setup.service.kind == Kind::Procd {
-        setup.start_under_procd()?
-    } else {
-        setup.configure_and_start()?
+    let config =
+        if setup.service.kind == Kind::Procd { None } else { Some(setup.with_file(setup.options())?) };
+    let socket = match &config {
+        Some(config) => setup.configure_and_start(config)?,
+        None => setup.start_under_procd()?,
     };
     let is_listening = &mut || UnixStream::connect(&socket).is_ok();
     let brief = (setup.service.kind == Kind::None && !is_listening())
@@ -73,11 +85,23 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
     let mut client = ControlClient::connect(socket.clone())?;
     let status = client.ask(&Object::command("status"))?.value;
     check_identity(&status)?;
+    if let Some(config) = &config {
+        setup.check_key(&status, config, &socket)?;
+    }
     setup.name_node(&mut client, &status)?;
     setup.choose_way(&mut client, &status, invitation.is_some())?;
     setup.meet(&mut client, invitation, os_text::encode(&socket))?;
+    for line in names::describe(&mut client, config.as_ref().and_then(|config| config.kept.as_ref()))? {
+        setup.say(&line)?;
+    }
+    if let Some(named) = sockets::of_environment().filter(|named| os_text::decode(named) != socket) {
+        print_error(&format!(
+            "$WARREN_CONTROL leads other commands to '{named}', but this node listens at '{}'",
+            socket.display()
+        ));
+    }
     setup.say(match (setup.service.kind, &brief) {
-        (Kind::None, None) => "no service manager runs here; after a change of the file, restart the node: warren run --no-stdin",
+        (Kind::None, None) => "no service manager runs here; the node runs, and needs this at each boot: warren run --no-stdin &",
         (Kind::None, _) => "no service manager runs here; run this now and at each boot: warren run --no-stdin &",
         (Kind::System, _) => "the machine's service runs, also after a reboot; its commands need sudo, as 'sudo warren status'",
         _ => "the service runs, also after a reboot; 'warren status' shows how it does",
@@ -166,10 +190,6 @@ fn check_identity(status: &JsonValue) -> Result<(), CtlError> {
 impl Setup {
     fn new(mut args: Up, spawn: Spawn) -> Result<Self, CtlError> {
         let service = Service::find(spawn);
-        service.check_owner()?;
-        if service.is_beside_system() {
-            print_error("this concerns your own node; the machine's service is another one, and needs sudo");
-        }
         for word in &mut args.bootstrap {
             *word = address(word.clone())?.to_string();
         }
@@ -190,7 +210,25 @@ impl Setup {
                 "{name} '{value}' cannot stand in a file; leave out quotes and line ends"
             )));
         }
-        read(setup.options()).map(|_| setup)
+        setup.service.enter_directory();
+        let given = read(setup.options())?;
+        setup.check_owner(given)?;
+        Ok(setup)
+    }
+
+    /// Fails if this command would make a second node by mistake. `given` is the configuration of the command line alone.
+    fn check_owner(&self, given: Config) -> Result<(), CtlError> {
+        let service = &self.service;
+        if service.kind != Kind::Procd {
+            // `--state-dir` does not make sudo any more deliberate, unless no service is at stake.
+            let options = if service.kind == Kind::None { self.options() } else { NodeOptions::default() };
+            // `down` has to work with a wrong file, and `up` reports that later.
+            service.check_owner(&self.with_file(options).unwrap_or(given))?;
+        }
+        if service.is_beside_system() {
+            print_error("this concerns your own node; the machine's service is another one, and needs sudo");
+        }
+        Ok(())
     }
 
     /// The arguments that are options of the node.
@@ -221,8 +259,12 @@ impl Setup {
     }
 
     /// The configuration of the service's file, with these further options.
-    fn with_file(&self, options: NodeOptions) -> Result<Config, CtlError> {
+    fn with_file(&self, mut options: NodeOptions) -> Result<Config, CtlError> {
         let file = self.service.file()?;
+        if self.service.kind == Kind::System {
+            // As in its unit. The contacts that the file names are there.
+            options.state_dir = Some(SERVICE_STATE_DIRS[0].into());
+        }
         read(NodeOptions { config: file.exists().then(|| os_text::encode(file)), ..options })
     }
 
@@ -258,9 +300,11 @@ impl Setup {
     }
 
     /// Returns the node's socket.
-    fn configure_and_start(&self) -> Result<PathBuf, CtlError> {
-        let (service, file) = (&self.service, self.service.file()?);
-        let socket = self.socket(&self.with_file(self.options())?)?;
+    fn configure_and_start(&self, config: &Config) -> Result<PathBuf, CtlError> {
+        let service = &self.service;
+        let file = service.file()?;
+        let socket = self.socket(config)?;
+        let installation = service.user_unit()?;
         // It was read above, unless it is missing.
         let before = fs::read(&file).unwrap_or_default();
         let lines = self.missing_lines(&option_names(&before), &self.with_file(NodeOptions::default())?)?;
@@ -271,17 +315,76 @@ impl Setup {
                 .map_err(|e| cannot_write(&file, e))?;
             self.say(&format!("added to {}: {}", file.display(), lines.join(", ")))?;
         }
-        if let Some(unit) = service.install()? {
-            self.say(&format!("wrote {}", unit.display()))?;
+        let written =
+            installation.map(|installation| installation.write(service)).transpose()?.unwrap_or_default();
+        for path in &written {
+            self.say(&format!("wrote {}", path.display()))?;
         }
-        if service.kind == Kind::User {
-            service.linger();
-        }
+        service.warn_of_other_program();
         if service.kind != Kind::None {
             service.systemctl("enable")?;
-            service.systemctl(if lines.is_empty() { "start" } else { "restart" })?;
+        }
+        match ControlClient::connect(socket.clone()) {
+            Ok(client) => self.update(client, config, !written.is_empty())?,
+            // The service may run all the same, at a socket that the file no longer names.
+            Err(_) if service.kind != Kind::None => service.systemctl("restart")?,
+            Err(_) => {}
         }
         Ok(socket)
+    }
+
+    /// Applies the configuration to the node that runs, with a restart only if a reload is not enough.
+    fn update(&self, mut client: ControlClient, config: &Config, has_new_unit: bool) -> Result<(), CtlError> {
+        let service = &self.service;
+        let has_manager = service.kind != Kind::None;
+        let status = client.ask(&Object::command("status"))?.value;
+        let needs_restart = has_new_unit
+            || check_identity(&status).is_err()
+            || service.kind != Kind::System && changes::has_other_key(&status, config)
+            || has_manager && (changes::has_fault(&status, REPLACED_PROGRAM) || service.is_outdated()?);
+        match if needs_restart { Reload::NeedsRestart } else { changes::reload(&mut client)? } {
+            Reload::Unchanged => {}
+            Reload::Applied(options) => {
+                if service.kind == Kind::System {
+                    // Only the unit's own reload can make the directory for received files.
+                    service.systemctl("reload")?;
+                }
+                self.say(&format!("the running node has applied: {options}"))?;
+            }
+            Reload::NeedsRestart => {
+                if has_manager {
+                    service.systemctl("restart")?;
+                }
+                // A node that was started by hand outlives that, and the service waits for its end.
+                if client.ask(&Object::command("whoami")).is_err() {
+                    return self.say("the service was restarted, to apply the changes");
+                }
+                print_error(if has_manager {
+                    "a node that was started by hand runs without the changes; the service takes over when you end it"
+                } else {
+                    "the running node needs a restart for the changes: warren down; warren run --no-stdin &"
+                });
+                return Ok(());
+            }
+        }
+        // The node may be a chat, for whose end the service has to wait.
+        if has_manager { service.systemctl("start") } else { Ok(()) }
+    }
+
+    /// Fails unless the node that answers is the one that this command has configured. Nobody can move the key of the system
+    /// service by mistake.
+    fn check_key(&self, status: &JsonValue, config: &Config, socket: &Path) -> Result<(), CtlError> {
+        if self.service.kind == Kind::System || !changes::has_other_key(status, config) {
+            return Ok(());
+        }
+        let remedy = match self.service.kind {
+            Kind::User => "end that node, or correct the unit that 'systemctl --user cat warren' shows",
+            _ => "end that node",
+        };
+        Err(CtlError::Failed(format!(
+            "the node at '{}' has another key than the one that is set up here; {remedy}, and repeat this command",
+            socket.display()
+        )))
     }
 
     /// `names`: those of the options in the file. What the user has chosen there stays.
@@ -330,7 +433,7 @@ impl Setup {
         if let Some(nick) = &nick {
             client.ask(&Object::command("nick").text("nick", nick))?;
         }
-        self.say(&format!("this node is called {}", nick.as_deref().unwrap_or(me.text("nick"))))
+        Ok(())
     }
 
     /// Settles how other homes meet this node. `is_invited`: the invitation says whether it needs the DHT.
@@ -373,11 +476,17 @@ impl Setup {
     ) -> Result<(), CtlError> {
         let (control, json, code) = (Some(socket), self.args.json, self.args.invitation.clone());
         let Some(invitation) = invitation else {
-            return if code.is_empty() {
-                Ok(())
-            } else {
-                pair_running_node(&Pair { control, json, code, ..Pair::default() }).map(drop)
-            };
+            if !code.is_empty() {
+                let before = client.ask(&Object::command("whoami"))?.value;
+                pair_running_node(&Pair { control, json, code, ..Pair::default() })?;
+                let after = client.ask(&Object::command("whoami"))?.value;
+                for room in after.texts("rooms") {
+                    if !before.texts("rooms").contains(&room) {
+                        await_listing(client, room);
+                    }
+                }
+            }
+            return Ok(());
         };
         orders::run(
             &Ctl { control, json, ..Ctl::default() },
@@ -392,15 +501,17 @@ impl Setup {
                 roster.value.list("devices").iter().any(|device| device.has("online") && !device.has("local"))
             })
         };
-        if invitation.secret.as_ref().is_some_and(|secret| !secret.is_leaf && secret.role != Role::Keeper)
-            && !until(limits::UP_MEETING, is_open)
-        {
+        if invitation.secret.as_ref().is_none_or(|secret| secret.is_leaf || secret.role == Role::Keeper) {
+            return Ok(());
+        }
+        if !until(limits::UP_MEETING, is_open) {
             let status = client.ask(&Object::command("status"))?.value;
             return Err(CtlError::Failed(format!(
                 "this node is set up, but has reached no member yet: {}",
                 status.text("advice")
             )));
         }
+        await_listing(client, invitation.room.as_str());
         Ok(())
     }
 
@@ -444,6 +555,16 @@ impl Drop for BriefNode {
                 .and_then(|()| waitpid(Some(self.child), WaitOptions::empty()));
         }
     }
+}
+
+/// Gives an owner time to list this node in a room that it has just joined, since that settles the node's name.
+fn await_listing(client: &mut ControlClient, room: &str) {
+    let members = Object::command("members").text("room", room);
+    let may_be_listed_soon = |roster: &JsonValue| {
+        let is_owner_online = |device: &JsonValue| device.has("online") && device.text("role") == "owner";
+        !names::is_listed(roster) && roster.list("devices").iter().any(is_owner_online)
+    };
+    until(LISTING_WAIT, &mut || !client.ask(&members).is_ok_and(|roster| may_be_listed_soon(&roster.value)));
 }
 
 fn read(options: NodeOptions) -> Result<Config, CtlError> {

@@ -1,0 +1,197 @@
+//! Keeps a command from making a second identity by mistake.
+//!
+//! A command that finds no node runs one with the key in the user's state directory, and makes that key if it is missing. If
+//! the machine's node belongs to another user, the command would then pair or grant for a node that never runs again.
+
+use std::{
+    env, fs, io,
+    path::{Path, PathBuf},
+};
+
+use rustix::process::geteuid;
+
+use super::user_dirs::UserDirs;
+use crate::{
+    app::config::reload::ReadOptions,
+    base::{features, files, standard_streams::print_error},
+    engine::settings::{
+        Config, IdentitySource, Kept,
+        name_notes::{SERVICE_SOCKETS, SERVICE_STATE_DIRS},
+    },
+};
+
+/// A node of this machine whose key is not the one that a command would use.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OtherNode {
+    #[error(
+        "you have a node of your own, so leave out sudo; for a second one, run this in root's own login, as by 'sudo su -'"
+    )]
+    OfSudoUser,
+    #[error(
+        "this machine's node is the system service, so use sudo; for a second node of your own, run 'warren id' first"
+    )]
+    NeedsSudo,
+    #[error(
+        "this machine's node is the system service; start it with '{start}' if it is stopped, or give --state-dir {dir}"
+    )]
+    System { dir: &'static str, start: &'static str },
+    #[error(
+        "your service has its key in '{}', to which this shell's variables do not lead; set XDG_STATE_HOME and \
+         XDG_CONFIG_HOME as for 'warren up'",
+        .0.display()
+    )]
+    Moved(PathBuf),
+}
+
+impl OtherNode {
+    /// Returns the node that a user probably means, if the usual key of that user does not exist yet.
+    fn beside_new(key: &Path) -> Option<Self> {
+        if key.exists() { None } else { Self::beside(key) }
+    }
+
+    fn beside(key: &Path) -> Option<Self> {
+        if !features::CONTROL.is_built {
+            return None;
+        }
+        let user = SudoUser::find();
+        if user.as_ref().is_some_and(|user| user.has_socket(key)) {
+            return Some(OtherNode::OfSudoUser);
+        }
+        if let Some(system) = Self::system(key) {
+            return Some(system);
+        }
+        if !features::HISTORY.is_built {
+            // Such a build reads no user's configuration, so it has no user's service.
+            return None;
+        }
+        if user.is_some_and(|user| user.has_state(key)) {
+            return Some(OtherNode::OfSudoUser);
+        }
+        let of_service = UserDirs::of_service(&UserDirs::of_process()?.home);
+        let is_pinned = of_service != UserDirs::in_home(&of_service.home);
+        let used = of_service.node_files().key;
+        (is_pinned && used != key && used.exists()).then_some(OtherNode::Moved(used))
+    }
+
+    /// Returns the service of a package, if it has ever run.
+    fn system(key: &Path) -> Option<Self> {
+        let starts = ["sudo systemctl start warren", "service warren start"];
+        let is_root = geteuid().is_root();
+        for (dir, start) in SERVICE_STATE_DIRS.into_iter().zip(starts) {
+            let own = Path::new(dir).join("identity.key");
+            if own == key {
+                return None;
+            }
+            let has_run = match fs::metadata(&own) {
+                Ok(_) => true,
+                Err(e) => e.kind() == io::ErrorKind::PermissionDenied && fs::symlink_metadata(dir).is_ok(),
+            };
+            if has_run {
+                return Some(if is_root { OtherNode::System { dir, start } } else { OtherNode::NeedsSudo });
+            }
+        }
+        (!is_root && Path::new(SERVICE_SOCKETS[0]).exists()).then_some(OtherNode::NeedsSudo)
+    }
+}
+
+/// Fails if a node with this configuration would make a new identity beside the machine's node.
+pub(crate) fn check(config: &Config) -> Result<(), OtherNode> {
+    usual_key(config).and_then(OtherNode::beside_new).map_or(Ok(()), Err)
+}
+
+/// Fails if the usual key of this user would be a new identity beside the machine's node. It needs no valid configuration.
+pub(crate) fn check_user() -> Result<(), OtherNode> {
+    let Some(dirs) = UserDirs::of_process() else { return Ok(()) };
+    let key = dirs.usual_key();
+    let is_moved = features::HISTORY.is_built && dirs.node_files().key != key;
+    if is_moved { Ok(()) } else { OtherNode::beside_new(&key).map_or(Ok(()), Err) }
+}
+
+/// Reports a new identity beside the machine's node, for a command that is meant to start a node.
+pub(crate) fn warn(config: &Config) {
+    if let Err(other) = check(config) {
+        print_error(&format!("this node gets a new key; {other}"));
+    }
+}
+
+/// Checks the node of `pair` or `up`, whose effects are meant to last. Root may have a key from an earlier mistake, so that key
+/// only counts if its node has contacts or rooms.
+pub(crate) fn check_lasting(config: &Config) -> Result<(), OtherNode> {
+    let Some(key) = usual_key(config) else { return Ok(()) };
+    if !geteuid().is_root() {
+        return check(config);
+    }
+    match OtherNode::beside(key) {
+        Some(other) if !key.exists() || !config.kept.as_ref().is_some_and(is_used) => return Err(other),
+        Some(OtherNode::OfSudoUser) => print_error("this concerns root's node; for your own, leave out sudo"),
+        Some(OtherNode::System { .. }) => {
+            print_error("this concerns root's node, and not the system service")
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Fails if the user who has typed `sudo` has a node.
+pub(crate) fn check_sudo() -> Result<(), OtherNode> {
+    let no_key = Path::new("");
+    match SudoUser::find() {
+        Some(user) if user.has_socket(no_key) || user.has_state(no_key) => Err(OtherNode::OfSudoUser),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the directories of the user who has typed `sudo`.
+pub(crate) fn sudo_users_dirs() -> Option<UserDirs> {
+    SudoUser::find()?.dirs()
+}
+
+/// Returns the key of a node, unless an option has chosen it.
+fn usual_key(config: &Config) -> Option<&Path> {
+    match &config.identity {
+        IdentitySource::State(key) if ReadOptions::of(&config.source).all.state_dir.is_none() => Some(key),
+        _ => None,
+    }
+}
+
+/// Returns whether a node has contacts, rooms or a name to lose.
+fn is_used(kept: &Kept) -> bool {
+    kept.contacts().exists() || kept.named("remembered").exists() || kept.private_rooms.exists()
+}
+
+/// The user who runs this command as root through `sudo` or `doas`.
+struct SudoUser {
+    id: String,
+    /// `None` for a user of a directory service, whom `/etc/passwd` does not list.
+    home: Option<PathBuf>,
+}
+
+impl SudoUser {
+    fn find() -> Option<Self> {
+        if !geteuid().is_root() {
+            return None;
+        }
+        let name = env::var("SUDO_USER").or_else(|_| env::var("DOAS_USER")).ok()?;
+        let users = files::system_text("/etc/passwd");
+        let entry = users.lines().find(|line| line.split(':').next() == Some(&name));
+        let field = |at| entry?.split(':').nth(at);
+        let id = field(2).map(String::from).or_else(|| env::var("SUDO_UID").ok())?;
+        (id != "0").then(|| SudoUser { id, home: field(5).map(PathBuf::from) })
+    }
+
+    fn dirs(&self) -> Option<UserDirs> {
+        if features::HISTORY.is_built { self.home.as_deref().map(UserDirs::of_service) } else { None }
+    }
+
+    /// Returns whether a node of this user listens. With `sudo -E`, `own_key` may be the key of that very node.
+    fn has_socket(&self, own_key: &Path) -> bool {
+        let is_same = self.dirs().is_some_and(|dirs| dirs.node_files().key == own_key);
+        !is_same && Path::new(&format!("/run/user/{}/warren/control", self.id)).exists()
+    }
+
+    /// Returns whether this user has used a node with another key than `own_key`.
+    fn has_state(&self, own_key: &Path) -> bool {
+        let files = self.dirs().map(|dirs| dirs.node_files());
+        files.is_some_and(|files| files.key != own_key && is_used(&files.kept))
+    }
+}

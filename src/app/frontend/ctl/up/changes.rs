@@ -1,0 +1,51 @@
+//! Brings a running node up to date with its configuration.
+
+use tinyjson::JsonValue;
+
+use super::super::{CtlError, client::ControlClient};
+use crate::{
+    app::frontend::json::{Object, Reading},
+    base::{faults::Kind, identity},
+    engine::settings::{Config, IdentitySource},
+};
+
+/// The result of a reload.
+pub(super) enum Reload {
+    Unchanged,
+    /// The node has applied the changes of these options.
+    Applied(String),
+    NeedsRestart,
+}
+
+/// Has the node read its configuration file again.
+pub(super) fn reload(client: &mut ControlClient) -> Result<Reload, CtlError> {
+    let changes = match client.ask(&Object::command("reload")) {
+        Ok(answer) => answer.value,
+        Err(refusal @ CtlError::Refused(_)) => {
+            // A node that has started without a file has none to read, and reports no fault for that. If it has refused its
+            // file, it might not start with that either.
+            let status = client.ask(&Object::command("status"))?.value;
+            return if has_fault(&status, "reload") { Err(refusal) } else { Ok(Reload::NeedsRestart) };
+        }
+        Err(e) => return Err(e),
+    };
+    Ok(match changes.texts("changed") {
+        _ if !changes.list("restart").is_empty() => Reload::NeedsRestart,
+        names if names.is_empty() => Reload::Unchanged,
+        names => Reload::Applied(names.join(", ")),
+    })
+}
+
+/// Returns whether a node's status has a fault of the kind `configuration` with this subject.
+pub(super) fn has_fault(status: &JsonValue, subject: &str) -> bool {
+    let is_meant = |fault: &JsonValue| {
+        fault.text("kind") == Kind::Configuration.word() && fault.text("subject") == subject
+    };
+    status.list("faults").iter().any(is_meant)
+}
+
+/// Returns whether the node with this status has another key than the one that a configuration names.
+pub(super) fn has_other_key(status: &JsonValue, config: &Config) -> bool {
+    let (IdentitySource::File(path) | IdentitySource::State(path)) = &config.identity else { return false };
+    !identity::load(path).is_ok_and(|key| key.public().to_peer_id().to_base58() == status.text("peerId"))
+}
