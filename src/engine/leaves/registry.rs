@@ -13,17 +13,20 @@ use std::{collections::VecDeque, fmt::Write, path::Path};
 use libp2p::PeerId;
 
 use super::{limits, wire::Greeting};
-use crate::base::{
-    base64,
-    faults::FaultList,
-    flat::FlatMap,
-    hash::sha256,
-    memory,
-    model::{Nick, Room, invitation::terms::InvitationId, label, leaf, limits::PEER_ID_CHARS},
-    store::{StateFile, Written},
-    text_input,
-};
 use crate::engine::api::roster::LeafState;
+use crate::{
+    base::{
+        base64,
+        faults::FaultList,
+        flat::FlatMap,
+        hash::sha256,
+        memory,
+        model::{Nick, Room, invitation::terms::InvitationId, label, leaf, limits::PEER_ID_CHARS},
+        store::{StateFile, Written},
+        text_input,
+    },
+    engine::ports,
+};
 
 const HEADER: &str = "warren leaves 1";
 
@@ -332,7 +335,7 @@ impl Registry {
 
     /// Makes a device a leaf. That uses up an invitation for one device.
     pub(super) fn enrol(&mut self, peer: PeerId, new: Enrolment) -> Result<(), String> {
-        let most = limits::LEAVES.min(memory::budget() / limits::LEAF_BYTES);
+        let most = limits::LEAVES.min(memory::budget() / limits::LEAF_BYTES).min(ports::most_served_peers());
         if self.leaves.values().filter(|one| !one.is_removed).count() >= most
             || self.leaves.len() >= limits::RECORDS
         {
