@@ -49,6 +49,20 @@ fn a_service_returns_to_the_private_rooms_of_commands_after_a_kill() {
 }
 
 #[test]
+fn a_hub_returns_to_the_room_of_its_leaves_after_a_kill() {
+    let dir = Dir::new();
+    let ask = |words: &[&str]| {
+        Json::parse(&finish(&dir, &[words, &["--json", "--state-dir", &dir.path("hub")]].concat()).stdout)
+    };
+    let options = ["--room", "den", "--history", &dir.path("history")];
+    let hub = service(&dir, "hub", &options);
+    assert_eq!(ask(&["invite", "--leaf", "--room", "plant"]).text("room"), "plant");
+    drop(hub);
+    let _hub = service(&dir, "hub", &options);
+    assert_eq!(ask(&["status"]).texts("rooms"), ["den", "plant"]);
+}
+
+#[test]
 fn a_whole_word_wins_over_a_part_and_the_answer_names_the_line() {
     let dir = Arc::new(Dir::new());
     let mut ada = Node::at_home(&dir, "ada", &[]);
