@@ -332,6 +332,13 @@ impl Node {
                     break;
                 }
             }
+            // The connections are tasks beside this one, and must run even while this one is never idle. This comes after
+            // the poll, so that a client gets the warnings of a command before the answer to its next one.
+            if handled == limits::EVENTS_BEFORE_YIELD || worked > limits::WORK_BEFORE_YIELD {
+                handled = 0;
+                worked = Duration::ZERO;
+                future::yield_now().await;
+            }
             let task = self.next().await;
             let began = Instant::now();
             self.read_clocks(began);
@@ -373,12 +380,8 @@ impl Node {
                 Some(Task::Timer) | None => {}
             }
             drop(entered);
-            // The connections are tasks beside this one, and must run even while this one is never idle.
-            (handled, worked) = (handled + 1, worked + began.elapsed());
-            if handled == limits::EVENTS_BEFORE_YIELD || worked > limits::WORK_BEFORE_YIELD {
-                (handled, worked) = (0, Duration::ZERO);
-                future::yield_now().await;
-            }
+            handled += 1;
+            worked += began.elapsed();
         }
         self.end(quit, was_held).await;
     }
