@@ -71,10 +71,12 @@ pub struct Behaviour {
 
 type Action = ToSwarm<Event, HandlerCommand>;
 
-/// The dials of one relay, and the requests that wait for either of them.
+/// The dials of one relay, and the requests that wait for any of them.
 #[derive(Default)]
 struct Dialing {
     by_ip: Option<ConnectionId>,
+    /// A relay at home also announces its address in its LAN, which must not keep other networks from its public one.
+    by_private_ip: Option<ConnectionId>,
     /// An invitation has both kinds of address. If the relay has moved since, only the name leads to it.
     by_name: Option<ConnectionId>,
     requests: Vec<HopRequest>,
@@ -246,7 +248,11 @@ impl Behaviour {
             return self.fail_requests(vec![request], "too many dials are under way");
         };
         dialing.requests.push(request);
-        let dial = if scope::has_name(&relay.addr) { &mut dialing.by_name } else { &mut dialing.by_ip };
+        let dial = match scope::ip_of(&relay.addr) {
+            _ if scope::has_name(&relay.addr) => &mut dialing.by_name,
+            Some(ip) if !scope::is_public(ip) => &mut dialing.by_private_ip,
+            _ => &mut dialing.by_ip,
+        };
         if dial.is_some() {
             return;
         }
@@ -444,9 +450,12 @@ impl Behaviour {
     fn on_dial_failure(&mut self, connection: ConnectionId, why: &DialError) {
         let mut unreachable = None;
         for (peer, dialing) in self.dialing.iter_mut() {
-            dialing.by_ip.take_if(|dial| *dial == connection);
-            dialing.by_name.take_if(|dial| *dial == connection);
-            if dialing.by_ip.is_none() && dialing.by_name.is_none() {
+            let mut is_dialing = false;
+            for dial in [&mut dialing.by_ip, &mut dialing.by_private_ip, &mut dialing.by_name] {
+                dial.take_if(|dial| *dial == connection);
+                is_dialing |= dial.is_some();
+            }
+            if !is_dialing {
                 unreachable = Some(*peer);
             }
         }

@@ -119,6 +119,36 @@ fn a_peer_with_a_reservation_is_reached_through_the_relay() {
 }
 
 #[test]
+fn the_private_address_of_a_relay_does_not_hide_its_other_address() {
+    smol::block_on(async {
+        let (_task, relay) = server(generous());
+        let mut ada = client();
+        let mut bob = client();
+        reserve(&mut bob, &relay).await;
+        // The transport of these swarms cannot dial it.
+        let private = crate::tests::addr("/ip4/192.168.1.2/tcp/4001").with(Protocol::P2p(relay.peer));
+        let circuits = vec![private.with(Protocol::P2pCircuit), relay.circuit()];
+        let opts = DialOpts::peer_id(*bob.local_peer_id()).addresses(circuits).build();
+        ada.dial(opts).expect("supported addresses");
+        let _bob = smol::spawn(async move {
+            loop {
+                bob.next().await;
+            }
+        });
+        let is_relayed = until(&mut ada, |event| match event {
+            SwarmEvent::ConnectionEstablished { peer_id, endpoint, .. } if peer_id != relay.peer => {
+                Some(endpoint.is_relayed())
+            }
+            SwarmEvent::OutgoingConnectionError { peer_id, error, .. } if peer_id != Some(relay.peer) => {
+                panic!("{error}")
+            }
+            _ => None,
+        });
+        assert!(is_relayed.await);
+    });
+}
+
+#[test]
 fn wanted_reservations_are_made_and_renewed() {
     smol::block_on(async {
         let ((_task, relay), mut bob) = (server(generous()), client());
