@@ -185,7 +185,7 @@ fn parse(pairs: &[u8]) -> FlatMap<String, Entry> {
         let point = Path::new(OsStr::from_bytes(point));
         match dir.strip_prefix(CONFIRMATION) {
             Some(dir) => confirmations.push((dir.to_owned(), point)),
-            None => _ = entries.insert(dir.into_owned(), Entry { point: point.into(), is_confirmed: false }),
+            None => entries.insert(dir.into_owned(), Entry { point: point.into(), is_confirmed: false }),
         }
     }
     for (dir, point) in confirmations {

@@ -39,6 +39,7 @@ fn certificate(dir: &Dir, name: &str, kind: &str) -> [String; 2] {
 fn connect(site: &Site, certificate: &str) -> io::Result<Stream> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(certificate).expect("a certificate")).expect("a root");
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, which a test client does not need")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -58,6 +58,7 @@ impl ServerCertVerifier for AnyServer {
 
 /// Why a listener refuses a client without a certificate, which fills a unidirectional stream and then sends `streams`.
 fn refusal(alpn: &[u8], streams: &[&[u8]]) -> String {
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, which a test client does not need")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let tls = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
