@@ -206,6 +206,25 @@ class Stopping(unittest.TestCase):
 
 
 class Paths(unittest.TestCase):
+    def test_a_disk_that_hangs_is_left_out_of_the_jail_and_holds_up_no_start(self) -> None:
+        script = SCRIPT + """
+            DISK_PATIENCE=1 CONF=$PWD/conf STATE=$PWD/state RUN=$PWD/run history_dir=$PWD/$1
+            ls() { case $2 in */hanging) while [ -e "$2" ]; do sleep 0.1; done ;; *) command ls "$@" ;; esac; }
+            config_get() { history=$history_dir; }
+            has_only_history() { echo examined; false; }
+            chown() { :; }
+            hand_over() { :; }
+            skip() { echo "$2"; }
+            echo "history $history_dir" >"$CONF.new"
+            make_folders; note_mounts; cat "$CONF.new"
+        """
+        for name, hangs in [("hanging", True), ("working", False)]:
+            with self.subTest(name), tempfile.TemporaryDirectory() as folder:
+                (pathlib.Path(folder) / name).mkdir()
+                said = subprocess.check_output(["sh", "-c", script, "-", name], cwd=folder, text=True, timeout=60)
+                self.assertEqual("its disk does not answer" in said, hangs, said)
+                self.assertEqual(["examined" in said, "# mount rw" in said], [not hangs] * 2, said)
+
     def test_a_disk_or_a_certificate_that_is_missing_costs_no_line(self) -> None:
         script = SCRIPT + "PROG=$1; settle"
         lines = "history /dev/null/disk\nmqtt-room den\nmqtt-cert missing\nmqtt-key missing\nmqtt 8883\n"

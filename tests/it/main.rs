@@ -40,6 +40,7 @@ mod control;
 #[cfg(feature = "control")]
 mod cursors;
 mod dead_link;
+mod debian;
 mod discovery;
 #[cfg(feature = "default")]
 mod dns_names;
