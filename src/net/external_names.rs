@@ -108,7 +108,7 @@ impl Name {
 fn look_up(addr: Multiaddr, delay: Duration) -> BoxFuture<'static, Option<Vec<Multiaddr>>> {
     Box::pin(async move {
         Delay::new(delay).await;
-        dns::resolve(addr, dns::Config::default()).await.ok()
+        dns::resolve(addr, Default::default()).await.ok()
     })
 }
 

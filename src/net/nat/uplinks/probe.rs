@@ -64,7 +64,7 @@ impl Examination {
             while !self.has_answer
                 && let Some(addr) = self.named.pop()
             {
-                let addrs = dns::resolve(addr, dns::Config::default()).await.unwrap_or_default();
+                let addrs = dns::resolve(addr, Default::default()).await.unwrap_or_default();
                 // Each target goes to the front, so the first record is added last.
                 for addr in addrs.iter().rev() {
                     self.add_target(addr);
