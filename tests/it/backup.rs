@@ -65,6 +65,11 @@ fn a_summary_warns_of_the_secret_and_lists_no_room_that_was_left() {
         }
         assert!(!summary.contains("attic") && !summary.contains("cellar"), "{line}: {summary}");
     }
+    let listed = Json::parse(&done(&dir, "restore --show --json all"));
+    let rooms: Vec<_> =
+        listed.list("rooms").iter().map(|one| (one.text("room").to_owned(), one.has("left"))).collect();
+    let expected = [("family", false), ("lobby", false), ("den", false), ("cellar", true)];
+    assert_eq!(rooms, expected.map(|(name, is_left)| (name.to_owned(), is_left)));
     let piped = command(&dir, "backup").output().expect("it runs");
     let warning = String::from_utf8_lossy(&piped.stderr);
     assert!(warning.contains("configuration file") && warning.contains("not encrypted"), "{warning}");

@@ -41,11 +41,13 @@ pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
 }
 
 pub(crate) fn json(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]) -> String {
-    let room = |(room, is_private)| Object::new().text("room", room).flag("private", is_private).line();
+    let room = |(room, is_private)| Object::new().text("room", room).flag("private", is_private);
+    // Programs learn from this list which keys a backup has.
+    let left = contents.left_rooms.iter().map(|name| room((name.as_str(), true)).flag("left", true));
     let object = Object::new()
         .maybe("peerId", contents.peer.as_ref())
         .number("timeMs", contents.time_ms)
-        .array("rooms", rooms(contents).map(room))
+        .array("rooms", rooms(contents).map(room).chain(left).map(Object::line))
         .array(
             "contacts",
             contents.contacts.iter().map(|name| Object::new().text("name", name.as_str()).line()),

@@ -39,8 +39,8 @@ pub(crate) struct Contents {
     pub(crate) private_rooms: Vec<Room>,
     /// The other rooms to which the node returns at its start.
     pub(crate) public_rooms: Vec<Room>,
-    /// The private rooms that were left. Their names stay in the other files, but are not listed.
-    left_rooms: Vec<Room>,
+    /// The private rooms that were left, and whose keys the node still has. They are not among `private_rooms`.
+    pub(crate) left_rooms: Vec<Room>,
     pub(crate) contacts: Vec<Nick>,
     pub(crate) has_history: bool,
     pub(crate) has_received: bool,
