@@ -103,8 +103,13 @@ fn linked(options: &[&str]) -> (Node, Node, Link) {
 #[cfg(feature = "default")]
 fn a_member_that_sends_but_receives_nothing_has_failed_and_its_lines_do_not_bring_it_back() {
     let (mut ada, mut bob, link) = linked(&["--offline-after", "2s"]);
-    ada.learn_nick_of(&bob.peer);
-    bob.learn_nick_of(&ada.peer);
+    // The announcement with the nickname also says that a member has a pulse.
+    for node in [&mut ada, &mut bob] {
+        until("the other's announcement", || {
+            let rooms = node.done("rooms", &[]);
+            rooms.list("rooms")[0].list("members").iter().any(|member| member.has("nick")).then_some(())
+        });
+    }
     link.state.is_dialler_deaf.store(true, Ordering::SeqCst);
     assert_eq!(ada.event_of("member_left", &bob.peer).text("reason"), "failure");
     assert!(ada.peers().contains(&bob.peer), "the connection has not ended yet");
