@@ -42,7 +42,9 @@ impl Mount {
     pub(crate) fn advice(self) -> Option<String> {
         // The last one is exFAT or NTFS through FUSE. FAT ignores new options at a remount.
         matches!(self.kind.as_str(), "vfat" | "msdos" | "exfat" | "fuseblk").then(|| {
-            let (point, user, group) = (self.point.display(), geteuid().as_raw(), getegid().as_raw());
+            let point = self.point.display();
+            let user = geteuid().as_raw();
+            let group = getegid().as_raw();
             format!(
                 "the disk at '{point}' stores no owners or modes, so unmount it, and mount it with \
                  -o uid={user},gid={group},umask=077"

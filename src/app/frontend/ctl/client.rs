@@ -226,7 +226,7 @@ impl ControlClient {
         }
     }
 
-    /// The same as [`Self::upgrade`], with sockets for the node. Unless the answer has `sockets`, the node is older and has ignored them.
+    /// Sends an upgrade with sockets for the node. Unless the answer has `sockets`, the node is older and has ignored them.
     pub(super) fn upgrade_with(
         &mut self,
         upgrade: &Upgrade,

@@ -39,7 +39,7 @@ pub(super) const INIT_SCRIPT: &str = "/etc/init.d/warren";
 const SYSTEM_FILE: &str = "/etc/warren/warren.conf";
 const SYSTEM_VARIABLES: &str = "/etc/warren/warren.env";
 
-/// The same service and its program, as `install.sh` installs them.
+/// The unit and the program of the system service that `install.sh` installs.
 const LOCAL_UNIT: &str = "/usr/local/lib/systemd/system/warren.service";
 const LOCAL_PROGRAM: &str = "/usr/local/bin/warren";
 
