@@ -273,9 +273,9 @@ impl Machine {
 
     fn take_turn(&mut self, mut thread: Thread, network: &mut Network, now: Duration) {
         loop {
-            let outcome = match mem::replace(&mut thread.state, State::Ready) {
-                State::Answered(reply) => Outcome::Reply(reply),
-                State::Ready | State::Waiting(_) => Handler::new(self, network, &mut thread, now).handle(),
+            let outcome = match thread.take_reply() {
+                Some(reply) => Outcome::Reply(reply),
+                None => Handler::new(self, network, &mut thread, now).handle(),
             };
             let reply = match outcome {
                 Outcome::Reply(reply) => reply,

@@ -147,9 +147,7 @@ impl<'a> Handler<'a> {
             return PASS;
         }
         let epoll = self.process.file(self.args[0])?;
-        if is_ready(&epoll, PollFlags::IN) {
-            return PASS;
-        }
+        // If there are events already, the poll after this turn finds them.
         self.wait(Wait::Files(vec![(epoll, PollFlags::IN)]), timeout, value(0))
     }
 

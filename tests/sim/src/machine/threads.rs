@@ -1,6 +1,6 @@
 //! The threads of a machine's processes. All of them are stopped in a system call, except for the one that has its turn.
 
-use std::{os::fd::OwnedFd, rc::Rc, thread, time::Duration};
+use std::{mem, os::fd::OwnedFd, rc::Rc, thread, time::Duration};
 
 use fastrand::Rng;
 use rustix::{
@@ -21,6 +21,8 @@ pub(super) struct Thread {
     pub(super) deadline: Option<Duration>,
     /// A signal that the thread gets when it next runs.
     signal: Option<i32>,
+    /// Whether the latest poll has found one of the files ready for which the thread waits.
+    has_ready_file: bool,
 }
 
 pub(super) enum State {
@@ -52,7 +54,18 @@ pub(super) struct Threads {
 
 impl Thread {
     fn new(process: Rc<Process>, call: Call) -> Self {
-        Thread { process, call, state: State::Ready, deadline: None, signal: None }
+        Thread { process, call, state: State::Ready, deadline: None, signal: None, has_ready_file: false }
+    }
+
+    /// Takes the result of the thread's call, if that needs no handler.
+    pub(super) fn take_reply(&mut self) -> Option<Reply> {
+        let only_waits = matches!(self.call.syscall, Syscall::EpollWait | Syscall::Poll | Syscall::Ppoll);
+        let has_ready_file = mem::take(&mut self.has_ready_file);
+        match mem::replace(&mut self.state, State::Ready) {
+            State::Answered(reply) => Some(reply),
+            State::Waiting(Wait::Files(_)) if has_ready_file && only_waits => Some(Reply::Pass),
+            State::Waiting(_) | State::Ready => None,
+        }
     }
 
     fn can_run(&self, monotonic: Duration) -> bool {
@@ -63,8 +76,8 @@ impl Thread {
     fn ready_at(&self) -> Option<Duration> {
         match self.state {
             _ if self.process.is_stopped.get() => None,
-            State::Waiting(_) => self.deadline,
-            State::Ready | State::Answered(_) => Some(Duration::ZERO),
+            State::Waiting(_) if !self.has_ready_file => self.deadline,
+            _ => Some(Duration::ZERO),
         }
     }
 }
@@ -153,12 +166,13 @@ impl Threads {
         owners
     }
 
-    /// Wakes the threads whose files are ready.
+    /// Notes which threads can run because one of their files is ready.
     pub(super) fn on_polled(&mut self, owners: &[usize], events: &[PollFlags]) {
+        for index in owners {
+            self.stopped[*index].has_ready_file = false;
+        }
         for (index, events) in owners.iter().zip(events) {
-            if !events.is_empty() {
-                self.stopped[*index].state = State::Ready;
-            }
+            self.stopped[*index].has_ready_file |= !events.is_empty();
         }
     }
 

@@ -1,0 +1,307 @@
+//! A device while its scenario runs: its node, the client that publishes there, and the clients that read.
+
+use std::{fs, time::Duration};
+
+use fastrand::Rng;
+use serde_json::json;
+use warren_sim::{CrashPoint, Follower, MachineId, MqttId, MqttMessage, Request, World};
+
+use crate::{
+    plan::{self, Ending, Plan, Role, Storage},
+    record::{DeviceRecord, Message, Outcome, Run, RunEnd},
+};
+
+pub(crate) const ROOM: &str = "den";
+
+/// The messages that may wait for their answers. A real publisher would wait, too.
+const MOST_UNANSWERED: usize = 40;
+
+/// The subjects of retained messages that several members write.
+const SHARED_SUBJECTS: [&str; 2] = ["state/door", "all/mode"];
+
+pub(crate) struct Device {
+    pub(crate) machine: MachineId,
+    pub(crate) plan: plan::Device,
+    /// The options of its node. They are empty until it has an invitation.
+    pub(crate) options: Vec<String>,
+    /// How the node is about to end.
+    ending: Option<Ending>,
+    follower: Follower,
+    /// The rate of its readers in bytes a second, if that is limited.
+    read_rate: Option<usize>,
+    mqtt_publisher: Option<MqttId>,
+    /// Each connection of the persistent MQTT session, with the packet identifier of its subscription.
+    mqtt_subscribers: Vec<(MqttId, u16)>,
+    /// Messages without an answer, by their numbers.
+    unanswered: Vec<(usize, Receipt)>,
+    record: DeviceRecord,
+    pub(crate) rng: Rng,
+}
+
+enum Receipt {
+    Json(Request),
+    Mqtt(MqttId, u16),
+}
+
+impl Device {
+    pub(crate) fn new(world: &mut World, plan: &plan::Device, rng: Rng) -> Self {
+        let machine = world.add_machine(plan.name);
+        Device {
+            machine,
+            plan: plan.clone(),
+            options: Vec::new(),
+            ending: None,
+            follower: Follower::new(machine, json!({"room": ROOM, "since": 0, "late": plan.reads_late})),
+            read_rate: None,
+            mqtt_publisher: None,
+            mqtt_subscribers: Vec::new(),
+            unanswered: Vec::new(),
+            record: DeviceRecord::default(),
+            rng,
+        }
+    }
+
+    /// Returns the options that do not depend on other devices.
+    pub(crate) fn own_options(&self, plan: &Plan) -> Vec<String> {
+        let mut options = match self.plan.storage {
+            Storage::Synced => vec!["--history", "state/room-history", "--sync", "always"],
+            Storage::Lazy => vec!["--history", "state/room-history", "--sync", "lazy"],
+            Storage::Memory => vec!["--no-remember"],
+        };
+        if self.plan.has_small_history {
+            options.extend(["--keep-bytes", "96K"]);
+        }
+        if self.plan.is_broker {
+            options.extend(["--mqtt", "127.0.0.1:1883", "--mqtt-room", ROOM]);
+            options.extend((!plan.is_private).then_some("--mqtt-public"));
+        }
+        if !plan.has_quic {
+            options.push("--tcp-only");
+        }
+        if !plan.has_dht {
+            options.extend(["--dht", "off"]);
+        }
+        options.into_iter().map(String::from).collect()
+    }
+
+    pub(crate) fn start(&mut self, world: &mut World) {
+        if self.plan.role == Role::Ephemeral {
+            // It fails before the first start.
+            let _ = fs::remove_dir_all(world.directory(self.machine).join("state"));
+        }
+        world.launch(self.machine, &self.options.iter().map(String::as_str).collect::<Vec<_>>());
+        self.record.runs.push(Run { started: world.now(), peer_id: None, end: None });
+    }
+
+    /// Begins to end the node. A crash happens at its crash point, which [`Device::attend`] notices.
+    pub(crate) fn begin_to_end(&mut self, world: &mut World, ending: Ending) {
+        if !world.is_running(self.machine) || self.ending.is_some() {
+            return;
+        }
+        self.ending = Some(ending);
+        match ending {
+            Ending::Stop => world.signal(self.machine, libc::SIGTERM),
+            Ending::Kill(point) | Ending::PowerCut(point) => world.set_crash_point(self.machine, Some(point)),
+        }
+    }
+
+    /// Lets a node crash now that has not reached its crash point.
+    pub(crate) fn finish_crash(&mut self, world: &mut World) {
+        let end = match self.ending {
+            Some(Ending::Kill(_)) => RunEnd::Killed,
+            Some(Ending::PowerCut(_)) => RunEnd::LostPower,
+            Some(Ending::Stop) | None => return,
+        };
+        if end == RunEnd::Killed {
+            world.kill(self.machine);
+        } else {
+            world.cut_power(self.machine);
+        }
+        self.on_end(world, end);
+    }
+
+    pub(crate) fn is_ending(&self) -> bool {
+        self.ending.is_some()
+    }
+
+    /// Returns whether the node has started, halted or ended since [`Device::attend`].
+    pub(crate) fn needs_attention(&self, world: &World) -> bool {
+        let has_ended = self.ending.is_some() && !world.is_running(self.machine);
+        has_ended || world.has_halted(self.machine) || self.has_just_started(world)
+    }
+
+    /// Handles a start, halt or end of the node. Returns whether it has just started.
+    pub(crate) fn attend(&mut self, world: &mut World) -> bool {
+        let has_started = self.has_just_started(world);
+        if has_started && let Some(run) = self.record.runs.last_mut() {
+            run.peer_id = Some(world.peer_id(self.machine).into());
+        }
+        if world.has_halted(self.machine) {
+            self.finish_crash(world);
+        } else if self.ending.is_some() && !world.is_running(self.machine) {
+            let process = *world.runs(self.machine).last().expect("the node has run");
+            let is_clean = world.output(process).code() == Some(0);
+            self.on_end(world, if is_clean { RunEnd::Stopped } else { RunEnd::Killed });
+        }
+        has_started
+    }
+
+    /// Connects the clients that have lost their connections, or were refused.
+    pub(crate) fn connect_clients(&mut self, world: &mut World) {
+        if !world.is_ready(self.machine) || self.ending.is_some() {
+            return;
+        }
+        if !self.follower.is_following(world) {
+            self.follower.reconnect(world);
+        }
+        if self.plan.is_broker {
+            if self.mqtt_publisher.is_none_or(|client| !world.mqtt_is_connected(client)) {
+                self.mqtt_publisher = world.mqtt_connect(self.machine, "sensor", false);
+            }
+            if self.mqtt_subscribers.last().is_none_or(|(client, _)| !world.mqtt_is_connected(*client))
+                && let Some(client) = world.mqtt_connect(self.machine, "collector", true)
+            {
+                self.mqtt_subscribers.push((client, world.mqtt_subscribe(client, "#")));
+            }
+        }
+        if self.read_rate.is_some() {
+            self.set_read_rate(world, self.read_rate);
+        }
+        if self.record.mqtt_subscribed.is_none()
+            && self
+                .mqtt_subscribers
+                .iter()
+                .any(|(client, packet)| world.mqtt_is_acknowledged(*client, *packet))
+        {
+            self.record.mqtt_subscribed = Some(world.now());
+        }
+    }
+
+    pub(crate) fn restart_reader(&mut self, world: &mut World) {
+        self.follower.disconnect(world);
+    }
+
+    pub(crate) fn set_read_rate(&mut self, world: &mut World, bytes_per_second: Option<usize>) {
+        self.read_rate = bytes_per_second;
+        if let Some(client) = self.follower.client() {
+            world.set_read_rate(client, bytes_per_second);
+        }
+        if let Some((client, _)) = self.mqtt_subscribers.last() {
+            world.mqtt_set_read_rate(*client, bytes_per_second);
+        }
+    }
+
+    /// Publishes a message under a random subject.
+    pub(crate) fn publish_any(&mut self, world: &mut World, plan: &Plan) {
+        let leaf = self.rng.choice(plan.leaves().collect::<Vec<_>>());
+        let name = self.plan.name;
+        let (subject, is_retained) = match (self.plan.role, self.rng.u8(..10), leaf) {
+            (Role::Leaf, 0, _) => (format!("{name}/state"), true),
+            (Role::Leaf, ..) => (format!("{name}/reading"), false),
+            (_, 0, _) => (SHARED_SUBJECTS[self.rng.usize(..SHARED_SUBJECTS.len())].into(), true),
+            (_, 1 | 2, Some(leaf)) => (format!("to/{}/command", plan.devices[leaf].name), false),
+            (_, 3, _) => ("all/command".into(), false),
+            _ => ("log".into(), false),
+        };
+        self.publish(world, subject, is_retained, plan.padding);
+    }
+
+    /// Publishes a message that every other device has to get, and returns its number if the node took the command.
+    pub(crate) fn publish_probe(&mut self, world: &mut World) -> Option<usize> {
+        let prefix = if self.plan.role == Role::Leaf { self.plan.name } else { "all" };
+        self.publish(world, format!("{prefix}/probe"), false, 0)
+    }
+
+    /// Notes the answers that have come, and the messages that can no longer get one.
+    pub(crate) fn collect_answers(&mut self, world: &World) {
+        self.unanswered.retain(|(number, receipt)| {
+            let outcome = match *receipt {
+                Receipt::Json(request) => match world.answer(request) {
+                    Some(answer) if answer.is("ok") => Outcome::Accepted,
+                    Some(answer) if !["not_stored", "ended"].contains(&answer.text("error")) => {
+                        Outcome::Refused
+                    }
+                    None if world.is_pending(request) => Outcome::Pending,
+                    _ => Outcome::Unknown,
+                },
+                Receipt::Mqtt(client, packet) if world.mqtt_is_acknowledged(client, packet) => {
+                    Outcome::Accepted
+                }
+                Receipt::Mqtt(client, _) if world.mqtt_is_connected(client) => Outcome::Pending,
+                Receipt::Mqtt(..) => Outcome::Unknown,
+            };
+            self.record.messages[*number].outcome = outcome;
+            outcome == Outcome::Pending
+        });
+    }
+
+    pub(crate) fn on_restored(&mut self, time: Duration) {
+        self.record.restores.push(time);
+    }
+
+    pub(crate) fn has_started(&self) -> bool {
+        self.record.runs.iter().any(|run| run.peer_id.is_some())
+    }
+
+    /// Returns all that the device has published and read so far.
+    pub(crate) fn record(&mut self, world: &World) -> DeviceRecord {
+        self.collect_answers(world);
+        let mqtt_messages = self.mqtt_subscribers.iter().flat_map(|(client, _)| world.mqtt_messages(*client));
+        DeviceRecord {
+            events: self.follower.events(world).cloned().collect(),
+            mqtt_messages: mqtt_messages.map(|(_, message)| message.clone()).collect(),
+            ..self.record.clone()
+        }
+    }
+
+    fn publish(
+        &mut self,
+        world: &mut World,
+        subject: String,
+        is_retained: bool,
+        padding: usize,
+    ) -> Option<usize> {
+        self.collect_answers(world);
+        if !world.is_ready(self.machine) || self.unanswered.len() >= MOST_UNANSWERED {
+            return None;
+        }
+        let number = self.record.messages.len();
+        let text = format!("{} {number} {}", self.plan.name, "x".repeat(padding));
+        let receipt = if self.plan.is_broker {
+            let client = self.mqtt_publisher.filter(|client| world.mqtt_had_session(*client).is_some())?;
+            let message = MqttMessage { topic: subject.clone(), payload: text, qos: 1, is_retained };
+            Receipt::Mqtt(client, world.mqtt_publish(client, &message))
+        } else {
+            let command = json!({
+                "cmd": "send", "room": ROOM, "subject": subject, "text": text,
+                "retain": is_retained, "queue": self.plan.queues,
+            });
+            Receipt::Json(world.submit(self.machine, command))
+        };
+        self.unanswered.push((number, receipt));
+        let run = self.record.runs.len() - 1;
+        self.record.messages.push(Message {
+            run,
+            time: world.now(),
+            subject,
+            is_retained,
+            outcome: Outcome::Pending,
+        });
+        Some(number)
+    }
+
+    fn has_just_started(&self, world: &World) -> bool {
+        world.is_ready(self.machine) && self.record.runs.last().is_some_and(|run| run.peer_id.is_none())
+    }
+
+    fn on_end(&mut self, world: &World, end: RunEnd) {
+        self.ending = None;
+        self.collect_answers(world);
+        if let Some(run) = self.record.runs.last_mut() {
+            run.end = Some((world.now(), end));
+        }
+    }
+}
+
+/// A crash that happens at once.
+pub(crate) const SUDDEN_POWER_CUT: Ending = Ending::PowerCut(CrashPoint::AfterCalls(0));

@@ -1,0 +1,203 @@
+//! Checks the record of a scenario against the promises of the manual, above all docs/design/delivery.md.
+
+mod delivery;
+mod mqtt;
+mod privacy;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use warren_sim::Event;
+
+use crate::{
+    plan::{FaultKind, OWNER, Role},
+    record::{MessageId, Outcome, Record},
+};
+
+#[derive(Debug)]
+pub(crate) struct Violation {
+    pub(crate) promise: Promise,
+    /// When it has happened, or was noticed.
+    pub(crate) time: Duration,
+    pub(crate) text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Promise {
+    /// A reader gets each message at most once.
+    Once,
+    /// A reader gets each author's messages in order, unless they are marked.
+    InOrder,
+    /// A reader gets each accepted message, or a gap for it.
+    DeliveredOrReported,
+    /// A reader that asks for late messages gets all that are stored somewhere.
+    LateDelivery,
+    /// No gap stands for messages that the node could have fetched, or that never existed.
+    NoNeedlessGap,
+    /// All members end with the same retained messages.
+    RetainedAgree,
+    /// A device reads only what it may.
+    Privacy,
+    /// Once the faults have ended, commands are answered and messages arrive.
+    Progress,
+    /// A node ends when it is told to, and only then.
+    Ends,
+}
+
+impl Promise {
+    /// Returns whether a violation can still be mended by waiting.
+    pub(crate) fn can_be_kept_later(self) -> bool {
+        use Promise::{DeliveredOrReported, LateDelivery, Progress, RetainedAgree};
+        matches!(self, DeliveredOrReported | LateDelivery | RetainedAgree | Progress)
+    }
+}
+
+type Verdict = Result<(), Violation>;
+
+/// A message as a reader has got it.
+struct Delivery<'a> {
+    id: MessageId,
+    event: &'a Event,
+}
+
+struct Oracle<'a> {
+    record: &'a Record<'a>,
+    /// For each device, the messages that its reader has got, in that order.
+    deliveries: Vec<Vec<Delivery<'a>>>,
+}
+
+pub(crate) fn judge(record: &Record<'_>) -> Verdict {
+    let deliveries = record.devices.iter().map(|device| {
+        let identified = |event| Some(Delivery { id: record.identify(Event::text(event, "text"))?, event });
+        device.events.iter().filter_map(identified).collect()
+    });
+    let oracle = Oracle { record, deliveries: deliveries.collect() };
+    let checks = [
+        Oracle::check_privacy,
+        Oracle::check_once,
+        Oracle::check_order,
+        Oracle::check_progress,
+        Oracle::check_losses,
+        Oracle::check_late_delivery,
+        Oracle::check_gaps,
+        Oracle::check_mqtt,
+        Oracle::check_retained,
+    ];
+    for check in checks {
+        for reader in 0..record.devices.len() {
+            check(&oracle, reader)?;
+        }
+    }
+    Ok(())
+}
+
+impl Oracle<'_> {
+    /// Checks that a device has answered all commands, and has got the last message of each other device.
+    fn check_progress(&self, reader: usize) -> Verdict {
+        let record = self.record;
+        if let Some(id) =
+            record.messages_of(reader).find(|id| record.message(*id).outcome == Outcome::Pending)
+        {
+            return self.fail(Promise::Progress, record.end, reader, "has not answered for", &[id]);
+        }
+        if !self.is_in_room(reader) {
+            return Ok(());
+        }
+        for author in (0..record.devices.len()).filter(|author| self.is_in_room(*author)) {
+            let Some(number) = record.devices[author].probe else {
+                return self.fail(Promise::Progress, record.end, author, "takes no messages at the end", &[]);
+            };
+            let id = MessageId { author, number };
+            if self.is_meant_for(id, reader) && self.delivery(reader, id).is_none() {
+                return self.fail(
+                    Promise::Progress,
+                    record.end,
+                    reader,
+                    "never gets the last message",
+                    &[id],
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares a device's retained messages with those of the first device, or for a leaf with those of its hub.
+    fn check_retained(&self, reader: usize) -> Verdict {
+        let record = self.record;
+        let other = if self.is_leaf(reader) { record.plan.hub } else { OWNER };
+        let is_small = [reader, other].iter().any(|device| record.plan.devices[*device].has_small_history);
+        if !self.is_in_room(reader) || is_small {
+            return Ok(());
+        }
+        let [own, expected] = [reader, other].map(|device| {
+            let retained = record.devices[device].retained.iter();
+            let relevant =
+                retained.filter(|(subject, _)| !self.is_leaf(reader) || subject.starts_with("all/"));
+            relevant.filter(|(_, text)| record.identify(text).is_some()).collect::<BTreeMap<_, _>>()
+        });
+        // Members that miss the messages of a removed one may not fetch them.
+        let is_of_removed =
+            |text: &&String| record.identify(text).is_some_and(|id| !self.is_in_room(id.author));
+        if own == expected || own.values().chain(expected.values()).any(is_of_removed) {
+            return Ok(());
+        }
+        let text = format!("retains {own:?}, but {} retains {expected:?}", record.name(other));
+        self.fail(Promise::RetainedAgree, record.end, reader, &text, &[])
+    }
+
+    /// Returns whether a device has to be in the room at the end.
+    ///
+    /// A removal also closes the invitation that the removed device has used, and a restored inviter has forgotten its
+    /// guests. A device that had not surely joined by then may stay outside.
+    fn is_in_room(&self, device: usize) -> bool {
+        let record = self.record;
+        let plan = &record.plan.devices[device];
+        if record.devices[device].removal.is_some() {
+            return false;
+        }
+        let inviter = if self.is_leaf(device) { record.plan.hub } else { OWNER };
+        let mut closings = record.plan.faults.iter().filter(|fault| {
+            fault.kind == FaultKind::Removal && record.plan.devices[fault.device].role == plan.role
+        });
+        device == inviter
+            || plan.role == Role::Ephemeral
+            || closings.all(|fault| self.was_listed(device, inviter, fault.time.start))
+    }
+
+    /// Returns whether an inviter had heard from a device before some time.
+    fn was_listed(&self, device: usize, inviter: usize, time: Duration) -> bool {
+        self.deliveries[inviter]
+            .iter()
+            .any(|delivery| delivery.id.author == device && delivery.event.time < time)
+    }
+
+    /// Returns whether a message's subject and author make it one for a reader.
+    fn is_meant_for(&self, id: MessageId, reader: usize) -> bool {
+        let subject = &self.record.message(id).subject;
+        let own_prefix = format!("to/{}/", self.record.name(reader));
+        !self.is_leaf(reader)
+            || id.author == reader
+            || subject.starts_with("all/")
+            || subject.starts_with(&own_prefix)
+    }
+
+    fn is_leaf(&self, device: usize) -> bool {
+        self.record.plan.devices[device].role == Role::Leaf
+    }
+
+    /// Finds the first delivery of a message to a reader.
+    fn delivery(&self, reader: usize, id: MessageId) -> Option<&Delivery<'_>> {
+        self.deliveries[reader].iter().find(|delivery| delivery.id == id)
+    }
+
+    fn fail(
+        &self,
+        promise: Promise,
+        time: Duration,
+        device: usize,
+        text: &str,
+        ids: &[MessageId],
+    ) -> Verdict {
+        let text = format!("{} {text} {}", self.record.name(device), self.record.describe(ids));
+        Err(Violation { promise, time, text })
+    }
+}

@@ -1,0 +1,324 @@
+//! Each message arrives once and in order, or a gap reports it, and no gap is needless.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use warren_sim::Event;
+
+use super::{Oracle, Promise, Verdict};
+use crate::{
+    plan::{FaultKind, Role, Storage},
+    record::{MessageId, Outcome, RunEnd},
+};
+
+/// The time within which two members connect after a fault, and one fetches what the other has.
+const FETCH_TIME: Duration = Duration::from_secs(45);
+
+/// The messages that a reader gets from one peer, and the gaps that name that peer.
+struct Source<'a> {
+    /// The device whose node has published the messages in the room. For a leaf's messages that is the hub.
+    publisher: usize,
+    messages: Vec<MessageId>,
+    gaps: Vec<&'a Event>,
+}
+
+impl Source<'_> {
+    fn reported_count(&self) -> usize {
+        self.gaps.iter().map(|gap| gap["count"].as_u64().unwrap_or(0) as usize).sum()
+    }
+
+    fn unknown_gap(&self) -> Option<&Event> {
+        self.gaps.iter().copied().find(|gap| gap.flag("unknown"))
+    }
+}
+
+impl<'a> Oracle<'a> {
+    pub(super) fn check_once(&self, reader: usize) -> Verdict {
+        let mut seen = BTreeSet::new();
+        for delivery in &self.deliveries[reader] {
+            let id = delivery.id;
+            // A node sends a retained message again if an older one has beaten it, and a hub after a leaf's restart.
+            if !seen.insert(id)
+                && !self.record.message(id).is_retained
+                && !self.may_come_again(id.author, reader)
+            {
+                return self.fail(Promise::Once, delivery.event.time, reader, "gets a second time", &[id]);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_order(&self, reader: usize) -> Verdict {
+        let hub = self.record.plan.hub;
+        let mut latest = BTreeMap::new();
+        for delivery in &self.deliveries[reader] {
+            let id = delivery.id;
+            // Commands pass to a leaf in the order in which the hub gets them.
+            let is_late_at_hub = self.is_leaf(reader) && id.author != reader && !self.has_in_order(hub, id);
+            let is_exempt = self.record.message(id).is_retained || self.may_come_again(id.author, reader);
+            if is_exempt || is_late_at_hub || delivery.event.flag("unordered") {
+                continue;
+            }
+            let latest =
+                latest.entry(self.publishing_peer(id, reader).map(|peer| (peer, id.author))).or_insert(id);
+            if id < *latest {
+                let text = "gets out of order, and unmarked,";
+                return self.fail(Promise::InOrder, delivery.event.time, reader, text, &[*latest, id]);
+            }
+            *latest = id;
+        }
+        Ok(())
+    }
+
+    /// Checks that gaps account for all messages that a reader is owed and has not got.
+    pub(super) fn check_losses(&self, reader: usize) -> Verdict {
+        if !self.is_in_room(reader) {
+            return Ok(());
+        }
+        for source in self.sources(reader) {
+            let mut lost = source.messages.clone();
+            lost.retain(|id| self.is_owed(*id, reader) && self.delivery(reader, *id).is_none());
+            if source.unknown_gap().is_some() {
+                lost.retain(|id| !self.may_vanish_uncounted(*id, reader));
+            }
+            let reported = source.reported_count();
+            if lost.len() > reported {
+                let text = format!("has gaps for {reported} messages, but never gets");
+                return self.fail(
+                    Promise::DeliveredOrReported,
+                    self.record.message(lost[0]).time,
+                    reader,
+                    &text,
+                    &lost,
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a reader which asks for late messages gets all that their authors have stored.
+    pub(super) fn check_late_delivery(&self, reader: usize) -> Verdict {
+        let record = self.record;
+        let plan = &record.plan.devices[reader];
+        if !plan.reads_late || plan.has_small_history || self.is_leaf(reader) || !self.is_in_room(reader) {
+            return Ok(());
+        }
+        for author in (0..record.devices.len()).filter(|author| self.is_in_room(*author)) {
+            let mut lost: Vec<_> = record.messages_of(author).collect();
+            lost.retain(|id| {
+                self.is_owed(*id, reader) && self.is_kept(*id) && self.delivery(reader, *id).is_none()
+            });
+            if let Some(first) = lost.first() {
+                return self.fail(
+                    Promise::LateDelivery,
+                    record.message(*first).time,
+                    reader,
+                    "never gets",
+                    &lost,
+                );
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_gaps(&self, reader: usize) -> Verdict {
+        if !self.is_in_room(reader) || self.is_leaf(reader) {
+            return Ok(());
+        }
+        for source in self.sources(reader).iter().filter(|source| !source.gaps.is_empty()) {
+            self.check_gap_sizes(reader, source)?;
+            for id in source.messages.iter().copied().filter(|id| !self.has_in_order(reader, *id)) {
+                if let Some(time) = self.gap_time(id, reader, source)
+                    && let Some(holder) = self.holder_in_reach(id, reader, time)
+                {
+                    let text = format!("reports a gap although it can ask {} for", self.record.name(holder));
+                    return self.fail(Promise::NoNeedlessGap, time, reader, &text, &[id]);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a reader may get an author's messages twice, because one end of a leaf's link was restored.
+    pub(super) fn may_come_again(&self, author: usize, reader: usize) -> bool {
+        let record = self.record;
+        let is_restored = |device: usize| !record.devices[device].restores.is_empty();
+        let leaves = [author, reader].into_iter().filter(|device| self.is_leaf(*device));
+        let has_leaf = leaves.clone().next().is_some();
+        has_leaf && leaves.chain([record.plan.hub]).any(is_restored)
+    }
+
+    /// Checks that gaps count no more messages than are missing, and that one of unknown size has a cause.
+    fn check_gap_sizes(&self, reader: usize, source: &Source<'_>) -> Verdict {
+        let record = self.record;
+        let may_exist = |id: &&MessageId| record.message(**id).outcome != Outcome::Refused;
+        let missing =
+            source.messages.iter().filter(may_exist).filter(|id| !self.has_in_order(reader, **id)).count();
+        // A broker publishes messages of its own, and a node may repeat its retained messages.
+        let has_others = record.plan.devices[source.publisher].is_broker
+            || source
+                .messages
+                .iter()
+                .any(|id| record.message(*id).is_retained || self.may_come_again(id.author, reader));
+        if source.reported_count() > missing && !has_others {
+            let text = format!(
+                "lacks {missing} messages of {}, but has gaps for {}",
+                record.name(source.publisher),
+                source.reported_count()
+            );
+            return self.fail(Promise::NoNeedlessGap, source.gaps[0].time, reader, &text, &[]);
+        }
+        let mut authors =
+            record.plan.leaves().filter(|_| source.publisher == record.plan.hub).chain([source.publisher]);
+        if let Some(gap) = source.unknown_gap()
+            && !authors.any(|author| self.may_have_lost_count(author))
+            && !self.has_small_history()
+        {
+            let text = format!(
+                "gets a gap of unknown size, although {} has lost nothing",
+                record.name(source.publisher)
+            );
+            return self.fail(Promise::NoNeedlessGap, gap.time, reader, &text, &[]);
+        }
+        Ok(())
+    }
+
+    /// Returns when a reader was told that a message will not come, if that is clear.
+    fn gap_time(&self, id: MessageId, reader: usize, source: &Source<'_>) -> Option<Duration> {
+        let ordered = self.deliveries[reader].iter().filter(|delivery| !delivery.event.flag("unordered"));
+        let of_author = ordered.filter(|delivery| delivery.id.author == id.author);
+        let after =
+            of_author.clone().filter(|delivery| delivery.id < id).map(|delivery| delivery.event.time).max();
+        let before = of_author.filter(|delivery| delivery.id > id).map(|delivery| delivery.event.time).min();
+        let between = after.unwrap_or_default()..=before.unwrap_or(Duration::MAX);
+        let mut gaps = source.gaps.iter().filter(|gap| !gap.flag("unknown") && between.contains(&gap.time));
+        let gap = gaps.next()?;
+        gaps.next().is_none().then_some(gap.time)
+    }
+
+    /// Finds a member that has had a message for a while, and that the reader's node could have asked for as long.
+    fn holder_in_reach(&self, id: MessageId, reader: usize, gap_time: Duration) -> Option<usize> {
+        let record = self.record;
+        let since = gap_time.checked_sub(FETCH_TIME)?;
+        let is_slow = record.has_had(reader, |kind| matches!(kind, FaultKind::SlowReaders(_)));
+        if record.plan.devices[reader].has_small_history || is_slow || !self.is_in_room(id.author) {
+            return None;
+        }
+        (0..record.devices.len()).find(|&holder| {
+            let Some(delivery) = self.delivery(holder, id) else { return false };
+            let received = delivery.event.time;
+            let has_kept_it = record.devices[holder]
+                .runs
+                .iter()
+                .all(|run| run.started <= received || run.started > gap_time);
+            holder != reader
+                && received <= since
+                && has_kept_it
+                && !self.is_leaf(holder)
+                && self.is_in_room(holder)
+                && !record.plan.devices[holder].has_small_history
+                && record.were_undisturbed([reader, holder], since..gap_time)
+        })
+    }
+
+    /// Groups the messages and gaps for a reader by the peer that they come from. A leaf has only one group.
+    fn sources(&self, reader: usize) -> Vec<Source<'a>> {
+        let record = self.record;
+        let mut sources: BTreeMap<&str, Source<'_>> = BTreeMap::new();
+        for id in (0..record.devices.len()).flat_map(|author| record.messages_of(author)) {
+            if let Some(peer) = self.publishing_peer(id, reader)
+                && self.is_meant_for(id, reader)
+            {
+                let publisher = if self.is_leaf(id.author) { record.plan.hub } else { id.author };
+                let source = Source { publisher, messages: Vec::new(), gaps: Vec::new() };
+                sources.entry(peer).or_insert(source).messages.push(id);
+            }
+        }
+        for gap in record.devices[reader].events.iter().filter(|event| event.is("gap")) {
+            if let Some(source) = sources.get_mut(if self.is_leaf(reader) { "" } else { gap.text("peerId") })
+            {
+                source.gaps.push(gap);
+            }
+        }
+        sources.into_values().collect()
+    }
+
+    /// Returns the peer ID under which a member gets a message. For a leaf it is empty.
+    fn publishing_peer(&self, id: MessageId, reader: usize) -> Option<&'a str> {
+        let record = self.record;
+        let run = match self.is_leaf(id.author) {
+            _ if self.is_leaf(reader) => return Some(""),
+            true => &record.devices[record.plan.hub].runs[0],
+            false => &record.devices[id.author].runs[record.message(id).run],
+        };
+        run.peer_id.as_deref()
+    }
+
+    /// Returns whether a reader has to get a message, or a gap for it.
+    fn is_owed(&self, id: MessageId, reader: usize) -> bool {
+        let record = self.record;
+        let message = record.message(id);
+        // A reader may have begun with its first delivery. A retained message may be replaced before it is fetched.
+        let has_begun = self.deliveries[reader].first().is_some_and(|first| first.event.time <= message.time);
+        if message.outcome != Outcome::Accepted || message.is_retained || !has_begun {
+            return false;
+        }
+        if self.is_leaf(reader) && id.author != reader {
+            let is_enrolled = self.deliveries[reader]
+                .iter()
+                .any(|delivery| delivery.id.author != reader && delivery.event.time <= message.time);
+            return is_enrolled && self.delivery(record.plan.hub, id).is_some();
+        }
+        // If an author never returns, nobody learns of its last messages.
+        let device = &record.devices[id.author];
+        let is_gone =
+            record.plan.devices[id.author].role == Role::Ephemeral && device.runs[message.run].end.is_some();
+        let is_followed = self.deliveries[reader].iter().any(|later| {
+            later.id.author == id.author && later.id > id && record.message(later.id).run == message.run
+        });
+        is_followed || (!is_gone && self.is_in_room(id.author))
+    }
+
+    /// Returns whether a gap of unknown size can stand for a message.
+    fn may_vanish_uncounted(&self, id: MessageId, reader: usize) -> bool {
+        !self.is_kept(id) || self.has_small_history() || self.is_leaf(reader)
+    }
+
+    /// Returns whether the nodes that have published a message still have it at the end.
+    fn is_kept(&self, id: MessageId) -> bool {
+        let record = self.record;
+        let message = record.message(id);
+        let plan = &record.plan.devices[id.author];
+        let is_restored =
+            |device: usize| record.devices[device].restores.iter().any(|time| *time >= message.time);
+        let is_stored = match (plan.storage, record.devices[id.author].runs[message.run].end) {
+            (Storage::Synced, _) => true,
+            (Storage::Lazy, Some((_, RunEnd::Stopped))) => {
+                !record.has_had(id.author, FaultKind::concerns_disk)
+            }
+            (_, end) => end.is_none() && !plan.has_small_history,
+        };
+        is_stored && !is_restored(id.author) && !(self.is_leaf(id.author) && is_restored(record.plan.hub))
+    }
+
+    /// Returns whether a node may not know how many messages it has published.
+    fn may_have_lost_count(&self, author: usize) -> bool {
+        let record = self.record;
+        let device = &record.devices[author];
+        let ends = device.runs.iter().filter_map(|run| run.end);
+        let is_unsynced = record.plan.devices[author].storage != Storage::Synced;
+        let has_crashed = ends.clone().any(|(_, end)| end != RunEnd::Stopped || self.is_leaf(author));
+        let has_bad_disk = record.has_had(author, FaultKind::concerns_disk) && ends.count() > 0;
+        (is_unsynced && has_crashed) || has_bad_disk || !device.restores.is_empty()
+    }
+
+    fn has_small_history(&self) -> bool {
+        self.record.plan.devices.iter().any(|device| device.has_small_history)
+    }
+
+    fn has_in_order(&self, reader: usize, id: MessageId) -> bool {
+        self.delivery(reader, id).is_some_and(|delivery| !delivery.event.flag("unordered"))
+    }
+}

@@ -1,0 +1,343 @@
+//! A scenario as a seed draws it: the devices, and the faults that happen to them.
+
+use std::{fmt, ops::Range, time::Duration};
+
+use fastrand::Rng;
+use warren_sim::{CrashPoint, Errno};
+
+/// The time within which faults begin.
+const FAULT_TIMES: Range<u64> = 20..330;
+
+/// The time by which all faults have ended, and traffic stops.
+pub(crate) const FAULTS_END: Duration = Duration::from_secs(480);
+
+/// How long devices publish often before and after each beginning and end of a fault.
+const BUSY_BEFORE: Duration = Duration::from_secs(3);
+const BUSY_AFTER: Duration = Duration::from_secs(12);
+
+/// The device that creates the room.
+pub(crate) const OWNER: usize = 0;
+
+const NAMES: [&str; 8] = ["ada", "bob", "cy", "dee", "eve", "flo", "gus", "hal"];
+
+const HOUR: i64 = 3600;
+const YEAR: i64 = 365 * 24 * HOUR;
+
+#[derive(Clone)]
+pub(crate) struct Plan {
+    pub(crate) seed: u64,
+    pub(crate) is_private: bool,
+    pub(crate) has_quic: bool,
+    pub(crate) has_dht: bool,
+    /// Whether members know only the owner's address at their start, and have to find the others.
+    pub(crate) needs_discovery: bool,
+    /// The bytes that fill up each message.
+    pub(crate) padding: usize,
+    pub(crate) devices: Vec<Device>,
+    /// The member at which leaves enrol.
+    pub(crate) hub: usize,
+    pub(crate) faults: Vec<Fault>,
+    /// The times around the faults, in which devices publish often. They stay the same when faults are left out.
+    pub(crate) busy_times: Vec<Range<Duration>>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Device {
+    pub(crate) name: &'static str,
+    pub(crate) role: Role,
+    pub(crate) storage: Storage,
+    /// Whether its history holds only a few dozen messages.
+    pub(crate) has_small_history: bool,
+    /// Whether it is an MQTT broker, with one client that publishes and one that has a persistent session.
+    pub(crate) is_broker: bool,
+    /// Whether its reader asks for the messages of gaps that arrive later.
+    pub(crate) reads_late: bool,
+    /// Whether it publishes with `queue`, which needs no receiver.
+    pub(crate) queues: bool,
+    pub(crate) joins_at: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Member,
+    /// A member that has a new key and an empty disk at each start.
+    Ephemeral,
+    Leaf,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Storage {
+    Synced,
+    Lazy,
+    Memory,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Fault {
+    /// Its number in the whole plan, which stays the same when other faults are left out.
+    pub(crate) number: usize,
+    pub(crate) device: usize,
+    pub(crate) kind: FaultKind,
+    pub(crate) time: Range<Duration>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum FaultKind {
+    /// Packets from the device to these others are lost, and unless `is_one_way` also those back.
+    Cut {
+        others: Vec<usize>,
+        is_one_way: bool,
+    },
+    SlowLink {
+        other: usize,
+        bytes_per_second: usize,
+    },
+    /// The node ends when the fault begins, and starts when the fault ends.
+    Restart(Ending),
+    /// The node restarts again and again while it is cut off, and publishes in each run.
+    RestartsInOutage {
+        count: u32,
+        ending: Ending,
+    },
+    Pause,
+    Suspend,
+    /// A backup is made when the fault begins, and restored when it ends.
+    Restore,
+    SlowDisk {
+        sync_time: Duration,
+    },
+    HangingDisk,
+    FailingDisk(Errno),
+    WrongClock {
+        seconds_ahead: i64,
+    },
+    /// Its work takes so many times as long.
+    Load(u32),
+    /// Its readers read so many bytes a second.
+    SlowReaders(usize),
+    /// The owner removes the member, or the hub the leaf.
+    Removal,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    Stop,
+    Kill(CrashPoint),
+    PowerCut(CrashPoint),
+}
+
+impl Plan {
+    pub(crate) fn draw(seed: u64) -> Self {
+        let mut rng = Rng::with_seed(seed).fork();
+        let is_private = rng.u8(..5) > 0;
+        let has_small_histories = rng.u8(..8) == 0;
+        let mut plan = Plan {
+            seed,
+            is_private,
+            has_quic: rng.u8(..4) == 0,
+            has_dht: rng.u8(..3) == 0,
+            needs_discovery: rng.u8(..3) == 0,
+            padding: if has_small_histories || rng.u8(..4) == 0 { 2000 } else { 0 },
+            devices: Vec::new(),
+            hub: rng.usize(..2),
+            faults: Vec::new(),
+            busy_times: Vec::new(),
+        };
+        // Small rooms are more frequent, since they are quicker and show most faults as well.
+        let count = rng.usize(3..=8).min(rng.usize(3..=8));
+        for index in 0..count {
+            plan.devices.push(plan.draw_device(index, has_small_histories, &mut rng));
+        }
+        for _ in 0..rng.usize(1..=3) {
+            plan.draw_episode(&mut rng);
+        }
+        plan.faults.sort_by_key(|fault| fault.time.start);
+        for (number, fault) in plan.faults.iter_mut().enumerate() {
+            fault.number = number;
+            for time in [fault.time.start, fault.time.end] {
+                plan.busy_times.push(time.saturating_sub(BUSY_BEFORE)..time + BUSY_AFTER);
+            }
+        }
+        plan
+    }
+
+    /// Returns the same plan with only some of its faults.
+    pub(crate) fn with_faults(&self, numbers: &[usize]) -> Self {
+        let mut plan = self.clone();
+        plan.faults.retain(|fault| numbers.contains(&fault.number));
+        plan
+    }
+
+    pub(crate) fn leaves(&self) -> impl Iterator<Item = usize> {
+        (0..self.devices.len()).filter(|index| self.devices[*index].role == Role::Leaf)
+    }
+
+    fn draw_device(&self, index: usize, has_small_histories: bool, rng: &mut Rng) -> Device {
+        let role = match rng.u8(..10) {
+            0..4 if self.is_private && index >= 2 => Role::Leaf,
+            4 if self.is_private && index >= 2 => Role::Ephemeral,
+            _ => Role::Member,
+        };
+        let storage = match rng.u8(..6) {
+            _ if role == Role::Ephemeral => Storage::Memory,
+            _ if self.is_private && index == self.hub => Storage::Synced,
+            0 | 1 => Storage::Memory,
+            2 => Storage::Lazy,
+            _ => Storage::Synced,
+        };
+        let joins_late = index >= 2 && rng.u8(..4) == 0;
+        Device {
+            name: NAMES[index],
+            role,
+            storage,
+            has_small_history: has_small_histories && storage == Storage::Memory,
+            is_broker: role == Role::Member && storage == Storage::Synced && rng.u8(..5) == 0,
+            reads_late: rng.bool(),
+            queues: role == Role::Leaf || rng.u8(..4) > 0,
+            joins_at: if joins_late { time_in(FAULT_TIMES, rng) } else { Duration::ZERO },
+        }
+    }
+
+    /// Draws faults that begin close together, and often concern the same device, so that they overlap.
+    fn draw_episode(&mut self, rng: &mut Rng) {
+        let mut start = time_in(FAULT_TIMES, rng);
+        let main_device = rng.usize(..self.devices.len());
+        for _ in 0..rng.usize(1..=5) {
+            let device = if rng.bool() { main_device } else { rng.usize(..self.devices.len()) };
+            let kind = self.draw_kind(device, rng);
+            let longest = [2, 20, 60, 120][rng.usize(..4)];
+            let length = match kind {
+                FaultKind::RestartsInOutage { count, .. } => count * Duration::from_secs(4),
+                FaultKind::Cut { .. } | FaultKind::Restore => time_in(5..longest + 30, rng),
+                _ => time_in(0..longest, rng),
+            };
+            let fault = Fault { number: 0, device, kind, time: start..(start + length).min(FAULTS_END) };
+            if self.allows(&fault) {
+                self.faults.push(fault);
+            }
+            start += time_in(0..[1, 20][rng.usize(..2)], rng);
+        }
+    }
+
+    fn draw_kind(&self, device: usize, rng: &mut Rng) -> FaultKind {
+        let others: Vec<usize> = (0..self.devices.len()).filter(|other| *other != device).collect();
+        let other = others[rng.usize(..others.len())];
+        match rng.u8(..30) {
+            0..3 => FaultKind::Cut { others: vec![other], is_one_way: rng.bool() },
+            3..8 => FaultKind::Cut { others, is_one_way: rng.u8(..4) == 0 },
+            8 => FaultKind::SlowLink { other, bytes_per_second: [8_000, 32_000][rng.usize(..2)] },
+            9..18 => FaultKind::Restart(draw_ending(rng)),
+            18 => FaultKind::RestartsInOutage { count: rng.u32(2..7), ending: draw_ending(rng) },
+            19 => FaultKind::Pause,
+            20 => FaultKind::Suspend,
+            21 => FaultKind::Restore,
+            22 => FaultKind::SlowDisk { sync_time: Duration::from_millis(rng.u64(20..800)) },
+            23 => match rng.u8(..3) {
+                0 => FaultKind::HangingDisk,
+                1 => FaultKind::FailingDisk(Errno::NOSPC),
+                _ => FaultKind::FailingDisk(Errno::IO),
+            },
+            24 | 25 => {
+                let errors = [-57 * YEAR, -YEAR, -3 * HOUR, -90, 90, 3 * HOUR, YEAR];
+                FaultKind::WrongClock { seconds_ahead: errors[rng.usize(..errors.len())] }
+            }
+            26 => FaultKind::Load(rng.u32(20..300)),
+            27 => FaultKind::SlowReaders([0, 500][rng.usize(..2)]),
+            _ => FaultKind::Removal,
+        }
+    }
+
+    /// Returns whether a fault makes sense beside those that were drawn before.
+    fn allows(&self, fault: &Fault) -> bool {
+        let device = &self.devices[fault.device];
+        let is_possible = match fault.kind {
+            FaultKind::Removal => {
+                self.is_private
+                    && ![OWNER, self.hub].contains(&fault.device)
+                    && device.role != Role::Ephemeral
+            }
+            FaultKind::Restore => device.role != Role::Ephemeral,
+            _ => true,
+        };
+        let mut earlier = self.faults.iter().filter(|other| other.device == fault.device);
+        let has_conflict = earlier.any(|other| {
+            let overlaps = other.time.start <= fault.time.end && fault.time.start <= other.time.end;
+            overlaps && fault.kind.excludes(&other.kind)
+        });
+        is_possible && !has_conflict && device.joins_at < fault.time.start && fault.time.start < FAULTS_END
+    }
+}
+
+impl FaultKind {
+    pub(crate) fn concerns_disk(&self) -> bool {
+        matches!(self, FaultKind::SlowDisk { .. } | FaultKind::HangingDisk | FaultKind::FailingDisk(_))
+    }
+
+    fn concerns_process(&self) -> bool {
+        use FaultKind::{Pause, Restart, RestartsInOutage, Restore, Suspend};
+        matches!(self, Restart(_) | RestartsInOutage { .. } | Pause | Suspend | Restore)
+    }
+
+    /// Returns whether two faults cannot happen to one device at the same time.
+    fn excludes(&self, other: &FaultKind) -> bool {
+        let is_cut = matches!(self, FaultKind::Cut { .. });
+        let needs_disk = |kind: &FaultKind| kind.concerns_disk() || *kind == FaultKind::Restore;
+        (self.concerns_process() && other.concerns_process())
+            || (needs_disk(self) && needs_disk(other))
+            || (!is_cut && std::mem::discriminant(self) == std::mem::discriminant(other))
+    }
+}
+
+fn draw_ending(rng: &mut Rng) -> Ending {
+    let point = match rng.u8(..3) {
+        0 => CrashPoint::AfterDiskCalls(rng.u32(..20)),
+        _ => CrashPoint::AfterCalls(rng.u32(..300)),
+    };
+    match rng.u8(..3) {
+        0 => Ending::Stop,
+        1 => Ending::Kill(point),
+        _ => Ending::PowerCut(point),
+    }
+}
+
+/// Draws a time from a range of seconds.
+pub(crate) fn time_in(seconds: Range<u64>, rng: &mut Rng) -> Duration {
+    Duration::from_millis(rng.u64(1000 * seconds.start..1000 * seconds.end))
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let room = [
+            (self.is_private, "private"),
+            (!self.is_private, "public"),
+            (self.has_quic, "QUIC"),
+            (self.has_dht, "DHT"),
+            (self.needs_discovery, "discovery"),
+            (self.padding > 0, "long messages"),
+        ];
+        writeln!(f, "room: {}", true_words(&room))?;
+        for (index, device) in self.devices.iter().enumerate() {
+            let properties = [
+                (index == self.hub && self.leaves().next().is_some(), "hub"),
+                (device.has_small_history, "small history"),
+                (device.is_broker, "MQTT broker"),
+                (device.reads_late, "reads late messages"),
+                (device.queues, "queues"),
+            ];
+            let Device { name, role, storage, joins_at, .. } = device;
+            writeln!(
+                f,
+                "{index} {name}: {role:?}, {storage:?}, from {joins_at:.1?}; {}",
+                true_words(&properties)
+            )?;
+        }
+        for Fault { number, device, kind, time } in &self.faults {
+            writeln!(f, "fault {number}: {time:.3?} {} {kind:?}", self.devices[*device].name)?;
+        }
+        Ok(())
+    }
+}
+
+fn true_words(words: &[(bool, &str)]) -> String {
+    words.iter().filter(|(holds, _)| *holds).map(|(_, word)| *word).collect::<Vec<_>>().join(", ")
+}

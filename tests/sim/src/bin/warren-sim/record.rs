@@ -1,0 +1,132 @@
+//! Everything that has happened in a scenario, for the oracle to judge.
+
+use std::{collections::BTreeMap, ops::Range, time::Duration};
+
+use warren_sim::{Event, MqttMessage};
+
+use crate::plan::{FaultKind, Plan};
+
+pub(crate) struct Record<'a> {
+    pub(crate) plan: &'a Plan,
+    /// One for each device of the plan.
+    pub(crate) devices: Vec<DeviceRecord>,
+    pub(crate) end: Duration,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct DeviceRecord {
+    pub(crate) runs: Vec<Run>,
+    /// The times at which it was restored from a backup.
+    pub(crate) restores: Vec<Duration>,
+    /// The time from the command that removed it to the answer.
+    pub(crate) removal: Option<Range<Duration>>,
+    /// The messages that it has published. Each text begins with the device's name and the message's index here.
+    pub(crate) messages: Vec<Message>,
+    /// The index of the message that it has published after all faults had ended.
+    pub(crate) probe: Option<usize>,
+    /// The messages and gaps that its reader with a cursor has got.
+    pub(crate) events: Vec<Event>,
+    /// A time by which its persistent MQTT session had subscribed.
+    pub(crate) mqtt_subscribed: Option<Duration>,
+    pub(crate) mqtt_messages: Vec<MqttMessage>,
+    /// The retained messages that its node has at the end, by their subjects.
+    pub(crate) retained: BTreeMap<String, String>,
+}
+
+/// One start of a node.
+#[derive(Clone)]
+pub(crate) struct Run {
+    pub(crate) started: Duration,
+    /// `None` if the node ended before it had reported its start.
+    pub(crate) peer_id: Option<String>,
+    pub(crate) end: Option<(Duration, RunEnd)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RunEnd {
+    Stopped,
+    /// Also a stop that could not save everything.
+    Killed,
+    LostPower,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Message {
+    /// The index of the run in which it was published.
+    pub(crate) run: usize,
+    pub(crate) time: Duration,
+    pub(crate) subject: String,
+    pub(crate) is_retained: bool,
+    pub(crate) outcome: Outcome,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Pending,
+    Accepted,
+    Refused,
+    /// The node has ended before its answer, or could not store the message. Readers may or may not get it.
+    Unknown,
+}
+
+/// A message, by its author and its index there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct MessageId {
+    pub(crate) author: usize,
+    pub(crate) number: usize,
+}
+
+impl Record<'_> {
+    pub(crate) fn message(&self, id: MessageId) -> &Message {
+        &self.devices[id.author].messages[id.number]
+    }
+
+    pub(crate) fn messages_of(&self, author: usize) -> impl Iterator<Item = MessageId> + use<> {
+        (0..self.devices[author].messages.len()).map(move |number| MessageId { author, number })
+    }
+
+    /// Finds the message that has this text. Nodes also publish messages of their own, which have none.
+    pub(crate) fn identify(&self, text: &str) -> Option<MessageId> {
+        let mut words = text.split(' ');
+        let name = words.next()?;
+        let author = self.plan.devices.iter().position(|device| device.name == name)?;
+        Some(MessageId { author, number: words.next()?.parse().ok()? })
+    }
+
+    pub(crate) fn name(&self, device: usize) -> &str {
+        self.plan.devices[device].name
+    }
+
+    /// Describes messages as their texts begin.
+    pub(crate) fn describe(&self, ids: &[MessageId]) -> String {
+        let texts: Vec<_> =
+            ids.iter().map(|id| format!("'{} {}'", self.name(id.author), id.number)).collect();
+        texts.join(", ")
+    }
+
+    /// Returns whether two devices were running and linked during a whole time, without any fault of either.
+    pub(crate) fn were_undisturbed(&self, devices: [usize; 2], time: Range<Duration>) -> bool {
+        let are_running = devices.iter().all(|device| {
+            let mut runs = self.devices[*device].runs.iter();
+            runs.any(|run| run.started <= time.start && run.end.is_none_or(|(end, _)| end >= time.end))
+        });
+        let mut faults = self
+            .plan
+            .faults
+            .iter()
+            .filter(|fault| fault.time.start <= time.end && time.start < fault.time.end);
+        are_running
+            && !faults.any(|fault| match &fault.kind {
+                _ if !devices.contains(&fault.device) => false,
+                FaultKind::Cut { others, .. } => devices.iter().any(|device| others.contains(device)),
+                FaultKind::SlowLink { other, .. } => devices.contains(other),
+                FaultKind::Restart(_) | FaultKind::Restore | FaultKind::Removal => false,
+                _ => true,
+            })
+    }
+
+    /// Returns whether a device has had a fault of some kind at any time.
+    pub(crate) fn has_had(&self, device: usize, is_meant: impl Fn(&FaultKind) -> bool) -> bool {
+        self.plan.faults.iter().any(|fault| fault.device == device && is_meant(&fault.kind))
+    }
+}
