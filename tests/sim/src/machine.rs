@@ -109,7 +109,7 @@ impl Machine {
         let clock_file = directory.with_extension("clock");
         Machine {
             host,
-            clock: Clock::create(&clock_file, now),
+            clock: Clock::create(&clock_file, now, &mut rng),
             disk: Disk::new(directory.into()),
             clock_file,
             threads: Threads::default(),
@@ -219,7 +219,7 @@ impl Machine {
             Power::On | Power::Halted => return,
             Power::Suspended { since } => self.clock.skip(now - since),
             Power::Off => {
-                self.clock.boot(now);
+                self.clock.boot(now, &mut self.rng);
                 self.boot_id = self.rng.u128(..);
             }
         }

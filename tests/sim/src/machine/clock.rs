@@ -8,11 +8,17 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use fastrand::Rng;
+
 /// The correct wall clock at the start of a simulation, as time since 1970. It is in January 2027.
 pub const EPOCH: Duration = Duration::from_secs(1_800_000_000);
 
 /// The monotonic clock of a machine that has just booted.
 const UPTIME_AT_BOOT: Duration = Duration::from_secs(10);
+
+/// The most by which a boot takes longer than that. `fastrand` takes its seed from the monotonic clock, so nodes on machines
+/// with equal uptimes would draw the same numbers.
+const BOOT_JITTER: Duration = Duration::from_millis(1);
 
 /// The default time that each reading of a clock takes. A clock that stood still would keep some loops running for ever.
 pub(crate) const DEFAULT_STEP: Duration = Duration::from_micros(1);
@@ -39,7 +45,7 @@ pub(crate) struct Clock {
 
 impl Clock {
     /// Creates the file that the processes of the machine map.
-    pub(super) fn create(path: &Path, now: Duration) -> Self {
+    pub(super) fn create(path: &Path, now: Duration, rng: &mut Rng) -> Self {
         let file = File::create_new(path).expect("the simulation can write in its directory");
         file.set_len(size_of::<Page>() as u64).expect("the simulation can write in its directory");
         let protection = libc::PROT_READ | libc::PROT_WRITE;
@@ -51,13 +57,13 @@ impl Clock {
         let mut clock = Clock { page: page.cast(), offset_ns: 0 };
         clock.set_step(DEFAULT_STEP);
         clock.set_wall(EPOCH + now, now);
-        clock.boot(now);
+        clock.boot(now, rng);
         clock
     }
 
     /// Restarts the monotonic clock. The wall clock goes on.
-    pub(super) fn boot(&mut self, now: Duration) {
-        self.set_monotonic(UPTIME_AT_BOOT, now);
+    pub(super) fn boot(&mut self, now: Duration, rng: &mut Rng) {
+        self.set_monotonic(UPTIME_AT_BOOT + BOOT_JITTER.mul_f64(rng.f64()), now);
         self.change(|page| page.suspended_ns = 0);
     }
 
