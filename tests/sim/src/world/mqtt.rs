@@ -1,4 +1,4 @@
-//! Clients of MQTT 3.1.1 on the machine of a broker, with QoS 0 and 1.
+//! MQTT clients on the machine of a broker, with QoS 0 and 1. They speak MQTT 3.1.1, or MQTT 5 for messages that expire.
 
 use std::time::Duration;
 
@@ -16,6 +16,9 @@ const PUBACK: u8 = 4;
 const SUBSCRIBE: u8 = 8;
 const SUBACK: u8 = 9;
 
+/// The identifier of the property Message Expiry Interval in MQTT 5.
+const MESSAGE_EXPIRY: u8 = 2;
+
 /// One connection of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MqttId(usize);
@@ -31,12 +34,15 @@ pub struct MqttMessage {
 
 pub(super) struct MqttClient {
     machine: MachineId,
+    is_version_5: bool,
     /// `None` once the connection has ended.
     channel: Option<ChannelId>,
     /// Whether the broker had a session for the client. `None` until it has accepted the connection.
     had_session: Option<bool>,
     /// The received messages, with the times at which they were read.
     messages: Vec<(Duration, MqttMessage)>,
+    /// The remaining expiry interval of each of those messages, in seconds.
+    expiries: Vec<Option<u32>>,
     /// The packet identifiers that the broker has acknowledged.
     acknowledged: Vec<u16>,
     last_packet_id: u16,
@@ -50,13 +56,30 @@ impl World {
         client_id: &str,
         is_persistent: bool,
     ) -> Option<MqttId> {
+        self.mqtt_open(machine, client_id, is_persistent, false)
+    }
+
+    /// Connects a client of MQTT 5 without a persistent session, like [`World::mqtt_connect`].
+    pub fn mqtt5_connect(&mut self, machine: MachineId, client_id: &str) -> Option<MqttId> {
+        self.mqtt_open(machine, client_id, false, true)
+    }
+
+    fn mqtt_open(
+        &mut self,
+        machine: MachineId,
+        client_id: &str,
+        is_persistent: bool,
+        is_version_5: bool,
+    ) -> Option<MqttId> {
         let socket = self.kernel.network.connect_locally(self.kernel.machines[machine.0].host, PORT)?;
         let channel = Some(self.kernel.machines[machine.0].add_channel(socket, true));
         self.mqtt_clients.push(MqttClient {
             machine,
+            is_version_5,
             channel,
             had_session: None,
             messages: Vec::new(),
+            expiries: Vec::new(),
             acknowledged: Vec::new(),
             last_packet_id: 0,
         });
@@ -64,7 +87,9 @@ impl World {
         self.record(machine, &format!("mqtt {} > CONNECT {client_id}", id.0));
         let flags = if is_persistent { 0 } else { 2 };
         // Version 4 is 3.1.1, and the last two bytes turn the keep-alive off.
-        self.mqtt_send(id, CONNECT << 4, &[string("MQTT"), vec![4, flags, 0, 0], string(client_id)].concat());
+        let header = vec![if is_version_5 { 5 } else { 4 }, flags, 0, 0];
+        let body = [string("MQTT"), header, self.mqtt_properties(id, &[]), string(client_id)];
+        self.mqtt_send(id, CONNECT << 4, &body.concat());
         Some(id)
     }
 
@@ -74,19 +99,30 @@ impl World {
         self.mqtt_send(
             id,
             SUBSCRIBE << 4 | 2,
-            &[&packet_id.to_be_bytes()[..], &string(filter), &[1]].concat(),
+            &[&packet_id.to_be_bytes()[..], &self.mqtt_properties(id, &[]), &string(filter), &[1]].concat(),
         );
         packet_id
     }
 
     /// Publishes a message, and returns the packet identifier for [`World::mqtt_is_acknowledged`].
     pub fn mqtt_publish(&mut self, id: MqttId, message: &MqttMessage) -> u16 {
+        self.mqtt_publish_with(id, message, &[])
+    }
+
+    /// Lets a client of MQTT 5 publish a message that expires after so many seconds.
+    pub fn mqtt_publish_expiring(&mut self, id: MqttId, message: &MqttMessage, seconds: u32) -> u16 {
+        assert!(self.mqtt_clients[id.0].is_version_5, "only MQTT 5 has an expiry");
+        self.mqtt_publish_with(id, message, &[&[MESSAGE_EXPIRY][..], &seconds.to_be_bytes()].concat())
+    }
+
+    fn mqtt_publish_with(&mut self, id: MqttId, message: &MqttMessage, properties: &[u8]) -> u16 {
         self.record(self.mqtt_clients[id.0].machine, &format!("mqtt {} > {message:?}", id.0));
         let packet_id = self.next_packet_id(id);
         let mut body = string(&message.topic);
         if message.qos > 0 {
             body.extend(packet_id.to_be_bytes());
         }
+        body.extend(self.mqtt_properties(id, properties));
         body.extend(message.payload.bytes());
         self.mqtt_send(id, PUBLISH << 4 | message.qos << 1 | u8::from(message.is_retained), &body);
         packet_id
@@ -108,6 +144,11 @@ impl World {
     /// Returns the messages that a connection has received, with the times at which they were read.
     pub fn mqtt_messages(&self, id: MqttId) -> &[(Duration, MqttMessage)] {
         &self.mqtt_clients[id.0].messages
+    }
+
+    /// Returns the seconds until each of the received messages expires, if the broker has told them.
+    pub fn mqtt_expiries(&self, id: MqttId) -> &[Option<u32>] {
+        &self.mqtt_clients[id.0].expiries
     }
 
     /// Limits how fast a client reads. `Some(0)` stops reading.
@@ -152,7 +193,9 @@ impl World {
             PUBLISH => {
                 let qos = first >> 1 & 3;
                 let (topic, rest) = body[2..].split_at(first_number.into());
-                let (packet_id, payload) = rest.split_at(if qos > 0 { 2 } else { 0 });
+                let (packet_id, rest) = rest.split_at(if qos > 0 { 2 } else { 0 });
+                let (expiry, payload) = if client.is_version_5 { split_expiry(rest) } else { (None, rest) };
+                client.expiries.push(expiry);
                 let message = MqttMessage {
                     topic: String::from_utf8_lossy(topic).into(),
                     payload: String::from_utf8_lossy(payload).into(),
@@ -170,6 +213,14 @@ impl World {
             _ => {}
         }
         self.record(machine, &format!("mqtt {} < packet of type {}: {body:?}", id.0, first >> 4));
+    }
+
+    /// Puts their length before a few properties. MQTT 3.1.1 has neither.
+    fn mqtt_properties(&self, id: MqttId, properties: &[u8]) -> Vec<u8> {
+        if !self.mqtt_clients[id.0].is_version_5 {
+            return Vec::new();
+        }
+        [&[properties.len() as u8], properties].concat()
     }
 
     fn next_packet_id(&mut self, id: MqttId) -> u16 {
@@ -195,6 +246,17 @@ impl World {
 
 fn string(text: &str) -> Vec<u8> {
     [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat()
+}
+
+/// Splits the end of a PUBLISH of MQTT 5 into its expiry and its payload.
+fn split_expiry(bytes: &[u8]) -> (Option<u32>, &[u8]) {
+    match bytes {
+        [0, payload @ ..] => (None, payload),
+        [5, MESSAGE_EXPIRY, a, b, c, d, payload @ ..] => {
+            (Some(u32::from_be_bytes([*a, *b, *c, *d])), payload)
+        }
+        _ => panic!("the simulated client reads no property but the expiry: {bytes:?}"),
+    }
 }
 
 /// Takes the first byte and the body of the next complete packet.

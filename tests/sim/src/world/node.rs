@@ -16,6 +16,9 @@ const STATE_DIRECTORY: &str = "state";
 /// The port at which every node listens.
 const PORT: u16 = 4001;
 
+/// The port for a node's `--metrics 127.0.0.1:9464`.
+const METRICS_PORT: u16 = 9464;
+
 pub(super) struct Node {
     pub(super) name: String,
     pub(super) program: PathBuf,
@@ -185,6 +188,24 @@ impl World {
         let answer = self.ask(machine, command);
         assert!(answer.is("ok"), "{} has answered {answer}", self.name(machine));
         answer
+    }
+
+    /// Returns the body of a node's `/metrics`. Time passes meanwhile.
+    #[track_caller]
+    pub fn metrics(&mut self, machine: MachineId) -> String {
+        let host = self.kernel.machines[machine.0].host;
+        let socket =
+            self.kernel.network.connect_locally(host, METRICS_PORT).expect("the node serves metrics");
+        let id = self.kernel.machines[machine.0].add_channel(socket, true);
+        let request = "GET /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n";
+        self.kernel.machines[machine.0].channel(id).send(request.as_bytes());
+        self.poll_until("the metrics have come", |world| {
+            !world.kernel.machines[machine.0].input(id).is_open()
+        });
+        let response =
+            String::from_utf8_lossy(&self.kernel.machines[machine.0].input(id).received).into_owned();
+        self.kernel.machines[machine.0].remove_channel(id);
+        response.split_once("\r\n\r\n").expect("the response has a head").1.to_owned()
     }
 
     pub(super) fn collect_node(&mut self, machine: MachineId) {
