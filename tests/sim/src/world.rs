@@ -5,6 +5,7 @@
 mod client;
 mod command;
 mod follower;
+mod history;
 mod mqtt;
 mod node;
 mod trace;
