@@ -3,6 +3,8 @@
 
 use std::time::Instant;
 
+use libp2p::PeerId;
+
 use crate::{
     base::model::dating::Steady,
     engine::{
@@ -18,6 +20,8 @@ pub(crate) struct Listening {
     pub(crate) horizon: Steady,
     /// Up to this time, the node may have had lines of runs that the ledger no longer knows.
     pub(crate) forgotten: Steady,
+    /// This node's own ID. Its earlier runs had ended before it joined the room.
+    pub(crate) local: Option<PeerId>,
     /// The start points of the latest readers. A reader may have listened for longer than this node.
     readers: Vec<StartPoint>,
     /// When this node first had all that its neighbours had.
@@ -26,7 +30,14 @@ pub(crate) struct Listening {
 
 impl Listening {
     pub(super) fn new(start: Steady) -> Self {
-        Listening { start, horizon: start, forgotten: Steady::MIN, readers: Vec::new(), caught_up: None }
+        Listening {
+            start,
+            horizon: start,
+            forgotten: Steady::MIN,
+            local: None,
+            readers: Vec::new(),
+            caught_up: None,
+        }
     }
 
     pub(crate) fn on_caught_up(&mut self, now: Instant) {
@@ -37,6 +48,11 @@ impl Listening {
     /// turns out to be longer after that, its author may have said the further lines while this node listened.
     pub(super) fn had_caught_up(&self, time: Instant) -> bool {
         self.caught_up.is_some_and(|caught_up| caught_up + limits::ORDER_SETTLE <= time)
+    }
+
+    /// Whether an author's run that may have lasted `until` a time can have lines from while this node listened.
+    pub(super) fn overlaps(&self, author: &PeerId, until: Steady) -> bool {
+        until >= self.start && self.local != Some(*author)
     }
 
     /// Notes a reader that wants lines from the past.

@@ -340,8 +340,11 @@ impl Sequence {
         let run = ledger
             .get((self.key(), place.run))
             .filter(|_| !self.next.is_some_and(|next| next.shares_run(*place)));
+        // An announcement or an ending may be the first news of lines that their author wrote while it was cut off.
+        let may_have_continued = post.lines == 0
+            && self.unseen_until(post, ledger).is_some_and(|until| listening.overlaps(&post.author, until));
         let is_heard = listening.heard_from(&first, run, self.hears(place.run, ledger)).is_some()
-            || expected.is_some() && listening.had_caught_up(*arrived);
+            || expected.is_some() && (may_have_continued || listening.had_caught_up(*arrived));
         let end = if post.is_cut { u32::MAX } else { post.place.number };
         let is_missed = is_heard || listening.unread_from(&first) < end;
         let is_unseen = expected.is_none() && !is_heard && end > 0 && first.said.at > listening.forgotten;
@@ -361,7 +364,7 @@ impl Sequence {
         post.said.at.max(ended_by.unwrap_or(Steady::MIN))
     }
 
-    /// Until when the lines before the first known post of a run may have been said. `None`: nothing tells.
+    /// Until when the unknown lines before a post may have been said. `None`: nothing tells.
     fn unseen_until(&self, post: &Post, ledger: &Ledger) -> Option<Steady> {
         match post.pause {
             Some(pause) => Some(post.said.at - pause),
@@ -394,8 +397,10 @@ impl Sequence {
     fn follows(&self, first: &Held, stage: &Stage<'_>) -> bool {
         let &Stage { is_settled, is_crowded, .. } = stage;
         let (is_next, is_ending) = (first.missing() == 0, first.post.is_goodbye && first.post.is_earlier());
+        // A follower that has passed a part of the run would get a gap for the rest, so neighbours are asked first.
+        let lacks_tail = first.expected.is_some() && !is_next;
         match self.next {
-            _ if is_ending && is_settled && !first.is_missed && !first.awaits_unseen => true,
+            _ if is_ending && is_settled && !first.is_missed && !first.awaits_unseen && !lacks_tail => true,
             // Neighbours may have lines that its author has forgotten.
             _ if first.post.is_cut => false,
             _ if first.expected.is_some() || self.is_former(first, stage.ledger) => is_next,

@@ -78,6 +78,7 @@ impl RoomLog {
     pub(crate) fn on_joined(&mut self, room: &Room, is_private: bool, has_key: bool, clocks: &Clocks) {
         debug_assert!(!self.rooms.contains_key(room), "a room is left before it is joined again");
         let (mut order, now) = (Order::new(clocks.steady(), clocks.now()), clocks.now());
+        order.listening.local = Some(self.local);
         // Delete the history of a public room of the same name, so that it is not sent to the private room's members.
         if has_key && self.store().is_some_and(|store| store.has_public(room)) {
             self.forget(room, now);

@@ -1,0 +1,108 @@
+//! A sensor queues messages while it is cut off, and returns just after a reader's node has started.
+
+use serde_json::json;
+use warren_sim::{Follower, World};
+
+use crate::{
+    room::{DISK, ROOM, private_room, seconds},
+    simulate,
+};
+
+const QUEUED: [&str; 5] = ["1", "2", "3", "4", "5"];
+
+/// The default: a node that remembers its rooms, and has its history in memory.
+const NO_DISK: &[&str] = &[];
+
+struct Scene {
+    sensor_options: &'static [&'static str],
+    reader_options: &'static [&'static str],
+    restarts_reader: bool,
+    sensor_crashes: bool,
+}
+
+const SCENE: Scene =
+    Scene { sensor_options: DISK, reader_options: NO_DISK, restarts_reader: true, sensor_crashes: true };
+
+impl Scene {
+    /// Returns the reader when it has got the sensor's first message after the restart.
+    fn play(&self, world: &mut World) -> Follower {
+        let [hub, sensor, reader] = private_room(world, [DISK, self.sensor_options, self.reader_options]);
+        let witnesses = [hub.follow(world), reader.follow(world)];
+        sensor.publish(world, "before");
+        world.wait_until("all have the first message", |world| {
+            witnesses.iter().all(|witness| witness.texts(world) == ["before"])
+        });
+        world.set_isolated(sensor.machine, true);
+
+        // The hub is paused, so that the reader begins before its node fetches the start of the sensor's run.
+        if self.restarts_reader {
+            world.stop(reader.machine);
+            world.pause(hub.machine);
+            reader.start(world);
+        }
+        let mut follower = Follower::new(reader.machine, json!({"room": ROOM}));
+        follower.resume(world);
+        world.resume(hub.machine);
+        world.poll_until("the reader's node has the first message", |world| {
+            let history = world.ok(reader.machine, json!({"cmd": "history", "room": ROOM, "subject": "log"}));
+            !history.list("messages").is_empty()
+        });
+
+        // The sensor has to return within the first seconds of the reader's node, and to be heard before any exchange.
+        for text in QUEUED {
+            sensor.publish(world, text);
+        }
+        if self.sensor_crashes {
+            world.kill(sensor.machine);
+        } else {
+            world.stop(sensor.machine);
+        }
+        world.set_isolated(sensor.machine, false);
+        sensor.start(world);
+        sensor.wait_for_members(world, 2);
+        world.run_for(seconds(1));
+        sensor.publish(world, "after");
+        world.wait_until("the last message arrives", |world| {
+            follower.texts(world).iter().any(|text| text == "after")
+        });
+        follower
+    }
+
+    fn assert_delivery(&self) {
+        simulate(|world| {
+            let follower = self.play(world);
+            assert_eq!(follower.texts(world), ["1", "2", "3", "4", "5", "after"]);
+            assert!(follower.gaps(world).is_empty(), "{:?}", follower.gaps(world));
+        });
+    }
+}
+
+#[test]
+fn a_new_reader_gets_what_was_queued_before_a_crash() {
+    SCENE.assert_delivery();
+}
+
+#[test]
+fn a_new_reader_gets_what_was_queued_before_a_stop() {
+    Scene { sensor_crashes: false, ..SCENE }.assert_delivery();
+}
+
+#[test]
+fn a_reader_whose_node_has_run_all_along_gets_what_was_queued() {
+    Scene { restarts_reader: false, ..SCENE }.assert_delivery();
+}
+
+#[test]
+fn a_reader_with_a_disk_gets_what_was_queued() {
+    Scene { reader_options: DISK, ..SCENE }.assert_delivery();
+}
+
+#[test]
+fn a_new_reader_gets_a_gap_for_a_queue_that_was_lost_in_a_crash() {
+    simulate(|world| {
+        let follower = Scene { sensor_options: NO_DISK, ..SCENE }.play(world);
+        assert_eq!(follower.texts(world), ["after"]);
+        let counts: Vec<_> = follower.gaps(world).iter().map(|gap| gap["count"].as_u64()).collect();
+        assert_eq!(counts, [Some(0)]);
+    });
+}
