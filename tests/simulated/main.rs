@@ -1,5 +1,6 @@
 //! The built program in virtual time, on simulated machines. tests/sim/README.md explains the simulation.
 
+mod departures;
 mod queued_messages;
 mod room;
 mod simulation;

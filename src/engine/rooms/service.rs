@@ -200,7 +200,9 @@ impl Rooms {
             }
             gossip::Event::Unsubscribed { peer, topic } => {
                 if let Some(room) = self.shared.membership.joined().room_of(topic) {
-                    self.shared.membership.on_left(room, peer, Departure::Goodbye, &self.shared.clocks);
+                    let has_failed = cx.mesh.has_restarted_without_leaving(&peer, topic);
+                    let reason = if has_failed { Departure::Failure } else { Departure::Goodbye };
+                    self.shared.membership.on_left(room, peer, reason, &self.shared.clocks);
                 }
             }
             gossip::Event::Writable => self.sending.retry(&mut self.shared, cx),

@@ -11,7 +11,7 @@ use crate::net::{
         message::{message_id, short},
         peer::{Connection, Peer},
         seen::Latest,
-        topics::TopicSet,
+        topics::{TopicId, TopicSet},
     },
     scope::Prefix,
 };
@@ -135,6 +135,12 @@ impl Router {
             _ => {}
         }
         self.is_dirty = true;
+    }
+
+    /// Whether a peer was still in a topic when it restarted. [`Event::Unsubscribed`] then means that its previous process has
+    /// ended without a goodbye.
+    pub(crate) fn has_restarted_without_leaving(&self, id: &PeerId, topic: TopicId) -> bool {
+        self.peers.get(id).is_some_and(|peer| peer.before.contains(topic))
     }
 
     /// A stream for sending is open. `knows_idontwant`: over version 1.2 or a later one.
