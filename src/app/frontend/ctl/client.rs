@@ -169,6 +169,17 @@ impl ControlClient {
         self.ask_together(std::slice::from_ref(command))
     }
 
+    /// Sends a command like [`Self::ask`], but passes the events that arrive before its answer to `on_event`.
+    pub(super) fn ask_observing(
+        &mut self,
+        command: Object,
+        on_event: &mut dyn FnMut(ReceivedLine),
+    ) -> Result<ReceivedLine, CtlError> {
+        self.asked += 1;
+        self.tell(command.number("id", self.asked))?;
+        self.answer_observing(self.asked, Instant::now(), on_event)
+    }
+
     /// Sends commands in one write, so that the node handles them without a pause, and waits for the answer to the first.
     pub(super) fn ask_together(&mut self, commands: &[Object]) -> Result<ReceivedLine, CtlError> {
         let (mut lines, first) = (String::new(), self.asked + 1);
@@ -310,6 +321,15 @@ impl ControlClient {
     }
 
     fn answer(&mut self, id: u32, began: Instant) -> Result<ReceivedLine, CtlError> {
+        self.answer_observing(id, began, &mut drop)
+    }
+
+    fn answer_observing(
+        &mut self,
+        id: u32,
+        began: Instant,
+        on_event: &mut dyn FnMut(ReceivedLine),
+    ) -> Result<ReceivedLine, CtlError> {
         loop {
             let received = self.read(began)?.ok_or(CtlError::Gone)?;
             let is_answer = received.value.number("id") == Some(id.into());
@@ -322,7 +342,7 @@ impl ControlClient {
                 "error" if received.value.text("error") == "too_many_clients" => {
                     return Err(CtlError::Full(received.value.text("message").into()));
                 }
-                _ => {}
+                _ => on_event(received),
             }
         }
     }

@@ -6,6 +6,8 @@ use std::{
     time::Instant,
 };
 
+use tinyjson::JsonValue;
+
 use super::{
     CtlError, address,
     client::{ControlClient, ReceivedLine, limit_first_answer},
@@ -65,7 +67,6 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     {
         print_error(&format!("{older}, or run 'warren invite --revoke ROOM' afterwards"));
     }
-    let fallback = options_of_older_node(&mut client, has_mainline)?;
     let ReceivedLine { line, value: opened } = client.ask(&call(args)?)?;
     let founded = args.room.as_ref().filter(|_| opened.has("founded") && io::stderr().is_terminal());
     if let Some(room) = founded {
@@ -74,20 +75,32 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
             'warren recovery-code {room}'"
         ));
     }
+    let is_outcome = |event: &ReceivedLine| event.value.number("pairing") == opened.number("pairing");
+    let mut early_outcome = None;
     let mut notice = None;
     match opened.text("code") {
         _ if args.json => print(&line)?,
         "" => notice = Some(Instant::now() + limits::SILENT_WAIT),
         code => {
-            let is_reported = json::value::field(&opened, "options").is_some();
-            let of_node =
-                if is_reported { opened.texts("options") } else { fallback.as_deref().into_iter().collect() };
-            show_code(code, &options(args, &of_node), opened.number("wait").unwrap_or_default())?;
+            let of_node = if json::value::field(&opened, "options").is_some() {
+                opened.texts("options").into_iter().map(String::from).collect()
+            } else {
+                // The pairing may end before the node has answered.
+                options_of_older_node(&mut client, has_mainline, &mut |event| {
+                    if is_outcome(&event) {
+                        early_outcome.get_or_insert(event);
+                    }
+                })?
+            };
+            show_code(code, &options(args, of_node), opened.number("wait").unwrap_or_default())?;
         }
     }
     let ReceivedLine { line, value: outcome } = loop {
+        if let Some(event) = early_outcome.take() {
+            break event;
+        }
         match client.next_event(io::stdout().as_fd(), notice)? {
-            Some(event) if event.value.number("pairing") == opened.number("pairing") => break event,
+            Some(event) if is_outcome(&event) => break event,
             Some(_) => {}
             None if notice.take().is_some() => print_error(&format!(
                 "looking for the other end in this network{}, for up to {} s",
@@ -120,11 +133,18 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
         return message.split('\n').try_for_each(|line| print(&one_line(line))).map(|()| false);
     }
     // The terminal of the node shows the outcome.
+    print(&note_of_staying(args)).map(|()| true)
+}
+
+/// Returns the note that this command goes on as the node, and how to start that node next time.
+fn note_of_staying(args: &Pair) -> String {
     let mut note = String::from("this command stays on as the node until Ctrl-C; next time: warren run");
     for (option, values) in [("bootstrap", &args.bootstrap), ("mainline-node", &args.mainline_node)] {
-        values.iter().for_each(|value| note += &format!(" --{option} {value}"));
+        for value in values {
+            note += &format!(" --{option} {value}");
+        }
     }
-    print(&note).map(|()| true)
+    note
 }
 
 /// The command goes to standard output, since standard error hides codes. Scripts read the code from the first line.
@@ -140,10 +160,10 @@ fn show_code(code: &str, options: &[String], seconds: f64) -> Result<(), CtlErro
 
 /// The options that the other machine needs: this command's `--bootstrap` addresses, which a running node dials without
 /// listing them, and then the options that the node reports.
-fn options(args: &Pair, of_node: &[&str]) -> Vec<String> {
+fn options(args: &Pair, of_node: Vec<String>) -> Vec<String> {
     let given = args.bootstrap.iter().filter_map(|word| bootstrap_option(&address(word.clone()).ok()?));
     let mut options = Vec::new();
-    for option in given.chain(of_node.iter().map(|option| (*option).to_owned())) {
+    for option in given.chain(of_node) {
         if !options.contains(&option) {
             options.push(option);
         }
@@ -152,15 +172,20 @@ fn options(args: &Pair, of_node: &[&str]) -> Vec<String> {
 }
 
 /// A node up to 0.5 does not report the options in its answer to `pair`, so its status has to do.
-fn options_of_older_node(client: &mut ControlClient, has_mainline: bool) -> Result<Option<String>, CtlError> {
-    Ok(relay_option(client)?.or_else(|| has_mainline.then(|| "--mainline".into())))
+/// `on_event` gets the events that arrive meanwhile.
+fn options_of_older_node(
+    client: &mut ControlClient,
+    has_mainline: bool,
+    on_event: &mut dyn FnMut(ReceivedLine),
+) -> Result<Vec<String>, CtlError> {
+    let status = client.ask_observing(Object::command("status"), on_event)?.value;
+    Ok(relay_option(&status).or_else(|| has_mainline.then(|| "--mainline".into())).into_iter().collect())
 }
 
 /// The `--bootstrap` option for a named host at which other homes can meet this node.
-fn relay_option(client: &mut ControlClient) -> Result<Option<String>, CtlError> {
-    let status = client.ask(&Object::command("status"))?.value;
+fn relay_option(status: &JsonValue) -> Option<String> {
     let hosts = status.list("named").iter().filter(|host| host.text("state") != "down");
-    Ok(hosts.rev().find_map(|host| bootstrap_option(&host.text("addr").parse().ok()?)))
+    hosts.rev().find_map(|host| bootstrap_option(&host.text("addr").parse().ok()?))
 }
 
 /// Returns whether the DHT is on. The answer to the question is remembered, and so is `--mainline`, since later commands
@@ -177,6 +202,7 @@ fn choose_mainline(client: &mut ControlClient, args: &Pair) -> Result<bool, CtlE
     if args.mainline {
         client.ask(&command.text("state", "on"))?;
     }
-    let is_due = if args.json || relay_option(client)?.is_some() { "" } else { "unasked" };
+    let skips_offer = args.json || relay_option(&client.ask(&Object::command("status"))?.value).is_some();
+    let is_due = if skips_offer { "" } else { "unasked" };
     mainline::offer(client, TO_PAIR, is_due)
 }
