@@ -67,7 +67,7 @@ use super::{
 use crate::{
     app::cli::Invite,
     base::{
-        features,
+        features, files,
         model::{
             InvitationError, NameError, PeerNameError, Role, Room, invitation::terms::Terms,
             roster_name::RosterName, spelling,
@@ -407,7 +407,7 @@ fn owner(path: &Path) -> String {
     let Some(file) = path.ancestors().find_map(|path| fs::metadata(path).ok()) else {
         return "another user".into();
     };
-    let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let users = files::system_text("/etc/passwd");
     let is_owner = |line: &&str| line.split(':').nth(2).and_then(|id| id.parse().ok()) == Some(file.uid());
     let name = users.lines().find(is_owner).and_then(|line| line.split(':').next());
     name.map_or_else(|| format!("user {}", file.uid()), |name| format!("user '{name}'"))
