@@ -8,8 +8,6 @@ use crate::{
     simulate,
 };
 
-const QUEUED: [&str; 5] = ["1", "2", "3", "4", "5"];
-
 /// The default: a node that remembers its rooms, and has its history in memory.
 const NO_DISK: &[&str] = &[];
 
@@ -18,12 +16,27 @@ struct Scene {
     reader_options: &'static [&'static str],
     restarts_reader: bool,
     sensor_crashes: bool,
+    /// For how long the sensor stays away after it has queued its messages.
+    absence_seconds: u64,
+    queued: usize,
+    message_bytes: usize,
 }
 
-const SCENE: Scene =
-    Scene { sensor_options: DISK, reader_options: NO_DISK, restarts_reader: true, sensor_crashes: true };
+const SCENE: Scene = Scene {
+    sensor_options: DISK,
+    reader_options: NO_DISK,
+    restarts_reader: true,
+    sensor_crashes: true,
+    absence_seconds: 0,
+    queued: 5,
+    message_bytes: 1,
+};
 
 impl Scene {
+    fn queue(&self) -> impl Iterator<Item = String> {
+        (1..=self.queued).map(|number| format!("{number:0width$}", width = self.message_bytes))
+    }
+
     /// Returns the reader when it has got the sensor's first message after the restart.
     fn play(&self, world: &mut World) -> Follower {
         let [hub, sensor, reader] = private_room(world, [DISK, self.sensor_options, self.reader_options]);
@@ -48,15 +61,15 @@ impl Scene {
             !history.list("messages").is_empty()
         });
 
-        // The sensor has to return within the first seconds of the reader's node, and to be heard before any exchange.
-        for text in QUEUED {
-            sensor.publish(world, text);
+        for text in self.queue() {
+            sensor.publish(world, &text);
         }
         if self.sensor_crashes {
             world.kill(sensor.machine);
         } else {
             world.stop(sensor.machine);
         }
+        world.run_for(seconds(self.absence_seconds));
         world.set_isolated(sensor.machine, false);
         sensor.start(world);
         sensor.wait_for_members(world, 2);
@@ -71,8 +84,9 @@ impl Scene {
     fn assert_delivery(&self) {
         simulate(|world| {
             let follower = self.play(world);
-            assert_eq!(follower.texts(world), ["1", "2", "3", "4", "5", "after"]);
             assert!(follower.gaps(world).is_empty(), "{:?}", follower.gaps(world));
+            let expected: Vec<_> = self.queue().chain(["after".into()]).collect();
+            assert_eq!(follower.texts(world), expected);
         });
     }
 }
@@ -95,6 +109,20 @@ fn a_reader_whose_node_has_run_all_along_gets_what_was_queued() {
 #[test]
 fn a_reader_with_a_disk_gets_what_was_queued() {
     Scene { reader_options: DISK, ..SCENE }.assert_delivery();
+}
+
+#[test]
+fn a_new_reader_gets_a_queue_that_is_larger_than_its_history() {
+    let reader_options = &["--keep-bytes", "64K"];
+    for absence_seconds in [10, 0] {
+        Scene { reader_options, absence_seconds, queued: 40, message_bytes: 3000, ..SCENE }.assert_delivery();
+    }
+}
+
+#[test]
+fn a_new_reader_gets_no_gap_if_nothing_was_queued() {
+    Scene { queued: 0, ..SCENE }.assert_delivery();
+    Scene { queued: 0, sensor_options: NO_DISK, sensor_crashes: false, ..SCENE }.assert_delivery();
 }
 
 #[test]

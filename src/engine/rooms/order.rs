@@ -279,7 +279,9 @@ impl Order {
         let (author, run) = (first.end.author, first.end.next.run);
         let follows_heard =
             self.sequences.get(&author).is_some_and(|sequence| sequence.hears(run, &self.ledger));
-        let heard = self.listening.heard_from(first, self.ledger.get((author, run)), follows_heard);
+        let known = self.ledger.get((author, run));
+        let heard = self.listening.heard_from(first, known, follows_heard);
+        let heard = heard.or_else(|| self.listening.tail_from(known?));
         heard.unwrap_or(u32::MAX).min(self.listening.unread_from(first))
     }
 

@@ -71,6 +71,12 @@ impl Listening {
         (is_new || passed.is_some_and(|run| run.said >= self.start)).then_some(run.map_or(0, |run| run.next))
     }
 
+    /// Returns the number at which a run continues, if this node has caught up and has passed a part of the run. Any further
+    /// lines were out of reach until now, so their author may have queued them while this node listened.
+    pub(super) fn tail_from(&self, run: &Run) -> Option<u32> {
+        (self.caught_up.is_some() && run.next > 0).then_some(run.next)
+    }
+
     /// The lowest number of a run that a reader would miss.
     pub(super) fn unread_from(&self, first: &LineInfo) -> u32 {
         let readers = self.readers.iter().filter(|_| first.said.at > self.forgotten);

@@ -163,6 +163,18 @@ fn the_tail_of_a_run_that_was_open_when_this_node_had_caught_up_is_waited_for() 
 }
 
 #[test]
+fn the_tail_of_a_run_from_before_the_join_is_needed_once_this_node_has_caught_up() {
+    let (mut test, began) = (Test::new(), Timestamp::from_ms(START - 9));
+    test.push(START - 9, 0, Body::text("0"), Origin::Earlier);
+    test.order.on_compared(Timestamp::END, test.now);
+    let said = Dating { at: began.ms().cast_signed(), is_exact: true, is_dated: true };
+    let first = LineInfo::first(author_of(&test.author), began.bits(), said);
+    assert_eq!(test.order.needed(&first), u32::MAX, "history is fetched only as far as it fits");
+    test.order.listening.on_caught_up(test.now);
+    assert_eq!(test.order.needed(&first), 1);
+}
+
+#[test]
 fn all_holes_are_given_up_when_no_member_has_them() {
     let mut test = Test::settled();
     test.say(START + 1, &[0, 3, 5]);
