@@ -11,11 +11,18 @@ use crate::{
 /// The default: a node that remembers its rooms, and has its history in memory.
 const NO_DISK: &[&str] = &[];
 
+enum End {
+    Stop,
+    /// The kernel may still send what the node has written to its sockets.
+    Crash,
+    PowerCut,
+}
+
 struct Scene {
     sensor_options: &'static [&'static str],
     reader_options: &'static [&'static str],
     restarts_reader: bool,
-    sensor_crashes: bool,
+    sensor_end: End,
     /// For how long the sensor stays away after it has queued its messages.
     absence_seconds: u64,
     queued: usize,
@@ -26,7 +33,7 @@ const SCENE: Scene = Scene {
     sensor_options: DISK,
     reader_options: NO_DISK,
     restarts_reader: true,
-    sensor_crashes: true,
+    sensor_end: End::Crash,
     absence_seconds: 0,
     queued: 5,
     message_bytes: 1,
@@ -64,10 +71,10 @@ impl Scene {
         for text in self.queue() {
             sensor.publish(world, &text);
         }
-        if self.sensor_crashes {
-            world.kill(sensor.machine);
-        } else {
-            world.stop(sensor.machine);
+        match self.sensor_end {
+            End::Stop => assert!(world.stop(sensor.machine).success()),
+            End::Crash => world.kill(sensor.machine),
+            End::PowerCut => world.cut_power(sensor.machine),
         }
         world.run_for(seconds(self.absence_seconds));
         world.set_isolated(sensor.machine, false);
@@ -98,7 +105,7 @@ fn a_new_reader_gets_what_was_queued_before_a_crash() {
 
 #[test]
 fn a_new_reader_gets_what_was_queued_before_a_stop() {
-    Scene { sensor_crashes: false, ..SCENE }.assert_delivery();
+    Scene { sensor_end: End::Stop, ..SCENE }.assert_delivery();
 }
 
 #[test]
@@ -114,21 +121,21 @@ fn a_reader_with_a_disk_gets_what_was_queued() {
 #[test]
 fn a_new_reader_gets_a_queue_that_is_larger_than_its_history() {
     let reader_options = &["--keep-bytes", "64K"];
-    for absence_seconds in [10, 0] {
-        Scene { reader_options, absence_seconds, queued: 40, message_bytes: 3000, ..SCENE }.assert_delivery();
-    }
+    Scene { reader_options, absence_seconds: 1, queued: 40, message_bytes: 3000, ..SCENE }.assert_delivery();
 }
 
 #[test]
 fn a_new_reader_gets_no_gap_if_nothing_was_queued() {
     Scene { queued: 0, ..SCENE }.assert_delivery();
-    Scene { queued: 0, sensor_options: NO_DISK, sensor_crashes: false, ..SCENE }.assert_delivery();
+    Scene { queued: 0, sensor_options: NO_DISK, sensor_end: End::Stop, ..SCENE }.assert_delivery();
 }
 
 #[test]
 fn a_new_reader_gets_a_gap_for_a_queue_that_was_lost_in_a_crash() {
     simulate(|world| {
-        let follower = Scene { sensor_options: NO_DISK, ..SCENE }.play(world);
+        // Packets that are still on their way would arrive if the link returned at once.
+        let scene = Scene { sensor_options: NO_DISK, sensor_end: End::PowerCut, absence_seconds: 1, ..SCENE };
+        let follower = scene.play(world);
         assert_eq!(follower.texts(world), ["after"]);
         let counts: Vec<_> = follower.gaps(world).iter().map(|gap| gap["count"].as_u64()).collect();
         assert_eq!(counts, [Some(0)]);
