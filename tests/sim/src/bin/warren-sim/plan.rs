@@ -198,38 +198,43 @@ impl Plan {
         }
     }
 
-    /// Draws faults that begin close together, and often concern the same device, so that they overlap.
+    /// Draws faults that overlap. They often concern the same device, and often begin or end within moments of each other.
     fn draw_episode(&mut self, rng: &mut Rng) {
         let mut start = time_in(FAULT_TIMES, rng);
+        let mut last_end = start;
         let main_device = rng.usize(..self.devices.len());
         for _ in 0..rng.usize(1..=5) {
-            let device = if rng.bool() { main_device } else { rng.usize(..self.devices.len()) };
+            let device = if rng.u8(..3) == 0 { main_device } else { rng.usize(..self.devices.len()) };
             let kind = self.draw_kind(device, rng);
             let longest = [2, 20, 60, 120][rng.usize(..4)];
-            let length = match kind {
-                FaultKind::RestartsInOutage { count, .. } => count * Duration::from_secs(4),
-                FaultKind::Cut { .. } | FaultKind::Restore => time_in(5..longest + 30, rng),
-                _ => time_in(0..longest, rng),
+            let end = match kind {
+                FaultKind::RestartsInOutage { count, .. } => start + count * Duration::from_secs(4),
+                _ if last_end > start + Duration::from_secs(3) && rng.bool() => {
+                    last_end - Duration::from_secs(3) + time_in(0..6, rng)
+                }
+                FaultKind::Cut { .. } | FaultKind::Restore => start + time_in(5..longest + 30, rng),
+                _ => start + time_in(0..longest, rng),
             };
-            let fault = Fault { number: 0, device, kind, time: start..(start + length).min(FAULTS_END) };
+            let fault = Fault { number: 0, device, kind, time: start..end.min(FAULTS_END) };
             if self.allows(&fault) {
+                last_end = last_end.max(fault.time.end);
                 self.faults.push(fault);
             }
-            start += time_in(0..[1, 20][rng.usize(..2)], rng);
+            start += time_in(0..[1, 10][rng.usize(..2)], rng);
         }
     }
 
     fn draw_kind(&self, device: usize, rng: &mut Rng) -> FaultKind {
         let others: Vec<usize> = (0..self.devices.len()).filter(|other| *other != device).collect();
         let other = others[rng.usize(..others.len())];
-        match rng.u8(..30) {
+        match rng.u8(..32) {
             0..3 => FaultKind::Cut { others: vec![other], is_one_way: rng.bool() },
             3..8 => FaultKind::Cut { others, is_one_way: rng.u8(..4) == 0 },
             8 => FaultKind::SlowLink { other, bytes_per_second: [8_000, 32_000][rng.usize(..2)] },
             9..18 => FaultKind::Restart(draw_ending(rng)),
             18 => FaultKind::RestartsInOutage { count: rng.u32(2..7), ending: draw_ending(rng) },
             19 => FaultKind::Pause,
-            20 => FaultKind::Suspend,
+            20 | 28 => FaultKind::Suspend,
             21 => FaultKind::Restore,
             22 => FaultKind::SlowDisk { sync_time: Duration::from_millis(rng.u64(20..800)) },
             23 => match rng.u8(..3) {

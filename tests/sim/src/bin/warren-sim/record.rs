@@ -125,6 +125,25 @@ impl Record<'_> {
             })
     }
 
+    /// Returns the first time from `start` on at which a device was running, awake and not cut off from all others.
+    pub(crate) fn first_contact(&self, device: usize, start: Duration) -> Duration {
+        let runs = &self.devices[device].runs;
+        let downtimes = runs.windows(2).filter_map(|pair| Some(pair[0].end?.0..pair[1].started));
+        let isolations = self.plan.faults.iter().filter(|fault| {
+            fault.device == device
+                && match &fault.kind {
+                    FaultKind::Cut { others, .. } => others.len() + 1 == self.devices.len(),
+                    kind => matches!(kind, FaultKind::RestartsInOutage { .. } | FaultKind::Suspend),
+                }
+        });
+        let absences: Vec<_> = downtimes.chain(isolations.map(|fault| fault.time.clone())).collect();
+        let mut time = start;
+        while let Some(absence) = absences.iter().find(|absence| absence.contains(&time)) {
+            time = absence.end;
+        }
+        time
+    }
+
     /// Returns whether a device has had a fault of some kind at any time.
     pub(crate) fn has_had(&self, device: usize, is_meant: impl Fn(&FaultKind) -> bool) -> bool {
         self.plan.faults.iter().any(|fault| fault.device == device && is_meant(&fault.kind))

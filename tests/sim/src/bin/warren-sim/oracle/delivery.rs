@@ -16,6 +16,9 @@ use crate::{
 /// The time within which two members connect after a fault, and one fetches what the other has.
 const FETCH_TIME: Duration = Duration::from_secs(45);
 
+/// A node waits 20 s for messages that it knows to be missing, and a cursor 10 s for the end of a run.
+const GAP_WAIT: Duration = Duration::from_secs(9);
+
 /// The messages that a reader gets from one peer, and the gaps that name that peer.
 struct Source<'a> {
     /// The device whose node has published the messages in the room. For a leaf's messages that is the hub.
@@ -130,9 +133,11 @@ impl<'a> Oracle<'a> {
         for source in self.sources(reader).iter().filter(|source| !source.gaps.is_empty()) {
             self.check_gap_sizes(reader, source)?;
             for id in source.messages.iter().copied().filter(|id| !self.has_in_order(reader, *id)) {
-                if let Some(time) = self.gap_time(id, reader, source)
-                    && let Some(holder) = self.holder_in_reach(id, reader, time)
-                {
+                let Some(time) = self.gap_time(id, reader, source) else { continue };
+                if self.is_given_up_early(id, reader, time) {
+                    return self.fail(Promise::NoNeedlessGap, time, reader, "does not wait for", &[id]);
+                }
+                if let Some(holder) = self.holder_in_reach(id, reader, time) {
                     let text = format!("reports a gap although it can ask {} for", self.record.name(holder));
                     return self.fail(Promise::NoNeedlessGap, time, reader, &text, &[id]);
                 }
@@ -196,6 +201,18 @@ impl<'a> Oracle<'a> {
         let mut gaps = source.gaps.iter().filter(|gap| !gap.flag("unknown") && between.contains(&gap.time));
         let gap = gaps.next()?;
         gaps.next().is_none().then_some(gap.time)
+    }
+
+    /// Returns whether a node has reported a gap for a stored message before it can have missed that message for long.
+    fn is_given_up_early(&self, id: MessageId, reader: usize, gap_time: Duration) -> bool {
+        let record = self.record;
+        let message = record.message(id);
+        self.is_owed(id, reader)
+            && self.is_kept(id)
+            && self.is_in_room(id.author)
+            && !self.is_leaf(id.author)
+            && !record.plan.devices[reader].has_small_history
+            && gap_time < record.first_contact(id.author, message.time) + GAP_WAIT
     }
 
     /// Finds a member that has had a message for a while, and that the reader's node could have asked for as long.
@@ -265,7 +282,10 @@ impl<'a> Oracle<'a> {
         if message.outcome != Outcome::Accepted || message.is_retained || !has_begun {
             return false;
         }
-        if self.is_leaf(reader) && id.author != reader {
+        if self.is_leaf(reader) && id.author == reader {
+            return self.is_kept(id);
+        }
+        if self.is_leaf(reader) {
             let is_enrolled = self.deliveries[reader]
                 .iter()
                 .any(|delivery| delivery.id.author != reader && delivery.event.time <= message.time);

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use super::{Oracle, Promise, Verdict};
-use crate::{plan::OWNER, record::MessageId};
+use crate::{
+    plan::{FaultKind, OWNER},
+    record::MessageId,
+};
 
 /// The time within which a member learns of a removal, if it has been linked to the owner for a while.
 const NOTICE_TIME: Duration = Duration::from_secs(3);
@@ -13,6 +16,9 @@ const CONNECT_TIME: Duration = Duration::from_secs(60);
 
 /// The time for which a member that has started waits for the answers of its peers before it sends.
 const KEY_WAIT: Duration = Duration::from_secs(11);
+
+/// A node notices a suspension of this length.
+const NOTICED_SLEEP: Duration = Duration::from_secs(30);
 
 impl Oracle<'_> {
     pub(super) fn check_privacy(&self, reader: usize) -> Verdict {
@@ -52,6 +58,14 @@ impl Oracle<'_> {
         let has_asked_at_start = sender == id.author
             && started > removal.end
             && record.were_undisturbed(pair, started..started + KEY_WAIT);
-        was_notified || has_asked_at_start
+        let mut faults = record.plan.faults.iter().filter(|fault| fault.device == id.author && sender == id.author);
+        let has_asked_on_waking = faults.any(|fault| {
+            let woke = fault.time.end;
+            fault.kind == FaultKind::Suspend
+                && fault.time.start + NOTICED_SLEEP <= woke
+                && (removal.end..=message.time).contains(&woke)
+                && record.were_undisturbed(pair, woke..woke + KEY_WAIT)
+        });
+        was_notified || has_asked_at_start || has_asked_on_waking
     }
 }
