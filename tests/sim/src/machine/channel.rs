@@ -65,11 +65,11 @@ impl Channel {
         self.next_read = None;
     }
 
-    /// Reads all that an ended process has left, and completes its last line.
-    pub(crate) fn read_to_end(&mut self, now: Duration) {
+    /// Reads all that an ended process has left. Its last line counts without a line break, unless a signal has cut it off.
+    pub(crate) fn read_to_end(&mut self, was_killed: bool, now: Duration) {
         self.set_rate(None);
         self.on_ready(now);
-        if self.received.last().is_some_and(|last| *last != b'\n') {
+        if !was_killed && self.received.last().is_some_and(|last| *last != b'\n') {
             self.received.push(b'\n');
         }
     }

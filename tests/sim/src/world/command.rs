@@ -112,8 +112,8 @@ impl World {
             output.status = machine.take_exit(process.pid);
             for (id, lines) in [(process.errors, &mut output.stderr), (process.output, &mut output.stdout)] {
                 let channel = machine.input(id);
-                if output.status.is_some() {
-                    channel.read_to_end(now);
+                if let Some(status) = output.status {
+                    channel.read_to_end(status.code().is_none(), now);
                 }
                 while let Some(line) = channel.take_line() {
                     self.trace.add(now, name, &line);

@@ -94,9 +94,10 @@ impl Oracle<'_> {
     /// Checks that a device has answered all commands, and has got the last message of each other device.
     fn check_progress(&self, reader: usize) -> Verdict {
         let record = self.record;
-        if let Some(id) =
-            record.messages_of(reader).find(|id| record.message(*id).outcome == Outcome::Pending)
-        {
+        // MQTT 3 cannot refuse a message, so a broker outside the room does not answer.
+        let must_answer = self.is_in_room(reader) || !record.plan.devices[reader].is_broker;
+        let pending = record.messages_of(reader).find(|id| record.message(*id).outcome == Outcome::Pending);
+        if must_answer && let Some(id) = pending {
             return self.fail(Promise::Progress, record.end, reader, "has not answered for", &[id]);
         }
         if !self.is_in_room(reader) {
