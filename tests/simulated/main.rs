@@ -1,9 +1,12 @@
 //! The built program in virtual time, on simulated machines. tests/sim/README.md explains the simulation.
 
 mod departures;
+mod holes;
+mod numbered;
 mod queued_messages;
 mod room;
 mod simulation;
+mod wrong_clocks;
 
 use warren_sim::World;
 

@@ -6,11 +6,8 @@
 #[cfg(feature = "mqtt")]
 mod ages;
 mod clients;
-mod clocks;
 mod examples;
 mod gaps;
-#[cfg(feature = "history")]
-mod holes;
 mod lasting;
 #[cfg(feature = "default")]
 mod leaves;
@@ -23,12 +20,10 @@ mod pipe;
 mod presence;
 #[cfg(feature = "private")]
 mod private_rooms;
-mod promise;
 #[cfg(all(feature = "history", feature = "terminal"))]
 mod receipts;
 #[cfg(all(feature = "history", feature = "private"))]
 mod revisions;
-mod skews;
 mod story;
 mod upgrades;
 mod versions;

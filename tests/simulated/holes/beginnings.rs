@@ -1,0 +1,153 @@
+//! A reader begins while its node is cut off, in the middle of a run of which the node has heard nothing.
+
+use std::time::Duration;
+
+use warren_sim::World;
+
+use super::NewReaders;
+use crate::{
+    numbered::{
+        Author,
+        Read::{self, Gap, Line, UnknownGap},
+        gaps, indices, kill, lines, meet,
+    },
+    room::{MEMORY, Member, public_room, seconds},
+    simulate,
+};
+
+/// A history for fewer than [`MANY`] messages.
+const SMALL: &str = "40K";
+const MANY: usize = 40;
+
+/// A history that no message fits.
+const TINY: &str = "1K";
+
+/// The age up to which a fetched message counts as live.
+const YOUNG: Duration = seconds(120);
+
+struct CutOff {
+    ada: Member,
+    bob: Member,
+    author: Author,
+    readers: NewReaders,
+}
+
+impl CutOff {
+    /// Ada publishes so many messages before and after Bob's readers begin. `is_newcomer`: his node starts with them.
+    fn new(world: &mut World, keep_bytes: &str, [before, after]: [usize; 2], is_newcomer: bool) -> Self {
+        let [ada, bob] = public_room(world, [&["--keep-bytes", keep_bytes], MEMORY]);
+        kill(world, &ada);
+        world.cut(ada.machine, bob.machine);
+        ada.start(world);
+        let mut author = Author::new(&ada, 2000);
+        author.publish(world, before);
+        world.run_for(YOUNG + seconds(20));
+        if is_newcomer {
+            kill(world, &bob);
+            bob.start(world);
+        }
+        let readers = NewReaders::start(world, &bob);
+        world.run_for(seconds(1));
+        author.publish(world, after);
+        world.run_for(seconds(20));
+        CutOff { ada, bob, author, readers }
+    }
+
+    /// Returns what the readers get once the members meet.
+    #[track_caller]
+    fn meet(&mut self, world: &mut World) -> Vec<Read> {
+        meet(world, &self.ada, &self.bob);
+        self.readers.finish(world, &self.author)
+    }
+}
+
+#[test]
+fn evicted_messages_are_a_gap_that_only_a_newcomer_cannot_count() {
+    for is_newcomer in [false, true] {
+        simulate(|world| {
+            let read = CutOff::new(world, SMALL, [1, MANY], is_newcomer).meet(world);
+            let first = indices(&read)[0];
+            assert!(first > 1, "{read:?}");
+            let gap = if is_newcomer { UnknownGap } else { Gap(first) };
+            assert_eq!(read, [vec![gap], lines(first..MANY + 1)].concat());
+        });
+    }
+}
+
+#[test]
+fn evicted_messages_are_no_gap_if_a_later_one_is_older_than_the_reader() {
+    for is_newcomer in [false, true] {
+        simulate(|world| {
+            assert_eq!(CutOff::new(world, SMALL, [MANY, 1], is_newcomer).meet(world), [Line(MANY)]);
+        });
+    }
+}
+
+#[test]
+fn a_run_of_which_no_message_is_left_is_one_gap_if_its_author_published_after_the_reader_began() {
+    for after in [0, 1] {
+        simulate(|world| {
+            let mut scene = CutOff::new(world, TINY, [1, after], true);
+            world.run_for(seconds(60));
+            assert_eq!(scene.meet(world), vec![UnknownGap; after]);
+        });
+    }
+}
+
+#[test]
+fn a_live_message_that_overtakes_the_announcement_causes_the_same_gap() {
+    simulate(|world| {
+        let mut scene = CutOff::new(world, TINY, [1, 1], true);
+        world.run_for(seconds(60));
+        world.reconnect(scene.ada.machine, scene.bob.machine);
+        let start = world.now();
+        let ada = scene.ada.machine;
+        world.wait_until("bob has connected", |world| {
+            world.node_events(ada).iter().any(|event| event.time >= start && event.is("peer_connected"))
+        });
+        for _ in 0..50 {
+            scene.author.publish(world, 1);
+            world.run_for(Duration::from_millis(5));
+        }
+        let read = scene.readers.finish(world, &scene.author);
+        assert_eq!(gaps(&read), [UnknownGap]);
+        assert_eq!(read.last(), Some(&Line(51)));
+    });
+}
+
+/// Ada loses her first run with its two messages, and publishes one in the next.
+fn with_lost_run(world: &mut World, is_newcomer: bool, has_crashed: bool) -> CutOff {
+    let mut scene = CutOff::new(world, SMALL, [1, 1], is_newcomer);
+    if has_crashed {
+        kill(world, &scene.ada);
+    } else {
+        world.stop(scene.ada.machine);
+    }
+    scene.ada.start(world);
+    scene.author.publish(world, 1);
+    world.run_for(YOUNG + seconds(20));
+    scene
+}
+
+#[test]
+fn a_run_that_its_author_has_lost_is_a_gap() {
+    for (is_newcomer, has_crashed) in [(false, false), (false, true), (true, false), (true, true)] {
+        simulate(|world| {
+            let gap = if is_newcomer || has_crashed { UnknownGap } else { Gap(2) };
+            let read = with_lost_run(world, is_newcomer, has_crashed).meet(world);
+            assert_eq!(read, [gap, Line(2)], "newcomer: {is_newcomer}, crashed: {has_crashed}");
+        });
+    }
+}
+
+#[test]
+fn a_lost_run_is_no_gap_if_it_had_ended_before_the_reader_began() {
+    for is_newcomer in [false, true] {
+        simulate(|world| {
+            let mut scene = with_lost_run(world, is_newcomer, false);
+            scene.readers.present.disconnect(world);
+            scene.readers = NewReaders::start(world, &scene.bob);
+            assert_eq!(scene.meet(world), [], "newcomer: {is_newcomer}");
+        });
+    }
+}
