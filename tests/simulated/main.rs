@@ -1,11 +1,20 @@
 //! The built program in virtual time, on simulated machines. tests/sim/README.md explains the simulation.
 
+mod counter;
 mod departures;
 mod holes;
+mod message_expiry;
 mod numbered;
+mod presence;
 mod queued_messages;
+mod readers;
+mod restarts;
+mod retained_versions;
 mod room;
 mod simulation;
+mod slow_members;
+mod topology;
+mod upgrades;
 mod wrong_clocks;
 
 use warren_sim::World;

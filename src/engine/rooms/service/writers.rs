@@ -175,17 +175,6 @@ impl Writers {
         let inquiries = self.rooms.values().filter_map(|writer| writer.inquiry.as_ref());
         inquiries.filter(|one| !one.awaited.is_empty()).map(|one| one.until).min()
     }
-
-    /// Has a peer answer what it was asked, without a stream. Returns whether it was asked anything.
-    #[cfg(test)]
-    pub(super) fn answer_for(&mut self, peer: PeerId, version: &dyn Fn(u64) -> Version) -> bool {
-        let inquiry = self.rooms.values().find_map(|writer| writer.inquiry.as_ref());
-        let Some(&Inquiry { subject, .. }) = inquiry.filter(|one| one.awaited.contains(&peer)) else {
-            return false;
-        };
-        *self.inquiries.step.get_mut() = Some(Step::Answered(peer, subject, Ok(version(subject))));
-        true
-    }
 }
 
 impl Writer {

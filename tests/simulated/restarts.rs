@@ -1,0 +1,237 @@
+//! What outlasts a restart: the record of how a run has ended, and with a disk all acknowledged messages.
+
+use std::time::Duration;
+
+use serde_json::json;
+use warren_sim::{Follower, World};
+
+use crate::{
+    counter::{Counter, numbers_read},
+    room::{Member, ROOM, seconds},
+    simulate,
+    topology::{link_down, link_up, linked_room},
+};
+
+/// The memory holds about 30 of the sensor's messages.
+const MEMORY: &[&str] = &["--no-remember", "--keep-bytes", "64K"];
+const DISK: &[&str] = &["--history", "history", "--keep-bytes", "64K"];
+
+const DAY: Duration = seconds(24 * 3600);
+
+/// A sensor that sends numbered messages, and a collector that follows them.
+struct Site {
+    sensor: Member,
+    collector: Member,
+    counter: Counter,
+    follower: Follower,
+}
+
+impl Site {
+    /// Starts both nodes, and lets the sensor deliver two messages.
+    fn connected(world: &mut World, options: &[&str]) -> Self {
+        let mut members = linked_room(world, &[options; 2], &[[0, 1]], false);
+        let collector = members.remove(1);
+        let sensor = members.remove(0);
+        let mut site = Site {
+            counter: Counter::new(&sensor, 2000),
+            follower: collector.follow(world),
+            sensor,
+            collector,
+        };
+        world.run_for(seconds(10));
+        site.send(world, 2);
+        site
+    }
+
+    /// Like [`Site::connected`], but then cuts the link.
+    fn apart(world: &mut World, options: &[&str]) -> Self {
+        let site = Site::connected(world, options);
+        link_down(world, &site.sensor, &site.collector);
+        site
+    }
+
+    fn send(&mut self, world: &mut World, count: usize) {
+        self.counter.send(world, count);
+        world.run_for(seconds(1) / 2);
+    }
+
+    /// Restores the link, and returns the numbers of all messages and the sizes of all gaps that the follower then has.
+    fn reunite(&mut self, world: &mut World) -> (Vec<usize>, Vec<u64>) {
+        if !self.follower.is_following(world) {
+            self.follower.resume(world);
+        }
+        link_up(world, &self.sensor, &self.collector);
+        // This is twice the time for which a node waits before it reports a gap.
+        world.run_for(seconds(40));
+        let gaps = self.follower.gaps(world).into_iter().map(|gap| gap["count"].as_u64().expect("a count"));
+        (numbers_read(world, &self.follower), gaps.collect())
+    }
+
+    /// Returns a figure of the sensor's history from its status.
+    fn sensor_history(&self, world: &mut World, field: &str) -> u64 {
+        let status = world.ok(self.sensor.machine, json!({"cmd": "status"}));
+        status["histories"][0][field].as_u64().expect("the status has the figure")
+    }
+}
+
+fn restart(world: &mut World, member: &Member) {
+    world.stop(member.machine);
+    member.start(world);
+}
+
+fn crash(world: &mut World, member: &Member) {
+    world.cut_power(member.machine);
+    member.start(world);
+}
+
+/// Shuts a machine down, and boots it with a clock that is so far ahead.
+fn reboot_with_clock_ahead(world: &mut World, member: &Member, ahead: Duration) {
+    world.stop(member.machine);
+    world.sync_disk(member.machine);
+    world.cut_power(member.machine);
+    world.set_wall_clock(member.machine, world.true_time() + ahead);
+    member.start(world);
+}
+
+#[test]
+fn messages_lost_in_a_stop_are_reported_exactly_and_those_of_a_crash_as_unknown() {
+    simulate(|world| {
+        let mut site = Site::apart(world, MEMORY);
+        for count in [20, 5] {
+            site.send(world, count);
+            restart(world, &site.sensor);
+        }
+        site.send(world, 3);
+        crash(world, &site.sensor);
+        site.send(world, 1);
+        assert_eq!(site.reunite(world), (vec![0, 1, 30], vec![20, 5, 0]));
+        restart(world, &site.collector);
+        assert_eq!(site.reunite(world), (vec![0, 1, 30], vec![20, 5, 0]), "no gap is reported twice");
+    });
+}
+
+#[test]
+fn messages_count_as_queued_until_a_member_has_fetched_them() {
+    simulate(|world| {
+        let mut site = Site::apart(world, MEMORY);
+        site.send(world, 7);
+        assert_eq!(site.sensor_history(world, "queued"), 7);
+        assert_eq!(site.reunite(world), (Vec::from_iter(0..9), vec![]));
+        assert_eq!(site.sensor_history(world, "queued"), 0);
+    });
+}
+
+#[test]
+fn a_disk_holds_more_than_the_memory_through_power_cuts_at_both_ends() {
+    simulate(|world| {
+        let mut site = Site::apart(world, DISK);
+        for _ in 0..2 {
+            site.send(world, 300);
+            crash(world, &site.sensor);
+            crash(world, &site.collector);
+        }
+        assert_eq!(site.sensor_history(world, "queued"), 600);
+        site.follower.resume(world);
+        world.set_read_rate(site.follower.client().expect("it is connected"), Some(100_000));
+        assert_eq!(site.reunite(world), (Vec::from_iter(0..602), vec![]));
+    });
+}
+
+#[test]
+fn a_member_that_returns_after_more_than_its_keep_gets_what_another_has_kept() {
+    simulate(|world| {
+        let mut site = Site::apart(world, DISK);
+        site.send(world, 3);
+        for member in [&site.sensor, &site.collector] {
+            reboot_with_clock_ahead(world, member, 5 * DAY);
+        }
+        assert_eq!(site.reunite(world), (Vec::from_iter(0..5), vec![]));
+    });
+}
+
+#[test]
+fn the_time_between_two_starts_expires_messages_only_if_another_clock_confirms_it() {
+    for (is_confirmed, kept) in [(false, 2), (true, 0)] {
+        simulate(|world| {
+            let mut site = Site::apart(world, DISK);
+            reboot_with_clock_ahead(world, &site.sensor, 5 * DAY);
+            if is_confirmed {
+                reboot_with_clock_ahead(world, &site.collector, 5 * DAY);
+            }
+            site.reunite(world);
+            // A node expires messages soon after its start, and then every ten minutes.
+            if site.sensor_history(world, "messages") > 0 {
+                world.run_for(seconds(600));
+            }
+            assert_eq!(site.sensor_history(world, "messages"), kept);
+        });
+    }
+}
+
+#[test]
+fn runs_that_a_cursor_has_forgotten_are_no_gaps() {
+    simulate(|world| {
+        let mut site = Site::connected(world, MEMORY);
+        for _ in 0..12 {
+            restart(world, &site.sensor);
+            world.run_for(seconds(3));
+            site.send(world, 1);
+        }
+        site.follower = site.collector.follow(world);
+        assert_eq!(site.reunite(world), (Vec::from_iter(0..14), vec![]));
+    });
+}
+
+#[test]
+fn a_client_that_keeps_only_an_authors_last_position_gets_no_message_twice_and_no_gap() {
+    for resumes_before_restart in [false, true] {
+        simulate(|world| {
+            let mut site = Site::connected(world, MEMORY);
+            site.follower.resume(world);
+            let answered = site.follower.cursor(world).expect("the answer has a cursor");
+            for _ in 0..3 {
+                site.send(world, 2);
+                restart(world, &site.sensor);
+                world.run_for(seconds(10));
+            }
+            assert_eq!(numbers_read(world, &site.follower), Vec::from_iter(0..8));
+            assert!(site.follower.gaps(world).is_empty());
+            let last = site.follower.events(world).last().expect("it has read messages");
+            let cursor = format!("{answered} {}", last.text("position"));
+            site.follower.disconnect(world);
+            site.follower = Follower::new(site.collector.machine, json!({"room": ROOM, "cursor": cursor}));
+            if resumes_before_restart {
+                site.follower.resume(world);
+                world.run_for(seconds(1));
+            }
+            restart(world, &site.collector);
+            site.follower.resume(world);
+            site.send(world, 1);
+            assert_eq!(site.reunite(world), (vec![8], vec![]));
+        });
+    }
+}
+
+#[test]
+fn messages_of_a_clock_that_was_years_ahead_come_before_the_later_ones() {
+    simulate(|world| {
+        let mut site = Site::apart(world, MEMORY);
+        reboot_with_clock_ahead(world, &site.sensor, 3 * 365 * DAY);
+        site.send(world, 3);
+        world.set_wall_clock(site.sensor.machine, world.true_time());
+        site.send(world, 3);
+        assert_eq!(site.reunite(world), (Vec::from_iter(0..8), vec![]));
+    });
+}
+
+#[test]
+fn a_crash_is_reported_once_however_often_the_reader_loses_power() {
+    simulate(|world| {
+        let mut site = Site::apart(world, MEMORY);
+        crash(world, &site.sensor);
+        for _ in 0..3 {
+            assert_eq!(site.reunite(world), (vec![0, 1], vec![0]));
+            crash(world, &site.collector);
+        }
+    });
+}
