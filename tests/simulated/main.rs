@@ -1,16 +1,23 @@
 //! The built program in virtual time, on simulated machines. tests/sim/README.md explains the simulation.
 
 mod counter;
+mod courier;
 mod departures;
+mod edits;
+mod ephemeral_members;
 mod holes;
+mod late_messages;
+mod leaves;
 mod message_expiry;
 mod numbered;
 mod presence;
 mod queued_messages;
 mod readers;
+mod receipts;
 mod restarts;
 mod retained_versions;
 mod room;
+mod separated_owners;
 mod simulation;
 mod slow_members;
 mod topology;

@@ -64,12 +64,6 @@ impl StrayEdits {
         }
     }
 
-    /// Acts as if the disk never answered.
-    #[cfg(test)]
-    pub(super) fn stall(&mut self) {
-        self.is_asking = true;
-    }
-
     fn has_work(&self) -> bool {
         !self.is_asking && (self.search.is_some() || !self.due.is_empty() || !self.deletions.is_empty())
     }

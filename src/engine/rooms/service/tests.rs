@@ -5,17 +5,9 @@
 
 mod clients;
 mod gaps;
-#[cfg(feature = "default")]
-mod leaves;
 mod network;
 mod node;
 mod oracle;
 mod parts;
 mod pipe;
-#[cfg(feature = "private")]
-mod private_rooms;
-#[cfg(all(feature = "history", feature = "terminal"))]
-mod receipts;
-#[cfg(all(feature = "history", feature = "private"))]
-mod revisions;
 mod story;

@@ -1,6 +1,0 @@
-//! The tests that need private rooms.
-
-mod ephemeral;
-mod forks;
-
-use super::network;
