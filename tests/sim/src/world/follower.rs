@@ -1,5 +1,7 @@
 //! A reader with a cursor, as docs/reference/json.md describes it.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::{ClientId, Event, MachineId, Request, World};
@@ -59,6 +61,12 @@ impl Follower {
         self.connections.last().is_some_and(|(client, request)| {
             world.is_connected(*client) && world.answer(*request).is_none_or(|answer| answer.is("ok"))
         })
+    }
+
+    /// Returns when the node has first accepted the follower.
+    pub fn began(&self, world: &World) -> Option<Duration> {
+        let mut answers = self.connections.iter().filter_map(|(_, request)| world.answer(*request));
+        answers.find(|answer| answer.is("ok")).map(|answer| answer.time)
     }
 
     /// Returns the messages and gaps of all connections, in the order in which they were read.

@@ -89,6 +89,9 @@ impl Device {
             // It fails before the first start.
             let _ = fs::remove_dir_all(world.directory(self.machine).join("state"));
         }
+        if self.plan.reads_anew {
+            self.follower = Follower::new(self.machine, json!({"room": ROOM, "late": self.plan.reads_late}));
+        }
         world.launch(self.machine, &self.options.iter().map(String::as_str).collect::<Vec<_>>());
         self.record.runs.push(Run { started: world.now(), peer_id: None, end: None });
     }
@@ -249,6 +252,7 @@ impl Device {
         let mqtt_messages = self.mqtt_subscribers.iter().flat_map(|(client, _)| world.mqtt_messages(*client));
         DeviceRecord {
             events: self.follower.events(world).cloned().collect(),
+            reading_since: self.follower.began(world),
             mqtt_messages: mqtt_messages.map(|(_, message)| message.clone()).collect(),
             ..self.record.clone()
         }

@@ -52,6 +52,8 @@ pub(crate) struct Device {
     pub(crate) is_broker: bool,
     /// Whether its reader asks for the messages of gaps that arrive later.
     pub(crate) reads_late: bool,
+    /// Whether a new reader begins at each start of its node, and wants no earlier messages. Otherwise one reader goes on.
+    pub(crate) reads_anew: bool,
     /// Whether it publishes with `queue`, which needs no receiver.
     pub(crate) queues: bool,
     pub(crate) joins_at: Duration,
@@ -193,6 +195,7 @@ impl Plan {
             has_small_history: has_small_histories && storage == Storage::Memory,
             is_broker: role == Role::Member && storage == Storage::Synced && rng.u8(..5) == 0,
             reads_late: rng.bool(),
+            reads_anew: role != Role::Leaf && index >= 2 && storage == Storage::Memory && rng.bool(),
             queues: role == Role::Leaf || rng.u8(..4) > 0,
             joins_at: if joins_late { time_in(FAULT_TIMES, rng) } else { Duration::ZERO },
         }
@@ -327,6 +330,7 @@ impl fmt::Display for Plan {
                 (device.has_small_history, "small history"),
                 (device.is_broker, "MQTT broker"),
                 (device.reads_late, "reads late messages"),
+                (device.reads_anew, "reads anew at each start"),
                 (device.queues, "queues"),
             ];
             let Device { name, role, storage, joins_at, .. } = device;

@@ -26,6 +26,8 @@ pub(crate) struct DeviceRecord {
     pub(crate) probe: Option<usize>,
     /// The messages and gaps that its reader with a cursor has got.
     pub(crate) events: Vec<Event>,
+    /// When the node has accepted that reader.
+    pub(crate) reading_since: Option<Duration>,
     /// A time by which its persistent MQTT session had subscribed.
     pub(crate) mqtt_subscribed: Option<Duration>,
     pub(crate) mqtt_messages: Vec<MqttMessage>,

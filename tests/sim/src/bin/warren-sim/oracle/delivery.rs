@@ -279,8 +279,11 @@ impl<'a> Oracle<'a> {
     fn is_owed(&self, id: MessageId, reader: usize) -> bool {
         let record = self.record;
         let message = record.message(id);
-        // A reader may have begun with its first delivery. A retained message may be replaced before it is fetched.
-        let has_begun = self.deliveries[reader].first().is_some_and(|first| first.event.time <= message.time);
+        // Until its first delivery, a reader may not be told of messages that nobody has kept.
+        let is_reading = record.devices[reader].reading_since.is_some_and(|since| since < message.time);
+        let has_read = self.deliveries[reader].first().is_some_and(|first| first.event.time <= message.time);
+        let has_begun = has_read || (is_reading && self.is_kept(id));
+        // A retained message may be replaced before it is fetched.
         if message.outcome != Outcome::Accepted || message.is_retained || !has_begun {
             return false;
         }

@@ -58,7 +58,8 @@ impl Oracle<'_> {
         let has_asked_at_start = sender == id.author
             && started > removal.end
             && record.were_undisturbed(pair, started..started + KEY_WAIT);
-        let mut faults = record.plan.faults.iter().filter(|fault| fault.device == id.author && sender == id.author);
+        let mut faults =
+            record.plan.faults.iter().filter(|fault| fault.device == id.author && sender == id.author);
         let has_asked_on_waking = faults.any(|fault| {
             let woke = fault.time.end;
             fault.kind == FaultKind::Suspend
