@@ -20,6 +20,7 @@ mod room;
 mod separated_owners;
 mod simulation;
 mod slow_members;
+mod suspension;
 mod topology;
 mod upgrades;
 mod wrong_clocks;

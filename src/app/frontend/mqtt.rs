@@ -172,7 +172,10 @@ impl Future for Server {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let server = self.get_mut();
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        server.broker.begin(Uptime(0).after(server.started.elapsed()), wall.as_millis() as u64);
+        let now = Uptime(0).after(server.started.elapsed());
+        let wall_ms = wall.as_millis() as u64;
+        server.broker.notice_suspension(now, wall_ms, boot::BootTime::now);
+        server.broker.begin(now, wall_ms);
         server.broker.bodies.waker.clone_from(cx.waker());
         if let Some(usage) = memory::usage(Instant::now()) {
             server.broker.on_memory(&usage);

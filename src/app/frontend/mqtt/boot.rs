@@ -13,6 +13,8 @@ pub(super) struct BootTime {
 }
 
 impl BootTime {
+    pub(super) const RESOLUTION: Duration = Duration::from_secs(1);
+
     pub(super) fn now() -> Self {
         let number =
             |path, radix| u32::from_str_radix(files::system_text(path).split(['-', '.']).next()?, radix).ok();

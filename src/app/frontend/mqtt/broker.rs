@@ -83,6 +83,8 @@ pub(super) struct Broker {
     pub(super) wall_ms: u64,
     /// When the server started.
     pub(super) began: BootTime,
+    /// For how long the machine has been suspended since then. `now` does not count that time, but the ages of messages do.
+    suspended: Duration,
     /// No warning is logged before.
     quiet: Uptime,
     system: System,
@@ -144,6 +146,7 @@ impl Broker {
             now: Uptime(0),
             wall_ms: 0,
             began: BootTime::default(),
+            suspended: Duration::ZERO,
             quiet: Uptime(0),
             system: System::default(),
             has_gap: false,
@@ -155,11 +158,30 @@ impl Broker {
 
     /// A new broker with the users, the node and the time of this one.
     pub(super) fn successor(&self, retained_bytes: usize, series: u32) -> Self {
-        let Broker { now, wall_ms, began, local, .. } = *self;
+        let Broker { now, wall_ms, began, suspended, local, .. } = *self;
         let new = Broker::new(self.users.known.clone(), retained_bytes, series);
-        let mut new = Broker { now, wall_ms, began, local, bodies: self.bodies.clone(), ..new };
+        let mut new = Broker { now, wall_ms, began, suspended, local, bodies: self.bodies.clone(), ..new };
         new.users.acl.clone_from(&self.users.acl);
         new
+    }
+
+    /// Measures the suspensions of the machine if the wall clock has jumped ahead since the last turn, as it does in one.
+    pub(super) fn notice_suspension(
+        &mut self,
+        now: Uptime,
+        wall_ms: u64,
+        boot_time: impl FnOnce() -> BootTime,
+    ) {
+        let expected_ms = self.wall_ms + now.after(BootTime::RESOLUTION).0.saturating_sub(self.now.0);
+        if wall_ms > expected_ms {
+            let unexplained = boot_time().since(self.began.at(now));
+            self.suspended = self.suspended.max(unexplained.saturating_sub(BootTime::RESOLUTION));
+        }
+    }
+
+    /// Returns the time since the server started, including suspensions.
+    fn elapsed(&self) -> Uptime {
+        self.now.after(self.suspended)
     }
 
     /// Begins a turn, and does what is due.
@@ -484,7 +506,7 @@ impl Broker {
             }
             // Sessions that are not restored get retained values from the mirror.
             let (has_gap, now, is_missed) =
-                (self.has_gap, self.now, arrival == Provenance::Missed && rank == u64::MAX);
+                (self.has_gap, self.elapsed(), arrival == Provenance::Missed && rank == u64::MAX);
             let has_waited = |session: &Session| {
                 is_missed && session.subscribed.is_some_and(|since| since.after(age) <= now)
             };

@@ -51,7 +51,7 @@ pub(super) struct Session {
     pub(super) queue: Queue,
     /// It has outlasted a restart, and gets what was said since the stop.
     pub(super) is_restored: bool,
-    /// When its client first subscribed, if that was since the node's start.
+    /// When its client first subscribed, if that was since the node's start. This time includes suspensions of the machine.
     pub(super) subscribed: Option<Uptime>,
     pub(super) saved: changes::Saved,
 }

@@ -164,8 +164,9 @@ impl Broker {
         if new.is_of_figures() {
             self.update_figures();
         }
+        let elapsed = self.elapsed();
         let session = &mut self.sessions[slot];
-        session.subscribed.get_or_insert(self.now);
+        session.subscribed.get_or_insert(elapsed);
         session.saved.on_filter(new.filter.as_str());
         let is_new = !session.subscriptions.set(new.filter.as_str(), Some(new.clone()));
         if is_new
