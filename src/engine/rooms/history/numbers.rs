@@ -108,6 +108,18 @@ pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
     runs
 }
 
+/// Decodes the runs of one author from a neighbour's list, with only the lines that the neighbour has surely received.
+pub(crate) fn decode_receipts(bytes: &[u8], author: Author, now: Steady) -> Vec<Offered> {
+    let mut runs = decode_runs(bytes, now);
+    runs.retain(|run| run.id.0 == author);
+    // A member with 0.4 may list lines that it has given up as if they had arrived, so doubtful spans are no receipt.
+    for run in &mut runs {
+        run.had.doubt_if_full();
+        run.had.remove_doubtful();
+    }
+    runs
+}
+
 /// What to ask for. Runs share the `budget` as authors share a history: those that have most give their latest lines.
 pub(crate) fn wants<'a>(
     runs: &[Offered],

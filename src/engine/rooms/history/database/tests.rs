@@ -7,6 +7,7 @@ mod files;
 mod imports;
 mod model;
 mod rebuilds;
+mod versions;
 
 use std::{cell::Cell, fs, path::PathBuf, time::Duration};
 

@@ -3,9 +3,12 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::*;
-use crate::engine::rooms::{
-    history::window::{Terms, Window},
-    limits::CLOCK_RESERVE,
+use crate::{
+    base::model::cursor::Place,
+    engine::rooms::{
+        history::window::{Terms, Window},
+        limits::CLOCK_RESERVE,
+    },
 };
 
 const NOON: u64 = 1_800_000_000_000;
@@ -360,5 +363,30 @@ proptest! {
         let (of_small, of_large) = (swept(&small, terms).0, swept(&large, terms).0);
         prop_assert!(of_small.len() > 500);
         prop_assert_eq!(of_small, of_large);
+    }
+}
+
+#[test]
+fn only_the_author_replaces_a_line() {
+    let [author, other] = [(); 2].map(|()| PeerId::random());
+    let version = |author: &PeerId, n: usize, revision: u8| Entry {
+        place: Place { run: 1, number: 0 },
+        revision,
+        ..Entry::new(Key::new(author, at(0), id(n)), Some([0; 10].into()))
+    };
+    let has_original = |history: &History| {
+        history.entries(&room(), Timestamp::default()).any(|entry| entry.id == id(0) && entry.data.is_some())
+    };
+    let mut versions = [version(&author, 0, 0), version(&other, 1, 1)];
+    for _ in 0..2 {
+        let mut history = History::new(KEEP);
+        for entry in &versions {
+            history.replace(&room(), entry.clone());
+            history.put(&room(), entry.clone());
+        }
+        assert!(has_original(&history));
+        history.replace(&room(), version(&author, 2, 1));
+        assert!(!has_original(&history));
+        versions.reverse();
     }
 }

@@ -75,3 +75,14 @@ fn any_numbers_from_a_neighbour_give_sorted_wants_within_their_bounds() {
         }
     }
 }
+
+#[test]
+fn holes_that_a_list_has_closed_are_no_receipts() {
+    let even = Vec::from_iter((0..61).step_by(2).map(|number| (number, number + 1)));
+    let run = Run { had: spans(&even), ..Run::new(libp2p::PeerId::random(), RUN, 0) };
+    let author = run.id().0;
+    // 0.4 gives the author the same list as any other peer.
+    let list = encode_runs(&Found { runs: vec![run], ..Found::default() }, Checkpoint::default(), 0, 0);
+    let confirmed = Vec::from_iter(decode_receipts(&list, author, 0)[0].had.iter().flat_map(Span::numbers));
+    assert_eq!(confirmed, Vec::from_iter((32..61).step_by(2)));
+}

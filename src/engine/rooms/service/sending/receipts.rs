@@ -70,13 +70,7 @@ impl Sending {
         let (own, steady) = (author_of(&shared.membership.local()), shared.clocks.steady());
         let outbox = self.outbox.get_mut().filter(|outbox| !outbox.trays.is_empty())?;
         shared.membership.joined().get(room).filter(|state| !state.senders.contains(peer))?;
-        let mut runs = numbers::decode_runs(runs, steady);
-        runs.retain(|run| run.id.0 == own);
-        // A member with 0.4 may list lines that it has given up as if they had arrived, so doubtful spans are no receipt.
-        for run in &mut runs {
-            run.had.doubt_if_full();
-            run.had.remove_doubtful();
-        }
+        let runs = numbers::decode_receipts(runs, own, steady);
         review(outbox, room, shared.membership.faces(), &|sent, _| {
             let span = Span { first: sent.place, lines: 1 };
             let is_listed = runs.iter().any(|run| run.id.1 == sent.place.run && run.had.missing(span) == 0);
