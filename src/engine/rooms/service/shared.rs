@@ -1,6 +1,9 @@
 //! The state that intake, recovery, sending and the readers all borrow from `Rooms`, and the few operations that touch several
 //! of its parts.
 
+#[cfg(test)]
+mod tests;
+
 use std::time::Instant;
 
 use libp2p::PeerId;

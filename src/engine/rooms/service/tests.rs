@@ -8,6 +8,5 @@ mod gaps;
 mod network;
 mod node;
 mod oracle;
-mod parts;
 mod pipe;
 mod story;
