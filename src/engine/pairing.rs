@@ -174,9 +174,9 @@ impl Pairing {
         Some(open)
     }
 
-    /// The other end of a pairing is going to use its invitation.
-    pub(crate) fn on_invited(&mut self, number: u32) {
-        self.open.iter_mut().filter(|open| open.number == number).for_each(|open| open.unused = None);
+    /// The other end of a pairing is going to use its invitation. Returns the ID of that invitation.
+    pub(crate) fn on_invited(&mut self, number: u32) -> Option<InvitationId> {
+        self.open.iter_mut().find(|open| open.number == number)?.unused.take()
     }
 
     fn offer(&mut self) {

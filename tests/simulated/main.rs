@@ -10,6 +10,7 @@ mod late_messages;
 mod leaves;
 mod message_expiry;
 mod numbered;
+mod paired_router;
 mod presence;
 mod queued_messages;
 mod readers;

@@ -262,8 +262,11 @@ impl Node {
         }
         if let Some(room) = &wish.room {
             self.rooms.on_guest_paired(room, *peer);
-            if !self.rooms.membership().private().get(room).is_some_and(|access| access.lists(peer)) {
-                self.pairing.with(|pairing| pairing.on_invited(outcome.number));
+            if !self.rooms.membership().private().get(room).is_some_and(|access| access.lists(peer))
+                && let Some(id) =
+                    self.pairing.get_mut().and_then(|pairing| pairing.on_invited(outcome.number))
+            {
+                self.rooms.edit_rosters().secure_paired_invitation(room, id);
             }
 
             outcome.message += &format!("\n{name} is admitted to the private room {room}");

@@ -104,16 +104,31 @@ impl Access {
     /// A notice in which invitations that are dated in the future expire as if they were made at `time`. `None`: there are none,
     /// or this node is no owner.
     pub(in crate::engine::rooms::private) fn shorten_invitations(&self, time: Timestamp) -> Option<Vec<u8>> {
-        let keys = self.member().filter(|keys| keys.hold.is_none())?;
-        let owner = keys.owner.as_ref()?;
         let end = |invited: &Invited, made| {
             seconds(made).saturating_add(Lifetime::new(invited.lifetime.into()).unwrap_or_default().seconds())
         };
         let is_far = |invited: &Invited| invited.expires > end(invited, time.ahead(CLOCK_AHEAD));
-        keys.state.open_invitations().find(|invited| is_far(invited))?;
+        self.move_expiries(time, &|invited| is_far(invited).then(|| end(invited, time)))
+    }
+
+    /// Returns a notice in which an open invitation has the latest possible end, until [`Self::shorten_invitations`] dates it
+    /// by a confirmed clock. Returns `None` if the invitation is closed, or this node is no owner.
+    pub(in crate::engine::rooms::private) fn prolong_invitation(
+        &self,
+        id: InvitationId,
+        time: Timestamp,
+    ) -> Option<Vec<u8>> {
+        self.move_expiries(time, &|invited| (invited.number() == id.0).then_some(u32::MAX))
+    }
+
+    /// Returns a notice that only gives invitations new ends, unless none of them is open.
+    fn move_expiries(&self, time: Timestamp, new_end: &dyn Fn(&Invited) -> Option<u32>) -> Option<Vec<u8>> {
+        let keys = self.member().filter(|keys| keys.hold.is_none())?;
+        let owner = keys.owner.as_ref()?;
+        keys.state.open_invitations().find_map(new_end)?;
         let mut state = keys.state.clone();
-        for invited in state.invitations.iter_mut().filter(|invited| is_far(invited)) {
-            invited.expires = end(invited, time);
+        for invited in &mut state.invitations {
+            invited.expires = new_end(invited).unwrap_or(invited.expires);
         }
         let (epoch, time) = (self.revision.epoch, self.after_revision(time));
         Draft { room: &self.id, epoch, time, secret: keys.ring.present().secret(), owner, state }.issue().ok()

@@ -7,7 +7,11 @@ use super::{PrivateEvent, PrivateRooms};
 use crate::{
     base::{
         features, logs,
-        model::{Role, Room, Secret, Timestamp, invitation::terms::Terms, roster_name::RosterName},
+        model::{
+            Role, Room, Secret, Timestamp,
+            invitation::terms::{InvitationId, Terms},
+            roster_name::RosterName,
+        },
     },
     engine::{
         api::{Refusal, roster::Device},
@@ -122,6 +126,15 @@ impl PrivateRooms {
             {
                 self.on_update(&name, event, None);
             }
+        }
+    }
+
+    /// Keeps an invitation open until it is used, or until [`Self::shorten_invitations`] gives it a proper end.
+    pub(crate) fn prolong_invitation(&mut self, name: &Room, id: InvitationId, time: Timestamp) {
+        if let Some(notice) = self.get(name).and_then(|access| access.prolong_invitation(id, time))
+            && let Some(event) = self.update(name, News { notice: &notice, ..News::default() })
+        {
+            self.on_update(name, event, None);
         }
     }
 

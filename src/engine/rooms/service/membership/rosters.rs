@@ -240,6 +240,14 @@ impl RosterEditor<'_> {
         })
     }
 
+    /// Keeps the invitation that a pairing has delivered from expiring by a wrong clock of this node. Both ends disregard its
+    /// date only briefly and in memory, so a power cut before the guest is listed would otherwise lock the guest out.
+    pub(crate) fn secure_paired_invitation(&mut self, name: &Room, id: InvitationId) {
+        if self.clocks.hybrid().fault().is_some() {
+            self.membership.privacy.keys.prolong_invitation(name, id, self.clocks.tick());
+        }
+    }
+
     pub(crate) fn make_recovery_code(&mut self, room: &Room) -> Result<RecoveryCode, Refusal> {
         self.membership.roster(room, self.clocks)?;
         self.membership.privacy.keys.make_code(room, self.clocks.tick())
