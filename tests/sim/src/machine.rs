@@ -80,6 +80,8 @@ enum Power {
 
 pub(crate) struct Machine {
     pub(crate) host: HostId,
+    /// Whether its processes are told that no other machine is in their local network.
+    pub(crate) is_remote: bool,
     pub(crate) clock: Clock,
     pub(crate) disk: Disk,
     clock_file: PathBuf,
@@ -109,6 +111,7 @@ impl Machine {
         let clock_file = directory.with_extension("clock");
         Machine {
             host,
+            is_remote: false,
             clock: Clock::create(&clock_file, now, &mut rng),
             disk: Disk::new(directory.into()),
             clock_file,

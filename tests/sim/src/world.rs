@@ -8,6 +8,7 @@ mod follower;
 mod history;
 mod mqtt;
 mod node;
+mod stream;
 mod trace;
 
 use std::{
@@ -84,6 +85,14 @@ impl World {
     pub fn add_machine(&mut self, name: &str) -> MachineId {
         self.nodes.push(Node::new(name, &self.program));
         MachineId(self.kernel.add_machine(name))
+    }
+
+    /// Adds a machine like [`World::add_machine`], but alone in its local network. Its node does not trust the others as
+    /// neighbours, and so judges the paths to them. It dials their private addresses only if the test names them.
+    pub fn add_remote_machine(&mut self, name: &str) -> MachineId {
+        let machine = self.add_machine(name);
+        self.kernel.machines[machine.0].is_remote = true;
+        machine
     }
 
     pub fn name(&self, machine: MachineId) -> &str {

@@ -10,6 +10,12 @@ const LEAST_DELAY: Duration = Duration::from_millis(1);
 /// The time for which the bytes in a link's buffer keep it busy, as in a home router.
 const BUFFER_TIME: Duration = Duration::from_millis(200);
 
+/// The largest datagram that passes between two machines, as on Ethernet.
+const ETHERNET_DATAGRAM_BYTES: usize = 1472;
+
+/// The burst that a throttle lets pass, as the time for which its rate has to be saved up. That of nftables is the same.
+const THROTTLE_BURST: Duration = Duration::from_secs(1);
+
 /// The properties of one direction of the path between two machines. A test may change them at any time.
 #[derive(Clone, Copy, Debug)]
 pub struct Link {
@@ -21,6 +27,10 @@ pub struct Link {
     pub is_cut: bool,
     /// Whether UDP packets are lost, as behind some firewalls.
     pub blocks_udp: bool,
+    /// UDP beyond this rate is lost, as at a provider that throttles it.
+    pub udp_bytes_per_second: Option<usize>,
+    /// Datagrams with a larger payload are lost, without a notice to either end.
+    pub largest_datagram: usize,
 }
 
 impl Default for Link {
@@ -31,6 +41,8 @@ impl Default for Link {
             bytes_per_second: 10_000_000,
             is_cut: false,
             blocks_udp: false,
+            udp_bytes_per_second: None,
+            largest_datagram: ETHERNET_DATAGRAM_BYTES,
         }
     }
 }
@@ -42,6 +54,8 @@ pub(super) struct Wire {
     /// When the last packet has been put on the wire.
     busy_until: Duration,
     last_arrival: Duration,
+    /// When the token bucket of the UDP throttle is full again.
+    throttle_full_at: Duration,
     rng: Rng,
 }
 
@@ -52,8 +66,16 @@ impl Wire {
             link.delay = Duration::from_micros(50);
             link.jitter = Duration::ZERO;
             link.bytes_per_second = 1_000_000_000;
+            link.largest_datagram = usize::MAX;
         }
-        Wire { link, is_loopback, busy_until: Duration::ZERO, last_arrival: Duration::ZERO, rng }
+        Wire {
+            link,
+            is_loopback,
+            busy_until: Duration::ZERO,
+            last_arrival: Duration::ZERO,
+            throttle_full_at: Duration::ZERO,
+            rng,
+        }
     }
 
     /// Sends a packet after all earlier ones, and returns when it arrives.
@@ -66,8 +88,22 @@ impl Wire {
         self.last_arrival
     }
 
+    /// Returns whether a datagram passes, and counts it against the throttle if so.
+    pub(super) fn admits_datagram(&mut self, bytes: usize, now: Duration) -> bool {
+        if self.link.blocks_udp || bytes > self.link.largest_datagram || self.is_congested(now) {
+            return false;
+        }
+        let Some(rate) = self.link.udp_bytes_per_second else { return true };
+        let full_at = self.throttle_full_at.max(now) + Duration::from_secs_f64(bytes as f64 / rate as f64);
+        let is_admitted = full_at <= now + THROTTLE_BURST;
+        if is_admitted {
+            self.throttle_full_at = full_at;
+        }
+        is_admitted
+    }
+
     /// Returns whether the buffer is full, so that a datagram is lost. TCP keeps itself within `window` instead.
-    pub(super) fn is_congested(&self, now: Duration) -> bool {
+    fn is_congested(&self, now: Duration) -> bool {
         self.busy_until > now + 2 * BUFFER_TIME
     }
 

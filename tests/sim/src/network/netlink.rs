@@ -2,23 +2,21 @@
 
 use std::net::Ipv4Addr;
 
-use super::PREFIX_BITS;
-
 const LOOPBACK_INDEX: u32 = 1;
 const ETHERNET_INDEX: u32 = 2;
 
 /// Describes a machine with one interface beside the loopback, and a default route that has no gateway.
-pub(super) fn answer(request: &[u8], ip: Ipv4Addr) -> Vec<u8> {
+pub(super) fn answer(request: &[u8], ip: Ipv4Addr, prefix_bits: u8) -> Vec<u8> {
     let kind = request.get(4..6).map(|kind| u16::from_ne_bytes([kind[0], kind[1]]));
     let is_for_ipv6 = request.get(16) == Some(&(libc::AF_INET6 as u8));
-    let network = Ipv4Addr::from_bits(ip.to_bits() & (u32::MAX << (32 - PREFIX_BITS)));
+    let network = Ipv4Addr::from_bits(ip.to_bits() & (u32::MAX << (32 - prefix_bits)));
     let mut messages = match kind {
         _ if is_for_ipv6 => Vec::new(),
         Some(libc::RTM_GETADDR) => {
-            [address(Ipv4Addr::LOCALHOST, 8, LOOPBACK_INDEX), address(ip, PREFIX_BITS, ETHERNET_INDEX)]
+            [address(Ipv4Addr::LOCALHOST, 8, LOOPBACK_INDEX), address(ip, prefix_bits, ETHERNET_INDEX)]
                 .concat()
         }
-        Some(libc::RTM_GETROUTE) => [route(Ipv4Addr::UNSPECIFIED, 0), route(network, PREFIX_BITS)].concat(),
+        Some(libc::RTM_GETROUTE) => [route(Ipv4Addr::UNSPECIFIED, 0), route(network, prefix_bits)].concat(),
         _ => Vec::new(),
     };
     messages.extend(message(libc::NLMSG_DONE as u16, &[0; 4]));

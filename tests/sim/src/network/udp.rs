@@ -11,10 +11,7 @@ use rustix::{
     net::{RecvFlags, SendFlags, recv, send},
 };
 
-use super::{HostId, Network, Packet, SocketId, SocketKind, netlink};
-
-/// The largest datagram that passes between two machines, as on Ethernet.
-const LINK_BYTES: usize = 1472;
+use super::{HostId, Network, PREFIX_BITS, Packet, SocketId, SocketKind, netlink};
 
 /// In a socket pair, each datagram begins with the IP address and the port of its source.
 const HEADER_BYTES: usize = 6;
@@ -49,8 +46,7 @@ impl Network {
         let Some(to) = self.host_at(from, *destination.ip()) else { return Ok(()) };
         let now = self.now;
         (now, source, destination, &bytes).hash(&mut self.hasher);
-        let wire = self.wire(from, to);
-        if !wire.link.blocks_udp && !wire.is_congested(now) && (from == to || bytes.len() <= LINK_BYTES) {
+        if self.wire(from, to).admits_datagram(bytes.len(), now) {
             self.send_packet(
                 from,
                 to,
@@ -61,8 +57,9 @@ impl Network {
         Ok(())
     }
 
-    pub(crate) fn answer_netlink(&mut self, id: SocketId, request: &[u8]) {
-        let bytes = netlink::answer(request, self.sockets[&id].host.ip());
+    pub(crate) fn answer_netlink(&mut self, id: SocketId, request: &[u8], is_remote: bool) {
+        let prefix_bits = if is_remote { Ipv4Addr::BITS as u8 } else { PREFIX_BITS };
+        let bytes = netlink::answer(request, self.sockets[&id].host.ip(), prefix_bits);
         self.enqueue(id, &Datagram { source: SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0), bytes });
     }
 

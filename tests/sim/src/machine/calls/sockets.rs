@@ -131,7 +131,7 @@ impl Handler<'_> {
         let bytes = self.gather(usize::MAX)?;
         let count = bytes.len();
         if self.network.kind(socket) == SocketKind::Netlink {
-            self.network.answer_netlink(socket, &bytes);
+            self.network.answer_netlink(socket, &bytes, self.machine.is_remote);
             return value(count);
         }
         let destination = match self.thread.call.syscall {
