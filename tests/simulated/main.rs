@@ -11,6 +11,7 @@ mod leaves;
 mod message_expiry;
 mod numbered;
 mod paired_router;
+mod paths;
 mod presence;
 mod queued_messages;
 mod readers;

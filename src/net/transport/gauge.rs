@@ -50,8 +50,8 @@ impl Strains {
     }
 }
 
-/// Totals of a connection, which wrap: the bytes sent, received and lost, the datagrams sent and received, and the
-/// acknowledgements received.
+/// Totals of a connection, which wrap: the bytes sent, received and lost, the bytes sent and received in large
+/// datagrams, and the acknowledgements received.
 pub(super) type Counters = [u32; 6];
 
 /// Compares the counters at the two ends of each period. Pure.
@@ -86,17 +86,18 @@ impl Gauge {
 
     /// Ends a period.
     pub(super) fn read(&mut self, counters: Counters, now: Instant) -> Option<Symptom> {
-        let [sent, received, lost, datagrams_sent, datagrams_received, acks] = self.growth(counters);
+        let [sent, received, lost, large_sent, large_received, acks] = self.growth(counters);
         let seconds = now.duration_since(self.since).as_secs().max(1) as u32;
         let is_low = received.max(sent.saturating_sub(lost)) / seconds < limits::SLOW_RATE;
-        // Each direction counts by itself, since a line may throttle only one.
-        let trickles = |bytes: u32, lost: u32, datagrams: u32| {
+        // Each direction counts by itself, since a line may throttle only one. The number of datagrams says nothing,
+        // because the acknowledgements for the other direction can far outnumber the large ones.
+        let trickles = |bytes: u32, lost: u32, large: u32| {
             bytes / seconds >= limits::GAUGE_BYTES
                 && bytes.saturating_sub(lost) / seconds < limits::SLOW_RATE
-                && bytes / limits::GAUGE_DATAGRAM_BYTES >= datagrams
+                && large > bytes / 2
         };
-        let is_inbound = trickles(received, 0, datagrams_received);
-        let is_slow = trickles(sent, lost, datagrams_sent) || is_inbound;
+        let is_inbound = trickles(received, 0, large_received);
+        let is_slow = trickles(sent, lost, large_sent) || is_inbound;
         // While this node sends fast, the many small acknowledgements hide a trickle that comes in.
         let is_hidden = self.is_inbound && received / seconds < limits::SLOW_RATE;
         let goes_on = (is_low || is_slow || is_hidden) && now <= self.slow_at + limits::GAUGE_PAUSE;
@@ -134,10 +135,11 @@ mod tests {
     #[test]
     fn idle_chatty_and_fast_connections_have_no_symptom() {
         for period in [
-            [30, 30, 0, 1, 1, 0],
-            [9000, 900_000, 0, 200, 700, 0],
-            [9000, 9000, 0, 100, 100, 90],
-            [900_000, 9000, 200_000, 700, 200, 200],
+            [30, 30, 0, 0, 0, 0],
+            [9000, 900_000, 0, 0, 900_000, 0],
+            [9000, 9000, 0, 0, 0, 90],
+            [9000, 9000, 0, 2400, 2400, 90],
+            [900_000, 9000, 200_000, 900_000, 0, 200],
         ] {
             assert_eq!(symptoms(period), [None; 9], "{period:?}");
         }
@@ -145,19 +147,31 @@ mod tests {
 
     #[test]
     fn both_ends_notice_a_throttle_that_lasts() {
-        assert_eq!(symptoms([20_000, 400, 4000, 17, 8, 8]), [None, Some(Symptom::Loss)]);
-        assert_eq!(symptoms([400, 16_000, 0, 9, 13, 0]), [None, None, None, None, Some(Symptom::Trickle)]);
+        assert_eq!(symptoms([20_000, 400, 4000, 19_000, 0, 8]), [None, Some(Symptom::Loss)]);
+        assert_eq!(
+            symptoms([400, 16_000, 0, 0, 15_000, 0]),
+            [None, None, None, None, Some(Symptom::Trickle)]
+        );
     }
 
     #[test]
     fn a_fast_direction_does_not_hide_a_throttled_one() {
-        assert!(matches!(symptoms::<5>([90_000, 16_000, 0, 65, 14, 9]), [.., None, Some(Symptom::Trickle)]));
+        assert!(matches!(
+            symptoms::<5>([90_000, 16_000, 0, 89_000, 15_000, 9]),
+            [.., None, Some(Symptom::Trickle)]
+        ));
+    }
+
+    #[test]
+    fn many_acknowledgements_do_not_hide_a_few_large_datagrams() {
+        let period = [400_000, 7 * 1452 + 140 * 40, 0, 399_000, 7 * 1452, 140];
+        assert_eq!(symptoms(period), [None, None, None, None, Some(Symptom::Trickle)]);
     }
 
     #[test]
     fn the_acknowledgements_of_a_burst_do_not_end_a_trickle_that_comes_in() {
         let (mut gauge, mut counters) = (Gauge::new(Instant::now()), [0; _]);
-        let (trickle, burst) = ([400, 16_000, 0, 9, 13, 1], [139_000, 6500, 0, 111, 26, 11]);
+        let (trickle, burst) = ([400, 16_000, 0, 0, 15_000, 1], [139_000, 6500, 0, 138_000, 2900, 11]);
         let symptoms = [trickle, trickle, burst, trickle, trickle, burst, trickle].map(|period| {
             counters = std::array::from_fn(|at| counters[at] + period[at]);
             gauge.read(counters, gauge.since + limits::GAUGE_PERIOD)
@@ -171,7 +185,7 @@ mod tests {
             let mut gauge = Gauge::new(Instant::now());
             let start = gauge.since;
             let read = |n: u32| {
-                let counters = [400, 16_000, 0, 9, 13, 0].map(|count| n / every * count);
+                let counters = [400, 16_000, 0, 0, 15_000, 0].map(|count| n / every * count);
                 gauge.read(counters, start + n * limits::GAUGE_PERIOD)
             };
             assert_eq!((1..60).find_map(read), is_noticed.then_some(Symptom::Trickle));
@@ -181,13 +195,13 @@ mod tests {
     #[test]
     fn one_acknowledgement_ends_a_stall_unless_it_shows_losses() {
         let gauge = Gauge::new(Instant::now());
-        let periods = [[0, 40, 0, 0, 1, 1], [2400, 40, 0, 2, 1, 0], [40, 40, 2400, 1, 1, 1]];
+        let periods = [[0, 40, 0, 0, 0, 1], [2400, 40, 0, 2400, 0, 0], [40, 40, 2400, 0, 0, 1]];
         assert_eq!(periods.map(|counters| gauge.is_passing(counters)), [true, false, false]);
     }
 
     #[test]
     fn packets_that_vanish_are_noticed_at_once() {
-        for period in [[2400, 0, 0, 2, 0, 0], [6000, 60, 4800, 6, 2, 2]] {
+        for period in [[2400, 0, 0, 2400, 0, 0], [6000, 60, 4800, 4800, 0, 2]] {
             assert_eq!(symptoms(period), [Some(Symptom::Void); 2], "{period:?}");
         }
     }

@@ -573,8 +573,12 @@ pub(crate) const GAUGE_PERIOD: Duration = Duration::from_secs(2);
 /// Less than two full packets say nothing of a path. Unit: bytes.
 pub(crate) const GAUGE_BYTES: u32 = 2000;
 
-/// Datagrams of this mean size, acknowledgements included, show that data waits. Lines and keystrokes make smaller ones.
-pub(crate) const GAUGE_DATAGRAM_BYTES: u32 = 500;
+/// Datagrams of this size show that data waits, since a sender with a backlog fills them to within a few bytes of its MTU.
+/// Acknowledgements, chat messages and keystrokes make smaller ones.
+pub(crate) const LARGE_DATAGRAM_BYTES: usize = 1100;
+
+/// QUIC never lowers its MTU below this (RFC 9000, section 14), so a path that drops such full datagrams is of no use.
+pub(crate) const FULL_DATAGRAM_BYTES: usize = 1200;
 
 /// A trickle has to last for so many periods. The peer's own probe is a shorter one, and must not bring another.
 pub(crate) const GAUGE_TRICKLE_PERIODS: u8 = 5;

@@ -24,7 +24,7 @@ use std::{
 };
 
 use quinn_proto::{
-    RttEstimator,
+    Connection, RttEstimator,
     congestion::{Controller, ControllerFactory},
 };
 
@@ -32,7 +32,7 @@ use self::{
     cubic::{BETA, Cubic},
     losses::{Cause, Losses},
 };
-use crate::net::limits;
+use crate::net::{limits, transport::limits::FULL_DATAGRAM_BYTES};
 
 /// Bytes of a full packet, about.
 const PACKET: f32 = 1400.0;
@@ -103,6 +103,8 @@ pub(super) struct Congestion {
     shrunk: Instant,
     /// The shortest round trip that is aimed at.
     floor: f32,
+    /// When a full datagram was last acknowledged. quinn-proto reports the sizes of acknowledged packets only here.
+    full_acknowledged: Option<Instant>,
 }
 
 impl Congestion {
@@ -128,7 +130,13 @@ impl Congestion {
             losses: Losses::new(now),
             shrunk: now,
             floor: 0.0,
+            full_acknowledged: None,
         }
+    }
+
+    /// Returns when the peer of a connection last acknowledged a full datagram on the present path.
+    pub(super) fn last_full_acknowledgement(connection: &Connection) -> Option<Instant> {
+        connection.congestion_state().clone_box().into_any().downcast::<Self>().ok()?.full_acknowledged
     }
 
     fn on_acknowledged(&mut self, now: Instant, sent: Instant, bytes: f32) {
@@ -280,13 +288,20 @@ impl Congestion {
 
 impl Controller for Congestion {
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, _: bool, _: &RttEstimator) {
+        if bytes >= FULL_DATAGRAM_BYTES as u64 {
+            self.full_acknowledged = Some(now);
+        }
         self.on_acknowledged(now, sent, bytes as f32);
     }
 
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost: u64) {
         if is_persistent {
-            *self =
-                Congestion { window: LEAST_WINDOW, floor: self.floor, ..Congestion::new(self.origin, now) };
+            *self = Congestion {
+                window: LEAST_WINDOW,
+                floor: self.floor,
+                full_acknowledged: self.full_acknowledged,
+                ..Congestion::new(self.origin, now)
+            };
         }
         match self.losses.judge(now, sent, lost as f32) {
             Cause::LossyLink => self.is_limited = false,

@@ -394,6 +394,9 @@ impl ConnectionState {
         (self.received, self.datagram) = (now, bytes);
         self.quic.handle_event(event);
         self.listen(now);
+        if let Some(watch) = &mut self.watch {
+            watch.on_received(bytes);
+        }
     }
 
     pub(super) fn handle_event(&mut self, event: ConnectionEvent) {
@@ -428,6 +431,9 @@ impl ConnectionState {
         self.read_gauge(now);
         loop {
             if let Some(transmit) = self.next_datagrams(now, segments, buf) {
+                if let Some(watch) = &mut self.watch {
+                    watch.on_sent(&transmit, now);
+                }
                 return Some(transmit);
             }
             match self.close {
