@@ -315,7 +315,7 @@ impl<'a> Director<'a> {
             }
             FaultKind::Restart(ending) => return self.end(index, ending),
             FaultKind::RestartsInOutage { count, ending } => {
-                self.change_cuts(index, &self.all_but(index), false, 1);
+                self.change_cuts(index, &self.plan.all_but(index), false, 1);
                 self.schedule_restarts(index, count, ending, &fault.time);
             }
             FaultKind::Pause => self.world.pause(machine),
@@ -356,7 +356,9 @@ impl<'a> Director<'a> {
                     .change_link(machine, self.devices[other].machine, |link| link.bytes_per_second = usual);
             }
             FaultKind::Restart(_) => self.schedule_start(index, self.world.now()),
-            FaultKind::RestartsInOutage { .. } => self.change_cuts(index, &self.all_but(index), false, -1),
+            FaultKind::RestartsInOutage { .. } => {
+                self.change_cuts(index, &self.plan.all_but(index), false, -1)
+            }
             FaultKind::Pause => self.world.resume(machine),
             FaultKind::Suspend => {
                 self.world.wake(machine);
@@ -449,10 +451,6 @@ impl<'a> Director<'a> {
             devices[index].removal.get_or_insert(time..confirmed);
         }
         Record { plan: self.plan, devices, end: self.world.now() }
-    }
-
-    fn all_but(&self, index: usize) -> Vec<usize> {
-        (0..self.devices.len()).filter(|other| *other != index).collect()
     }
 
     fn name(&self, fault: &Fault) -> &'static str {

@@ -151,7 +151,11 @@ impl Plan {
             plan.devices.push(plan.draw_device(index, has_small_histories, &mut rng));
         }
         for _ in 0..rng.usize(1..=3) {
-            plan.draw_episode(&mut rng);
+            match rng.u8(..8) {
+                0 => plan.draw_unnoticed_removal(&mut rng),
+                1 => plan.draw_restarts_after_outage(&mut rng),
+                _ => plan.draw_episode(&mut rng),
+            }
         }
         plan.faults.sort_by_key(|fault| fault.time.start);
         for (number, fault) in plan.faults.iter_mut().enumerate() {
@@ -172,6 +176,10 @@ impl Plan {
 
     pub(crate) fn leaves(&self) -> impl Iterator<Item = usize> {
         (0..self.devices.len()).filter(|index| self.devices[*index].role == Role::Leaf)
+    }
+
+    pub(crate) fn all_but(&self, device: usize) -> Vec<usize> {
+        (0..self.devices.len()).filter(|other| *other != device).collect()
     }
 
     fn draw_device(&self, index: usize, has_small_histories: bool, rng: &mut Rng) -> Device {
@@ -218,17 +226,53 @@ impl Plan {
                 FaultKind::Cut { .. } | FaultKind::Restore => start + time_in(5..longest + 30, rng),
                 _ => start + time_in(0..longest, rng),
             };
-            let fault = Fault { number: 0, device, kind, time: start..end.min(FAULTS_END) };
-            if self.allows(&fault) {
-                last_end = last_end.max(fault.time.end);
-                self.faults.push(fault);
+            if self.add(device, kind, start..end) {
+                last_end = last_end.max(end);
             }
             start += time_in(0..[1, 10][rng.usize(..2)], rng);
         }
     }
 
+    /// Draws a removal that two devices miss: the removed one is cut off from all but one, which is off or asleep meanwhile.
+    fn draw_unnoticed_removal(&mut self, rng: &mut Rng) {
+        let removed = rng.usize(1..self.devices.len());
+        let mut others = self.all_but(removed);
+        let absent = others.remove(rng.usize(1..others.len()));
+        let start = time_in(FAULT_TIMES, rng);
+        let removal = start + time_in(2..10, rng);
+        let back = removal + time_in(1..60, rng);
+        let absence = if rng.bool() { FaultKind::Suspend } else { FaultKind::Restart(draw_ending(rng)) };
+        self.add(absent, absence, start..back);
+        self.add(removed, FaultKind::Cut { others, is_one_way: false }, start..back + time_in(1..40, rng));
+        self.add(removed, FaultKind::Removal, removal..removal);
+    }
+
+    /// Draws an outage at whose end the device restarts, shortly after another one has.
+    fn draw_restarts_after_outage(&mut self, rng: &mut Rng) {
+        let device = rng.usize(..self.devices.len());
+        let others = self.all_but(device);
+        let other = others[rng.usize(..others.len())];
+        let start = time_in(FAULT_TIMES, rng);
+        let other_back = start + time_in(1..40, rng);
+        let restart = other_back + time_in(0..3, rng);
+        let end = restart + time_in(0..3, rng);
+        self.add(device, FaultKind::Cut { others, is_one_way: false }, start..end);
+        self.add(other, FaultKind::Restart(draw_ending(rng)), start..other_back);
+        self.add(device, FaultKind::Restart(draw_ending(rng)), restart..end);
+    }
+
+    /// Adds a fault if it makes sense beside those that were drawn before, and returns whether it does.
+    fn add(&mut self, device: usize, kind: FaultKind, time: Range<Duration>) -> bool {
+        let fault = Fault { number: 0, device, kind, time: time.start..time.end.min(FAULTS_END) };
+        let is_allowed = self.allows(&fault);
+        if is_allowed {
+            self.faults.push(fault);
+        }
+        is_allowed
+    }
+
     fn draw_kind(&self, device: usize, rng: &mut Rng) -> FaultKind {
-        let others: Vec<usize> = (0..self.devices.len()).filter(|other| *other != device).collect();
+        let others = self.all_but(device);
         let other = others[rng.usize(..others.len())];
         match rng.u8(..32) {
             0..3 => FaultKind::Cut { others: vec![other], is_one_way: rng.bool() },
@@ -255,7 +299,6 @@ impl Plan {
         }
     }
 
-    /// Returns whether a fault makes sense beside those that were drawn before.
     fn allows(&self, fault: &Fault) -> bool {
         let device = &self.devices[fault.device];
         let is_possible = match fault.kind {
