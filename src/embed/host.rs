@@ -15,7 +15,7 @@ use smol::{Executor, future};
 
 use super::limits;
 use crate::{
-    base::{accounts::Account, bell::WhenWoken, delay::Delay},
+    base::{accounts::Account, bell::WhenWoken, delay::Delay, random},
     engine::{
         api::Handle,
         limits::GOODBYE,
@@ -52,12 +52,14 @@ impl Host {
 
     pub(crate) fn start(&self, config: &Config) -> Result<(Node, Handle), StartFault> {
         let _entered = Account::Node.enter();
+        seed_this_thread();
         Node::from_config(config, self.key.clone(), self.executor.clone())
     }
 
     /// Runs `work` and all tasks on this thread. It is on the heap, since a move of a node over the stack would touch half
     /// a megabyte of that, which stays resident.
     pub(crate) fn run(&self, mut work: Pin<Box<dyn Future<Output = ()> + '_>>) {
+        seed_this_thread();
         // `Executor::run` would pause only after 200 tasks, and until then the node would have no turn.
         let tasks = async {
             loop {
@@ -91,6 +93,15 @@ impl Host {
     }
 }
 
+/// Seeds `fastrand`, which draws the IDs that tell the starts of a node apart. By itself it takes its seed from the time since
+/// the boot, and on a board with a coarse clock two boots can agree on that.
+fn seed_this_thread() {
+    // Without random numbers the node can make no connection either, and reports that.
+    if let Ok(seed) = random::bytes() {
+        fastrand::seed(u64::from_ne_bytes(seed));
+    }
+}
+
 /// Polls two futures until one ends. While both have work, they get equal time. On a router, one turn of the node or of a task
 /// can take a hundred times as long as the next, so turn by turn either would starve the other.
 fn in_turns(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
@@ -119,6 +130,17 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
+
+    #[test]
+    fn two_starts_draw_different_ids_even_if_their_clocks_agree() {
+        let draw = || {
+            let mut id = 0;
+            fastrand::seed(1);
+            Host::new(Keypair::generate_ed25519(), None).run(Box::pin(async { id = fastrand::u64(..) }));
+            id
+        };
+        assert_ne!(draw(), draw());
+    }
 
     #[test]
     fn a_long_turn_of_either_side_is_followed_by_many_short_ones() {
