@@ -8,6 +8,8 @@
 pub(crate) mod crossings;
 pub(crate) mod prefixes;
 mod stored;
+#[cfg(test)]
+mod tests;
 
 use libp2p::PeerId;
 
