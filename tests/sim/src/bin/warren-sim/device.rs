@@ -93,7 +93,7 @@ impl Device {
             self.follower = Follower::new(self.machine, json!({"room": ROOM, "late": self.plan.reads_late}));
         }
         world.launch(self.machine, &self.options.iter().map(String::as_str).collect::<Vec<_>>());
-        self.record.runs.push(Run { started: world.now(), peer_id: None, end: None });
+        self.record.runs.push(Run { started: world.now(), peer_id: None, end: None, output: Vec::new() });
     }
 
     /// Begins to end the node. A crash happens at its crash point, which [`Device::attend`] notices.
@@ -249,6 +249,7 @@ impl Device {
     /// Returns all that the device has published and read so far.
     pub(crate) fn record(&mut self, world: &World) -> DeviceRecord {
         self.collect_answers(world);
+        self.collect_output(world);
         let mqtt_messages = self.mqtt_subscribers.iter().flat_map(|(client, _)| world.mqtt_messages(*client));
         DeviceRecord {
             events: self.follower.events(world).cloned().collect(),
@@ -298,9 +299,16 @@ impl Device {
         world.is_ready(self.machine) && self.record.runs.last().is_some_and(|run| run.peer_id.is_none())
     }
 
+    fn collect_output(&mut self, world: &World) {
+        if let Some(run) = self.record.runs.last_mut() {
+            run.output = world.node_events(self.machine).to_vec();
+        }
+    }
+
     fn on_end(&mut self, world: &World, end: RunEnd) {
         self.ending = None;
         self.collect_answers(world);
+        self.collect_output(world);
         if let Some(run) = self.record.runs.last_mut() {
             run.end = Some((world.now(), end));
         }

@@ -2,6 +2,7 @@
 
 mod delivery;
 mod mqtt;
+mod output;
 mod privacy;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -75,6 +76,7 @@ pub(crate) fn judge(record: &Record<'_>) -> Verdict {
         Oracle::check_privacy,
         Oracle::check_once,
         Oracle::check_order,
+        Oracle::check_output,
         Oracle::check_progress,
         Oracle::check_losses,
         Oracle::check_late_delivery,

@@ -42,6 +42,8 @@ pub(crate) struct Run {
     /// `None` if the node ended before it had reported its start.
     pub(crate) peer_id: Option<String>,
     pub(crate) end: Option<(Duration, RunEnd)>,
+    /// The events on its standard output.
+    pub(crate) output: Vec<Event>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Oracle, Promise, Verdict};
-use crate::plan::FaultKind;
+use crate::{plan::FaultKind, record::Outcome};
 
 impl Oracle<'_> {
     /// Compares the session with the reader that has a cursor at the same node.
@@ -34,7 +34,9 @@ impl Oracle<'_> {
             let message = record.message(delivery.id);
             let is_owed =
                 message.time > subscribed && !message.is_retained && !delivery.event.flag("unordered");
-            if is_owed && !received.contains(&delivery.id) {
+            // A client publishes again what its broker has not acknowledged.
+            let is_unacknowledged = delivery.id.author == reader && message.outcome != Outcome::Accepted;
+            if is_owed && !is_unacknowledged && !received.contains(&delivery.id) {
                 let time = delivery.event.time;
                 return self.fail(
                     Promise::DeliveredOrReported,
