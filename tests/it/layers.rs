@@ -2,7 +2,10 @@
 //!
 //! Tests may import anything.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::LazyLock,
+};
 
 use crate::tidy::{blank, read};
 
@@ -27,15 +30,42 @@ struct Import {
     name: String,
 }
 
-#[derive(Default)]
-struct Library {
-    modules: BTreeSet<Path>,
+/// A source file of the library.
+struct File {
+    path: String,
+    module: Path,
     imports: Vec<Import>,
+    /// The names and files of the modules that the file declares.
+    children: Vec<(String, String)>,
+}
+
+/// All files of the library. Parsing them takes seconds, so the tests share the result.
+static FILES: LazyLock<Vec<File>> = LazyLock::new(|| {
+    let mut files = Vec::new();
+    let mut unread = vec![(Path::new(), "src/lib.rs".to_owned())];
+    while let Some((module, path)) = unread.pop() {
+        let file = File::parse(&path, module, &read(&path));
+        for (name, child) in &file.children {
+            let mut module = file.module.clone();
+            module.push(name.clone());
+            unread.push((module, child.clone()));
+        }
+        files.push(file);
+    }
+    files
+});
+
+#[derive(Default)]
+struct Library<'a> {
+    modules: BTreeSet<&'a [String]>,
+    imports: Vec<&'a Import>,
+    /// The target of each import, by the name that it gets and the importing module.
+    targets: BTreeMap<(&'a str, &'a [String]), &'a [String]>,
 }
 
 #[test]
 fn dependencies_point_down() {
-    let library = Library::with("", "");
+    let library = Library::new(FILES.iter());
     assert!(library.modules.len() > 300 && library.imports.len() > 2000, "this test has lost its way");
     let faults = library.faults();
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));
@@ -101,30 +131,24 @@ fn a_subsystem_gets_its_own_settings() {
 }
 
 /// The first fault that a line at the top of a file adds.
-fn first_fault(file: &str, line: &str) -> String {
-    let mut faults = Library::with(file, &format!("{line}\n")).faults().into_iter();
-    faults.find(|fault| fault.contains(&format!("{file}:1 "))).unwrap_or_default()
+fn first_fault(path: &str, line: &str) -> String {
+    let original = FILES.iter().find(|file| file.path == path).expect("a file of the library");
+    let changed = File::parse(path, original.module.clone(), &format!("{line}\n{}", read(path)));
+    let library = Library::new(FILES.iter().map(|file| if file.path == path { &changed } else { file }));
+    library.faults().into_iter().find(|fault| fault.contains(&format!("{path}:1 "))).unwrap_or_default()
 }
 
-impl Library {
-    /// The library, with a text before that of one file.
-    fn with(changed: &str, text: &str) -> Self {
-        let (mut library, mut files) = (Library::default(), vec![(Path::new(), "src/lib.rs".to_owned())]);
-        while let Some((module, file)) = files.pop() {
-            let source = if file == changed { text.to_owned() + &read(&file) } else { read(&file) };
-            let source =
-                source.split("#[cfg(test)]\nmod tests {").next().expect("what comes before the tests");
-            let code = blank(source);
-            for (name, child) in children(&file, source, &code) {
-                files.push(([&module[..], &[name]].concat(), child));
-            }
-            library.add_imports(&module, &file, &code);
-            library.modules.insert(module);
-        }
-        library
+impl File {
+    fn parse(path: &str, module: Path, source: &str) -> Self {
+        let source = source.split("#[cfg(test)]\nmod tests {").next().expect("what comes before the tests");
+        let code = blank(source);
+        let children = children(path, source, &code);
+        let mut file = File { path: path.into(), module, imports: Vec::new(), children };
+        file.add_imports(&code);
+        file
     }
 
-    fn add_imports(&mut self, module: &Path, file: &str, code: &str) {
+    fn add_imports(&mut self, code: &str) {
         let tokens = tokens(code);
         let mut at = 0;
         while let Some((word, line)) = tokens.get(at).copied() {
@@ -137,36 +161,47 @@ impl Library {
             let mut paths = Vec::new();
             use_tree(&tokens, &mut at, Vec::new(), &mut paths);
             for (path, name) in paths.into_iter().filter(|(path, _)| is_use || path.len() > 1) {
-                let target = absolute(module, &path);
+                let target = absolute(&self.module, &path);
                 self.imports.push(Import {
-                    place: format!("{file}:{line}"),
-                    module: module.clone(),
+                    place: format!("{}:{line}", self.path),
+                    module: self.module.clone(),
                     name: if is_use { name.into() } else { String::new() },
                     target,
                 });
             }
         }
     }
+}
+
+impl<'a> Library<'a> {
+    fn new(files: impl Iterator<Item = &'a File>) -> Self {
+        let mut library = Library::default();
+        for file in files {
+            library.modules.insert(&file.module);
+            for import in &file.imports {
+                library.imports.push(import);
+                library.targets.entry((&import.name, &import.module)).or_insert(&import.target);
+            }
+        }
+        library
+    }
 
     /// The innermost module on a path.
-    fn module_of<'a>(&self, path: &'a [String]) -> &'a [String] {
+    fn module_of(&self, path: &'a [String]) -> &'a [String] {
         let mut modules = (0..=path.len()).rev().map(|length| &path[..length]);
         modules.find(|part| self.modules.contains(*part)).expect("the root")
     }
 
     /// What an import means. A name that it takes from a folder around it may come from elsewhere.
-    fn target_of<'a>(&'a self, import: &'a Import) -> &'a [String] {
+    fn target_of(&self, import: &'a Import) -> &'a [String] {
         let mut target = &import.target[..];
         for _ in &import.module {
             let owner = self.module_of(target);
             let Some(name) = target.get(owner.len()).filter(|_| import.module.starts_with(owner)) else {
                 break;
             };
-            let Some(source) = self.imports.iter().find(|other| other.name == *name && other.module == owner)
-            else {
-                break;
-            };
-            target = &source.target;
+            let Some(source) = self.targets.get(&(name.as_str(), owner)) else { break };
+            target = source;
         }
         target
     }

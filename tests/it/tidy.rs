@@ -3,8 +3,9 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::{Path, PathBuf},
+    path::Path,
     process::Command,
+    sync::LazyLock,
 };
 
 /// Lines of a function, its signature and braces included: a screen.
@@ -108,6 +109,16 @@ fn log_lines_have_their_released_targets() {
     for (path, code) in sources(&["src"]) {
         for word in ["log::error!", "log::warn!", "log::info!", "log::debug!", "log::trace!"] {
             assert!(!code.contains(word), "{path} contains {word}; use the macros of base/logs.rs");
+        }
+    }
+}
+
+/// MIPS has no atomics of 64 bits, and only `.ci/nightly` and a release build for it.
+#[test]
+fn no_source_needs_atomics_of_64_bits() {
+    for (path, code) in sources(&["src"]) {
+        for word in ["AtomicU64", "AtomicI64"] {
+            assert!(!code.contains(word), "{path} contains {word}");
         }
     }
 }
@@ -299,7 +310,9 @@ fn no_test_passes_because_it_cannot_run() {
     }
     for test in tests() {
         // In the function itself or in its outermost condition; what is deeper belongs to a loop or a closure.
-        let mut lines = test.body.lines().filter(|line| !line.starts_with(&" ".repeat(test.indent + 9)));
+        let wrapper = if test.body.contains("in_virtual_time(|| {") { 4 } else { 0 };
+        let too_deep = " ".repeat(test.indent + wrapper + 9);
+        let mut lines = test.body.lines().filter(|line| !line.starts_with(&too_deep));
         let ends = ["return;", "return Ok(());", "else { return };", "else { return Ok(()) };"];
         let early = lines.find(|line| ends.iter().any(|end| line.ends_with(end)));
         assert_eq!(early, None, "{}: {} can end before it has tested anything", test.path, test.name);
@@ -395,10 +408,23 @@ pub(crate) fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|e| panic!("{path}: {e}"))
 }
 
-/// All Rust files below some directories, by their paths, without what is in comments and literals.
+/// Returns all Rust files below some directories, by their paths, with comments and literals blanked out.
 fn sources(dirs: &[&str]) -> Vec<(String, String)> {
+    // Blanking all files takes seconds, so the tests share the result.
+    static ALL: LazyLock<Vec<(String, String)>> = LazyLock::new(read_sources);
     let mut files = Vec::new();
-    let mut dirs: Vec<PathBuf> = dirs.iter().map(|dir| root().join(dir)).collect();
+    for dir in dirs {
+        let count = files.len();
+        let prefix = format!("{dir}/");
+        files.extend(ALL.iter().filter(|(path, _)| path.starts_with(&prefix)).cloned());
+        assert!(files.len() > count, "{dir} has no Rust files");
+    }
+    files
+}
+
+fn read_sources() -> Vec<(String, String)> {
+    let mut files = Vec::new();
+    let mut dirs = Vec::from(["src", "tests", "bench", "cross"].map(|dir| root().join(dir)));
     while let Some(dir) = dirs.pop() {
         for entry in fs::read_dir(&dir).unwrap_or_else(|e| panic!("{}: {e}", dir.display())) {
             let path = entry.expect("an entry").path();
@@ -410,7 +436,6 @@ fn sources(dirs: &[&str]) -> Vec<(String, String)> {
             }
         }
     }
-    assert!(!files.is_empty());
     files
 }
 
@@ -420,7 +445,7 @@ pub(crate) fn blank(source: &str) -> String {
     let mut code = String::with_capacity(source.len());
     let mut i = 0;
     while i < chars.len() {
-        let end = skip(&chars, i);
+        let end = if matches!(chars[i], '/' | 'r' | '"' | '\'') { skip(&chars, i) } else { i };
         if end == i {
             code.push(chars[i]);
             i += 1;
