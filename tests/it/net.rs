@@ -8,9 +8,11 @@ use std::{
     env,
     fs::{self, File},
     io::{BufRead, BufReader, Read, Write},
+    mem,
     net::TcpListener,
     path::{Path, PathBuf},
     process::{ChildStdin, Command, Stdio},
+    ptr,
     sync::{
         Arc, Condvar, Mutex,
         atomic::{AtomicUsize, Ordering},
@@ -77,6 +79,7 @@ impl Drop for Dir {
 
 /// The program, with an environment that says nothing and a state directory of its own.
 pub(crate) fn warren(dir: &Dir) -> Command {
+    keep_children_from_ignoring_signals();
     let mut command = Command::new(env!("CARGO_BIN_EXE_warren"));
     let foreign = [
         "RUST_LOG",
@@ -96,6 +99,25 @@ pub(crate) fn warren(dir: &Dir) -> Command {
     command.env("XDG_RUNTIME_DIR", "").env("XDG_CONFIG_HOME", "");
     command.env("HOME", &dir.0).env("XDG_STATE_HOME", dir.0.join("state")).stdin(Stdio::null());
     command
+}
+
+/// Replaces the ignoring of a signal by a handler that does nothing.
+///
+/// `nohup` ignores SIGHUP, and a shell ignores SIGINT and SIGQUIT for a job in the background. A child would inherit
+/// that, whereas `exec` resets a handler to the default action.
+fn keep_children_from_ignoring_signals() {
+    extern "C" fn do_nothing(_signal: libc::c_int) {}
+
+    for signal in [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT] {
+        // SAFETY: all zeros are a valid `sigaction`, and a handler that does nothing is safe in any context.
+        unsafe {
+            let mut action: libc::sigaction = mem::zeroed();
+            libc::sigaction(signal, ptr::null(), &mut action);
+            if action.sa_sigaction == libc::SIG_IGN {
+                libc::signal(signal, do_nothing as *const () as libc::sighandler_t);
+            }
+        }
+    }
 }
 
 /// What a program that ended by itself left behind.
