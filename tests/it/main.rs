@@ -122,6 +122,7 @@ mod search;
 mod spellings;
 #[cfg(feature = "default")]
 mod store;
+mod strangers;
 #[cfg(feature = "autonat")]
 mod streams;
 mod tidy;

@@ -24,7 +24,7 @@ pub use rustix::io::Errno;
 pub use self::{
     machine::{CrashPoint, clock::EPOCH, disk::DiskFaults},
     network::Link,
-    virtual_time::in_virtual_time,
+    virtual_time::{in_virtual_time, in_virtual_time_with_all_addresses},
     world::{
         ClientId, CommandId, Event, Follower, MachineId, MqttId, MqttMessage, Output, PATIENCE, Request,
         World, simulate,

@@ -73,6 +73,8 @@ pub(crate) struct Options {
 pub(crate) struct Network {
     now: Duration,
     hosts: Vec<Host>,
+    /// The machine that has all addresses that no other one has.
+    pub(crate) default_host: Option<HostId>,
     wires: BTreeMap<(HostId, HostId), Wire>,
     sockets: BTreeMap<SocketId, Socket>,
     /// Finds a socket by the inode of the process's end.
@@ -136,6 +138,7 @@ impl Network {
         Network {
             now: Duration::ZERO,
             hosts: Vec::new(),
+            default_host: None,
             wires: BTreeMap::new(),
             sockets: BTreeMap::new(),
             inodes: HashMap::new(),
@@ -392,7 +395,7 @@ impl Network {
         if ip.is_loopback() {
             return Some(from);
         }
-        (0..self.hosts.len()).map(HostId).find(|host| host.ip() == ip)
+        (0..self.hosts.len()).map(HostId).find(|host| host.ip() == ip).or(self.default_host)
     }
 
     fn sockets_at(&self, host: HostId) -> impl Iterator<Item = (SocketId, &Socket)> {

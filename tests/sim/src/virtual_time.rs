@@ -14,22 +14,52 @@ const LONGEST_TEST: Duration = Duration::from_secs(6 * 3600);
 ///
 /// The body runs in real time instead if the real machine cannot simulate, or if `WARREN_REAL_TIME` is set.
 pub fn in_virtual_time(body: impl FnOnce()) {
-    let is_simulated = env::var_os("WARREN_SIM_CLOCK").is_some();
-    if is_simulated || env::var_os("WARREN_REAL_TIME").is_some() || !crate::IS_SUPPORTED_TARGET {
-        return body();
+    if env::var_os("WARREN_REAL_TIME").is_some() || !has_passed_in_child(Addresses::Own) {
+        body();
+    }
+}
+
+/// Like [`in_virtual_time`], on a machine to which every IPv4 address belongs. The test can so play many networks.
+///
+/// Such a body cannot run in real time, so the test fails if the real machine cannot simulate.
+pub fn in_virtual_time_with_all_addresses(body: impl FnOnce()) {
+    if is_simulated() {
+        body();
+    } else {
+        assert!(has_passed_in_child(Addresses::All), "{}", crate::REQUIREMENTS);
+    }
+}
+
+fn is_simulated() -> bool {
+    env::var_os("WARREN_SIM_CLOCK").is_some()
+}
+
+/// Runs the current test in a simulated process with each seed, and panics if it fails.
+///
+/// Returns `false` if this is that process already, or if the real machine cannot simulate.
+fn has_passed_in_child(addresses: Addresses) -> bool {
+    if is_simulated() || !crate::IS_SUPPORTED_TARGET {
+        return false;
     }
     let current = thread::current();
     let test = current.name().expect("the harness names the thread of a test");
     let program = env::current_exe().expect("the test's program exists");
     for seed in crate::seeds(0..1) {
-        match Kernel::with(seed, |kernel| run_test(kernel, &program, test)) {
+        match Kernel::with(seed, |kernel| run_test(kernel, &program, test, addresses)) {
             Outcome::Passed => {}
             Outcome::Failed(output) => {
                 panic!("the test has failed in virtual time, with seed {seed}:\n{output}")
             }
-            Outcome::CannotSimulate => return body(),
+            Outcome::CannotSimulate => return false,
         }
     }
+    true
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Addresses {
+    Own,
+    All,
 }
 
 enum Outcome {
@@ -39,8 +69,11 @@ enum Outcome {
 }
 
 /// Starts the program of the tests again on a simulated machine, for one test only.
-fn run_test(mut kernel: Kernel, program: &Path, test: &str) -> Outcome {
+fn run_test(mut kernel: Kernel, program: &Path, test: &str, addresses: Addresses) -> Outcome {
     let index = kernel.add_machine("machine");
+    if addresses == Addresses::All {
+        kernel.network.default_host = Some(kernel.machines[index].host);
+    }
     let mut command = Command::new(program);
     command.args(["--exact", test, "--include-ignored", "--test-threads=1"]);
     let Ok(Spawned { pid, output, errors, .. }) = kernel.spawn(index, &mut command) else {

@@ -1,18 +1,15 @@
 //! Strangers from many networks keep a node busy, and newcomers still get in.
 //!
 //! ```text
-//!   one namespace, all on its loopback interface, each with addresses of its own
+//!   one simulated machine, on which each party has addresses of its own
 //!   198.51.100.1     the node
 //!   203.10.N.0/24    hostile network N
 //!   45.10.N.1        newcomer N, in a network of its own
 //!   192.0.2.7        a third party
 //! ```
-//!
-//! They are a test program of their own, since smol's one executor stays in the namespace of the test that starts it.
 
 use std::{
     cell::Cell,
-    error::Error,
     future::{Ready, poll_fn},
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream},
@@ -50,7 +47,9 @@ use warren::{
         envelope::{Body, seal},
     },
 };
-use warren_lab::{Lab, program::Program};
+use warren_sim::in_virtual_time_with_all_addresses;
+
+use crate::net::Node;
 
 const NODE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(198, 51, 100, 1)), 4001);
 
@@ -68,24 +67,21 @@ const NEWCOMERS: u8 = 10;
 const WAIT: Duration = Duration::from_secs(5);
 
 #[test]
-#[ignore = "needs root and iproute2"]
-fn newcomers_get_in_while_strangers_hold_all_handshakes() -> Result<(), Box<dyn Error>> {
+fn newcomers_get_in_while_strangers_hold_all_handshakes() {
     besiege(limits::PENDING_INBOUND, async |from| {
         let mut socket = connect(from).await?;
         Ok(async move { socket.read(&mut [0; 1]).await.map(drop) }.boxed())
-    })
+    });
 }
 
 #[test]
-#[ignore = "needs root and iproute2"]
-fn newcomers_get_in_while_strangers_hold_all_connections() -> Result<(), Box<dyn Error>> {
-    besiege(limits::CONNECTIONS, async |from| Ok(held(shake_hands(from).await?).boxed()))
+fn newcomers_get_in_while_strangers_hold_all_connections() {
+    besiege(limits::CONNECTIONS, async |from| Ok(held(shake_hands(from).await?).boxed()));
 }
 
 /// Members that do not exist are said to be at the address of somebody who is not in the room.
 #[test]
-#[ignore = "needs root and iproute2"]
-fn a_third_party_is_hardly_dialled_because_of_made_up_members() -> Result<(), Box<dyn Error>> {
+fn a_third_party_is_hardly_dialled_because_of_made_up_members() {
     with_node(|| {
         let victim = TcpListener::bind("192.0.2.7:4002")?;
         victim.set_nonblocking(true)?;
@@ -115,7 +111,7 @@ fn a_third_party_is_hardly_dialled_because_of_made_up_members() -> Result<(), Bo
         println!("{dials} dials");
         assert!((1..=10).contains(&dials), "{dials} dials");
         Ok(())
-    })
+    });
 }
 
 /// A member of the room that can say what it wants.
@@ -147,10 +143,7 @@ fn made_up_member(addr: &str) -> Vec<u8> {
 
 /// Has hostile networks hold `all` of something, and asserts that newcomers get in. `hold`: begins to hold one from an
 /// address, until the node closes it.
-fn besiege(
-    all: u32,
-    hold: impl AsyncFn(Ipv4Addr) -> io::Result<BoxFuture<'static, io::Result<()>>> + Sync,
-) -> Result<(), Box<dyn Error>> {
+fn besiege(all: u32, hold: impl AsyncFn(Ipv4Addr) -> io::Result<BoxFuture<'static, io::Result<()>>>) {
     with_node(|| {
         let holding = Cell::new(0);
         let strangers =
@@ -171,26 +164,15 @@ fn besiege(
         let count = served.iter().flatten().count();
         assert!(count + 1 >= usize::from(NEWCOMERS), "{count} of {NEWCOMERS} newcomers got in");
         Ok(())
-    })
+    });
 }
 
-/// Runs `act` beside a node, in its namespace.
-fn with_node(act: impl FnOnce() -> io::Result<()> + Send) -> Result<(), Box<dyn Error>> {
-    assert_eq!(Lab::obstacle(), None);
-    let lab = Lab::new()?;
-    let host = lab.host("siege")?;
-    lab.shell(
-        &host,
-        "ip addr add 198.51.100.1/32 dev lo
-         ip route add local 203.10.0.0/16 dev lo
-         ip route add local 45.10.0.0/16 dev lo
-         ip route add local 192.0.2.0/24 dev lo",
-    )?;
-    let words = ["run", "--room", ROOM, "--listen", "/ip4/198.51.100.1/tcp/4001"];
-    let mut node =
-        Program::warren(env!("CARGO_BIN_EXE_warren")).launch("the node", &words).on(&host).start()?;
-    node.listening()?;
-    Ok(host.on(|| Ok(act()?))?)
+/// Runs `act` beside a node, in virtual time.
+fn with_node(act: impl FnOnce() -> io::Result<()>) {
+    in_virtual_time_with_all_addresses(|| {
+        let _node = Node::with_words("node", &["run", "--room", ROOM, "--listen", &node().to_string()]);
+        act().expect("the sockets of the test work");
+    });
 }
 
 /// Holds something again and again.
