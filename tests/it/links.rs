@@ -4,33 +4,36 @@ use std::{net::TcpListener, sync::Arc, time::Duration};
 
 use rustix::process::Signal;
 use warren::limits;
+use warren_sim::in_virtual_time;
 
 use crate::net::{Dir, Json, LOOPBACK, Node, finish, free_port, pair, until};
 
 #[test]
 fn a_bootstrap_peer_is_dialled_until_it_runs_and_after_a_restart() {
-    let dir = Arc::new(Dir::new());
-    let listen = format!("/ip4/127.0.0.1/tcp/{}", free_port());
-    let seed = ["--secret-key-seed", "77"];
-    let id = finish(&dir, &[&["id", "--json"], &seed[..]].concat());
-    let peer = Json::parse(&id.stdout).text("peerId").to_owned();
+    in_virtual_time(|| {
+        let dir = Arc::new(Dir::new());
+        let listen = format!("/ip4/127.0.0.1/tcp/{}", free_port());
+        let seed = ["--secret-key-seed", "77"];
+        let id = finish(&dir, &[&["id", "--json"], &seed[..]].concat());
+        let peer = Json::parse(&id.stdout).text("peerId").to_owned();
 
-    let mut ada = Node::start("ada", &["--bootstrap", &format!("{listen}/p2p/{peer}")]);
-    ada.program.until_logged("next try");
-    for meeting in ["first", "second", "third"] {
-        let mut bob =
-            Node::start_in(dir.clone(), "bob", &[&["run", "--listen", &listen], &seed[..]].concat());
-        assert_eq!(bob.peer, peer);
-        ada.event_of("peer_connected", &peer);
-        ada.meets(&bob);
-        bob.meets(&ada);
-        ada.say(meeting);
-        bob.hear(meeting);
-        bob.say(meeting);
-        ada.hear(meeting);
-        drop(bob);
-        ada.event_of("peer_disconnected", &peer);
-    }
+        let mut ada = Node::start("ada", &["--bootstrap", &format!("{listen}/p2p/{peer}")]);
+        ada.program.until_logged("next try");
+        for meeting in ["first", "second", "third"] {
+            let mut bob =
+                Node::start_in(dir.clone(), "bob", &[&["run", "--listen", &listen], &seed[..]].concat());
+            assert_eq!(bob.peer, peer);
+            ada.event_of("peer_connected", &peer);
+            ada.meets(&bob);
+            bob.meets(&ada);
+            ada.say(meeting);
+            bob.hear(meeting);
+            bob.say(meeting);
+            ada.hear(meeting);
+            drop(bob);
+            ada.event_of("peer_disconnected", &peer);
+        }
+    });
 }
 
 #[cfg(feature = "relay-server")]
@@ -131,22 +134,25 @@ fn a_dial_that_fails_is_reported_with_its_address() {
 /// Somebody accepts and says nothing: the dial ends by itself, and the node is free meanwhile.
 #[test]
 fn a_dial_of_a_silent_host_ends() {
-    let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let addr = format!("/ip4/127.0.0.1/tcp/{}", silent.local_addr().expect("bound").port());
-    let (mut ada, mut bob) = pair();
-    ada.done("connect", &[("addr", &addr)]);
-    ada.say("meanwhile");
-    bob.hear("meanwhile");
-    let trouble = ada.wait("trouble", |event| event.text("error") == "trouble");
-    assert!(trouble.text("message").contains(&addr), "{trouble:?}");
+    in_virtual_time(|| {
+        let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let addr = format!("/ip4/127.0.0.1/tcp/{}", silent.local_addr().expect("bound").port());
+        let (mut ada, mut bob) = pair();
+        ada.done("connect", &[("addr", &addr)]);
+        ada.say("meanwhile");
+        bob.hear("meanwhile");
+        let trouble = ada.wait("trouble", |event| event.text("error") == "trouble");
+        assert!(trouble.text("message").contains(&addr), "{trouble:?}");
+    });
 }
 
 /// The other machine is there for TCP, and yet nobody is there.
 #[test]
-#[ignore = "takes more than four minutes"]
 fn a_hanging_tcp_peer_is_detected_and_dialled_again() {
-    let (mut ada, mut bob) = pair();
-    is_noticed_and_met_again(&mut ada, &mut bob, limits::HUNG_PEER);
+    in_virtual_time(|| {
+        let (mut ada, mut bob) = pair();
+        is_noticed_and_met_again(&mut ada, &mut bob, limits::HUNG_PEER);
+    });
 }
 
 /// Stops `bob`, who knows `ada`, until she has noticed, which must be `within` some time.
@@ -202,40 +208,42 @@ fn a_node_is_not_its_own_bootstrap_peer() {
 #[test]
 #[cfg(all(feature = "quic", feature = "relay-server"))]
 fn a_second_connection_to_a_relay_does_not_cut_its_circuits() {
-    const QUIC: &str = "/ip4/127.0.0.1/udp/0/quic-v1";
-    let start = |name, words: &[&str]| Node::with_words(name, &[words, &["--no-discovery"]].concat());
-    let scenes = [["1", "2"], ["2", "1"]].map(|[one, other]| {
-        let mut relay =
-            start("relay", &["relay", "--listen", LOOPBACK, "--listen", QUIC, "--secret-key-seed", one]);
-        let [tcp, quic] = ["/tcp/", "/udp/"].map(|part| {
-            until("the address", || {
-                relay.done("whoami", &[]).texts("listening").into_iter().find(|addr| addr.contains(part))
-            })
+    in_virtual_time(|| {
+        const QUIC: &str = "/ip4/127.0.0.1/udp/0/quic-v1";
+        let start = |name, words: &[&str]| Node::with_words(name, &[words, &["--no-discovery"]].concat());
+        let scenes = [["1", "2"], ["2", "1"]].map(|[one, other]| {
+            let mut relay =
+                start("relay", &["relay", "--listen", LOOPBACK, "--listen", QUIC, "--secret-key-seed", one]);
+            let [tcp, quic] = ["/tcp/", "/udp/"].map(|part| {
+                until("the address", || {
+                    relay.done("whoami", &[]).texts("listening").into_iter().find(|addr| addr.contains(part))
+                })
+            });
+            let named = format!("{tcp}/p2p/{}", relay.peer);
+            // Without a common transport the two stay relayed.
+            let mut ada = start(
+                "ada",
+                &["run", "--tcp-only", "--listen", LOOPBACK, "--relay", &named, "--secret-key-seed", other],
+            );
+            ada.wait("a reservation", |event| {
+                event.text("event") == "listening" && event.text("addr").contains("circuit")
+            });
+            let circuit = format!("{quic}/p2p/{}/p2p-circuit/p2p/{}", relay.peer, ada.peer);
+            let bob = start("bob", &["run", "--quic-only", "--listen", QUIC, "--bootstrap", &circuit]);
+            ada.meets(&bob);
+            ada.done("connect", &[("addr", &tcp)]);
+            let has_two = |peer: &Json| peer.text("peerId") == relay.peer && peer.texts("addrs").len() > 1;
+            until("a second connection", || ada.done("peers", &[]).list("peers").into_iter().find(has_two));
+            (relay, ada, bob)
         });
-        let named = format!("{tcp}/p2p/{}", relay.peer);
-        // Without a common transport the two stay relayed.
-        let mut ada = start(
-            "ada",
-            &["run", "--tcp-only", "--listen", LOOPBACK, "--relay", &named, "--secret-key-seed", other],
-        );
-        ada.wait("a reservation", |event| {
-            event.text("event") == "listening" && event.text("addr").contains("circuit")
-        });
-        let circuit = format!("{quic}/p2p/{}/p2p-circuit/p2p/{}", relay.peer, ada.peer);
-        let bob = start("bob", &["run", "--quic-only", "--listen", QUIC, "--bootstrap", &circuit]);
-        ada.meets(&bob);
-        ada.done("connect", &[("addr", &tcp)]);
-        let has_two = |peer: &Json| peer.text("peerId") == relay.peer && peer.texts("addrs").len() > 1;
-        until("a second connection", || ada.done("peers", &[]).list("peers").into_iter().find(has_two));
-        (relay, ada, bob)
+        std::thread::sleep(limits::SURPLUS_GRACE + 2 * limits::SURPLUS_QUIET);
+        for (_relay, mut ada, mut bob) in scenes {
+            bob.say("still there");
+            let next = ada
+                .wait("a message", |event| ["message", "peer_disconnected"].contains(&event.text("event")));
+            assert_eq!(next.text("event"), "message", "{next:?}");
+        }
     });
-    std::thread::sleep(limits::SURPLUS_GRACE + 2 * limits::SURPLUS_QUIET);
-    for (_relay, mut ada, mut bob) in scenes {
-        bob.say("still there");
-        let next =
-            ada.wait("a message", |event| ["message", "peer_disconnected"].contains(&event.text("event")));
-        assert_eq!(next.text("event"), "message", "{next:?}");
-    }
 }
 
 #[test]
