@@ -1,6 +1,7 @@
 //! `warren pub` exits with 0 only if a member that stays or reads has what it has sent.
 
 use rustix::process::Signal;
+use warren_sim::in_virtual_time;
 
 use crate::net::{Node, PATIENCE, Program, finish, until};
 
@@ -71,14 +72,16 @@ fn a_reader_that_leaves_at_once_has_confirmed_its_line() {
 
 #[test]
 fn a_line_that_only_a_socket_has_taken_is_not_confirmed() {
-    let mut collector = Node::start("collector", &["--room", "den"]);
-    let mut ada = Node::start("home", &["--bootstrap", &collector.addr]);
-    let mut pipe = visit(&mut ada, &["pub", "den"], 1);
-    pipe.write("first\n");
-    collector.hear("first");
-    collector.program.signal(Signal::STOP);
-    pipe.write("second\n");
-    pipe.close_input();
-    assert_eq!(pipe.ends_within(PATIENCE), Some(4));
-    assert!(pipe.log().contains("of 2 messages may be lost"), "{}", pipe.log());
+    in_virtual_time(|| {
+        let mut collector = Node::start("collector", &["--room", "den"]);
+        let mut ada = Node::start("home", &["--bootstrap", &collector.addr]);
+        let mut pipe = visit(&mut ada, &["pub", "den"], 1);
+        pipe.write("first\n");
+        collector.hear("first");
+        collector.program.signal(Signal::STOP);
+        pipe.write("second\n");
+        pipe.close_input();
+        assert_eq!(pipe.ends_within(PATIENCE), Some(4));
+        assert!(pipe.log().contains("of 2 messages may be lost"), "{}", pipe.log());
+    });
 }

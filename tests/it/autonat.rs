@@ -23,6 +23,7 @@ use warren::{
     nat::autonat::{DIAL_BACK, DIAL_REQUEST},
     transport::{self, TransportSet},
 };
+use warren_sim::in_virtual_time;
 
 use crate::net::{LOOPBACK, Node, PATIENCE, until};
 
@@ -60,9 +61,11 @@ fn a_node_uses_an_upstream_server() {
 
 #[test]
 fn an_upstream_client_is_dialled_back() {
-    let relay = Node::relay(&[]);
-    let client = Stranger::start(Role::Client, Some(&relay.addr));
-    assert_eq!(client.says(), format!("confirmed {}", socket_of(&client.addr)));
+    in_virtual_time(|| {
+        let relay = Node::relay(&[]);
+        let client = Stranger::start(Role::Client, Some(&relay.addr));
+        assert_eq!(client.says(), format!("confirmed {}", socket_of(&client.addr)));
+    });
 }
 
 #[test]
@@ -132,10 +135,12 @@ fn the_server_limits_targets_and_rate_of_dials() {
 
 #[test]
 fn a_client_that_sends_no_data_is_dropped() {
-    let relay = Node::relay(&["-v"]);
-    let miser = Stranger::start(Role::DoesNotPay, Some(&relay.addr));
-    assert_eq!(miser.says(), "asked");
-    assert_eq!(miser.says(), "turned out");
+    in_virtual_time(|| {
+        let relay = Node::relay(&["-v"]);
+        let miser = Stranger::start(Role::DoesNotPay, Some(&relay.addr));
+        assert_eq!(miser.says(), "asked");
+        assert_eq!(miser.says(), "turned out");
+    });
 }
 
 /// What a stranger does.

@@ -2,6 +2,8 @@
 
 use std::{fs, os::unix::fs::FileExt as _, path::PathBuf, sync::Arc};
 
+use warren_sim::in_virtual_time;
+
 use crate::{
     home::stop,
     metrics::{endpoint, get},
@@ -95,14 +97,16 @@ fn a_body_crosses_a_relay_that_holds_none() {
 
 #[test]
 fn a_member_dials_the_author_if_its_only_neighbour_is_too_small() {
-    let mut router = start("router", &["--keep-bytes", "64K", "--keep-disk", "1M"]);
-    let (ada, bob) = (router.joined_by(start, "ada", &[]), router.joined_by(start, "bob", &[]));
-    router.until_mesh(2);
-    let value = text("photo", 600_000);
-    publish(&ada, &["lobby/photo", "--retain"], &value);
-    has(&bob, "lobby/photo", &value);
-    router.program.until_logged("1 large values were not fetched, for want of room");
-    assert_eq!((lost(&router, "skipped"), lost(&bob, "missing")), (1, 0));
+    in_virtual_time(|| {
+        let mut router = start("router", &["--keep-bytes", "64K", "--keep-disk", "1M"]);
+        let (ada, bob) = (router.joined_by(start, "ada", &[]), router.joined_by(start, "bob", &[]));
+        router.until_mesh(2);
+        let value = text("photo", 600_000);
+        publish(&ada, &["lobby/photo", "--retain"], &value);
+        has(&bob, "lobby/photo", &value);
+        router.program.until_logged("1 large values were not fetched, for want of room");
+        assert_eq!((lost(&router, "skipped"), lost(&bob, "missing")), (1, 0));
+    });
 }
 
 #[test]

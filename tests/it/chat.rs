@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, io::Write, thread};
 
 use warren::limits;
+use warren_sim::in_virtual_time;
 
 use crate::{
     home::now_ms,
@@ -180,12 +181,14 @@ fn nicknames_and_their_changes_are_reported() {
 /// A new name reaches the others though its owner says nothing.
 #[test]
 fn a_new_name_is_announced() {
-    let (mut ada, mut bob) = pair();
-    ada.done("nick", &[("nick", "countess")]);
-    bob.wait("the new name", |event| {
-        event.text("event") == "member_renamed"
-            && event.text("peerId") == ada.peer
-            && event.text("nick") == "countess"
+    in_virtual_time(|| {
+        let (mut ada, mut bob) = pair();
+        ada.done("nick", &[("nick", "countess")]);
+        bob.wait("the new name", |event| {
+            event.text("event") == "member_renamed"
+                && event.text("peerId") == ada.peer
+                && event.text("nick") == "countess"
+        });
     });
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use rustix::process::Signal;
+use warren_sim::in_virtual_time;
 
 use crate::{
     leaves::{ok, run, start},
@@ -14,24 +15,26 @@ const METRICS: [&str; 2] = ["--metrics", "127.0.0.1:0"];
 
 #[test]
 fn a_member_that_hangs_has_failed_while_it_is_still_connected_and_comes_back() {
-    let quick = ["--offline-after", "5s"];
-    let mut ada = Node::start("ada", &quick);
-    let [mut bob, mut eve] = ["bob", "eve"].map(|name| Node::beside(&ada, name, &quick));
-    eve.learn_nick_of(&ada.peer);
-    for node in [&mut ada, &mut bob] {
-        node.learn_nick_of(&eve.peer);
-    }
-    eve.program.signal(Signal::STOP);
-    for node in [&mut ada, &mut bob] {
-        assert_eq!(node.event_of("member_left", &eve.peer).text("reason"), "failure");
-    }
-    assert!(ada.peers().contains(&eve.peer));
-    eve.program.signal(Signal::CONT);
-    until("eve's return", || {
-        (ada.done("rooms", &[]).list("rooms")[0].list("members").len() == 2).then_some(())
+    in_virtual_time(|| {
+        let quick = ["--offline-after", "5s"];
+        let mut ada = Node::start("ada", &quick);
+        let [mut bob, mut eve] = ["bob", "eve"].map(|name| Node::beside(&ada, name, &quick));
+        eve.learn_nick_of(&ada.peer);
+        for node in [&mut ada, &mut bob] {
+            node.learn_nick_of(&eve.peer);
+        }
+        eve.program.signal(Signal::STOP);
+        for node in [&mut ada, &mut bob] {
+            assert_eq!(node.event_of("member_left", &eve.peer).text("reason"), "failure");
+        }
+        assert!(ada.peers().contains(&eve.peer));
+        eve.program.signal(Signal::CONT);
+        until("eve's return", || {
+            (ada.done("rooms", &[]).list("rooms")[0].list("members").len() == 2).then_some(())
+        });
+        eve.program.signal(Signal::TERM);
+        assert_eq!(ada.event_of("member_left", &eve.peer).text("reason"), "goodbye");
     });
-    eve.program.signal(Signal::TERM);
-    assert_eq!(ada.event_of("member_left", &eve.peer).text("reason"), "goodbye");
 }
 
 #[test]
@@ -95,27 +98,31 @@ fn a_node_without_standard_output_prints_not_even_its_start() {
 
 #[test]
 fn ephemeral_members_need_no_owner_leave_no_entry_and_end_with_their_invitation() {
-    let mut owner = start(&Arc::new(Dir::new()), "office", &[]);
-    let invitation = ok(&owner, "invite --ephemeral --as pod plant");
-    let pod = |name, peer: &str| {
-        start(&Arc::new(Dir::new()), name, &["--room", invitation.trim(), "--bootstrap", peer])
-    };
-    let mut one = pod("one", &owner.node.addr);
-    ok(&one, "pub plant/t 1");
-    // This notice would list an ordinary newcomer.
-    ok(&owner, "invite plant");
-    assert!(ok(&owner, "members").contains("online, ephemeral"));
-    owner.stop();
-    let mut two = pod("two", &one.node.addr);
-    ok(&two, "pub plant/t 2");
-    assert_eq!(ok(&two, "sub plant/t --since 1h -n 2").lines().count(), 2);
-    one.stop();
-    two.node.event_of("member_left", &one.node.peer);
-    let roster = two.node.done("members", &[]);
-    assert_eq!(["devices", "removed", "invitations"].map(|list| roster.list(list).len()), [2, 0, 2]);
-    owner = start(&owner.dir, "office", &["--bootstrap", &two.node.addr]);
-    assert_eq!(ok(&owner, "sub plant/t --since 1h -n 2"), "1\n2\n");
-    until("a removal", || (run(&owner, &format!("remove {}", two.node.peer)).code == Some(0)).then_some(()));
-    assert_eq!(owner.node.event_of("member_left", &two.node.peer).text("reason"), "removed");
-    crate::faults::fault(&mut two.node, "room_closed", "plant");
+    in_virtual_time(|| {
+        let mut owner = start(&Arc::new(Dir::new()), "office", &[]);
+        let invitation = ok(&owner, "invite --ephemeral --as pod plant");
+        let pod = |name, peer: &str| {
+            start(&Arc::new(Dir::new()), name, &["--room", invitation.trim(), "--bootstrap", peer])
+        };
+        let mut one = pod("one", &owner.node.addr);
+        ok(&one, "pub plant/t 1");
+        // This notice would list an ordinary newcomer.
+        ok(&owner, "invite plant");
+        assert!(ok(&owner, "members").contains("online, ephemeral"));
+        owner.stop();
+        let mut two = pod("two", &one.node.addr);
+        ok(&two, "pub plant/t 2");
+        assert_eq!(ok(&two, "sub plant/t --since 1h -n 2").lines().count(), 2);
+        one.stop();
+        two.node.event_of("member_left", &one.node.peer);
+        let roster = two.node.done("members", &[]);
+        assert_eq!(["devices", "removed", "invitations"].map(|list| roster.list(list).len()), [2, 0, 2]);
+        owner = start(&owner.dir, "office", &["--bootstrap", &two.node.addr]);
+        assert_eq!(ok(&owner, "sub plant/t --since 1h -n 2"), "1\n2\n");
+        until("a removal", || {
+            (run(&owner, &format!("remove {}", two.node.peer)).code == Some(0)).then_some(())
+        });
+        assert_eq!(owner.node.event_of("member_left", &two.node.peer).text("reason"), "removed");
+        crate::faults::fault(&mut two.node, "room_closed", "plant");
+    });
 }

@@ -2,6 +2,8 @@
 
 use std::{fs, net::TcpStream, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
 
+use warren_sim::in_virtual_time;
+
 use crate::{
     home::{echo, is_echoed, reaches, stop},
     net::{Dir, Ended, LOOPBACK, Node, PATIENCE, Program, finish, finish_command, until, warren},
@@ -158,17 +160,19 @@ fn a_removed_contact_loses_its_connections_and_its_name_in_the_configuration() {
 
 #[test]
 fn no_nickname_takes_the_name_of_a_contact_or_gets_a_right() {
-    let (laptop, pi, mut node) = contacts("");
-    let mut eve = Node::beside(&node, "eve", &["--room", "raspberry", "--nick", "1aptop"]);
-    let seen = node.wait("eve", |event| event.text("nick") == "1aptop");
-    assert!(seen.has("nickTaken"), "{seen:?}");
-    assert_eq!(node.done("whois", &[("nick", "laptop")]).text("peerId"), laptop.peer);
-    eve.done("nick", &[("nick", "eve")]);
-    node.wait("eve", |event| event.text("nick") == "eve");
-    pi.fails("allow eve 22", 1, "no contact is called 'eve'");
-    pi.fails("serve x --from eve -- true", 2, "'eve' is neither a contact");
-    stop(node);
-    pi.fails("serve x --from laptop -- true", 2, "only a running node knows names");
+    in_virtual_time(|| {
+        let (laptop, pi, mut node) = contacts("");
+        let mut eve = Node::beside(&node, "eve", &["--room", "raspberry", "--nick", "1aptop"]);
+        let seen = node.wait("eve", |event| event.text("nick") == "1aptop");
+        assert!(seen.has("nickTaken"), "{seen:?}");
+        assert_eq!(node.done("whois", &[("nick", "laptop")]).text("peerId"), laptop.peer);
+        eve.done("nick", &[("nick", "eve")]);
+        node.wait("eve", |event| event.text("nick") == "eve");
+        pi.fails("allow eve 22", 1, "no contact is called 'eve'");
+        pi.fails("serve x --from eve -- true", 2, "'eve' is neither a contact");
+        stop(node);
+        pi.fails("serve x --from laptop -- true", 2, "only a running node knows names");
+    });
 }
 
 #[test]

@@ -16,6 +16,7 @@ use std::{
 use rustix::process::Signal;
 use warren::limits;
 use warren_lab::running::Running;
+use warren_sim::in_virtual_time;
 
 use crate::{
     home::ctl,
@@ -220,38 +221,40 @@ fn the_exit_code_of_ctl_names_the_kind_of_error() {
 
 #[test]
 fn ctl_controls_a_node() {
-    let (ada, path) = steered("ada", &["--nick", "ada"]);
-    let mut bob = Node::start("bob", &["--nick", "bob", "--room", "den"]);
-    assert_eq!(done(&path, &["join", "den"]), "in den now\n");
-    assert!(done(&path, &["connect", &bob.addr]).contains(&bob.addr));
-    bob.meets(&ada);
-    until("bob in the list", || done(&path, &["rooms"]).contains("den: bob (").then_some(()));
-    assert!(done(&path, &["peers"]).contains(&bob.peer));
-    assert_eq!(done(&path, &["send", "--room", "den", "hello", "there"]), "");
-    bob.hear("hello there");
-    let sent = Json::parse(done(&path, &["--json", "send", "--room", "den", "again"]).trim_end());
-    assert_eq!(bob.hear("again").text("messageId"), sent.text("messageId"));
-    assert_eq!(done(&path, &["nick", "Ada L."]), "called Ada L. now\n");
-    bob.wait("the new name", |event| event.text("nick") == "Ada L.");
-    assert_eq!(done(&path, &["leave", "den"]), "left den\n");
-    bob.event_of("member_left", &ada.peer);
-    let status = Json::parse(done(&path, &["--json", "status"]).trim_end());
-    assert_eq!((status.text("nick"), status.number("sent")), ("Ada L.", 2.0));
-    let nat = Json::parse(done(&path, &["--json", "nat"]).trim_end());
-    assert_eq!((nat.text("cmd"), nat.texts("relays").len()), ("nat", 0));
-    done(&path, &["nat"]);
-    let overview = done(&path, &["--json", "overview"]);
-    let parts: Vec<Json> = overview.lines().map(Json::parse).collect();
-    let commands: Vec<&str> = parts.iter().map(|part| part.text("cmd")).collect();
-    assert_eq!(commands, ["status", "rooms", "peers", "nat"]);
-    assert_eq!(parts[0].text("peerId"), ada.peer);
-    let overview = done(&path, &["overview"]);
-    let rooms_and_peers = format!("\n\nlobby: nobody else yet\n\n{} ", bob.peer);
-    assert!(overview.starts_with("Ada L. (") && overview.contains(&rooms_and_peers), "{overview}");
-    assert!(overview.contains("\nrelays "), "{overview}");
-    done(&path, &["disconnect", &bob.peer]);
-    bob.event_of("peer_disconnected", &ada.peer);
-    assert_eq!(done(&path, &["quit"]), "the node ends\n");
+    in_virtual_time(|| {
+        let (ada, path) = steered("ada", &["--nick", "ada"]);
+        let mut bob = Node::start("bob", &["--nick", "bob", "--room", "den"]);
+        assert_eq!(done(&path, &["join", "den"]), "in den now\n");
+        assert!(done(&path, &["connect", &bob.addr]).contains(&bob.addr));
+        bob.meets(&ada);
+        until("bob in the list", || done(&path, &["rooms"]).contains("den: bob (").then_some(()));
+        assert!(done(&path, &["peers"]).contains(&bob.peer));
+        assert_eq!(done(&path, &["send", "--room", "den", "hello", "there"]), "");
+        bob.hear("hello there");
+        let sent = Json::parse(done(&path, &["--json", "send", "--room", "den", "again"]).trim_end());
+        assert_eq!(bob.hear("again").text("messageId"), sent.text("messageId"));
+        assert_eq!(done(&path, &["nick", "Ada L."]), "called Ada L. now\n");
+        bob.wait("the new name", |event| event.text("nick") == "Ada L.");
+        assert_eq!(done(&path, &["leave", "den"]), "left den\n");
+        bob.event_of("member_left", &ada.peer);
+        let status = Json::parse(done(&path, &["--json", "status"]).trim_end());
+        assert_eq!((status.text("nick"), status.number("sent")), ("Ada L.", 2.0));
+        let nat = Json::parse(done(&path, &["--json", "nat"]).trim_end());
+        assert_eq!((nat.text("cmd"), nat.texts("relays").len()), ("nat", 0));
+        done(&path, &["nat"]);
+        let overview = done(&path, &["--json", "overview"]);
+        let parts: Vec<Json> = overview.lines().map(Json::parse).collect();
+        let commands: Vec<&str> = parts.iter().map(|part| part.text("cmd")).collect();
+        assert_eq!(commands, ["status", "rooms", "peers", "nat"]);
+        assert_eq!(parts[0].text("peerId"), ada.peer);
+        let overview = done(&path, &["overview"]);
+        let rooms_and_peers = format!("\n\nlobby: nobody else yet\n\n{} ", bob.peer);
+        assert!(overview.starts_with("Ada L. (") && overview.contains(&rooms_and_peers), "{overview}");
+        assert!(overview.contains("\nrelays "), "{overview}");
+        done(&path, &["disconnect", &bob.peer]);
+        bob.event_of("peer_disconnected", &ada.peer);
+        assert_eq!(done(&path, &["quit"]), "the node ends\n");
+    });
 }
 
 /// A running `warren ctl` with pipes, and the directory of its log.

@@ -9,6 +9,7 @@ use std::{
 };
 
 use rustix::process::Signal;
+use warren_sim::in_virtual_time;
 
 use crate::net::{Dir, Ended, Json, Node, PATIENCE, Program, finish, until};
 
@@ -161,22 +162,24 @@ fn a_link_to_a_cursor_moves_that_cursor() {
 
 #[test]
 fn a_cursor_outlasts_its_node() {
-    let mut ada = Node::called("ada", &[]);
-    let mut node = ada.joined_by(Node::called, "bob", &[]);
-    let dir = node.dir.clone();
-    let cursor = dir.path("cursor");
-    let mut sub = Program::start("sub", &dir, &["sub", "lobby", "--since", "1h", "--cursor", &cursor]);
-    publish(&ada, 0..100, 1);
-    assert_run(&take(&mut sub, 100), 0..100);
-    node.program.signal(Signal::KILL);
-    node.program.ends_within(PATIENCE);
-    assert_eq!(sub.ends_within(PATIENCE), Some(3));
-    ada.event_of("peer_disconnected", &node.peer);
-    publish(&ada, 100..200, 1);
-    let bob = Node::at_home(&dir, "bob", &["--nick", "bob", "--bootstrap", &ada.addr]);
-    let mut sub = start_sub(&bob, &["--cursor", &cursor]);
-    publish(&ada, 200..300, 1);
-    assert_run(&take(&mut sub, 200), 100..300);
+    in_virtual_time(|| {
+        let mut ada = Node::called("ada", &[]);
+        let mut node = ada.joined_by(Node::called, "bob", &[]);
+        let dir = node.dir.clone();
+        let cursor = dir.path("cursor");
+        let mut sub = Program::start("sub", &dir, &["sub", "lobby", "--since", "1h", "--cursor", &cursor]);
+        publish(&ada, 0..100, 1);
+        assert_run(&take(&mut sub, 100), 0..100);
+        node.program.signal(Signal::KILL);
+        node.program.ends_within(PATIENCE);
+        assert_eq!(sub.ends_within(PATIENCE), Some(3));
+        ada.event_of("peer_disconnected", &node.peer);
+        publish(&ada, 100..200, 1);
+        let bob = Node::at_home(&dir, "bob", &["--nick", "bob", "--bootstrap", &ada.addr]);
+        let mut sub = start_sub(&bob, &["--cursor", &cursor]);
+        publish(&ada, 200..300, 1);
+        assert_run(&take(&mut sub, 200), 100..300);
+    });
 }
 
 #[test]
@@ -277,17 +280,19 @@ fn what_did_not_arrive_has_its_own_exit_code() {
 
 #[test]
 fn a_publisher_is_told_of_a_member_that_stands_still_and_that_catches_up() {
-    let mut ada = Node::called("ada", &[]);
-    let (bob, _eve) = (ada.joined_by(Node::called, "bob", &[]), ada.joined_by(Node::called, "eve", &[]));
-    let cursor = new_cursor(&bob);
-    bob.program.signal(Signal::STOP);
-    let mut publish = Program::start("pub", &ada.dir, &["pub", "lobby"]);
-    publish.write(lines(0..300, 10_000));
-    publish.close_input();
-    let code = publish.ends_within(2 * PATIENCE);
-    bob.program.signal(Signal::CONT);
-    assert!(code == Some(4) && publish.log().contains(&bob.peer), "{code:?}: {}", publish.log());
-    assert_run(&take(&mut start_sub(&bob, &["--cursor", &cursor]), 300), 0..300);
+    in_virtual_time(|| {
+        let mut ada = Node::called("ada", &[]);
+        let (bob, _eve) = (ada.joined_by(Node::called, "bob", &[]), ada.joined_by(Node::called, "eve", &[]));
+        let cursor = new_cursor(&bob);
+        bob.program.signal(Signal::STOP);
+        let mut publish = Program::start("pub", &ada.dir, &["pub", "lobby"]);
+        publish.write(lines(0..300, 10_000));
+        publish.close_input();
+        let code = publish.ends_within(2 * PATIENCE);
+        bob.program.signal(Signal::CONT);
+        assert!(code == Some(4) && publish.log().contains(&bob.peer), "{code:?}: {}", publish.log());
+        assert_run(&take(&mut start_sub(&bob, &["--cursor", &cursor]), 300), 0..300);
+    });
 }
 
 #[test]

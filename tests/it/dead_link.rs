@@ -10,6 +10,8 @@ use std::{
     thread,
 };
 
+use warren_sim::in_virtual_time;
+
 use crate::net::{LOOPBACK, Node, until};
 
 /// Carries TCP between a port of its own and another one, until it does not.
@@ -102,20 +104,22 @@ fn linked(options: &[&str]) -> (Node, Node, Link) {
 #[test]
 #[cfg(feature = "default")]
 fn a_member_that_sends_but_receives_nothing_has_failed_and_its_lines_do_not_bring_it_back() {
-    let (mut ada, mut bob, link) = linked(&["--offline-after", "2s"]);
-    // The announcement with the nickname also says that a member has a pulse.
-    for node in [&mut ada, &mut bob] {
-        until("the other's announcement", || {
-            let rooms = node.done("rooms", &[]);
-            rooms.list("rooms")[0].list("members").iter().any(|member| member.has("nick")).then_some(())
-        });
-    }
-    link.state.is_dialler_deaf.store(true, Ordering::SeqCst);
-    assert_eq!(ada.event_of("member_left", &bob.peer).text("reason"), "failure");
-    assert!(ada.peers().contains(&bob.peer), "the connection has not ended yet");
-    bob.say("still sending");
-    ada.hear("still sending");
-    assert!(ada.done("rooms", &[]).list("rooms")[0].list("members").is_empty());
+    in_virtual_time(|| {
+        let (mut ada, mut bob, link) = linked(&["--offline-after", "2s"]);
+        // The announcement with the nickname also says that a member has a pulse.
+        for node in [&mut ada, &mut bob] {
+            until("the other's announcement", || {
+                let rooms = node.done("rooms", &[]);
+                rooms.list("rooms")[0].list("members").iter().any(|member| member.has("nick")).then_some(())
+            });
+        }
+        link.state.is_dialler_deaf.store(true, Ordering::SeqCst);
+        assert_eq!(ada.event_of("member_left", &bob.peer).text("reason"), "failure");
+        assert!(ada.peers().contains(&bob.peer), "the connection has not ended yet");
+        bob.say("still sending");
+        ada.hear("still sending");
+        assert!(ada.done("rooms", &[]).list("rooms")[0].list("members").is_empty());
+    });
 }
 
 #[test]

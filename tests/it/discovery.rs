@@ -5,6 +5,8 @@
 
 use std::{fs, net::TcpListener, sync::Arc};
 
+use warren_sim::in_virtual_time;
+
 use crate::net::{Dir, LOOPBACK, Node, PATIENCE, until};
 
 /// A node that finds others by itself.
@@ -75,13 +77,15 @@ fn a_given_address_is_dialled_before_the_saved_ones_have_failed() {
 
 #[test]
 fn no_discovery_dials_only_given_peers() {
-    let mut ada = Node::start("ada", &[]);
-    let mut bob = Node::beside(&ada, "bob", &[]);
-    let mut eve = Node::beside(&ada, "eve", &[]);
-    bob.event_of("member_joined", &eve.peer);
-    eve.event_of("member_joined", &bob.peer);
-    ada.until_mesh(2);
-    assert_eq!([bob.peers(), eve.peers()], [[ada.peer.clone()], [ada.peer.clone()]]);
+    in_virtual_time(|| {
+        let mut ada = Node::start("ada", &[]);
+        let mut bob = Node::beside(&ada, "bob", &[]);
+        let mut eve = Node::beside(&ada, "eve", &[]);
+        bob.event_of("member_joined", &eve.peer);
+        eve.event_of("member_joined", &bob.peer);
+        ada.until_mesh(2);
+        assert_eq!([bob.peers(), eve.peers()], [[ada.peer.clone()], [ada.peer.clone()]]);
+    });
 }
 
 #[cfg(feature = "kad")]

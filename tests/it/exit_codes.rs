@@ -9,6 +9,7 @@ use std::{
 };
 
 use libp2p::PeerId;
+use warren_sim::in_virtual_time;
 
 use crate::{
     faults::Machine,
@@ -30,58 +31,68 @@ fn code(command: &mut Command) -> Option<i32> {
 
 #[test]
 fn a_command_fails_unless_its_result_holds_and_may_then_be_repeated() {
-    let friend = PeerId::random();
-    let mut owner =
-        start(&Arc::new(Dir::new()), "office", &["--allow-forward", &format!("22 from {friend}")]);
-    let guest = |name, command| {
-        let invitation = ok(&owner, command);
-        start(&Arc::new(Dir::new()), name, &["--room", invitation.trim(), "--bootstrap", &owner.node.addr])
-    };
-    let _pod = guest("pod", "invite --ephemeral plant");
-    let member = guest("member", "invite plant");
-    let keeper = guest("keeper", "invite --keeper plant");
-    until("both guests", || {
-        let members = ok(&owner, "members");
-        (members.contains("pod") && members.contains("\"member\"")).then_some(())
-    });
-    let kept = until("the kept room", || {
-        let rooms = ok(&keeper, "rooms --json");
-        Json::parse(&rooms)
-            .list("rooms")
-            .iter()
-            .find(|room| room.text("role") == "keeper")
-            .map(|room| room.text("room").to_owned())
-    });
-    let revoked = ok(&owner, "invite --owner plant");
-    ok(&owner, &format!("revoke {}", revoked.trim()));
-    ok(&owner, "rename member ada/pc");
-    until("the latest notice", || ok(&member, "members").contains("ada/pc").then_some(()));
+    in_virtual_time(|| {
+        let friend = PeerId::random();
+        let mut owner =
+            start(&Arc::new(Dir::new()), "office", &["--allow-forward", &format!("22 from {friend}")]);
+        let guest = |name, command| {
+            let invitation = ok(&owner, command);
+            start(
+                &Arc::new(Dir::new()),
+                name,
+                &["--room", invitation.trim(), "--bootstrap", &owner.node.addr],
+            )
+        };
+        let _pod = guest("pod", "invite --ephemeral plant");
+        let member = guest("member", "invite plant");
+        let keeper = guest("keeper", "invite --keeper plant");
+        until("both guests", || {
+            let members = ok(&owner, "members");
+            (members.contains("pod") && members.contains("\"member\"")).then_some(())
+        });
+        let kept = until("the kept room", || {
+            let rooms = ok(&keeper, "rooms --json");
+            Json::parse(&rooms)
+                .list("rooms")
+                .iter()
+                .find(|room| room.text("role") == "keeper")
+                .map(|room| room.text("room").to_owned())
+        });
+        let revoked = ok(&owner, "invite --owner plant");
+        ok(&owner, &format!("revoke {}", revoked.trim()));
+        ok(&owner, "rename member ada/pc");
+        until("the latest notice", || ok(&member, "members").contains("ada/pc").then_some(()));
+        until("the owner's nickname", || ok(&member, "members").contains("office").then_some(()));
 
-    let cases = [
-        (&owner, "rename pod bob/pc".into(), Some("is an ephemeral member")),
-        (&owner, "rename member ada/pi".into(), None),
-        (&owner, "rename office ada/pi".into(), Some("already")),
-        (&member, "rename office eve/tv".into(), Some("only an owner")),
-        (&member, format!("join {}", revoked.trim()), Some("was revoked")),
-        (&member, "join plant".into(), None),
-        (&owner, format!("join {}", revoked.trim()), None),
-        (&owner, format!("allow {friend} 80"), None),
-        (&owner, format!("allow --undo {friend}"), Some("the configuration still allows")),
-        (&owner, "allow --undo ada/pi".into(), None),
-        (&owner, "mute pod".into(), None),
-        (&owner, "nick desk".into(), None),
-        (&owner, "invite --revoke plant".into(), None),
-    ];
-    for (machine, line, error) in cases {
-        for _ in 0..2 {
-            let ended = run(machine, &line);
-            assert_eq!(ended.code, Some(error.is_some().into()), "{line}: {ended:?}");
-            assert!(ended.stderr.contains(error.unwrap_or_default()), "{line}: {ended:?}");
+        let cases = [
+            (&owner, "rename pod bob/pc".into(), Some("is an ephemeral member")),
+            (&owner, "rename member ada/pi".into(), None),
+            (&owner, "rename office ada/pi".into(), Some("already")),
+            (&member, "rename office eve/tv".into(), Some("only an owner")),
+            (&member, format!("join {}", revoked.trim()), Some("was revoked")),
+            (&member, "join plant".into(), None),
+            (&owner, format!("join {}", revoked.trim()), None),
+            (&owner, format!("allow {friend} 80"), None),
+            (&owner, format!("allow --undo {friend}"), Some("the configuration still allows")),
+            (&owner, "allow --undo ada/pi".into(), None),
+            (&owner, "mute pod".into(), None),
+            (&owner, "nick desk".into(), None),
+            (&owner, "invite --revoke plant".into(), None),
+        ];
+        for (machine, line, error) in cases {
+            for _ in 0..2 {
+                let ended = run(machine, &line);
+                assert_eq!(ended.code, Some(error.is_some().into()), "{line}: {ended:?}");
+                assert!(ended.stderr.contains(error.unwrap_or_default()), "{line}: {ended:?}");
+            }
         }
-    }
-    let useless = keeper.run("allow", &[&format!("room {kept}"), "22"]);
-    assert!(useless.code == Some(1) && useless.stderr.contains("does not know the members"), "{useless:?}");
-    assert_eq!(owner.node.ask("disallow", &[("peer", &friend.to_string())]).text("error"), "contact");
+        let useless = keeper.run("allow", &[&format!("room {kept}"), "22"]);
+        assert!(
+            useless.code == Some(1) && useless.stderr.contains("does not know the members"),
+            "{useless:?}"
+        );
+        assert_eq!(owner.node.ask("disallow", &[("peer", &friend.to_string())]).text("error"), "contact");
+    });
 }
 
 #[test]

@@ -38,6 +38,7 @@ use warren::{
     },
     transport::{self, TransportSet},
 };
+use warren_sim::in_virtual_time;
 
 use crate::{
     home::now_ms,
@@ -322,32 +323,34 @@ fn a_key_that_proves_nothing_is_ignored() {
 /// gossipsub forgets an id after a while; the replay filter does not.
 #[test]
 fn a_replayed_message_is_not_delivered() {
-    let (mut target, mut beyond) = two();
-    let first = Hostile::meet(&target.addr);
-    let good = fresh("once and only once");
-    first.say(&good);
-    let begin = Instant::now();
-    target.hear("once and only once");
-    beyond.hear("once and only once");
-    drop(first);
+    in_virtual_time(|| {
+        let (mut target, mut beyond) = two();
+        let first = Hostile::meet(&target.addr);
+        let good = fresh("once and only once");
+        first.say(&good);
+        let begin = Instant::now();
+        target.hear("once and only once");
+        beyond.hear("once and only once");
+        drop(first);
 
-    // It answers for a while, and then gossipsub takes the message for a new one.
-    let mut replays = 0;
-    while target.stat("duplicate") == 0.0 {
-        assert!(begin.elapsed() < 2 * limits::SEEN_TIME + PATIENCE, "gossipsub forgets nothing");
-        let again = Hostile::meet(&target.addr);
-        again.say(&good);
-        again.say(&fresh("behind the replay"));
-        target.hear("behind the replay");
-        beyond.hear("behind the replay");
-        replays += 1;
-        thread::sleep(Duration::from_secs(2));
-    }
-    assert!(begin.elapsed() >= limits::SEEN_TIME, "{:?}", begin.elapsed());
-    assert_eq!(target.stat("duplicate"), 1.0);
-    assert_eq!(target.stat("delivered"), f64::from(1 + replays));
-    nothing_but(&mut beyond, 1 + replays as usize);
-    assert!(target.other_messages().is_empty());
+        // It answers for a while, and then gossipsub takes the message for a new one.
+        let mut replays = 0;
+        while target.stat("duplicate") == 0.0 {
+            assert!(begin.elapsed() < 2 * limits::SEEN_TIME + PATIENCE, "gossipsub forgets nothing");
+            let again = Hostile::meet(&target.addr);
+            again.say(&good);
+            again.say(&fresh("behind the replay"));
+            target.hear("behind the replay");
+            beyond.hear("behind the replay");
+            replays += 1;
+            thread::sleep(Duration::from_secs(2));
+        }
+        assert!(begin.elapsed() >= limits::SEEN_TIME, "{:?}", begin.elapsed());
+        assert_eq!(target.stat("duplicate"), 1.0);
+        assert_eq!(target.stat("delivered"), f64::from(1 + replays));
+        nothing_but(&mut beyond, 1 + replays as usize);
+        assert!(target.other_messages().is_empty());
+    });
 }
 
 /// Three bad messages, and a peer is heard no more; those who are honest are.

@@ -15,6 +15,7 @@ use libp2p::{
 };
 use smol::{Timer, future};
 use warren::transport::{self, TransportSet};
+use warren_sim::in_virtual_time;
 
 use crate::net::{Node, PATIENCE, until};
 
@@ -41,36 +42,38 @@ async fn connect(peer: &mut Peer, node: &Node) -> ConnectionId {
 
 #[test]
 fn a_replaced_connection_is_closed_only_after_its_exchange() {
-    let (mut node, key) = (Node::start("ada", &[]), Keypair::generate_ed25519());
-    let (ada, local): (PeerId, _) = (node.peer.parse().expect("an ID"), key.public().to_peer_id());
-    assert!(ada > local, "the end with the greater ID closes connections");
-    let config = swarm::Config::with_executor(|task| smol::spawn(task).detach());
-    let transport = transport::build(&key, TransportSet::Tcp).expect("a transport").transport;
-    let peer = &mut Peer::new(
-        transport,
-        Default::default(),
-        local,
-        config.with_idle_connection_timeout(2 * PATIENCE),
-    );
-    let scene = async {
-        let (busy, mut control) = (connect(peer, &node).await, peer.behaviour().new_control());
-        let open = control.open_stream(ada, StreamProtocol::new("/warren/history/1.0.0"));
-        let mut stream = open.await.expect("a stream");
-        let idle = connect(peer, &node).await;
-        connect(peer, &node).await;
-        assert_eq!(next_change(peer).await, (idle, false));
-        let left = until("the end of the idle connection", || {
-            Some(node.done("peers", &[]).list("peers")[0].texts("addrs").len()).filter(|count| *count < 3)
-        });
-        assert_eq!(left, 2);
-        stream.write_all(&[0]).await.expect("the node still waits for the request");
-        drop(stream);
-        assert_eq!(next_change(peer).await, (busy, false));
-    };
-    smol::block_on(future::or(scene, async {
-        Timer::after(PATIENCE).await;
-        panic!("a connection was not closed");
-    }));
+    in_virtual_time(|| {
+        let (mut node, key) = (Node::start("ada", &[]), Keypair::generate_ed25519());
+        let (ada, local): (PeerId, _) = (node.peer.parse().expect("an ID"), key.public().to_peer_id());
+        assert!(ada > local, "the end with the greater ID closes connections");
+        let config = swarm::Config::with_executor(|task| smol::spawn(task).detach());
+        let transport = transport::build(&key, TransportSet::Tcp).expect("a transport").transport;
+        let peer = &mut Peer::new(
+            transport,
+            Default::default(),
+            local,
+            config.with_idle_connection_timeout(2 * PATIENCE),
+        );
+        let scene = async {
+            let (busy, mut control) = (connect(peer, &node).await, peer.behaviour().new_control());
+            let open = control.open_stream(ada, StreamProtocol::new("/warren/history/1.0.0"));
+            let mut stream = open.await.expect("a stream");
+            let idle = connect(peer, &node).await;
+            connect(peer, &node).await;
+            assert_eq!(next_change(peer).await, (idle, false));
+            let left = until("the end of the idle connection", || {
+                Some(node.done("peers", &[]).list("peers")[0].texts("addrs").len()).filter(|count| *count < 3)
+            });
+            assert_eq!(left, 2);
+            stream.write_all(&[0]).await.expect("the node still waits for the request");
+            drop(stream);
+            assert_eq!(next_change(peer).await, (busy, false));
+        };
+        smol::block_on(future::or(scene, async {
+            Timer::after(PATIENCE).await;
+            panic!("a connection was not closed");
+        }));
+    });
 }
 
 /// An address of a node. The first connection to it breaks as soon as the node has stored a contact.

@@ -4,6 +4,7 @@ use std::{fs, net::TcpStream, sync::Arc};
 
 use rustix::process::Signal;
 use warren_lab::mqtt::{Client, RETAIN};
+use warren_sim::in_virtual_time;
 
 use crate::{
     faults::{Machine, fault},
@@ -225,26 +226,28 @@ fn mqtt_clients_talk_through_a_link() {
 
 #[test]
 fn a_restored_hub_gets_the_readings_again_and_one_without_its_file_says_so() {
-    let mut hub = Hub::start(&[]);
-    let (state, backup) = (hub.machine.dir.path("kept"), hub.machine.dir.path("backup"));
-    hub.machine.stop();
-    assert_eq!(finish(&hub.machine.dir, &["backup", "--state-dir", &state, &backup]).code, Some(0));
-    hub.restart();
-    let cellar = hub.leaf("cellar", &[]);
-    hub.machine.stop();
-    assert_eq!(
-        finish(&hub.machine.dir, &["restore", "--replace", "--state-dir", &state, &backup]).code,
-        Some(0)
-    );
-    hub.restart();
-    assert_eq!(ok(&hub.machine, "sub plant/cellar/name --since 1h -n 1"), "cellar\n");
-    hub.machine.stop();
-    fs::remove_file(format!("{state}/leaves")).expect("a file");
-    hub.restart();
-    fault(&mut hub.machine.node, "damaged", "leaves");
-    until("a waiting board", || (run(&hub.machine, "approve cellar").code == Some(0)).then_some(()));
-    ok(&cellar, "pub --queue plant/cellar/name again");
-    assert_eq!(ok(&hub.machine, "sub plant/cellar/name --since 1h -n 2"), "cellar\nagain\n");
+    in_virtual_time(|| {
+        let mut hub = Hub::start(&[]);
+        let (state, backup) = (hub.machine.dir.path("kept"), hub.machine.dir.path("backup"));
+        hub.machine.stop();
+        assert_eq!(finish(&hub.machine.dir, &["backup", "--state-dir", &state, &backup]).code, Some(0));
+        hub.restart();
+        let cellar = hub.leaf("cellar", &[]);
+        hub.machine.stop();
+        assert_eq!(
+            finish(&hub.machine.dir, &["restore", "--replace", "--state-dir", &state, &backup]).code,
+            Some(0)
+        );
+        hub.restart();
+        assert_eq!(ok(&hub.machine, "sub plant/cellar/name --since 1h -n 1"), "cellar\n");
+        hub.machine.stop();
+        fs::remove_file(format!("{state}/leaves")).expect("a file");
+        hub.restart();
+        fault(&mut hub.machine.node, "damaged", "leaves");
+        until("a waiting board", || (run(&hub.machine, "approve cellar").code == Some(0)).then_some(()));
+        ok(&cellar, "pub --queue plant/cellar/name again");
+        assert_eq!(ok(&hub.machine, "sub plant/cellar/name --since 1h -n 2"), "cellar\nagain\n");
+    });
 }
 
 #[test]

@@ -10,6 +10,7 @@ use std::{
 };
 
 use rustix::process::Signal;
+use warren_sim::in_virtual_time;
 
 use crate::net::{
     Dir, Json, LOOPBACK, Node, PATIENCE, Program, finish, finish_command, free_port, object, pair, warren,
@@ -188,13 +189,15 @@ fn a_relay_is_a_node_without_rooms_at_a_fixed_port() {
 
 #[test]
 fn a_relay_in_a_room_connects_its_members() {
-    let relay = Node::relay(&["--room", "lobby"]);
-    let mut ada = Node::beside(&relay, "ada", &[]);
-    let mut bob = Node::beside(&relay, "bob", &[]);
-    ada.meets(&bob);
-    bob.meets(&ada);
-    ada.say("through the relay");
-    bob.hear("through the relay");
+    in_virtual_time(|| {
+        let relay = Node::relay(&["--room", "lobby"]);
+        let mut ada = Node::beside(&relay, "ada", &[]);
+        let mut bob = Node::beside(&relay, "bob", &[]);
+        ada.meets(&bob);
+        bob.meets(&ada);
+        ada.say("through the relay");
+        bob.hear("through the relay");
+    });
 }
 
 #[test]
@@ -330,29 +333,31 @@ fn the_default_nickname_comes_from_the_peer_id() {
 /// Something holds each pipe open and is silent, so that a read without care would wait for ever.
 #[test]
 fn a_pipe_in_place_of_a_file_is_named_and_stays_and_stops_nothing() {
-    let dir = Arc::new(Dir::new());
-    let state = dir.path("state");
-    std::fs::create_dir(&state).expect("a directory");
-    let pipes = ["peers", "clock", "key"].map(|name| {
-        let pipe = format!("{state}/{name}");
-        assert!(std::process::Command::new("mkfifo").arg(&pipe).status().expect("coreutils").success());
-        (std::fs::File::options().read(true).write(true).open(&pipe).expect("opens"), pipe)
+    in_virtual_time(|| {
+        let dir = Arc::new(Dir::new());
+        let state = dir.path("state");
+        std::fs::create_dir(&state).expect("a directory");
+        let pipes = ["peers", "clock", "key"].map(|name| {
+            let pipe = format!("{state}/{name}");
+            assert!(std::process::Command::new("mkfifo").arg(&pipe).status().expect("coreutils").success());
+            (std::fs::File::options().read(true).write(true).open(&pipe).expect("opens"), pipe)
+        });
+        let words = ["run", "--listen", LOOPBACK, "--state-dir", &state];
+        let mut node = Node::start_in(dir.clone(), "node", &words);
+        node.program.signal(Signal::TERM);
+        assert_eq!(node.program.ends_within(SOON), Some(0));
+        let log = node.program.log();
+        assert!(log.matches("not a regular file").count() >= 2, "{log}");
+        let key = &pipes[2].1;
+        let ended = finish(&dir, &["run", "--listen", LOOPBACK, "--identity", key]);
+        assert!(ended.code == Some(1) && ended.stderr.contains(key), "{ended:?}");
+        let silent = finish(&dir, &["run", "--listen", LOOPBACK, "--config", key]);
+        assert!(silent.code == Some(2) && silent.stderr.contains("nothing was written"), "{silent:?}");
+        for (file, _) in &pipes {
+            use std::os::unix::fs::FileTypeExt;
+            assert!(file.metadata().expect("there").file_type().is_fifo());
+        }
     });
-    let words = ["run", "--listen", LOOPBACK, "--state-dir", &state];
-    let mut node = Node::start_in(dir.clone(), "node", &words);
-    node.program.signal(Signal::TERM);
-    assert_eq!(node.program.ends_within(SOON), Some(0));
-    let log = node.program.log();
-    assert!(log.matches("not a regular file").count() >= 2, "{log}");
-    let key = &pipes[2].1;
-    let ended = finish(&dir, &["run", "--listen", LOOPBACK, "--identity", key]);
-    assert!(ended.code == Some(1) && ended.stderr.contains(key), "{ended:?}");
-    let silent = finish(&dir, &["run", "--listen", LOOPBACK, "--config", key]);
-    assert!(silent.code == Some(2) && silent.stderr.contains("nothing was written"), "{silent:?}");
-    for (file, _) in &pipes {
-        use std::os::unix::fs::FileTypeExt;
-        assert!(file.metadata().expect("there").file_type().is_fifo());
-    }
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::{
 };
 
 use warren::rooms::Invitation;
+use warren_sim::in_virtual_time;
 
 use crate::{
     metrics::{endpoint, get},
@@ -31,7 +32,7 @@ fn a_relay_that_dies_is_named_with_its_next_try() {
 #[test]
 #[cfg(feature = "quic")]
 fn a_relay_that_dies_is_named_as_soon_if_it_was_reached_over_quic() {
-    relay_dies("/ip4/127.0.0.1/udp/0/quic-v1");
+    in_virtual_time(|| relay_dies("/ip4/127.0.0.1/udp/0/quic-v1"));
 }
 
 fn relay_dies(listen: &str) {
@@ -134,10 +135,12 @@ fn a_server_that_cannot_listen_is_in_the_advice_until_it_does() {
 
 #[test]
 fn the_examination_does_not_blame_udp_for_a_name() {
-    // Such a label fits in no query, so that no name server is asked.
-    let host = format!("{}.invalid", "x".repeat(64));
-    let ended = finish(&Dir::new(), &["nat", "--no-portmap", "--stun-server", &host]);
-    assert!(ended.stdout.contains("does not resolve") && !ended.stdout.contains("UDP"), "{ended:?}");
+    in_virtual_time(|| {
+        // Such a label fits in no query, so that no name server is asked.
+        let host = format!("{}.invalid", "x".repeat(64));
+        let ended = finish(&Dir::new(), &["nat", "--no-portmap", "--stun-server", &host]);
+        assert!(ended.stdout.contains("does not resolve") && !ended.stdout.contains("UDP"), "{ended:?}");
+    });
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::{fs, sync::Arc};
 
 use rustix::process::Signal;
+use warren_sim::in_virtual_time;
 
 use crate::{
     home::{RUN, stop},
@@ -65,32 +66,35 @@ fn lines_for_a_room_that_is_not_open_outlast_a_crash_and_arrive_in_order() {
 
 #[test]
 fn a_line_that_has_left_before_a_crash_arrives_once() {
-    for (options, does_bob_get_it) in
-        [(&[][..], false), (&[], true), (&["--remember"], false), (&["--remember"], true)]
-    {
-        let mut bob = Node::called("bob", &[]);
-        let mut ada = bob.joined_by(Node::called, "ada", options);
-        bob.program.signal(Signal::STOP);
-        write(&mut ada, "lobby", "one");
-        let sent = ada.wait("its ID", |event| event.text("event") == "line_state" && event.has("messageId"));
-        assert_eq!(waiting(&mut ada), ["one"]);
-        let stored = fs::read(ada.dir.path(FILE)).expect("a file");
-        if does_bob_get_it {
-            bob.program.signal(Signal::CONT);
-            delivered(&mut ada, "one");
-        } else {
-            bob = Node::called("bob", &[]);
+    in_virtual_time(|| {
+        for (options, does_bob_get_it) in
+            [(&[][..], false), (&[], true), (&["--remember"], false), (&["--remember"], true)]
+        {
+            let mut bob = Node::called("bob", &[]);
+            let mut ada = bob.joined_by(Node::called, "ada", options);
+            bob.program.signal(Signal::STOP);
+            write(&mut ada, "lobby", "one");
+            let sent =
+                ada.wait("its ID", |event| event.text("event") == "line_state" && event.has("messageId"));
+            assert_eq!(waiting(&mut ada), ["one"]);
+            let stored = fs::read(ada.dir.path(FILE)).expect("a file");
+            if does_bob_get_it {
+                bob.program.signal(Signal::CONT);
+                delivered(&mut ada, "one");
+            } else {
+                bob = Node::called("bob", &[]);
+            }
+            // As if the crash had come before the receipt was stored.
+            let dir = kill(ada);
+            dir.file(FILE, stored, 0o600);
+            let mut ada = Node::at_home(&dir, "ada", options);
+            write(&mut ada, "lobby", "two");
+            ada.done("connect", &[("addr", &bob.addr)]);
+            assert_eq!(delivered(&mut ada, "one").text("messageId"), sent.text("messageId"));
+            assert_eq!(said(&mut bob, "lobby", "two"), ["one", "two"]);
+            assert_eq!(bob.other_messages().len(), 1);
         }
-        // As if the crash had come before the receipt was stored.
-        let dir = kill(ada);
-        dir.file(FILE, stored, 0o600);
-        let mut ada = Node::at_home(&dir, "ada", options);
-        write(&mut ada, "lobby", "two");
-        ada.done("connect", &[("addr", &bob.addr)]);
-        assert_eq!(delivered(&mut ada, "one").text("messageId"), sent.text("messageId"));
-        assert_eq!(said(&mut bob, "lobby", "two"), ["one", "two"]);
-        assert_eq!(bob.other_messages().len(), 1);
-    }
+    });
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::{
 };
 
 use rustix::process::Signal;
+use warren_sim::in_virtual_time;
 
 use crate::{
     home::RUN,
@@ -116,20 +117,22 @@ fn a_code_pairs_once() {
 
 #[test]
 fn a_code_that_has_expired_or_was_withdrawn_pairs_nobody() {
-    let dir = Dir::new();
-    let control = dir.path("control");
-    let mut pi = Node::start("pi", &["--control", &control]);
-    let mut eve = beside(&mut pi, "eve", &[]);
-    let expired = finish(&dir, &["pair", "--control", &control, "--wait", "1"]);
-    assert!(expired.code == Some(1) && expired.stderr.contains("the code has expired"), "{expired:?}");
-    is_in_vain(&mut eve, expired.stdout.lines().next().expect("a code"));
-    let mut interrupted = Program::start("pair", &dir, &["pair", "--control", &control]);
-    let code = interrupted.next_line().expect("a code");
-    // A shell starts what runs in the background with SIGINT ignored, and that is inherited.
-    interrupted.signal(Signal::TERM);
-    pi.program.until_logged("a pairing is withdrawn");
-    is_in_vain(&mut eve, &code);
-    assert!(contacts(&mut pi).is_empty());
+    in_virtual_time(|| {
+        let dir = Dir::new();
+        let control = dir.path("control");
+        let mut pi = Node::start("pi", &["--control", &control]);
+        let mut eve = beside(&mut pi, "eve", &[]);
+        let expired = finish(&dir, &["pair", "--control", &control, "--wait", "1"]);
+        assert!(expired.code == Some(1) && expired.stderr.contains("the code has expired"), "{expired:?}");
+        is_in_vain(&mut eve, expired.stdout.lines().next().expect("a code"));
+        let mut interrupted = Program::start("pair", &dir, &["pair", "--control", &control]);
+        let code = interrupted.next_line().expect("a code");
+        // A shell starts what runs in the background with SIGINT ignored, and that is inherited.
+        interrupted.signal(Signal::TERM);
+        pi.program.until_logged("a pairing is withdrawn");
+        is_in_vain(&mut eve, &code);
+        assert!(contacts(&mut pi).is_empty());
+    });
 }
 
 #[test]
@@ -249,28 +252,30 @@ fn restart(running: &mut Program, dir: &Dir, options: &[&str]) -> Vec<String> {
 
 #[test]
 fn a_service_that_is_killed_returns_to_its_paired_room_until_it_leaves() {
-    for (is_host, options, first) in [(false, "room den", "den"), (true, "", "lobby")] {
-        let mut ada = Node::start("ada", &[]);
-        let dir = home(&format!("bootstrap {}\n{options}", ada.addr));
-        let mut pi = service(&dir, &[]);
-        if is_host {
-            let words = ["pair", "--control", &dir.path("control"), "--room", "family"];
-            let mut pair = Program::start("pair", &dir, &words);
-            ada.done("pair", &[("code", &pair.next_line().expect("a code"))]);
-            assert_eq!(pair.ends_within(PATIENCE), Some(0));
-        } else {
-            assert_eq!(order(&dir, "pair", &[&code_of(&mut ada, &[("room", "family")])]).code, Some(0));
+    in_virtual_time(|| {
+        for (is_host, options, first) in [(false, "room den", "den"), (true, "", "lobby")] {
+            let mut ada = Node::start("ada", &[]);
+            let dir = home(&format!("bootstrap {}\n{options}", ada.addr));
+            let mut pi = service(&dir, &[]);
+            if is_host {
+                let words = ["pair", "--control", &dir.path("control"), "--room", "family"];
+                let mut pair = Program::start("pair", &dir, &words);
+                ada.done("pair", &[("code", &pair.next_line().expect("a code"))]);
+                assert_eq!(pair.ends_within(PATIENCE), Some(0));
+            } else {
+                assert_eq!(order(&dir, "pair", &[&code_of(&mut ada, &[("room", "family")])]).code, Some(0));
+            }
+            assert_eq!(restart(&mut pi, &dir, &[]), [first, "family"]);
+            // The kill may come when only the invitation is stored, and then the room opens when ada is reached.
+            let said = order(&dir, "pub", &["family", "back again"]);
+            assert_eq!(said.code, Some(0), "{said:?}");
+            assert_eq!(ada.hear("back again").text("room"), "family");
+            assert_eq!(restart(&mut pi, &dir, &["--no-remember"]), [first]);
+            assert_eq!(restart(&mut pi, &dir, &[]), [first, "family"]);
+            assert_eq!(order(&dir, "leave", &["family"]).code, Some(0));
+            assert_eq!(restart(&mut pi, &dir, &[]), [first]);
         }
-        assert_eq!(restart(&mut pi, &dir, &[]), [first, "family"]);
-        // The kill may come when only the invitation is stored, and then the room opens when ada is reached.
-        let said = order(&dir, "pub", &["family", "back again"]);
-        assert_eq!(said.code, Some(0), "{said:?}");
-        assert_eq!(ada.hear("back again").text("room"), "family");
-        assert_eq!(restart(&mut pi, &dir, &["--no-remember"]), [first]);
-        assert_eq!(restart(&mut pi, &dir, &[]), [first, "family"]);
-        assert_eq!(order(&dir, "leave", &["family"]).code, Some(0));
-        assert_eq!(restart(&mut pi, &dir, &[]), [first]);
-    }
+    });
 }
 
 #[test]

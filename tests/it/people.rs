@@ -6,6 +6,8 @@ mod rights;
 
 use std::{fs::File, sync::Arc};
 
+use warren_sim::in_virtual_time;
+
 use crate::{
     home::{echo, stop},
     net::{Dir, Ended, Json, Node, PATIENCE, Program, finish, finish_command, object, until, warren},
@@ -79,73 +81,82 @@ fn typed(node: &mut Node, line: &str) -> String {
 
 #[test]
 fn a_person_has_one_name_and_gets_a_direct_message_on_each_device() {
-    let mut bob = Node::called("bob", &[]);
-    let mut eve = admit(&mut bob, "ada", "--private");
-    let (mut pc, mut phone) = (admit(&mut bob, "pc", "--as ada"), admit(&mut bob, "ada", "--as ada/phone"));
-    for (node, text, is_taken) in
-        [(&mut pc, "one", false), (&mut phone, "two", false), (&mut eve, "three", true)]
-    {
-        let message = tell(node, &mut bob, text);
-        assert_eq!((message.text("nick"), message.has("nickTaken")), ("ada", is_taken), "{text}");
-    }
-    let (peer, dir) = (phone.peer.clone(), stop(phone));
-    for name in ["ada/phone", "phone", &peer[peer.len() - 6..]] {
-        assert_eq!(output(&bob, &format!("ctl whois {name}")), format!("{peer} ada/phone"));
-    }
-    assert!(run(&bob, "ctl whois ada").stderr.contains("ada/DEVICE"));
-    assert_eq!(output(&bob, "msg --wait 30 ada dinner"), "sent\ndelivered");
-    assert_eq!(pc.event("direct").text("text"), "dinner");
-    let mut phone = restart(&dir, "ada", Some(&bob));
-    assert_eq!(phone.event("direct").text("text"), "dinner");
-    assert!(eve.done("inbox", &[]).list("messages").is_empty());
-    pc.done("direct", &[("nick", "bob"), ("text", "coming")]);
-    let answer = bob.event("direct");
-    assert_eq!((answer.text("nick"), answer.has("nickTaken")), ("ada", false));
+    in_virtual_time(|| {
+        let mut bob = Node::called("bob", &[]);
+        let mut eve = admit(&mut bob, "ada", "--private");
+        let (mut pc, mut phone) =
+            (admit(&mut bob, "pc", "--as ada"), admit(&mut bob, "ada", "--as ada/phone"));
+        for (node, text, is_taken) in
+            [(&mut pc, "one", false), (&mut phone, "two", false), (&mut eve, "three", true)]
+        {
+            let message = tell(node, &mut bob, text);
+            assert_eq!((message.text("nick"), message.has("nickTaken")), ("ada", is_taken), "{text}");
+        }
+        let (peer, dir) = (phone.peer.clone(), stop(phone));
+        for name in ["ada/phone", "phone", &peer[peer.len() - 6..]] {
+            assert_eq!(output(&bob, &format!("ctl whois {name}")), format!("{peer} ada/phone"));
+        }
+        assert!(run(&bob, "ctl whois ada").stderr.contains("ada/DEVICE"));
+        assert_eq!(output(&bob, "msg --wait 30 ada dinner"), "sent\ndelivered");
+        assert_eq!(pc.event("direct").text("text"), "dinner");
+        let mut phone = restart(&dir, "ada", Some(&bob));
+        assert_eq!(phone.event("direct").text("text"), "dinner");
+        assert!(eve.done("inbox", &[]).list("messages").is_empty());
+        pc.done("direct", &[("nick", "bob"), ("text", "coming")]);
+        let answer = bob.event("direct");
+        assert_eq!((answer.text("nick"), answer.has("nickTaken")), ("ada", false));
 
-    stop(phone);
-    assert_eq!(bob.done("direct", &[("nick", "ada"), ("text", "door code")]).list("copies").len(), 1);
-    output(&bob, &format!("allow {peer} 22"));
-    let removal = output(&bob, "remove --room family ada");
-    assert!(
-        ["ada/pc", "ada/phone", "rights of its own"].iter().all(|part| removal.contains(part)),
-        "{removal}"
-    );
-    bob.wait("that the lost phone gets no message", |event| {
-        event.text("state") == "expired" && event.text("peerId") == peer
+        stop(phone);
+        assert_eq!(bob.done("direct", &[("nick", "ada"), ("text", "door code")]).list("copies").len(), 1);
+        output(&bob, &format!("allow {peer} 22"));
+        let removal = output(&bob, "remove --room family ada");
+        assert!(
+            ["ada/pc", "ada/phone", "rights of its own"].iter().all(|part| removal.contains(part)),
+            "{removal}"
+        );
+        bob.wait("that the lost phone gets no message", |event| {
+            event.text("state") == "expired" && event.text("peerId") == peer
+        });
+        listed(&mut bob, "devices", &eve.peer);
+        output(&bob, "allow --undo ada/phone");
+        assert!(!output(&bob, "allow").contains(&peer[peer.len() - 6..]));
     });
-    listed(&mut bob, "devices", &eve.peer);
-    output(&bob, "allow --undo ada/phone");
-    assert!(!output(&bob, "allow").contains(&peer[peer.len() - 6..]));
 }
 
 #[test]
 fn absent_members_are_listed_named_and_removed_after_a_restart() {
-    let mut ada = Node::called("ada", &[]);
-    let [tablet, tv] = ["tablet", "tv"].map(|nick| admit(&mut ada, nick, "--private").peer);
-    assert!(typed(&mut ada, "/invite --as cy/pc").contains("warren:family"));
-    let mut ada = restart(&stop(ada), "ada", None);
-    let list = output(&ada, "members");
-    let end = &tablet[tablet.len() - 6..];
-    for part in
-        [&format!("\"tablet\" (…{end})"), "last seen", "owner   this node", "for cy/pc", "no recovery code"]
-    {
-        assert!(list.contains(part), "{part}: {list}");
-    }
-    assert!(typed(&mut ada, "/rename tv bob/tv").contains("bob/tv"));
-    assert!(output(&ada, "ctl whois bob").starts_with(&tv));
-    assert_eq!(output(&ada, "remove tablet"), format!("removed {tablet}; the room has a new key"));
-    assert!(typed(&mut ada, "/remove bob --force").starts_with("removed bob/tv"));
-    assert!(typed(&mut ada, "/members").contains("removed from family:\n  bob/tv"));
-    ada.done("join", &[("room", "lobby")]);
-    for (line, code, part) in [
-        ("invite --as me@pc family", 2, "'me@pc'"),
-        ("invite --as bob lobby", 1, "not a private room"),
-        ("members lobby", 1, "not a private room"),
-        ("allow tablet 22", 1, "no contact"),
-    ] {
-        let ended = run(&ada, line);
-        assert!(ended.code == Some(code) && ended.stderr.contains(part), "{line}: {ended:?}");
-    }
+    in_virtual_time(|| {
+        let mut ada = Node::called("ada", &[]);
+        let [tablet, tv] = ["tablet", "tv"].map(|nick| admit(&mut ada, nick, "--private").peer);
+        assert!(typed(&mut ada, "/invite --as cy/pc").contains("warren:family"));
+        let mut ada = restart(&stop(ada), "ada", None);
+        let list = output(&ada, "members");
+        let end = &tablet[tablet.len() - 6..];
+        for part in [
+            &format!("\"tablet\" (…{end})"),
+            "last seen",
+            "owner   this node",
+            "for cy/pc",
+            "no recovery code",
+        ] {
+            assert!(list.contains(part), "{part}: {list}");
+        }
+        assert!(typed(&mut ada, "/rename tv bob/tv").contains("bob/tv"));
+        assert!(output(&ada, "ctl whois bob").starts_with(&tv));
+        assert_eq!(output(&ada, "remove tablet"), format!("removed {tablet}; the room has a new key"));
+        assert!(typed(&mut ada, "/remove bob --force").starts_with("removed bob/tv"));
+        assert!(typed(&mut ada, "/members").contains("removed from family:\n  bob/tv"));
+        ada.done("join", &[("room", "lobby")]);
+        for (line, code, part) in [
+            ("invite --as me@pc family", 2, "'me@pc'"),
+            ("invite --as bob lobby", 1, "not a private room"),
+            ("members lobby", 1, "not a private room"),
+            ("allow tablet 22", 1, "no contact"),
+        ] {
+            let ended = run(&ada, line);
+            assert!(ended.code == Some(code) && ended.stderr.contains(part), "{line}: {ended:?}");
+        }
+    });
 }
 
 #[test]
@@ -169,21 +180,23 @@ fn a_pairing_names_its_guest_and_the_contact_does_not_hide_the_person() {
 
 #[test]
 fn five_machines_reach_each_other_by_name_after_two_commands_on_each() {
-    let (names, ports) = (["pc", "pi", "nas", "laptop", "router"], [(); 5].map(|()| echo()));
-    let first = Node::called("pc", &["--allow-forward", &format!("{} from room family", ports[0])]);
-    let line = output(&first, "invite --private --as ada family");
-    let mut nodes = vec![first];
-    for (name, port) in names.iter().zip(ports).skip(1) {
-        let node = Node::called(name, &["--room", &line]);
-        assert_eq!(finish(&node.dir, &["allow", "room family", &port.to_string()]).code, Some(0));
-        nodes.push(node);
-    }
-    for (node, own) in nodes.iter().zip(names) {
-        for (name, port) in names.iter().zip(ports).filter(|(name, _)| **name != own) {
-            until(&format!("{name} from {own}"), || reaches(node, name, port).then_some(()));
+    in_virtual_time(|| {
+        let (names, ports) = (["pc", "pi", "nas", "laptop", "router"], [(); 5].map(|()| echo()));
+        let first = Node::called("pc", &["--allow-forward", &format!("{} from room family", ports[0])]);
+        let line = output(&first, "invite --private --as ada family");
+        let mut nodes = vec![first];
+        for (name, port) in names.iter().zip(ports).skip(1) {
+            let node = Node::called(name, &["--room", &line]);
+            assert_eq!(finish(&node.dir, &["allow", "room family", &port.to_string()]).code, Some(0));
+            nodes.push(node);
         }
-    }
-    assert!(reaches(&nodes[1], "ada/nas", ports[2]));
+        for (node, own) in nodes.iter().zip(names) {
+            for (name, port) in names.iter().zip(ports).filter(|(name, _)| **name != own) {
+                until(&format!("{name} from {own}"), || reaches(node, name, port).then_some(()));
+            }
+        }
+        assert!(reaches(&nodes[1], "ada/nas", ports[2]));
+    });
 }
 
 #[test]
@@ -235,12 +248,18 @@ fn pub_waits_until_a_room_that_was_just_joined_is_open() {
 
 #[test]
 fn two_spellings_of_a_name_are_one_person() {
-    let mut pi = Node::called("pi", &[]);
-    let _pc = admit(&mut pi, "pc", "--private --as Jos\u{e9}/pc");
-    let mut liar = admit(&mut pi, "Jose\u{301}", "--private");
-    assert!(tell(&mut liar, &mut pi, "it is me").has("nickTaken"));
-    let _others = ["Jose\u{301}/phone", "Jose/tv"].map(|name| admit(&mut pi, "x", &format!("--as {name}")));
-    assert!(run(&pi, "invite --as Jose\u{301}/pc family").stderr.contains("already"));
-    let removal = output(&pi, "remove Jos\u{e9}");
-    assert!(removal.contains("/pc") && removal.contains("/phone") && !removal.contains("/tv"), "{removal}");
+    in_virtual_time(|| {
+        let mut pi = Node::called("pi", &[]);
+        let _pc = admit(&mut pi, "pc", "--private --as Jos\u{e9}/pc");
+        let mut liar = admit(&mut pi, "Jose\u{301}", "--private");
+        assert!(tell(&mut liar, &mut pi, "it is me").has("nickTaken"));
+        let _others =
+            ["Jose\u{301}/phone", "Jose/tv"].map(|name| admit(&mut pi, "x", &format!("--as {name}")));
+        assert!(run(&pi, "invite --as Jose\u{301}/pc family").stderr.contains("already"));
+        let removal = output(&pi, "remove Jos\u{e9}");
+        assert!(
+            removal.contains("/pc") && removal.contains("/phone") && !removal.contains("/tv"),
+            "{removal}"
+        );
+    });
 }

@@ -13,6 +13,7 @@ use warren::{
         private::{Access, Identity, stored_rooms},
     },
 };
+use warren_sim::in_virtual_time;
 
 use crate::{
     home::{RUN, now_ms},
@@ -156,63 +157,67 @@ fn a_node_joins_as_many_private_rooms_as_it_may_at_once_and_comes_back_into_all(
 
 #[test]
 fn who_was_away_comes_back_into_the_room_by_itself() {
-    let dir = Arc::new(Dir::new());
-    let mut ada = node(&dir, "ada", &[]);
-    let mut bob = node(&dir, "bob", &[]);
-    let mut eve = node(&dir, "eve", &[]);
-    let line = invitation(&mut ada, "member");
-    accept(&mut bob, &mut ada, &line);
-    let other = invitation(&mut ada, "member");
-    accept(&mut eve, &mut ada, &other);
-    say(&mut bob, "good night");
-    ada.hear("good night");
-    bob.done("quit", &[]);
-    drop(bob);
-    // A new key, and something that was said with it.
-    ada.done("remove", &[("room", "den"), ("peerId", &eve.peer)]);
-    ada.event_of("member_left", &eve.peer);
-    let addr = ada.addr.clone();
-    let mut bob = node(&dir, "bob", &["--room", "den", "--bootstrap", &addr]);
-    meet(&mut bob, &mut ada);
-    say(&mut bob, "good morning");
-    ada.hear("good morning");
-    say(&mut ada, "you are back");
-    bob.hear("you are back");
-    ada.done("quit", &[]);
-    drop(ada);
-    let mut ada = node(&dir, "ada", &["--room", "den", "--bootstrap", &bob.addr]);
-    meet(&mut bob, &mut ada);
-    say(&mut ada, "so am I");
-    bob.hear("so am I");
-    assert!(ada.done("invite", &[]).text("invitation").contains('#'), "it is an owner still");
+    in_virtual_time(|| {
+        let dir = Arc::new(Dir::new());
+        let mut ada = node(&dir, "ada", &[]);
+        let mut bob = node(&dir, "bob", &[]);
+        let mut eve = node(&dir, "eve", &[]);
+        let line = invitation(&mut ada, "member");
+        accept(&mut bob, &mut ada, &line);
+        let other = invitation(&mut ada, "member");
+        accept(&mut eve, &mut ada, &other);
+        say(&mut bob, "good night");
+        ada.hear("good night");
+        bob.done("quit", &[]);
+        drop(bob);
+        // A new key, and something that was said with it.
+        ada.done("remove", &[("room", "den"), ("peerId", &eve.peer)]);
+        ada.event_of("member_left", &eve.peer);
+        let addr = ada.addr.clone();
+        let mut bob = node(&dir, "bob", &["--room", "den", "--bootstrap", &addr]);
+        meet(&mut bob, &mut ada);
+        say(&mut bob, "good morning");
+        ada.hear("good morning");
+        say(&mut ada, "you are back");
+        bob.hear("you are back");
+        ada.done("quit", &[]);
+        drop(ada);
+        let mut ada = node(&dir, "ada", &["--room", "den", "--bootstrap", &bob.addr]);
+        meet(&mut bob, &mut ada);
+        say(&mut ada, "so am I");
+        bob.hear("so am I");
+        assert!(ada.done("invite", &[]).text("invitation").contains('#'), "it is an owner still");
+    });
 }
 
 #[test]
 fn a_keeper_has_what_was_said_for_those_that_come_later_and_never_reads_it() {
-    let dir = Arc::new(Dir::new());
-    let mut ada = node(&dir, "ada", &[]);
-    let line = invitation(&mut ada, "member");
-    let kept = invitation(&mut ada, "keeper");
-    assert!(!kept.contains("den"), "it does not learn the name: {kept}");
-    let mut keeper = node(&dir, "keeper", &["--room", &kept]);
-    keeper.event("room_opened");
-    let mut bob = node(&dir, "bob", &["--bootstrap", &keeper.addr]);
-    accept(&mut bob, &mut ada, &line);
-    say(&mut bob, "for later");
-    ada.hear("for later");
-    keeper.until_mesh(2);
-    say(&mut ada, "and this");
-    bob.hear("and this");
-    let refused = keeper.ask("send", &[("text", "hello")]);
-    assert!(refused.text("message").contains("keeps the room"), "{refused:?}");
-    ada.done("quit", &[]);
-    bob.done("quit", &[]);
-    drop((ada, bob));
-    assert!(keeper.other_messages().is_empty());
-    let mut bob = node(&dir, "bob", &["--room", "den", "--bootstrap", &keeper.addr]);
-    for text in ["for later", "and this"] {
-        assert!(bob.hear(text).has("history"));
-    }
+    in_virtual_time(|| {
+        let dir = Arc::new(Dir::new());
+        let mut ada = node(&dir, "ada", &[]);
+        let line = invitation(&mut ada, "member");
+        let kept = invitation(&mut ada, "keeper");
+        assert!(!kept.contains("den"), "it does not learn the name: {kept}");
+        let mut keeper = node(&dir, "keeper", &["--room", &kept]);
+        keeper.event("room_opened");
+        let mut bob = node(&dir, "bob", &["--bootstrap", &keeper.addr]);
+        accept(&mut bob, &mut ada, &line);
+        say(&mut bob, "for later");
+        ada.hear("for later");
+        keeper.until_mesh(2);
+        say(&mut ada, "and this");
+        bob.hear("and this");
+        let refused = keeper.ask("send", &[("text", "hello")]);
+        assert!(refused.text("message").contains("keeps the room"), "{refused:?}");
+        ada.done("quit", &[]);
+        bob.done("quit", &[]);
+        drop((ada, bob));
+        assert!(keeper.other_messages().is_empty());
+        let mut bob = node(&dir, "bob", &["--room", "den", "--bootstrap", &keeper.addr]);
+        for text in ["for later", "and this"] {
+            assert!(bob.hear(text).has("history"));
+        }
+    });
 }
 
 #[test]

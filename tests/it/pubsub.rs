@@ -6,6 +6,7 @@ use std::{
 };
 
 use rustix::process::Signal;
+use warren_sim::in_virtual_time;
 
 use crate::{
     home::{RUN, ctl},
@@ -134,46 +135,48 @@ fn nobody_there_is_an_error_that_counts_what_was_not_sent() {
 
 #[test]
 fn data_has_subjects_and_the_last_value_stays() {
-    let dir = Arc::new(Dir::new());
-    let control = dir.path("control");
-    let mut ada = Node::start("ada", &[]);
-    let words = ["run", "--listen", LOOPBACK, "--bootstrap", &ada.addr, "--control", &control];
-    let mut bob = Node::start_in(dir.clone(), "bob", &words);
-    ada.meets(&bob);
-    bob.meets(&ada);
-    let publish = |words: &[&str]| {
-        let ended = finish(&dir, &[&["pub", "--control", &control], words].concat());
-        assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
-    };
-    for value in ["21", "22"] {
-        publish(&["lobby/kitchen/temp", "--retain", value]);
-        let data = ada.event("data");
-        assert_eq!((data.text("subject"), data.text("text")), ("kitchen/temp", value));
-        assert_eq!((data.text("room"), data.text("peerId")), ("lobby", bob.peer.as_str()));
-    }
-    publish(&["lobby/hall/door", "open"]);
-    assert_eq!(ada.event("data").text("text"), "open");
-    std::fs::write(dir.path("photo"), [0xff, 0xd8, 0]).expect("writes");
-    publish(&["lobby/photo", "--retain", "--file", &dir.path("photo")]);
-    assert_eq!(ada.event("data").text("bytes"), "/9gA");
-    assert!(ada.other_messages().is_empty(), "data is no conversation");
+    in_virtual_time(|| {
+        let dir = Arc::new(Dir::new());
+        let control = dir.path("control");
+        let mut ada = Node::start("ada", &[]);
+        let words = ["run", "--listen", LOOPBACK, "--bootstrap", &ada.addr, "--control", &control];
+        let mut bob = Node::start_in(dir.clone(), "bob", &words);
+        ada.meets(&bob);
+        bob.meets(&ada);
+        let publish = |words: &[&str]| {
+            let ended = finish(&dir, &[&["pub", "--control", &control], words].concat());
+            assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
+        };
+        for value in ["21", "22"] {
+            publish(&["lobby/kitchen/temp", "--retain", value]);
+            let data = ada.event("data");
+            assert_eq!((data.text("subject"), data.text("text")), ("kitchen/temp", value));
+            assert_eq!((data.text("room"), data.text("peerId")), ("lobby", bob.peer.as_str()));
+        }
+        publish(&["lobby/hall/door", "open"]);
+        assert_eq!(ada.event("data").text("text"), "open");
+        std::fs::write(dir.path("photo"), [0xff, 0xd8, 0]).expect("writes");
+        publish(&["lobby/photo", "--retain", "--file", &dir.path("photo")]);
+        assert_eq!(ada.event("data").text("bytes"), "/9gA");
+        assert!(ada.other_messages().is_empty(), "data is no conversation");
 
-    // Somebody who was not there, and has no node.
-    let read = |words: &[&str]| {
-        let sub = ["sub", "--bootstrap", &ada.addr, "--timeout", "20"];
-        finish(&Dir::new(), &[&sub, words].concat()).stdout
-    };
-    assert_eq!(read(&["lobby/#", "--last", "--count", "2"]), "22\n/9gA\n");
-    assert_eq!(read(&["lobby/+/+", "--since", "1h", "--count", "3"]), "21\n22\nopen\n");
-    publish(&["lobby/hall/light", "--retain", "on"]);
-    let raw = ["sub", "--control", &control, "--last", "--raw", "-n", "2", "lobby/+/+"];
-    assert_eq!(finish(&dir, &raw).stdout, "22on\n", "on one line");
-    publish(&["lobby/hall/light", "--retain", ""]);
-    publish(&["lobby/kitchen/temp", "--retain", ""]);
-    (0..3).for_each(|_| _ = ada.event("data"));
-    let own = ["sub", "--control", &control, "--timeout", "0", "--last", "--names", "lobby/#"];
-    let left = finish(&dir, &own).stdout;
-    assert!(left.starts_with("[lobby/photo] ") && left.lines().count() == 1, "{left}");
+        // Somebody who was not there, and has no node.
+        let read = |words: &[&str]| {
+            let sub = ["sub", "--bootstrap", &ada.addr, "--timeout", "20"];
+            finish(&Dir::new(), &[&sub, words].concat()).stdout
+        };
+        assert_eq!(read(&["lobby/#", "--last", "--count", "2"]), "22\n/9gA\n");
+        assert_eq!(read(&["lobby/+/+", "--since", "1h", "--count", "3"]), "21\n22\nopen\n");
+        publish(&["lobby/hall/light", "--retain", "on"]);
+        let raw = ["sub", "--control", &control, "--last", "--raw", "-n", "2", "lobby/+/+"];
+        assert_eq!(finish(&dir, &raw).stdout, "22on\n", "on one line");
+        publish(&["lobby/hall/light", "--retain", ""]);
+        publish(&["lobby/kitchen/temp", "--retain", ""]);
+        (0..3).for_each(|_| _ = ada.event("data"));
+        let own = ["sub", "--control", &control, "--timeout", "0", "--last", "--names", "lobby/#"];
+        let left = finish(&dir, &own).stdout;
+        assert!(left.starts_with("[lobby/photo] ") && left.lines().count() == 1, "{left}");
+    });
 }
 
 #[test]

@@ -8,6 +8,8 @@ use std::{
     thread,
 };
 
+use warren_sim::in_virtual_time;
+
 use crate::{
     faults::fault,
     home::stop,
@@ -187,13 +189,15 @@ fn leave_counts_the_only_copies_and_asks_only_at_a_terminal() {
 
 #[test]
 fn a_fault_tells_of_queued_values_that_are_evicted_or_expire() {
-    let mut ada = with_disk(&["--keep-disk", "1M"]);
-    for byte in 0..3 {
-        let file = ada.dir.file("photo", vec![byte; 400_000], 0o600);
-        assert_eq!(finish(&ada.dir, &["pub", "--queue", "lobby/a", "--file", &file]).code, Some(0));
-    }
-    assert!(fault(&mut ada, "over_budget", "large values of lobby").contains("--keep-disk"));
-    let dir = stop(ada);
-    let mut ada = Node::at_home(&dir, "ada", &["--history", &dir.path("history"), "--keep", "1s"]);
-    assert!(fault(&mut ada, "over_budget", "queue of lobby").contains("expired"));
+    in_virtual_time(|| {
+        let mut ada = with_disk(&["--keep-disk", "1M"]);
+        for byte in 0..3 {
+            let file = ada.dir.file("photo", vec![byte; 400_000], 0o600);
+            assert_eq!(finish(&ada.dir, &["pub", "--queue", "lobby/a", "--file", &file]).code, Some(0));
+        }
+        assert!(fault(&mut ada, "over_budget", "large values of lobby").contains("--keep-disk"));
+        let dir = stop(ada);
+        let mut ada = Node::at_home(&dir, "ada", &["--history", &dir.path("history"), "--keep", "1s"]);
+        assert!(fault(&mut ada, "over_budget", "queue of lobby").contains("expired"));
+    });
 }

@@ -4,6 +4,7 @@ use std::{net::UdpSocket, sync::Arc};
 
 use rustix::process::Signal;
 use warren::limits;
+use warren_sim::in_virtual_time;
 
 use crate::{
     links::is_noticed_and_met_again,
@@ -53,11 +54,13 @@ fn two_nodes_exchange_messages_with_quic_only() {
 /// Here it is the program that answers, and not the kernel as with TCP.
 #[test]
 fn a_hanging_quic_peer_is_detected_and_dialled_again() {
-    let mut ada = quic_only("ada", &[]);
-    let mut bob = quic_only("bob", &["--bootstrap", &ada.addr]);
-    ada.meets(&bob);
-    bob.meets(&ada);
-    is_noticed_and_met_again(&mut ada, &mut bob, limits::DEAD_LINK);
+    in_virtual_time(|| {
+        let mut ada = quic_only("ada", &[]);
+        let mut bob = quic_only("bob", &["--bootstrap", &ada.addr]);
+        ada.meets(&bob);
+        bob.meets(&ada);
+        is_noticed_and_met_again(&mut ada, &mut bob, limits::DEAD_LINK);
+    });
 }
 
 /// Nothing tells the others that a process is gone: to them it is still connected when it dials them again.

@@ -8,6 +8,7 @@ mod syncs;
 use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
 
 use libp2p::identity::Keypair;
+use warren_sim::in_virtual_time;
 
 use crate::{
     home::stop,
@@ -194,32 +195,35 @@ fn the_history_removes_no_file_of_the_user() {
 
 #[test]
 fn a_retained_value_outlasts_a_kill_within_seconds() {
-    let Home { dir, stranger } = Home::new();
-    let history = dir.path("rooms");
-    let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--room", "den", "--history", &history];
-    let mut ada = Node::start_in(
-        dir.clone(),
-        "ada",
-        &[&words[..], &["--sync", "lazy", "--bootstrap", &stranger.addr]].concat(),
-    );
-    ada.meets(&stranger);
+    in_virtual_time(|| {
+        let Home { dir, stranger } = Home::new();
+        let history = dir.path("rooms");
+        let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--room", "den", "--history", &history];
+        let mut ada = Node::start_in(
+            dir.clone(),
+            "ada",
+            &[&words[..], &["--sync", "lazy", "--bootstrap", &stranger.addr]].concat(),
+        );
+        ada.meets(&stranger);
 
-    for value in ["armed", "disarmed"] {
-        ada.program
-            .write(format!(r#"{{"cmd":"send","subject":"alarm","text":"{value}","retain":true}}"#) + "\n");
-        until("the value on the disk", || {
-            let bytes = fs::read(format!("{history}/history.db-wal")).ok()?;
-            // It counts once a frame with a commit mark has followed.
-            let page = u32::from_be_bytes(*bytes.get(8..)?.first_chunk()?) as usize;
-            let frames = bytes.get(32..)?.chunks_exact(24 + page);
-            frames
-                .skip_while(|frame| !String::from_utf8_lossy(frame).contains(value))
-                .any(|frame| frame[4..8] != [0; 4])
-                .then_some(())
-        });
-    }
-    drop((ada, stranger));
-    let mut ada = Node::start_in(dir, "ada", &words);
-    ada.program.write(concat!(r##"{"cmd":"history","subject":"#","retained":true}"##, "\n"));
-    assert_eq!(ada.event("ok").list("messages")[0].text("text"), "disarmed");
+        for value in ["armed", "disarmed"] {
+            ada.program.write(
+                format!(r#"{{"cmd":"send","subject":"alarm","text":"{value}","retain":true}}"#) + "\n",
+            );
+            until("the value on the disk", || {
+                let bytes = fs::read(format!("{history}/history.db-wal")).ok()?;
+                // It counts once a frame with a commit mark has followed.
+                let page = u32::from_be_bytes(*bytes.get(8..)?.first_chunk()?) as usize;
+                let frames = bytes.get(32..)?.chunks_exact(24 + page);
+                frames
+                    .skip_while(|frame| !String::from_utf8_lossy(frame).contains(value))
+                    .any(|frame| frame[4..8] != [0; 4])
+                    .then_some(())
+            });
+        }
+        drop((ada, stranger));
+        let mut ada = Node::start_in(dir, "ada", &words);
+        ada.program.write(concat!(r##"{"cmd":"history","subject":"#","retained":true}"##, "\n"));
+        assert_eq!(ada.event("ok").list("messages")[0].text("text"), "disarmed");
+    });
 }

@@ -12,6 +12,8 @@ use std::{
     thread,
 };
 
+use warren_sim::in_virtual_time;
+
 use crate::{
     home::{echo, is_echoed},
     net::{Dir, Ended, Json, Node, PATIENCE, Program, finish_command, free_port, until, warren},
@@ -217,23 +219,25 @@ fn a_command_that_hangs_floods_or_dies_costs_only_its_own_request() {
 
 #[test]
 fn an_operator_asks_its_fleet_and_learns_which_node_is_missing() {
-    let port = free_port();
-    let mut ada = Machine::start("ada", &format!("metrics 127.0.0.1:{port}"));
-    let config = format!("operator {}", ada.node.peer);
-    let mut pi = Machine::beside(&mut ada, "pi", &config);
-    let (peer, missing) = (pi.node.peer.clone(), libp2p::PeerId::random().to_base58());
-    assert_eq!(ada.run(&["ctl", "--peer", &peer, "nick", "cellar"], "").code, Some(0));
-    assert_eq!(pi.node.done("whoami", &[]).text("nick"), "cellar");
-    assert_fails(&ada.run(&["ctl", "--peer", &peer, "mainline", "off"], ""), "operators cannot");
-    assert_fails(&ada.run(&["ctl", "--all", "join", "secret"], ""), "--fleet");
-    ada.configure(&format!("metrics 127.0.0.1:{port}\nfleet {peer}\nfleet {missing}"));
-    let all = ada.run(&["ctl", "--all", "--timeout", "5", "--json", "status"], "");
-    assert_fails(&all, &format!("1 of 3 nodes did not answer, or refused: {missing}"));
-    assert_eq!(all.stdout.lines().map(Json::parse).count(), 3);
-    assert!(all.stdout.contains("cellar"), "{all:?}");
-    let get = |path: &str| warren_lab::http::get(port, path);
-    assert!(get("/fleet").expect("a list").contains(&format!("\"/fleet/{peer}\"")));
-    pi.node.done("join", &[("room", "attic")]);
-    assert!(get(&format!("/fleet/{peer}")).expect("metrics").contains("room=\"attic\""));
-    assert!(get(&format!("/fleet/{}", libp2p::PeerId::random())).is_err());
+    in_virtual_time(|| {
+        let port = free_port();
+        let mut ada = Machine::start("ada", &format!("metrics 127.0.0.1:{port}"));
+        let config = format!("operator {}", ada.node.peer);
+        let mut pi = Machine::beside(&mut ada, "pi", &config);
+        let (peer, missing) = (pi.node.peer.clone(), libp2p::PeerId::random().to_base58());
+        assert_eq!(ada.run(&["ctl", "--peer", &peer, "nick", "cellar"], "").code, Some(0));
+        assert_eq!(pi.node.done("whoami", &[]).text("nick"), "cellar");
+        assert_fails(&ada.run(&["ctl", "--peer", &peer, "mainline", "off"], ""), "operators cannot");
+        assert_fails(&ada.run(&["ctl", "--all", "join", "secret"], ""), "--fleet");
+        ada.configure(&format!("metrics 127.0.0.1:{port}\nfleet {peer}\nfleet {missing}"));
+        let all = ada.run(&["ctl", "--all", "--timeout", "5", "--json", "status"], "");
+        assert_fails(&all, &format!("1 of 3 nodes did not answer, or refused: {missing}"));
+        assert_eq!(all.stdout.lines().map(Json::parse).count(), 3);
+        assert!(all.stdout.contains("cellar"), "{all:?}");
+        let get = |path: &str| warren_lab::http::get(port, path);
+        assert!(get("/fleet").expect("a list").contains(&format!("\"/fleet/{peer}\"")));
+        pi.node.done("join", &[("room", "attic")]);
+        assert!(get(&format!("/fleet/{peer}")).expect("metrics").contains("room=\"attic\""));
+        assert!(get(&format!("/fleet/{}", libp2p::PeerId::random())).is_err());
+    });
 }

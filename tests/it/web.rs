@@ -13,6 +13,7 @@ use std::{
 
 use socket2::{Domain, Socket, Type};
 use warren::limits;
+use warren_sim::in_virtual_time;
 
 use crate::{
     home::exchange,
@@ -382,31 +383,33 @@ fn other_machines_need_the_token() {
 
 #[test]
 fn the_socket_carries_the_json_lines() {
-    let (mut ada, page) = served("ada", &["--nick", "ada"]);
-    let mut bob = Node::beside(&ada, "bob", &["--nick", "bob"]);
-    bob.meets(&ada);
-    ada.meets(&bob);
-    bob.until_mesh(1);
-    let mut page = Client::of_page(&page);
-    // In two frames, with a ping between them, which is answered.
-    page.frame(0x01, b"{\"cmd\":\"send\",\"text\":\"from the");
-    page.frame(0x89, b"there?");
-    page.frame(0x80, b" page\",\"id\":1}");
-    // Something may be told before it.
-    let pong = std::iter::from_fn(|| page.next()).find(|(first, _)| *first == 0x8a);
-    assert_eq!(pong, Some((0x8a, b"there?".to_vec())));
-    let sent = page.until(|event| event.number("id") == 1.0);
-    assert_eq!(bob.hear("from the page").text("messageId"), sent.text("messageId"));
-    bob.say("a\n<script>alert(1)</script>\u{2028}\"");
-    let heard = page.until(|event| event.text("event") == "message");
-    assert_eq!(heard.text("text"), "a\n<script>alert(1)</script>\u{2028}\"");
-    page.say("{\"cmd\":\"nick\",\"nick\":\"Ada L.\",\"id\":2}");
-    page.until(|event| event.number("id") == 2.0 && event.text("event") == "ok");
-    bob.wait("the new name", |event| event.text("nick") == "Ada L.");
-    ada.program.close_input();
-    page.until(|event| event.text("event") == "stopped");
-    assert_eq!(page.closed(), Some(1001));
-    assert_eq!(ada.program.ends_within(PATIENCE), Some(0));
+    in_virtual_time(|| {
+        let (mut ada, page) = served("ada", &["--nick", "ada"]);
+        let mut bob = Node::beside(&ada, "bob", &["--nick", "bob"]);
+        bob.meets(&ada);
+        ada.meets(&bob);
+        bob.until_mesh(1);
+        let mut page = Client::of_page(&page);
+        // In two frames, with a ping between them, which is answered.
+        page.frame(0x01, b"{\"cmd\":\"send\",\"text\":\"from the");
+        page.frame(0x89, b"there?");
+        page.frame(0x80, b" page\",\"id\":1}");
+        // Something may be told before it.
+        let pong = std::iter::from_fn(|| page.next()).find(|(first, _)| *first == 0x8a);
+        assert_eq!(pong, Some((0x8a, b"there?".to_vec())));
+        let sent = page.until(|event| event.number("id") == 1.0);
+        assert_eq!(bob.hear("from the page").text("messageId"), sent.text("messageId"));
+        bob.say("a\n<script>alert(1)</script>\u{2028}\"");
+        let heard = page.until(|event| event.text("event") == "message");
+        assert_eq!(heard.text("text"), "a\n<script>alert(1)</script>\u{2028}\"");
+        page.say("{\"cmd\":\"nick\",\"nick\":\"Ada L.\",\"id\":2}");
+        page.until(|event| event.number("id") == 2.0 && event.text("event") == "ok");
+        bob.wait("the new name", |event| event.text("nick") == "Ada L.");
+        ada.program.close_input();
+        page.until(|event| event.text("event") == "stopped");
+        assert_eq!(page.closed(), Some(1001));
+        assert_eq!(ada.program.ends_within(PATIENCE), Some(0));
+    });
 }
 
 #[test]
@@ -523,18 +526,20 @@ fn a_hanging_browser_blocks_no_other() {
 
 #[test]
 fn a_client_that_answers_no_ping_is_dropped() {
-    let (_node, page) = served("node", &[]);
-    let mut client = Client::of_page(&page);
-    client
-        .0
-        .get_ref()
-        .set_read_timeout(Some(limits::WEB_PING + limits::WEB_PONG + PATIENCE))
-        .expect("a time-out");
-    let begun = std::time::Instant::now();
-    assert_eq!(client.next(), Some((0x89, Vec::new())));
-    assert_eq!(client.closed(), None, "there is nobody to tell");
-    let lasted = begun.elapsed();
-    assert!(lasted + Duration::from_secs(1) > limits::WEB_PING + limits::WEB_PONG, "{lasted:?}");
+    in_virtual_time(|| {
+        let (_node, page) = served("node", &[]);
+        let mut client = Client::of_page(&page);
+        client
+            .0
+            .get_ref()
+            .set_read_timeout(Some(limits::WEB_PING + limits::WEB_PONG + PATIENCE))
+            .expect("a time-out");
+        let begun = std::time::Instant::now();
+        assert_eq!(client.next(), Some((0x89, Vec::new())));
+        assert_eq!(client.closed(), None, "there is nobody to tell");
+        let lasted = begun.elapsed();
+        assert!(lasted + Duration::from_secs(1) > limits::WEB_PING + limits::WEB_PONG, "{lasted:?}");
+    });
 }
 
 #[test]

@@ -18,6 +18,7 @@ use rustix::{
     fs::{CWD, FlockOperation, Mode, OFlags},
     process::Signal,
 };
+use warren_sim::in_virtual_time;
 
 use super::{Machine, fault, until_sound};
 use crate::{
@@ -53,11 +54,13 @@ fn a_blocked_log_is_a_fault_that_holds_up_neither_commands_nor_the_end() {
 
 #[test]
 fn a_removed_socket_is_made_again() {
-    let mut ada = Machine::start(&[]);
-    fs::remove_file(ada.dir.path("control")).expect("removed");
-    ada.node.program.until_logged("is made again");
-    assert_eq!((ada.run("status", &[]).code, ada.stop()), (Some(0), Some(0)));
-    assert!(fs::metadata(ada.dir.path("control")).is_err());
+    in_virtual_time(|| {
+        let mut ada = Machine::start(&[]);
+        fs::remove_file(ada.dir.path("control")).expect("removed");
+        ada.node.program.until_logged("is made again");
+        assert_eq!((ada.run("status", &[]).code, ada.stop()), (Some(0), Some(0)));
+        assert!(fs::metadata(ada.dir.path("control")).is_err());
+    });
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Two homes, of which one stops or is killed: sessions, wills, and the state of the other one.
 
-use std::{fs, net::TcpStream, os::unix::fs::PermissionsExt as _, sync::Arc, time::Duration};
+use std::{fs, net::TcpStream, os::unix::fs::PermissionsExt as _, sync::Arc, thread, time::Duration};
 
 use rustix::process::Signal;
 use warren_lab::mqtt::{Client, QOS_1, RETAIN, packet, publish, text};
+use warren_sim::in_virtual_time;
 
 use crate::net::{Dir, Node, free_port, until};
 
@@ -93,7 +94,12 @@ impl Home {
             let mut client = self.subscriber("$SYS/broker/connection/#");
             // Its answer comes behind the retained value, or in place of it.
             client.send(&[0xc0, 0]).expect("a connection");
-            (client.message(RETAIN).ok()? == up && client.take(0xd0).is_ok()).then_some(client)
+            if client.message(RETAIN).is_ok_and(|state| state == up) && client.take(0xd0).is_ok() {
+                return Some(client);
+            }
+            // The state can take ten seconds, and each attempt costs a connection.
+            thread::sleep(Duration::from_millis(200));
+            None
         })
     }
 }
@@ -131,12 +137,12 @@ fn commands_arrive_after_each_restart(has_history: bool, signal: Signal) {
 
 #[test]
 fn commands_arrive_after_a_clean_restart_with_history() {
-    commands_arrive_after_each_restart(true, Signal::TERM);
+    in_virtual_time(|| commands_arrive_after_each_restart(true, Signal::TERM));
 }
 
 #[test]
 fn commands_arrive_after_a_kill_without_history() {
-    commands_arrive_after_each_restart(false, Signal::KILL);
+    in_virtual_time(|| commands_arrive_after_each_restart(false, Signal::KILL));
 }
 
 fn a_session_gets_all_once_and_in_order(has_history: bool) {
@@ -183,28 +189,32 @@ fn a_session_outlasts_a_restart_with_default_options() {
 
 #[test]
 fn a_session_outlasts_kills_with_all_that_was_acknowledged() {
-    let [mut ada, bob] = homes(true);
-    ada.leave_session("event");
-    ada.crash();
-    let (mut sensor, payload) = (ada.client(), |n: usize| format!("secret {n} {}", "x".repeat(7000)));
-    // More than the journal takes before it is written anew, and more than the file of a clean stop does.
-    let burst = (0..200).flat_map(|n| publish(QOS_1, n, "event", payload(n).as_bytes()));
-    sensor.send(&Vec::from_iter(burst)).expect("a connection");
-    (0..200).for_each(|_| drop(sensor.take(0x40).expect("a receipt")));
-    ada.stop(Signal::KILL);
-    assert!(!String::from_utf8_lossy(&fs::read(ada.dir.path(JOURNAL)).expect("a file")).contains("secret"));
-    bob.client().publish(0, "event", payload(200).as_bytes()).expect("a receipt");
-    ada.resume();
-    ada.stop(Signal::TERM);
-    ada.resume();
-    let mut recorder = ada.connect("away", LASTING, &[]).0;
-    (0..=200).for_each(|n| assert!(next(&mut recorder) == format!("event {}", payload(n)), "{n}"));
-    // Its commit has the acknowledgements, too.
-    let _recorder = recorder.subscribe("other").expect("a subscription");
-    ada.crash();
-    let mut recorder = ada.connect("away", LASTING, &[]).0;
-    bob.client().publish(0, "other", b"last").expect("a receipt");
-    assert_eq!(next(&mut recorder), "other last");
+    in_virtual_time(|| {
+        let [mut ada, bob] = homes(true);
+        ada.leave_session("event");
+        ada.crash();
+        let (mut sensor, payload) = (ada.client(), |n: usize| format!("secret {n} {}", "x".repeat(7000)));
+        // More than the journal takes before it is written anew, and more than the file of a clean stop does.
+        let burst = (0..200).flat_map(|n| publish(QOS_1, n, "event", payload(n).as_bytes()));
+        sensor.send(&Vec::from_iter(burst)).expect("a connection");
+        (0..200).for_each(|_| drop(sensor.take(0x40).expect("a receipt")));
+        ada.stop(Signal::KILL);
+        assert!(
+            !String::from_utf8_lossy(&fs::read(ada.dir.path(JOURNAL)).expect("a file")).contains("secret")
+        );
+        bob.client().publish(0, "event", payload(200).as_bytes()).expect("a receipt");
+        ada.resume();
+        ada.stop(Signal::TERM);
+        ada.resume();
+        let mut recorder = ada.connect("away", LASTING, &[]).0;
+        (0..=200).for_each(|n| assert!(next(&mut recorder) == format!("event {}", payload(n)), "{n}"));
+        // Its commit has the acknowledgements, too.
+        let _recorder = recorder.subscribe("other").expect("a subscription");
+        ada.crash();
+        let mut recorder = ada.connect("away", LASTING, &[]).0;
+        bob.client().publish(0, "other", b"last").expect("a receipt");
+        assert_eq!(next(&mut recorder), "other last");
+    });
 }
 
 #[test]
@@ -310,24 +320,27 @@ fn a_damaged_file_of_sessions_is_set_aside_and_a_later_one_is_left_alone() {
 
 #[test]
 fn a_home_that_ends_sends_its_wills_and_shows_as_gone_until_it_is_back() {
-    let [ada, mut bob] = homes(false);
-    let mut state = ada.watch("bob");
-    for way in ["signal", "quit", "kill"] {
-        let mut heirs = [&ada, &bob].map(|home| home.subscriber(way));
-        let _device = bob.connect("device", CLEAN | RETAINED_WILL, &[text(way), text("offline")].concat());
-        match way {
-            "quit" => bob.node.program.write("{\"cmd\":\"quit\"}\n"),
-            _ => bob.node.program.signal(if way == "kill" { Signal::KILL } else { Signal::TERM }),
+    in_virtual_time(|| {
+        let [ada, mut bob] = homes(false);
+        let mut state = ada.watch("bob");
+        for way in ["signal", "quit", "kill"] {
+            let mut heirs = [&ada, &bob].map(|home| home.subscriber(way));
+            let _device =
+                bob.connect("device", CLEAN | RETAINED_WILL, &[text(way), text("offline")].concat());
+            match way {
+                "quit" => bob.node.program.write("{\"cmd\":\"quit\"}\n"),
+                _ => bob.node.program.signal(if way == "kill" { Signal::KILL } else { Signal::TERM }),
+            }
+            for heir in heirs.iter_mut().filter(|_| way != "kill") {
+                assert_eq!(next(heir), format!("{way} offline"));
+            }
+            assert_eq!(next(&mut state), "$SYS/broker/connection/bob/state 0");
+            bob.node.program.ends_within(Duration::from_secs(30));
+            bob.resume();
+            assert_eq!(next(&mut state), "$SYS/broker/connection/bob/state 1");
+            bob.watch("ada");
         }
-        for heir in heirs.iter_mut().filter(|_| way != "kill") {
-            assert_eq!(next(heir), format!("{way} offline"));
-        }
-        assert_eq!(next(&mut state), "$SYS/broker/connection/bob/state 0");
-        bob.node.program.ends_within(Duration::from_secs(30));
-        bob.resume();
-        assert_eq!(next(&mut state), "$SYS/broker/connection/bob/state 1");
-        bob.watch("ada");
-    }
+    });
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Many retained values, and large ones.
 
 use warren_lab::mqtt::subscribe;
+use warren_sim::in_virtual_time;
 
 use super::*;
 
@@ -130,27 +131,29 @@ fn large_messages_reach_both_homes_in_order_at_each_qos_and_are_retained() {
 
 #[test]
 fn a_body_that_does_not_come_holds_back_only_its_topic() {
-    let options = ["--mqtt-public", "--keep-bytes", "8M"];
-    let ada = Site::start("ada", &options);
-    ada.client().publish(RETAIN, "camera", payload(1_500_000).as_bytes()).expect("a receipt");
-    // It passes the reference on, and has no room for the body.
-    let small = ["--mqtt-public", "--keep-bytes", "1M", "--bootstrap", &ada.node.addr];
-    let mut bob = Site::start("bob", &small);
-    bob.node.wait("the reference", |event| event.text("subject") == "camera");
-    drop(ada);
-    let mut cy = Site::start("cy", &[&options[..], &["--bootstrap", &bob.node.addr]].concat());
-    cy.node.wait("the reference", |event| event.text("subject") == "camera");
-    for site in [&bob, &cy] {
-        let mut subscriber = site.subscriber("+");
-        site.client().publish(0, "light", b"on").expect("a receipt");
-        assert_eq!(subscriber.message(0).expect("a message"), "light on");
-    }
-    bob.node.program.until_logged("dropped as too large");
-    // It is given up when it is no longer the retained value.
-    let mut subscriber = cy.subscriber("camera");
-    cy.client().publish(RETAIN, "camera", b"off").expect("a receipt");
-    assert_eq!(subscriber.message(0).expect("a message"), "camera off");
-    cy.node.program.until_logged("no member has sent the large payload");
+    in_virtual_time(|| {
+        let options = ["--mqtt-public", "--keep-bytes", "8M"];
+        let ada = Site::start("ada", &options);
+        ada.client().publish(RETAIN, "camera", payload(1_500_000).as_bytes()).expect("a receipt");
+        // It passes the reference on, and has no room for the body.
+        let small = ["--mqtt-public", "--keep-bytes", "1M", "--bootstrap", &ada.node.addr];
+        let mut bob = Site::start("bob", &small);
+        bob.node.wait("the reference", |event| event.text("subject") == "camera");
+        drop(ada);
+        let mut cy = Site::start("cy", &[&options[..], &["--bootstrap", &bob.node.addr]].concat());
+        cy.node.wait("the reference", |event| event.text("subject") == "camera");
+        for site in [&bob, &cy] {
+            let mut subscriber = site.subscriber("+");
+            site.client().publish(0, "light", b"on").expect("a receipt");
+            assert_eq!(subscriber.message(0).expect("a message"), "light on");
+        }
+        bob.node.program.until_logged("dropped as too large");
+        // It is given up when it is no longer the retained value.
+        let mut subscriber = cy.subscriber("camera");
+        cy.client().publish(RETAIN, "camera", b"off").expect("a receipt");
+        assert_eq!(subscriber.message(0).expect("a message"), "camera off");
+        cy.node.program.until_logged("no member has sent the large payload");
+    });
 }
 
 #[test]

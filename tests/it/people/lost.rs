@@ -2,6 +2,8 @@
 
 use std::{fs, path::Path, sync::Arc};
 
+use warren_sim::in_virtual_time;
+
 use super::{FAMILY, admit, listed, output, reaches, restart, run, tell, with_input};
 use crate::{
     home::{RUN, echo, stop},
@@ -296,16 +298,18 @@ fn only_a_terminal_gets_the_code_of_a_new_room_and_no_chat_sends_or_keeps_it() {
 
 #[test]
 fn a_device_that_no_owner_has_listed_keeps_the_name_of_its_invitation_when_it_recovers() {
-    let mut laptop = Node::called("laptop", &[]);
-    let mut bob = admit(&mut laptop, "pc", "--private --as bob");
-    let invitation = output(&laptop, "invite --as ada family");
-    let code = make_code(&laptop, &[&bob]);
-    drop(laptop);
-    let mut phone = Node::called("phone", &["--room", &invitation, "--bootstrap", &bob.addr]);
-    tell(&mut phone, &mut bob, "hello");
-    let done = with_input(&phone, "recover family --yes", &code);
-    assert!(done.code == Some(0) && done.stdout.contains("ada/phone ("), "the preview: {done:?}");
-    until("the name", || {
-        (listed(&mut bob, "devices", &phone.peer).text("name") == "ada/phone").then_some(())
+    in_virtual_time(|| {
+        let mut laptop = Node::called("laptop", &[]);
+        let mut bob = admit(&mut laptop, "pc", "--private --as bob");
+        let invitation = output(&laptop, "invite --as ada family");
+        let code = make_code(&laptop, &[&bob]);
+        drop(laptop);
+        let mut phone = Node::called("phone", &["--room", &invitation, "--bootstrap", &bob.addr]);
+        tell(&mut phone, &mut bob, "hello");
+        let done = with_input(&phone, "recover family --yes", &code);
+        assert!(done.code == Some(0) && done.stdout.contains("ada/phone ("), "the preview: {done:?}");
+        until("the name", || {
+            (listed(&mut bob, "devices", &phone.peer).text("name") == "ada/phone").then_some(())
+        });
     });
 }

@@ -1,5 +1,7 @@
 //! Rights that are given to a name in a roster.
 
+use warren_sim::in_virtual_time;
+
 use super::*;
 
 fn operates(from: &Node, to: &Node) -> bool {
@@ -12,22 +14,24 @@ fn rights(node: &mut Node, peer: &str) -> String {
 
 #[test]
 fn a_right_of_a_name_ends_at_each_member_with_the_removal_and_that_of_a_peer_id_stays() {
-    let (mut owner, named, own) = (Node::called("owner", &[]), echo(), echo());
-    let mut laptop = admit(&mut owner, "laptop", "--private --as ada");
-    let pi = admit(&mut owner, "pi", "--as home");
-    output(&pi, &format!("allow {} {own}", laptop.peer));
-    output(&pi, &format!("allow ada/laptop operator files {named}"));
-    let mut pi = restart(&stop(pi), "pi", Some(&owner));
-    pi.done("connect", &[("addr", &laptop.addr)]);
-    until("the rights", || (operates(&laptop, &pi) && reaches(&laptop, &pi.peer, named)).then_some(()));
-    output(&owner, "remove ada/laptop");
-    listed(&mut pi, "removed", &laptop.peer);
-    assert!(!operates(&laptop, &pi) && !reaches(&laptop, &pi.peer, named));
-    assert!(reaches(&laptop, &pi.peer, own));
-    laptop.done("join", &[("room", &output(&owner, "invite --as ada/laptop family"))]);
-    until("its return", || (!output(&pi, "members").contains("removed from")).then_some(()));
-    let mut pi = restart(&stop(pi), "pi", None);
-    assert_eq!(rights(&mut pi, &laptop.peer), own.to_string());
+    in_virtual_time(|| {
+        let (mut owner, named, own) = (Node::called("owner", &[]), echo(), echo());
+        let mut laptop = admit(&mut owner, "laptop", "--private --as ada");
+        let pi = admit(&mut owner, "pi", "--as home");
+        output(&pi, &format!("allow {} {own}", laptop.peer));
+        output(&pi, &format!("allow ada/laptop operator files {named}"));
+        let mut pi = restart(&stop(pi), "pi", Some(&owner));
+        pi.done("connect", &[("addr", &laptop.addr)]);
+        until("the rights", || (operates(&laptop, &pi) && reaches(&laptop, &pi.peer, named)).then_some(()));
+        output(&owner, "remove ada/laptop");
+        listed(&mut pi, "removed", &laptop.peer);
+        assert!(!operates(&laptop, &pi) && !reaches(&laptop, &pi.peer, named));
+        assert!(reaches(&laptop, &pi.peer, own));
+        laptop.done("join", &[("room", &output(&owner, "invite --as ada/laptop family"))]);
+        until("its return", || (!output(&pi, "members").contains("removed from")).then_some(()));
+        let mut pi = restart(&stop(pi), "pi", None);
+        assert_eq!(rights(&mut pi, &laptop.peer), own.to_string());
+    });
 }
 
 #[test]

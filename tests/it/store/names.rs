@@ -13,6 +13,7 @@ use warren::{
         history::{Pass, sync::Hello},
     },
 };
+use warren_sim::in_virtual_time;
 
 use super::{Home, stop};
 use crate::{
@@ -134,26 +135,28 @@ fn another_identity_does_not_destroy_the_keys_of_the_first() {
 
 #[test]
 fn a_public_room_that_looks_like_a_private_one_is_warned_of() {
-    let mut home = Home::new();
-    home.furnish();
-    let socket = home.dir.path("control");
-    let mut ada = home.start(&["--room", "Family", "--control", &socket]);
-    trouble(&mut ada, "'Family' is a public room that anybody can read; your private room is 'family'");
-    assert!(ada.program.log().contains("'Family' is a public room"));
-    ada.done("visit", &[("room", "fami1y")]);
-    trouble(&mut ada, "'fami1y' is a public room");
-    ada.done("join", &[("room", "attic")]);
-    ada.done("invite", &[("room", "Attic"), ("role", "member")]);
-    trouble(&mut ada, "'attic' is a public room");
-    for (command, room, rest) in
-        [("ctl", "join", "FAMILY"), ("sub", "FamilY", "--timeout"), ("pub", "FAMily", "--wait")]
-    {
-        let seconds: &[&str] = if command == "ctl" { &[] } else { &["1"] };
-        let text: &[&str] = if command == "pub" { &["hello"] } else { &[] };
-        let ended =
-            finish(&home.dir, &[&[command, "--control", &socket, room, rest], seconds, text].concat());
-        assert_eq!(ended.stderr.matches("your private room is 'family'").count(), 1, "{ended:?}");
-    }
+    in_virtual_time(|| {
+        let mut home = Home::new();
+        home.furnish();
+        let socket = home.dir.path("control");
+        let mut ada = home.start(&["--room", "Family", "--control", &socket]);
+        trouble(&mut ada, "'Family' is a public room that anybody can read; your private room is 'family'");
+        assert!(ada.program.log().contains("'Family' is a public room"));
+        ada.done("visit", &[("room", "fami1y")]);
+        trouble(&mut ada, "'fami1y' is a public room");
+        ada.done("join", &[("room", "attic")]);
+        ada.done("invite", &[("room", "Attic"), ("role", "member")]);
+        trouble(&mut ada, "'attic' is a public room");
+        for (command, room, rest) in
+            [("ctl", "join", "FAMILY"), ("sub", "FamilY", "--timeout"), ("pub", "FAMily", "--wait")]
+        {
+            let seconds: &[&str] = if command == "ctl" { &[] } else { &["1"] };
+            let text: &[&str] = if command == "pub" { &["hello"] } else { &[] };
+            let ended =
+                finish(&home.dir, &[&[command, "--control", &socket, room, rest], seconds, text].concat());
+            assert_eq!(ended.stderr.matches("your private room is 'family'").count(), 1, "{ended:?}");
+        }
+    });
 }
 
 #[test]

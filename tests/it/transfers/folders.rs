@@ -13,6 +13,7 @@ use futures::AsyncWriteExt;
 use libp2p::identity::Keypair;
 use sha2::{Digest, Sha256};
 use warren::limits::PIECE_BYTES;
+use warren_sim::in_virtual_time;
 
 use super::{Client, DONE, SEND, ctl, entries, named, noise, reaches};
 use crate::{
@@ -128,12 +129,15 @@ fn many_files_are_one_transfer_or_go_one_by_one() {
 
 #[test]
 fn a_sender_is_told_the_order_of_the_arguments_and_why_it_waits() {
-    let (dir, _ada, _bob) = pair("--allow-files", "");
-    let (file, socket) = (dir.file("map", "oak", 0o600), dir.path("ada.socket"));
-    let error = ctl(&dir, "ada", &["send-file", ".", "bob:"]).expect_err("the order of scp");
-    assert!(error.contains("the peer comes first"), "{error}");
-    let client = Program::start("client", &dir, &["ctl", "--control", &socket, "send-file", "bob", &file]);
-    client.until_logged("waiting for the peer to accept it");
+    in_virtual_time(|| {
+        let (dir, _ada, _bob) = pair("--allow-files", "");
+        let (file, socket) = (dir.file("map", "oak", 0o600), dir.path("ada.socket"));
+        let error = ctl(&dir, "ada", &["send-file", ".", "bob:"]).expect_err("the order of scp");
+        assert!(error.contains("the peer comes first"), "{error}");
+        let client =
+            Program::start("client", &dir, &["ctl", "--control", &socket, "send-file", "bob", &file]);
+        client.until_logged("waiting for the peer to accept it");
+    });
 }
 
 #[test]
