@@ -251,7 +251,9 @@ impl Plan {
     fn draw_restarts_after_outage(&mut self, rng: &mut Rng) {
         let device = rng.usize(..self.devices.len());
         let others = self.all_but(device);
-        let other = others[rng.usize(..others.len())];
+        // A new reader knows least about what it has missed.
+        let new_reader = others.iter().copied().find(|other| self.devices[*other].reads_anew);
+        let other = new_reader.unwrap_or(others[rng.usize(..others.len())]);
         let start = time_in(FAULT_TIMES, rng);
         let other_back = start + time_in(1..40, rng);
         let restart = other_back + time_in(0..3, rng);
