@@ -1,7 +1,6 @@
 //! A client that sends numbered chat messages, so that a test can tell which ones a reader has got.
 
-use serde_json::json;
-use warren_sim::{Event, Follower, MachineId, Request, World};
+use warren_sim::{Event, Follower, MachineId, Request, World, serde_json::json};
 
 use crate::room::{Member, ROOM};
 

@@ -5,8 +5,7 @@
 
 use std::fs;
 
-use serde_json::json;
-use warren_sim::{MachineId, World};
+use warren_sim::{MachineId, World, serde_json::json};
 
 use crate::room::{DISK, Member, ROOM, private_room, public_room, seconds};
 

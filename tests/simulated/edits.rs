@@ -2,8 +2,7 @@
 
 use std::{collections::BTreeSet, fs, slice, time::Duration};
 
-use serde_json::json;
-use warren_sim::{Event, Follower, World};
+use warren_sim::{Event, Follower, World, serde_json::json};
 
 use crate::{
     courier::{Envelope, erase_history, members_apart, restart, reunite, stored_envelopes, write_old_file},

@@ -2,8 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use serde_json::json;
-use warren_sim::{ClientId, Event, MachineId, World};
+use warren_sim::{ClientId, Event, MachineId, World, serde_json::json};
 
 use crate::{
     room::{MEMORY, Member, ROOM, private_room, seconds},

@@ -7,8 +7,7 @@ mod neighbours;
 
 use std::{fs, time::Duration};
 
-use serde_json::json;
-use warren_sim::{Follower, Link, World};
+use warren_sim::{Follower, Link, World, serde_json::json};
 
 use crate::{
     numbered::{

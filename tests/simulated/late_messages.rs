@@ -2,8 +2,7 @@
 
 use std::slice;
 
-use serde_json::json;
-use warren_sim::World;
+use warren_sim::{World, serde_json::json};
 
 use crate::{
     courier::{Courier, Envelope, erase_history, members_apart, restart, stored_envelopes, write_old_file},

@@ -6,8 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use serde_json::json;
-use warren_sim::{CrashPoint, Follower, MachineId, MqttId, MqttMessage, Request, World};
+use warren_sim::{CrashPoint, Follower, MachineId, MqttId, MqttMessage, Request, World, serde_json::json};
 
 use crate::{
     courier::{restart, wait_until_alone},

@@ -2,8 +2,10 @@
 
 use std::{ops::Range, time::Duration};
 
-use serde_json::{Value, json};
-use warren_sim::{Event, Follower, MachineId, World};
+use warren_sim::{
+    Event, Follower, MachineId, World,
+    serde_json::{Value, json},
+};
 
 use crate::room::{Member, ROOM};
 

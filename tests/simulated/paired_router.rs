@@ -2,8 +2,7 @@
 
 use std::time::SystemTime;
 
-use serde_json::json;
-use warren_sim::{MachineId, World};
+use warren_sim::{MachineId, World, serde_json::json};
 
 use crate::{
     room::{ROOM, seconds},

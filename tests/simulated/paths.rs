@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-use warren_sim::{Link, MachineId, World};
+use warren_sim::{Link, MachineId, World, serde_json::json};
 
 use crate::{room::seconds, simulate};
 

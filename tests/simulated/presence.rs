@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
-use warren_sim::World;
+use warren_sim::{
+    World,
+    serde_json::{Value, json},
+};
 
 use crate::{
     counter::{Counter, assert_has_all},

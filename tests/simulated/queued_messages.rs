@@ -1,7 +1,6 @@
 //! A sensor queues messages while it is cut off, and returns just after a reader's node has started.
 
-use serde_json::json;
-use warren_sim::{Follower, World};
+use warren_sim::{Follower, World, serde_json::json};
 
 use crate::{
     room::{DISK, ROOM, private_room, seconds},

@@ -2,8 +2,10 @@
 
 use std::{collections::BTreeSet, time::SystemTime};
 
-use serde_json::{Value, json};
-use warren_sim::{Event, Follower, World};
+use warren_sim::{
+    Event, Follower, World,
+    serde_json::{Value, json},
+};
 
 use crate::{
     counter::{Counter, number_of, numbers_read},

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-use warren_sim::World;
+use warren_sim::{World, serde_json::json};
 
 use crate::{
     courier::{members_apart, restart, reunite, stored_envelopes, wait_until_alone},

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-use warren_sim::{Follower, World};
+use warren_sim::{Follower, World, serde_json::json};
 
 use crate::{
     counter::{Counter, numbers_read},

@@ -2,8 +2,7 @@
 
 use std::time::SystemTime;
 
-use serde_json::json;
-use warren_sim::{ClientId, World};
+use warren_sim::{ClientId, World, serde_json::json};
 
 use crate::{
     room::{MEMORY, Member, ROOM, public_room, seconds},

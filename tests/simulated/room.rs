@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-use warren_sim::{Event, Follower, MachineId, World};
+use warren_sim::{Event, Follower, MachineId, World, serde_json::json};
 
 pub(crate) const ROOM: &str = "den";
 

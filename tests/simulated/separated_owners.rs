@@ -1,7 +1,6 @@
 //! Owners that change a private room while they are apart, with messages on both sides.
 
-use serde_json::json;
-use warren_sim::World;
+use warren_sim::{World, serde_json::json};
 
 use crate::{
     courier::{reunite, wait_until_alone},

@@ -6,8 +6,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use serde_json::json;
-use warren_sim::{CrashPoint, Errno, MqttMessage, World, in_virtual_time};
+use warren_sim::{CrashPoint, Errno, MqttMessage, World, in_virtual_time, serde_json::json};
 
 use crate::{
     room::{DISK, MEMORY, ROOM, private_room, public_room, seconds},

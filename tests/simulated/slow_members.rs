@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-use warren_sim::{Event, World};
+use warren_sim::{Event, World, serde_json::json};
 
 use crate::{
     counter::{Counter, assert_has_all, numbers_read},

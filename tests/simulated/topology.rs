@@ -1,7 +1,6 @@
 //! Rooms in which only some members have links to each other.
 
-use serde_json::json;
-use warren_sim::World;
+use warren_sim::{World, serde_json::json};
 
 use crate::room::{Member, ROOM};
 

@@ -6,8 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use serde_json::json;
-use warren_sim::{Follower, World};
+use warren_sim::{Follower, World, serde_json::json};
 
 use crate::{
     counter::{Counter, number_of, numbers_read},

@@ -4,8 +4,7 @@ mod presence;
 
 use std::fs;
 
-use serde_json::json;
-use warren_sim::{Follower, World};
+use warren_sim::{Follower, World, serde_json::json};
 
 use crate::{
     numbered::{

@@ -20,6 +20,7 @@ use std::{env, ops::Range};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 pub use rustix::io::Errno;
+pub use serde_json;
 
 pub use self::{
     machine::{CrashPoint, clock::EPOCH, disk::DiskFaults},

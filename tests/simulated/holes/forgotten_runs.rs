@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-use warren_sim::World;
+use warren_sim::{World, serde_json::json};
 
 use crate::{
     numbered::{Author, DIRECT, Read::Line, lines, meet, separate, wait_until_stored},

@@ -1,7 +1,6 @@
 //! Missing messages that no neighbour has at first, or that the reader's own node has dropped.
 
-use serde_json::json;
-use warren_sim::World;
+use warren_sim::{World, serde_json::json};
 
 use super::GAP_TIME;
 use crate::{

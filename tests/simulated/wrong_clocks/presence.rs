@@ -1,7 +1,6 @@
 //! Members whose clocks differ are live for each other, also without a connection between them.
 
-use serde_json::json;
-use warren_sim::World;
+use warren_sim::{World, serde_json::json};
 
 use super::{HOUR, YEAR, set_clock};
 use crate::{
