@@ -47,9 +47,6 @@ pub(super) struct Endings {
     pub(super) file: StateFile,
     /// The earliest first.
     runs: Vec<Ending>,
-    /// What the file has.
-    #[cfg(test)]
-    pub(super) saved: Vec<u8>,
 }
 
 struct Ending {
@@ -76,12 +73,7 @@ impl Endings {
         if !is_whole {
             file.set_damaged();
         }
-        Endings {
-            file,
-            runs,
-            #[cfg(test)]
-            saved: bytes.into(),
-        }
+        Endings { file, runs }
     }
 
     /// A history that `is_cut` no longer tells how many lines a crashed run had. Only this start sees that, so the file notes it.
@@ -184,8 +176,6 @@ impl Endings {
     fn save(&mut self, now: Steady) {
         let mut bytes = FIRST_LINE.to_vec();
         self.runs.iter().for_each(|ending| write_varints(&mut bytes, &ending.words(now)));
-        #[cfg(test)]
-        self.saved.clone_from(&bytes);
         self.file.write(bytes);
     }
 }

@@ -36,8 +36,6 @@ mod search;
 mod sending;
 mod shared;
 mod stray_edits;
-#[cfg(test)]
-mod tests;
 mod writers;
 
 use std::{

@@ -56,7 +56,7 @@ impl PersistentClock {
     /// The clock of a machine that has booted, without a file. It continues from what `former` has persisted: as after a clean
     /// stop if that has [ended](Self::end), and otherwise as after a power cut.
     #[cfg(test)]
-    pub(crate) fn after(former: Option<&Self>, wall: SystemTime, now: Instant) -> Self {
+    pub(super) fn after(former: Option<&Self>, wall: SystemTime, now: Instant) -> Self {
         let written = former.and_then(|former| former.written);
         let this = Self::start(StateFile::default(), written, fastrand::u64(..), wall, now);
         PersistentClock { is_lasting: true, clocks: Some((wall, now)), ..this }

@@ -100,7 +100,7 @@ impl Ended {
 
 /// The initiator's part. What the peer sends goes to `ended`, also if the exchange fails later. With a `link`, the offer
 /// only names the window, and its messages are read when they are needed.
-pub(crate) async fn ask(
+pub(super) async fn ask(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     Offer { topic, since, mut own, pass }: Offer,
     link: Option<Link>,
@@ -173,7 +173,7 @@ pub(crate) async fn ask(
 }
 
 /// The responder's part.
-pub(crate) async fn respond(
+pub(super) async fn respond(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     hello: &Hello,
     Offer { topic, since, mut own, pass }: Offer,
@@ -243,7 +243,7 @@ async fn read_soon<M: prost::Message + Default>(stream: &mut (impl AsyncRead + U
     io_timeout(limits::HISTORY_PATIENCE, read(stream)).await
 }
 
-pub(crate) async fn read<M: prost::Message + Default>(
+pub(super) async fn read<M: prost::Message + Default>(
     stream: &mut (impl AsyncRead + Unpin),
 ) -> io::Result<M> {
     frame::read(stream, limits::HISTORY_MESSAGE_BYTES).await

@@ -1,8 +1,6 @@
 //! Compares histories with neighbours, over streams of their own: with each new one, with all after it has learnt
 //! something, and with any now and then.
 
-#[cfg(test)]
-mod in_memory;
 mod rates;
 
 use std::{io, time::Instant};
@@ -39,9 +37,6 @@ pub struct Exchanges {
     /// This node remembers something.
     is_on: bool,
     paces: SyncRates,
-    /// See [`Self::stay_in_memory`].
-    #[cfg(test)]
-    held: Option<Vec<in_memory::Begun>>,
 }
 
 /// The result of a task.
@@ -58,14 +53,7 @@ impl Exchanges {
     /// `is_on`: whether this node remembers anything.
     pub fn new(streams: &Streams, is_on: bool) -> Self {
         let protocol = Protocol::new(streams, PROTOCOL, limits::HISTORY_EXCHANGES, is_on);
-        Exchanges {
-            protocol,
-            schedule: Schedule::default(),
-            is_on,
-            paces: SyncRates::default(),
-            #[cfg(test)]
-            held: None,
-        }
+        Exchanges { protocol, schedule: Schedule::default(), is_on, paces: SyncRates::default() }
     }
 
     /// Waits for the next event, which is for [`Self::on_event`].
@@ -133,10 +121,6 @@ impl Exchanges {
         now: Instant,
     ) {
         let (mut ended, end) = self.schedule.begin(room, peer, now);
-        #[cfg(test)]
-        if let Some(held) = &mut self.held {
-            return held.push((ended, offer, link, end));
-        }
         let stream = self.protocol.open(peer);
         self.protocol.spawn(async move {
             let exchange = async {

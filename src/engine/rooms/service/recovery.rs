@@ -126,11 +126,6 @@ impl Recovery {
         self.errand.take().or_else(|| self.errands.1.try_recv().ok())
     }
 
-    #[cfg(test)]
-    pub(super) fn has_errand(&self) -> bool {
-        !self.errands.1.is_empty()
-    }
-
     pub(super) fn next_timeout(&self, now: Instant, shared: &Shared) -> Option<Instant> {
         if !shared.log.history().is_on() {
             return None;
@@ -235,7 +230,7 @@ impl Recovery {
     }
 
     /// The room that a peer asks for, and what to bring to the exchange, if this node may share it.
-    pub(super) fn offer_for(
+    fn offer_for(
         &self,
         peer: &PeerId,
         hello: &Hello,

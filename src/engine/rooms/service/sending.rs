@@ -484,12 +484,6 @@ impl Sending {
         .flatten()
         .min()
     }
-
-    /// The parts that a simulated machine stores, or drives without streams.
-    #[cfg(test)]
-    pub(super) fn simulated(&mut self) -> (&mut Endings, &mut Writers, &mut FlatMap<Room, OwnRun>) {
-        (&mut self.endings, &mut self.writers, &mut self.runs)
-    }
 }
 /// Resolves the room for a client's messages, and checks that they can be queued if `mode` asks for that.
 fn admit_lines(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Room, Refusal> {

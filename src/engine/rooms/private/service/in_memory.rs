@@ -6,7 +6,7 @@ use super::PrivateRooms;
 
 impl PrivateRooms {
     /// From now on [`Self::poll`] opens no streams: its questions wait for [`Self::exchange_with`].
-    pub(crate) fn stay_in_memory(&mut self) {
+    pub(super) fn stay_in_memory(&mut self) {
         self.exchanges.hold_questions();
     }
 
@@ -15,7 +15,7 @@ impl PrivateRooms {
     ///
     /// Both need [`Self::stay_in_memory`], and [`Self::on_peer`] for the other one. A question does not time out: it waits
     /// for the next call, and [`Self::on_disconnected`] drops it.
-    pub(crate) fn exchange_with(&mut self, other: &mut PrivateRooms, now: Instant) -> bool {
+    pub(super) fn exchange_with(&mut self, other: &mut PrivateRooms, now: Instant) -> bool {
         self.put_questions(other, now) | other.put_questions(self, now)
     }
 

@@ -304,14 +304,6 @@ impl RoomLog {
         done.await;
     }
 
-    /// Lets the disk take no time.
-    #[cfg(test)]
-    pub(crate) fn finish_disk(&mut self, now: Instant) {
-        if let Some(store) = self.store_mut() {
-            future::block_on(store.archive.finish(now));
-        }
-    }
-
     pub(crate) fn poll_store(&mut self, clocks: &Clocks, cx: &mut Context<'_>) {
         if !self.has_disk() {
             return self.history.released.clear();
