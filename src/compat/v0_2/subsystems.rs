@@ -11,9 +11,9 @@ use super::{
     handle::{convert, forward},
 };
 use crate::{
-    base::model::{Content, Nick, PeerName, Role, Room, Secret, Timestamp},
+    base::model::{Content, Nick, PeerName, Role, Room, Secret, Timestamp, invitation::terms::Terms},
     engine::{
-        api::{Earlier, EventBus},
+        api::{Earlier, EventBus, SendMode},
         directory::{Directory, Seen},
         node::settings,
         peering::Connections,
@@ -250,16 +250,13 @@ impl Rooms {
         role: Option<Role>,
         cx: &mut Context<'_>,
     ) -> Result<Option<Secret>, Refusal> {
-        convert(self.invite_to(name, role, cx))
+        convert(self.invite_as(name, role, None, Terms::default(), cx))
     }
 
     /// Removes a member of a private room.
     pub fn remove(&mut self, name: &Room, peer: &PeerName) -> Result<Answer, Refusal> {
         let peers = Directory::new(self, &mut Seen::default()).to_remove(name, peer);
-        convert(peers.and_then(|peers| match peers[..] {
-            [peer] => self.edit_rosters().expel(name, &peer),
-            _ => self.edit_rosters().remove_devices(name, &peers, false),
-        }))
+        convert(peers.and_then(|peers| self.edit_rosters().remove_devices(name, &peers, false)))
     }
 
     /// Ends the open invitations to a private room, or the work of its keepers.
@@ -305,6 +302,6 @@ impl Rooms {
     ) {
         let (sender, answers) = async_channel::bounded(1);
         forward(answers, answer, convert);
-        self.send_message(room, content, (client, sender), cx);
+        self.send_lines(room, vec![(content, Some(sender))], SendMode::default(), (client, None), cx);
     }
 }

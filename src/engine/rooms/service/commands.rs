@@ -20,7 +20,7 @@ use crate::{
         faults::FaultList,
         features,
         memory::Usage,
-        model::{Content, Nick, Reach, Room, dating::millis, invitation::secret::RoomId, large::BodyId},
+        model::{Nick, Reach, Room, dating::millis, invitation::secret::RoomId, large::BodyId},
     },
     engine::{
         api::{
@@ -105,17 +105,6 @@ impl Rooms {
             self.shared.membership.configure_authors(settings, &self.shared.clocks);
             self.shared.log.deny(settings.deny, self.shared.membership.privacy(), self.shared.clocks.now());
         }
-    }
-
-    /// Publishes a client's message. The answer comes when the message is on its way, which may be after this call.
-    pub(crate) fn send_message(
-        &mut self,
-        room: Option<Room>,
-        content: Content,
-        (client, answer): (u32, Sender<Result<Answer, Refusal>>),
-        cx: &mut Context<'_>,
-    ) {
-        self.send_lines(room, vec![(content, Some(answer))], SendMode::default(), (client, None), cx);
     }
 
     /// Publishes several messages. If they share the answer channel in `client`, sending stops at the first refusal.

@@ -190,17 +190,7 @@ impl Rooms {
     }
 
     /// Makes an invitation and returns its secret, or `None` for a public room. With a `role`, a new room is founded as
-    /// private.
-    pub(crate) fn invite_to(
-        &mut self,
-        name: &Room,
-        role: Option<Role>,
-        cx: &mut Context<'_>,
-    ) -> Result<Option<Secret>, Refusal> {
-        self.invite_as(name, role, None, Terms::default(), cx)
-    }
-
-    /// Like `invite_to`, but with chosen `terms`, and optionally for a named person or device.
+    /// private. The invitation has the given `terms`, and is optionally for a named person or device.
     pub(crate) fn invite_as(
         &mut self,
         name: &Room,

@@ -185,11 +185,6 @@ impl RosterEditor<'_> {
         )))
     }
 
-    /// Removes a member of a private room.
-    pub(crate) fn expel(&mut self, room: &Room, peer: &PeerId) -> Result<Answer, Refusal> {
-        self.remove_devices(room, &[*peer], false)
-    }
-
     /// Removes devices from a room. The answer names the first of `peers`. With `is_forced`, an owner is removed even if
     /// devices with 0.3 or earlier would stay behind with that owner.
     pub(crate) fn remove_devices(
