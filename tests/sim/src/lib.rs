@@ -32,9 +32,6 @@ pub use self::{
     },
 };
 
-const IS_SUPPORTED_TARGET: bool =
-    cfg!(all(target_env = "gnu", any(target_arch = "x86_64", target_arch = "aarch64")));
-
 const REQUIREMENTS: &str =
     "the simulation needs Linux 5.19 with glibc on x86-64 or AArch64, and in Docker `--cap-add SYS_PTRACE`";
 
@@ -54,6 +51,10 @@ pub fn parse_seeds(text: &str) -> Option<Range<u64>> {
             Some(seed..seed.checked_add(1)?)
         }
     }
+}
+
+fn is_supported_target() -> bool {
+    cfg!(all(target_env = "gnu", any(target_arch = "x86_64", target_arch = "aarch64")))
 }
 
 /// Returns the events that each file has now, without waiting.

@@ -38,7 +38,7 @@ fn is_simulated() -> bool {
 ///
 /// Returns `false` if this is that process already, or if the real machine cannot simulate.
 fn has_passed_in_child(addresses: Addresses) -> bool {
-    if is_simulated() || !crate::IS_SUPPORTED_TARGET {
+    if is_simulated() || !crate::is_supported_target() {
         return false;
     }
     let current = thread::current();

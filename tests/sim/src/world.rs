@@ -66,7 +66,7 @@ pub struct World {
 
 impl World {
     fn with<T: Send>(program: &Path, seed: u64, body: impl FnOnce(&mut World) -> T + Send) -> T {
-        assert!(crate::IS_SUPPORTED_TARGET, "{}", crate::REQUIREMENTS);
+        assert!(crate::is_supported_target(), "{}", crate::REQUIREMENTS);
         let program = existing_program(program);
         Kernel::with(seed, |kernel| {
             body(&mut World {
