@@ -7,6 +7,8 @@ use std::{
     thread,
 };
 
+use warren_sim::in_virtual_time;
+
 use crate::{
     home::exchange,
     hostile::Hostile,
@@ -212,35 +214,37 @@ fn endless_requests_block_nothing() {
 
 #[test]
 fn metrics_are_served_while_a_publisher_waits() {
-    let ada = Node::start("ada", &[]);
-    let mut bob = Node::beside(&ada, "bob", &["--metrics", "127.0.0.1:0"]);
-    let at = endpoint(&bob);
-    bob.meets(&ada);
-    bob.until_mesh(1);
-    // It reads nothing more, so the queue to it fills, and then commands wait.
-    ada.program.signal(rustix::process::Signal::STOP);
-    let text = "x".repeat(warren::limits::TEXT_BYTES - 100);
-    let mut input = bob.program.take_input();
-    let writer = thread::spawn(move || {
-        for _ in 0..1000 {
-            // The node is killed at the end of the test.
-            if writeln!(input, "send {text}").is_err() {
-                break;
+    in_virtual_time(|| {
+        let ada = Node::start("ada", &[]);
+        let mut bob = Node::beside(&ada, "bob", &["--metrics", "127.0.0.1:0"]);
+        let at = endpoint(&bob);
+        bob.meets(&ada);
+        bob.until_mesh(1);
+        // It reads nothing more, so the queue to it fills, and then commands wait.
+        ada.program.signal(rustix::process::Signal::STOP);
+        let text = "x".repeat(warren::limits::TEXT_BYTES - 100);
+        let mut input = bob.program.take_input();
+        let writer = thread::spawn(move || {
+            for _ in 0..1000 {
+                // The node is killed at the end of the test.
+                if writeln!(input, "send {text}").is_err() {
+                    break;
+                }
             }
-        }
+        });
+        // Two looks that tell the same: it does not get on.
+        let sent = "warren_sent_messages_total";
+        until("its standstill", || {
+            let before = value(&at, sent);
+            thread::sleep(10 * crate::net::LOOK);
+            (before >= 10.0 && value(&at, sent) == before).then_some(())
+        });
+        assert_eq!(get(&at, "/healthz").0, 200);
+        ada.program.signal(rustix::process::Signal::CONT);
+        drop(bob);
+        drop(ada);
+        writer.join().expect("no panic");
     });
-    // Two looks that tell the same: it does not get on.
-    let sent = "warren_sent_messages_total";
-    until("its standstill", || {
-        let before = value(&at, sent);
-        thread::sleep(10 * crate::net::LOOK);
-        (before >= 10.0 && value(&at, sent) == before).then_some(())
-    });
-    assert_eq!(get(&at, "/healthz").0, 200);
-    ada.program.signal(rustix::process::Signal::CONT);
-    drop(bob);
-    drop(ada);
-    writer.join().expect("no panic");
 }
 
 #[test]
