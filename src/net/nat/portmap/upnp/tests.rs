@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use warren_sim::in_virtual_time;
+use socket2::{Domain, Socket, Type};
 
 use super::*;
 use crate::base::mutex::Mutex;
@@ -350,25 +350,26 @@ fn a_late_response_counts_in_the_next_search() {
     assert_eq!(gateway.run(MAP), mapped(4002, false));
 }
 
-/// The client tries the port of the other host at the gateway. On a real machine, another test may be listening there.
 #[test]
 fn no_other_host_than_the_gateway_is_contacted() {
-    in_virtual_time(|| {
-        let other_host = TcpListener::bind(("127.0.0.2", 0)).expect("a port");
-        other_host.set_nonblocking(true).expect("a socket");
-        let url = format!("http://{}/root.xml", other_host.local_addr().expect("a port"));
-        let start = Instant::now();
-        assert!(matches!(FakeGateway::new(&url, vec![]).run(MAP), Err(Failure::Refused(_))));
-        assert!(start.elapsed() < limits::UPNP_SEARCH + Duration::from_secs(2));
-        let control = FakeGateway::new(ROOT, vec![("GET /", description(V2, &url))]);
-        assert!(matches!(control.run(MAP), Err(Failure::Refused(_))));
-        let redirect = format!("HTTP/1.1 302 Found\r\nLocation: {url}\r\n\r\n");
-        let Err(Failure::Refused(why)) = FakeGateway::new(ROOT, vec![("GET /", redirect)]).run(MAP) else {
-            panic!("redirects are refused")
-        };
-        assert!(why.ends_with("HTTP status 302"), "{why}");
-        assert!(other_host.accept().is_err(), "no connection was made");
-    });
+    // The client tries the other host's port at the gateway. This socket keeps other tests from listening there.
+    let reserved = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    reserved.bind(&SocketAddr::from((LOCAL, 0)).into()).expect("a port");
+    let port = reserved.local_addr().expect("a port").as_socket().expect("an IP address").port();
+    let other_host = TcpListener::bind(("127.0.0.2", port)).expect("a port");
+    other_host.set_nonblocking(true).expect("a socket");
+    let url = format!("http://{}/root.xml", other_host.local_addr().expect("a port"));
+    let start = Instant::now();
+    assert!(matches!(FakeGateway::new(&url, vec![]).run(MAP), Err(Failure::Refused(_))));
+    assert!(start.elapsed() < limits::UPNP_SEARCH + Duration::from_secs(2));
+    let control = FakeGateway::new(ROOT, vec![("GET /", description(V2, &url))]);
+    assert!(matches!(control.run(MAP), Err(Failure::Refused(_))));
+    let redirect = format!("HTTP/1.1 302 Found\r\nLocation: {url}\r\n\r\n");
+    let Err(Failure::Refused(why)) = FakeGateway::new(ROOT, vec![("GET /", redirect)]).run(MAP) else {
+        panic!("redirects are refused")
+    };
+    assert!(why.ends_with("HTTP status 302"), "{why}");
+    assert!(other_host.accept().is_err(), "no connection was made");
 }
 
 #[test]
@@ -381,14 +382,11 @@ fn documents_that_expand_or_do_not_end_have_no_service() {
 
 #[test]
 fn an_endless_response_times_out() {
-    in_virtual_time(|| {
-        let http = TcpListener::bind((LOCAL, 0)).expect("a port");
-        let url = format!("http://{}/", http.local_addr().expect("a port"));
-        let start = Instant::now();
-        let fetched = smol::block_on(http::fetch(
-            &Url::on(LOCAL.into(), (LOCAL, 0).into(), &url).expect("its address"),
-        ));
-        assert!(matches!(fetched, Err(http::Error::Timeout)), "{fetched:?}");
-        assert!(start.elapsed() < limits::UPNP_HTTP + Duration::from_secs(5));
-    });
+    let http = TcpListener::bind((LOCAL, 0)).expect("a port");
+    let url = format!("http://{}/", http.local_addr().expect("a port"));
+    let start = Instant::now();
+    let fetched =
+        smol::block_on(http::fetch(&Url::on(LOCAL.into(), (LOCAL, 0).into(), &url).expect("its address")));
+    assert!(matches!(fetched, Err(http::Error::Timeout)), "{fetched:?}");
+    assert!(start.elapsed() < limits::UPNP_HTTP + Duration::from_secs(5));
 }
