@@ -306,6 +306,7 @@ impl<'a> Director<'a> {
     fn begin_fault(&mut self, fault: &Fault) {
         self.world.note(&format!("fault {} begins: {} {:?}", fault.number, self.name(fault), fault.kind));
         let index = fault.device;
+        self.reseed(index, fault.time.start);
         let machine = self.devices[index].machine;
         match fault.kind {
             FaultKind::Cut { ref others, is_one_way } => self.change_cuts(index, others, is_one_way, 1),
@@ -347,6 +348,7 @@ impl<'a> Director<'a> {
     fn end_fault(&mut self, fault: &Fault) {
         self.world.note(&format!("fault {} ends: {} {:?}", fault.number, self.name(fault), fault.kind));
         let index = fault.device;
+        self.reseed(index, fault.time.end);
         let machine = self.devices[index].machine;
         match fault.kind {
             FaultKind::Cut { ref others, is_one_way } => self.change_cuts(index, others, is_one_way, -1),
@@ -374,6 +376,11 @@ impl<'a> Director<'a> {
             FaultKind::SlowReaders(_) => self.devices[index].set_read_rate(self.world, None),
             FaultKind::Removal => {}
         }
+    }
+
+    /// Makes a device's next choices independent of earlier faults, so that a failure survives when those are left out.
+    fn reseed(&mut self, index: usize, time: Duration) {
+        self.devices[index].rng = Rng::with_seed(self.plan.seed ^ time.as_nanos() as u64).fork();
     }
 
     fn schedule_restarts(&mut self, index: usize, count: u32, ending: Ending, time: &Range<Duration>) {
