@@ -83,7 +83,7 @@ impl World {
 
     /// Adds a machine that has links to all others. Its name is also the nickname of its node.
     pub fn add_machine(&mut self, name: &str) -> MachineId {
-        self.nodes.push(Node::new(name, &self.program));
+        self.nodes.push(Node::new(name));
         MachineId(self.kernel.add_machine(name))
     }
 
@@ -239,10 +239,6 @@ impl World {
     /// Returns the time that a correct wall clock shows.
     pub fn true_time(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + crate::EPOCH + self.now()
-    }
-
-    pub fn wall_clock(&self, machine: MachineId) -> SystemTime {
-        self.kernel.machines[machine.0].clock.wall(self.now())
     }
 
     /// Sets a machine's wall clock. It runs on from there, also while the machine is off.

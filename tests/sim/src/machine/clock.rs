@@ -1,12 +1,6 @@
 //! The clocks of one machine. Its processes read them from a page of shared memory, through `preload.c`.
 
-use std::{
-    fs::File,
-    os::fd::AsRawFd,
-    path::Path,
-    ptr,
-    time::{Duration, SystemTime},
-};
+use std::{fs::File, os::fd::AsRawFd, path::Path, ptr, time::Duration};
 
 use fastrand::Rng;
 
@@ -100,10 +94,6 @@ impl Clock {
     pub(super) fn uptime(&self) -> Duration {
         let page = self.read();
         duration(page.monotonic_ns + page.suspended_ns)
-    }
-
-    pub(crate) fn wall(&self, now: Duration) -> SystemTime {
-        SystemTime::UNIX_EPOCH + duration(nanos(now) + self.offset_ns + self.read().wall_offset_ns)
     }
 
     /// Converts a time of the wall clock to one of the monotonic clock.

@@ -25,8 +25,6 @@ pub struct Link {
     pub bytes_per_second: usize,
     /// Whether all packets are lost, without a notice to either end.
     pub is_cut: bool,
-    /// Whether UDP packets are lost, as behind some firewalls.
-    pub blocks_udp: bool,
     /// UDP beyond this rate is lost, as at a provider that throttles it.
     pub udp_bytes_per_second: Option<usize>,
     /// Datagrams with a larger payload are lost, without a notice to either end.
@@ -40,7 +38,6 @@ impl Default for Link {
             jitter: Duration::from_millis(2),
             bytes_per_second: 10_000_000,
             is_cut: false,
-            blocks_udp: false,
             udp_bytes_per_second: None,
             largest_datagram: ETHERNET_DATAGRAM_BYTES,
         }
@@ -90,7 +87,7 @@ impl Wire {
 
     /// Returns whether a datagram passes, and counts it against the throttle if so.
     pub(super) fn admits_datagram(&mut self, bytes: usize, now: Duration) -> bool {
-        if self.link.blocks_udp || bytes > self.link.largest_datagram || self.is_congested(now) {
+        if bytes > self.link.largest_datagram || self.is_congested(now) {
             return false;
         }
         let Some(rate) = self.link.udp_bytes_per_second else { return true };

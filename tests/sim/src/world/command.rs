@@ -46,7 +46,7 @@ impl World {
     pub fn spawn_command(&mut self, machine: MachineId, args: &[&str]) -> CommandId {
         self.record(machine, &format!("$ warren {}", args.join(" ")));
         let directory = self.directory(machine);
-        let mut command = Command::new(&self.nodes[machine.0].program);
+        let mut command = Command::new(&self.program);
         command.args(args).current_dir(directory).env_clear();
         command.env("HOME", directory).env("TMPDIR", directory).env("TZ", "UTC");
         command.env("WARREN_CONTROL", directory.join(CONTROL_SOCKET));
@@ -59,25 +59,10 @@ impl World {
         CommandId(self.jobs.len() - 1)
     }
 
-    pub fn write_input(&mut self, command: CommandId, bytes: &[u8]) {
-        let Job { machine, process, output } = &self.jobs[command.0];
-        if output.status.is_none() {
-            self.kernel.machines[machine.0].channel(process.input).send(bytes);
-        }
-    }
-
     pub fn close_input(&mut self, command: CommandId) {
         let Job { machine, process, output } = &self.jobs[command.0];
         if output.status.is_none() {
             self.kernel.machines[machine.0].channel(process.input).finish();
-        }
-    }
-
-    /// Limits how fast a command's standard output is read. `Some(0)` stops reading.
-    pub fn set_output_rate(&mut self, command: CommandId, bytes_per_second: Option<usize>) {
-        let Job { machine, process, output } = &self.jobs[command.0];
-        if output.status.is_none() {
-            self.kernel.machines[machine.0].channel(process.output).set_rate(bytes_per_second);
         }
     }
 

@@ -1,13 +1,10 @@
 //! The node of a machine: its starts and ends, and the events on its standard output.
 
-use std::{
-    path::{Path, PathBuf},
-    process::ExitStatus,
-};
+use std::process::ExitStatus;
 
 use serde_json::Value;
 
-use super::{ClientId, CommandId, Event, MachineId, Request, World, existing_program};
+use super::{ClientId, CommandId, Event, MachineId, Request, World};
 
 /// The node's control socket and state directory, on its machine's disk.
 pub(super) const CONTROL_SOCKET: &str = "control";
@@ -21,7 +18,6 @@ const METRICS_PORT: u16 = 9464;
 
 pub(super) struct Node {
     pub(super) name: String,
-    pub(super) program: PathBuf,
     /// The process of each start.
     runs: Vec<CommandId>,
     /// The events of the latest run.
@@ -34,10 +30,9 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(name: &str, program: &Path) -> Self {
+    pub(super) fn new(name: &str) -> Self {
         Node {
             name: name.into(),
-            program: program.into(),
             runs: Vec::new(),
             events: Vec::new(),
             client: None,
@@ -80,11 +75,6 @@ impl World {
         node.runs.push(run);
         node.events.clear();
         node.may_end = false;
-    }
-
-    /// Lets the later processes of a machine run another program, such as an earlier release.
-    pub fn set_program(&mut self, machine: MachineId, program: impl AsRef<Path>) {
-        self.nodes[machine.0].program = existing_program(program.as_ref());
     }
 
     /// Stops a node with SIGTERM, and lets time pass until it has ended.
