@@ -171,7 +171,8 @@ mod tests {
     #[test]
     fn the_acknowledgements_of_a_burst_do_not_end_a_trickle_that_comes_in() {
         let (mut gauge, mut counters) = (Gauge::new(Instant::now()), [0; _]);
-        let (trickle, burst) = ([400, 16_000, 0, 0, 15_000, 1], [139_000, 6500, 0, 138_000, 2900, 11]);
+        let trickle = [400, 16_000, 0, 0, 15_000, 1];
+        let burst = [139_000, 6500, 0, 138_000, 2900, 11];
         let symptoms = [trickle, trickle, burst, trickle, trickle, burst, trickle].map(|period| {
             counters = std::array::from_fn(|at| counters[at] + period[at]);
             gauge.read(counters, gauge.since + limits::GAUGE_PERIOD)

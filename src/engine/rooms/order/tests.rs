@@ -150,7 +150,8 @@ fn after_a_restart_a_hole_is_not_given_up_because_the_first_neighbour_lacks_it()
 
 #[test]
 fn the_tail_of_a_run_that_was_open_when_this_node_had_caught_up_is_waited_for() {
-    let (mut test, began) = (Test::new(), Timestamp::from_ms(START - 9));
+    let mut test = Test::new();
+    let began = Timestamp::from_ms(START - 9);
     test.push(START - 9, 0, Body::text("0"), Origin::Earlier);
     test.order.on_compared(Timestamp::END, test.now);
     test.order.listening.on_caught_up(test.now);
@@ -164,7 +165,8 @@ fn the_tail_of_a_run_that_was_open_when_this_node_had_caught_up_is_waited_for() 
 
 #[test]
 fn the_tail_of_a_run_from_before_the_join_is_needed_once_this_node_has_caught_up() {
-    let (mut test, began) = (Test::new(), Timestamp::from_ms(START - 9));
+    let mut test = Test::new();
+    let began = Timestamp::from_ms(START - 9);
     test.push(START - 9, 0, Body::text("0"), Origin::Earlier);
     test.order.on_compared(Timestamp::END, test.now);
     let said = Dating { at: began.ms().cast_signed(), is_exact: true, is_dated: true };
