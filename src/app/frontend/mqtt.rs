@@ -174,7 +174,9 @@ impl Future for Server {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = Uptime(0).after(server.started.elapsed());
         let wall_ms = wall.as_millis() as u64;
-        server.broker.notice_suspension(now, wall_ms, boot::BootTime::now);
+        if server.broker.may_have_slept(now, wall_ms) {
+            server.broker.on_wake(now, boot::BootTime::now());
+        }
         server.broker.begin(now, wall_ms);
         server.broker.bodies.waker.clone_from(cx.waker());
         if let Some(usage) = memory::usage(Instant::now()) {

@@ -165,18 +165,15 @@ impl Broker {
         new
     }
 
-    /// Measures the suspensions of the machine if the wall clock has jumped ahead since the last turn, as it does in one.
-    pub(super) fn notice_suspension(
-        &mut self,
-        now: Uptime,
-        wall_ms: u64,
-        boot_time: impl FnOnce() -> BootTime,
-    ) {
-        let expected_ms = self.wall_ms + now.after(BootTime::RESOLUTION).0.saturating_sub(self.now.0);
-        if wall_ms > expected_ms {
-            let unexplained = boot_time().since(self.began.at(now));
-            self.suspended = self.suspended.max(unexplained.saturating_sub(BootTime::RESOLUTION));
-        }
+    /// Returns whether the wall clock has jumped ahead since the last turn, as it does while the machine is suspended.
+    pub(super) fn may_have_slept(&self, now: Uptime, wall_ms: u64) -> bool {
+        wall_ms > self.wall_ms + now.after(BootTime::RESOLUTION).0.saturating_sub(self.now.0)
+    }
+
+    /// Measures for how long the machine has been suspended. `boot_time` counts that time, but `now` does not.
+    pub(super) fn on_wake(&mut self, now: Uptime, boot_time: BootTime) {
+        let unexplained = boot_time.since(self.began.at(now));
+        self.suspended = self.suspended.max(unexplained.saturating_sub(BootTime::RESOLUTION));
     }
 
     /// Returns the time since the server started, including suspensions.
