@@ -6,6 +6,7 @@ use warren_sim::{Follower, World, serde_json::json};
 
 use crate::{
     counter::{Counter, numbers_read},
+    numbered::{follow_with, stored},
     room::{Member, ROOM, seconds},
     simulate,
     topology::{link_down, link_up, linked_room},
@@ -209,6 +210,34 @@ fn a_client_that_keeps_only_an_authors_last_position_gets_no_message_twice_and_n
             assert_eq!(site.reunite(world), (vec![8], vec![]));
         });
     }
+}
+
+#[test]
+fn messages_that_a_node_loses_in_a_crash_and_fetches_again_are_read_once() {
+    simulate(|world| {
+        let mut site = Site::connected(world, &["--history", "history", "--sync", "lazy"]);
+        crash(world, &site.collector);
+        site.reunite(world);
+        let mut own = Counter::new(&site.collector, 0);
+        site.follower = follow_with(world, &site.collector, json!({}));
+        own.send(world, 2);
+        world.run_for(seconds(1) / 2);
+        assert_eq!(numbers_read(world, &site.follower), [0, 1]);
+
+        world.cut(site.sensor.machine, site.collector.machine);
+        crash(world, &site.collector);
+        assert_eq!(stored(world, &site.collector), 2, "only the sensor's messages were synced");
+        // The second answer covers the gap for the crash, so the cursor after it has a single position appended.
+        for _ in 0..2 {
+            site.follower.resume(world);
+            world.run_for(seconds(30));
+        }
+        own.send(world, 1);
+        world.run_for(seconds(1));
+        site.follower.resume(world);
+        assert_eq!(site.reunite(world).0, [0, 1, 2]);
+        assert_eq!(stored(world, &site.collector), 5, "the lost messages are back");
+    });
 }
 
 #[test]

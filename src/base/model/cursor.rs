@@ -4,19 +4,22 @@
 //! latest line of each author, so that it also holds at another member, and at a node that has restarted without a disk.
 //!
 //! ```text
-//! cursor    = start (position | mark | beginning | range)*     separated by white space; all numbers are hexadecimal
+//! cursor    = start (position | floor | mark | beginning | range)*   separated by white space; all numbers are hexadecimal
 //! position  = author.time.run.next                     of two positions in one run the later one counts
+//! floor     = author.0.run+2^63.next                   the reader has read at least this far in a run without a position
 //! mark      = log+1.0.offset.0                         0.3 takes these two for positions of authors that never speak
 //! beginning = log+2.start.steady.partial               1 if runs that were read may have no position, or else 0
 //! range     = author+3.2*first+gap.run.end             skipped lines; a position ends the earlier ranges of its author
 //! ```
 
+mod floors;
 mod skipped;
 
 use std::{fmt, str::FromStr};
 
 use libp2p::PeerId;
 
+use self::floors::Floors;
 pub(crate) use self::skipped::{Skipped, SkippedRange};
 use super::{Timestamp, dating::Steady, limits};
 
@@ -77,6 +80,8 @@ pub(crate) struct Cursor {
     pub(crate) start: Timestamp,
     /// In the order in which they were reached.
     positions: Vec<Position>,
+    /// Former positions, which the client may have passed without saying so.
+    floors: Floors,
     /// Runs of which lines beyond the mark were read or counted as a gap. Only their positions keep those from coming again.
     pinned: Vec<(Author, u64)>,
     pub(crate) marks: Vec<Mark>,
@@ -163,6 +168,10 @@ impl Cursor {
         let now = Timestamp::from_wall(std::time::SystemTime::now());
         for word in words {
             let position @ Position { author, time, next, .. } = word.parse()?;
+            if let Some(floor) = floors::from_word(position).filter(|floor| floor.author & 0b11 == 0) {
+                cursor.floors.insert(floor);
+                continue;
+            }
             visit(position);
             let log = author & !0b11;
             match author - log {
@@ -179,7 +188,8 @@ impl Cursor {
     }
 
     /// The cursor of a JSON client, which may append only the last position of each author to the node's answer. If that
-    /// position begins a run, the client may have read the author's other runs further than the answer says.
+    /// position begins a run, the client may have read the author's other runs further than the answer says, so their
+    /// positions become floors.
     pub(crate) fn of_client(text: &str) -> Result<Self, CursorError> {
         let mut words = Vec::new();
         let mut cursor = Self::read(text, &mut |word| words.push(word))?;
@@ -189,7 +199,10 @@ impl Cursor {
             let is_alone = appended().filter(|word| word.author == last.author).eq([last]);
             let mut before = words.iter().rev().filter(|word| word.author == last.author);
             if is_alone && before.nth(1).is_none_or(|word| word.next.run < last.next.run) {
-                cursor.positions.retain(|read| read.author != last.author || *read == last);
+                let is_inexact = |read: &mut Position| read.author == last.author && *read != last;
+                for position in cursor.positions.extract_if(.., is_inexact) {
+                    cursor.floors.insert(position);
+                }
                 cursor.is_partial = true;
             }
         }
@@ -198,6 +211,11 @@ impl Cursor {
 
     pub(crate) fn position(&self, author: Author, run: u64) -> Option<&Position> {
         self.of_author(author).find(|read| read.next.run == run)
+    }
+
+    /// Returns how many messages the reader has at least read in a run for which the cursor has lost its position.
+    pub(crate) fn floor(&self, in_run: Position) -> u32 {
+        self.floors.in_run_of(in_run)
     }
 
     /// Where the reader has last read of an author.
@@ -315,6 +333,10 @@ impl fmt::Display for Cursor {
             write!(f, " {}", Position::new(log | 2, start, next))?;
         }
         self.marks.iter().rev().try_for_each(|mark| mark.fmt(f))?;
+        // Floors get only the space that the positions leave, so that the text stays within `CURSOR_CHARS`.
+        for floor in self.floors.words(limits::CURSOR_AUTHORS.saturating_sub(self.positions.len())) {
+            write!(f, " {floor}")?;
+        }
         self.positions.iter().try_for_each(|position| write!(f, " {position}"))?;
         self.skipped.fmt(f)
     }
@@ -378,6 +400,30 @@ mod tests {
         for (text, word) in [("", ""), ("hello", "hello"), ("1 1.2.3", "1.2.3"), ("1 1.2.3.4.5", "1.2.3.4.5")]
         {
             assert_eq!(text.parse::<Cursor>().expect_err("invalid"), CursorError(word.into()));
+        }
+    }
+
+    #[test]
+    fn a_position_that_a_client_may_have_passed_stays_as_a_floor_through_later_answers() {
+        let mut answer = Cursor::default();
+        answer.advance(behind(4, 700, 100, 7), NOW);
+        let next_run = Position { mark: Mark { log: 12, offset: 9 }, ..behind(4, 800, 800, 0) };
+        let resumed = Cursor::of_client(&format!("{answer} {next_run}")).expect("valid");
+        for cursor in [resumed.clone(), Cursor::of_client(&resumed.to_string()).expect("valid")] {
+            assert_eq!(cursor.of_author(4).count(), 1);
+            assert_eq!(cursor.floor(behind(4, 700, 100, 0)), 8);
+            assert_eq!(cursor.floor(behind(4, 900, 900, 0)), 0);
+            assert_eq!(cursor.floor(behind(8, 700, 100, 0)), 0);
+        }
+    }
+
+    #[test]
+    fn floors_do_not_make_a_cursor_longer_than_its_limit() {
+        let mut cursor = Cursor::default();
+        for author in (1..600).map(|index| index << 2) {
+            cursor.floors.insert(behind(author, 1, 1, 7));
+            cursor.advance(behind(author, 2, 2, 0), NOW);
+            assert!(cursor.to_string().split(' ').count() <= limits::CURSOR_AUTHORS + 1);
         }
     }
 

@@ -118,6 +118,12 @@ impl StartPoint {
 
     /// Whether a line was unread when the reader began.
     pub(crate) fn wants(&self, line: &LineInfo) -> bool {
+        let is_below_floor = (1..=self.cursor.floor(line.end)).contains(&line.end.next.number);
+        !is_below_floor && self.wants_above_floor(line)
+    }
+
+    /// Whether a line was unread when the reader began, as far as positions, marks and clocks tell.
+    fn wants_above_floor(&self, line: &LineInfo) -> bool {
         let LineInfo { end, said, offset, .. } = *line;
         let is_new =
             said.at >= self.beginning.steady || offset.is_some_and(|(offset, _)| offset >= self.restarted);
@@ -158,7 +164,8 @@ impl StartPoint {
         // before the cursor did.
         let is_close = Timestamp::from_ms(first.shown_ms).is_near(self.beginning.start, CLOCKS_AGREE);
         let is_foreign = self.is_resumed && !self.is_native && self.cursor.latest(first.end.author).is_none();
-        read.map(|read| read.next.number).or((self.wants(first) || is_foreign && is_close).then_some(0))
+        let is_owed = self.wants_above_floor(first) || is_foreign && is_close;
+        read.map(|read| read.next.number).or(is_owed.then(|| self.cursor.floor(first.end)))
     }
 
     /// Whether a line was said since the reader began, by its age or by one of the clocks.
