@@ -1,6 +1,5 @@
 //! The built program in virtual time, on simulated machines. tests/sim/README.md explains the simulation.
 
-mod counter;
 mod courier;
 mod departures;
 mod edits;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use warren_sim::{MqttId, MqttMessage, World};
 
 use crate::{
+    numbered::{link_down, meet},
     room::{ROOM, public_room, seconds},
     simulate,
-    topology::{link_down, link_up},
 };
 
 const BROKER: &[&str] = &["--no-remember", "--mqtt", "127.0.0.1:1883", "--mqtt-room", ROOM, "--mqtt-public"];
@@ -53,7 +53,7 @@ fn an_outage_ages_a_message_and_a_wrong_clock_does_not() {
             world.run_for(seconds(90));
             let second = publish(world, publisher);
             world.run_for(seconds(1));
-            link_up(world, &ada, &bob);
+            meet(world, &ada, &bob);
             for (index, sent) in [(2, first), (3, second)] {
                 let (arrived, age) = receive(world, subscriber, index);
                 assert!(

@@ -3,7 +3,7 @@
 use std::{ops::Range, time::Duration};
 
 use warren_sim::{
-    Event, Follower, MachineId, World,
+    Event, Follower, MachineId, Request, World,
     serde_json::{Value, json},
 };
 
@@ -19,6 +19,8 @@ pub(crate) struct Author {
     pub(crate) count: usize,
     /// Bytes that fill up each message.
     pub(crate) padding: usize,
+    /// The subject of its messages. Without one they are chat.
+    subject: Option<&'static str>,
 }
 
 /// One event that a follower has read.
@@ -32,20 +34,42 @@ pub(crate) enum Read {
 
 impl Author {
     pub(crate) fn new(member: &Member, padding: usize) -> Self {
-        Author { machine: member.machine, count: 0, padding }
+        Author { machine: member.machine, count: 0, padding, subject: Some("log") }
+    }
+
+    pub(crate) fn in_chat(member: &Member, padding: usize) -> Self {
+        Author { subject: None, ..Author::new(member, padding) }
     }
 
     /// Returns the command that queues the next message.
     pub(crate) fn next_command(&mut self) -> Value {
         let text = format!("{} {}", self.count, "x".repeat(self.padding));
         self.count += 1;
-        json!({"cmd": "send", "room": ROOM, "subject": "log", "text": text, "queue": true})
+        let mut command = json!({"cmd": "send", "room": ROOM, "text": text, "queue": true});
+        if let Some(subject) = self.subject {
+            command["subject"] = subject.into();
+        }
+        command
     }
 
     pub(crate) fn publish(&mut self, world: &mut World, count: usize) {
         for _ in 0..count {
             world.ok(self.machine, self.next_command());
         }
+    }
+
+    /// Gives the node all messages at once, and waits until it has accepted them.
+    #[track_caller]
+    pub(crate) fn publish_burst(&mut self, world: &mut World, count: usize) {
+        for request in self.submit(world, count) {
+            let answer = world.wait_for_answer(request);
+            assert!(answer.is("ok"), "{answer}");
+        }
+    }
+
+    /// Gives the node messages to publish, without waiting.
+    pub(crate) fn submit(&mut self, world: &mut World, count: usize) -> Vec<Request> {
+        (0..count).map(|_| world.submit(self.machine, self.next_command())).collect()
     }
 
     /// Returns all that a follower has read, in a room where nobody else publishes.
@@ -79,10 +103,28 @@ impl Read {
             let count = event["count"].as_u64().expect("a gap has a count") as usize;
             return if event.flag("unknown") { Read::UnknownGap } else { Read::Gap(count) };
         }
-        let index = event.text("text").split(' ').next().and_then(|word| word.parse().ok());
-        let index = index.expect("a message begins with its index");
+        let index = number_of(event).expect("a message begins with its index");
         if event.flag("unordered") { Read::Unordered(index) } else { Read::Line(index) }
     }
+}
+
+/// Returns the number of an [`Author`]'s message, or `None` for any other event.
+pub(crate) fn number_of(event: &Event) -> Option<usize> {
+    event.text("text").split(' ').next()?.parse().ok()
+}
+
+/// Returns the numbers that a follower has read.
+pub(crate) fn numbers_read(world: &World, follower: &Follower) -> Vec<usize> {
+    follower.events(world).filter_map(number_of).collect()
+}
+
+/// Asserts that a follower has read exactly the messages before `end`, in order and without a gap.
+#[track_caller]
+pub(crate) fn assert_has_all(world: &World, follower: &Follower, end: usize) {
+    assert_eq!(numbers_read(world, follower), Vec::from_iter(0..end));
+    let gaps = follower.gaps(world);
+    assert!(gaps.is_empty(), "{gaps:?}");
+    assert!(follower.events(world).all(|event| !event.flag("unordered")));
 }
 
 /// Returns these messages as a follower reads them if they come in order.
@@ -146,6 +188,16 @@ pub(crate) fn separate(world: &mut World, one: &Member, other: &Member) {
     for (member, peer) in [(one, other), (other, one)] {
         world.ok(member.machine, json!({"cmd": "disconnect", "peerId": world.peer_id(peer.machine)}));
     }
+    wait_until_apart(world, one, other);
+}
+
+/// Cuts the link between two running nodes, and waits until both have noticed that by themselves.
+pub(crate) fn link_down(world: &mut World, one: &Member, other: &Member) {
+    world.cut(one.machine, other.machine);
+    wait_until_apart(world, one, other);
+}
+
+fn wait_until_apart(world: &mut World, one: &Member, other: &Member) {
     world.poll_until("the nodes are apart", |world| {
         !is_connected(world, one, other) && !is_connected(world, other, one)
     });

@@ -8,10 +8,10 @@ use warren_sim::{
 };
 
 use crate::{
-    counter::{Counter, assert_has_all},
+    numbered::{Author, assert_has_all, link_down, meet},
     room::{MEMORY, Member, ROOM, public_room, seconds},
     simulate,
-    topology::{link_down, link_up, linked_room},
+    topology::linked_room,
 };
 
 const METRICS: &[&str] = &["--no-remember", "--metrics", "127.0.0.1:9464"];
@@ -165,7 +165,7 @@ fn typing_marks_have_a_rate_and_leave_no_trace() {
             assert_eq!(room_entry(world, member, "status", "histories")["messages"], 0);
         }
         // If a mark had taken a number, this message would wait for it.
-        Counter::new(&members[0], 0).send(world, 1);
+        Author::in_chat(&members[0], 0).publish_burst(world, 1);
         world.run_for(seconds(1));
         assert_has_all(world, &follower, 1);
     });
@@ -207,9 +207,9 @@ fn a_member_that_is_back_at_a_crowded_neighbour_gets_what_it_has_missed() {
         for neighbour in [0, outside - 1, outside + 1] {
             link_down(world, &members[neighbour], &members[outside]);
         }
-        Counter::new(&members[1], 0).send(world, 3);
+        Author::in_chat(&members[1], 0).publish_burst(world, 3);
         world.run_for(seconds(1));
-        link_up(world, &members[outside], &members[0]);
+        meet(world, &members[outside], &members[0]);
         world.run_until(seconds(10), |world| follower.events(world).count() >= 3);
         assert_has_all(world, &follower, 3);
     });

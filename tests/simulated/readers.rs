@@ -8,7 +8,7 @@ use warren_sim::{
 };
 
 use crate::{
-    counter::{Counter, number_of, numbers_read},
+    numbered::{Author, number_of, numbers_read},
     room::{MEMORY, Member, ROOM, public_room, seconds},
     simulate,
 };
@@ -24,7 +24,7 @@ fn read_late(world: &mut World, keep_bytes: &str) -> Vec<Event> {
     let request = world.send(client, json!({"cmd": "listen"}));
     world.wait_for_answer(request);
     world.set_read_rate(client, Some(0));
-    Counter::new(&ada, PADDING).send(world, MESSAGES);
+    Author::in_chat(&ada, PADDING).publish_burst(world, MESSAGES);
     let has_last = |events: &[Event]| events.iter().rev().find_map(number_of) == Some(MESSAGES - 1);
     world.wait_until("the node has all messages", |world| has_last(world.node_events(bob.machine)));
     world.set_read_rate(client, Some(600_000));
@@ -141,19 +141,19 @@ fn pages_have_all_messages_of_authors_that_share_milliseconds() {
 fn a_node_that_starts_without_the_time_shows_no_message_as_new_again() {
     simulate(|world| {
         let [ada, bob] = public_room(world, [MEMORY; 2]);
-        let mut counter = Counter::new(&ada, 0);
+        let mut writer = Author::in_chat(&ada, 0);
         let shown = |world: &World| -> Vec<_> {
             let events = world.node_events(bob.machine).iter();
             events.filter_map(|event| Some((number_of(event)?, event.flag("history")))).collect()
         };
-        counter.send(world, 1);
+        writer.publish_burst(world, 1);
         world.wait_until("bob has the message", |world| !shown(world).is_empty());
         world.kill(bob.machine);
         world.set_wall_clock(bob.machine, SystemTime::UNIX_EPOCH + world.now());
         // The message from which bob learns the time takes longer than the last one before the kill.
         world.change_link(ada.machine, bob.machine, |link| link.delay = seconds(1) / 2);
         bob.start(world);
-        counter.send(world, 1);
+        writer.publish_burst(world, 1);
         world.run_for(seconds(30));
         assert!(matches!(shown(world)[..], [(0, true), (1, _)]), "{:?}", shown(world));
     });

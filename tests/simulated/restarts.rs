@@ -5,11 +5,10 @@ use std::time::Duration;
 use warren_sim::{Follower, World, serde_json::json};
 
 use crate::{
-    counter::{Counter, numbers_read},
-    numbered::{follow_with, stored},
+    numbered::{Author, follow_with, link_down, meet, numbers_read, restart, stored},
     room::{Member, ROOM, seconds},
     simulate,
-    topology::{link_down, link_up, linked_room},
+    topology::linked_room,
 };
 
 /// The memory holds about 30 of the sensor's messages.
@@ -22,7 +21,7 @@ const DAY: Duration = seconds(24 * 3600);
 struct Site {
     sensor: Member,
     collector: Member,
-    counter: Counter,
+    writer: Author,
     follower: Follower,
 }
 
@@ -33,7 +32,7 @@ impl Site {
         let collector = members.remove(1);
         let sensor = members.remove(0);
         let mut site = Site {
-            counter: Counter::new(&sensor, 2000),
+            writer: Author::in_chat(&sensor, 2000),
             follower: collector.follow(world),
             sensor,
             collector,
@@ -51,7 +50,7 @@ impl Site {
     }
 
     fn send(&mut self, world: &mut World, count: usize) {
-        self.counter.send(world, count);
+        self.writer.publish_burst(world, count);
         world.run_for(seconds(1) / 2);
     }
 
@@ -60,7 +59,7 @@ impl Site {
         if !self.follower.is_following(world) {
             self.follower.resume(world);
         }
-        link_up(world, &self.sensor, &self.collector);
+        meet(world, &self.sensor, &self.collector);
         // This is twice the time for which a node waits before it reports a gap.
         world.run_for(seconds(40));
         let gaps = self.follower.gaps(world).into_iter().map(|gap| gap["count"].as_u64().expect("a count"));
@@ -72,11 +71,6 @@ impl Site {
         let status = world.ok(self.sensor.machine, json!({"cmd": "status"}));
         status["histories"][0][field].as_u64().expect("the status has the figure")
     }
-}
-
-fn restart(world: &mut World, member: &Member) {
-    world.stop(member.machine);
-    member.start(world);
 }
 
 fn crash(world: &mut World, member: &Member) {
@@ -218,9 +212,9 @@ fn messages_that_a_node_loses_in_a_crash_and_fetches_again_are_read_once() {
         let mut site = Site::connected(world, &["--history", "history", "--sync", "lazy"]);
         crash(world, &site.collector);
         site.reunite(world);
-        let mut own = Counter::new(&site.collector, 0);
+        let mut own = Author::in_chat(&site.collector, 0);
         site.follower = follow_with(world, &site.collector, json!({}));
-        own.send(world, 2);
+        own.publish_burst(world, 2);
         world.run_for(seconds(1) / 2);
         assert_eq!(numbers_read(world, &site.follower), [0, 1]);
 
@@ -232,7 +226,7 @@ fn messages_that_a_node_loses_in_a_crash_and_fetches_again_are_read_once() {
             site.follower.resume(world);
             world.run_for(seconds(30));
         }
-        own.send(world, 1);
+        own.publish_burst(world, 1);
         world.run_for(seconds(1));
         site.follower.resume(world);
         assert_eq!(site.reunite(world).0, [0, 1, 2]);

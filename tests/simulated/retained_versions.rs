@@ -5,9 +5,9 @@ use std::time::SystemTime;
 use warren_sim::{ClientId, World, serde_json::json};
 
 use crate::{
+    numbered::{link_down, meet},
     room::{MEMORY, Member, ROOM, public_room, seconds},
     simulate,
-    topology::{link_down, link_up},
 };
 
 fn write(world: &mut World, member: &Member, text: &str) {
@@ -46,7 +46,7 @@ fn a_follower_ends_on_the_later_of_two_messages_that_were_written_apart() {
             world.run_for(seconds(70));
             write(world, member, text);
         }
-        link_up(world, &ada, &bob);
+        meet(world, &ada, &bob);
         world.run_for(seconds(60));
         assert_retained(world, [&ada, &bob], "off");
         assert_eq!(clients.map(|client| texts_read(world, client)), [vec!["on", "off"], vec!["off"]]);
@@ -74,7 +74,7 @@ fn a_message_from_before_the_first_neighbour_replaces_an_earlier_one_but_no_late
             if is_replaced {
                 write(world, &ada, "after");
             }
-            link_up(world, &bob, &ada);
+            meet(world, &bob, &ada);
             world.run_for(seconds(60));
             let last = if is_replaced { "after" } else { "alone" };
             assert_retained(world, [&ada, &bob], last);

@@ -5,10 +5,10 @@ use std::time::Duration;
 use warren_sim::{Event, World, serde_json::json};
 
 use crate::{
-    counter::{Counter, assert_has_all, numbers_read},
+    numbered::{Author, assert_has_all, link_down, meet, numbers_read},
     room::{MEMORY, seconds},
     simulate,
-    topology::{link_down, link_up, linked_room, start_linked},
+    topology::{linked_room, start_linked},
 };
 
 const LARGE: &[&str] = &["--no-remember", "--keep-bytes", "64M"];
@@ -24,7 +24,7 @@ fn confirm_with_paused_member(world: &mut World, options: &[&str], pause: Durati
     let follower = paused.follow(world);
     world.pause(paused.machine);
     let end = world.now() + pause;
-    Counter::new(&members[0], 8000).send(world, MESSAGES);
+    Author::in_chat(&members[0], 8000).publish_burst(world, MESSAGES);
     let request = world.submit(publisher, json!({"cmd": "confirm", "lines": MESSAGES}));
     let asked = world.now();
     if !world.run_until(end.saturating_sub(asked), |world| !world.is_pending(request)) {
@@ -82,11 +82,11 @@ fn members_catch_up_over_a_link_of_64_kilobits() {
                 world.change_link(source.machine, slow.machine, |link| link.bytes_per_second = 8000);
                 link_down(world, source, slow);
             }
-            Counter::new(&members[0], 2000).send(world, 300);
+            Author::in_chat(&members[0], 2000).publish_burst(world, 300);
             // After this time, gossip no longer offers the messages to a peer that returns.
             world.run_for(seconds(30));
             for source in &sources {
-                link_up(world, source, slow);
+                meet(world, source, slow);
             }
             // The messages alone take 80 s.
             world.run_until(seconds(180), |world| {
@@ -114,10 +114,10 @@ fn a_slow_member_keeps_getting_messages_that_its_neighbour_has_fetched() {
         world.run_for(seconds(10));
         let follower = slow.follow(world);
         world.change_link(forwarder.machine, slow.machine, |link| link.bytes_per_second = 32_000);
-        Counter::new(author, 4000).submit(world, MESSAGES);
+        Author::in_chat(author, 4000).submit(world, MESSAGES);
         world.run_for(STEP);
         // A node that has fetched news from one neighbour compares its history with all the others.
-        link_up(world, visitor, forwarder);
+        meet(world, visitor, forwarder);
         let mut counts = vec![0];
         while counts.last() < Some(&MESSAGES) {
             world.run_for(STEP);

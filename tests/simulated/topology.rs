@@ -56,27 +56,3 @@ pub(crate) fn start_linked(
     }
     members
 }
-
-/// Restores the link between two members, and waits until they are connected. The test need not wait for the next redial.
-pub(crate) fn link_up(world: &mut World, one: &Member, other: &Member) {
-    world.reconnect(one.machine, other.machine);
-    world.ok(one.machine, json!({"cmd": "connect", "addr": world.address(other.machine)}));
-    world.wait_until("the two are connected", |world| is_connected(world, one, other));
-}
-
-/// Cuts the link between two members, and waits until both have closed their connection.
-pub(crate) fn link_down(world: &mut World, one: &Member, other: &Member) {
-    world.cut(one.machine, other.machine);
-    world.wait_until("the two are disconnected", |world| {
-        !is_connected(world, one, other) && !is_connected(world, other, one)
-    });
-}
-
-/// Returns whether a member has a connection to another, according to its events.
-fn is_connected(world: &World, member: &Member, other: &Member) -> bool {
-    let peer_id = world.peer_id(other.machine);
-    let mut events = world.node_events(member.machine).iter().filter(|event| event.text("peerId") == peer_id);
-    events
-        .rfind(|event| event.is("peer_connected") || event.is("peer_disconnected"))
-        .is_some_and(|event| event.is("peer_connected"))
-}

@@ -9,10 +9,9 @@ use std::{
 use warren_sim::{Follower, World, serde_json::json};
 
 use crate::{
-    counter::{Counter, number_of, numbers_read},
+    numbered::{Author, meet, number_of, numbers_read},
     room::{MEMORY, Member, ROOM, seconds},
     simulate,
-    topology::link_up,
 };
 
 /// An author in the recorded state of 0.2, and the chat messages that it wrote there.
@@ -93,12 +92,12 @@ fn start(
 }
 
 /// Starts an upgraded author, and lets it write so many numbered messages.
-fn upgraded(world: &mut World, author: &OldAuthor, count: usize) -> (Member, Counter) {
+fn upgraded(world: &mut World, author: &OldAuthor, count: usize) -> (Member, Author) {
     let member = start(world, author.name, DISK, Some(author), &[author]);
-    let mut counter = Counter::new(&member, PADDING);
-    counter.send(world, count);
+    let mut writer = Author::in_chat(&member, PADDING);
+    writer.publish_burst(world, count);
     world.run_for(seconds(60));
-    (member, counter)
+    (member, writer)
 }
 
 fn wait_for_numbered(world: &mut World, follower: &Follower, end: usize) {
@@ -124,7 +123,7 @@ fn unnumbered_messages_come_before_a_long_history_whichever_side_begins_the_comp
             let options = [MEMORY, &["--keep-bytes", "16M"]].concat();
             let newcomer = start(world, other.name, &options, Some(other), &[]);
             let follower = newcomer.follow(world);
-            link_up(world, &newcomer, &author);
+            meet(world, &newcomer, &author);
             wait_for_numbered(world, &follower, NUMBERED);
             world.run_for(seconds(10));
             assert_eq!(unnumbered_texts(world, &follower), old_author.texts);
@@ -143,12 +142,12 @@ fn a_full_history_takes_the_unnumbered_messages_of_a_quiet_author_but_not_those_
     let on_disk = ["--history", "history", "--keep-bytes", "1M", "--keep-disk", "1M"];
     for options in [&in_memory[..], &on_disk] {
         simulate(|world| {
-            let (author, mut counter) = upgraded(world, &ADA, 1);
+            let (author, mut writer) = upgraded(world, &ADA, 1);
             let reader = start(world, "reader", options, None, &[]);
             let follower = reader.follow(world);
-            link_up(world, &reader, &author);
+            meet(world, &reader, &author);
             wait_for_numbered(world, &follower, 1);
-            counter.send(world, FLOOD);
+            writer.publish_burst(world, FLOOD);
             wait_for_numbered(world, &follower, 1 + FLOOD);
             world.run_for(seconds(60));
             assert_eq!(unnumbered_texts(world, &follower), ADA.texts);
@@ -158,7 +157,7 @@ fn a_full_history_takes_the_unnumbered_messages_of_a_quiet_author_but_not_those_
 
             // A new neighbour offers the old messages of both authors.
             let quiet = start(world, BOB.name, DISK, Some(&BOB), &[&ADA, &BOB]);
-            link_up(world, &quiet, &reader);
+            meet(world, &quiet, &reader);
             world.run_for(seconds(30));
             assert_eq!(unnumbered_texts(world, &follower), [ADA.texts, BOB.texts].concat());
         });
