@@ -1,7 +1,8 @@
 //! The directory of peers: which peer a user means by a name.
 //!
 //! The name of a contact ([`Paired`]) means that contact in every command. Next come the names in the rosters of private
-//! rooms. Otherwise, rooms know their members, and [`Seen`] the peers that are away.
+//! rooms, and those of this hub's leaves. A leaf chooses its own name, so it never takes a name from another peer: the name
+//! is refused instead. Otherwise, rooms know their members, and [`Seen`] the peers that are away.
 //! A command looks for a name in one list of sets after the other, until a list has it. A name that several
 //! peers of that list have is refused.
 //!
@@ -12,6 +13,7 @@
 //! | `unmute` | muted peers | |
 //! | `remove`, `rename`, `recover` | the room's roster | its members |
 
+pub(crate) mod leaves;
 pub(crate) mod limits;
 mod paired;
 mod people;
@@ -19,6 +21,7 @@ mod seen;
 
 use libp2p::PeerId;
 
+use self::leaves::{FoundLeaf, LeafList};
 pub(crate) use self::{
     paired::Paired,
     seen::{Seen, SeenPeer},
@@ -31,16 +34,17 @@ use crate::{
     engine::{
         api::{
             Refusal,
-            roster::{Device, Roster},
+            roster::{Device, LeafState, Roster},
         },
         rooms::Rooms,
-        settings::naming::Naming,
+        settings::{contacts::ContactList, naming::Naming},
     },
 };
 
 /// All that a node knows of the names of peers.
 pub(crate) struct Directory<'a> {
     pub(crate) rooms: &'a Rooms,
+    leaves: &'a dyn LeafList,
     pub(crate) seen: &'a mut Seen,
 }
 
@@ -61,12 +65,19 @@ enum Set<'a> {
 }
 
 impl<'a> Directory<'a> {
-    pub(crate) fn new(rooms: &'a Rooms, seen: &'a mut Seen) -> Self {
-        Directory { rooms, seen }
+    pub(crate) fn new(rooms: &'a Rooms, leaves: &'a dyn LeafList, seen: &'a mut Seen) -> Self {
+        Directory { rooms, leaves, seen }
     }
 
     /// The peer to write to. Addressed peers rank with members, so that a member cannot take the name of one that is away.
     pub(crate) fn recipient(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+        match self.leaf_to_reach(name)? {
+            Some(leaf) => Ok(leaf),
+            None => self.member_or_contact(name),
+        }
+    }
+
+    fn member_or_contact(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         if features::PRIVATE.is_built
             && let Some(peer) = self.device(name)?
         {
@@ -78,17 +89,129 @@ impl<'a> Directory<'a> {
 
     /// The same, or all devices of a person.
     pub(crate) fn recipients(&self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
+        if let Some(leaf) = self.leaf_to_reach(name)? {
+            return Ok(vec![leaf]);
+        }
         let devices = self.devices(name)?;
-        if devices.is_empty() { Ok(vec![self.recipient(name)?]) } else { Ok(devices) }
+        if devices.is_empty() { Ok(vec![self.member_or_contact(name)?]) } else { Ok(devices) }
+    }
+
+    /// Finds the leaf in one of some `states` that a name means, in one room or in any. A name that also means a member there
+    /// is refused. A removed leaf gives way to any member.
+    pub(crate) fn leaf(
+        &self,
+        name: &PeerName,
+        room: Option<&Room>,
+        states: &[LeafState],
+    ) -> Result<Option<FoundLeaf>, Refusal> {
+        let membership = self.rooms.membership();
+        if !features::LEAVES.is_built
+            || matches!(name, PeerName::Word(word) if membership.contact_called(word).is_some())
+        {
+            return Ok(None);
+        }
+        let mut entries = self.leaves.all(self.rooms);
+        let members = match name {
+            _ if entries.is_empty() => return Ok(None),
+            PeerName::Word(word) => self.members_called(word, room),
+            PeerName::Id(peer) => Vec::from_iter(membership.lists(peer).then_some(*peer)),
+        };
+        if !members.is_empty() {
+            entries.retain(|entry| entry.state != LeafState::Removed);
+        }
+        let found = leaves::find(entries, name, room, states)?;
+        if let (Some(leaf), PeerName::Word(word)) = (&found, name) {
+            refuse_namesakes(word, leaf, &members)?;
+        }
+        Ok(found)
+    }
+
+    /// Returns all members of one private room, or of any, that a word can mean.
+    fn members_called(&self, word: &Nick, room: Option<&Room>) -> Vec<PeerId> {
+        let mut peers = Vec::new();
+        for roster in self.rooms.rosters().iter().filter(|one| room.is_none_or(|room| *room == one.room)) {
+            peers.append(&mut people::candidates(roster, word));
+            peers.append(&mut self.called(word, Set::Members(Some(&roster.room))));
+        }
+        peers
+    }
+
+    /// Returns the peers of a set that have a word as their nickname, or as the end of their ID.
+    fn called(&self, word: &Nick, set: Set<'_>) -> Vec<PeerId> {
+        let mut peers = Vec::new();
+        self.visit(set, &mut |peer, nick| {
+            if people::answers_to(word, peer, nick) {
+                peers.push(*peer);
+            }
+        });
+        peers
+    }
+
+    /// Finds the leaf for a direct message, a file, a port or a service. These commands also take the nicknames of peers
+    /// outside the rosters, so those make a name ambiguous, too.
+    fn leaf_to_reach(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
+        let PeerName::Word(word) = name else { return Ok(None) };
+        let Some(leaf) = self.leaf(name, None, &[LeafState::Enrolled])? else { return Ok(None) };
+        let rosters = self.rooms.rosters();
+        refuse_namesakes(word, &leaf, &self.called(word, Set::Members(None)))?;
+        refuse_namesakes(word, &leaf, &people::addressed(&rosters, self.seen, word))?;
+        if rosters.iter().any(|roster| people::was_person(roster, word)) {
+            return Err(reserved(word, &leaf));
+        }
+        Ok(Some(leaf.peer))
+    }
+
+    /// Finds the device that gets a permission, with the names in rosters on which that permission depends.
+    ///
+    /// A script may give a permission to a name long after that name's device has gone. So a leaf is refused under a name that
+    /// the user has given to anybody else, also in the past. `contacts` has the former names of contacts.
+    pub(crate) fn grantee(
+        &self,
+        name: &PeerName,
+        contacts: &ContactList,
+    ) -> Result<Option<(PeerId, Vec<Naming>)>, Refusal> {
+        let leaf = self.leaf(name, None, &[LeafState::Enrolled])?;
+        let namings = self.namings(name);
+        let (Some(leaf), PeerName::Word(word)) = (leaf, name) else {
+            let namings = namings?;
+            return Ok(namings.first().map(|naming| naming.peer).map(|peer| (peer, namings)));
+        };
+        let was_contact = contacts.once_called(word).is_some_and(|peer| peer != leaf.peer);
+        if was_contact || self.rooms.rosters().iter().any(|roster| people::is_reserved(roster, word)) {
+            return Err(reserved(word, &leaf));
+        }
+        // The leaf may be a member of another room under the same name.
+        Ok(Some((leaf.peer, namings?)))
+    }
+
+    /// Returns the name under which a peer is a leaf of this hub.
+    pub(crate) fn leaf_name(&self, peer: &PeerId) -> Option<Nick> {
+        if !features::LEAVES.is_built {
+            return None;
+        }
+        self.leaves.names_of(peer).map(|(_, name)| name.clone())
+    }
+
+    /// Returns the name to show for a peer: that of a contact, in a roster or of a leaf, or else its nickname.
+    pub(crate) fn name_of(&self, peer: &PeerId) -> Option<Nick> {
+        let membership = self.rooms.membership();
+        match self.leaf_name(peer) {
+            Some(name)
+                if membership.contact_name(peer).is_none() && membership.device_name(peer).is_none() =>
+            {
+                Some(name)
+            }
+            _ => membership.name_of(peer),
+        }
     }
 
     /// The one device that has this name in the rosters, unless a contact has it.
-    pub(crate) fn device(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
+    fn device(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
         only(name, &self.devices(name)?)
     }
 
     /// The names of that device in all rooms where the word means it. Empty: the word means no device.
-    pub(crate) fn namings(&self, name: &PeerName) -> Result<Vec<Naming>, Refusal> {
+    fn namings(&self, name: &PeerName) -> Result<Vec<Naming>, Refusal> {
         let (Some(peer), PeerName::Word(word)) = (self.device(name)?, name) else { return Ok(Vec::new()) };
         let mut rosters = self.rooms.rosters();
         rosters.retain(|roster| people::in_one(roster, word, false).is_ok_and(|found| found.contains(&peer)));
@@ -121,8 +244,11 @@ impl<'a> Directory<'a> {
         })
     }
 
-    /// The one removed device that a word means.
+    /// The one removed device that a word means, unless a leaf has that name now.
     pub(crate) fn removed(&self, word: &Nick) -> Option<PeerId> {
+        if !matches!(self.leaf(&PeerName::Word(word.clone()), None, &[LeafState::Enrolled]), Ok(None)) {
+            return None;
+        }
         let one =
             |roster: &Roster| people::in_one(roster, word, true).ok().filter(|found| found.len() == 1)?.pop();
         self.rooms.rosters().iter().find_map(one)
@@ -142,8 +268,9 @@ impl<'a> Directory<'a> {
         if peer == self.rooms.membership().local() {
             return Err(Refusal::Itself(peer));
         }
-        let is_nickname =
-            matches!(name, PeerName::Word(_)) && self.rooms.membership().contact_name(&peer).is_none();
+        let is_nickname = matches!(name, PeerName::Word(_))
+            && self.rooms.membership().contact_name(&peer).is_none()
+            && self.leaf_name(&peer).is_none();
         if is_nickname && self.seen.address(peer, self.rooms.membership().nick_of(&peer)) {
             self.seen.is_unsaved = true;
         }
@@ -151,6 +278,9 @@ impl<'a> Directory<'a> {
     }
 
     pub(crate) fn to_mute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+        if let Some(leaf) = self.leaf_to_reach(name)? {
+            return Ok(leaf);
+        }
         let found = match self.device(name) {
             Ok(Some(peer)) => Ok(peer),
             Err(several @ Refusal::PeerName(PeerNameError::Several(..))) => return Err(several),
@@ -164,12 +294,33 @@ impl<'a> Directory<'a> {
     }
 
     pub(crate) fn to_unmute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+        if let Some(leaf) = self.muted_leaf(name)? {
+            return Ok(leaf);
+        }
         let found =
             self.find(name, &[&[Set::Muted]]).or_else(|error| self.device(name).ok().flatten().ok_or(error));
         found.map_err(|error| match error {
             PeerNameError::Unknown(word) => MuteError::NotMuted(word.to_string()).into(),
             error => MuteError::Name(error).into(),
         })
+    }
+
+    /// Finds the muted leaf that a name means, even if it was removed since.
+    fn muted_leaf(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
+        let PeerName::Word(word) = name else { return Ok(None) };
+        if !features::LEAVES.is_built || self.rooms.membership().contact_called(word).is_some() {
+            return Ok(None);
+        }
+        let muted = self.rooms.membership().muted_peers();
+        let is_muted = |peer: &PeerId| muted.iter().any(|(other, _)| other == peer);
+        let mut entries = self.leaves.all(self.rooms);
+        entries.retain(|entry| is_muted(entry.peer));
+        let states = [LeafState::Enrolled, LeafState::Removed];
+        let Some(leaf) = leaves::find(entries, name, None, &states)? else { return Ok(None) };
+        let mut others = [self.members_called(word, None), self.called(word, Set::Muted)].concat();
+        others.retain(is_muted);
+        refuse_namesakes(word, &leaf, &others)?;
+        Ok(Some(leaf.peer))
     }
 
     /// The devices to remove from a private room.
@@ -210,13 +361,14 @@ impl<'a> Directory<'a> {
         self.seen.see(peer, self.rooms.membership().nick_of(&peer))
     }
 
-    /// The name of a contact or a person, or the nickname of a seen peer, marked if another member used it first.
+    /// The name of a contact, a person or a leaf, or the nickname of a seen peer, marked if another member used it first.
     pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
         let seen = || Some(self.rooms.membership().marked(peer, self.seen.get(peer)?.nick.clone()?));
         self.rooms
             .membership()
             .contact_name(peer)
             .or_else(|| self.rooms.membership().person_of(peer))
+            .or_else(|| self.leaf_name(peer))
             .or_else(seen)
     }
 
@@ -281,6 +433,22 @@ impl<'a> Directory<'a> {
     }
 }
 
+/// Fails if one of the `others` that a word can mean is not the leaf itself.
+fn refuse_namesakes(word: &Nick, leaf: &FoundLeaf, others: &[PeerId]) -> Result<(), Refusal> {
+    let Some(other) = others.iter().find(|other| **other != leaf.peer) else { return Ok(()) };
+    let list = format!("the leaf {} and a member, {other}", leaf.peer);
+    Err(Refusal::PeerName(PeerNameError::Several(word.clone(), list)))
+}
+
+/// The refusal of a name that a leaf has chosen, and that the user has given to another device.
+fn reserved(word: &Nick, leaf: &FoundLeaf) -> Refusal {
+    Refusal::Contact(format!(
+        "a leaf calls itself '{}', but '{word}' is also the name of a former contact, a removed member or an invited guest; \
+         if you mean the leaf, give its peer ID, {}",
+        leaf.name, leaf.peer
+    ))
+}
+
 /// Refuses a name that means several devices, for a command that takes one.
 pub(crate) fn only(name: &PeerName, devices: &[PeerId]) -> Result<Option<PeerId>, Refusal> {
     match (name, devices) {
@@ -301,7 +469,7 @@ mod tests {
 
     use libp2p::identity::Keypair;
 
-    use super::*;
+    use super::{leaves::NoLeaves, *};
     use crate::{
         engine::{api::EventBus, rooms::Settings},
         net::protocols::{Streams, streams::Behaviour},
@@ -333,12 +501,12 @@ mod tests {
     fn a_peer_that_was_addressed_by_its_name_keeps_it() {
         let (rooms, mut seen) = (rooms(), Seen::default());
         let bob = see(&mut seen, "bob");
-        assert_eq!(Directory::new(&rooms, &mut seen).address(&name("bob")), Ok(bob));
+        assert_eq!(Directory::new(&rooms, &NoLeaves, &mut seen).address(&name("bob")), Ok(bob));
         assert!(seen.is_unsaved);
         for nick in ["bob", "eve", "eve"] {
             see(&mut seen, nick);
         }
-        let mut directory = Directory::new(&rooms, &mut seen);
+        let mut directory = Directory::new(&rooms, &NoLeaves, &mut seen);
         assert_eq!(directory.address(&name("bob")), Ok(bob));
         assert!(matches!(
             directory.address(&name("eve")),
@@ -350,7 +518,8 @@ mod tests {
     #[test]
     fn a_peer_id_needs_no_entry_and_makes_none() {
         let (rooms, mut seen, peer) = (rooms(), Seen::default(), PeerId::random());
-        let (mut directory, local) = (Directory::new(&rooms, &mut seen), rooms.membership().local());
+        let (mut directory, local) =
+            (Directory::new(&rooms, &NoLeaves, &mut seen), rooms.membership().local());
         assert_eq!(directory.address(&PeerName::Id(peer)), Ok(peer));
         assert_eq!(directory.address(&PeerName::Id(local)), Err(Refusal::Itself(local)));
         assert_eq!(directory.to_mute(&PeerName::Id(local)), Err(MuteError::Itself(local).into()));
@@ -361,7 +530,7 @@ mod tests {
     fn each_command_looks_in_its_own_sets() {
         let (rooms, mut seen) = (rooms(), Seen::default());
         let (bob, den) = (see(&mut seen, "bob"), "den".parse().expect("a room"));
-        let directory = Directory::new(&rooms, &mut seen);
+        let directory = Directory::new(&rooms, &NoLeaves, &mut seen);
         assert_eq!(directory.to_mute(&name("bob")), Ok(bob));
         assert_eq!(directory.to_unmute(&name("bob")), Err(MuteError::NotMuted("bob".into()).into()));
         assert_eq!(directory.to_remove(&den, &name("bob")), Err(Refusal::NotPrivate(den)));

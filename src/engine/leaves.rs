@@ -10,7 +10,7 @@ mod leaf;
 mod limits;
 mod link;
 mod links;
-mod lookup;
+mod listing;
 mod pump;
 mod registry;
 mod storing;
@@ -31,7 +31,6 @@ pub(crate) use self::{
     hub::Hub,
     leaf::Leaf,
     links::{LinkOutput, Links},
-    lookup::Match,
     registry::Registry,
     uplink::{Uplink, hub_of},
 };

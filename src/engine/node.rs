@@ -354,15 +354,16 @@ impl Node {
                 Some(Task::Reread(read)) => self.on_reread(read),
                 Some(Task::Traversal(event)) => self.on_traversal(event),
                 Some(Task::Transfers(event)) => {
-                    self.transfers.with(|transfers| transfers.on_event(event, &self.rooms))
+                    let directory = &Directory::new(&self.rooms, &self.leaves, &mut self.seen);
+                    self.transfers.with(|transfers| transfers.on_event(event, directory))
                 }
                 Some(Task::Rooms(result)) => self.on_rooms(result),
                 Some(Task::Blobs(event)) => {
                     self.large.on_event(event, &self.rooms, &self.swarm.behaviour().mesh)
                 }
-                Some(Task::Mail(input)) => self
-                    .mail
-                    .with(|mail| mail.on_input(input, &mut Directory::new(&self.rooms, &mut self.seen))),
+                Some(Task::Mail(input)) => self.mail.with(|mail| {
+                    mail.on_input(input, &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen))
+                }),
                 Some(Task::Attestation(asker, stream)) => self.on_attestation(asker, stream),
                 Some(Task::Tunnel(caller, stream)) => {
                     self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &self.rooms))

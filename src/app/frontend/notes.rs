@@ -52,7 +52,7 @@ pub(super) fn of_leaves(closed: Option<InvitationId>, access: &LeafAccess) -> Ve
     }
     if !access.services.is_empty() {
         notes.push(format!(
-            "revoked its permission for these services until this node restarts: {}; take it out of their --from",
+            "revoked its permission for these services: {}; take it out of their --from before you start them again",
             access.services.join(", ")
         ));
     }

@@ -14,7 +14,7 @@ use crate::{
     base::model::{Content, Nick, PeerName, Role, Room, Secret, Timestamp, invitation::terms::Terms},
     engine::{
         api::{Earlier, EventBus, SendMode},
-        directory::{Directory, Seen},
+        directory::{Directory, Seen, leaves::NoLeaves},
         node::settings,
         peering::Connections,
         rooms::{
@@ -255,7 +255,7 @@ impl Rooms {
 
     /// Removes a member of a private room.
     pub fn remove(&mut self, name: &Room, peer: &PeerName) -> Result<Answer, Refusal> {
-        let peers = Directory::new(self, &mut Seen::default()).to_remove(name, peer);
+        let peers = Directory::new(self, &NoLeaves, &mut Seen::default()).to_remove(name, peer);
         convert(peers.and_then(|peers| self.edit_rosters().remove_devices(name, &peers, false)))
     }
 
@@ -266,19 +266,19 @@ impl Rooms {
 
     /// Hides the messages of a peer.
     pub fn mute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
-        let peer = Directory::new(self, &mut Seen::default()).to_mute(name);
+        let peer = Directory::new(self, &NoLeaves, &mut Seen::default()).to_mute(name);
         convert(peer.and_then(|peer| self.membership_mut().mute_peer(peer)))
     }
 
     /// Shows them again.
     pub fn unmute(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
-        let peer = Directory::new(self, &mut Seen::default()).to_unmute(name);
+        let peer = Directory::new(self, &NoLeaves, &mut Seen::default()).to_unmute(name);
         convert(peer.and_then(|peer| self.membership_mut().unmute_peer(peer)))
     }
 
     /// Returns the other peer that a name means.
     pub fn resolve(&self, name: &PeerName) -> Result<PeerId, Refusal> {
-        convert(Directory::new(self, &mut Seen::default()).address(name))
+        convert(Directory::new(self, &NoLeaves, &mut Seen::default()).address(name))
     }
 
     /// Returns the latest messages of a room.

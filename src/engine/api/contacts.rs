@@ -5,7 +5,7 @@ use crate::{
     engine::settings::{Grantee, contacts::Right, naming::Naming},
 };
 
-/// A command about contacts or rights. Each string is the name of a contact, a peer ID, or `room NAME`. The answer is
+/// A command about contacts or rights. Each string is the name of a contact or a device, a peer ID, or `room NAME`. The answer is
 /// [`Answer::Holders`](super::Answer::Holders).
 #[derive(Clone, Debug)]
 pub(crate) enum ContactCommand {
@@ -28,6 +28,8 @@ pub(crate) struct Holder {
     pub(crate) name: Option<Nick>,
     /// Its name in the roster of a private room.
     pub(crate) device: Option<Nick>,
+    /// Its name as a leaf of this hub, as `GROUP/NAME`.
+    pub(crate) leaf: Option<String>,
     pub(crate) is_connected: bool,
     /// The stored rights that apply now.
     pub(crate) rights: Vec<String>,

@@ -27,7 +27,7 @@ use crate::{
     },
     engine::{
         api::{Answer, Direct, Event, EventBus, MailCommand, MailEvent, MailState, Refusal, reply},
-        directory::{Directory, Seen, SeenPeer},
+        directory::{Directory, Seen, SeenPeer, leaves::LeafList},
         limits::{MAIL_CONTACTS, MAILBOX_OWNERS},
         peering::Connections,
         rooms::{
@@ -180,6 +180,7 @@ impl Mail {
         command: MailCommand,
         answer: Sender<Result<Answer, Refusal>>,
         rooms: &mut Rooms,
+        leaves: &dyn LeafList,
         seen: &mut Seen,
     ) {
         let now = Instant::now();
@@ -187,7 +188,7 @@ impl Mail {
         let result = match command {
             MailCommand::Send(name, text) => {
                 let mut sent = Vec::new();
-                match self.send_to_all(&name, &text, &mut sent, rooms, seen) {
+                match self.send_to_all(&name, &text, &mut sent, rooms, leaves, seen) {
                     Ok(()) => {
                         let is_there = sent.iter().all(|direct| rooms.membership().has_member(&direct.peer));
                         self.defer(Effect::Answer(answer, sent.clone(), is_there));
@@ -196,11 +197,13 @@ impl Mail {
                 }
                 return sent.into_iter().for_each(|direct| self.defer(Effect::Show(direct)));
             }
-            MailCommand::Typing(name) => Directory::new(rooms, seen).recipients(&name).map(|peers| {
+            MailCommand::Typing(name) => Directory::new(rooms, leaves, seen).recipients(&name).map(|peers| {
                 peers.into_iter().for_each(|peer| self.send_mark(peer, now));
                 Answer::Done
             }),
-            MailCommand::Inbox { peer, peek } => self.list(peer.as_ref(), peek, &Directory::new(rooms, seen)),
+            MailCommand::Inbox { peer, peek } => {
+                self.list(peer.as_ref(), peek, &Directory::new(rooms, leaves, seen))
+            }
         };
         // The client may be gone.
         reply(&answer, result);
@@ -309,6 +312,7 @@ impl Mail {
         text: &str,
         sent: &mut Vec<Direct>,
         rooms: &mut Rooms,
+        leaves: &dyn LeafList,
         seen: &mut Seen,
     ) -> Result<(), Refusal> {
         match text.len() {
@@ -316,10 +320,10 @@ impl Mail {
             1..=TEXT_BYTES => {}
             bytes => return Err(Refusal::TooLong(bytes)),
         }
-        let (peers, mut result) = (Directory::new(rooms, seen).recipients(name)?, Ok(()));
+        let (peers, mut result) = (Directory::new(rooms, leaves, seen).recipients(name)?, Ok(()));
         let is_any_heard = peers.iter().any(|peer| !rooms.membership().is_silenced(peer));
         for to in peers {
-            match self.send(to, text.into(), rooms, seen, Instant::now()) {
+            match self.send(to, text.into(), rooms, leaves, seen, Instant::now()) {
                 Ok(direct) => sent.push(direct),
                 Err(_) if is_any_heard && rooms.membership().is_silenced(&to) => {}
                 Err(refusal) => result = Err(refusal),
@@ -337,11 +341,12 @@ impl Mail {
         to: PeerId,
         text: String,
         rooms: &mut Rooms,
+        leaves: &dyn LeafList,
         seen: &mut Seen,
         now: Instant,
     ) -> Result<Direct, Refusal> {
         let time = rooms.clocks_mut().tick();
-        let directory = Directory::new(rooms, seen);
+        let directory = Directory::new(rooms, leaves, seen);
         let refusal = |why: &str| Refusal::Mail(format!("cannot write to {to}: {why}"));
         if to == self.store.local {
             return Err(Refusal::Itself(to));
@@ -423,6 +428,7 @@ impl Mail {
                 .rooms
                 .membership()
                 .contact_name(&peer)
+                .or_else(|| directory.leaf_name(&peer))
                 .or_else(|| Some(directory.rooms.membership().marked(&peer, nick)))
         } else {
             directory.nick_of(&peer)

@@ -4,7 +4,10 @@ use libp2p::PeerId;
 
 use super::Seen;
 use crate::{
-    base::model::{Nick, PeerName, PeerNameError, roster_name::are_alike},
+    base::model::{
+        Nick, PeerName, PeerNameError,
+        roster_name::{RosterName, are_alike},
+    },
     engine::api::roster::{Device, Roster},
 };
 
@@ -13,18 +16,9 @@ use crate::{
 /// An owner can give any name in its own room. So a name is refused if it means another peer in another private room, or
 /// if the user has addressed another peer by it.
 pub(super) fn in_all(rosters: &[Roster], seen: &Seen, word: &Nick) -> Result<Vec<PeerId>, PeerNameError> {
-    let (mut found, mut rivals, mut was_removed) = (Vec::new(), Vec::new(), false);
-    for known in &seen.all {
-        // Its nickname counts no more.
-        let is_outdated =
-            |device: &Device| device.peer == known.peer && (device.is_removed || device.name.is_some());
-        if known.is_addressed
-            && answers_to(word, &known.peer, known.nick.as_ref())
-            && !rosters.iter().any(|roster| roster.devices.iter().any(is_outdated))
-        {
-            rivals.push(known.peer);
-        }
-    }
+    let mut found = Vec::new();
+    let mut rivals = addressed(rosters, seen, word);
+    let mut was_removed = false;
     for roster in rosters {
         let Matches { named, claimants, is_person } = Matches::new(roster, word, false);
         if named.len() > 1 && !is_person
@@ -34,7 +28,7 @@ pub(super) fn in_all(rosters: &[Roster], seen: &Seen, word: &Nick) -> Result<Vec
         }
         rivals.extend_from_slice(&claimants);
         if found.is_empty() { &mut found } else { &mut rivals }.extend_from_slice(&named);
-        was_removed |= Matches::new(roster, word, true).is_person;
+        was_removed |= was_person(roster, word);
     }
     match found.is_empty() {
         // Whoever has a removed device must not get the name back by a nickname.
@@ -44,6 +38,43 @@ pub(super) fn in_all(rosters: &[Roster], seen: &Seen, word: &Nick) -> Result<Vec
         }
         _ => Ok(found),
     }
+}
+
+/// Returns the peers that the user has addressed by a word, unless a roster has since named or removed them.
+pub(super) fn addressed(rosters: &[Roster], seen: &Seen, word: &Nick) -> Vec<PeerId> {
+    let mut peers = Vec::new();
+    for known in &seen.all {
+        let is_outdated =
+            |device: &Device| device.peer == known.peer && (device.is_removed || device.name.is_some());
+        if known.is_addressed
+            && answers_to(word, &known.peer, known.nick.as_ref())
+            && !rosters.iter().any(|roster| roster.devices.iter().any(is_outdated))
+        {
+            peers.push(known.peer);
+        }
+    }
+    peers
+}
+
+/// Returns all present devices of a roster that a word can mean.
+pub(super) fn candidates(roster: &Roster, word: &Nick) -> Vec<PeerId> {
+    let Matches { named, claimants, .. } = Matches::new(roster, word, false);
+    [named, claimants].concat()
+}
+
+/// Whether a word is the person of a removed device, alone or with the name of that device.
+pub(super) fn was_person(roster: &Roster, word: &Nick) -> bool {
+    Matches::new(roster, word, true).is_person
+}
+
+/// Whether an owner has given a word as a name to a device that was removed, or to a guest that has yet to come.
+pub(super) fn is_reserved(roster: &Roster, word: &Nick) -> bool {
+    let mut guests = roster.invitations.iter().filter_map(|invitation| invitation.name.as_ref());
+    let is_called = |name: &RosterName| {
+        name.looks_like(word.as_str())
+            || name.whole().as_str().split('/').any(|part| are_alike(part, word.as_str()))
+    };
+    !Matches::new(roster, word, true).named.is_empty() || guests.any(is_called)
 }
 
 /// The present or the removed devices of one roster that a word means, also as a nickname or the end of a peer ID.
@@ -99,7 +130,7 @@ impl Matches {
     }
 }
 
-fn answers_to(word: &Nick, peer: &PeerId, nick: Option<&Nick>) -> bool {
+pub(super) fn answers_to(word: &Nick, peer: &PeerId, nick: Option<&Nick>) -> bool {
     PeerName::Word(word.clone()).resolve(&mut std::iter::once((peer, nick))).is_ok()
 }
 

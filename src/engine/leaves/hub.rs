@@ -5,7 +5,6 @@ use libp2p::{PeerId, identity::Keypair};
 use super::{
     limits,
     links::{LinkOutput, Links},
-    lookup::{Match, Matches},
     registry::{self, Enrolment, LeafInvitation, NameUse, Registry},
     wire::Greeting,
 };
@@ -30,6 +29,7 @@ use crate::{
             Refusal,
             roster::{Fleet, LeafDevice, LeafState, OpenInvitation},
         },
+        directory::leaves::{self, FoundLeaf, LeafList},
         rooms::{FarEnd, Rooms, private::invitation_id},
     },
 };
@@ -181,18 +181,6 @@ impl Hub {
         !self.registry.close_invitations(&|one| one.fleet == fleet).is_empty()
     }
 
-    /// Finds the devices in one of some `states` that a name can mean, in one room or in any.
-    pub(crate) fn find(
-        &self,
-        name: &PeerName,
-        room: Option<&Room>,
-        states: &[LeafState],
-        rooms: &Rooms,
-    ) -> Matches {
-        let room_of = |fleet: &Room| room_of(fleet, rooms).filter(|own| room.is_none_or(|room| room == own));
-        Matches::find(&self.registry, name, states, &room_of)
-    }
-
     /// Refuses a name for a member if its person or its device looks like a leaf of the room. A name that the roster has
     /// already makes no new twin.
     pub(crate) fn check_member_name(
@@ -241,9 +229,9 @@ impl Hub {
         rooms: &mut Rooms,
         links: &mut Links,
     ) -> Result<(Room, PeerId, Vec<PeerId>), Refusal> {
-        let found = self.find(name, room, &[LeafState::Waiting], rooms).only(name)?;
+        let found = leaves::find(self.registry.all(rooms), name, room, &[LeafState::Waiting])?;
         let applicant = found.as_ref().and_then(|found| self.registry.applicant(&found.peer));
-        let Some((Match { peer, room, .. }, applicant)) = found.zip(applicant) else {
+        let Some((FoundLeaf { peer, room, .. }, applicant)) = found.zip(applicant) else {
             return Err(Refusal::Private(format!(
                 "no board '{name}' waits; 'warren members' lists those that do"
             )));

@@ -3,11 +3,10 @@
 use libp2p::PeerId;
 
 use super::{
-    lookup::Matches,
     registry::{NameUse, Registry, hash_of},
     wire::Greeting,
 };
-use crate::{base::model::label, engine::api::roster::LeafState, net::fuzzing::key};
+use crate::{base::model::label, engine::directory::leaves::matching, net::fuzzing::key};
 
 const TWINS: [&str; 6] =
     ["CELLAR", "cellar\u{ad}", "cellar\u{fe0f}", "\u{441}ellar", "\u{ff43}ellar", "ce11ar"];
@@ -35,10 +34,9 @@ fn ask(registry: &mut Registry, number: usize, name: &str, name_use: NameUse) ->
 }
 
 fn find(registry: &Registry, word: &str) -> Vec<PeerId> {
-    let states = [LeafState::Enrolled, LeafState::Waiting, LeafState::Removed];
-    let matches =
-        Matches::find(registry, &word.parse().expect("a name"), &states, &|fleet| Some(fleet.clone()));
-    matches.all.iter().map(|found| found.peer).collect()
+    let room = "den".parse().expect("a room");
+    let found = matching(&registry.entries(&room, &room), &word.parse().expect("a name"));
+    found.iter().map(|entry| *entry.peer).collect()
 }
 
 #[test]

@@ -200,7 +200,7 @@ impl Node {
                 self.in_rooms(|rooms, cx| rooms.visit_room(room.clone(), client, sends_only, cx))
                     .map(|()| Answer::Visiting(self.rooms.check_queue(&room).map(|()| self.large.storage())))
             }
-            Command::Muted => Ok(Answer::Muted(self.rooms.membership().muted_peers())),
+            Command::Muted => Ok(self.muted()),
             Command::Nick(nick) => {
                 self.remembered.set_nick(Some(&nick));
                 self.rooms.set_nick(nick);
@@ -242,14 +242,14 @@ impl Node {
             }
             Command::Mail(command) => {
                 Account::Mail.switch();
-                return self
-                    .mail
-                    .with(|mail| mail.on_command(command, answer, &mut self.rooms, &mut self.seen));
+                return self.mail.with(|mail| {
+                    mail.on_command(command, answer, &mut self.rooms, &self.leaves, &mut self.seen)
+                });
             }
             Command::Contact(command) => return self.on_contact_command(command, answer),
             Command::Tunnel(command) => {
                 Account::Tunnels.switch();
-                let directory = &mut Directory::new(&self.rooms, &mut self.seen);
+                let directory = &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen);
                 return self.tunnels.with(|tunnels| tunnels.on_command(command, &answer, directory));
             }
             Command::OpenStream(open, failure) => {
@@ -261,18 +261,18 @@ impl Node {
             },
             Command::IsNewcomer => Ok(Answer::IsNewcomer(self.rooms.membership().is_newcomer())),
             Command::TakeUnread => {
-                let directory = Directory::new(&self.rooms, &mut self.seen);
+                let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
                 let unread = self.mail.get_mut().and_then(|mail| mail.take_unread(&directory));
                 Ok(Answer::Inbox(unread.into_iter().collect()))
             }
             Command::WhoIs(name) => {
-                let directory = Directory::new(&self.rooms, &mut self.seen);
-                let nick = |peer| self.rooms.membership().name_of(&peer).or_else(|| directory.nick_of(&peer));
+                let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
+                let nick = |peer| directory.name_of(&peer).or_else(|| directory.nick_of(&peer));
                 directory.recipient(&name).map(|peer| Answer::Peer(peer, nick(peer)))
             }
             Command::File(command, details) => {
                 Account::Transfers.switch();
-                let directory = &mut Directory::new(&self.rooms, &mut self.seen);
+                let directory = &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen);
                 return self
                     .transfers
                     .with(|transfers| transfers.on_command(command, details, answer, directory));
@@ -304,11 +304,20 @@ impl Node {
         Answer::Done
     }
 
-    fn peers(&self) -> Answer {
-        let peers = self.connections.table.infos(|peer| self.rooms.membership().name_of(peer));
+    fn peers(&mut self) -> Answer {
+        let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
+        let peers = self.connections.table.infos(|peer| directory.name_of(peer));
         let counted = peers.iter().filter(|_| features::WEB.is_built);
         let bytes = counted.map(|info| self.traffic.of(Some(&info.peer))).collect();
         Answer::Peers { peers, traffic: bytes }
+    }
+
+    fn muted(&mut self) -> Answer {
+        let mut peers = self.rooms.membership().muted_peers();
+        for (peer, nick) in &mut peers {
+            *nick = nick.take().or_else(|| self.directory().leaf_name(peer));
+        }
+        Answer::Muted(peers)
     }
 
     fn bytes(&self) -> [u64; 2] {

@@ -10,6 +10,7 @@ use crate::{
     base::{features, logs},
     engine::{
         api::{Answer, ContactCommand, Holder, Refusal, reply, reply_when_stored},
+        directory::{Directory, leaves::LeafList},
         limits,
         settings::{
             FileRule, Grantee, Service,
@@ -206,7 +207,7 @@ impl Node {
         if holder.configured.is_empty() { Vec::new() } else { vec![holder] }
     }
 
-    /// A nickname proves nothing, so it cannot have a right. A name in a roster can.
+    /// A nickname proves nothing, so it cannot have a right. A name in a roster can, and so can that of a leaf.
     fn grantee(&mut self, word: &str) -> Result<Grantee, Refusal> {
         Ok(self.named_grantee(word)?.0)
     }
@@ -217,8 +218,11 @@ impl Node {
         if let Some(grantee) = word.parse().ok().or_else(contact) {
             return Ok((grantee, Vec::new()));
         }
-        let namings = self.directory().namings(&word.parse().map_err(|_| no_contact(word))?)?;
-        Ok((Grantee::Peer(namings.first().ok_or_else(|| no_contact(word))?.peer), namings))
+        let name = word.parse().map_err(|_| no_contact(word))?;
+        let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
+        let (peer, namings) =
+            directory.grantee(&name, self.paired.list())?.ok_or_else(|| no_contact(word))?;
+        Ok((Grantee::Peer(peer), namings))
     }
 
     /// With its secret.
@@ -274,7 +278,11 @@ impl Node {
             ),
             Grantee::Room(_) => (None, None, false),
         };
-        Holder { grantee, name, device, is_connected, rights, by_name, configured, namings: Vec::new() }
+        let leaf = match &grantee {
+            Grantee::Peer(peer) => self.leaves.names_of(peer).map(|(group, name)| format!("{group}/{name}")),
+            Grantee::Room(_) => None,
+        };
+        Holder { grantee, name, device, leaf, is_connected, rights, by_name, configured, namings: Vec::new() }
     }
 }
 

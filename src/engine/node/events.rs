@@ -357,7 +357,7 @@ impl Node {
                 rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
                 rooms::RoomEvent::Addresses(..) => self.pulse.with(|pulse| pulse.on_announcement(now)),
                 rooms::RoomEvent::Card(peer, card) if features::HAS_LEASES => {
-                    let mut directory = Directory::new(&self.rooms, &mut self.seen);
+                    let mut directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
                     let seen = directory.see(*peer);
                     self.mail.with(|mail| mail.on_card(seen, card, now));
                 }

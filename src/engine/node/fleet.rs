@@ -10,8 +10,8 @@ use crate::{
         faults::{Kind, faults},
         features,
         model::{
-            Invitation, MuteError, Nick, PeerName, PeerNameError, Role, Room, Secret, Subject,
-            invitation::terms::Terms, leaf, limits, roster_name::RosterName,
+            Invitation, Nick, PeerName, Role, Room, Secret, Subject, invitation::terms::Terms, leaf, limits,
+            roster_name::RosterName,
         },
         random,
     },
@@ -25,7 +25,8 @@ use crate::{
                 RosterCommand, if_private,
             },
         },
-        leaves::{self, Leaves, Match, hub_of},
+        directory::{Directory, leaves::FoundLeaf},
+        leaves::{self, Leaves, hub_of},
         rooms::{Rooms, private::invitation_id},
         settings::{Config, Grantee},
     },
@@ -266,7 +267,6 @@ impl Node {
                 leaves.leaf.on_left();
                 Ok(None)
             }
-            Command::Tunnel(TunnelCommand::Resolve(name)) | Command::WhoIs(name) => self.resolve_leaf(name),
             Command::Tunnel(TunnelCommand::Open(open))
                 if leaves.hub.has(&open.peer) && !self.connections.table.has(&open.peer) =>
             {
@@ -440,58 +440,6 @@ impl Node {
         })
     }
 
-    /// Finds the leaf in one of some `states` that a name means. Contacts and the names in other rooms come first, since a
-    /// board chooses its own name. A name that also means a member of the leaf's room is refused.
-    fn find_leaf(
-        &mut self,
-        name: &PeerName,
-        room: Option<&Room>,
-        states: &[LeafState],
-    ) -> Result<Option<Match>, Refusal> {
-        let (leaves, rooms) = self.leaves_and_rooms()?;
-        let matches = leaves.hub.find(name, room, states, rooms);
-        let Some(first) = matches.all.first() else { return Ok(None) };
-        let is_other_peer = match name {
-            PeerName::Id(peer) => !matches.is_exact && rooms.membership().lists(peer),
-            PeerName::Word(word) if rooms.membership().contact_called(word).is_some() => true,
-            PeerName::Word(_) if matches.is_exact => {
-                self.refuse_namesake(name, first)?;
-                self.directory().device(name) != Ok(None)
-            }
-            PeerName::Word(_) => {
-                !matches!(self.directory().recipient(name), Err(Refusal::PeerName(PeerNameError::Unknown(_))))
-            }
-        };
-        if is_other_peer { Ok(None) } else { matches.only(name) }
-    }
-
-    /// Fails if the name of a leaf also means a member of its room. A member that came later can have any name, because
-    /// only the hub knows the leaves.
-    fn refuse_namesake(&mut self, name: &PeerName, leaf: &Match) -> Result<(), Refusal> {
-        let roster = self.rooms.roster(&leaf.room)?;
-        let is_ambiguous = match self.directory().in_roster(&roster, name, &[false]) {
-            Ok(members) => members.iter().any(|member| *member != leaf.peer),
-            Err(refusal) => matches!(refusal, Refusal::Mute(MuteError::Name(PeerNameError::Several(..)))),
-        };
-        if is_ambiguous {
-            return Err(Refusal::Contact(format!(
-                "'{name}' means the leaf {} and a member of '{}'; give the ID that 'warren members' prints",
-                leaf.peer, leaf.room
-            )));
-        }
-        Ok(())
-    }
-
-    fn resolve_leaf(&mut self, name: &PeerName) -> Result<Option<Answer>, Refusal> {
-        let Some(leaf) = self.find_leaf(name, None, &[LeafState::Enrolled])? else { return Ok(None) };
-        let nick = match name {
-            PeerName::Id(_) => None,
-            PeerName::Word(word) if word.as_str().contains('/') => Some(word.clone()),
-            PeerName::Word(_) => Some(leaf.name),
-        };
-        Ok(Some(Answer::Peer(leaf.peer, nick)))
-    }
-
     /// Removes a leaf or a waiting device. A removal can be repeated, since its first attempt may not have reached the disk.
     fn remove_leaf(
         &mut self,
@@ -500,7 +448,9 @@ impl Node {
         keeps_invitation: bool,
     ) -> Result<Option<Answer>, Refusal> {
         let states = [LeafState::Enrolled, LeafState::Waiting, LeafState::Removed];
-        let Some(Match { peer, room, .. }) = self.find_leaf(name, room, &states)? else { return Ok(None) };
+        let Some(FoundLeaf { peer, room, .. }) = self.directory().leaf(name, room, &states)? else {
+            return Ok(None);
+        };
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let closed = leaves.hub.remove(peer, keeps_invitation, rooms, &mut leaves.links);
         let access = self.end_access(&[peer]);
@@ -513,6 +463,8 @@ impl Node {
         let mut access = Box::<LeafAccess>::default();
         for &peer in removed {
             self.revoke_permissions(peer, &mut access);
+            let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
+            self.mail.with(|mail| mail.give_up(&|recipient| *recipient == peer, &directory));
             let mut holder = self.holder(Grantee::Peer(peer));
             let config = &self.reloads.now;
             for (list, permission) in [(&config.allow, "connections"), (&config.mail.owners, "mailbox")] {

@@ -1,6 +1,6 @@
 //! Joining, leaving and inviting: what concerns the rooms, and the connections that they need.
 
-use libp2p::{Multiaddr, multiaddr::Protocol};
+use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
 use super::{Node, StartFault, paired_rooms::Reply};
 use crate::{
@@ -198,12 +198,11 @@ impl Node {
                     .map(|()| Answer::Done)
             }
             Command::Mute(peer) if features::MODERATION.is_built => {
-                self.directory().to_mute(&peer).and_then(|peer| self.rooms.membership_mut().mute_peer(peer))
+                self.directory().to_mute(&peer).and_then(|peer| self.set_muted(peer, true))
             }
-            Command::Unmute(peer) if features::MODERATION.is_built => self
-                .directory()
-                .to_unmute(&peer)
-                .and_then(|peer| self.rooms.membership_mut().unmute_peer(peer)),
+            Command::Unmute(peer) if features::MODERATION.is_built => {
+                self.directory().to_unmute(&peer).and_then(|peer| self.set_muted(peer, false))
+            }
             _ => Ok(Answer::Done),
         };
         let stored = match &result {
@@ -338,8 +337,17 @@ impl Node {
         Some(Issue { id: invitation_id(secret).ok()?, role: secret.role, terms, older_owners })
     }
 
+    fn set_muted(&mut self, peer: PeerId, is_muted: bool) -> Result<Answer, Refusal> {
+        let membership = self.rooms.membership_mut();
+        let answer = if is_muted { membership.mute_peer(peer) } else { membership.unmute_peer(peer) }?;
+        Ok(match self.directory().leaf_name(&peer) {
+            Some(name) => Answer::Peer(peer, Some(name)),
+            None => answer,
+        })
+    }
+
     pub(super) fn directory(&mut self) -> Directory<'_> {
-        Directory::new(&self.rooms, &mut self.seen)
+        Directory::new(&self.rooms, &self.leaves, &mut self.seen)
     }
 
     /// Joins the paired rooms after the others. A room that cannot be joined is no reason not to run.

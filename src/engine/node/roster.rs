@@ -104,7 +104,7 @@ impl Node {
     pub(super) fn give_up_on_removed(&mut self) {
         let (Some(mail), rooms) = (self.mail.get_mut(), &self.rooms) else { return };
         let is_removed = |peer: &PeerId| rooms.membership().is_removed_device(peer);
-        mail.give_up(&is_removed, &Directory::new(rooms, &mut self.seen));
+        mail.give_up(&is_removed, &Directory::new(rooms, &self.leaves, &mut self.seen));
     }
 
     /// The first room is often the public one that is the default, so the first private one is meant.

@@ -211,7 +211,8 @@ impl Transfers {
         future::or(report, future::or(step, inbound)).await
     }
 
-    pub(crate) fn on_event(&mut self, event: Event, rooms: &Rooms) {
+    pub(crate) fn on_event(&mut self, event: Event, directory: &Directory<'_>) {
+        let rooms = directory.rooms;
         match event {
             Event::Inbound(peer, stream, version) => return self.on_inbound(peer, *stream, version, rooms),
             Event::Offer(peer, read, version) => match self.on_offer(peer, read.1, rooms) {
@@ -238,7 +239,15 @@ impl Transfers {
             }
             Event::Changed => {}
         }
+        self.name_leaves(directory);
         self.advance(rooms);
+    }
+
+    /// Notes the names of leaves in their transfers, since the rooms do not know those names.
+    fn name_leaves(&mut self, directory: &Directory<'_>) {
+        for slot in &mut self.slots {
+            slot.record.transfer.nick = directory.leaf_name(&slot.record.transfer.peer);
+        }
     }
 
     /// Nothing is read from a peer that may not offer, and nothing is kept for it.
@@ -372,6 +381,7 @@ impl Transfers {
         directory: &mut Directory<'_>,
     ) {
         let rooms = directory.rooms;
+        self.name_leaves(directory);
         match self.run(command, details, directory) {
             Ok(Some(slot)) if slot.state() == State::Preparing => slot.asker = Some(asker),
             Ok(Some(slot)) => reply(&asker, Ok(Answer::Transfers(vec![shown(slot, rooms)]))),
@@ -424,6 +434,7 @@ impl Transfers {
         let offer = Offer { is_withdrawn: false, token: fastrand::u64(..), size, name, traits };
         let index = self.add(directory.address(&peer)?, false, offer, path);
         let index = index.ok_or_else(|| refuse(obstacle::TOO_MANY))?;
+        self.name_leaves(directory);
         let slot = &mut self.slots[index];
         (slot.job, slot.is_growing) = (Some(Job::Prepare(Vec::new(), details.has_more)), details.has_more);
         Ok(Some(slot))
@@ -554,7 +565,7 @@ fn rule<'a>(
 
 fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
     let mut transfer = slot.record.transfer.clone();
-    transfer.nick = rooms.membership().name_of(&transfer.peer);
+    transfer.nick = rooms.membership().name_of(&transfer.peer).or(transfer.nick);
     if transfer.cause == NOT_ALLOWED {
         let local = rooms.membership().local();
         transfer.cause +=

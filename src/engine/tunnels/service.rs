@@ -146,7 +146,7 @@ impl Tunnels {
                 self.serve(service, from, Vec::new(), Arc::new(calls), rooms)
             }
             TunnelCommand::Resolve(name) => {
-                directory.address(&name).map(|peer| Answer::Peer(peer, rooms.membership().name_of(&peer)))
+                directory.address(&name).map(|peer| Answer::Peer(peer, directory.name_of(&peer)))
             }
             TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms).map(Answer::Fleet),
         };

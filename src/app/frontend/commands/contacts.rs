@@ -17,7 +17,7 @@ use crate::{
 };
 
 const PEER: Spec =
-    operand("peer", "name of a contact or of a device in a roster, a peer ID, or 'room NAME' for the members of a private room")
+    operand("peer", "name of a contact, of a device in a roster or of a leaf, a peer ID, or 'room NAME' for the members of a private room")
         .fills("peer")
         .times(Times::Optional);
 const RIGHTS: Spec = operand(
@@ -109,7 +109,10 @@ fn rights(fields: &Fields) -> Result<Vec<Right>, BadLine> {
 /// As `pi (…RzfL4S), connected: may use 22, files; by the configuration: operator`.
 fn holders(view: &View<'_>) -> Vec<String> {
     view.each("peers", &|one| {
-        let name = one.text(if one.has("name") { "name" } else { "device" });
+        let name = ["name", "device", "leaf"]
+            .into_iter()
+            .find(|field| one.has(field))
+            .map_or("", |field| one.text(field));
         let mut line = match (name, one.text("room")) {
             ("", "") => one.text("peerId").into(),
             ("", room) => format!("room {room}"),

@@ -7,7 +7,7 @@ use super::{CtlError, connect};
 use crate::{
     app::frontend::json::{Object, Reading},
     base::{features, model::PeerName},
-    engine::settings::contacts,
+    engine::settings::Grantee,
 };
 
 /// A contact in this user's state directory, by name or peer ID.
@@ -28,12 +28,11 @@ pub(super) fn spelled_out(control: Option<String>, word: &str) -> String {
     holder(control, word).ok().flatten().map_or(word.into(), |holder| holder.text("peerId").into())
 }
 
-/// What the node that runs knows of the contact or the device that a word names. Fails if the word can be a name and no
-/// node runs.
+/// What the node that runs knows of the contact or the device that a word names. Fails if no node runs, or if it refuses the word.
 pub(super) fn holder(control: Option<String>, word: &str) -> Result<Option<JsonValue>, CtlError> {
-    if !features::PAIRING.is_built || contacts::name(&word.replace('/', "")).is_err() {
+    if !features::PAIRING.is_built || matches!(word.parse(), Ok(Grantee::Room(_))) {
         return Ok(None);
     }
-    let answer = connect(control)?.ask(&Object::command("allow").text("peer", word)).ok();
-    Ok(answer.and_then(|answer| answer.value.list("peers").first().cloned()))
+    let answer = connect(control)?.ask(&Object::command("allow").text("peer", word))?;
+    Ok(answer.value.list("peers").first().cloned())
 }

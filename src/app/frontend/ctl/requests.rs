@@ -155,6 +155,62 @@ fn exchange(
         .map_err(|e| CtlError::Failed(format!("{place}: {e}")))
 }
 
+/// The peers of `--from`. Names are resolved only once, so that a device which takes a name later gets no permission.
+#[derive(Default)]
+struct Callers {
+    /// Each with its name as a leaf, if it is one.
+    grantees: Vec<(Grantee, Option<String>)>,
+    /// The names in rosters that the permissions depend on, each in JSON.
+    namings: Vec<String>,
+}
+
+impl Callers {
+    fn resolve(args: &Serve) -> Result<Self, CtlError> {
+        let mut callers = Callers::default();
+        for word in &args.from {
+            let holder = match super::contacts::holder(args.control.clone(), word) {
+                Ok(holder) => holder,
+                // A peer ID needs no answer of the node.
+                Err(_) if word.parse::<Grantee>().is_ok() => None,
+                Err(CtlError::Refused(refusal)) => {
+                    let why = format!("--from '{word}' is neither a contact nor one device: {}", refusal.why);
+                    return Err(CtlError::Usage(why));
+                }
+                Err(why) => {
+                    let why = format!("--from '{word}': only a running node knows names, and {why}");
+                    return Err(CtlError::Usage(why));
+                }
+            };
+            let id = holder.as_ref().map_or(word.as_str(), |holder| holder.text("peerId"));
+            let grantee = id.parse::<Grantee>().map_err(|e| CtlError::Usage(format!("--from {e}")))?;
+            let leaf =
+                holder.iter().find(|holder| holder.has("leaf")).map(|holder| holder.text("leaf").into());
+            callers.grantees.push((grantee, leaf));
+            callers.namings.extend(holder.iter().flat_map(|holder| holder.texts("namings")).map(string));
+        }
+        Ok(callers)
+    }
+
+    /// Returns the grantees without the leaves that were renamed, replaced or removed. A node that restarts has forgotten
+    /// that it has revoked their permissions.
+    fn present(&self, args: &Serve) -> Result<Vec<Grantee>, CtlError> {
+        let mut present = Vec::new();
+        for (grantee, leaf) in &self.grantees {
+            if let Some(leaf) = leaf {
+                let holder = super::contacts::holder(args.control.clone(), &grantee.to_string())?;
+                if holder.is_none_or(|holder| holder.text("leaf") != leaf) {
+                    print_error(&printable(&format!(
+                        "the leaf {leaf} was renamed or removed, and is not served"
+                    )));
+                    continue;
+                }
+            }
+            present.push(grantee.clone());
+        }
+        Ok(present)
+    }
+}
+
 /// Answers requests until a signal comes. Commands that still run then, or when the node ends, are killed.
 pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError> {
     let service = Service::named(&args.name).map_err(CtlError::Usage)?;
@@ -163,21 +219,13 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
             "a peer or the command is missing: warren serve {service} --from PEER -- COMMAND"
         )));
     }
-    let (mut from, mut namings) = (Vec::new(), Vec::new());
-    for grantee in &args.from {
-        let holder = super::contacts::holder(args.control.clone(), grantee).map_err(|why| {
-            CtlError::Usage(format!("--from '{grantee}': only a running node knows names, and {why}"))
-        })?;
-        let grantee = holder.as_ref().map_or(grantee.as_str(), |holder| holder.text("peerId"));
-        namings.extend(holder.iter().flat_map(|holder| holder.texts("namings")).map(string));
-        from.push(grantee.parse::<Grantee>().map_err(|e| CtlError::Usage(format!("--from {e}")))?);
-    }
-    let jobs = positive("jobs", args.jobs, limits::REQUEST_JOBS, TUNNEL_CHANNELS)?;
-    let time = patience(args.timeout, limits::REQUEST_SECONDS)?;
-    let upgrade = Upgrade::Serve(service, from);
+    let callers = Callers::resolve(&args)?;
+    let jobs = positive("jobs", args.jobs.clone(), limits::REQUEST_JOBS, TUNNEL_CHANNELS)?;
+    let time = patience(args.timeout.clone(), limits::REQUEST_SECONDS)?;
     let mut offer = || {
         let mut client = connect(args.control.clone())?;
-        client.serve(&upgrade, &namings).map(|_| client)
+        let upgrade = Upgrade::Serve(service.clone(), callers.present(&args)?);
+        client.serve(&upgrade, &callers.namings).map(|_| client)
     };
     let mut next = Some(offer()?);
     let system = |e: io::Error| CtlError::Failed(format!("cannot serve '{}': {e}", args.name));

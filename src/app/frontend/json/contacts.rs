@@ -9,6 +9,7 @@ pub(super) fn holder(holder: &Holder) -> String {
         Grantee::Room(room) => Object::new().show("room", room),
     };
     let mut object = object.maybe("name", holder.name.as_ref()).maybe("device", holder.device.as_ref());
+    object = object.maybe("leaf", holder.leaf.as_ref());
     for (name, rights) in
         [("rights", &holder.rights), ("byName", &holder.by_name), ("configured", &holder.configured)]
     {

@@ -1,0 +1,106 @@
+//! Which leaves of this hub a name means. Pure.
+
+use libp2p::PeerId;
+
+use crate::{
+    base::model::{Nick, PeerName, Room, leaf, limits::PEER_ID_END, roster_name::are_alike},
+    engine::{
+        api::{Refusal, roster::LeafState},
+        rooms::Rooms,
+    },
+};
+
+/// The source from which the directory learns of leaves.
+pub(crate) trait LeafList {
+    /// Lists the leaves, removed leaves and waiting devices of the rooms that this node is in.
+    fn all<'a>(&'a self, rooms: &'a Rooms) -> Vec<LeafEntry<'a>>;
+
+    /// Returns the group and the name of an enrolled leaf.
+    fn names_of(&self, peer: &PeerId) -> Option<(&Nick, &Nick)>;
+}
+
+/// The list of a node that cannot be a hub.
+pub(crate) struct NoLeaves;
+
+impl LeafList for NoLeaves {
+    fn all<'a>(&'a self, _: &'a Rooms) -> Vec<LeafEntry<'a>> {
+        Vec::new()
+    }
+
+    fn names_of(&self, _: &PeerId) -> Option<(&Nick, &Nick)> {
+        None
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct LeafEntry<'a> {
+    pub(crate) peer: &'a PeerId,
+    pub(crate) room: &'a Room,
+    pub(crate) group: &'a Nick,
+    pub(crate) name: &'a Nick,
+    /// The [`leaf::name_key`] of `name`.
+    pub(crate) key: u64,
+    pub(crate) state: LeafState,
+}
+
+/// The leaf or waiting device that a name means.
+pub(crate) struct FoundLeaf {
+    pub(crate) peer: PeerId,
+    pub(crate) room: Room,
+    pub(crate) name: Nick,
+}
+
+/// Finds the one device in one of some `states` that a name means, in one room or in any. Refuses a name that means several.
+pub(crate) fn find(
+    mut entries: Vec<LeafEntry<'_>>,
+    name: &PeerName,
+    room: Option<&Room>,
+    states: &[LeafState],
+) -> Result<Option<FoundLeaf>, Refusal> {
+    entries.retain(|entry| states.contains(&entry.state) && room.is_none_or(|room| room == entry.room));
+    let found = matching(&entries, name);
+    let Some(first) = found.first() else { return Ok(None) };
+    if let Some(other) = found.iter().find(|other| other.peer != first.peer) {
+        return Err(Refusal::Contact(format!(
+            "several boards are called '{name}'; give a peer ID, as {} or {}",
+            first.peer, other.peer
+        )));
+    }
+    Ok(Some(FoundLeaf { peer: *first.peer, room: first.room.clone(), name: first.name.clone() }))
+}
+
+/// Looks for `NAME`, `GROUP/NAME`, a peer ID or the end of one. An exact spelling takes precedence over one that looks alike,
+/// a leaf over a device that waits for its name, and both over a removed leaf.
+pub(crate) fn matching<'a>(entries: &[LeafEntry<'a>], name: &PeerName) -> Vec<LeafEntry<'a>> {
+    let select = |is_meant: &dyn Fn(&LeafEntry<'a>) -> bool| -> Vec<LeafEntry<'a>> {
+        entries.iter().copied().filter(is_meant).collect()
+    };
+    let word = match name {
+        PeerName::Id(id) => return select(&|entry| entry.peer == id),
+        PeerName::Word(word) => word.as_str(),
+    };
+    let (group, own_name) = word.split_once('/').map_or((None, word), |(group, own)| (Some(group), own));
+    let is_spelled = |entry: &LeafEntry<'a>| {
+        entry.name.as_str() == own_name && group.is_none_or(|group| group == entry.group.as_str())
+    };
+    let mut found = select(&|entry| entry.state == LeafState::Enrolled && is_spelled(entry));
+    if found.is_empty() {
+        found = select(&|entry| entry.state == LeafState::Waiting && is_spelled(entry));
+    }
+    // A device can call itself like the ID of another one, so neither kind of match takes precedence.
+    if word.len() >= PEER_ID_END && word.chars().all(|c| c.is_ascii_alphanumeric()) {
+        let mut by_id = select(&|entry| entry.peer.to_base58().ends_with(word));
+        by_id.retain(|new| found.iter().all(|known| known.peer != new.peer));
+        found.append(&mut by_id);
+    }
+    if !found.is_empty() {
+        return found;
+    }
+    let key = leaf::name_key(own_name);
+    let mut alike =
+        select(&|entry| entry.key == key && group.is_none_or(|group| are_alike(group, entry.group.as_str())));
+    if alike.iter().any(|entry| entry.state != LeafState::Removed) {
+        alike.retain(|entry| entry.state != LeafState::Removed);
+    }
+    alike
+}
