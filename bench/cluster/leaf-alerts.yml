@@ -21,4 +21,4 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: A board waits for approval at {{ $labels.instance }}. 'warren members' lists it.
+          summary: A board waits for approval at {{ $labels.instance }}. 'warren devices' lists it.

@@ -1,10 +1,12 @@
-//! `metrics`: a real Prometheus scrapes two nodes that talk, and every query of the dashboard and every alert rule in
-//! `bench/cluster` finds its data.
+//! `metrics`: a real Prometheus scrapes two nodes that talk and a hub, and every query of the dashboard and every alert
+//! rule in `bench/cluster` finds its data.
 //!
 //! ```text
 //!   relay ◀── loopback: QUIC, STUN ──▶ node
 //!     ▲                                  ▲
 //!     └──── /metrics ── Prometheus ──────┘ ◀── queries of cluster/grafana/warren.json, rules of cluster/alerts.yml
+//!                        ▼
+//!                       hub ◀── leaf
 //! ```
 
 pub(super) mod prometheus;
@@ -19,7 +21,8 @@ use argh::FromArgs;
 use serde_json::json;
 use warren_lab::Scratch;
 use warren_lab::http::get;
-use warren_lab::program::{self, Carrier, Data, Profile};
+use warren_lab::node::Node;
+use warren_lab::program::{self, Carrier, Data, Profile, Program};
 use warren_lab::wait::until;
 
 use self::prometheus::{Prometheus, promtool};
@@ -50,7 +53,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
     let cluster = program::root().join("bench/cluster");
     promtool(&["check", "config"], &cluster.join("prometheus.yml"))?;
 
-    let ports = [free_port()?, free_port()?];
+    let ports = [free_port()?, free_port()?, free_port()?];
     let watched = |role: &str, port: u16| {
         let words = [role, "--room", program::ROOM, "--metrics", &format!("127.0.0.1:{port}")];
         program.launch(role, &words).each("--listen", [Carrier::Tcp, Carrier::Quic].map(Carrier::any_port))
@@ -60,9 +63,10 @@ pub(crate) fn run(args: Args) -> Result<()> {
     let stun = stun_server(&addr)?;
     let mut node = watched("run", ports[1]).option("--stun-server", stun).start()?;
     node.listening()?;
+    let (hub, leaf) = start_hub_and_leaf(&program, ports[2], &scratch)?;
 
     let prometheus = Prometheus::start(&cluster, &ports, &scratch)?;
-    until("both nodes are scraped", PATIENCE, || Ok(prometheus.value("sum(up)")? == Some(2.0)))?;
+    until("all nodes are scraped", PATIENCE, || Ok(prometheus.value("sum(up)")? == Some(3.0)))?;
     // From here on everything happens under its eyes.
     node.command(json!({"cmd": "connect", "addr": addr}))?;
     relay.members(1)?;
@@ -100,8 +104,22 @@ pub(crate) fn run(args: Args) -> Result<()> {
         bail!("the rule {} is not well, but {}", rule.name, rule.health);
     }
     println!("{} alert rules evaluate without error", rules.len());
+    leaf.stop()?;
+    hub.stop()?;
     node.stop()?;
     relay.stop()
+}
+
+/// Starts a hub with its metrics at `port`, and one leaf, for the dashboard's panels about devices.
+fn start_hub_and_leaf(program: &Program, port: u16, scratch: &Scratch) -> Result<(Node, Node)> {
+    let listen = Carrier::Tcp.any_port();
+    let words = ["run", "--no-public-rooms", "--listen", &listen, "--metrics", &format!("127.0.0.1:{port}")];
+    let mut hub = program.launch("hub", &words).option("--history", scratch.path("history")).start()?;
+    hub.listening()?;
+    let answer = hub.command(json!({"cmd": "invite", "room": "plant", "role": "leaf"}))?;
+    let words = ["run", "--nick", "cellar", "--listen", &listen, "--room", answer.str("invitation")];
+    let leaf = program.launch("leaf", &words).start()?;
+    Ok((hub, leaf))
 }
 
 /// A relay answers STUN at its QUIC port.
