@@ -8,6 +8,7 @@ mod body;
 mod broker;
 mod command;
 mod contacts;
+pub(crate) mod devices;
 pub(crate) mod directions;
 mod event;
 pub(crate) mod event_bus;

@@ -9,6 +9,7 @@ mod browsers;
 mod choice;
 mod commands;
 mod contacts;
+mod devices;
 #[cfg_attr(not(feature = "kad"), path = "node/inert/dht.rs")]
 mod dht;
 mod diagnosis;

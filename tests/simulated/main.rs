@@ -2,6 +2,7 @@
 
 mod courier;
 mod departures;
+mod devices;
 mod edits;
 mod ephemeral_members;
 mod holes;

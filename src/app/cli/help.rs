@@ -21,7 +21,10 @@ const HEIGHT: usize = 23;
 
 /// The headings of the commands of `warren` and `warren ctl`. The last group has all that no other group names.
 const GROUPS: [(&str, &str); 5] = [
-    ("Rooms", "invite join leave rooms members rename remove revoke approve recovery-code recover page"),
+    (
+        "Rooms",
+        "invite join leave rooms members devices rename remove revoke approve recovery-code recover page",
+    ),
     ("Messages", "send reply edit delete outbox attach save history search export msg inbox mute"),
     ("Machines", "pair allow contacts ssh forward send-file files whois"),
     ("Scripts", "pub sub listen serve ask rollout ctl completions"),

@@ -5,6 +5,7 @@
 
 pub(super) mod chat;
 mod contacts;
+mod devices;
 pub(super) mod inviting;
 mod large;
 mod leaves;

@@ -387,6 +387,7 @@ mod tests {
                 mainline: Some(Box::new(dht)),
                 faults: Box::default(),
                 unjoined: Box::default(),
+                leaves: Box::default(),
             },
         );
         let parts = [

@@ -5,6 +5,7 @@
 //! `send TEXT` and `connect ADDR`. Each is answered by exactly one `ok` or `error` event with its `id`.
 
 mod contacts;
+mod devices;
 mod fields;
 mod large;
 mod lines;
@@ -168,15 +169,15 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Qr(_) if !features::QR.is_built => ok,
         Answer::Fleet(_) if !features::FLEET.is_built => ok,
         Answer::Muted(_) if !features::MODERATION.is_built => ok,
-        Answer::Removed { .. } | Answer::Roster(_) if !features::PRIVATE.is_built => ok,
+        Answer::Removed { .. } | Answer::Roster(_) | Answer::Devices(_) if !features::PRIVATE.is_built => ok,
         Answer::Revised { answer, original } => answer_object(name, id, answer).text("original", original),
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
         Answer::SentLines { room, ids, refusal, is_brief } => {
             let head = refusal.as_deref().map_or(ok, refused);
             lines::sent(head.show("room", room), ids, *is_brief)
         }
-        Answer::Visiting(Ok(storage)) => ok.text("queue", self::storage(*storage)),
-        Answer::Visiting(Err(why)) => ok.text("noQueue", why),
+        Answer::Visiting { queue, no_leaf } => devices::no_leaf(self::queue(ok, *queue), no_leaf.as_ref()),
+        Answer::Devices(all) => devices::list(ok, all),
         Answer::Left(dropped) => ok.number("dropped", dropped),
         Answer::Line(_) | Answer::Outbox(_) => outbox::answer(ok, answer),
         Answer::Saved(path) => ok.text("path", path),
@@ -448,11 +449,12 @@ fn path(is_relayed: bool) -> &'static str {
     if is_relayed { "relayed" } else { "direct" }
 }
 
-fn storage(storage: Storage) -> &'static str {
-    match storage {
-        Storage::Memory => "memory",
-        Storage::Lazy => "lazy",
-        Storage::Disk => "disk",
+fn queue(object: Object, queue: Result<Storage, &str>) -> Object {
+    match queue {
+        Ok(Storage::Memory) => object.text("queue", "memory"),
+        Ok(Storage::Lazy) => object.text("queue", "lazy"),
+        Ok(Storage::Disk) => object.text("queue", "disk"),
+        Err(why) => object.text("noQueue", why),
     }
 }
 

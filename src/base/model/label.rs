@@ -29,6 +29,15 @@ pub(crate) fn name(nick: &str) -> String {
     }
 }
 
+/// Lists the first names of `count` devices, as `attic, cellar and 3 more`.
+pub(crate) fn list(names: &[&str], count: usize) -> String {
+    let shown = names.iter().map(|nick| name(nick)).collect::<Vec<_>>().join(", ");
+    match count.saturating_sub(names.len()) {
+        0 => shown,
+        others => format!("{shown} and {others} more"),
+    }
+}
+
 /// The version that a peer has told, as one word that is safe in a file, at a terminal and in a metric.
 pub(crate) fn version(told: &str) -> Option<String> {
     let word: String = told

@@ -275,7 +275,7 @@ twins! {
         Mute(a), Unmute(a), Muted, Mail(a), File(a; Default::default()), Tunnel(a), Nick(a), Peers, Rooms,
         History { room, before, limit, wanted; page: Default::default() }, WhoAmI, Stats, Status, Nat, Reload, Quit,
     }
-    [Visit(room; inviter: None, sends_only: false, is_private_only: false),]
+    [Visit(room; inviter: None, sends_only: false, is_private_only: false, subject: None),]
     else _ => Option<Command>: None
 }
 
@@ -291,7 +291,7 @@ twins! {
         Status(
             me, stats, diagnosis;
             traffic: [0; 2], today: [0; 2], keep_bytes: None, reaches: Box::default(), mainline: None,
-            faults: Box::default(), unjoined: Box::default()
+            faults: Box::default(), unjoined: Box::default(), leaves: Box::default()
         ),
     ]
     lists History(room)

@@ -8,6 +8,7 @@ use super::{
     Diagnosis, OutboxLine, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
     body::Body,
     contacts::Holder,
+    devices::{DeviceStatus, LeafAlerts, NoLeaf},
     mail::Direct,
     mainline::MainlineStatus,
     monitoring::Monitoring,
@@ -34,8 +35,12 @@ pub(crate) enum Answer {
     /// gossipsub sends the message to at least one peer, or another client of this node receives it. The ID is the SHA-256
     /// of the gossip data.
     Sent { room: Room, id: MessageId },
-    /// To `Command::Visit`: where the node queues messages for the room, or why it does not.
-    Visiting(Result<Storage, &'static str>),
+    /// To `Command::Visit`.
+    Visiting {
+        /// Where the node queues messages for the room, or why it does not.
+        queue: Result<Storage, &'static str>,
+        no_leaf: Option<NoLeaf>,
+    },
     /// To `Command::SendLines`: the IDs of those that were sent, and why the next one was not.
     SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>>, is_brief: bool },
     /// To `Command::Revise`, before its line is known.
@@ -58,6 +63,8 @@ pub(crate) enum Answer {
     Peers { peers: Vec<PeerInfo>, traffic: Vec<Bytes> },
     /// To `Command::Rooms`, with what this node is in each private one.
     Rooms { rooms: Vec<RoomInfo>, roles: Vec<Option<Role>> },
+    /// To `Command::Devices`.
+    Devices(Vec<DeviceStatus>),
     /// To `Command::History`, the oldest first.
     History(Room, Vec<Message>),
     /// To `Chore::Search` and `Command::Scan`.
@@ -103,6 +110,7 @@ pub(crate) enum Answer {
         faults: Box<[StandingFault]>,
         /// The private rooms whose keys the node has, and that it is not in.
         unjoined: Box<[Room]>,
+        leaves: Box<LeafAlerts>,
     },
     /// To `Command::Nat`.
     Nat(NatInfo),

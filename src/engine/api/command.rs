@@ -26,7 +26,7 @@ use crate::{
     base::{
         features,
         model::{
-            Content, Data, Invitation, Nick, Pattern, PeerName, Role, Room, cursor::Cursor,
+            Content, Data, Invitation, Nick, Pattern, PeerName, Role, Room, Subject, cursor::Cursor,
             invitation::terms::Terms, roster_name::RosterName,
         },
     },
@@ -113,6 +113,8 @@ pub(crate) enum Command {
         sends_only: bool,
         /// The client does not mean a public room of this name.
         is_private_only: bool,
+        /// The subject under which the client will publish. A hub answers whether a leaf gets it.
+        subject: Option<Subject>,
     },
     /// The client shows messages to a user: a message that only it receives is not lost. `own`: it also receives what
     /// it sends itself, as `Event::Said`, in the order of all messages. `live`: whether it does without
@@ -156,6 +158,8 @@ pub(crate) enum Command {
     Peers,
     /// List the joined rooms and their members.
     Rooms,
+    /// List the members and leaves of one room, or of all, with their state.
+    Devices(Option<Room>),
     /// Return the latest messages of a room, or of the first one joined, from before a time in milliseconds since 1970.
     History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier, page: Paging },
     /// Receive the messages and gaps of a room, or of the first one joined, as `Event::At`, at the client's own pace.
@@ -259,6 +263,7 @@ impl Command {
                 | Command::Nick(_)
                 | Command::Peers
                 | Command::Rooms
+                | Command::Devices(_)
                 | Command::History { .. }
                 | Command::Follow { .. }
                 | Command::Confirm { .. }

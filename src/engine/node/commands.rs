@@ -82,6 +82,7 @@ impl Node {
             Command::Listen { own, live, keep } => Ok(self.add_listener(request.client, own, live, keep)),
             Command::Disconnected => Ok(self.forget_client(request.client)),
             Command::Peers => Ok(self.peers()),
+            Command::Devices(room) => self.list_devices(room),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => Ok(self.counters()),
             Command::Monitoring => monitoring::collect(self),
@@ -194,11 +195,15 @@ impl Node {
             {
                 Err(Refusal::NoPublicRooms(room))
             }
-            Command::Visit { room, inviter, sends_only, .. } => {
+            Command::Visit { room, inviter, sends_only, subject, .. } => {
                 inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
                 self.api.event_bus.visit(client, &room);
-                self.in_rooms(|rooms, cx| rooms.visit_room(room.clone(), client, sends_only, cx))
-                    .map(|()| Answer::Visiting(self.rooms.check_queue(&room).map(|()| self.large.storage())))
+                self.in_rooms(|rooms, cx| rooms.visit_room(room.clone(), client, sends_only, cx)).map(|()| {
+                    Answer::Visiting {
+                        queue: self.rooms.check_queue(&room).map(|()| self.large.storage()),
+                        no_leaf: subject.and_then(|subject| self.why_no_leaf(&room, &subject)),
+                    }
+                })
             }
             Command::Muted => Ok(self.muted()),
             Command::Nick(nick) => {
@@ -341,10 +346,11 @@ impl Node {
         self.api.today.update(SystemTime::now());
         let faults = self.api.faults.standing(now);
         let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.log().keep().bytes));
+        let leaves = Box::new(self.leaf_alerts());
         Answer::Status {
             me: self.who_am_i(),
             stats,
-            diagnosis: self.diagnosis(faults.first()),
+            diagnosis: self.diagnosis(faults.first(), &leaves),
             traffic: self.bytes(),
             today: self.api.today.bytes,
             keep_bytes: budget,
@@ -352,6 +358,7 @@ impl Node {
             mainline: self.mainline_status(),
             faults: faults.into(),
             unjoined: self.rooms.membership().unjoined().into(),
+            leaves,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
-use super::Node;
+use super::{Node, devices::advice_on_leaves};
 use crate::{
     base::{
         faults::{Kind, StandingFault, faults},
@@ -15,7 +15,7 @@ use crate::{
         api::{
             Diagnosis, Forwarding, Picture,
             advice::{NOTHING_TO_DO, WaysIn, remedy},
-            roster::{LeafState, RosterAnswer, RosterChange},
+            devices::LeafAlerts,
         },
         paths::Paths,
         rooms::members::Members,
@@ -41,7 +41,7 @@ impl Node {
     }
 
     /// `gravest`: the first of the standing faults.
-    pub(super) fn diagnosis(&mut self, gravest: Option<&StandingFault>) -> Diagnosis {
+    pub(super) fn diagnosis(&mut self, gravest: Option<&StandingFault>, leaves: &LeafAlerts) -> Diagnosis {
         let addrs = self.advertised();
         let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
         let own = addrs.iter().find(is_public).or(addrs.first()).cloned();
@@ -66,7 +66,13 @@ impl Node {
             .get()
             .filter(|_| named.iter().any(|host| host.state == HostState::Down))
             .and_then(Paths::advice);
-        let advice = match of_proxy.or_else(|| self.fleet_advice(is_down)).or_else(|| self.meeting_advice()) {
+        // A host that is down may be the reason why leaves are overdue.
+        let of_leaves = if is_down { None } else { advice_on_leaves(leaves) };
+        let advice = match of_proxy
+            .or(of_leaves)
+            .or_else(|| self.fleet_advice(is_down))
+            .or_else(|| self.meeting_advice())
+        {
             Some(advice) => advice,
             None if self.has_only_contacts() && !is_down => {
                 format!("{NOTHING_TO_DO}: this node is in no room, and waits for its contacts")
@@ -106,19 +112,10 @@ impl Node {
             return None;
         }
         let membership = self.rooms.membership();
-        let is_hub = self.leaves.get().is_some_and(|leaves| leaves.hub.is_used());
         for room in membership.order() {
             if membership.subscription(room).is_none() && membership.leaf(room).is_none() {
                 return Some(format!(
                     "room '{room}' opens when this node reaches a member: check that one is online"
-                ));
-            }
-            if is_hub
-                && let Ok(RosterAnswer { fleet, .. }) = self.roster_after(room, RosterChange::None)
-                && fleet.leaves.iter().any(|leaf| matches!(leaf.state, LeafState::Waiting))
-            {
-                return Some(format!(
-                    "a leaf of room '{room}' waits for approval: 'warren members' lists it"
                 ));
             }
         }

@@ -272,7 +272,7 @@ fn shown(code: RecoveryCode) -> RosterChange {
 }
 
 /// By their names, then those without one, then keepers.
-fn sort(devices: &mut [Device]) {
+pub(super) fn sort(devices: &mut [Device]) {
     fn key(device: &Device) -> (bool, bool, Option<&str>) {
         (
             device.role == Role::Keeper,

@@ -115,7 +115,8 @@ pub(super) static TABLE: &[Row] = &[
         // To a program of 0.2, a field of that name is its own.
         let inviter = if MAINLINE.is_built { f.parsed("inviter").ok() } else { None };
         let [sends_only, is_private_only] = ["sendOnly", "privateOnly"].map(|name| f.flag_if_any(name) == Some(true));
-        Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only, is_private_only })
+        let subject = if LEAVES.is_built { f.parsed("subject").ok() } else { None };
+        Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only, is_private_only, subject })
     }),
     SEND,
     variant_of("send", |f| Ok(Command::Send { room: f.room()?, content: Content::Action(f.text("text")?.into()) }))
@@ -209,6 +210,7 @@ pub(super) static TABLE: &[Row] = &[
     inviting::REVOKE_IN_CHAT,
     inviting::REVOKE_ONE.only_with(PRIVATE),
     roster::MEMBERS.only_with(PRIVATE),
+    super::devices::DEVICES.only_with(PRIVATE),
     roster::RENAME.only_with(PRIVATE),
     leaves::APPROVE.only_with(LEAVES),
     leaves::ROLLOUT.only_with(LEAVES),

@@ -83,6 +83,9 @@ pub const FLEET_TIMEOUT: Duration = Duration::from_millis(2500);
 /// it is parsed.
 pub const FLEET_LINE_BYTES: usize = 1024 * 1024;
 
+/// Bytes of another node's answer to `warren devices --peer`: 4,096 leaves with the longest names, and their faults.
+pub(super) const DEVICES_LINE_BYTES: usize = 2 * FLEET_LINE_BYTES;
+
 /// Commands with lines that `warren pub` has in flight, so that the node need not wait for the next one, and they share a sync
 /// of the disk. The node reads so many even while nobody reads its answers.
 pub(crate) const PUBLISH_FLIGHTS: usize = crate::app::frontend::limits::CONTROL_ANSWERS + 1;

@@ -137,6 +137,7 @@ fn prepare(
 ) -> Result<Object, CtlError> {
     match command {
         Command::Join(room) => client.warn_of(room),
+        Command::Devices(_) => client.line_bytes = client.line_bytes.max(limits::DEVICES_LINE_BYTES),
         Command::Roster(..) if name == "revoke" => super::check_terms(client, "revoke a single invitation")?,
         // A node of 0.2 does not read an invitation that a mail program has wrapped.
         Command::Accept(invitation) => call = Object::command("join").show("room", invitation),

@@ -21,7 +21,10 @@ use super::{
 use crate::{
     app::{
         cli::Publish,
-        frontend::json::{self, Object, Reading},
+        frontend::{
+            json::{self, Object, Reading},
+            text::one_line,
+        },
     },
     base::{
         limits::LINES_READ_BYTES,
@@ -50,7 +53,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     let Target { room, path, words, mut addrs } = target(args.room, args.words)?;
     let meant = room_guard::Meant::new(args.no_public_rooms, &addrs);
     let visit = visit(&room, &mut addrs);
-    let subject = path.map(|path| path.parse()).transpose()?;
+    let subject: Option<Subject> = path.map(|path| path.parse()).transpose()?;
     if args.retain && subject.is_none() {
         return Err(CtlError::NoSubject("retain"));
     }
@@ -71,7 +74,10 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         opened => opened?,
     };
     client.warn_of(&room);
-    let visit = client.ask(&visit.flag("sendOnly", true))?.value;
+    let visit = client.ask(&visit.flag("sendOnly", true).maybe("subject", subject.as_ref()))?.value;
+    if visit.has("warning") {
+        print_error(&one_line(visit.text("warning")));
+    }
     if args.queue {
         check_queue(&visit)?;
     }
@@ -89,6 +95,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         was_closed: false,
         is_queued: args.queue,
         can_chain: visit.has("queue") || visit.has("noQueue"),
+        should_explain_wait: visit.has("noLeaf") && !visit.has("warning"),
         flights: VecDeque::new(),
         window: 1,
     };
@@ -163,6 +170,8 @@ struct Publisher {
     is_queued: bool,
     /// The node keeps the order of several commands in flight, as one of 0.3 does not.
     can_chain: bool,
+    /// The node is a hub whose leaves do not get the subject, and the user has not been told so yet.
+    should_explain_wait: bool,
     /// The number of lines in each command that has no answer yet.
     flights: VecDeque<usize>,
     /// How many such commands there may be.
@@ -365,6 +374,11 @@ impl Publisher {
             };
             let is_alone = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("no_peers"));
             let is_opening = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is_opening());
+            if is_alone && std::mem::take(&mut self.should_explain_wait) {
+                print_error(
+                    "leaves get only subjects under all/ and to/NAME/, so this message needs another member or a 'warren sub'",
+                );
+            }
             if (is_alone || is_opening && !self.was_closed) && Instant::now() < give_up {
                 let (room, seconds) = (&self.room, self.wait.as_secs());
                 alone.get_or_insert_with(|| {

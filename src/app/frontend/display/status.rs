@@ -6,8 +6,11 @@ use tinyjson::JsonValue;
 
 use super::{View, may_show, or_none, verdict};
 use crate::{
-    app::frontend::{json::Reading, local_time, text},
-    base::{features, memory},
+    app::frontend::{
+        json::{self, Reading},
+        local_time, text,
+    },
+    base::{features, memory, model::label},
     engine::api::advice::NOTHING_TO_DO,
 };
 
@@ -18,8 +21,8 @@ const SCREEN: [usize; 2] = [80, 22];
 const ROWS_OF_KIND: usize = 3;
 
 /// The rows of a terminal, the most important first.
-const BRIEF: &str = "verdict,fault,advice,node,private,public,not joined,queued,connected,dialled,mainline,relay,\
-bootstrap,up,messages,external,listening";
+const BRIEF: &str = "verdict,fault,advice,waiting,overdue,node,private,public,not joined,queued,connected,dialled,\
+mainline,relay,bootstrap,up,messages,external,listening";
 
 pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
     let (status, line) = (view.answer, |(name, value): (&str, String)| format!("{name:<12}{value}"));
@@ -122,6 +125,11 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
     }
     row("dials", format!("{} succeeded, {} failed", count("dials"), count("dialFailures")));
     row("as a relay", format!("{} reservations, {} circuits", count("reservations"), count("circuits")));
+    for (name, field) in [("waiting", "waitingLeaves"), ("overdue", "overdueLeaves")] {
+        if let Some(leaves) = json::value::field(status, field) {
+            row(name, label::list(&leaves.texts("names"), super::count(leaves, "count") as usize));
+        }
+    }
     status.list("faults").iter().for_each(|fault| row("fault", text::one_line(fault.text("message"))));
     row("advice", status.text("advice").into());
     rows

@@ -24,12 +24,14 @@ pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
         mainline,
         faults,
         unjoined,
+        leaves,
     } = answer
     else {
         return ok;
     };
     let ok = if features::MAINLINE.is_built { self::mainline(ok, mainline.as_deref()) } else { ok };
     let ok = super::stats(who_am_i(memory_usage(bytes_today(ok, today)), me), stats);
+    let ok = super::devices::alerts(ok, leaves);
     self::diagnosis(super::traffic(ok, Some(traffic)), diagnosis)
         .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))
         .array("histories", reaches.iter().map(reach))

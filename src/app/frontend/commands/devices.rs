@@ -1,0 +1,104 @@
+//! The command `devices`, and the table that it prints.
+
+use tinyjson::JsonValue;
+
+use super::row::{Row, command, operand};
+use crate::{
+    app::{
+        cli::Times,
+        frontend::{
+            display::View,
+            json::{self, Reading},
+            local_time, text,
+        },
+    },
+    engine::api::Command,
+};
+
+pub(super) const DEVICES: Row = command("devices", |f| Ok(Command::Devices(f.room()?)))
+    .takes(&[operand("room", "name of the room (default: all)").fills("room").times(Times::Optional)])
+    .lists(table)
+    .shell(
+        "devices",
+        "List members and leaves with their state. Each has one line: online or last seen, path, version, backlog and faults.",
+    )
+    .says("{@lines}|in no room")
+    .chat("devices", "list members and leaves with their state");
+
+const COLUMNS: usize = 8;
+
+/// Characters to which a cell is padded at most. With `--peer`, another machine chooses the texts, and one long cell must not
+/// widen thousands of lines.
+const WIDEST_COLUMN: usize = 32;
+
+/// Formats one line for each device, in aligned columns. The room has a column only if there are several rooms.
+fn table(view: &View<'_>) -> Vec<String> {
+    let devices = view.answer.list("devices");
+    let has_several_rooms = devices.windows(2).any(|pair| pair[0].text("room") != pair[1].text("room"));
+    let rows: Vec<_> = devices.iter().map(|device| cells(device, has_several_rooms)).collect();
+    let mut widths = [0; COLUMNS];
+    for row in &rows {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.chars().count().min(WIDEST_COLUMN).max(*width);
+        }
+    }
+    let mut lines = Vec::new();
+    for (row, device) in rows.iter().zip(devices) {
+        let mut line = String::new();
+        for (cell, width) in row.iter().zip(widths) {
+            if width > 0 {
+                line += &format!("{cell:<width$}  ");
+            }
+        }
+        line += &remarks(device);
+        lines.push(text::one_line(line.trim_end()));
+    }
+    lines
+}
+
+fn cells(device: &JsonValue, has_room: bool) -> [String; COLUMNS] {
+    let or_dash = |field| if device.has(field) { device.text(field).to_owned() } else { "-".to_owned() };
+    [
+        text::name(device.text("name")),
+        text::short(&device.text("peerId")),
+        if has_room { device.text("room").into() } else { String::new() },
+        device.text("role").into(),
+        presence(device),
+        or_dash("path"),
+        or_dash("version"),
+        device.number("backlog").map_or_else(|| "-".into(), |messages| format!("backlog {messages}")),
+    ]
+}
+
+fn presence(device: &JsonValue) -> String {
+    if device.has("local") {
+        "this node".into()
+    } else if device.has("waiting") {
+        "waiting".into()
+    } else if matches!(json::value::field(device, "online"), Some(JsonValue::Boolean(true))) {
+        "online".into()
+    } else if let Some(time) = device.number("lastSeenMs") {
+        format!("last seen {}", local_time::date(time as u64).trim_end())
+    } else {
+        "not seen here".into()
+    }
+}
+
+/// Describes what needs attention. Only the first fault has its text, to keep the line short.
+fn remarks(device: &JsonValue) -> String {
+    let mut remarks = Vec::new();
+    if device.has("overdue") {
+        remarks.push("overdue".to_owned());
+    }
+    if device.has("waiting") {
+        remarks.push(format!("needs 'warren approve': {}", device.text("reason")));
+    }
+    for (index, fault) in device.list("faults").iter().enumerate() {
+        let mut remark = format!("fault {}", fault.text("kind"));
+        if index == 0 && !fault.text("text").is_empty() {
+            remark += &format!(" ({})", fault.text("text"));
+        }
+        remarks.push(remark);
+    }
+    remarks.join(", ")
+}

@@ -1,0 +1,58 @@
+//! The state of members and leaves in JSON.
+
+use super::{Object, path, string};
+use crate::{
+    base::{features, model::label},
+    engine::api::devices::{DeviceFault, DeviceStatus, LeafAlerts, NoLeaf},
+};
+
+pub(super) fn list(ok: Object, devices: &[DeviceStatus]) -> Object {
+    ok.array("devices", devices.iter().map(device))
+}
+
+fn device(device: &DeviceStatus) -> String {
+    let name = device.name.as_ref().map_or_else(|| label::short(&device.peer), ToString::to_string);
+    Object::new()
+        .show("room", &device.room)
+        .show("peerId", &device.peer)
+        .text("name", &name)
+        .maybe("group", device.group.as_ref())
+        .text("role", device.role.word())
+        .flag_if("local", device.is_local)
+        .flag("online", device.is_online)
+        .maybe_number("lastSeenMs", device.last_seen.map(|seconds| f64::from(seconds) * 1000.0))
+        .maybe("path", device.is_relayed.map(path).as_ref())
+        .maybe("version", device.version.as_ref())
+        .maybe_number("backlog", device.backlog.map(|messages| messages as f64))
+        .flag_if("overdue", device.is_overdue)
+        .flag_if("waiting", device.waiting_reason.is_some())
+        .maybe("reason", device.waiting_reason.as_ref())
+        .array("faults", device.faults.iter().map(fault))
+        .line()
+}
+
+fn fault(fault: &DeviceFault) -> String {
+    Object::new().text("kind", &fault.kind).text("text", &fault.text).line()
+}
+
+/// Adds the leaves that need attention to the answer to `status`.
+pub(super) fn alerts(mut object: Object, alerts: &LeafAlerts) -> Object {
+    for (field, leaves) in [("waitingLeaves", &alerts.waiting), ("overdueLeaves", &alerts.overdue)] {
+        if features::LEAVES.is_built && leaves.count() > 0 {
+            let names = leaves.names().iter().map(|name| string(name.as_str()));
+            let value = Object::new().number("count", leaves.count()).array("names", names);
+            object = object.raw(field, &value.line());
+        }
+    }
+    object
+}
+
+/// Adds to the answer to `visit` that no leaf gets the client's subject.
+pub(super) fn no_leaf(ok: Object, why: Option<&NoLeaf>) -> Object {
+    match why {
+        _ if !features::LEAVES.is_built => ok,
+        None => ok,
+        Some(NoLeaf::OtherSubject) => ok.flag("noLeaf", true),
+        Some(NoLeaf::UnknownName(warning)) => ok.flag("noLeaf", true).text("warning", warning),
+    }
+}

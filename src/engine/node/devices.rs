@@ -1,0 +1,269 @@
+//! Collects the state of members and leaves on request, from what the node already knows. It causes no traffic.
+
+use std::time::Instant;
+
+use libp2p::PeerId;
+
+use super::Node;
+use crate::{
+    base::{
+        features,
+        model::{
+            Nick, Role, Room, Subject, label,
+            leaf::{self, LeafRoom},
+            roster_name::are_alike,
+        },
+    },
+    engine::{
+        api::{
+            Answer, Refusal,
+            devices::{DeviceFault, DeviceRole, DeviceStatus, LeafAlerts, LeafNames, NoLeaf},
+            roster::{Device, LeafDevice, LeafState, RosterAnswer, RosterChange},
+        },
+        rooms::members::Members,
+    },
+};
+
+/// An enrolled leaf is overdue when it has been offline for longer than this. The alert `WarrenDeviceSilent` in
+/// bench/cluster/leaf-alerts.yml and the Grafana dashboard use the same time.
+const OVERDUE_MINUTES: u32 = 15;
+
+/// Bytes of the faults of other devices in one answer, so that a fault of all 4,096 leaves does not add megabytes to it.
+/// Further devices keep only the kind of their first fault.
+const FAULT_BYTES: usize = 256 * 1024;
+
+/// Bytes that a fault takes in JSON beside its kind and its text.
+const FAULT_OVERHEAD_BYTES: usize = 22;
+
+impl Node {
+    /// Lists the devices of one room, or of all. Each room begins with this node, and has its members before its leaves.
+    pub(super) fn list_devices(&mut self, room: Option<Room>) -> Result<Answer, Refusal> {
+        if !features::PRIVATE.is_built {
+            return Err(Refusal::NotBuilt(features::PRIVATE.noun));
+        }
+        let rooms = match room {
+            Some(room) => vec![self.rooms.membership().named(Some(room))?],
+            None => self.rooms.membership().order().to_vec(),
+        };
+        self.review_faults(Instant::now());
+        let mut devices = Vec::new();
+        for room in &rooms {
+            if let Some(own) = self.rooms.membership().leaf(room) {
+                devices.push(self.local_status(room, own.name.clone(), DeviceRole::Leaf));
+                devices.extend(self.hub_status(own));
+            } else if let Ok(listed) = self.roster_after(room, RosterChange::None) {
+                self.add_listed_devices(listed, &mut devices);
+            } else {
+                self.add_present_members(room, &mut devices);
+            }
+        }
+        limit_faults(&mut devices);
+        Ok(Answer::Devices(devices))
+    }
+
+    /// Adds the members and leaves of a private room, including those that are offline.
+    fn add_listed_devices(&self, listed: RosterAnswer, devices: &mut Vec<DeviceStatus>) {
+        let RosterAnswer { mut roster, fleet, .. } = listed;
+        let room = &roster.room;
+        super::roster::sort(&mut roster.devices);
+        let own = roster.devices.iter().find(|device| device.is_local);
+        let name = own.and_then(name_of_member).unwrap_or_else(|| self.rooms.membership().nick().clone());
+        let role = own.map_or(Role::Member, |own| own.role);
+        devices.push(self.local_status(room, name, DeviceRole::Member(role)));
+        for member in roster.devices.iter().filter(|device| !device.is_local && !device.is_removed) {
+            let mut device =
+                self.basic_status(room, member.peer, DeviceRole::Member(member.role), member.is_online);
+            device.name = name_of_member(member);
+            device.last_seen = device.last_seen.or(member.last_seen);
+            device.version.clone_from(&member.version);
+            device.backlog = member.backlog;
+            devices.push(device);
+        }
+        for leaf in fleet.leaves {
+            if features::LEAVES.is_built && leaf.state != LeafState::Removed {
+                devices.push(self.leaf_status(room, leaf));
+            }
+        }
+    }
+
+    /// Adds the members that are online in a room without a roster: a public room, or one that this node cannot read.
+    fn add_present_members(&self, room: &Room, devices: &mut Vec<DeviceStatus>) {
+        let membership = self.rooms.membership();
+        let is_keeper = membership.private().get(room).is_some_and(|access| access.is_keeper());
+        let role = if is_keeper { Role::Keeper } else { Role::Member };
+        devices.push(self.local_status(room, membership.nick().clone(), DeviceRole::Member(role)));
+        for (peer, member) in membership.members(room).into_iter().flat_map(Members::iter) {
+            let mut device = self.basic_status(room, *peer, DeviceRole::Member(Role::Member), true);
+            device.name.clone_from(&member.nick);
+            devices.push(device);
+        }
+    }
+
+    /// Describes a device as far as its connection tells. The callers add the rest.
+    fn basic_status(&self, room: &Room, peer: PeerId, role: DeviceRole, is_online: bool) -> DeviceStatus {
+        let table = &self.connections.table;
+        DeviceStatus {
+            room: room.clone(),
+            peer,
+            name: None,
+            role,
+            group: None,
+            is_local: false,
+            is_online,
+            last_seen: is_online.then(|| self.unix_seconds()),
+            is_relayed: table.has(&peer).then(|| table.is_relayed(&peer)),
+            version: table.version(&peer).and_then(label::version),
+            backlog: None,
+            is_overdue: false,
+            waiting_reason: None,
+            faults: Vec::new(),
+        }
+    }
+
+    fn local_status(&self, room: &Room, name: Nick, role: DeviceRole) -> DeviceStatus {
+        let mut device = self.basic_status(room, *self.swarm.local_peer_id(), role, true);
+        device.name = Some(name);
+        device.is_local = true;
+        device.version = Some(env!("CARGO_PKG_VERSION").into());
+        device.backlog = Some(self.rooms.log().reach(room).queued);
+        for fault in self.api.faults.standing(Instant::now()) {
+            device.faults.push(DeviceFault { kind: fault.kind.word().into(), text: fault.message });
+        }
+        device
+    }
+
+    /// Describes the hub of this leaf. A leaf does not learn whether its hub is an owner.
+    fn hub_status(&self, own: &LeafRoom) -> Option<DeviceStatus> {
+        let (hub, _) = self.leaves.get()?.leaf.hub()?;
+        let mut device = self.basic_status(&own.room, *hub, DeviceRole::Member(Role::Member), own.is_linked);
+        device.name = self.rooms.membership().name_of(hub).or_else(|| leaf::HUB.parse().ok());
+        // A leaf has only the crossing of its hub.
+        let crossing = self.rooms.log().crossings(&own.room).and_then(|crossings| crossings.all.first());
+        device.last_seen = device.last_seen.or(crossing.map(|one| one.seen).filter(|seen| *seen > 0));
+        Some(device)
+    }
+
+    fn leaf_status(&self, room: &Room, leaf: LeafDevice) -> DeviceStatus {
+        let mut device = self.basic_status(room, leaf.peer, DeviceRole::Leaf, leaf.is_online);
+        device.is_overdue = is_overdue(&leaf, self.unix_seconds());
+        device.name = Some(leaf.name);
+        device.group = Some(leaf.group);
+        device.last_seen = (leaf.last_seen > 0).then_some(leaf.last_seen);
+        device.version = label::version(&leaf.version);
+        device.backlog = (leaf.state == LeafState::Enrolled).then_some(leaf.backlog);
+        device.waiting_reason = leaf.reason;
+        device
+    }
+
+    /// Finds the leaves of all rooms that wait for approval or are overdue.
+    pub(super) fn leaf_alerts(&self) -> LeafAlerts {
+        let mut alerts = LeafAlerts::default();
+        if !self.leaves.get().is_some_and(|leaves| leaves.hub.is_used()) {
+            return alerts;
+        }
+        let now = self.unix_seconds();
+        for room in self.rooms.membership().order() {
+            for leaf in self.fleet(room, None).leaves {
+                if leaf.state == LeafState::Waiting {
+                    alerts.waiting.add(leaf.name);
+                } else if is_overdue(&leaf, now) {
+                    alerts.overdue.add(leaf.name);
+                }
+            }
+        }
+        alerts
+    }
+
+    /// Explains why no leaf gets a subject. Returns `None` if one does, or if this node is no hub in the room.
+    pub(super) fn why_no_leaf(&self, room: &Room, subject: &Subject) -> Option<NoLeaf> {
+        let crossings = self.rooms.log().crossings(room);
+        if !features::LEAVES.is_built || crossings.is_some_and(|all| all.has_leaf_for(subject.as_str())) {
+            return None;
+        }
+        let Some((leaf::TO, name)) = leaf::scope(subject.as_str()).split_once('/') else {
+            return crossings?.has_leaves().then_some(NoLeaf::OtherSubject);
+        };
+        let fleet = self.fleet(room, None);
+        if fleet.leaves.is_empty() && fleet.invitations.is_empty() {
+            return None;
+        }
+        warn_of_name(name, room, &fleet.leaves).map(NoLeaf::UnknownName)
+    }
+
+    fn unix_seconds(&self) -> u32 {
+        (self.rooms.clocks().time().ms() / 1000) as u32
+    }
+}
+
+/// The advice of a hub whose leaves need attention.
+pub(super) fn advice_on_leaves(LeafAlerts { waiting, overdue }: &LeafAlerts) -> Option<String> {
+    if !features::LEAVES.is_built {
+        None
+    } else if waiting.count() > 0 {
+        Some(format!(
+            "{} for approval: 'warren devices' shows why, and 'warren approve NAME' admits a leaf",
+            sentence_about(waiting, "waits", "wait")
+        ))
+    } else if overdue.count() > 0 {
+        Some(format!(
+            "{} been offline for over {OVERDUE_MINUTES} minutes: check power and uplink, or retire a leaf with 'warren remove NAME'",
+            sentence_about(overdue, "has", "have")
+        ))
+    } else {
+        None
+    }
+}
+
+/// Begins a sentence with the leaves and the matching form of a verb, as `the leaves attic, cellar and 3 more wait`.
+fn sentence_about(leaves: &LeafNames, singular: &str, plural: &str) -> String {
+    let names: Vec<&str> = leaves.names().iter().map(Nick::as_str).collect();
+    let list = label::list(&names, leaves.count());
+    if leaves.count() == 1 {
+        format!("the leaf {list} {singular}")
+    } else {
+        format!("the leaves {list} {plural}")
+    }
+}
+
+/// The warning for a message under `to/NAME/`, unless an enrolled leaf has exactly that name.
+fn warn_of_name(name: &str, room: &Room, leaves: &[LeafDevice]) -> Option<String> {
+    let has = |state| leaves.iter().any(|leaf| leaf.state == state && leaf.name.as_str() == name);
+    if has(LeafState::Enrolled) {
+        return None;
+    }
+    let is_similar =
+        |leaf: &&LeafDevice| leaf.state == LeafState::Enrolled && are_alike(leaf.name.as_str(), name);
+    let problem = if has(LeafState::Waiting) {
+        format!("the leaf '{name}' still waits for 'warren approve'")
+    } else if let Some(similar) = leaves.iter().find(is_similar) {
+        format!("this hub has no leaf '{name}' in '{room}', but one that is spelled '{}'", similar.name)
+    } else {
+        format!("this hub has no leaf '{name}' in '{room}' ('warren devices' lists them)")
+    };
+    Some(problem + "; a leaf that enrols later gets only retained messages")
+}
+
+fn is_overdue(leaf: &LeafDevice, now: u32) -> bool {
+    leaf.state == LeafState::Enrolled
+        && !leaf.is_online
+        && now.saturating_sub(leaf.last_seen) > OVERDUE_MINUTES * 60
+}
+
+fn name_of_member(member: &Device) -> Option<Nick> {
+    member.name.as_ref().map(|name| name.whole()).or(member.nick.as_ref()).cloned()
+}
+
+/// Applies [`FAULT_BYTES`].
+fn limit_faults(devices: &mut [DeviceStatus]) {
+    let size = |fault: &DeviceFault| FAULT_OVERHEAD_BYTES + fault.kind.len() + fault.text.len();
+    let mut bytes = 0;
+    for device in devices.iter_mut().filter(|device| !device.is_local) {
+        bytes += device.faults.iter().map(size).sum::<usize>();
+        if bytes > FAULT_BYTES {
+            device.faults.truncate(1);
+            if let Some(first) = device.faults.first_mut() {
+                first.text = String::new();
+            }
+        }
+    }
+}
