@@ -83,9 +83,9 @@ macro_rules! with_scripts {
 
 /// The page's files: path, media type, content.
 const FILES: &[(&str, &str, &[u8])] = with_scripts!(
-    "app" "attachments" "banners" "bytes" "commands" "compose" "contacts" "dom" "files" "invite" "log" "meeting"
-    "menu" "messages" "names" "network" "node" "notify" "outbox" "owning" "pairing" "past" "people" "photo"
-    "privacy" "revise" "rooms" "search" "state" "worker"
+    "app" "attachments" "banners" "bytes" "commands" "compose" "contacts" "devices" "dom" "files" "invite" "log"
+    "meeting" "menu" "messages" "names" "network" "node" "notify" "outbox" "owning" "pairing" "past" "people"
+    "photo" "privacy" "readings" "revise" "rooms" "search" "state" "worker"
 );
 
 /// The subprotocol of the page's WebSocket. The token follows it as `token.HEX`, because a page can add nothing else to

@@ -91,6 +91,7 @@ const ICONS = {
   public: "M3 12a9 9 0 0 0 18 0 9 9 0 0 0-18 0h18M12 3c-5 5-5 13 0 18 5-5 5-13 0-18",
   people: "M5 8a4 4 0 0 0 8 0 4 4 0 0 0-8 0M2 21c0-8 14-8 14 0M16 4c4 1 4 7 0 8M19 16q3 1 3 5",
   file: "M6 3h8l5 5v13H6zM13 3v6h6",
+  devices: "M7 7h10v10H7zM10 3v4M14 3v4M10 17v4M14 17v4M3 10h4M3 14h4M17 10h4M17 14h4",
   net: "M3 12h4l3-8 4 16 3-8h4",
   reply: "M10 6l-6 6 6 6M4 12h10q6 0 6 7",
   edit: "M4 20v-4L16 4l4 4L8 20z",
@@ -163,8 +164,14 @@ export function reveal(ids) {
  * @param {string} id
  * @param {any[]} parts Empty ones are left out.
  */
-export function fill(id, parts) {
-  const parent = $(id);
+export const fill = (id, parts) => fillElement($(id), parts);
+
+/**
+ * Fills an element that has no ID, as `fill` does.
+ * @param {any} parent
+ * @param {any[]} parts
+ */
+export function fillElement(parent, parts) {
   const key = parent.querySelector(":focus")?.dataset.key;
   const nodes = parts.filter(Boolean);
   nodes.forEach((node, i) => {

@@ -1,6 +1,6 @@
 // What each room holds: messages as they arrive and from the history, notes, and what of it is unread.
 import { batched, stored, toast } from "./dom.js";
-import { fileName, label, short, withKind } from "./names.js";
+import { fileName, label, listed, short, visible, withKind } from "./names.js";
 import { notify } from "./notify.js";
 import { app, ask, emit, look, on, redraw, roomOf, rooms } from "./state.js";
 
@@ -276,7 +276,10 @@ on("message said large", async (event) => {
   remember(room);
 });
 on("gap", ({ room, count, ...author }) => {
-  const from = author.peerId ? " from " + label({ ...author, room }) : "";
+  const { person } = listed({ ...author, room });
+  // A leaf's gap has the leaf's name with the peer ID of its hub. Otherwise a node gives the name from the roster.
+  const leaf = app.backend.kind === "node" && person && author.nick !== person && visible(author.nick);
+  const from = author.peerId ? " from " + (leaf || label({ ...author, room })) : "";
   const text = `${count || "Perhaps"} message${count === 1 ? "" : "s"}${from} did not arrive`;
   if (rooms.has(room)) tell(text, rooms.get(room));
   else toast(`${room}: ${text}`);

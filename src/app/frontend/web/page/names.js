@@ -21,7 +21,7 @@ export const short = (peer) => (peer ? "…" + peer.slice(-6) : "unsigned");
  * A nickname without invisible characters, and without the sign before a peer ID.
  * @param {string} [nick]
  */
-const visible = (nick) => (nick || "").replace(/[\p{DI}\u2800…⋯‥]/gu, "").trim();
+export const visible = (nick) => (nick || "").replace(/[\p{DI}\u2800…⋯‥]/gu, "").trim();
 
 /**
  * Whether a nickname looks like that of another peer, or ends like a peer ID. Marks earlier lines, too.
@@ -48,7 +48,9 @@ function isTwin(peer, nick) {
  */
 export function listed({ peerId, nick, nickTaken, room }) {
   const { named, faces } = rooms.get(room) || {};
-  const { name, person } = named?.get(peerId) || {};
+  const { name, person, role, nick: leafName } = named?.get(peerId) || {};
+  // The roster has a leaf's group as its person, but each leaf speaks for itself.
+  if (role === "leaf") return { peerId, nick: leafName, name, person: name };
   if (person) return { peerId, nick: person, name, person };
   return { peerId, nick, nickTaken: nickTaken || (nick && faces?.has(lookOf(visible(nick).split("/")[0]))) };
 }
@@ -124,6 +126,16 @@ export function avatar(peer, room) {
 export function card(peer, about, room) {
   const { name } = listed(peer);
   return [avatar(peer, room), el("span.lines", el("b", ...(name ? [el("bdi", name)] : named(peer))), " ", el("span.soft", about))];
+}
+
+/**
+ * Returns how many leaves of a room are online, or an empty text if it has none.
+ * @param {Room} [room]
+ */
+export function leavesOnline(room) {
+  const { leaves = [] } = room || {};
+  const online = leaves.filter((leaf) => leaf.online).length.toLocaleString("en");
+  return leaves.length ? `${online} of ${leaves.length.toLocaleString("en")} ${leaves[1] ? "leaves" : "leaf"} online` : "";
 }
 
 /** @param {Room} room */

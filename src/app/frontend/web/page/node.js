@@ -1,6 +1,7 @@
 // The node's page: the interface, with the node's WebSocket as its back end, and the parts that the member page lacks.
 import { start } from "./app.js";
 import "./contacts.js";
+import "./devices.js";
 import "./meeting.js";
 import "./search.js";
 import { readParts, writeParts } from "./bytes.js";

@@ -21,7 +21,8 @@ const namesOf = (devices) => devices.map((device) => device.name || label(device
  */
 export function removals(peer, room) {
   const { person } = listed(peer);
-  const own = (room.roster?.devices || []).filter((device) => person && device.person?.normalize() === person.normalize() && !device.local);
+  const members = (room.roster?.devices || []).filter(({ role }) => role !== "leaf");
+  const own = members.filter((device) => person && device.person?.normalize() === person.normalize() && !device.local);
   const one = () => remove(room, [peer], { peerId: peer.peerId });
   const all = () => remove(room, own, { nick: person });
   if (peer.role === "keeper") return [];

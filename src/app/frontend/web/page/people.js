@@ -8,6 +8,8 @@ import { app, emit, look, on, redraw, rooms, want } from "./state.js";
 
 /** Members that are listed. */
 const SHOWN = 512;
+/** Leaves that are listed among the members. A larger fleet is only in the table of devices. */
+const LEAVES_SHOWN = 16;
 /** Ms for which a typing mark is shown. */
 const TYPING = 6000;
 /** @type {Intl.DateTimeFormatOptions} The end of an invitation has its year, since it may be years ahead. */
@@ -23,18 +25,24 @@ export const isMuted = ({ peerId }) => app.muted.some((other) => other.peerId ==
 export const keyOf = ({ peerId, room }) => peerId || "room " + room;
 
 /**
+ * Opens the dialog with the actions for a peer.
+ * @param {Fields} peer
+ * @param {Room} [room]
+ */
+export function openPerson(peer, room) {
+  fill("person-name", card(peer, peer.peerId || "Its members", room));
+  emit("person", { peer, room });
+  $("person").showModal();
+}
+
+/**
  * @param {Fields} peer
  * @param {string} about
  * @param {Room} [room]
  */
 export function rowOf(peer, about, room) {
-  const open = () => {
-    fill("person-name", card(peer, peer.peerId || "Its members", room));
-    emit("person", { peer, room });
-    $("person").showModal();
-  };
   const className = "card" + (/^(online|typing)/.test(about) ? " online" : "");
-  return button(keyOf(peer) + room?.name, open, { className }, ...card(peer, about, room));
+  return button(keyOf(peer) + room?.name, () => openPerson(peer, room), { className }, ...card(peer, about, room));
 }
 
 /** @param {Fields} invitation */
@@ -61,7 +69,9 @@ function drawMembers() {
   const typing = [...room.typing].filter(([, untilMs]) => untilMs > Date.now()).map(([peerId]) => peerId);
   const online = room.members.slice(0, SHOWN).map((peer) => ({ ...peer, online: true }));
   // A roster has an order of its own, in which a person's devices are together.
-  const seen = room.peer ? [room.peer] : devices || [...online, ...room.known.values()];
+  const { leaves = [] } = room;
+  const roster = leaves.length > LEAVES_SHOWN ? devices.filter(({ role }) => role !== "leaf") : devices;
+  const seen = room.peer ? [room.peer] : roster || [...online, ...room.known.values()];
   const peers = new Map();
   for (const peer of [...seen, ...online]) peers.set(peer.peerId, { ...peers.get(peer.peerId), ...peer, room: room.name });
   peers.delete(me.peerId);
@@ -72,7 +82,7 @@ function drawMembers() {
   ].filter(Boolean).join(", ");
   const self = el("div.card.online", ...card({ ...me, room: room.name }, room.isOwner ? "you, owner" : "you", room));
   list("members", [self, ...[...peers.values()].map((peer) => rowOf(peer, aboutOf(peer), room))]);
-  write("count", room.peer ? "" : `${room.members.length + 1} online`);
+  write("count", room.peer ? "" : `${room.members.length + 1 + leaves.filter(({ online }) => online).length} online`);
   const names = typing.slice(0, 3).map((peerId) => label(peers.get(peerId) || {}));
   write("typing", names.length ? `${names.join(", ")} ${names[1] ? "are" : "is"} typing …` : "");
 }

@@ -1,7 +1,7 @@
 // The list of rooms, the head of the one in sight, and which part of the page is shown.
 import { $, button, el, fill, icon, list, press, reveal, sentence, stored, write } from "./dom.js";
 import { summary } from "./messages.js";
-import { avatar, label, short, titleOf, withKind } from "./names.js";
+import { avatar, label, leavesOnline, short, titleOf, withKind } from "./names.js";
 import { lookAlikeWarning } from "./privacy.js";
 import { app, can, emit, look, on, rooms } from "./state.js";
 
@@ -72,7 +72,8 @@ function drawHead() {
   const { room, me } = app;
   const { name = "", kind = "", peer, members = [], isOwner } = room || {};
   const privateNames = [...rooms.values()].filter(({ kind }) => kind === "private").map(({ name }) => name);
-  const others = members.length ? "with " + [...new Set(members.slice(0, 20).map(label))].join(", ") : "nobody else is online";
+  const company = members.length && "with " + [...new Set(members.slice(0, 20).map(label))].join(", ");
+  const others = [leavesOnline(room), company].filter(Boolean).join(" · ") || "nobody else is online";
   const readers = kind === "public" ? "Anybody can read this" : "Members only";
   $("talk").dataset.kind = kind;
   $("kind").className = "kind " + kind;

@@ -13,6 +13,7 @@ import { lookOf } from "./privacy.js";
  * @property {boolean} [isOwner]
  * @property {boolean} [isPlain] It carries bare text, so no replies or edits.
  * @property {Fields} [roster] The answer to `members`, in a private room.
+ * @property {Fields[]} [leaves] The leaves in the roster, if this node is their hub.
  * @property {boolean} [isRosterFresh] No event has outdated it.
  * @property {Map<string, Fields>} [named] The devices that owners have named, also removed ones.
  * @property {Set<string>} [faces] How the names of the roster's people look.
@@ -51,7 +52,7 @@ const handlers = new Map();
 /**
  * Listens to events of the back end, or of the interface: `looked` after `look`, `draw` when rooms or members have
  * changed, `shown` for another room, `view` for another part of the page, and `item` for a new item of a room.
- * The parts that only a node's page has also get `person`, `invited`, `pairing_begun` and `recovery_code`.
+ * The parts that only a node's page has also get `person`, `invited`, `pairing_begun`, `recovery_code` and `readings`.
  * @param {string} names
  * @param {(event: Fields) => unknown} handler
  */
@@ -143,6 +144,7 @@ async function lookAtRoster(room) {
   const roster = await ask("members", { room: room.name });
   if (roster.why) return;
   room.roster = roster;
+  room.leaves = roster.devices.filter(({ role, local }) => role === "leaf" && !local);
   room.named = new Map([...roster.devices, ...roster.removed].filter(({ name }) => name).map((device) => [device.peerId, device]));
   room.faces = new Set(roster.devices.flatMap(({ person }) => person || []).map(lookOf));
 }

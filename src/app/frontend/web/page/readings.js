@@ -1,0 +1,249 @@
+// Keeps the last values of each device, from live events and from the history. Only the node's page has this part.
+import { sized } from "./dom.js";
+import { app, ask, emit, on } from "./state.js";
+
+/** @import { Fields } from "./backend.js" */
+
+/**
+ * The last value of one subject, or of one field of a JSON payload.
+ * @typedef {object} Value
+ * @property {string} name
+ * @property {string} text
+ * @property {number} timeMs When the message entered the room. The value with the latest such time is the last one.
+ * @property {number} takenMs When the reading was taken.
+ * @property {number[]} times The times of `numbers`, in ascending order.
+ * @property {number[]} numbers The latest readings that are numbers, for the plot.
+ */
+
+/**
+ * A member, or a leaf. A leaf has its name in `device`, and `peerId` is its hub.
+ * @typedef {{room: string, peerId: string, device?: string}} Author
+ */
+
+/** Authors whose values are kept: the 4,096 leaves that a hub can have, and some members. */
+const AUTHORS = 4608;
+/** Values of one author, numbers of one value, and characters of a text. With `AUTHORS`, they bound the memory to about 100 MB. */
+const VALUES = 16;
+const POINTS = 32;
+const TEXT = 160;
+/** Levels of a JSON payload that are split into values. Tasmota's readings have two. */
+const DEPTH = 3;
+/** Messages in the list of the latest ones. */
+const LATEST = 20;
+/** Messages in one request for the history, which is the node's limit, and requests in one pass over the history. */
+const PAGE = 1000;
+const PAGES = 10;
+/** A leaf with fewer recent messages than this is worth a search of the older history. */
+const FEW = 8;
+/** Messages that the node scans in a few seconds. Its other answers to this page wait meanwhile. */
+const QUICK_SCAN = 300_000;
+/** Ms that the node may spend on searches that the user has not asked for, until the view is opened again. */
+const SEARCH_BUDGET = 10_000;
+/** Ms by which a message may be later than the stored time at which its leaf was last seen. */
+const SEEN_SLACK = 600_000;
+/** A decimal number, optionally with a unit, as in "21.5 °C". */
+const NUMBER = /^([-+]?(?:\d+\.?\d*|\.\d+)(?:e[-+]?\d+)?)(?:\s*[%°µ]\D{0,4}|\s+\D{1,6})?$/i;
+
+/** @type {Map<string, Author & {values: Map<string, Value>, recent: number}>} The author that was heard last comes last. */
+const authors = new Map();
+/** @type {(Author & {messageId: string, subject: string, text: string, timeMs: number, takenMs: number})[]} The newest first. */
+const latest = [];
+/** @type {Map<string, number>} For each loaded room, the time before which its history is unread, or 0 if all of it was read. */
+let unreadBefore = new Map();
+/** @type {Set<string>} The keys of the leaves whose older history was searched. */
+const searched = new Set();
+let searchMs = 0;
+
+/** @param {Author} author */
+export const keyOf = ({ room, peerId, device = "" }) => `${room} ${peerId} ${device}`;
+
+/**
+ * Returns the last values of an author, by name. An empty payload has deleted its value.
+ * @param {Author} author
+ */
+export const valuesOf = (author) => [...authors.get(keyOf(author))?.values.values() || []]
+  .filter(({ text }) => text)
+  .sort((a, b) => (a.name < b.name ? -1 : 1));
+
+/** Returns the leaves of other hubs. This node knows them only by their messages. */
+export const foreignLeaves = () => [...authors.values()].filter(({ peerId, device }) => device && peerId !== app.me.peerId);
+
+export const latestMessages = () => latest;
+
+/**
+ * Returns the beginning of a text as a copy, because a slice would keep the whole payload in memory.
+ * @param {string} text
+ */
+const clipped = (text) => [...text.slice(0, TEXT)].join("").replace(/\p{Cs}/u, "") + (text.length > TEXT ? "…" : "");
+
+/**
+ * Splits a JSON object into its fields, each as a name and a text.
+ * @param {string} name
+ * @param {unknown} value
+ * @returns {string[][]}
+ */
+function fieldsOf(name, value, depth = 0) {
+  if (value?.constructor !== Object || depth === DEPTH) return [[name, typeof value === "string" ? value : JSON.stringify(value)]];
+  return Object.entries(value).slice(0, VALUES).flatMap(([key, inner]) => fieldsOf(`${name}.${key}`, inner, depth + 1));
+}
+
+/**
+ * Returns the names and texts of the values in a payload.
+ * @param {string} name
+ * @param {string} text
+ */
+function split(name, text) {
+  try {
+    const fields = text.startsWith("{") ? fieldsOf(name, JSON.parse(text)) : [];
+    if (fields.length) return fields.slice(0, VALUES);
+  } catch {
+    // The payload only begins like JSON, and stays one text.
+  }
+  return [[name, text]];
+}
+
+/**
+ * Adds a number to the plot of a value. The history may repeat a reading, or bring it out of order.
+ * @param {Value} value
+ * @param {number} takenMs
+ * @param {number} number
+ */
+function addPoint({ times, numbers }, takenMs, number) {
+  const before = times.findLastIndex((ms) => ms <= takenMs);
+  const replaced = Number(times[before] === takenMs);
+  times.splice(before + 1 - replaced, replaced, takenMs);
+  numbers.splice(before + 1 - replaced, replaced, number);
+  if (times.length <= POINTS) return;
+  times.shift();
+  numbers.shift();
+}
+
+/**
+ * Stores one value of an author. If the author has too many, its oldest value is dropped.
+ * @param {Map<string, Value>} values
+ * @param {{name: string, text: string, timeMs: number, takenMs: number}} reading
+ */
+function addValue(values, reading) {
+  const value = values.get(reading.name) || { ...reading, times: [], numbers: [] };
+  if (reading.timeMs >= value.timeMs) Object.assign(value, reading);
+  const number = Number(NUMBER.exec(reading.text)?.[1]);
+  if (Number.isFinite(number)) addPoint(value, reading.takenMs, number);
+  values.set(value.name, value);
+  if (values.size <= VALUES) return;
+  values.delete([...values.values()].reduce((oldest, other) => (other.timeMs <= oldest.timeMs ? other : oldest)).name);
+}
+
+/** @param {(typeof latest)[number]} message */
+function addToLatest(message) {
+  if (latest.some(({ messageId }) => messageId === message.messageId)) return;
+  latest.splice(latest.findLastIndex(({ timeMs }) => timeMs > message.timeMs) + 1, 0, message);
+  latest.splice(LATEST);
+}
+
+/**
+ * Stores the values of a message, unless it is a command to leaves or the report of a gap.
+ * @param {Fields} message
+ * @param {boolean} isRecent Whether it is live or among the room's latest messages.
+ */
+function record({ room, peerId, device, subject, text, bytes = "", timeMs, takenMs = timeMs, messageId }, isRecent) {
+  if (/^(to|all)\/|\/\$gap$/.test(subject)) return;
+  const key = keyOf({ room, peerId, device });
+  const author = authors.get(key) || { room, peerId, device, values: new Map(), recent: 0 };
+  authors.delete(key);
+  authors.set(key, author);
+  if (authors.size > AUTHORS) authors.delete(authors.keys().next().value || "");
+  author.recent += Number(isRecent);
+  const name = (device && subject.slice(device.length + 1)) || subject;
+  const payload = text?.trim() ?? (bytes && sized(atob(bytes).length));
+  // A reading cannot be taken after its arrival, whatever the leaf's clock says.
+  const times = { timeMs, takenMs: Math.min(takenMs, timeMs) };
+  for (const [field, shown] of split(name, payload)) addValue(author.values, { name: clipped(field), text: clipped(shown), ...times });
+  addToLatest({ room, peerId, device, messageId, subject, text: clipped(payload), ...times });
+}
+
+/**
+ * Reads the latest messages of a room, or its latest retained messages. Returns the time before which messages are unread,
+ * 0 if none are, or nothing after an error.
+ * @param {string} room
+ * @param {number} pages
+ * @param {boolean} retained
+ * @returns {Promise<number | undefined>}
+ */
+async function readPages(room, pages, retained) {
+  let before;
+  for (let page = 0; page < pages; page++) {
+    const { messages } = await ask("history", { room, subject: "#", limit: PAGE, before, retained });
+    if (!messages) return;
+    for (const message of messages) record(message, !retained);
+    emit("readings");
+    if (messages.length < PAGE) return 0;
+    before = messages[0].timeMs;
+  }
+  return before;
+}
+
+/**
+ * Loads the recent values of a room's devices, once for each connection. Live events keep them up to date.
+ * @param {string} room
+ * @param {number} devices How many devices the room has.
+ */
+export async function loadRoom(room, devices) {
+  // A reconnection replaces the map, so that this pass does not count for the new connection.
+  const loaded = unreadBefore;
+  if (loaded.has(room)) return;
+  const before = await readPages(room, Math.min(PAGES, Math.ceil(devices * POINTS / PAGE)), false);
+  if (before !== undefined && await readPages(room, PAGES, true) !== undefined) loaded.set(room, before);
+}
+
+/**
+ * Whether the part of the history that was not loaded may have more to show for a leaf.
+ * @param {Author} leaf
+ */
+export function isSearchable(leaf) {
+  const key = keyOf(leaf);
+  return Boolean(leaf.device && unreadBefore.get(leaf.room)) && !searched.has(key) && (authors.get(key)?.recent || 0) < FEW;
+}
+
+/** @param {string} room */
+const isQuickToScan = (room) => app.me.histories?.find((history) => history.room === room)?.messages <= QUICK_SCAN;
+
+/**
+ * Searches the older history for the last messages of a leaf. Returns the error, if there is one.
+ * @param {Author} leaf
+ * @param {number} [lastSeenMs] For a leaf that is offline.
+ */
+export async function search(leaf, lastSeenMs) {
+  const { room, device } = leaf;
+  const end = lastSeenMs && !isQuickToScan(room) ? lastSeenMs + SEEN_SLACK : Infinity;
+  const before = Math.min(unreadBefore.get(room) || Date.now(), end);
+  const { messages, why } = await ask("history", { room, subject: device + "/#", limit: POINTS, before });
+  if (why) return why;
+  searched.add(keyOf(leaf));
+  for (const message of messages) record(message, false);
+  emit("readings");
+}
+
+/**
+ * Searches for a leaf's older messages if that is likely to be quick. The history has no index of subjects, so the node scans
+ * it backwards: for a leaf that is offline from its last contact, and otherwise perhaps through all of it.
+ * @param {Author} leaf
+ * @param {number} [lastSeenMs] For a leaf that is offline.
+ */
+export async function searchIfQuick(leaf, lastSeenMs) {
+  if (!isSearchable(leaf) || searchMs > SEARCH_BUDGET || !(lastSeenMs || isQuickToScan(leaf.room))) return;
+  const began = performance.now();
+  await search(leaf, lastSeenMs);
+  searchMs += performance.now() - began;
+}
+
+on("data", (message) => {
+  record(message, true);
+  emit("readings");
+});
+on("view", () => (searchMs = 0));
+// Events were missed, so the history has to be read again.
+on("started lagged", () => {
+  unreadBefore = new Map();
+  searched.clear();
+  for (const author of authors.values()) author.recent = 0;
+});
