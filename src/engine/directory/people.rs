@@ -56,10 +56,12 @@ pub(super) fn addressed(rosters: &[Roster], seen: &Seen, word: &Nick) -> Vec<Pee
     peers
 }
 
-/// Returns all present devices of a roster that a word can mean.
+/// Returns all present devices of a roster that a word can mean, also as the last nickname of a device that has a name.
 pub(super) fn candidates(roster: &Roster, word: &Nick) -> Vec<PeerId> {
     let Matches { named, claimants, .. } = Matches::new(roster, word, false);
-    [named, claimants].concat()
+    let others = roster.devices.iter().filter(|device| !device.is_removed && !device.is_local);
+    let by_nick = others.filter(|device| answers_to(word, &device.peer, device.nick.as_ref()));
+    named.into_iter().chain(claimants).chain(by_nick.map(|device| device.peer)).collect()
 }
 
 /// Whether a word is the person of a removed device, alone or with the name of that device.
