@@ -305,6 +305,20 @@ impl<'a> Directory<'a> {
         })
     }
 
+    /// Lists the room and the name of each muted leaf.
+    pub(crate) fn muted_leaves(&self) -> Vec<(Room, Nick)> {
+        let mut muted = self.rooms.membership().muted_peers();
+        muted.retain(|(peer, _)| self.leaf_name(peer).is_some());
+        if muted.is_empty() {
+            return Vec::new();
+        }
+        let mut entries = self.leaves.all(self.rooms);
+        entries.retain(|entry| {
+            entry.state == LeafState::Enrolled && muted.iter().any(|(peer, _)| peer == entry.peer)
+        });
+        entries.iter().map(|entry| (entry.room.clone(), entry.name.clone())).collect()
+    }
+
     /// Finds the muted leaf that a name means, even if it was removed since.
     fn muted_leaf(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
         let PeerName::Word(word) = name else { return Ok(None) };

@@ -2,6 +2,7 @@
 
 mod courier;
 mod departures;
+mod device_names;
 mod devices;
 mod edits;
 mod ephemeral_members;

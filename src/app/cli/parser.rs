@@ -92,6 +92,7 @@ pub(crate) const COMMAND_OPTIONS: Parser = parser! {
     remove: Vec<String> = value();
     room: Vec<String> = value();
     state_dir: Option<String> = value();
+    subject: Option<String> = value();
     timeout: Option<String> = value();
     undo: bool = switch();
     wait: Option<String> = value();

@@ -10,7 +10,10 @@ use super::{
     local_time, mainline, qr, text,
 };
 use crate::{
-    base::features::{self, Feature},
+    base::{
+        features::{self, Feature},
+        model::leaf,
+    },
     net::nat::report::{Reachability, quic_addr},
 };
 
@@ -91,7 +94,7 @@ fn message_in(message: &JsonValue, is_private: Option<bool>) -> String {
     let author = match message.text("peerId") {
         _ if message.text("event") == "said" => Some("you".into()),
         "" => None,
-        _ => Some(label(message)),
+        _ => Some(author(message)),
     };
     let (room, subject) = (message.text("room"), message.text("subject"));
     let room = if subject.is_empty() { room.into() } else { text::one_line(&format!("{room}/{subject}")) };
@@ -101,6 +104,16 @@ fn message_in(message: &JsonValue, is_private: Option<bool>) -> String {
         message.text("kind") == "action",
         words(message),
     )
+}
+
+/// Labels the author of a message. A message that has crossed between a leaf and its hub is signed by the receiving end, so
+/// that end's peer ID stays visible.
+fn author(message: &JsonValue) -> String {
+    if !may_show(features::LEAVES) || !message.has("takenMs") || !message.has("subject") {
+        return label(message);
+    }
+    let name = if message.has("device") { message.text("device") } else { leaf::HUB };
+    format!("{} (via {})", text::one_line(&text::name(name)), text::short(&message.text("peerId")))
 }
 
 /// The text of a message. Of data that is none, its base64.
@@ -213,9 +226,27 @@ pub(super) fn rooms(view: &View<'_>) -> Vec<String> {
     view.each("rooms", &|room| {
         let is_private = room.has("private");
         let name = text::room_name(room.text("room"), (is_private || view.is_terminal).then_some(is_private));
-        let members: Vec<String> = room.list("members").iter().map(label).collect();
-        name + ": " + &if members.is_empty() { "nobody else yet".into() } else { members.join(", ") }
+        let hub = json::value::field(room, "hub");
+        let members: Vec<String> = room.list("members").iter().chain(hub).map(label).collect();
+        let mut parts = vec![members.join(", ")];
+        if may_show(features::LEAVES) {
+            parts.push(online_leaves(room.list("leaves")));
+        }
+        parts.retain(|part| !part.is_empty());
+        name + ": " + &if parts.is_empty() { "nobody else yet".into() } else { parts.join("; ") }
     })
+}
+
+/// The leaves that `rooms` names in a room's line. A hub can have thousands.
+const NAMED_LEAVES: usize = 10;
+
+fn online_leaves(leaves: &[JsonValue]) -> String {
+    let named: Vec<String> = leaves.iter().take(NAMED_LEAVES).map(label).collect();
+    match leaves.len() - named.len() {
+        _ if named.is_empty() => String::new(),
+        0 => format!("leaves: {}", named.join(", ")),
+        more => format!("leaves: {} and {more} more", named.join(", ")),
+    }
 }
 
 /// The same of the room that the command names, or else of the first one.
@@ -254,8 +285,9 @@ pub(super) fn inbox(view: &View<'_>) -> Vec<String> {
     view.each("messages", &|one| date(one) + &text::direct(one.text("state"), &label(one), one.text("text")))
 }
 
-fn date(message: &JsonValue) -> String {
-    local_time::date(count(message, "timeMs"))
+/// Formats the time of a message, which for a leaf's message is the time of the reading.
+pub(super) fn date(message: &JsonValue) -> String {
+    local_time::date(count(message, if message.has("takenMs") { "takenMs" } else { "timeMs" }))
 }
 
 pub(super) fn nat(view: &View<'_>) -> Vec<String> {
@@ -409,7 +441,8 @@ mod tests {
             formatted("peers", Answer::Peers { peers: vec![], traffic: vec![] }),
             "nobody is connected"
         );
-        assert_eq!(formatted("rooms", Answer::Rooms { rooms: vec![], roles: vec![] }), "in no room");
+        let rooms = Answer::Rooms { rooms: vec![], roles: vec![], links: vec![] };
+        assert_eq!(formatted("rooms", rooms), "in no room");
         let mut info = NatInfo::default();
         info.relays.push(me.peer);
         let nat = formatted("nat", Answer::Nat(info));
@@ -455,6 +488,15 @@ mod tests {
         let answer = &json::read(line).expect("an object");
         let view = View { asked: answer, answer, is_terminal: false, is_private: None };
         assert_eq!(peers(&view), ["16Uiu2HAmABCDEF ?  -  direct  /ip4/192.0.2.1  "]);
+    }
+
+    #[test]
+    fn a_reading_has_its_leaf_as_the_author_and_its_own_time() {
+        let line = r#"{"room":"den","peerId":"16Uiu2HAmABCDEF","nick":"office","subject":"attic/t","text":"7","timeMs":90000000,"takenMs":60000,"device":"attic"}"#;
+        let reading = &json::read(line).expect("an object");
+        assert_eq!(date(reading), local_time::date(60_000));
+        let is_leaf = message(reading, false) == "[den/attic/t] attic (via …ABCDEF): 7";
+        assert_eq!(is_leaf, may_show(features::LEAVES));
     }
 
     #[test]

@@ -36,7 +36,7 @@ use crate::{
         base64, features,
         model::{Content, Invitation, Message, Nick, Role, Room, cursor::Cursor},
     },
-    engine::api::{Answer, Event, PeerInfo, Refusal, RoomInfo, Stats, Storage, WhoAmI},
+    engine::api::{Answer, Event, PeerInfo, Refusal, RoomInfo, RoomLinks, Stats, Storage, WhoAmI},
     net::nat::{
         report::{NatInfo, NatSummary, RouterReport, Support},
         uplink_report::UplinkInfo,
@@ -184,7 +184,7 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),
         Answer::Qr(rows) => words(ok, "rows", rows),
         Answer::Peers { peers, traffic: bytes } => self::peers(ok, peers, bytes),
-        Answer::Rooms { rooms, roles } => self::rooms(ok, rooms, roles),
+        Answer::Rooms { rooms, roles, links } => self::rooms(ok, rooms, roles, links),
         Answer::History(room, messages) => history(ok.show("room", room), messages),
         Answer::Search(_) if !features::HISTORY.is_built => ok,
         Answer::Search(search) => large::hits(ok, search),
@@ -353,10 +353,12 @@ fn peers(ok: Object, all: &[PeerInfo], bytes: &[[u64; 2]]) -> Object {
     ok.array("peers", all.iter().enumerate().map(|(at, info)| peer_info(info, bytes.get(at))))
 }
 
-fn rooms(ok: Object, all: &[RoomInfo], roles: &[Option<Role>]) -> Object {
+fn rooms(ok: Object, all: &[RoomInfo], roles: &[Option<Role>], links: &[RoomLinks]) -> Object {
     ok.array(
         "rooms",
-        all.iter().enumerate().map(|(at, info)| room_info(info, roles.get(at).copied().flatten())),
+        all.iter()
+            .enumerate()
+            .map(|(at, info)| room_info(info, roles.get(at).copied().flatten(), links.get(at))),
     )
 }
 
@@ -400,10 +402,21 @@ fn nicknamed(object: Object, nick: Option<&Nick>) -> Object {
     object.maybe("nick", nick).flag_if("nickTaken", nick.is_some_and(Nick::is_taken))
 }
 
-fn room_info(info: &RoomInfo, role: Option<Role>) -> String {
+fn room_info(info: &RoomInfo, role: Option<Role>, links: Option<&RoomLinks>) -> String {
     let object = Object::new().show("room", &info.room).flag_if("private", info.is_private);
     let object = object.maybe("role", role.filter(|_| features::PRIVATE.is_built).map(Role::word).as_ref());
-    object.array("members", info.members.iter().map(named_peer)).number("mesh", info.mesh).line()
+    let mut object = object.array("members", info.members.iter().map(named_peer)).number("mesh", info.mesh);
+    if features::LEAVES.is_built
+        && let Some(RoomLinks { hub, leaves }) = links
+    {
+        if let Some(hub) = hub {
+            object = object.raw("hub", &named_peer(hub));
+        }
+        if !leaves.is_empty() {
+            object = object.array("leaves", leaves.iter().map(named_peer));
+        }
+    }
+    object.line()
 }
 
 fn nat_info(object: Object, info: &NatInfo) -> Object {

@@ -285,7 +285,7 @@ twins! {
         Peer(a, b), Direct(a; Vec::new()), Inbox(a), Fleet(a), Muted(a), Reloaded(a),
     }
     [
-        Peers(peers; traffic: Vec::new()), Rooms(rooms; roles: Vec::new()), Removed(peer, companions),
+        Peers(peers; traffic: Vec::new()), Rooms(rooms; roles: Vec::new(), links: Vec::new()), Removed(peer, companions),
         Invitation(invitation; is_local: false, is_old: false, issue: None),
         Stats(stats; traffic: [0; 2], lost: Vec::new(), reaches: Vec::new(), mainline: None),
         Status(

@@ -27,6 +27,14 @@ use crate::{
     net::{nat::report::NatInfo, transport::traffic::Bytes},
 };
 
+/// The peers that are no members of a room, and have a link with this node there now.
+#[derive(Clone, Debug)]
+pub(crate) struct RoomLinks {
+    /// The hub, if this node is a leaf.
+    pub(crate) hub: Option<(PeerId, Option<Nick>)>,
+    pub(crate) leaves: Vec<(PeerId, Option<Nick>)>,
+}
+
 /// The answer to a command that succeeded.
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
@@ -61,8 +69,8 @@ pub(crate) enum Answer {
     Qr(Vec<String>),
     /// To `Command::Peers`, with the bytes from and to each.
     Peers { peers: Vec<PeerInfo>, traffic: Vec<Bytes> },
-    /// To `Command::Rooms`, with what this node is in each private one.
-    Rooms { rooms: Vec<RoomInfo>, roles: Vec<Option<Role>> },
+    /// To `Command::Rooms`, with what this node is in each private one, and with the links of each.
+    Rooms { rooms: Vec<RoomInfo>, roles: Vec<Option<Role>>, links: Vec<RoomLinks> },
     /// To `Command::Devices`.
     Devices(Vec<DeviceStatus>),
     /// To `Command::History`, the oldest first.

@@ -126,6 +126,8 @@ pub(crate) enum Command {
     Connect(Multiaddr),
     /// Close all connections to a peer.
     Disconnect(PeerId),
+    /// Close all connections to the peer that a name means.
+    DisconnectNamed(PeerName),
     /// Do not show the messages of a peer any more.
     Mute(PeerName),
     /// Show them from now on.
@@ -247,6 +249,7 @@ impl Command {
                 | Command::Disconnected
                 | Command::Connect(_)
                 | Command::Disconnect(_)
+                | Command::DisconnectNamed(_)
                 | Command::Mute(_)
                 | Command::Unmute(_)
                 | Command::Muted

@@ -2,11 +2,11 @@
 
 use std::time::{Instant, SystemTime};
 
-use libp2p::Multiaddr;
+use libp2p::{Multiaddr, PeerId};
 
 use super::{Node, bodies::Publication, monitoring};
 use crate::{
-    base::{accounts::Account, features},
+    base::{accounts::Account, features, model::PeerName},
     engine::{
         api::{Answer, Command, MailCommand, Refusal, Request, reply},
         directory::Directory,
@@ -61,6 +61,7 @@ impl Node {
             | Command::Contact(..)
             | Command::Connect(..)
             | Command::Disconnect(..)
+            | Command::DisconnectNamed(..)
             | Command::Mail(..)
             | Command::Typing(..)
             | Command::TakeUnread
@@ -214,6 +215,7 @@ impl Node {
             Command::Rooms => Ok(Answer::Rooms {
                 rooms: self.rooms.membership().infos(&self.swarm.behaviour().mesh),
                 roles: self.rooms.membership().roles(),
+                links: self.room_links(),
             }),
             _ => Err(Refusal::LocalOnly),
         };
@@ -238,10 +240,8 @@ impl Node {
             Command::Typing(room) => self.in_rooms(|rooms, cx| rooms.send_typing(room, cx)),
             Command::Pair(wish) => return self.pair(wish, client, answer),
             Command::Connect(addr) => self.connect(addr).map(|()| Answer::Done),
-            Command::Disconnect(peer) => match self.swarm.disconnect_peer_id(peer) {
-                Ok(()) => Ok(Answer::Done),
-                Err(()) => Err(Refusal::NotConnected(peer)),
-            },
+            Command::Disconnect(peer) => self.disconnect(peer).map(|()| Answer::Done),
+            Command::DisconnectNamed(name) => self.disconnect_named(&name),
             Command::Mail(MailCommand::Send(_, text)) if self.rooms.refuses_direct(&text) => {
                 Err(Refusal::RecoveryCode)
             }
@@ -292,6 +292,16 @@ impl Node {
             .map_err(String::from)
             .and_then(|()| self.connections.dial(addr.clone(), &mut self.swarm))
             .map_err(|why| Refusal::Dial { addr, why })
+    }
+
+    fn disconnect(&mut self, peer: PeerId) -> Result<(), Refusal> {
+        self.swarm.disconnect_peer_id(peer).map_err(|()| Refusal::NotConnected(peer))
+    }
+
+    fn disconnect_named(&mut self, name: &PeerName) -> Result<Answer, Refusal> {
+        let peer = self.directory().recipient(name)?;
+        self.disconnect(peer)?;
+        Ok(Answer::Peer(peer, self.directory().name_of(&peer)))
     }
 
     fn add_listener(&mut self, client: u32, own: bool, live: Option<bool>, keep: bool) -> Answer {

@@ -58,6 +58,7 @@ impl Node {
                 .with(|services| services.review(self.swarm.behaviour().refused(), &self.api.faults));
         }
         self.review_leaves();
+        self.review_muted_leaves();
         let is_down =
             |host: &NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;
         let fault = |host: NamedHost| (format!("{} {}", host.kind.option(), host.addr), remedy(&host));

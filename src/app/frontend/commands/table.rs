@@ -61,6 +61,9 @@ pub(super) const HISTORY: Row = command("history", |f| {
 })
 .takes(&[
     option("count", "n", "how many messages, the latest ones (default: 50)").counts("limit").in_chat(),
+    option("subject", "pattern", "list the values of these subjects instead, as cellar/#")
+        .fills("subject")
+        .in_chat(),
     ANY_ROOM,
 ])
 .lists(display::history)
@@ -336,8 +339,8 @@ pub(super) static TABLE: &[Row] = &[
         .shell("connect", "Dial an address once.")
         .says("dialling {addr}")
         .chat("connect", "dial a peer"),
-    command("disconnect", |f| Ok(Command::Disconnect(f.parsed("peerId")?)))
-        .takes(&[operand("peer", "peer ID of the peer").fills("peerId")])
+    command("disconnect", disconnect)
+        .takes(&[operand("peer", "contact, nickname or peer ID").fills("peerId")])
         .shell("disconnect", "Close all connections to a peer.")
         .says("disconnected from {peerId}"),
     command("nick", |f| Ok(Command::Nick(f.parsed("nick")?)))
@@ -375,6 +378,14 @@ pub(super) static TABLE: &[Row] = &[
         .chat("quit q exit", "end the chat, as Ctrl-D does")
         .tells(""),
 ];
+
+/// Beside `peerId`, a `nick` is a field of the program's own.
+fn disconnect(fields: &Fields) -> Result<Command, BadLine> {
+    if fields.value.has("nick") && !fields.value.has("peerId") {
+        return Ok(Command::DisconnectNamed(fields.peer()?));
+    }
+    Ok(Command::Disconnect(fields.parsed("peerId")?))
+}
 
 fn send_file(fields: &Fields) -> Result<Command, BadLine> {
     file(FileCommand::Send { peer: fields.peer()?, path: fields.path()? })

@@ -11,7 +11,7 @@ use std::{
 use super::{
     CtlError, RefusedCommand,
     client::{ControlClient, ReceivedLine},
-    contacts, export,
+    export,
     fleet::{Addressee, Need, StartUsers},
     input::InputLines,
     is_terminal,
@@ -33,7 +33,7 @@ use crate::{
         error_stream::write_error,
         faults::Kind,
         features,
-        model::Room,
+        model::{PeerName, Room},
         standard_streams::{print_error, waiting, write},
     },
     engine::api::Command,
@@ -46,7 +46,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
     let values = match &values[..] {
         // Its field in JSON is a peer ID.
         [(at, peer)] if name == "disconnect" => {
-            &vec![(*at, contacts::spelled_out(options.control.clone(), peer))]
+            &vec![(*at, peer_id(peer, &Addressee::new(options, start)?, options)?)]
         }
         _ => values,
     };
@@ -118,6 +118,21 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUsers)
         offer_mainline(&mut client, job.is_json)?;
     }
     Ok(())
+}
+
+/// Returns the peer ID that a word means at the node which gets the command.
+fn peer_id(word: &str, node: &Addressee, options: &Ctl) -> Result<String, CtlError> {
+    if !matches!(word.parse(), Ok(PeerName::Word(_))) {
+        return Ok(word.into());
+    }
+    let client = if node.is_all() { super::connect(options.control.clone()) } else { node.connect() };
+    // Without a node, the word is reported as an invalid peer ID.
+    let Ok(mut client) = client else { return Ok(word.into()) };
+    match client.ask(&Object::command("whois").text("nick", word)) {
+        Ok(answer) => Ok(answer.value.text("peerId").into()),
+        Err(CtlError::Refused(refusal)) => Err(CtlError::Usage(refusal.why)),
+        Err(other) => Err(other),
+    }
 }
 
 /// For `status` and `overview`, puts the verdict before the error that says how to start a node. Standard output stays

@@ -24,7 +24,6 @@ use crate::{
         frontend::{
             display,
             json::{self, Object, Reading},
-            local_time,
             text::one_line,
         },
     },
@@ -244,8 +243,7 @@ impl Subscriber {
         }
         let mut heading = String::new();
         if self.has_names && !self.is_raw && !self.is_json {
-            let time = message.number("timeMs").filter(|_| self.is_terminal);
-            let time = time.map(|time| local_time::date(time as u64)).unwrap_or_default();
+            let time = if self.is_terminal { display::date(message) } else { String::new() };
             heading = time + &one_line(&display::heading(message, self.is_terminal));
         }
         let binary = message.has("bytes").then(|| base64::decode(message.text("bytes")).unwrap_or_default());

@@ -27,6 +27,8 @@ pub(super) struct Moderation {
     own_look: Look,
     authors: Authors,
     muted: Muted,
+    /// The rooms and names of this hub's muted leaves, whose messages the hub publishes as its own.
+    pub(super) muted_leaves: Vec<(Room, Nick)>,
     /// The names that the user gave to contacts, which are taken for all other peers.
     pub(super) contacts: Vec<(PeerId, Nick, Look)>,
     /// The names in the rosters, which are taken for members without one.
@@ -41,6 +43,7 @@ impl Moderation {
             own_look: 0,
             authors,
             muted: Muted::open(settings.muted_file, &settings.faults),
+            muted_leaves: Vec::new(),
             contacts: Vec::new(),
             people: Vec::new(),
         };

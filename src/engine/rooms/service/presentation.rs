@@ -22,7 +22,9 @@ use crate::{
 /// Prepares a post for the frontends. The post of a muted peer loses its name and its message.
 pub(super) fn present(room: &Room, post: &mut Post, shared: &Shared) {
     post.nick = shared.membership.shown_name(room, &post.author, post.nick.take());
-    if shared.membership.moderation().is_muted(&post.author) {
+    if shared.membership.moderation().is_muted(&post.author)
+        || post.message.as_ref().is_some_and(|message| is_of_muted_leaves(room, message, shared))
+    {
         post.message = None;
     }
     post.standing = shared.log.standing(room, post, &shared.clocks);
@@ -38,6 +40,16 @@ pub(super) fn present(room: &Room, post: &mut Post, shared: &Shared) {
             update_retained(message, post.time, shared);
         }
     }
+}
+
+/// Whether this hub has published a message for its leaves, and all of those leaves are muted.
+fn is_of_muted_leaves(room: &Room, message: &Message, shared: &Shared) -> bool {
+    let membership = &shared.membership;
+    let Some(data) = message.content.data() else { return false };
+    features::LEAVES.is_built
+        && message.taken_ms.is_some()
+        && message.author == Some(membership.local())
+        && data.values().all(|value| membership.is_of_muted_leaf(room, value.subject))
 }
 
 /// Clears the retained flag of a value from the history, unless the value is still the last of its subject.
@@ -66,7 +78,12 @@ pub(super) fn lines_of(
     if has_attachments && message.content.attachment().is_some() {
         lines.push(*message);
     } else if message.content.is_chat() == matches!(wanted, Earlier::Conversation) {
-        message.unpack(&mut |line| lines.extend(wanted.includes(&line.content).then(|| line.clone())));
+        message.unpack(&mut |line| {
+            // An envelope from before a leaf was muted can have the lines of other leaves, too.
+            if wanted.includes(&line.content) && !is_of_muted_leaves(room, line, shared) {
+                lines.push(line.clone());
+            }
+        });
     }
     lines
 }

@@ -8,7 +8,7 @@ use crate::{
     base::{
         features,
         model::{
-            Nick, Room,
+            Nick, Room, leaf,
             names::{Look, look_of},
             roster_name::{RosterName, composed},
         },
@@ -173,6 +173,17 @@ impl Membership {
     /// The muted peers, with the nicknames of those that are members.
     pub(crate) fn muted_peers(&self) -> Vec<(PeerId, Option<Nick>)> {
         self.moderation.muted().map(|peer| (*peer, self.nick_of(peer))).collect()
+    }
+
+    /// Replaces the list of this hub's muted leaves, each with its room.
+    pub(crate) fn set_muted_leaves(&mut self, leaves: Vec<(Room, Nick)>) {
+        self.moderation.muted_leaves = leaves;
+    }
+
+    /// Whether a subject is under the name of a muted leaf of this hub.
+    pub(crate) fn is_of_muted_leaf(&self, room: &Room, subject: &str) -> bool {
+        let is_meant = |(own, name): &(Room, Nick)| own == room && name.as_str() == leaf::scope(subject);
+        features::LEAVES.is_built && self.moderation.muted_leaves.iter().any(is_meant)
     }
 
     /// Whether a peer is muted or denied.
