@@ -141,6 +141,7 @@ impl MqttServer {
         let mut broker =
             Broker::new(config.users, retained_bytes, fastrand::u32(..limits::MQTT_UNQUEUED_SERIES));
         broker.outbox.may_linger = self.stored.as_ref().is_some_and(|stored| !stored.syncs());
+        broker.history = self.stored.as_ref().map(SessionFile::history_kind).unwrap_or_default();
         broker.began = boot::BootTime::now();
         broker.bodies.node = Some((node.clone(), config.room.clone()));
         let mut server = Server {
@@ -197,6 +198,7 @@ impl Future for Server {
         server.broker.poll_uploads();
         server.room.poll_requests(&mut server.broker, cx);
         server.write(cx);
+        server.room.poll_log(&mut server.broker, cx);
         if let Some(journal) = server.stored.as_mut().and_then(|stored| stored.journal.as_mut()) {
             journal.commit(&mut server.broker, &mut server.room);
         }

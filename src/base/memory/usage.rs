@@ -46,6 +46,11 @@ impl Usage {
         }
     }
 
+    /// Returns the bytes that a store may hold under any pressure but the last.
+    pub(crate) fn floor(&self, terms: Terms) -> usize {
+        self.budget / terms.floor_part
+    }
+
     /// Whether what can wait is to wait.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.left(limits::EXHAUSTED_MARK) == 0
@@ -88,7 +93,7 @@ impl Share {
         (std::mem::replace(&mut self.serial, usage.serial) != usage.serial).then(|| {
             let (held, excess) = (held(), usage.used().saturating_sub(usage.mark(terms.shrinks)));
             let kept = held - excess.min(held / limits::SHRINK_PART);
-            let floor = usage.budget / terms.floor_part;
+            let floor = usage.floor(terms);
             let floor = if usage.left(limits::LAST_MARK) == 0 { floor / 2 } else { floor };
             kept.saturating_add(usage.left(terms.stops)).max(floor)
         })

@@ -1,10 +1,15 @@
 //! What the event bus does for the MQTT server: that reader gets whole envelopes, and the node does not end before it.
 
+use std::ops::Range;
+
+use async_channel::Receiver;
+
 use super::{
     event_bus::{EventBus, EventReader},
+    feed::{LogPage, LogRequest},
     queue::Hold,
 };
-use crate::base::model::Room;
+use crate::base::{model::Room, task::wake};
 
 impl EventBus {
     /// The node is to end. Returns whether it has to wait for a reader, which then stops it again.
@@ -17,6 +22,17 @@ impl EventBus {
             }
         });
         is_held
+    }
+
+    /// Returns the request of [`EventReader::read_log`], if there is one.
+    pub(crate) fn take_log_request(&self) -> Option<LogRequest> {
+        let mut request = None;
+        self.each(&mut |reader| {
+            if request.is_none() {
+                request = reader.queue.log_request.take();
+            }
+        });
+        request.map(|request| *request)
     }
 }
 
@@ -41,6 +57,15 @@ impl EventReader {
     /// Whether retained values of its room may have changed without an event, since the previous call.
     pub(crate) fn take_earlier(&self) -> bool {
         std::mem::take(&mut self.0.lock().queue.has_earlier)
+    }
+
+    /// Asks for a page of a room's log. A request that the node has not taken yet is dropped.
+    pub(crate) fn read_log(&self, room: Room, offsets: Range<u64>) -> Receiver<LogPage> {
+        let (answer, page) = async_channel::bounded(1);
+        let queue = &mut self.0.lock().queue;
+        queue.log_request = Some(Box::new(LogRequest { room, offsets, answer }));
+        wake(&mut queue.log_waker);
+        page
     }
 
     pub(crate) fn release(&self) {

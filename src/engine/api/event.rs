@@ -1,6 +1,6 @@
 //! What a node tells its clients by itself.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -96,6 +96,8 @@ pub(crate) struct WholeEnvelope {
     pub(crate) rank: u64,
     /// Behind its last value. `None`: it comes too late to be in order.
     pub(crate) position: Option<Step>,
+    /// Its offsets in the room's log. Empty if it has no place there.
+    pub(crate) offsets: Range<u64>,
     /// For how long it has been on its way, whatever the author's clock shows.
     pub(crate) age: Duration,
     /// It is from before this node joined the room, or from long ago.

@@ -135,7 +135,7 @@ impl EventBus {
         });
     }
 
-    /// Waits until [`Self::catch_up`] has something to do.
+    /// Waits until [`Self::catch_up`] or [`Self::take_log_request`] has something to do.
     pub(crate) fn hungry(&self) -> impl Future<Output = ()> {
         poll_fn(|cx| {
             let mut result = Poll::Pending;
@@ -147,6 +147,12 @@ impl EventBus {
                 reader.node = is_behind.then(|| cx.waker().clone());
                 if is_behind && reader.queue.is_hungry() {
                     result = Poll::Ready(());
+                }
+                if reader.queue.is_broker() {
+                    reader.queue.log_waker = Some(cx.waker().clone());
+                    if reader.queue.log_request.is_some() {
+                        result = Poll::Ready(());
+                    }
                 }
             });
             result

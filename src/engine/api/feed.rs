@@ -4,7 +4,9 @@
 //! **behind**: it gets nothing new, reads on in the history at its own pace, and loses only what the history has dropped. A
 //! **follower** is a reader that has a cursor from the start, gets each line with its position, and is told of gaps.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
+
+use async_channel::Sender;
 
 use super::{
     Event, WholeEnvelope,
@@ -69,6 +71,22 @@ pub(crate) struct Delivery<'a> {
     pub(crate) event: Option<Arc<Event>>,
 }
 
+/// The MQTT server's request for a part of the log that its feed has passed.
+pub(crate) struct LogRequest {
+    pub(crate) room: Room,
+    pub(crate) offsets: Range<u64>,
+    pub(crate) answer: Sender<LogPage>,
+}
+
+/// The answer to a [`LogRequest`].
+pub(crate) struct LogPage {
+    pub(crate) envelopes: Vec<WholeEnvelope>,
+    /// The offsets that the page covers. They begin where those of the request do, and may end earlier.
+    pub(crate) offsets: Range<u64>,
+    /// Whether the history lacks some of these offsets.
+    pub(crate) has_hole: bool,
+}
+
 impl Delivery<'_> {
     /// Offers the post to one reader: by [`Feed::offer`] if the reader follows the room, as `sub` does, or is behind.
     /// `is_ending`: the node is leaving, and followers get the post when they resume.
@@ -105,6 +123,7 @@ impl Delivery<'_> {
             message,
             rank: post.standing.rank,
             position,
+            offsets: self.appended.offset.map_or(0..0, |offset| offset..offset + u64::from(post.lines)),
             age: self.age,
             is_earlier: post.is_earlier(),
             is_outdated: self.is_outdated(),

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
-use super::{Event, MailEvent, event::WholeEnvelope, limits};
+use super::{Event, MailEvent, event::WholeEnvelope, feed::LogRequest, limits};
 use crate::{
     base::{
         features,
@@ -68,6 +68,10 @@ pub(crate) struct Queue {
     pub(super) hold: Hold,
     /// A message from before has been appended in `room`, since the reader last asked.
     pub(super) has_earlier: bool,
+    /// The MQTT server's request that the node has yet to take.
+    pub(super) log_request: Option<Box<LogRequest>>,
+    /// Wakes the node for such a request.
+    pub(super) log_waker: Option<Waker>,
     /// It wants only these events, and no messages of rooms that it does not follow.
     pub(super) filter: Option<fn(&Event) -> bool>,
     pub(super) events: VecDeque<Arc<Event>>,

@@ -88,7 +88,7 @@ use crate::{
         metrics::Metrics,
         model::{Nick, Room, dating::Steady},
     },
-    engine::api::{Answer, Departure, EventBus, Refusal, Stats, reply, search::Search},
+    engine::api::{Answer, Departure, EventBus, Refusal, Stats, feed::LogRequest, reply, search::Search},
     net::{
         gossip::{self, Router},
         protocols::{StreamEvent, Streams},
@@ -289,6 +289,9 @@ impl Rooms {
             match asker {
                 Asker::Exchange(errand, end) => recovery::supply(*errand, Some(found), end, &mut self.shared),
                 Asker::Reader(page) => self.readers.on_page(page, found, &self.shared),
+                Asker::Broker(request) if features::MQTT.is_built => {
+                    readers::answer_log_request(&request, &found, &self.shared)
+                }
                 Asker::Input(answer) if features::CONTROL.is_built => {
                     self.shared.log.answer_input(!found.entries.is_empty(), &answer)
                 }
@@ -309,7 +312,7 @@ impl Rooms {
                     .outbound
                     .with(|outbound| _ = outbound.prefixes.on_page(room, offset, &found, &mut self.shared)),
                 Asker::StrayEdits => self.stray_edits.on_page(room, &found, &self.shared),
-                Asker::Ledger | Asker::Input(_) => {}
+                Asker::Ledger | Asker::Input(_) | Asker::Broker(_) => {}
             }
         }
     }
@@ -547,6 +550,8 @@ impl Rooms {
 pub(crate) enum Asker {
     Exchange(Box<Errand>, Checkpoint),
     Reader(Page),
+    /// The MQTT server, for a session that is behind.
+    Broker(Box<LogRequest>),
     Bridge(Box<BridgePage>),
     /// A hub's search for the subject prefixes of members, which has got to this offset.
     Prefixes(u64),

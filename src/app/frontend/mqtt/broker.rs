@@ -1,6 +1,7 @@
 //! The broker: sessions, and which of them gets which message. Bytes of clients and messages of the room go in; bytes for clients
 //! and envelopes for the room come out. Pure.
 
+mod catching_up;
 mod commits;
 mod connecting;
 mod lasting;
@@ -16,8 +17,10 @@ use std::{collections::VecDeque, fmt, sync::Arc, task::Poll, time::Duration};
 
 use libp2p::PeerId;
 
-pub(super) use self::mirroring::Mirror;
-use self::{commits::Commits, publishing::Uploads, system::System, trimming::Allowance};
+pub(super) use self::{catching_up::HistoryKind, mirroring::Mirror};
+use self::{
+    catching_up::LogReading, commits::Commits, publishing::Uploads, system::System, trimming::Allowance,
+};
 use super::{
     Uptime,
     boot::BootTime,
@@ -29,7 +32,7 @@ use super::{
     packet::{self, CONNECT, DISCONNECT, PUBLISH, Properties, Reason, SUBSCRIBE},
     publication::Publication,
     retained::{Retained, Version},
-    session::{Session, Sources},
+    session::{Session, Source, Sources},
     subscriptions::SYSTEM,
     users::Users,
 };
@@ -60,6 +63,8 @@ pub(super) struct Broker {
     allowance: Allowance,
     pub(super) outbox: Outbox,
     pub(super) commits: Commits,
+    pub(super) history: HistoryKind,
+    log: LogReading,
     /// The latest envelopes with QoS 2 of other brokers, which send them again if they cannot tell whether they have.
     known: VecDeque<(Option<PeerId>, Position)>,
     pub(super) losses: Losses,
@@ -133,6 +138,8 @@ impl Broker {
             allowance: Allowance::default(),
             outbox: Outbox::new(series),
             commits: Commits::default(),
+            history: HistoryKind::default(),
+            log: LogReading::default(),
             known: VecDeque::new(),
             losses: Losses::default(),
             room: RoomState::Unknown,
@@ -161,6 +168,7 @@ impl Broker {
         let Broker { now, wall_ms, began, suspended, local, .. } = *self;
         let new = Broker::new(self.users.known.clone(), retained_bytes, series);
         let mut new = Broker { now, wall_ms, began, suspended, local, bodies: self.bodies.clone(), ..new };
+        new.history = self.history;
         new.users.acl.clone_from(&self.users.acl);
         new
     }
@@ -329,7 +337,8 @@ impl Broker {
         );
         let is_long = queue.bytes > limits::MQTT_CONGESTED_BYTES;
         to.is_slow &= is_long || self.now < self.impatient;
-        if queue.bytes == 0 {
+        // A session that is behind gets further messages from the log, so nobody has to wait for it.
+        if queue.bytes == 0 || queue.deferred.is_behind() || queue.deferred.awaits_own() {
             to.congested = None;
         } else if to.congested.take_if(|until| *until <= self.now).is_some() {
             (to.is_slow, self.impatient) = (true, self.now.after(limits::MQTT_IMPATIENT));
@@ -347,7 +356,7 @@ impl Broker {
 
     /// Handles a message of the room that has its turn.
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
-        let WholeEnvelope { message, rank, position, age, is_earlier, is_outdated } = envelope;
+        let WholeEnvelope { message, rank, position, age, is_earlier, is_outdated, .. } = envelope;
         let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
         self.work += 1;
         if let Some(place) = data.position() {
@@ -382,9 +391,7 @@ impl Broker {
     pub(super) fn on_late_envelope(&mut self, envelope: &WholeEnvelope, is_wanted: bool) {
         let message = &envelope.message;
         let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
-        let is_of_own_client =
-            data.position().is_some() && self.local.is_some() && message.author == self.local;
-        if is_wanted || data.is_retained || is_of_own_client {
+        if is_wanted || data.is_retained || self.is_of_own_client(message) {
             self.on_envelope(&WholeEnvelope { is_earlier: true, ..envelope.clone() });
         } else {
             self.losses.add(Loss::Late, message.content.lines() as usize, data.subject.as_str());
@@ -401,6 +408,12 @@ impl Broker {
             let arrival = if data.position().is_some() { Provenance::InOrder } else { Provenance::Unordered };
             self.accept(message, rank, arrival, age);
         }
+    }
+
+    /// Whether an envelope has messages of this node's MQTT clients.
+    fn is_of_own_client(&self, envelope: &Message) -> bool {
+        let has_position = envelope.content.data().is_some_and(|data| data.position().is_some());
+        has_position && self.local.is_some() && envelope.author == self.local
     }
 
     /// Whether an envelope has come before. It is known from now on.
@@ -467,19 +480,14 @@ impl Broker {
             self.on_home(author, nick, false);
         }
         for (at, value) in data.values().enumerate() {
-            // A line has also aged while it waited at a leaf or at its hub.
-            let taken_ms = envelope.taken_ms.as_deref().and_then(|all| all.get(at));
-            let whole_age = age.saturating_add(Duration::from_millis(
-                taken_ms.map_or(0, |ms| envelope.time_ms.saturating_sub(*ms)),
-            ));
-            let has_properties = Properties::new(value.properties, packet::OF_PUBLISH).is_ok();
-            if !has_properties || value.qos > 2 || !packet::is_topic(value.subject) {
+            let Some(message) = self.publication_of(envelope, at, &value, age) else {
                 self.report(format_args!("a message of a member is not valid in MQTT"));
                 continue;
-            }
+            };
             // A leaf's link drops stale commands, but the leaf cannot tell the age of one that it stored before a restart.
-            let is_old_command =
-                arrival == Provenance::Missed && taken_ms.is_some() && leaf::is_downward(value.subject);
+            let is_old_command = arrival == Provenance::Missed
+                && envelope.taken_ms.is_some()
+                && leaf::is_downward(value.subject);
             if value.qos == 0 && !data.is_retained && (age >= limits::MQTT_STALE || is_old_command) {
                 self.losses.add(Loss::Stale, usize::from(arrival != Provenance::Missed), value.subject);
                 continue;
@@ -487,7 +495,6 @@ impl Broker {
             if value.subject.starts_with(SYSTEM) {
                 continue;
             }
-            let message = Publication::new(&value, data.is_retained, whole_age, self.now);
             let version = version(envelope, rank);
             let is_own = self.local.is_some() && envelope.author == self.local;
             let later = match arrival {
@@ -521,14 +528,33 @@ impl Broker {
             // Subscribers must end on the value that is retained, and must not go back to one that it has replaced.
             let is_ordered = matches!(arrival, Provenance::InOrder | Provenance::Missed);
             match later.filter(|later| !(is_ordered && later.version.has_author_of(version))) {
-                None => self.distribute_to(is_for, &message, None),
+                None => self.distribute_to(is_for, &message, None, self.log.source(at)),
                 // A restored session may not have got that yet.
                 Some(later) if arrival == Provenance::Missed && !self.retained.owe(value.subject) => {
-                    self.distribute_to(is_for, &later.message, None)
+                    self.distribute_to(is_for, &later.message, None, Source::Unlogged)
                 }
                 Some(_) => {}
             }
         }
+    }
+
+    /// Converts the value with an index in an envelope to a message for clients. `None`: the value is not valid in MQTT.
+    fn publication_of(
+        &self,
+        envelope: &Message,
+        index: usize,
+        value: &Value<'_>,
+        age: Duration,
+    ) -> Option<Arc<Publication>> {
+        let has_properties = Properties::new(value.properties, packet::OF_PUBLISH).is_ok();
+        if !has_properties || value.qos > 2 || !packet::is_topic(value.subject) {
+            return None;
+        }
+        // A message has also aged while it waited at a leaf or at its hub.
+        let taken_ms = envelope.taken_ms.as_deref().and_then(|all| all.get(index));
+        let waited = Duration::from_millis(taken_ms.map_or(0, |ms| envelope.time_ms.saturating_sub(*ms)));
+        let is_retained = envelope.content.data()?.is_retained;
+        Some(Publication::new(value, is_retained, age.saturating_add(waited), self.now))
     }
 
     /// Sends a client's message to the subscribers here and to the room. `added`: see [`Retained::admits`].
@@ -553,12 +579,12 @@ impl Broker {
             message = Publication::new(&message.value(), false, Duration::ZERO, self.now);
         }
         self.store(&message);
-        self.distribute(&message, Some(slot));
+        self.distribute(&message, Some(slot), Source::Client(self.outbox.latest_place()));
         message.is_retained == is_retained
     }
 
     fn store(&mut self, message: &Arc<Publication>) {
-        self.outbox.push(message);
+        self.outbox.push(&message.value(), message.is_retained);
         if message.is_retained {
             self.retained.insert(message, Version::Pending(self.outbox.latest()), true);
         }
@@ -573,8 +599,8 @@ impl Broker {
         }
     }
 
-    fn distribute(&mut self, message: &Arc<Publication>, publisher: Option<usize>) {
-        self.distribute_to(&|_| true, message, publisher);
+    fn distribute(&mut self, message: &Arc<Publication>, publisher: Option<usize>, source: Source) {
+        self.distribute_to(&|_| true, message, publisher, source);
     }
 
     fn distribute_to(
@@ -582,13 +608,15 @@ impl Broker {
         is_for: &dyn Fn(&Session) -> bool,
         message: &Arc<Publication>,
         publisher: Option<usize>,
+        source: Source,
     ) {
+        let limit = self.queue_limit(message.size());
         for (slot, session) in self.sessions.iter_mut().enumerate().filter(|(_, session)| is_for(session)) {
             let before = session.queue.bytes;
-            session.offer(message, publisher == Some(slot));
+            let is_deferred = session.offer(message, publisher == Some(slot), source, limit);
             // The publisher's receipt says that the session has the message.
             let is_queued = session.queue.bytes > before && session.queue.is_changed;
-            if is_queued && session.is_lasting() && publisher.is_some() && message.qos > 0 {
+            if (is_queued || is_deferred) && session.is_lasting() && publisher.is_some() && message.qos > 0 {
                 self.commits.demand();
             }
             self.work += 1 + session.subscriptions.wildcards() + session.queue.bytes - before;

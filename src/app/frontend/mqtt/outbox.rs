@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use super::{Uptime, publication::Publication};
+use super::{Uptime, publication::Publication, session::SeriesPlace};
 use crate::{
     app::frontend::limits,
     base::model::{
@@ -17,7 +17,7 @@ use crate::{
     },
     engine::{
         api::Body,
-        rooms::series::{HEADER_BYTES, Position},
+        rooms::series::{HEADER_BYTES, Position, Value},
     },
 };
 
@@ -42,6 +42,8 @@ pub(super) struct Outbox {
 #[derive(Default)]
 struct Batch {
     records: Vec<u8>,
+    /// The number of records that [`Outbox::push`] has added.
+    count: usize,
     is_retained: bool,
     /// It takes more records.
     is_open: bool,
@@ -85,8 +87,7 @@ impl Outbox {
         self.batches.len() >= limits::MQTT_ENVELOPES || self.bytes >= limits::MQTT_OUTBOX * TEXT_BYTES
     }
 
-    pub(super) fn push(&mut self, message: &Publication) {
-        let (value, is_retained) = (message.value(), message.is_retained);
+    pub(super) fn push(&mut self, value: &Value<'_>, is_retained: bool) {
         let most = TEXT_BYTES - HEADER_BYTES - crate::engine::rooms::series::BATCH.len();
         let fits = |batch: &Batch| batch.is_open && batch.records.len() + value.size() <= most;
         let is_single = is_retained || reference_in(value.bytes).is_some();
@@ -95,6 +96,7 @@ impl Outbox {
         }
         if let Some(batch) = self.batches.last_mut() {
             value.write(&mut batch.records);
+            batch.count += 1;
             self.bytes += value.size();
             // At a response topic that is longer than a subject, 0.2 skips the rest of the envelope.
             batch.is_open &= value.properties.len() <= SUBJECT_BYTES;
@@ -121,6 +123,12 @@ impl Outbox {
     /// The number of the envelope with the latest message.
     pub(super) fn latest(&self) -> u32 {
         self.position.number.wrapping_add(self.batches.len() as u32).wrapping_sub(1)
+    }
+
+    /// Returns the place of the latest message. Its index holds only until the node has answered for the envelope.
+    pub(super) fn latest_place(&self) -> SeriesPlace {
+        let index = self.batches.last().map_or(0, |batch| batch.count.saturating_sub(1));
+        SeriesPlace { envelope: Position { number: self.latest(), ..self.position }, index }
     }
 
     /// Whether the node has answered for an envelope.

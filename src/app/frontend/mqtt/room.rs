@@ -25,7 +25,7 @@ use crate::{
         },
     },
     embed::{Reply, RoomClient},
-    engine::api::{Answer, Event, EventReader, Handle, Item, Refusal, Start},
+    engine::api::{Answer, Event, EventReader, Handle, Item, Refusal, Start, feed::LogPage},
 };
 
 pub(super) struct RoomLink {
@@ -45,6 +45,8 @@ pub(super) struct RoomLink {
     recall: Uptime,
     mirror: Mirror,
     restorer: Restorer,
+    /// The page of the log that the node is reading for a session. `None` in it: the node has dropped the request.
+    page: Option<BoxFuture<'static, Option<LogPage>>>,
     step: NextCommand,
     request: Option<Reply>,
     /// The envelope that waits for a place among the node's commands: one at a time, so that none overtakes another.
@@ -76,6 +78,7 @@ impl RoomLink {
         RoomLink {
             mirror,
             restorer,
+            page: None,
             events: client.envelopes(),
             client,
             cursor: None,
@@ -131,10 +134,12 @@ impl RoomLink {
                 }
                 // Version 0.2 does not number its lines, so its order is not promised.
                 let is_late = |step: &Step| step.is_late && step.position.next.run != 0;
-                match envelope.position.as_ref().is_some_and(is_late) {
-                    true => broker.on_late_envelope(envelope, self.wants_late),
-                    false => broker.on_envelope(envelope),
-                }
+                broker.with_envelope(envelope, |broker| {
+                    match envelope.position.as_ref().is_some_and(is_late) {
+                        true => broker.on_late_envelope(envelope, self.wants_late),
+                        false => broker.on_envelope(envelope),
+                    }
+                });
                 self.advance(envelope.position.as_ref(), broker);
             }
             Event::At(gap, position) => {
@@ -186,6 +191,27 @@ impl RoomLink {
             }
             let Some(request) = self.next_request(broker) else { return };
             self.request = Some(request);
+        }
+    }
+
+    /// Hands the broker the page that the node has read for a session, and asks for the next one.
+    pub(super) fn poll_log(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
+        loop {
+            if let Some(request) = &mut self.page {
+                let Poll::Ready(page) = request.as_mut().poll(cx) else { return };
+                self.page = None;
+                broker.work += 1;
+                if let Some(page) = page {
+                    broker.on_log_page(&page);
+                }
+                return;
+            }
+            if self.step != NextCommand::Send || broker.room != RoomState::Open {
+                return;
+            }
+            let Some(offsets) = broker.next_log_request() else { return };
+            let page = self.events.read_log(self.client.room.clone(), offsets);
+            self.page = Some(Box::pin(async move { page.recv().await.ok() }));
         }
     }
 
@@ -261,6 +287,7 @@ impl RoomLink {
         match &answer {
             Ok(Answer::Following(_, cursor)) => {
                 (self.cursor, self.step) = (Some(cursor.clone()), NextCommand::LoadRetained);
+                broker.on_following(cursor.marks.first().copied().unwrap_or_default());
                 self.recall = broker.now.after(limits::MQTT_RECALL);
                 // It was closed until it could be joined.
                 broker.check_room_again();

@@ -2,6 +2,7 @@
 
 mod changes;
 mod choosing;
+mod deferred;
 mod record;
 
 use std::{collections::VecDeque, sync::Arc};
@@ -9,6 +10,7 @@ use std::{collections::VecDeque, sync::Arc};
 pub(super) use self::{
     changes::Written,
     choosing::Sources,
+    deferred::{Deferred, LogPlace, SeriesPlace, Source},
     record::{put, put_value},
 };
 use super::{
@@ -22,7 +24,7 @@ use super::{
     publication::Publication,
     retained::Replays,
     rights::Rights,
-    subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, Subscription, Subscriptions},
+    subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, SYSTEM, Subscription, Subscriptions},
 };
 use crate::{app::frontend::limits, engine::api::Body};
 
@@ -62,6 +64,8 @@ pub(super) struct Queue {
     /// Those of the client. What it may not read is neither queued nor, after a reload, sent.
     pub(super) rights: Rights,
     pub(super) replays: Replays,
+    /// The messages that come after `waiting`, and are only in the room's log.
+    pub(super) deferred: Deferred,
     waiting: VecDeque<Delivery>,
     /// Sent over this connection, and not acknowledged.
     in_flight: VecDeque<Delivery>,
@@ -103,6 +107,9 @@ pub(super) struct Terms {
     is_overdue: bool,
     /// Subscription identifiers, as properties.
     properties: Vec<u8>,
+    /// One of the subscriptions has the option No Local. The log cannot tell which client has published a message, so the
+    /// messages of this node's clients are not deferred then.
+    has_no_local: bool,
 }
 
 impl Terms {
@@ -118,18 +125,102 @@ impl Terms {
 
 impl Session {
     /// Queues a message if the client has subscribed to it. `is_own`: it has published it.
-    pub(super) fn offer(&mut self, message: &Arc<Publication>, is_own: bool) {
+    ///
+    /// A persistent session defers the message instead if it is behind, or if its queue would exceed `limit` bytes. Returns
+    /// whether it has done that.
+    pub(super) fn offer(
+        &mut self,
+        message: &Arc<Publication>,
+        is_own: bool,
+        source: Source,
+        limit: usize,
+    ) -> bool {
+        let terms = self.terms(message, is_own, None);
+        self.queue_or_defer(message, terms, source, limit)
+    }
+
+    /// Offers a message of this node's clients that has come back from the room, like [`Self::offer`].
+    pub(super) fn offer_returned(&mut self, message: &Arc<Publication>, source: Source, limit: usize) {
+        let terms = self.terms(message, false, None).filter(|terms| !terms.has_no_local);
+        self.queue_or_defer(message, terms, source, limit);
+    }
+
+    /// Queues a message from an offset of the first deferred span, if the client had subscribed to it by then.
+    pub(super) fn offer_deferred(
+        &mut self,
+        message: &Arc<Publication>,
+        offset: u64,
+        is_of_own_client: bool,
+        is_stale: bool,
+    ) {
+        let Some(mut terms) = self.terms(message, false, Some(offset)) else { return };
+        let queue = &mut self.queue;
+        if is_of_own_client && terms.has_no_local
+            || terms.qos == 0 && !queue.deferred.was_connected_at(offset)
+        {
+            return;
+        }
+        if is_stale {
+            queue.dropped += 1;
+            return;
+        }
+        terms.is_ahead = queue.deferred.precedes_subscription(offset);
+        queue.deferred.on_queued(terms.qos);
+        queue.append(message, terms);
+    }
+
+    /// Returns how the client gets a message, if it does. With an `offset`, only the subscriptions of that time count.
+    fn terms(&self, message: &Publication, is_own: bool, offset: Option<u64>) -> Option<Terms> {
         let mut terms = None::<Terms>;
+        let mut has_no_local = false;
         self.subscriptions.for_matching(&message.topic, &mut |subscription| {
-            if !is_own || subscription.options & NO_LOCAL == 0 {
+            let filter = subscription.filter.as_str();
+            if offset.is_some_and(|offset| !self.queue.deferred.had_filter_at(filter, offset)) {
+                return;
+            }
+            let is_no_local = subscription.options & NO_LOCAL != 0;
+            has_no_local |= is_no_local;
+            if !is_own || !is_no_local {
                 terms.get_or_insert_default().add(subscription, message);
             }
         });
-        if let Some(terms) = terms
-            && (terms.qos > 0 || self.offline.is_none())
-        {
-            self.queue.push(message, terms);
+        let terms = terms.filter(|terms| terms.qos > 0 || self.offline.is_none())?;
+        Some(Terms { has_no_local, ..terms })
+    }
+
+    fn queue_or_defer(
+        &mut self,
+        message: &Arc<Publication>,
+        terms: Option<Terms>,
+        source: Source,
+        limit: usize,
+    ) -> bool {
+        if let Source::Log { place, .. } = source {
+            self.queue.deferred.on_offered(place.offset);
         }
+        let Some(terms) = terms else { return false };
+        // A client that keeps up gets a message of any size at once.
+        let is_waiting = self.offline.is_none() && self.queue.bytes == 0;
+        let is_full = self.is_lasting() && !is_waiting && self.queue.bytes + message.size() > limit;
+        let queue = &mut self.queue;
+        let is_behind = queue.deferred.is_behind();
+        let defers = (is_full || is_behind) && queue.rights.may_read(&message.topic);
+        match source {
+            Source::Log { place, end } if defers => {
+                queue.dropped += usize::from(!queue.deferred.add(place, end, terms.qos));
+                return true;
+            }
+            Source::Client(place) if (defers || queue.deferred.awaits_own()) && !terms.has_no_local => {
+                queue.deferred.await_own(place);
+                return true;
+            }
+            _ => {}
+        }
+        if is_behind && message.is_retained && !message.topic.starts_with(SYSTEM) {
+            queue.deferred.on_overtaken(message);
+        }
+        queue.push(message, terms);
+        false
     }
 
     /// Whether its client has subscribed to a topic.
@@ -152,7 +243,13 @@ impl Session {
 }
 
 impl Queue {
-    pub(super) fn push(&mut self, message: &Arc<Publication>, terms: Terms) {
+    /// Queues a message that was not deferred. It goes ahead of retained messages that wait for deferred ones.
+    pub(super) fn push(&mut self, message: &Arc<Publication>, mut terms: Terms) {
+        terms.is_ahead |= self.deferred.holds_replays();
+        self.append(message, terms);
+    }
+
+    fn append(&mut self, message: &Arc<Publication>, terms: Terms) {
         if !self.rights.may_read(&message.topic) {
             return;
         }

@@ -20,7 +20,7 @@ use async_channel::Receiver;
 use libp2p::identity::Keypair;
 
 use super::{
-    broker::Broker,
+    broker::{Broker, HistoryKind},
     journal::{Journal, frames, is_written},
     room::RoomLink,
 };
@@ -49,6 +49,8 @@ pub(crate) struct SessionFile {
     budget: usize,
     /// Without it, there is no journal, and large payloads are not on disk.
     history: Option<PathBuf>,
+    /// Whether the node keeps messages at all.
+    keeps_messages: bool,
     /// The history's disk is missing or silent, and the sessions can do without the journal there.
     skips_journal: bool,
     /// The files, when the history's disk has come or one of them has become readable. A thread reads them.
@@ -89,6 +91,7 @@ impl SessionFile {
             key: key.clone(),
             budget,
             history: config.history.clone(),
+            keeps_messages: config.keep.bytes > 0 && !config.keep.age.is_zero(),
             skips_journal: false,
             late: None,
             is_begun: false,
@@ -166,6 +169,14 @@ impl SessionFile {
     /// Whether the node syncs a message before it acknowledges it.
     pub(super) fn syncs(&self) -> bool {
         self.history.is_some() && !self.is_lazy
+    }
+
+    pub(super) fn history_kind(&self) -> HistoryKind {
+        match self.history {
+            _ if !self.keeps_messages => HistoryKind::Off,
+            None => HistoryKind::Memory,
+            Some(_) => HistoryKind::Disk { stored_bytes: self.budget },
+        }
     }
 
     pub(super) fn is_on_disk(&self) -> bool {

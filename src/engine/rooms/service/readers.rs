@@ -1,16 +1,18 @@
 //! Gives the log's posts to the readers: at once to those that keep up, and page by page to those that are behind.
 
 mod backlog;
+mod log_pages;
 mod pages;
 mod retained;
 
 use std::time::Instant;
 
 use self::backlog::Backlog;
-pub(super) use self::{pages::Page, retained::list_retained};
+pub(super) use self::{log_pages::answer_log_request, pages::Page, retained::list_retained};
 use super::{Context, presentation::present, privacy::recall_post, shared::Shared};
 use crate::{
     base::{
+        features,
         flat::FlatMap,
         logs,
         model::{
@@ -162,6 +164,9 @@ impl Readers {
             now < *until && (!is_settled || schedule.has_work(room))
         });
         self.feed_readers(shared);
+        if features::MQTT.is_built {
+            log_pages::start_query(shared);
+        }
     }
 
     /// When [`Self::poll`] has something to do, unless a reader wakes the node.

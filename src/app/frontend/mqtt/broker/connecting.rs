@@ -169,6 +169,7 @@ impl Broker {
         );
         (session.name, session.user) = (name.into(), user.into());
         session.queue.rights = self.users.rights(user, name);
+        session.queue.deferred.on_connect(self.log.end());
         (session.connection, session.offline) = (self.connections, None);
         (session.will, session.will_delay, session.device) = (will, will_delay, device);
         session.saved.is_head_changed = true;

@@ -5,6 +5,8 @@
 //! ```
 //! The first session has no name, which 0.3 takes for a free slot. Its expiry and its will delay are the seconds and the boot of
 //! a [`BootTime`]. Only 0.3 reads the seconds since 1970.
+//!
+//! Another such session precedes each session with deferred messages, and has the record of `session/deferred.rs` as its user.
 
 use std::time::Duration;
 
@@ -16,7 +18,7 @@ use crate::{
             boot::BootTime,
             device::Device,
             packet::{Reader, Reason},
-            session::{Session, put},
+            session::{Deferred, Session, put},
         },
     },
     base::model::{Room, cursor::Cursor},
@@ -35,11 +37,16 @@ impl Broker {
         let mut out = Vec::new();
         put(&mut out, &[room.as_str().as_bytes(), cursor.to_string().as_bytes()], &[self.wall_seconds()]);
         let BootTime { boot, seconds } = self.began.at(self.now);
-        Session { expiry: seconds, will_delay: boot, ..Session::default() }.write(&mut out, self.now);
+        let nameless = |user| Session { user, expiry: seconds, will_delay: boot, ..Session::default() };
+        nameless(String::new()).write(&mut out, self.now);
         let head = out.len();
         for slot in 0..self.sessions.len() {
             self.report_dropped(slot);
             if !self.sessions[slot].name.is_empty() {
+                let deferred = self.sessions[slot].queue.deferred.to_string();
+                if !deferred.is_empty() {
+                    nameless(deferred).write(&mut out, self.now);
+                }
                 self.sessions[slot].write(&mut out, self.now);
             }
         }
@@ -68,14 +75,17 @@ impl Broker {
             return Ok(None);
         }
         let mut age = Duration::ZERO;
+        let mut deferred = Deferred::default();
         while !from.0.is_empty() && self.sessions.len() < limits::MQTT_SESSIONS {
-            let session = Session::read(from, age, self.now)?;
+            let mut session = Session::read(from, age, self.now)?;
             if session.name.is_empty() {
                 age = self
                     .began
                     .at(self.now)
                     .since(BootTime { boot: session.will_delay, seconds: session.expiry });
+                deferred = Deferred::from_record(&session.user).ok_or(Reason::Malformed)?;
             } else {
+                session.queue.deferred = std::mem::take(&mut deferred);
                 self.adopt(session);
             }
         }

@@ -139,6 +139,7 @@ impl Broker {
                 let existed = self.sessions[slot].subscriptions.set(filter, None);
                 if existed {
                     self.sessions[slot].saved.on_filter(filter);
+                    self.sessions[slot].queue.deferred.on_unsubscribe(filter);
                 }
                 self.sessions[slot].queue.replays.cancel(filter);
                 if from.is_v5 {
@@ -175,6 +176,7 @@ impl Broker {
         {
             return Err(Reason::Quota);
         }
+        session.queue.deferred.on_subscribe(new.filter.as_str(), is_new, self.log.end());
         // Retain Handling: always, only for a new subscription, or never.
         if new.options >> 4 <= u8::from(is_new) {
             new.options |= RETAIN_AS_PUBLISHED;

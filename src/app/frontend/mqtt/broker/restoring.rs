@@ -7,7 +7,7 @@ use std::{
 
 use super::Broker;
 use crate::{
-    app::frontend::mqtt::publication::Publication,
+    app::frontend::mqtt::{publication::Publication, session::Source},
     base::model::{Room, Subject},
     embed::{Reply, RoomClient},
     engine::api::{Answer, Command, Handle},
@@ -49,7 +49,7 @@ impl Restorer {
                 broker.retained.restore(&wanted, &payloads.next().unwrap_or_default())
             {
                 if is_owed {
-                    broker.distribute_to(&|session| session.is_restored, &message, None);
+                    broker.distribute_to(&|session| session.is_restored, &message, None, Source::Unlogged);
                 }
                 self.messages.push(message);
             }

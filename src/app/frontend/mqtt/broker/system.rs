@@ -12,7 +12,7 @@ use crate::{
         mqtt::{
             Uptime, packet,
             publication::Publication,
-            session::Terms,
+            session::{Source, Terms},
             subscriptions::{CONNECTIONS, SYSTEM, Subscription},
         },
     },
@@ -130,6 +130,6 @@ impl Broker {
         if !bytes.is_empty() {
             values.push(value.clone());
         }
-        self.distribute(&value, None);
+        self.distribute(&value, None, Source::Unlogged);
     }
 }

@@ -12,8 +12,17 @@ pub(super) struct Allowance {
     share: Share,
     /// For the sum of all [`backlog`]s.
     backlog_bytes: Option<usize>,
+    /// The part of that which the queues keep under pressure.
+    floor_bytes: Option<usize>,
     /// Large payloads are read one at a time.
     pub(super) is_tight: bool,
+}
+
+impl Allowance {
+    /// Returns the bytes of all queues up to which none is shortened.
+    pub(super) fn assured_bytes(&self) -> usize {
+        self.floor_bytes.unwrap_or(usize::MAX).min(limits::MQTT_QUEUE_BYTES_ALL)
+    }
 }
 
 impl Broker {
@@ -21,6 +30,7 @@ impl Broker {
         let held = || self.sessions.iter().map(backlog).sum();
         if let Some(bytes) = self.allowance.share.follow(usage, SESSIONS, &held) {
             self.allowance.backlog_bytes = Some(bytes).filter(|bytes| *bytes < limits::MQTT_QUEUE_BYTES_ALL);
+            self.allowance.floor_bytes = Some(usage.floor(SESSIONS));
             self.allowance.is_tight = usage.pressure() != Pressure::None;
             if self.allowance.is_tight {
                 self.retained.shed();

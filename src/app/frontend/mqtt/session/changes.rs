@@ -8,12 +8,13 @@
 //! delivery = serial, packet identifier, whether it is released, and if the serial is new:
 //!            subscription identifiers, QoS, retain flag, index among the commit's messages, and if that is new: message
 //! ```
-//! Fields are as in `record.rs`.
+//! Fields are as in `record.rs`. If the session has deferred messages, a head without a name comes first, and has the record of
+//! `deferred.rs` as its user. Versions before 0.6 read only the last head.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use super::{
-    Delivery, Queue, Session, Terms, put,
+    Deferred, Delivery, Queue, Session, Terms, put,
     record::{put_queued, put_value},
 };
 use crate::app::frontend::{
@@ -56,7 +57,11 @@ impl Session {
 
     pub(in crate::app::frontend::mqtt) fn has_changes(&self) -> bool {
         let Saved { is_known, is_head_changed, filters } = &self.saved;
-        !is_known || *is_head_changed || !filters.is_empty() || self.queue.is_changed
+        !is_known
+            || *is_head_changed
+            || !filters.is_empty()
+            || self.queue.is_changed
+            || self.queue.deferred.is_changed()
     }
 
     /// Appends its changes. `unreleased`: those of its identifiers whose messages are published.
@@ -69,8 +74,14 @@ impl Session {
     ) {
         let Saved { is_known, is_head_changed, mut filters } = std::mem::take(&mut self.saved);
         self.saved.is_known = true;
-        put(out, &[], &[(is_head_changed || !is_known).into()]);
-        if is_head_changed || !is_known {
+        let has_head = is_head_changed || !is_known || self.queue.deferred.is_changed();
+        let deferred = if has_head { self.queue.deferred.to_string() } else { String::new() };
+        self.queue.deferred.on_saved();
+        put(out, &[], &[u32::from(has_head) + u32::from(!deferred.is_empty())]);
+        if !deferred.is_empty() {
+            put(out, &[b"", deferred.as_bytes()], &[0; 4]);
+        }
+        if has_head {
             // After a crash, the will of a client that was connected would come at any later time.
             let will = self.will.as_ref().filter(|_| self.offline.is_some());
             let [expiry, delay] = self.seconds_left(now);
@@ -102,8 +113,12 @@ impl Session {
         now: Uptime,
     ) -> Result<(), Reason> {
         (self.offline, self.is_restored) = (Some(now), true);
-        for _ in 0..from.word()? {
+        for head in 0..from.word()? {
             (self.name, self.user) = (from.string()?.into(), from.string()?.into());
+            if head == 0 {
+                let record = if self.name.is_empty() { self.user.as_str() } else { "" };
+                self.queue.deferred = Deferred::from_record(record).ok_or(Reason::Malformed)?;
+            }
             let left = [from.word()?, from.word()?];
             // A client that was connected may have been so until a moment ago.
             let away = if from.word()? != 0 { age.as_secs() as u32 } else { 0 };

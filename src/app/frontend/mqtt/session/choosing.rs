@@ -47,6 +47,7 @@ impl Queue {
         let mut blocked: Vec<Arc<Publication>> = Vec::new();
         for at in 0..limits::MQTT_OVERTAKEN {
             if !self.replays.is_empty()
+                && !self.deferred.holds_replays()
                 && self.waiting.get(at).is_none_or(|next| next.id == 0 && !next.terms.is_ahead)
             {
                 if is_full

@@ -46,6 +46,7 @@ pub(super) fn arrive(broker: &mut Broker, message: &Message, age: Duration, is_e
         message: message.clone(),
         rank,
         position,
+        offsets: 0..0,
         age,
         is_earlier,
         is_outdated: false,
@@ -218,8 +219,15 @@ fn the_tail_of_an_earlier_run_is_a_loss_unless_late_messages_are_wanted() {
         let (broker, [message]) = (&mut broker(1), envelopes(QOS_1));
         let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
         let (position, age) = (Some(Step::default()), Duration::ZERO);
-        let envelope =
-            WholeEnvelope { message, rank: u64::MAX, position, age, is_earlier: false, is_outdated: false };
+        let envelope = WholeEnvelope {
+            message,
+            rank: u64::MAX,
+            position,
+            offsets: 0..0,
+            age,
+            is_earlier: false,
+            is_outdated: false,
+        };
         broker.on_late_envelope(&envelope, is_wanted);
         assert_eq!(broker.losses.count(Loss::Late), usize::from(!is_wanted));
         assert_eq!(talk(broker, client, &[]), Ok(expected));
@@ -239,8 +247,15 @@ fn a_late_line_that_this_node_has_published_without_mqtt_is_a_loss_too() {
     message.content = Content::Data(data);
     message.author = Some(*broker.local.insert(PeerId::random()));
     let (position, age) = (Some(Step::default()), Duration::ZERO);
-    let envelope =
-        WholeEnvelope { message, rank: u64::MAX, position, age, is_earlier: true, is_outdated: false };
+    let envelope = WholeEnvelope {
+        message,
+        rank: u64::MAX,
+        position,
+        offsets: 0..0,
+        age,
+        is_earlier: true,
+        is_outdated: false,
+    };
     broker.on_late_envelope(&envelope, false);
     assert_eq!((broker.losses.count(Loss::Late), talk(broker, client, &[])), (1, Ok(vec![])));
 }
@@ -255,6 +270,7 @@ fn a_retained_value_whose_winner_has_had_its_turn_is_withheld() {
         message,
         rank: 0,
         position,
+        offsets: 0..0,
         age,
         is_earlier: false,
         is_outdated: true,

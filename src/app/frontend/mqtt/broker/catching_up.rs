@@ -1,0 +1,227 @@
+//! Serves persistent sessions from the room's log when their queues are full. `session/deferred.rs` describes what a session
+//! notes for that. Pure.
+
+use std::{ops::Range, sync::Arc};
+
+use super::Broker;
+use crate::{
+    app::frontend::{
+        limits,
+        mqtt::{
+            session::{LogPlace, SeriesPlace, Session, Source},
+            subscriptions::SYSTEM,
+        },
+    },
+    base::model::{cursor::Mark, leaf},
+    engine::api::{WholeEnvelope, feed::LogPage},
+};
+
+/// Bytes of a queue beyond which messages are deferred. The rest of the queue is for those that the log does not have.
+const FULL_BYTES: usize = limits::MQTT_QUEUE_BYTES - limits::MQTT_CONGESTED_BYTES;
+
+/// Bytes up to which a queue is filled from the log. That is too little to make publishers wait.
+const REFILL_BYTES: usize = limits::MQTT_CONGESTED_BYTES / 4 * 3;
+
+/// The next page is read when a queue has shrunk to this part of what it may hold, so that the client need not wait for it.
+const REFILL_PART: usize = 3;
+
+/// Where the node keeps the messages of the room.
+#[derive(Clone, Copy, Default)]
+pub(in crate::app::frontend::mqtt) enum HistoryKind {
+    #[default]
+    Off,
+    Memory,
+    /// On a disk. Without a journal, a restart keeps only `stored_bytes` of all queues.
+    Disk {
+        stored_bytes: usize,
+    },
+}
+
+/// How far the broker has read the room's log.
+#[derive(Default)]
+pub(super) struct LogReading {
+    /// The ID of the log, as in a [`Mark`].
+    id: u64,
+    /// The offset after the latest envelope.
+    end: u64,
+    /// The offset at which the next envelope begins unless the broker is spared some. `None`: there was no envelope yet.
+    expected: Option<u64>,
+    /// The offsets of the envelope that is being handled. Empty if there is none, or if it has no place in the log.
+    current: Range<u64>,
+    /// The slot of the session for which the latest page was read.
+    slot: usize,
+}
+
+impl LogReading {
+    pub(super) fn end(&self) -> u64 {
+        self.end
+    }
+
+    /// Returns the source of the message with an index in the envelope that is being handled.
+    pub(super) fn source(&self, index: usize) -> Source {
+        if self.current.is_empty() {
+            return Source::Unlogged;
+        }
+        Source::Log { place: LogPlace { offset: self.current.start, index }, end: self.current.end }
+    }
+}
+
+impl Broker {
+    /// Notes that the broker follows the room from a mark on.
+    pub(in crate::app::frontend::mqtt) fn on_following(&mut self, mark: Mark) {
+        self.log = LogReading { id: mark.log, end: mark.offset, ..LogReading::default() };
+        for session in &mut self.sessions {
+            let lost = session.queue.deferred.rebase(mark.offset);
+            session.queue.dropped = session.queue.dropped.saturating_add(lost);
+        }
+    }
+
+    /// Has `handle` distribute the messages of an envelope, and keeps the sessions' places in the log up to date.
+    pub(in crate::app::frontend::mqtt) fn with_envelope(
+        &mut self,
+        envelope: &WholeEnvelope,
+        handle: impl FnOnce(&mut Self),
+    ) {
+        // The upper half of an ID names the history, which is a new one if the node has left the room and joined it again.
+        if let Some(Mark { log, .. }) = envelope.position.as_ref().map(|step| step.position.mark)
+            && log != 0
+            && log >> 32 != self.log.id >> 32
+        {
+            self.on_following(Mark { log, offset: 0 });
+        }
+        let offsets = &envelope.offsets;
+        if offsets.is_empty() {
+            return handle(self);
+        }
+        if self.log.expected.replace(offsets.end).is_some_and(|expected| expected != offsets.start) {
+            for session in &mut self.sessions {
+                session.queue.deferred.close();
+            }
+        }
+        self.log.current = offsets.clone();
+        handle(self);
+        for slot in 0..self.sessions.len() {
+            let deferred = &self.sessions[slot].queue.deferred;
+            if (deferred.is_open() || deferred.awaits_own()) && !deferred.was_offered(offsets.start) {
+                self.review_unoffered(slot, envelope);
+            }
+        }
+        self.log.current = 0..0;
+        self.log.end = self.log.end.max(offsets.end);
+    }
+
+    /// Handles an envelope that was not offered to a session. If it comes from this node's clients, the session may be waiting
+    /// for it. Any other message that the session has subscribed to has to stay out of its spans.
+    fn review_unoffered(&mut self, slot: usize, envelope: &WholeEnvelope) {
+        let WholeEnvelope { message, age, is_outdated, .. } = envelope;
+        let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
+        let own = if self.is_of_own_client(message) { data.position() } else { None };
+        for (index, value) in data.values().enumerate() {
+            let deferred = &self.sessions[slot].queue.deferred;
+            let is_awaited = own.is_some_and(|envelope| deferred.lacks_own(SeriesPlace { envelope, index }));
+            self.work += 1 + self.sessions[slot].subscriptions.wildcards();
+            if !is_awaited || *is_outdated {
+                if deferred.is_open() && self.sessions[slot].matches(value.subject) {
+                    self.sessions[slot].queue.deferred.close();
+                }
+            } else if let Some(publication) = self.publication_of(message, index, &value, *age) {
+                let limit = self.queue_limit(publication.size());
+                self.sessions[slot].offer_returned(&publication, self.log.source(index), limit);
+            }
+        }
+        if own == Some(self.outbox.latest_place().envelope) {
+            self.sessions[slot].queue.deferred.on_own_returned();
+        }
+    }
+
+    /// Returns the bytes beyond which a persistent session defers a message of this size.
+    ///
+    /// With a disk, queues stay so short that neither their common limit, nor the memory budget, nor a restart shortens them.
+    /// Half of that allowance is for whoever comes first, and of the other half each session has an equal share.
+    pub(super) fn queue_limit(&self, size: usize) -> usize {
+        let stored_bytes = match self.history {
+            HistoryKind::Off => return usize::MAX,
+            HistoryKind::Memory => return FULL_BYTES,
+            HistoryKind::Disk { .. } if self.commits.is_on => usize::MAX,
+            HistoryKind::Disk { stored_bytes } => stored_bytes,
+        };
+        let half = self.allowance.assured_bytes().min(stored_bytes) / 2;
+        let sessions = self.sessions.len().max(1);
+        if self.queued_bytes() + size * sessions <= half {
+            FULL_BYTES
+        } else {
+            FULL_BYTES.min(half / sessions)
+        }
+    }
+
+    /// Returns the offsets to read for a connected session whose queue runs low. Sessions take turns.
+    pub(in crate::app::frontend::mqtt) fn next_log_request(&mut self) -> Option<Range<u64>> {
+        let is_reading = |session: &Session| session.offline.is_none() && session.queue.deferred.is_behind();
+        if self.stop.is_some() || !self.sessions.iter().any(is_reading) {
+            return None;
+        }
+        let low = self.refill_limit() / REFILL_PART;
+        let count = self.sessions.len();
+        let mut slots = (1..=count).map(|step| (self.log.slot + step) % count);
+        let slot = slots
+            .find(|slot| is_reading(&self.sessions[*slot]) && self.sessions[*slot].queue.bytes <= low)?;
+        self.log.slot = slot;
+        self.sessions[slot].queue.deferred.begin_reading()
+    }
+
+    fn refill_limit(&self) -> usize {
+        self.queue_limit(REFILL_BYTES).clamp(1, REFILL_BYTES)
+    }
+
+    /// Handles the answer to [`Self::next_log_request`], unless its client has gone meanwhile.
+    pub(in crate::app::frontend::mqtt) fn on_log_page(&mut self, page: &LogPage) {
+        self.work += 1;
+        let slot = self.log.slot;
+        let Some(session) = self.sessions.get(slot).filter(|session| session.offline.is_none()) else {
+            return;
+        };
+        let next = session.queue.deferred.next();
+        let Some((start, end)) = next.filter(|(start, _)| start.offset == page.offsets.start) else { return };
+        let reached = self.refill(slot, start, end, page);
+        let session = &mut self.sessions[slot];
+        let lost = session.queue.deferred.advance(reached, page.has_hole);
+        session.queue.dropped = session.queue.dropped.saturating_add(lost);
+        for message in session.queue.deferred.take_overtaking() {
+            if self.retained.get(&message.topic).is_some_and(|last| Arc::ptr_eq(&last.message, &message)) {
+                session.offer(&message, false, Source::Unlogged, usize::MAX);
+            }
+        }
+    }
+
+    /// Queues the messages of a page from `start` on, up to the offset `end`. Returns the place at which to read on.
+    fn refill(&mut self, slot: usize, start: LogPlace, end: u64, page: &LogPage) -> LogPlace {
+        let limit = self.refill_limit();
+        for envelope in page.envelopes.iter().filter(|envelope| envelope.offsets.start < end) {
+            let WholeEnvelope { message, offsets, age, is_outdated, .. } = envelope;
+            let Some(data) = message.content.data() else { continue };
+            if message.content.is_chat() || *is_outdated {
+                continue;
+            }
+            self.work += data.bytes.len();
+            let is_of_own_client = self.is_of_own_client(message);
+            for (index, value) in data.values().enumerate() {
+                let place = LogPlace { offset: offsets.start.max(start.offset), index };
+                if place < start {
+                    continue;
+                }
+                if self.sessions[slot].queue.bytes >= limit {
+                    return place;
+                }
+                let Some(publication) = self.publication_of(message, index, &value, *age) else { continue };
+                if publication.topic.starts_with(SYSTEM) {
+                    continue;
+                }
+                let is_reading = message.taken_ms.is_some() && !leaf::is_downward(value.subject);
+                let is_stale =
+                    value.qos == 0 && !data.is_retained && !is_reading && *age >= limits::MQTT_STALE;
+                self.sessions[slot].offer_deferred(&publication, place.offset, is_of_own_client, is_stale);
+            }
+        }
+        LogPlace { offset: page.offsets.end, index: 0 }
+    }
+}

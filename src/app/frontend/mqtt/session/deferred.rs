@@ -1,0 +1,317 @@
+//! The messages that a persistent session gets from the room's log, because its queue had no room for them. Pure.
+//!
+//! The broker decides which sessions get a message when the message arrives. If a queue is full, the session notes only the
+//! message's place in the log, and does so for all further messages until it has read the noted places. Neighbouring places
+//! form a [`Span`], so that a backlog of any length takes a few bytes.
+//!
+//! A message of one of this node's clients has no place in the log when it is published. The session notes the first such
+//! message, and from there on gets them when their envelopes come back from the room.
+//!
+//! ```text
+//! record = entry*                            each ends with NUL, and its fields are separated by spaces
+//! entry  = "span" offset, index, end, count, whether it has a hole | "own" series, number, index | "filter" offset, filter
+//! ```
+
+use std::{
+    collections::{HashMap, VecDeque},
+    fmt,
+    ops::Range,
+    sync::Arc,
+};
+
+use crate::{app::frontend::mqtt::publication::Publication, engine::rooms::series::Position};
+
+/// Spans of one session. A span ends at a restart, and at a message that the session must not get. Beyond this number, the last
+/// span grows over such messages, since that is better than to lose all that follow.
+const SPANS: usize = 128;
+
+/// Retained messages that a session gets again after its backlog. They share their memory with the broker's retained messages.
+const OVERTAKING: usize = 1024;
+
+/// The place of a message in the room's log: the offset of its envelope, and its index there.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::app::frontend::mqtt) struct LogPlace {
+    pub(in crate::app::frontend::mqtt) offset: u64,
+    pub(in crate::app::frontend::mqtt) index: usize,
+}
+
+/// The place of a client's message among the envelopes that this broker sends to the room.
+#[derive(Clone, Copy)]
+pub(in crate::app::frontend::mqtt) struct SeriesPlace {
+    pub(in crate::app::frontend::mqtt) envelope: Position,
+    pub(in crate::app::frontend::mqtt) index: usize,
+}
+
+/// Where a message can be found again.
+#[derive(Clone, Copy)]
+pub(in crate::app::frontend::mqtt) enum Source {
+    /// Nowhere: it is under `$SYS`, or comes from the room's retained messages.
+    Unlogged,
+    /// In the log, in an envelope whose offsets end at `end`.
+    Log { place: LogPlace, end: u64 },
+    /// In an envelope that is on its way to the room.
+    Client(SeriesPlace),
+}
+
+#[derive(Default)]
+pub(in crate::app::frontend::mqtt) struct Deferred {
+    /// In the order of delivery.
+    spans: VecDeque<Span>,
+    /// Whether the last span may grow.
+    is_open: bool,
+    /// The offset of the latest envelope that was offered to the session.
+    offered: Option<u64>,
+    /// The first message of this node's clients that the session gets by way of the room.
+    first_own: Option<SeriesPlace>,
+    /// The filters that were added while there were spans, each with the first offset that it applies to.
+    new_filters: HashMap<String, u64>,
+    /// The end of the log at the latest SUBSCRIBE. Its retained messages wait for the messages before that.
+    subscribed: u64,
+    /// The end of the log at the latest CONNECT. Messages with QoS 0 from before that are dropped.
+    connected: u64,
+    /// Retained messages that have overtaken the spans, which may have older messages on the same topics.
+    overtaking: Vec<Arc<Publication>>,
+    /// Whether the record differs from the one in the journal.
+    is_changed: bool,
+}
+
+/// A part of the log in which the session gets every message that it has subscribed to.
+struct Span {
+    start: LogPlace,
+    end: u64,
+    /// The number of deferred messages with QoS 1 or 2 that are not queued yet.
+    count: usize,
+    /// The history lacks a part of the span, so messages that remain in `count` are lost.
+    has_hole: bool,
+}
+
+impl Deferred {
+    pub(in crate::app::frontend::mqtt) fn is_behind(&self) -> bool {
+        !self.spans.is_empty()
+    }
+
+    /// Returns the place at which to read on, and the end of its span.
+    pub(in crate::app::frontend::mqtt) fn next(&self) -> Option<(LogPlace, u64)> {
+        self.spans.front().map(|span| (span.start, span.end))
+    }
+
+    /// Returns the offsets to read next. Their span stops growing, so that its losses are reported when it is read.
+    pub(in crate::app::frontend::mqtt) fn begin_reading(&mut self) -> Option<Range<u64>> {
+        self.is_open &= self.spans.len() > 1;
+        self.next().map(|(start, end)| start.offset..end)
+    }
+
+    /// Moves on to a place, after reading all before it. Returns the number of messages that have turned out to be lost.
+    pub(in crate::app::frontend::mqtt) fn advance(&mut self, place: LogPlace, has_hole: bool) -> usize {
+        let Some(span) = self.spans.front_mut() else { return 0 };
+        self.is_changed = true;
+        span.start = place;
+        span.has_hole |= has_hole;
+        if place.offset < span.end {
+            return 0;
+        }
+        let lost = if span.has_hole { span.count } else { 0 };
+        self.spans.pop_front();
+        if self.spans.is_empty() {
+            self.spans = VecDeque::new();
+            self.new_filters = HashMap::new();
+            self.is_open = false;
+        }
+        lost
+    }
+
+    /// Adapts the spans to a log that continues at `offset`. Returns the number of messages that are lost.
+    ///
+    /// The offset 0 stands for a new history. Any other offset within a span means that a crash has cut the log. The node
+    /// fetches those messages again, and they get about the offsets that they had.
+    pub(in crate::app::frontend::mqtt) fn rebase(&mut self, offset: u64) -> usize {
+        for since in self.new_filters.values_mut().chain([&mut self.subscribed, &mut self.connected]) {
+            *since = offset.min(*since);
+        }
+        let Some(first_cut) = self.spans.iter().position(|span| span.end > offset) else { return 0 };
+        let start = LogPlace { offset, index: 0 };
+        let mut merged = Span { start, end: offset, count: 0, has_hole: true };
+        for span in self.spans.drain(first_cut..) {
+            merged.start = merged.start.min(span.start);
+            merged.end = merged.end.max(span.end);
+            merged.count = merged.count.saturating_add(span.count);
+        }
+        self.is_changed = true;
+        self.is_open = offset > 0;
+        if offset == 0 {
+            return merged.count;
+        }
+        self.spans.push_back(merged);
+        0
+    }
+
+    /// Notes that the broker has offered the session a message of the envelope at an offset.
+    pub(super) fn on_offered(&mut self, offset: u64) {
+        self.offered = Some(offset);
+    }
+
+    pub(in crate::app::frontend::mqtt) fn was_offered(&self, offset: u64) -> bool {
+        self.offered == Some(offset)
+    }
+
+    pub(in crate::app::frontend::mqtt) fn is_open(&self) -> bool {
+        self.is_open
+    }
+
+    /// Keeps the last span from growing over an envelope that the session must not get.
+    pub(in crate::app::frontend::mqtt) fn close(&mut self) {
+        self.is_open = false;
+    }
+
+    /// Notes a message of the log. Returns `false` if that is impossible, and the message is lost.
+    pub(super) fn add(&mut self, place: LogPlace, end: u64, qos: u8) -> bool {
+        let count = usize::from(qos > 0);
+        let is_full = self.spans.len() >= SPANS;
+        match self.spans.back_mut() {
+            Some(last) if (self.is_open || is_full) && last.start <= place => {
+                last.end = last.end.max(end);
+                last.count = last.count.saturating_add(count);
+            }
+            _ if is_full => return false,
+            _ => self.spans.push_back(Span { start: place, end, count, has_hole: false }),
+        }
+        self.is_open = true;
+        self.is_changed = true;
+        true
+    }
+
+    /// Notes that a message of the first span is queued.
+    pub(super) fn on_queued(&mut self, qos: u8) {
+        if let Some(span) = self.spans.front_mut() {
+            span.count = span.count.saturating_sub(usize::from(qos > 0));
+        }
+    }
+
+    /// Whether the messages of this node's clients reach the session by way of the room.
+    pub(in crate::app::frontend::mqtt) fn awaits_own(&self) -> bool {
+        self.first_own.is_some()
+    }
+
+    pub(super) fn await_own(&mut self, place: SeriesPlace) {
+        self.is_changed |= self.first_own.is_none();
+        self.first_own.get_or_insert(place);
+    }
+
+    /// Whether the session has yet to get a message of this node's clients. Another series is that of a later start.
+    pub(in crate::app::frontend::mqtt) fn lacks_own(&self, place: SeriesPlace) -> bool {
+        self.first_own.is_some_and(|first| {
+            let envelopes_later = place.envelope.number.wrapping_sub(first.envelope.number).cast_signed();
+            place.envelope.series != first.envelope.series
+                || (envelopes_later, place.index) >= (0, first.index)
+        })
+    }
+
+    /// Notes that all envelopes of this node's clients have come back.
+    pub(in crate::app::frontend::mqtt) fn on_own_returned(&mut self) {
+        self.is_changed |= self.first_own.take().is_some();
+    }
+
+    /// Notes a CONNECT. `log_end`: how far the broker has read the log.
+    pub(in crate::app::frontend::mqtt) fn on_connect(&mut self, log_end: u64) {
+        self.connected = log_end;
+    }
+
+    pub(super) fn was_connected_at(&self, offset: u64) -> bool {
+        self.connected <= offset
+    }
+
+    /// Notes a subscription. A filter that `is_new` does not apply to the messages that are deferred already.
+    pub(in crate::app::frontend::mqtt) fn on_subscribe(&mut self, filter: &str, is_new: bool, log_end: u64) {
+        if !self.is_behind() {
+            return;
+        }
+        self.subscribed = log_end;
+        if is_new {
+            self.new_filters.insert(filter.into(), log_end);
+            self.is_changed = true;
+        }
+    }
+
+    pub(in crate::app::frontend::mqtt) fn on_unsubscribe(&mut self, filter: &str) {
+        self.is_changed |= self.new_filters.remove(filter).is_some();
+    }
+
+    pub(super) fn had_filter_at(&self, filter: &str, offset: u64) -> bool {
+        self.new_filters.get(filter).is_none_or(|since| *since <= offset)
+    }
+
+    pub(super) fn precedes_subscription(&self, offset: u64) -> bool {
+        offset < self.subscribed
+    }
+
+    /// Whether the retained messages for new subscriptions have to wait for earlier messages.
+    pub(super) fn holds_replays(&self) -> bool {
+        self.spans.front().is_some_and(|span| self.precedes_subscription(span.start.offset))
+    }
+
+    /// Notes a retained message that is queued ahead of the spans.
+    pub(super) fn on_overtaken(&mut self, message: &Arc<Publication>) {
+        self.overtaking.retain(|other| other.topic != message.topic);
+        if self.overtaking.len() < OVERTAKING {
+            self.overtaking.push(message.clone());
+        }
+    }
+
+    /// Returns the retained messages that have overtaken the spans, once all spans are read.
+    pub(in crate::app::frontend::mqtt) fn take_overtaking(&mut self) -> Vec<Arc<Publication>> {
+        if self.is_behind() { Vec::new() } else { std::mem::take(&mut self.overtaking) }
+    }
+
+    pub(super) fn is_changed(&self) -> bool {
+        self.is_changed
+    }
+
+    pub(super) fn on_saved(&mut self) {
+        self.is_changed = false;
+    }
+
+    /// Reads the record that [`fmt::Display`] writes. `None`: it is malformed.
+    pub(in crate::app::frontend::mqtt) fn from_record(record: &str) -> Option<Self> {
+        let mut deferred = Deferred::default();
+        for entry in record.split_terminator('\0') {
+            let (kind, fields) = entry.split_once(' ')?;
+            if kind == "filter" {
+                let (offset, filter) = fields.split_once(' ')?;
+                deferred.new_filters.insert(filter.into(), offset.parse().ok()?);
+                continue;
+            }
+            let numbers: Vec<u64> =
+                fields.split(' ').map(|field| field.parse().ok()).collect::<Option<_>>()?;
+            match (kind, &numbers[..]) {
+                ("span", &[offset, index, end, count, has_hole]) => deferred.spans.push_back(Span {
+                    start: LogPlace { offset, index: index as usize },
+                    end,
+                    count: count.min(u32::MAX.into()) as usize,
+                    has_hole: has_hole != 0,
+                }),
+                ("own", &[series, number, index]) => {
+                    let envelope = Position { series: series as u32, number: number as u32 };
+                    deferred.first_own = Some(SeriesPlace { envelope, index: index as usize });
+                }
+                _ => return None,
+            }
+        }
+        Some(deferred)
+    }
+}
+
+/// Writes the record, which is empty if nothing is deferred.
+impl fmt::Display for Deferred {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for Span { start, end, count, has_hole } in &self.spans {
+            write!(f, "span {} {} {end} {count} {}\0", start.offset, start.index, u8::from(*has_hole))?;
+        }
+        if let Some(SeriesPlace { envelope, index }) = self.first_own {
+            write!(f, "own {} {} {index}\0", envelope.series, envelope.number)?;
+        }
+        for (filter, offset) in &self.new_filters {
+            write!(f, "filter {offset} {filter}\0")?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,71 @@
+//! Reads parts of a room's log again for the MQTT server, whose sessions can be far behind the server itself.
+
+use crate::{
+    base::model::Room,
+    engine::{
+        api::{
+            WholeEnvelope,
+            feed::{LogPage, LogRequest},
+        },
+        rooms::{
+            history::{
+                Entry,
+                query::{Found, Query},
+            },
+            service::{Asker, presentation::present, privacy::recall_post, shared::Shared},
+        },
+    },
+};
+
+/// Bytes of messages after which a page ends. The server has one page at a time, and a session's queue takes about as much.
+const PAGE_BYTES: usize = 64 * 1024;
+
+/// Starts the query for the page that the server has asked for, if there is one.
+pub(super) fn start_query(shared: &mut Shared) {
+    if let Some(request) = shared.membership.faces().take_log_request() {
+        let room = request.room.clone();
+        let query = Query::FromOffset(request.offsets.start);
+        shared.log.query(&room, query, Asker::Broker(Box::new(request)));
+    }
+}
+
+/// Answers a request with the entries that its query has found. The page covers at least one offset.
+pub(crate) fn answer_log_request(request: &LogRequest, found: &Found, shared: &Shared) {
+    let wanted = &request.offsets;
+    let mut page = LogPage { envelopes: Vec::new(), offsets: wanted.start..wanted.start, has_hole: false };
+    let mut has_more = found.next.is_some();
+    let mut bytes = 0;
+    for entry in found.entries.iter().filter(|entry| entry.offsets().end > wanted.start) {
+        let offsets = entry.offsets();
+        if offsets.start >= wanted.end || bytes >= PAGE_BYTES {
+            has_more = offsets.start < wanted.end;
+            break;
+        }
+        let envelope = recall_envelope(&request.room, entry, shared);
+        page.has_hole |= offsets.start > page.offsets.end || envelope.is_none();
+        page.offsets.end = page.offsets.end.max(offsets.end);
+        bytes += envelope.as_ref().map_or(0, |envelope| envelope.message.content.size());
+        page.envelopes.extend(envelope);
+    }
+    if (!has_more || page.offsets.is_empty()) && page.offsets.end < wanted.end {
+        page.offsets.end = wanted.end;
+        page.has_hole = true;
+    }
+    // The server may have ended meanwhile.
+    let _ = request.answer.try_send(page);
+}
+
+fn recall_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeEnvelope> {
+    let (offset, origin) = entry.offset?;
+    let mut post = recall_post(&shared.membership.privacy().keys, room, entry, origin)?;
+    present(room, &mut post, shared);
+    Some(WholeEnvelope {
+        rank: post.standing.rank,
+        position: None,
+        offsets: entry.offsets(),
+        age: shared.log.age_of(room, &post, &shared.clocks),
+        is_earlier: post.is_earlier(),
+        is_outdated: post.is_outdated(offset),
+        message: *post.message?,
+    })
+}
