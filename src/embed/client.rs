@@ -5,7 +5,10 @@ use std::sync::Arc;
 use smol::future::Boxed;
 
 use crate::{
-    base::model::{Content, Pattern, Room, leaf::LeafRoom},
+    base::model::{
+        Content, Pattern, Room,
+        leaf::{LeafRoom, LinkState},
+    },
     engine::api::{Answer, Command, Earlier, EventReader, Handle, Refusal, Start},
 };
 
@@ -54,6 +57,10 @@ impl RoomClient {
 
     pub(crate) fn leaf(&self) -> Option<LeafRoom> {
         self.node.leaf(&self.room)
+    }
+
+    pub(crate) fn take_links(&self) -> Option<Vec<LinkState>> {
+        self.node.take_links()
     }
 
     pub(crate) fn stop_node(&self) {

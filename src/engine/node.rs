@@ -18,6 +18,7 @@ mod fleet;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 pub(crate) mod limits;
+mod link_reports;
 mod listening;
 #[cfg_attr(not(feature = "mainline"), path = "node/inert/meeting.rs")]
 mod meeting;
@@ -51,8 +52,9 @@ use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, swarm};
 use smol::{Executor, future};
 
 use self::{
-    behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, dht::Dht, listening::Listening,
-    paired_rooms::PairedRooms, reload::Reloads, remembered::Remembered, timer::Timer, waiting::Task,
+    behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, dht::Dht, link_reports::LinkReports,
+    listening::Listening, paired_rooms::PairedRooms, reload::Reloads, remembered::Remembered, timer::Timer,
+    waiting::Task,
 };
 use crate::{
     base::{
@@ -101,6 +103,7 @@ pub struct Node {
     rooms: Box<Rooms>,
     large: LargeValues,
     leaves: Optional<Leaves, { features::LEAVES.is_built as usize }>,
+    link_reports: LinkReports,
     seclusion: fleet::Seclusion,
     pulse: Optional<Pulse, { features::PULSE.is_built as usize }>,
     traffic: transport::traffic::Traffic,
@@ -246,6 +249,7 @@ impl Node {
             rooms: Box::new(rooms),
             large,
             leaves: Optional::new(|| Leaves::new(kept, &key, &handle, &streams, now)),
+            link_reports: LinkReports::default(),
             seclusion: fleet::Seclusion::default(),
             pulse: Optional::new(|| Pulse::new(config.offline_after, &streams, now)),
             traffic,
@@ -373,7 +377,10 @@ impl Node {
                 Some(Task::Pulse(event)) => {
                     self.pulse.with(|pulse| pulse.on_event(event, &mut self.rooms, Instant::now()))
                 }
-                Some(Task::Leaves(event)) => _ = self.on_leaves(event),
+                Some(Task::Leaves(event)) => {
+                    self.link_reports.on_event(&event);
+                    self.on_leaves(event);
+                }
                 Some(Task::Pairing(event)) => self.on_pairing(event),
                 Some(Task::Meeting(event)) => self.meeting.on_event(event, Instant::now()),
                 Some(Task::Dht(event)) => self.on_dht(event),
@@ -443,6 +450,9 @@ impl Node {
         self.large.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
         Account::Node.switch();
         self.poll_leaves(now);
+        if let Some(leaves) = self.leaves.get() {
+            self.link_reports.poll(leaves, &self.rooms, now);
+        }
 
         self.poll_faults(now);
     }

@@ -65,6 +65,14 @@ pub(crate) fn looks_reserved(name: &str) -> bool {
     [ALL, TO].iter().any(|prefix| roster_name::are_alike(prefix, name))
 }
 
+/// Whether the link to a leaf, or to this node's hub, is up.
+#[derive(Clone)]
+pub(crate) struct LinkState {
+    /// The name of the link's other end.
+    pub(crate) name: Nick,
+    pub(crate) is_up: bool,
+}
+
 /// The room in which this node is a leaf.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct LeafRoom {

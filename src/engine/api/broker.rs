@@ -5,11 +5,15 @@ use std::ops::Range;
 use async_channel::Receiver;
 
 use super::{
+    Handle,
     event_bus::{EventBus, EventReader},
     feed::{LogPage, LogRequest},
     queue::Hold,
 };
-use crate::base::{model::Room, task::wake};
+use crate::base::{
+    model::{Room, leaf::LinkState},
+    task::wake,
+};
 
 impl EventBus {
     /// The node is to end. Returns whether it has to wait for a reader, which then stops it again.
@@ -33,6 +37,13 @@ impl EventBus {
             }
         });
         request.map(|request| *request)
+    }
+}
+
+impl Handle {
+    /// Returns the states of the links to leaves or to the hub, if they may have changed since the previous call.
+    pub(crate) fn take_links(&self) -> Option<Vec<LinkState>> {
+        self.event_bus.take_links()
     }
 }
 

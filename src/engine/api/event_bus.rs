@@ -16,7 +16,10 @@ use super::{
 };
 use crate::{
     base::{
-        model::{Nick, Room, leaf::LeafRoom},
+        model::{
+            Nick, Room,
+            leaf::{LeafRoom, LinkState},
+        },
         mutex::Mutex,
     },
     engine::limits,
@@ -38,6 +41,8 @@ struct Readers {
     /// The nickname, and the name of the user in the rosters.
     own_names: [Option<Nick>; 2],
     leaf: Option<LeafRoom>,
+    /// The states of all links, until the MQTT server has taken them.
+    links: Option<Vec<LinkState>>,
     /// What [`Queue::is_live`] is at first.
     is_live: bool,
     /// The node has ended.
@@ -209,6 +214,20 @@ impl EventBus {
 
     pub(super) fn leaf(&self) -> Option<LeafRoom> {
         self.0.lock().leaf.clone()
+    }
+
+    /// Leaves the states of all links for the MQTT server. Unlike an event, they also reach a server that starts later or is slow.
+    pub(crate) fn set_links(&self, links: Vec<LinkState>) {
+        self.0.lock().links = Some(links);
+        self.each(&mut |reader| {
+            if reader.queue.is_broker() {
+                reader.queue.wake();
+            }
+        });
+    }
+
+    pub(super) fn take_links(&self) -> Option<Vec<LinkState>> {
+        self.0.lock().links.take()
     }
 
     pub(crate) fn set_own_names(&self, names: [Option<Nick>; 2]) {

@@ -1,4 +1,4 @@
-//! Lists a hub's leaves for the directory, which resolves their names.
+//! Lists a hub's leaves for the directory, which resolves their names, and the states of links for the MQTT server.
 
 use libp2p::PeerId;
 
@@ -6,13 +6,37 @@ use super::{Leaves, registry::Registry};
 use crate::{
     base::{
         features::Optional,
-        model::{Nick, Room},
+        model::{
+            Nick, Room,
+            leaf::{self, LinkState},
+        },
     },
     engine::{
         directory::leaves::{LeafEntry, LeafList},
         rooms::Rooms,
     },
 };
+
+impl Leaves {
+    /// Returns the state of the link to the hub if this node is a leaf in a room, and otherwise that of each leaf there.
+    pub(crate) fn link_states(&self, room: &Room, rooms: &Rooms) -> Vec<LinkState> {
+        if self.leaf.is_in(room) {
+            let is_up = self.leaf.hub().is_some_and(|(peer, _)| self.links.has(peer));
+            return Vec::from_iter(leaf::HUB.parse().ok().map(|name| LinkState { name, is_up }));
+        }
+        let fleet = rooms.membership().meeting_point(room);
+        let enrolled =
+            self.hub.registry.leaves.iter().filter(|(_, one)| !one.is_removed && one.fleet == fleet);
+        enrolled
+            .map(|(peer, one)| LinkState { name: one.name.clone(), is_up: self.links.has(peer) })
+            .collect()
+    }
+
+    /// See [`Registry::revision`].
+    pub(crate) fn registry_revision(&self) -> u64 {
+        self.hub.registry.revision()
+    }
+}
 
 impl Registry {
     /// Lists the devices of one fleet, which is in `room`.

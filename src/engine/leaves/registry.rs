@@ -40,6 +40,8 @@ pub(crate) struct Registry {
     /// Boards that need the operator's approval. They are not stored, since they ask again.
     pub(super) waiting: VecDeque<Applicant>,
     is_unsaved: bool,
+    /// Counts the reads and writes of the file.
+    revision: u64,
     /// The number of enrolments since the start.
     enrolments: u64,
     /// The leaves whose enrolments may not be on disk yet, with the numbers of those enrolments.
@@ -99,6 +101,7 @@ impl Registry {
     }
 
     pub(super) fn load(&mut self, bytes: Option<Vec<u8>>) {
+        self.revision += 1;
         if bytes.is_some_and(|bytes| !self.read(&bytes)) {
             self.file.set_damaged();
             // A lost line may have been a removal.
@@ -170,9 +173,15 @@ impl Registry {
     /// Begins to write the file if it has changed, and returns it.
     pub(super) fn save(&mut self) -> &StateFile {
         if std::mem::take(&mut self.is_unsaved) {
+            self.revision += 1;
             self.file.write(self.text().into_bytes());
         }
         &self.file
+    }
+
+    /// Returns a number that changes when leaves are loaded, and when changes to them are saved.
+    pub(super) fn revision(&self) -> u64 {
+        self.revision
     }
 
     /// Begins to store all enrolments so far. Returns the number to give to [`Self::on_stored`] if the write succeeds.

@@ -142,6 +142,7 @@ impl Node {
             self.traversal.next_timeout(),
             if self.seclusion.is_only_leaf() { None } else { self.dht.next_timeout() },
             self.leaves.get().and_then(Leaves::next_timeout),
+            self.link_reports.next_timeout(),
             self.tunnels.get().and_then(Tunnels::next_timeout),
             self.meeting.next_timeout(),
             self.paired.next_timeout(),

@@ -169,6 +169,7 @@ impl Broker {
         let new = Broker::new(self.users.known.clone(), retained_bytes, series);
         let mut new = Broker { now, wall_ms, began, suspended, local, bodies: self.bodies.clone(), ..new };
         new.history = self.history;
+        new.system = self.system.successor();
         new.users.acl.clone_from(&self.users.acl);
         new
     }

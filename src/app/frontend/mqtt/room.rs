@@ -98,6 +98,10 @@ impl RoomLink {
 
     /// Hands the broker the room's messages. Ready: the node has ended.
     pub(super) fn poll_events(&mut self, broker: &mut Broker, cx: &mut Context<'_>) -> Poll<()> {
+        broker.leaf = self.client.leaf();
+        if let Some(links) = self.client.take_links() {
+            broker.on_links(links);
+        }
         // Envelopes must not overtake the cursor that they move.
         while broker.is_ready() && !(self.step == NextCommand::Follow && self.request.is_some()) {
             let item = match self.early.take() {
@@ -171,7 +175,6 @@ impl RoomLink {
     /// Handles the node's answer, and makes the next request.
     pub(super) fn poll_requests(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
         broker.outbox.unstored.clear();
-        broker.leaf = self.client.leaf();
         self.restorer.poll(broker, cx);
         self.mirror.is_stale |= self.events.take_earlier();
         if self.step >= NextCommand::LoadRetained && self.may_ask(broker) {

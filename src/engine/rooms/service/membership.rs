@@ -25,7 +25,12 @@ use super::{
 use crate::{
     base::{
         features, logs,
-        model::{Nick, Room, leaf::LeafRoom, recovery_code::CodeGuard, spelling},
+        model::{
+            Nick, Room,
+            leaf::{LeafRoom, LinkState},
+            recovery_code::CodeGuard,
+            spelling,
+        },
     },
     engine::{
         api::{Event, EventBus, Refusal},
@@ -388,7 +393,17 @@ impl Membership {
 
     /// Whether this node is an MQTT broker of a room.
     pub(super) fn is_broker(&self, room: &Room) -> bool {
-        features::MQTT.is_built && self.mqtt_room.as_ref() == Some(room)
+        self.broker_room() == Some(room)
+    }
+
+    /// Returns the room of this node's MQTT server, if it has one.
+    pub(crate) fn broker_room(&self) -> Option<&Room> {
+        if features::MQTT.is_built { self.mqtt_room.as_ref() } else { None }
+    }
+
+    /// Gives the MQTT server the states of all links in its room.
+    pub(crate) fn report_links(&self, links: Vec<LinkState>) {
+        self.faces().set_links(links);
     }
 
     pub(super) fn faces(&self) -> &EventBus {

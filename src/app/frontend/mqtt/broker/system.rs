@@ -1,5 +1,5 @@
-//! The topics under `$SYS`, as mosquitto spells them: figures of this broker, and whether the other ones of the room are there.
-//! They are retained, and never leave this node. Pure.
+//! The topics under `$SYS`, as mosquitto spells them: figures of this broker, and whether the other ones of the room, its leaves
+//! or its hub are there. They are retained, and never leave this node. Pure.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
             subscriptions::{CONNECTIONS, SYSTEM, Subscription},
         },
     },
-    base::model::Nick,
+    base::model::{Nick, leaf::LinkState},
     engine::rooms::series::Value,
 };
 
@@ -30,28 +30,51 @@ pub(super) struct System {
     values: Vec<Arc<Publication>>,
     /// The other brokers of the room, each with the topic of its state.
     homes: Vec<(PeerId, String)>,
+    /// The links to this node's leaves or to its hub, sorted by name. A hub can have thousands, so they are not among `values`.
+    links: Vec<LinkState>,
     /// When the figures are computed again, if a connected client has subscribed to them.
     pub(super) due: Uptime,
 }
 
 impl System {
+    /// Returns the topics of a broker that takes the place of this one. The node reports the links only when they change.
+    pub(super) fn successor(&self) -> Self {
+        System { links: self.links.clone(), ..System::default() }
+    }
+
     /// Whether a client may publish to a topic. Under `$SYS` only a bridge may: its own state, as a message and as its will.
     pub(super) fn admits(&self, topic: &str) -> bool {
         let name = topic.strip_prefix(CONNECTIONS).and_then(|rest| rest.strip_suffix("/state"));
         !topic.starts_with(SYSTEM)
-            || name.is_some_and(|name| !name.contains('/'))
-                && !self.homes.iter().any(|home| home.1 == topic)
+            || name.is_some_and(|name| !name.contains('/') && find_link(&self.links, name).is_none())
+                && !self.is_of_home(topic)
                 && (self.values.len() < limits::MQTT_SYSTEM_VALUES
                     || self.values.iter().any(|value| value.topic == topic))
     }
 
     /// Hands over the values that a new subscription gets.
     pub(super) fn offer(&self, new: &Subscription, each: &mut dyn FnMut(&Arc<Publication>, Terms)) {
-        for value in self.values.iter().filter(|value| new.matches(&value.topic)) {
-            let mut terms = Terms::default();
-            terms.add(new, value);
-            each(value, terms);
+        if !new.filter.as_str().starts_with(SYSTEM) {
+            return;
         }
+        let links = self.links.iter().filter_map(|link| {
+            let topic = self.link_topic(&link.name).filter(|topic| new.matches(topic))?;
+            Some(retained_message(&topic, state_payload(link.is_up), 1, Uptime(0)))
+        });
+        for value in self.values.iter().filter(|value| new.matches(&value.topic)).cloned().chain(links) {
+            let mut terms = Terms::default();
+            terms.add(new, &value);
+            each(&value, terms);
+        }
+    }
+
+    fn is_of_home(&self, topic: &str) -> bool {
+        self.homes.iter().any(|home| home.1 == topic)
+    }
+
+    /// Returns the topic of a link's state. A leaf chooses its own name, so a member with that name keeps the topic.
+    fn link_topic(&self, name: &Nick) -> Option<String> {
+        Some(state_topic(name)).filter(|topic| packet::is_topic(topic) && !self.is_of_home(topic))
     }
 }
 
@@ -61,10 +84,7 @@ impl Broker {
         if self.local == Some(peer) || !is_there && self.system.homes.iter().any(|home| home.0 == peer) {
             return;
         }
-        let level = |c| if matches!(c, '/' | '+' | '#') { '_' } else { c };
-        let mut topic = String::from(CONNECTIONS);
-        topic.extend(nick.as_str().chars().map(level));
-        topic.push_str("/state");
+        let topic = state_topic(nick);
         // It has another name now, or a home that was set up anew has another peer ID.
         while let Some(at) = self.system.homes.iter().position(|home| home.0 == peer || home.1 == topic) {
             if !is_there {
@@ -84,8 +104,34 @@ impl Broker {
     /// A peer, which may be a broker, has come or gone.
     pub(in crate::app::frontend::mqtt) fn on_presence(&mut self, peer: &PeerId, is_there: bool) {
         if let Some((_, topic)) = self.system.homes.iter().find(|home| home.0 == *peer) {
-            self.set_system(&topic.clone(), &[b'0' + u8::from(is_there)], 1);
+            self.set_system(&topic.clone(), state_payload(is_there), 1);
         }
+    }
+
+    /// Publishes what has changed in the states of all links. A name that is gone turns 0, and is then deleted.
+    pub(in crate::app::frontend::mqtt) fn on_links(&mut self, mut links: Vec<LinkState>) {
+        links.sort_unstable_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
+        links.shrink_to_fit();
+        let before = std::mem::take(&mut self.system.links);
+        for gone in before.iter().filter(|link| find_link(&links, link.name.as_str()).is_none()) {
+            if gone.is_up {
+                self.publish_link(&gone.name, state_payload(false));
+            }
+            self.publish_link(&gone.name, b"");
+        }
+        for link in &links {
+            if find_link(&before, link.name.as_str()).is_none_or(|known| known.is_up != link.is_up) {
+                self.publish_link(&link.name, state_payload(link.is_up));
+            }
+        }
+        self.system.links = links;
+    }
+
+    fn publish_link(&mut self, name: &Nick, payload: &[u8]) {
+        let Some(topic) = self.system.link_topic(name) else { return };
+        // A bridge of mosquitto may have had the name.
+        self.system.values.retain(|value| value.topic != topic);
+        self.distribute(&retained_message(&topic, payload, 1, self.now), None, Source::Unlogged);
     }
 
     /// Publishes the figures that have changed.
@@ -121,15 +167,27 @@ impl Broker {
             }
             values.remove(at);
         }
-        let value = Publication::new(
-            &Value { subject, qos, bytes, ..Value::default() },
-            true,
-            Duration::ZERO,
-            self.now,
-        );
+        let value = retained_message(subject, bytes, qos, self.now);
         if !bytes.is_empty() {
             values.push(value.clone());
         }
         self.distribute(&value, None, Source::Unlogged);
     }
+}
+
+fn retained_message(subject: &str, bytes: &[u8], qos: u8, now: Uptime) -> Arc<Publication> {
+    Publication::new(&Value { subject, qos, bytes, ..Value::default() }, true, Duration::ZERO, now)
+}
+
+fn state_topic(name: &Nick) -> String {
+    format!("{CONNECTIONS}{}/state", name.as_str().replace(['/', '+', '#'], "_"))
+}
+
+fn state_payload(is_up: bool) -> &'static [u8] {
+    if is_up { b"1" } else { b"0" }
+}
+
+/// Finds a name among links that are sorted by name.
+fn find_link<'a>(links: &'a [LinkState], name: &str) -> Option<&'a LinkState> {
+    links.binary_search_by(|link| link.name.as_str().cmp(name)).ok().map(|at| &links[at])
 }

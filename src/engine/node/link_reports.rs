@@ -1,0 +1,62 @@
+//! Tells the MQTT server which links are up: those of a hub's leaves, or that of a leaf to its hub.
+
+use std::time::{Duration, Instant};
+
+use crate::engine::{
+    leaves::{Event, Leaves},
+    rooms::Rooms,
+};
+
+/// The least time between two reports. Each lists all leaves, and thousands of them connect at once when a hub starts.
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Default)]
+pub(super) struct LinkReports {
+    /// The summary at the latest poll. `None`: a report is needed whatever the summary is.
+    summary: Option<Summary>,
+    /// When the latest report was made.
+    reported: Option<Instant>,
+    /// When the next report is made, if one is needed.
+    due: Option<Instant>,
+}
+
+/// A few facts, of which one changes when a link ends or the list of leaves changes.
+#[derive(PartialEq, Eq)]
+struct Summary {
+    links: usize,
+    registry_revision: u64,
+    is_in_room: bool,
+    is_leaf: bool,
+}
+
+impl LinkReports {
+    /// Notes an event that may open a link. Another link may end in the same turn, so that their number stays the same.
+    pub(super) fn on_event(&mut self, event: &Event) {
+        if !matches!(event, Event::Input(_)) {
+            self.summary = None;
+        }
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// Reports the states if they may have changed, and if this node is a broker.
+    pub(super) fn poll(&mut self, leaves: &Leaves, rooms: &Rooms, now: Instant) {
+        let Some(room) = rooms.membership().broker_room() else { return };
+        let summary = Some(Summary {
+            links: leaves.links.count(),
+            registry_revision: leaves.registry_revision(),
+            is_in_room: rooms.membership().is_founded(room),
+            is_leaf: leaves.leaf.is_in(room),
+        });
+        if summary != self.summary {
+            self.summary = summary;
+            self.due = Some(self.reported.map_or(now, |reported| reported + REPORT_INTERVAL));
+        }
+        if self.due.take_if(|due| *due <= now).is_some() {
+            self.reported = Some(now);
+            rooms.membership().report_links(leaves.link_states(room, rooms));
+        }
+    }
+}
