@@ -78,6 +78,7 @@ MQTT = {
     "mqtt_room": ("den", ["mqtt-room den"]),
     "mqtt_public": ("1", ["mqtt-public"]),
     "mqtt_late": ("1", ["mqtt-late"]),
+    "mqtt_site": ("1", ["mqtt-site"]),
 }
 RELAY = {
     "mode": ("relay", []),

@@ -219,6 +219,7 @@ fn check_node(
         mqtt,
         mqtt_files,
         mqtt_late: options.mqtt_late,
+        mqtt_site: options.mqtt_site,
         log: LogConfig { verbosity: options.verbose, format: log_format(options.log_format.take())? },
         ..common
     })

@@ -405,9 +405,10 @@ fn open_mqtt(config: &mut Config, host: &Host, node: &Node, handle: &Handle) -> 
             config.web_origins.clone(),
         );
         let wants_late = config.mqtt_late;
+        let is_site = config.mqtt_site;
         when_open(&host.executor, handle, server, move |server, _, handle| {
             let server = server.guarded(files, origins).storing(stored).with_late_if(wants_late);
-            server.serve(mqtt, bytes, handle)
+            server.with_site_if(is_site).serve(mqtt, bytes, handle)
         })
         .detach();
     }

@@ -220,6 +220,8 @@ pub(crate) struct Config {
     pub(crate) mqtt_files: MqttFiles,
     /// Persistent MQTT sessions get the messages of a gap if they arrive later.
     pub(crate) mqtt_late: bool,
+    /// At a leaf, the topics of MQTT clients are put below the leaf's name.
+    pub(crate) mqtt_site: bool,
     /// Only the program sets a proxy, from its environment.
     pub(crate) proxy: Proxy,
     /// The faults of the node, which begin before it exists. A clone of the configuration has the same list.

@@ -210,6 +210,9 @@ options! {
     /// give persistent MQTT sessions the messages of a gap if they arrive later, out of order
     mqtt_late: bool = switch().only(Mode::Run).needs(features::MQTT);
 
+    /// at a leaf, publish each MQTT topic as NAME/topic, and deliver to/NAME/topic and all/topic as that topic
+    mqtt_site: bool = switch().only(Mode::Run).needs(features::LEAVES);
+
     /// allow a public room for MQTT
     mqtt_public: bool = switch().only(Mode::Run).needs(features::MQTT);
 

@@ -29,6 +29,7 @@ mod retained;
 mod rights;
 mod room;
 mod session;
+mod site;
 mod stored;
 mod subscriptions;
 #[cfg(test)]
@@ -66,6 +67,7 @@ use crate::{
 /// A socket at which clients can connect.
 pub struct MqttServer {
     wants_late: bool,
+    is_site: bool,
     listener: PolledSocket,
     files: MqttFiles,
     origins: Vec<String>,
@@ -118,6 +120,7 @@ impl MqttServer {
             origins: Vec::new(),
             stored: None,
             wants_late: false,
+            is_site: false,
         })
     }
 
@@ -131,6 +134,11 @@ impl MqttServer {
         MqttServer { wants_late, ..self }
     }
 
+    /// At a leaf, puts the topics of clients below the leaf's name.
+    pub(crate) fn with_site_if(self, is_site: bool) -> Self {
+        MqttServer { is_site, ..self }
+    }
+
     /// Lets sessions outlast a restart.
     pub(crate) fn storing(self, file: SessionFile) -> Self {
         MqttServer { stored: Some(file), ..self }
@@ -142,6 +150,7 @@ impl MqttServer {
             Broker::new(config.users, retained_bytes, fastrand::u32(..limits::MQTT_UNQUEUED_SERIES));
         broker.outbox.may_linger = self.stored.as_ref().is_some_and(|stored| !stored.syncs());
         broker.history = self.stored.as_ref().map(SessionFile::history_kind).unwrap_or_default();
+        broker.is_site = self.is_site;
         broker.began = boot::BootTime::now();
         broker.bodies.node = Some((node.clone(), config.room.clone()));
         let mut server = Server {

@@ -161,7 +161,7 @@ twins! {
         name_notes: Default::default(), disk: Default::default(), is_sync_named: false,
         mdns_interfaces: Vec::new(), invited: Vec::new(), web_hosts: Vec::new(),
         inviters: Vec::new(), remembers: false, is_interactive: false, mqtt_files: Default::default(),
-        mqtt_late: false, proxy: Default::default(), faults: Default::default(),
+        mqtt_late: false, mqtt_site: false, proxy: Default::default(), faults: Default::default(),
         forwards: Vec::new(), batch_texts: Vec::new(), mesh_sizes: MESH,
     }
 }

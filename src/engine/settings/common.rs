@@ -130,6 +130,7 @@ impl CommonSettings {
             mqtt: None,
             mqtt_files: Default::default(),
             mqtt_late: false,
+            mqtt_site: false,
         })
     }
 }

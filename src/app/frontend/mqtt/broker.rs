@@ -4,6 +4,7 @@
 mod catching_up;
 mod commits;
 mod connecting;
+mod converting;
 mod lasting;
 mod mirroring;
 mod publishing;
@@ -29,9 +30,9 @@ use super::{
     large::Blobs,
     losses::{Loss, Losses},
     outbox::Outbox,
-    packet::{self, CONNECT, DISCONNECT, PUBLISH, Properties, Reason, SUBSCRIBE},
+    packet::{self, CONNECT, DISCONNECT, PUBLISH, Reason, SUBSCRIBE},
     publication::Publication,
-    retained::{Retained, Version},
+    retained::{Retained, RetainedEntry, Version},
     session::{Session, Source, Sources},
     subscriptions::SYSTEM,
     users::Users,
@@ -41,7 +42,7 @@ use crate::{
     base::{
         logs,
         model::{
-            Message,
+            Data, Message,
             leaf::{self, LeafRoom},
         },
     },
@@ -73,6 +74,8 @@ pub(super) struct Broker {
     pub(super) lacks_sessions: bool,
     /// At a leaf, clients publish only small values below its name.
     pub(super) leaf: Option<LeafRoom>,
+    /// `--mqtt-site`: at a leaf, the topics of clients are put below its name.
+    pub(super) is_site: bool,
     /// Damage has cost the end of the journal, so the queues may lack messages of this node's own clients.
     pub(super) lacks_own: bool,
     /// Publishers wait for a subscriber, at most until then.
@@ -145,6 +148,7 @@ impl Broker {
             room: RoomState::Unknown,
             lacks_sessions: false,
             leaf: None,
+            is_site: false,
             lacks_own: false,
             congested: None,
             impatient: Uptime(0),
@@ -169,6 +173,7 @@ impl Broker {
         let new = Broker::new(self.users.known.clone(), retained_bytes, series);
         let mut new = Broker { now, wall_ms, began, suspended, local, bodies: self.bodies.clone(), ..new };
         new.history = self.history;
+        new.is_site = self.is_site;
         new.system = self.system.successor();
         new.users.acl.clone_from(&self.users.acl);
         new
@@ -404,11 +409,31 @@ impl Broker {
         let Some(data) = message.content.data() else { return };
         self.work += data.bytes.len();
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
-            self.retained.on_stored(data.subject.as_str(), own.number, version(message, rank));
+            self.on_own_stored(data, own.number, version(message, rank));
         } else {
             let arrival = if data.position().is_some() { Provenance::InOrder } else { Provenance::Unordered };
             self.accept(message, rank, arrival, age);
         }
+    }
+
+    /// Notes that the room has this broker's envelope of a number.
+    fn on_own_stored(&mut self, data: &Data, number: u32, version: Version) {
+        self.retained.on_stored(self.topic_of(data.subject.as_str()), number, version, &data.subject);
+    }
+
+    /// Keeps a retained message of the room, or returns the later one that the broker has.
+    fn retain(
+        &mut self,
+        message: &Arc<Publication>,
+        data: &Data,
+        version: Version,
+        is_own: bool,
+    ) -> Option<RetainedEntry> {
+        let later = self.retained.insert(message, version, is_own);
+        if later.is_none() {
+            self.retained.set_subject(&message.topic, &data.subject);
+        }
+        later
     }
 
     /// Whether an envelope has messages of this node's MQTT clients.
@@ -493,16 +518,17 @@ impl Broker {
                 self.losses.add(Loss::Stale, usize::from(arrival != Provenance::Missed), value.subject);
                 continue;
             }
-            if value.subject.starts_with(SYSTEM) {
+            let topic = message.topic.as_str();
+            if topic.starts_with(SYSTEM) {
                 continue;
             }
             let version = version(envelope, rank);
             let is_own = self.local.is_some() && envelope.author == self.local;
             let later = match arrival {
-                _ if data.is_retained => self.retained.insert(&message, version, is_own),
+                _ if data.is_retained => self.retain(&message, data, version, is_own),
                 // One from before has lost its retain flag if there is a later one.
                 Provenance::Missed => {
-                    self.retained.get(value.subject).filter(|known| known.version.rank() > rank).cloned()
+                    self.retained.get(topic).filter(|known| known.version.rank() > rank).cloned()
                 }
                 _ => None,
             };
@@ -515,11 +541,10 @@ impl Broker {
             let has_waited = |session: &Session| {
                 is_missed && session.subscribed.is_some_and(|since| since.after(age) <= now)
             };
-            let loses = |session: &Session| {
-                has_waited(session) && !session.is_lasting() && session.matches(value.subject)
-            };
+            let loses =
+                |session: &Session| has_waited(session) && !session.is_lasting() && session.matches(topic);
             if is_missed && self.sessions.iter().any(loses) {
-                self.losses.add(Loss::Late, 1, value.subject);
+                self.losses.add(Loss::Late, 1, topic);
             }
             let is_for = &|session: &Session| match arrival {
                 Provenance::Mirrored => has_gap || !session.is_restored,
@@ -531,7 +556,7 @@ impl Broker {
             match later.filter(|later| !(is_ordered && later.version.has_author_of(version))) {
                 None => self.distribute_to(is_for, &message, None, self.log.source(at)),
                 // A restored session may not have got that yet.
-                Some(later) if arrival == Provenance::Missed && !self.retained.owe(value.subject) => {
+                Some(later) if arrival == Provenance::Missed && !self.retained.owe(topic) => {
                     self.distribute_to(is_for, &later.message, None, Source::Unlogged)
                 }
                 Some(_) => {}
@@ -539,27 +564,8 @@ impl Broker {
         }
     }
 
-    /// Converts the value with an index in an envelope to a message for clients. `None`: the value is not valid in MQTT.
-    fn publication_of(
-        &self,
-        envelope: &Message,
-        index: usize,
-        value: &Value<'_>,
-        age: Duration,
-    ) -> Option<Arc<Publication>> {
-        let has_properties = Properties::new(value.properties, packet::OF_PUBLISH).is_ok();
-        if !has_properties || value.qos > 2 || !packet::is_topic(value.subject) {
-            return None;
-        }
-        // A message has also aged while it waited at a leaf or at its hub.
-        let taken_ms = envelope.taken_ms.as_deref().and_then(|all| all.get(index));
-        let waited = Duration::from_millis(taken_ms.map_or(0, |ms| envelope.time_ms.saturating_sub(*ms)));
-        let is_retained = envelope.content.data()?.is_retained;
-        Some(Publication::new(value, is_retained, age.saturating_add(waited), self.now))
-    }
-
     /// Sends a client's message to the subscribers here and to the room. `added`: see [`Retained::admits`].
-    /// Returns `false` if it was to be retained, and is not.
+    /// Returns `false` if it was to be retained, and is not, or if it is too large.
     fn publish(&mut self, mut message: Arc<Publication>, slot: usize, added: &mut usize) -> bool {
         let is_retained = message.is_retained;
         self.counts.add(Count::MessagesIn, 1);
@@ -568,6 +574,10 @@ impl Broker {
             // A bridge's state is one digit.
             self.set_system(&message.topic, message.payload.get(..1).unwrap_or_default(), 1);
             return true;
+        }
+        if !self.fits_room(&message.value()) {
+            self.refuse(&message);
+            return false;
         }
         while message.is_retained && !self.retained.admits(&message, added) {
             if let Some(expired) = self.retained.expired(self.now) {
@@ -585,7 +595,7 @@ impl Broker {
     }
 
     fn store(&mut self, message: &Arc<Publication>) {
-        self.outbox.push(&message.value(), message.is_retained);
+        self.send_to_room(message);
         if message.is_retained {
             self.retained.insert(message, Version::Pending(self.outbox.latest()), true);
         }
@@ -596,7 +606,13 @@ impl Broker {
         if self.retained.may_have(subject) {
             let deletion =
                 Value { subject, properties: &[packet::MESSAGE_EXPIRY, 0, 0, 0, 0], ..Value::default() };
-            self.store(&Publication::new(&deletion, true, Duration::ZERO, self.now));
+            let message = Publication::new(&deletion, true, Duration::ZERO, self.now);
+            if self.fits_room(&deletion) {
+                self.store(&message);
+            } else if let Some(known) = self.retained.get(subject) {
+                // The topic has come from a subject under `all/`, and is too long for the leaf's name.
+                self.retained.insert(&message, known.version, true);
+            }
         }
     }
 

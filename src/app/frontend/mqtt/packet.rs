@@ -25,7 +25,7 @@ pub(super) const DISCONNECT: u8 = 0xe0;
 const PAYLOAD_FORMAT: u8 = 0x01;
 pub(super) const MESSAGE_EXPIRY: u8 = 0x02;
 const CONTENT_TYPE: u8 = 0x03;
-const RESPONSE_TOPIC: u8 = 0x08;
+pub(super) const RESPONSE_TOPIC: u8 = 0x08;
 const CORRELATION_DATA: u8 = 0x09;
 pub(super) const SUBSCRIPTION_ID: u8 = 0x0b;
 pub(super) const SESSION_EXPIRY: u8 = 0x11;
@@ -38,7 +38,7 @@ const REASON_STRING: u8 = 0x1f;
 pub(super) const RECEIVE_MAXIMUM: u8 = 0x21;
 const TOPIC_ALIAS_MAXIMUM: u8 = 0x22;
 const TOPIC_ALIAS: u8 = 0x23;
-const USER_PROPERTY: u8 = 0x26;
+pub(super) const USER_PROPERTY: u8 = 0x26;
 pub(super) const MAXIMUM_PACKET: u8 = 0x27;
 pub(super) const SHARED_AVAILABLE: u8 = 0x2a;
 
@@ -233,6 +233,14 @@ impl<'a> Properties<'a> {
         std::iter::from_fn(|| reader.property().ok()).find(|(id, _)| *id == wanted).map(|(_, value)| value)
     }
 
+    pub(super) fn response_topic(self) -> Option<&'a str> {
+        let mut reader = Reader(self.0);
+        while *reader.0.first()? != RESPONSE_TOPIC {
+            reader.property().ok()?;
+        }
+        Reader(&reader.0[1..]).text().ok()
+    }
+
     /// Appends all but one.
     pub(super) fn write_without(self, unwanted: u8, out: &mut Vec<u8>) {
         let (mut reader, mut before) = (Reader(self.0), self.0);
@@ -288,4 +296,13 @@ pub(super) fn write_variable(out: &mut Vec<u8>, number: usize) {
 pub(super) fn write_property(out: &mut Vec<u8>, id: u8, bytes: usize, value: u32) {
     out.push(id);
     out.extend_from_slice(&value.to_be_bytes()[4 - bytes..]);
+}
+
+/// Appends a property that consists of strings. They come from packets and envelopes, which are far shorter than 64 KiB.
+pub(super) fn write_text_property(out: &mut Vec<u8>, id: u8, texts: &[&str]) {
+    out.push(id);
+    for text in texts {
+        out.extend_from_slice(&(text.len() as u16).to_be_bytes());
+        out.extend_from_slice(text.as_bytes());
+    }
 }

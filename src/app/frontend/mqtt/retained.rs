@@ -2,7 +2,7 @@
 
 mod shedding;
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, num::NonZeroU64, sync::Arc};
 
 use self::shedding::Shed;
 use super::{Uptime, publication::Publication, rights::Rights, subscriptions::Subscription};
@@ -46,6 +46,8 @@ pub(super) struct RetainedEntry {
     serial: u64,
     kind: Kind,
     shed: Option<Shed>,
+    /// The hash of its subject in the room, if that is not its topic.
+    subject: Option<NonZeroU64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -85,6 +87,15 @@ impl Version {
 
     pub(super) fn has_author_of(self, other: Self) -> bool {
         matches!((self, other), (Version::Stored(_, one), Version::Stored(_, other)) if one == other)
+    }
+}
+
+impl RetainedEntry {
+    fn subject_hash(&self) -> Option<u64> {
+        match self.subject {
+            Some(hash) => Some(hash.get()),
+            None => self.message.topic.parse().ok().map(|subject: Subject| subject.hash()),
+        }
     }
 }
 
@@ -165,7 +176,14 @@ impl Retained {
             true => Kind::Own,
             false => Kind::Foreign,
         };
-        let new = RetainedEntry { message: message.clone(), version, serial: self.serial, kind, shed: None };
+        let new = RetainedEntry {
+            message: message.clone(),
+            version,
+            serial: self.serial,
+            kind,
+            shed: None,
+            subject: None,
+        };
         match self.find(&message.topic) {
             Ok(at) if version.rank() < self.entries[at].version.rank() => {
                 return Some(self.entries[at].clone());
@@ -183,12 +201,27 @@ impl Retained {
     }
 
     /// The room has the envelope of a number.
-    pub(super) fn on_stored(&mut self, topic: &str, number: u32, version: Version) {
+    pub(super) fn on_stored(&mut self, topic: &str, number: u32, version: Version, subject: &Subject) {
         if let Ok(at) = self.find(topic)
             && self.entries[at].version == Version::Pending(number)
         {
             self.entries[at].version = version;
+            self.set_subject(topic, subject);
         }
+    }
+
+    /// Notes the subject under which the room has the value of a topic.
+    pub(super) fn set_subject(&mut self, topic: &str, subject: &Subject) {
+        if subject.as_str() != topic
+            && let Ok(at) = self.find(topic)
+        {
+            self.entries[at].subject = NonZeroU64::new(subject.hash());
+        }
+    }
+
+    /// Returns the hash of the subject under which the room has the value of a topic.
+    pub(super) fn subject_hash(&self, topic: &str) -> Option<u64> {
+        self.get(topic)?.subject_hash()
     }
 
     /// Whether it is time for [`Self::keep_only`]: the room may have dropped some, since other members write, too.
@@ -201,11 +234,11 @@ impl Retained {
     /// those that it had, in ascending order.
     pub(super) fn keep_only(&mut self, subjects: &[u64], serial: u64, evicted: &mut dyn FnMut(&str)) {
         let mut entries = std::mem::take(&mut self.entries);
-        entries.retain(|RetainedEntry { message, version, serial: own, kind, shed }| {
-            let is_there = |subject: Subject| subjects.binary_search(&subject.hash()).is_ok();
+        entries.retain(|entry| {
+            let RetainedEntry { message, version, serial: own, kind, shed, .. } = entry;
             let stays = *own >= serial
                 || matches!(version, Version::Pending(_))
-                || message.topic.parse().is_ok_and(is_there);
+                || entry.subject_hash().is_some_and(|hash| subjects.binary_search(&hash).is_ok());
             if !stays {
                 self.bytes[*kind as usize] -= self.cost(message, *shed);
                 if !message.payload.is_empty() {

@@ -121,7 +121,7 @@ impl Broker {
             let is_awaited = own.is_some_and(|envelope| deferred.lacks_own(SeriesPlace { envelope, index }));
             self.work += 1 + self.sessions[slot].subscriptions.wildcards();
             if !is_awaited || *is_outdated {
-                if deferred.is_open() && self.sessions[slot].matches(value.subject) {
+                if deferred.is_open() && self.sessions[slot].matches(self.topic_of(value.subject)) {
                     self.sessions[slot].queue.deferred.close();
                 }
             } else if let Some(publication) = self.publication_of(message, index, &value, *age) {

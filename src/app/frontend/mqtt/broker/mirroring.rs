@@ -89,12 +89,12 @@ impl Broker {
         let Some(data) = message.content.data() else { return };
         self.work += data.bytes.len();
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
-            self.retained.on_stored(data.subject.as_str(), own.number, version(message, rank));
+            self.on_own_stored(data, own.number, version(message, rank));
         } else if self.is_news(message, rank) {
             // A deletion is for those that may have got a value.
             let is_told = !data.bytes.is_empty()
                 || self.retained.has_lost
-                || self.retained.may_have(data.subject.as_str());
+                || self.retained.may_have(self.topic_of(data.subject.as_str()));
             let arrival = if is_told && !is_loaded { Provenance::Mirrored } else { Provenance::Loaded };
             self.accept(message, rank, arrival, age);
         }
@@ -103,7 +103,7 @@ impl Broker {
     /// Whether a message changes the retained value of its topic.
     pub(super) fn is_news(&self, message: &Message, rank: u64) -> bool {
         let Some(data) = message.content.data().filter(|data| data.is_retained) else { return false };
-        self.retained.get(data.subject.as_str()).is_none_or(|known| {
+        self.retained.get(self.topic_of(data.subject.as_str())).is_none_or(|known| {
             known.version.rank() < rank || known.version.rank() == rank && !known.has_payload(&data.bytes)
         })
     }

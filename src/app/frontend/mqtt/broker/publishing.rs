@@ -239,7 +239,7 @@ impl Broker {
     }
 
     /// Drops a message that is too large. Its topic's retained value is out of date then.
-    fn refuse(&mut self, message: &Publication) -> u8 {
+    pub(super) fn refuse(&mut self, message: &Publication) -> u8 {
         self.losses.add(Loss::TooLarge, 1, &message.topic);
         if message.is_retained {
             self.delete_retained(&message.topic);

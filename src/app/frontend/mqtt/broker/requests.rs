@@ -84,7 +84,7 @@ impl Broker {
 
     /// Whether a client may publish to a topic. A refusal is logged.
     pub(super) fn may_publish(&mut self, slot: usize, topic: &str) -> bool {
-        if let Some(Err(why)) = self.leaf.as_ref().map(|leaf| leaf.check_subject(topic)) {
+        if let Some(why) = self.leaf_obstacle(topic) {
             self.report(format_args!("no client may publish to '{topic}': {why}"));
             return false;
         }

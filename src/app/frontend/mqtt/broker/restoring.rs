@@ -8,7 +8,7 @@ use std::{
 use super::Broker;
 use crate::{
     app::frontend::mqtt::{publication::Publication, session::Source},
-    base::model::{Room, Subject},
+    base::model::Room,
     embed::{Reply, RoomClient},
     engine::api::{Answer, Command, Handle},
 };
@@ -32,9 +32,7 @@ impl Restorer {
             && let Some(topic) = broker.next_lacking()
         {
             let Some(messages) = broker.retained.wanted(&topic) else { continue };
-            let hash = |message: &Arc<Publication>| {
-                message.topic.parse().map_or(0, |subject: Subject| subject.hash())
-            };
+            let hash = |message: &Arc<Publication>| broker.retained.subject_hash(&message.topic).unwrap_or(0);
             let command = Command::Payloads(self.client.room.clone(), messages.iter().map(hash).collect());
             (self.request, self.messages) = (Some(self.client.ask(command)), messages);
         }

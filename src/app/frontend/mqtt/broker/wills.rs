@@ -55,9 +55,8 @@ impl Broker {
         let session = &self.sessions[slot];
         let (Some(will), Some(id)) = (&session.will, &session.device.id) else { return message.clone() };
         let is_state = will.topic == message.topic;
-        let is_foreign = self.leaf.as_ref().is_some_and(|leaf| leaf.check_subject(&will.topic).is_err());
         if !is_state && session.device.is_announced
-            || is_foreign
+            || self.leaf_obstacle(&will.topic).is_some()
             || !session.queue.rights.may_write(&will.topic)
         {
             return message.clone();
@@ -122,7 +121,7 @@ impl Broker {
     /// `None`: an envelope has no room for the mark.
     fn marked(&self, message: &Publication, sign: Sign, id: &DeviceId) -> Option<Arc<Publication>> {
         let value = Value { properties: &mark::add(sign, id, &message.properties), ..message.value() };
-        (value.size() <= limits::MQTT_PACKET_BYTES)
+        (value.size() <= limits::MQTT_PACKET_BYTES && self.fits_room(&value))
             .then(|| Publication::new(&value, message.is_retained, Duration::ZERO, self.now))
     }
 }

@@ -121,6 +121,8 @@ const SERVICE = [
 		{ depends: { mode: 'run' } } ],
 	[ form.Flag, 'mqtt_late', _('Late MQTT messages'), _('Persistent sessions also get messages that arrive out of order.'),
 		{ depends: { mode: 'run' } } ],
+	[ form.Flag, 'mqtt_site', _('MQTT site'), _('At a leaf, puts the topics of clients under the name of the leaf.'),
+		{ depends: { mode: 'run' } } ],
 	[ form.Value, 'keep', _('History'), _('For members that were away: a time, as 72h or 3d, forever or off.'),
 		{ placeholder: '72h' } ],
 	[ form.Value, 'keep_bytes', _('Memory of the history'), '', { placeholder: '4M' } ],

@@ -1,0 +1,52 @@
+//! `--mqtt-site`: translates between the topics of a leaf's clients and the subjects of its room. Pure.
+//!
+//! ```text
+//! topic ──▶ NAME/topic          NAME/topic, to/NAME/topic, all/topic ──▶ topic
+//! ```
+//! Sessions, retained messages, wills and the ACL all have the clients' topics, so the clients see one ordinary broker.
+
+use super::packet::{self, Properties};
+use crate::{base::model::leaf, engine::rooms::series::Value};
+
+/// The translation for the leaf with this name.
+#[derive(Clone, Copy)]
+pub(super) struct Site<'a>(pub(super) &'a str);
+
+impl Site<'_> {
+    /// Returns the subject under which a client's message is published.
+    pub(super) fn subject(self, topic: &str) -> String {
+        format!("{}/{topic}", self.0)
+    }
+
+    /// Returns the properties of a client's message for the room. Its response topic becomes a subject that leads back here.
+    pub(super) fn properties_for_room(self, properties: &[u8]) -> Vec<u8> {
+        let response = Properties(properties).response_topic();
+        let response = response.map(|topic| format!("{}/{topic}", leaf::scope_to(self.0)));
+        with_response_topic(properties, response.as_deref())
+    }
+
+    /// Returns the properties of a value of the room for clients. A command's response topic loses the leaf's name, which the
+    /// response gets back. For a message from this leaf, this undoes [`Self::properties_for_room`].
+    pub(super) fn properties_for_clients(self, value: &Value<'_>) -> Vec<u8> {
+        let scope = if leaf::is_downward(value.subject) { self.0.into() } else { leaf::scope_to(self.0) };
+        let response = Properties(value.properties).response_topic();
+        let response =
+            response.map(|subject| if leaf::scope(subject) == scope { topic(subject) } else { subject });
+        with_response_topic(value.properties, response)
+    }
+}
+
+/// Returns the topic under which clients get a subject. That does not depend on the leaf's name, which may have changed.
+pub(super) fn topic(subject: &str) -> &str {
+    let rest = subject[leaf::scope(subject).len()..].strip_prefix('/');
+    rest.filter(|rest| !rest.is_empty()).unwrap_or(subject)
+}
+
+fn with_response_topic(properties: &[u8], topic: Option<&str>) -> Vec<u8> {
+    let mut out = Vec::new();
+    Properties(properties).write_without(packet::RESPONSE_TOPIC, &mut out);
+    if let Some(topic) = topic {
+        packet::write_text_property(&mut out, packet::RESPONSE_TOPIC, &[topic]);
+    }
+    out
+}
