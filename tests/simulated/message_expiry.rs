@@ -24,7 +24,7 @@ fn publish(world: &mut World, client: MqttId) -> Duration {
 /// Waits for a subscriber's message with this index. Returns when it has arrived, and its age according to the broker.
 fn receive(world: &mut World, client: MqttId, index: usize) -> (Duration, Duration) {
     world.wait_until("the message arrives", |world| world.mqtt_messages(client).len() > index);
-    let remaining = world.mqtt_expiries(client)[index].expect("the message expires");
+    let remaining = world.mqtt_received_properties(client)[index].expiry.expect("the message expires");
     (world.mqtt_messages(client)[index].0, seconds((EXPIRY_SECONDS - remaining).into()))
 }
 

@@ -27,8 +27,8 @@ pub use self::{
     network::Link,
     virtual_time::{in_virtual_time, in_virtual_time_with_all_addresses},
     world::{
-        ClientId, CommandId, Event, Follower, MachineId, MqttId, MqttMessage, Output, PATIENCE, Request,
-        World, simulate,
+        ClientId, CommandId, Event, Follower, MachineId, MqttId, MqttMessage, MqttProperties, Output,
+        PATIENCE, Request, World, simulate,
     },
 };
 

@@ -22,7 +22,7 @@ pub use self::{
     client::{ClientId, Event, Request},
     command::{CommandId, Output},
     follower::Follower,
-    mqtt::{MqttId, MqttMessage},
+    mqtt::{MqttId, MqttMessage, MqttProperties},
 };
 use crate::{CrashPoint, DiskFaults, Link, kernel::Kernel, machine::clock::DEFAULT_STEP};
 

@@ -1,4 +1,4 @@
-//! MQTT clients on the machine of a broker, with QoS 0 and 1. They speak MQTT 3.1.1, or MQTT 5 for messages that expire.
+//! MQTT clients on the machine of a broker, with QoS 0 and 1. They speak MQTT 3.1.1, or MQTT 5 for properties.
 
 use std::time::Duration;
 
@@ -16,8 +16,10 @@ const PUBACK: u8 = 4;
 const SUBSCRIBE: u8 = 8;
 const SUBACK: u8 = 9;
 
-/// The identifier of the property Message Expiry Interval in MQTT 5.
+/// The identifiers of properties in MQTT 5, from section 2.2.2.2.
 const MESSAGE_EXPIRY: u8 = 2;
+const RESPONSE_TOPIC: u8 = 8;
+const USER_PROPERTY: u8 = 0x26;
 
 /// One connection of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +34,16 @@ pub struct MqttMessage {
     pub is_retained: bool,
 }
 
+/// The properties of a received message. MQTT 3.1.1 has none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MqttProperties {
+    /// The seconds until the message expires.
+    pub expiry: Option<u32>,
+    pub response_topic: Option<String>,
+    /// The names and values of the user properties.
+    pub user: Vec<(String, String)>,
+}
+
 pub(super) struct MqttClient {
     machine: MachineId,
     is_version_5: bool,
@@ -41,8 +53,8 @@ pub(super) struct MqttClient {
     had_session: Option<bool>,
     /// The received messages, with the times at which they were read.
     messages: Vec<(Duration, MqttMessage)>,
-    /// The remaining expiry interval of each of those messages, in seconds.
-    expiries: Vec<Option<u32>>,
+    /// The properties of each of those messages.
+    properties: Vec<MqttProperties>,
     /// The packet identifiers that the broker has acknowledged.
     acknowledged: Vec<u16>,
     last_packet_id: u16,
@@ -56,12 +68,22 @@ impl World {
         client_id: &str,
         is_persistent: bool,
     ) -> Option<MqttId> {
-        self.mqtt_open(machine, client_id, is_persistent, false)
+        self.mqtt_open(machine, client_id, is_persistent, false, None)
     }
 
     /// Connects a client of MQTT 5 without a persistent session, like [`World::mqtt_connect`].
     pub fn mqtt5_connect(&mut self, machine: MachineId, client_id: &str) -> Option<MqttId> {
-        self.mqtt_open(machine, client_id, false, true)
+        self.mqtt_open(machine, client_id, false, true, None)
+    }
+
+    /// Connects a client with a will and without a persistent session, like [`World::mqtt_connect`].
+    pub fn mqtt_connect_with_will(
+        &mut self,
+        machine: MachineId,
+        client_id: &str,
+        will: &MqttMessage,
+    ) -> Option<MqttId> {
+        self.mqtt_open(machine, client_id, false, false, Some(will))
     }
 
     fn mqtt_open(
@@ -70,25 +92,30 @@ impl World {
         client_id: &str,
         is_persistent: bool,
         is_version_5: bool,
+        will: Option<&MqttMessage>,
     ) -> Option<MqttId> {
-        let socket = self.kernel.network.connect_locally(self.kernel.machines[machine.0].host, PORT)?;
-        let channel = Some(self.kernel.machines[machine.0].add_channel(socket, true));
+        let channel = Some(self.connect_to_port(machine, PORT)?.channel);
         self.mqtt_clients.push(MqttClient {
             machine,
             is_version_5,
             channel,
             had_session: None,
             messages: Vec::new(),
-            expiries: Vec::new(),
+            properties: Vec::new(),
             acknowledged: Vec::new(),
             last_packet_id: 0,
         });
         let id = MqttId(self.mqtt_clients.len() - 1);
         self.record(machine, &format!("mqtt {} > CONNECT {client_id}", id.0));
-        let flags = if is_persistent { 0 } else { 2 };
+        let mut flags = if is_persistent { 0 } else { 2 };
+        let mut payload = string(client_id);
+        if let Some(will) = will {
+            flags |= 4 | will.qos << 3 | u8::from(will.is_retained) << 5;
+            payload.extend([string(&will.topic), string(&will.payload)].concat());
+        }
         // Version 4 is 3.1.1, and the last two bytes turn the keep-alive off.
         let header = vec![if is_version_5 { 5 } else { 4 }, flags, 0, 0];
-        let body = [string("MQTT"), header, self.mqtt_properties(id, &[]), string(client_id)];
+        let body = [string("MQTT"), header, self.mqtt_properties(id, &[]), payload];
         self.mqtt_send(id, CONNECT << 4, &body.concat());
         Some(id)
     }
@@ -113,6 +140,12 @@ impl World {
     pub fn mqtt_publish_expiring(&mut self, id: MqttId, message: &MqttMessage, seconds: u32) -> u16 {
         assert!(self.mqtt_clients[id.0].is_version_5, "only MQTT 5 has an expiry");
         self.mqtt_publish_with(id, message, &[&[MESSAGE_EXPIRY][..], &seconds.to_be_bytes()].concat())
+    }
+
+    /// Lets a client of MQTT 5 publish a message with a response topic.
+    pub fn mqtt_publish_request(&mut self, id: MqttId, message: &MqttMessage, response_topic: &str) -> u16 {
+        assert!(self.mqtt_clients[id.0].is_version_5, "only MQTT 5 has a response topic");
+        self.mqtt_publish_with(id, message, &[vec![RESPONSE_TOPIC], string(response_topic)].concat())
     }
 
     fn mqtt_publish_with(&mut self, id: MqttId, message: &MqttMessage, properties: &[u8]) -> u16 {
@@ -146,9 +179,9 @@ impl World {
         &self.mqtt_clients[id.0].messages
     }
 
-    /// Returns the seconds until each of the received messages expires, if the broker has told them.
-    pub fn mqtt_expiries(&self, id: MqttId) -> &[Option<u32>] {
-        &self.mqtt_clients[id.0].expiries
+    /// Returns the properties of each of the received messages.
+    pub fn mqtt_received_properties(&self, id: MqttId) -> &[MqttProperties] {
+        &self.mqtt_clients[id.0].properties
     }
 
     /// Limits how fast a client reads. `Some(0)` stops reading.
@@ -194,8 +227,13 @@ impl World {
                 let qos = first >> 1 & 3;
                 let (topic, rest) = body[2..].split_at(first_number.into());
                 let (packet_id, rest) = rest.split_at(if qos > 0 { 2 } else { 0 });
-                let (expiry, payload) = if client.is_version_5 { split_expiry(rest) } else { (None, rest) };
-                client.expiries.push(expiry);
+                let mut payload = rest;
+                let properties = if client.is_version_5 {
+                    take_properties(&mut payload)
+                } else {
+                    MqttProperties::default()
+                };
+                client.properties.push(properties);
                 let message = MqttMessage {
                     topic: String::from_utf8_lossy(topic).into(),
                     payload: String::from_utf8_lossy(payload).into(),
@@ -248,15 +286,30 @@ fn string(text: &str) -> Vec<u8> {
     [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat()
 }
 
-/// Splits the end of a PUBLISH of MQTT 5 into its expiry and its payload.
-fn split_expiry(bytes: &[u8]) -> (Option<u32>, &[u8]) {
-    match bytes {
-        [0, payload @ ..] => (None, payload),
-        [5, MESSAGE_EXPIRY, a, b, c, d, payload @ ..] => {
-            (Some(u32::from_be_bytes([*a, *b, *c, *d])), payload)
+/// Takes the properties before the payload of a PUBLISH of MQTT 5.
+fn take_properties(bytes: &mut &[u8]) -> MqttProperties {
+    let length = take(bytes, 1)[0];
+    assert!(length < 0x80, "the simulated client reads only a few properties");
+    let rest = &mut take(bytes, length.into());
+    let mut properties = MqttProperties::default();
+    while !rest.is_empty() {
+        match take(rest, 1)[0] {
+            MESSAGE_EXPIRY => properties.expiry = take(rest, 4).try_into().ok().map(u32::from_be_bytes),
+            RESPONSE_TOPIC => properties.response_topic = Some(take_string(rest)),
+            USER_PROPERTY => properties.user.push((take_string(rest), take_string(rest))),
+            other => panic!("the simulated client does not read the property {other}"),
         }
-        _ => panic!("the simulated client reads no property but the expiry: {bytes:?}"),
     }
+    properties
+}
+
+fn take_string(bytes: &mut &[u8]) -> String {
+    let length = take(bytes, 2);
+    String::from_utf8_lossy(take(bytes, u16::from_be_bytes([length[0], length[1]]).into())).into()
+}
+
+fn take<'a>(bytes: &mut &'a [u8], count: usize) -> &'a [u8] {
+    bytes.split_off(..count).expect("a complete property")
 }
 
 /// Takes the first byte and the body of the next complete packet.

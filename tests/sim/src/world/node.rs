@@ -183,18 +183,13 @@ impl World {
     /// Returns the body of a node's `/metrics`. Time passes meanwhile.
     #[track_caller]
     pub fn metrics(&mut self, machine: MachineId) -> String {
-        let host = self.kernel.machines[machine.0].host;
-        let socket =
-            self.kernel.network.connect_locally(host, METRICS_PORT).expect("the node serves metrics");
-        let id = self.kernel.machines[machine.0].add_channel(socket, true);
-        let request = "GET /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n";
-        self.kernel.machines[machine.0].channel(id).send(request.as_bytes());
+        let stream = self.connect_to_port(machine, METRICS_PORT).expect("the node serves metrics");
+        self.write(stream, b"GET /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n");
         self.poll_until("the metrics have come", |world| {
-            !world.kernel.machines[machine.0].input(id).is_open()
+            !world.kernel.machines[machine.0].input(stream.channel).is_open()
         });
-        let response =
-            String::from_utf8_lossy(&self.kernel.machines[machine.0].input(id).received).into_owned();
-        self.kernel.machines[machine.0].remove_channel(id);
+        let response = String::from_utf8_lossy(&self.read(stream)).into_owned();
+        self.kernel.machines[machine.0].remove_channel(stream.channel);
         response.split_once("\r\n\r\n").expect("the response has a head").1.to_owned()
     }
 

@@ -23,7 +23,7 @@ pub struct Listener {
 #[derive(Clone, Copy, Debug)]
 pub struct Stream {
     machine: MachineId,
-    channel: ChannelId,
+    pub(super) channel: ChannelId,
 }
 
 impl World {
