@@ -10,6 +10,8 @@ mod holes;
 mod late_messages;
 mod leaves;
 mod message_expiry;
+mod mqtt_backlog;
+mod mqtt_leaves;
 mod numbered;
 mod paired_router;
 mod paths;
