@@ -317,7 +317,7 @@ $("latest-box").ontoggle = draw;
 on("looked view", refresh);
 on("view", draw);
 on("draw", () => {
-  write("leaf-count", leavesOnline(app.room));
+  write("leaf-count", leavesOnline(app.room) || "Leaves");
   reveal({ "to-leaves": app.room?.leaves?.length });
 });
 const drawSoon = batched(draw, REDRAW);
