@@ -376,3 +376,31 @@ fn a_leaf_is_shown_as_the_author_of_its_readings_with_their_time() {
         }
     });
 }
+
+#[test]
+fn the_readings_of_a_muted_leaf_are_hidden_at_the_hub_alone() {
+    simulate(|world| {
+        let site = Site::new(world);
+        let leaves = ["attic", "cellar"].map(|name| (name, site.leaf(world, name)));
+        site.succeed(world, &["mute", "attic"]);
+        world.stop(site.hub);
+        site.node.start(world);
+        let follower = site.node.follow(world);
+        let client = world.mqtt_connect(site.hub, "test", false).expect("the broker listens");
+        world.mqtt_subscribe(client, "#");
+        for round in 0..3 {
+            for (name, leaf) in leaves {
+                publish(world, leaf, &format!("{name}/{round}"), name);
+                stored(world, site.member, &format!("{name}/{round}"));
+            }
+        }
+        world.run_for(seconds(2));
+        assert_eq!(follower.texts(world), ["cellar"; 3]);
+        assert!(follower.gaps(world).is_empty());
+        let messages = world.mqtt_messages(client).iter().map(|(_, message)| message);
+        assert_eq!(Vec::from_iter(messages.map(|message| message.payload.as_str())), ["cellar"; 3]);
+        assert!(!site.succeed(world, &["history", "--subject", "#", ROOM]).contains("attic"));
+        site.succeed(world, &["mute", "--undo", "attic"]);
+        stored(world, site.hub, "attic/0");
+    });
+}
