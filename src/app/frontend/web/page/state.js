@@ -129,7 +129,8 @@ async function lookNow() {
     const kind = found.private ? "private" : "public";
     // Nothing that was written for a private room stays for a public one of its name.
     if (rooms.get(name)?.kind !== kind) rooms.delete(name);
-    const members = found.members.map((member) => ({ ...member, room: name }));
+    // A leaf sees only its hub.
+    const members = (found.hub ? [found.hub] : found.members).map((member) => ({ ...member, room: name }));
     Object.assign(roomOf(name), { kind, members, isOwner: found.role === "owner", isPlain: found.plain });
   }
   for (const [name, { peer }] of rooms) if (!peer && !me.rooms.includes(name)) rooms.delete(name);
